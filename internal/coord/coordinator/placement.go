@@ -62,7 +62,7 @@ func (p *Placement[M]) led(topic *metadata.Topic, at *metadata.Partition) {
 }
 
 // Partition returns the partition of a key, and starts or stops its shard according to the current
-// image. So after a barrier an operation finds the right shard even if Follow lags behind.
+// image. So after a metadata barrier an operation finds the right shard even if Follow lags behind.
 func (p *Placement[M]) Partition(key string) (*metadata.Partition, error) {
 	topic := p.Store.Image().Topic(p.Runtime.opts.Topic)
 	if topic == nil || topic.Partitions.Len() == 0 {

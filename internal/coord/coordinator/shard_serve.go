@@ -146,7 +146,7 @@ func (s *shard[M]) perform(m M, op operation[M]) {
 	s.deliver(tx.answers, 1)
 }
 
-// park adds an operation's answers and hooks to the batch.
+// park makes an operation's answers and OnCommit hooks wait for the commit of the batch.
 func (b *batch) park(tx *Tx) {
 	b.answers = append(b.answers, tx.answers...)
 	b.hooks = append(b.hooks, tx.committed...)
@@ -199,7 +199,8 @@ type refusal struct {
 	until   time.Time // deadline for all attempts
 }
 
-// The in-sync set usually recovers within milliseconds.
+// The pauses between attempts to append while too few replicas are in sync. They are short, because
+// the in-sync set usually recovers within milliseconds.
 const retryMin, retryMax = 5 * time.Millisecond, 80 * time.Millisecond
 
 // scheduleRetry sets the time of the next attempt to append the open batch. It returns false after

@@ -54,7 +54,7 @@ func (m *Machine) Commit(tx *coordinator.Tx, r *Commit) ([][]int16, error) {
 	g := m.classics[r.Group]
 	if g == nil {
 		switch {
-		case r.Generation < 0: // the group only has offsets
+		case r.Generation < 0: // a commit without membership creates a group that only has offsets
 			g = m.create(r.Group, tx.Millis())
 		case r.Version >= 9:
 			return nil, kafka.ErrGroupIDNotFound.With("group %s not found", r.Group)
@@ -221,7 +221,8 @@ type Copy struct {
 	Current func(kafka.TopicID) bool
 }
 
-// NotCopied lists the topics in which a copy left the group's local offsets unchanged.
+// NotCopied lists the topics in which Machine.Copy or CopyShares left the group's local offsets
+// unchanged.
 type NotCopied struct {
 	InUse []string // members in this cluster read these topics
 	Ahead []string // a client has committed a higher offset here
@@ -284,7 +285,7 @@ func (m *Machine) hasReader(group, topic string) bool {
 	return g != nil && g.subscribesTo(topic) && g.summary().members > 0
 }
 
-// Copy queues a copy of offsets; see Machine.Copy.
+// Copy queues the storing of offsets from a link's source; see Machine.Copy.
 func (s *Service) Copy(r *Copy) *coordinator.Promise[NotCopied] {
 	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) (NotCopied, error) { return m.Copy(tx, r) })
 }

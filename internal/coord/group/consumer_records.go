@@ -164,8 +164,9 @@ func (g *consumerGroup) tombstones(tx *coordinator.Tx) {
 	tx.Append(tombstone(epochKind, g.id))
 }
 
-// markRecord stores newPartitions.mark. It is encoded as a regular expression record of a group
-// whose name is empty. That group cannot exist, so other releases ignore the record.
+// markRecord returns the record that stores newPartitions.mark, the metadata offset up to which new
+// partitions have been handled. It is encoded as a regular expression record of a group whose name
+// is empty. That group cannot exist, so other releases ignore the record.
 func markRecord(at kafka.Offset, millis int64) coordinator.Record {
 	return regexRecord("", "", resolvedRegex{version: int64(at), time: millis})
 }
@@ -235,7 +236,7 @@ func (g *consumerGroup) replayTombstone(key recordKey) {
 	case memberKind:
 		target, known := g.targets[name]
 		g.remove(name)
-		if known { // the target assignment has its own record
+		if known { // keep the target assignment: it has a record, and so a tombstone, of its own
 			g.targets[name] = target
 		}
 	case targetKind:
@@ -256,7 +257,7 @@ func (g *consumerGroup) loaded(m *Machine, tx *coordinator.Tx) bool {
 	}
 	if old := m.classics[g.id]; old != nil && len(old.members) > 0 {
 		m.logger.Info("log has both a classic and a consumer group, keeping the classic one", "group", g.id)
-		g.tombstones(tx) // otherwise these records would reappear after an upgrade
+		g.tombstones(tx) // otherwise these records would reappear if the classic group became a consumer group
 		return false
 	}
 	for _, tp := range g.indexOwners() {

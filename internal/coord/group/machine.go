@@ -59,7 +59,7 @@ type Machine struct {
 	logger *slog.Logger
 	loaded func() // called after the replay; may be nil
 	topics func() Topics
-	remind func([]share.Key) // see watchLetters; may be nil
+	remind func([]share.Key) // notifies leaders of pending dead letters; may be nil
 	// survey asks the partition leaders for a share group's backlogs, and passes them to
 	// Machine.help. It may be nil.
 	survey func(group string, shares []ShareView)
@@ -172,7 +172,7 @@ type anyGroup interface {
 	// removable reports whether the group can be removed once it has no offsets.
 	removable() bool
 	summary() summary
-	// view returns the group with its members, without offsets and history.
+	// view returns the group with its members, without offsets and past rebalances.
 	view(m *Machine, now time.Time) View
 	// tombstones removes a group without members from the log, and cancels its timers.
 	tombstones(tx *coordinator.Tx)

@@ -119,7 +119,9 @@ func (m *Machine) upgrade(tx *coordinator.Tx, old *classic, g *consumerGroup) {
 	delete(m.classics, old.id)
 	m.groups[g.id] = g
 	if len(g.members) > 0 {
-		if old.state == Stable { // otherwise partitions may be unassigned, and the missing hash makes the coordinator start a new epoch
+		// Only a stable group gets the topics' hash. Otherwise partitions may be unassigned, and
+		// the missing hash makes the coordinator start a new epoch.
+		if old.state == Stable {
 			g.hash = m.hashTopics(g).all
 		}
 		g.records(tx)

@@ -22,10 +22,10 @@ type committed struct {
 	topicID     kafka.TopicID
 	partition   int32
 	leaderEpoch kafka.LeaderEpoch // the epoch of the last consumed record; NoLeaderEpoch if unknown
-	place       kafka.Offset      // position in the log relative to other commits, see transactions.written
+	place       kafka.Offset      // orders this commit among the others in the log; see transactions.written
 	linked      bool              // copied from the source of a link, not committed by a client here
-	transacted  bool              // versions is set, or was for an earlier value
-	versions    *versions         // nil unless a transaction with a record.Decision committed this value
+	transacted  bool              // this value or an earlier one came from a transaction with a record.Decision
+	versions    *versions         // recent values, for backups; nil unless a transaction with a record.Decision committed this one
 }
 
 // groupOffsets are the committed offsets of a group, sorted by topic.
@@ -160,7 +160,7 @@ func (m *Machine) dropOffsets(tx *coordinator.Tx, group string, drop func(topic 
 	return len(removed)
 }
 
-// TopicDeleted removes the offsets and share states of a deleted topic.
+// TopicDeleted removes the offsets and share groups' states of a deleted topic.
 func (m *Machine) TopicDeleted(tx *coordinator.Tx, name string, id kafka.TopicID) {
 	m.dropTopics(tx, coordinator.TimerKey{Kind: "topic-deleted", A: name, B: id.String()},
 		func(o *groupOffsets) bool { return o.topic(name) != nil },

@@ -74,8 +74,8 @@ func offsetKey(group, topic string, partition int32) []byte {
 	return key.AppendTo(make([]byte, 0, 10+len(group)+len(topic)))
 }
 
-// linkedTag is the tagged field that stores committed.linked in an offset's record. Kafka counts
-// its own tags from 0, so they do not collide.
+// linkedTag is the tagged field of an offset's record that says that a link has copied the offset
+// (committed.linked). Kafka counts its own tags from 0, so they do not collide.
 const linkedTag = 10_000
 
 func offsetRecord(group, topic string, c *committed) coordinator.Record {
@@ -206,7 +206,9 @@ func (m *Machine) replayGroup(rec coordinator.Replayed) error {
 	}
 	g.subscribed = g.subscriptions()
 	m.classics[key.Group] = g
-	if m.consumer(key.Group) == nil { // only a consumer group migrates; any other was removed earlier
+	// A classic and a consumer group can both be in the log during a migration. A group of any
+	// other type was removed before this record.
+	if m.consumer(key.Group) == nil {
 		delete(m.groups, key.Group)
 	}
 	return nil

@@ -130,8 +130,9 @@ func (s *Service) metadataChanged(batch metadata.Batch) {
 	s.topicsChanged(&changed)
 }
 
-// loaded updates the groups of a new shard for changes of topics while they had no coordinator. The
-// barrier ensures that this node's metadata have every topic of the replayed offsets.
+// loaded updates the groups of a new shard for changes of topics while they had no coordinator. It
+// first catches up with the metadata, to ensure that this node's metadata have every topic of the
+// replayed offsets.
 func (s *Service) loaded(partition int32) {
 	s.running.Go(func(ctx context.Context) {
 		err := s.opts.Store.Barrier(ctx)
@@ -265,7 +266,8 @@ func (s *Service) bounds() *bounds {
 	return b
 }
 
-// answering queues an operation that returns its result at once, instead of keeping the promise.
+// answering queues an operation on a group's shard. The promise gets the result that op returns, so
+// op cannot leave it for a later operation to answer.
 func answering[R any](s *Service, group string, op func(m *Machine, tx *coordinator.Tx) (R, error)) *coordinator.Promise[R] {
 	return coordinator.DoFor(s.placement, group, func(m *Machine, tx *coordinator.Tx, p *coordinator.Promise[R]) {
 		v, err := op(m, tx)

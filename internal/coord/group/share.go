@@ -34,7 +34,7 @@ type ShareLimits struct {
 	MaxSize           int // the maximum number of members in a group
 	Hold              config.Hold
 	StartsAtEnd       bool // a partition without a state is read from its end
-	NewHolds          bool // a group that is created now holds retention by default
+	NewHolds          bool // by default, retention keeps the unfinished records of a group that is created now
 }
 
 func (s *Service) shareLimits(group string) ShareLimits {
@@ -54,8 +54,8 @@ type shareGroup struct {
 	hash                      int64 // hash of the subscribed topics in this epoch
 	states                    sharestore.Table
 
-	holdsByDefault bool    // see config.HoldIfNew
-	demands        Demands // from the last survey; not stored
+	holdsByDefault bool    // by default, retention keeps the group's unfinished records; see config.HoldIfNew
+	demands        Demands // the backlogs that the partition leaders last reported; not stored
 }
 
 // shareMember is a member of a share group. Its slices are immutable.
@@ -222,8 +222,8 @@ const (
 
 var shareKinds = protocolKinds{shareEpochKind, shareTargetEpochKind, [...]int16{shareAssignmentKind, shareTargetKind, shareMemberKind}, firstShareEpoch}
 
-// tagHolds is the number of an empty tagged field in the epoch's record. It is chosen far from
-// Kafka's tag numbers, to avoid collisions.
+// tagHolds is the number of an empty tagged field in the epoch's record that stores holdsByDefault.
+// It is chosen far from Kafka's tag numbers, to avoid collisions.
 const tagHolds = 10_000
 
 func (g *shareGroup) epochRecord() coordinator.Record {

@@ -169,7 +169,7 @@ func (m *Machine) advanceShare(tx *coordinator.Tx, g *shareGroup, mb *shareMembe
 func (m *Machine) retargetShare(tx *coordinator.Tx, g *shareGroup) {
 	topics, op := m.topics(), m.shareOp(tx)
 	in, limit := g.input(topics), op.RecordMaxBytes
-	op.Topics = topics // the same view, in which all topics of the input exist
+	op.Topics = topics // use the same view of the metadata, in which all topics of the input exist
 	for _, t := range in.Topics {
 		g.states.AddTopic(op, t.ID)
 	}

@@ -30,8 +30,8 @@ type Demand struct {
 	Locked    bool         // members hold other records
 }
 
-// backlog returns the number of waiting records, or 0 unless records were already waiting at the
-// earlier survey.
+// backlog returns the number of waiting records, or 0 unless records were already waiting in
+// earlier, the leader's previous answer.
 func (d Demand) backlog(earlier Demand) int64 {
 	if d.Ready > 0 && earlier.Ready > 0 || d.Next < min(d.End, earlier.End) {
 		return d.Ready + int64(d.End-d.Next)
@@ -42,7 +42,8 @@ func (d Demand) backlog(earlier Demand) int64 {
 // Demands has the Demand of each partition whose leader has responded.
 type Demands map[kafka.TopicPartition]Demand
 
-// watchDemands surveys a group's backlogs periodically, as long as some member could help another.
+// watchDemands periodically asks the partition leaders for a group's backlogs, as long as some
+// member could help another.
 func (m *Machine) watchDemands(tx *coordinator.Tx, g *shareGroup, every time.Duration) {
 	timer := coordinator.TimerKey{Kind: "demands", A: g.id}
 	if m.survey == nil || len(g.members) < 2 || tx.Scheduled(timer) {
@@ -141,7 +142,8 @@ func (mb *shareMember) resumeHelp(now time.Time) {
 	}
 }
 
-// withHelps returns the target with the partitions in which the member helps.
+// withHelps returns the member's target assignment plus the partitions in which it helps with a
+// backlog.
 func (mb *shareMember) withHelps(topics Topics) assign.Assignment {
 	maps.DeleteFunc(mb.helps, func(tp kafka.TopicPartition, _ time.Time) bool {
 		return mb.target.Has(tp.Topic, tp.Partition) || !mb.reads(topics, tp.Topic)

@@ -26,7 +26,7 @@ import (
 // state with the group's first fetch or reset.
 type ShareView = sharestore.View
 
-// Shares returns the store of the states of all share groups of the cluster.
+// Shares returns the store of the delivery states (share.State) of all share groups of the cluster.
 func (s *Service) Shares() *sharestore.Store { return s.shares }
 
 func (m *Machine) shareOp(tx *coordinator.Tx) sharestore.Op {
@@ -61,8 +61,8 @@ func (s *Service) WriteShares(ctx context.Context, group string, writes []shares
 	return answering(s, group, func(m *Machine, tx *coordinator.Tx) ([]int16, error) { return m.writeShares(tx, group, writes) }).Wait(ctx)
 }
 
-// watchLetters keeps reminding partition leaders of a group's pending dead letters, until there are
-// none.
+// watchLetters keeps reminding partition leaders to write a share group's pending dead letters,
+// until there are none.
 func (m *Machine) watchLetters(tx *coordinator.Tx, group string) {
 	timer := coordinator.TimerKey{Kind: "dead letters", A: group}
 	if m.remind == nil || tx.Scheduled(timer) {
@@ -82,7 +82,7 @@ func (s *Service) remind(keys []share.Key) {
 	s.running.Go(func(ctx context.Context) { s.shares.Remind(ctx, keys) })
 }
 
-// ShareCopy has a share group's states from another cluster.
+// ShareCopy has a share group's delivery states, one for each partition, from another cluster.
 type ShareCopy struct {
 	Group  string
 	States []CopiedShare // by topic
@@ -118,7 +118,8 @@ func (m *Machine) CopyShares(tx *coordinator.Tx, r *ShareCopy) (left NotCopied, 
 	return left, nil
 }
 
-// CopyShares queues a copy of states; see Machine.CopyShares.
+// CopyShares queues the storing of a share group's states from another cluster; see
+// Machine.CopyShares.
 func (s *Service) CopyShares(r *ShareCopy) *coordinator.Promise[NotCopied] {
 	if err := CheckShares(s.opts.Store.Image()); err != nil {
 		return coordinator.Failed[NotCopied](err)
@@ -126,7 +127,7 @@ func (s *Service) CopyShares(r *ShareCopy) *coordinator.Promise[NotCopied] {
 	return listing(s, r.Group, func(m *Machine, tx *coordinator.Tx) (NotCopied, error) { return m.CopyShares(tx, r) })
 }
 
-// holds reports whether retention by time waits for the group.
+// holds reports whether retention by time keeps records until the share group has finished them.
 func (g *shareGroup) holds(l ShareLimits) bool {
 	return l.Hold == config.HoldAlways || l.Hold == config.HoldIfNew && g.holdsByDefault
 }
@@ -238,8 +239,8 @@ type (
 	DeletedShareTopic = kmsg.DeleteShareGroupOffsetsResponseTopic
 )
 
-// AlterShareOffsets sets the starts of an empty share group, which it creates if necessary. A
-// negative offset removes the state of the partition.
+// AlterShareOffsets sets the start offsets of an empty share group, which it creates if necessary.
+// A negative offset removes the state of the partition.
 func (m *Machine) AlterShareOffsets(tx *coordinator.Tx, group string, asked []AlterShareTopic) (rows []AlteredShareTopic, err error) {
 	g, err := m.ensureShareGroup(tx, group)
 	if err != nil {

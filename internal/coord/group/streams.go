@@ -18,7 +18,8 @@ import (
 const (
 	// streamsType is the type and the protocol type of streams groups.
 	streamsType = "streams"
-	// stateNotReady is the state of a streams group whose topics are missing or do not fit.
+	// stateNotReady is the state of a streams group whose topics are missing or have partition
+	// counts that do not fit its topology.
 	stateNotReady = "NotReady"
 	// notReadyFilter is Kafka's name for that state in the filter of ListGroups.
 	notReadyFilter = "not_ready"

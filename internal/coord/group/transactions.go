@@ -50,7 +50,7 @@ func newTransactions() transactions {
 	return transactions{producers: make(map[kafka.ProducerID]*producer), pending: make(map[groupPartition]int)}
 }
 
-// next returns the place of the next offset.
+// next returns the position in the log's order (committed.place) for the next offset commit.
 func (t *transactions) next() kafka.Offset {
 	t.written++
 	return t.written
@@ -77,7 +77,8 @@ type TxnCommit struct {
 	Commit
 	Producer kafka.Producer
 	V2       bool // the producer has a new epoch in each transaction (KIP-890)
-	// check is the check that the transaction coordinator has confirmed; nil until then.
+	// check is set once the transaction coordinator has confirmed that the transaction may begin
+	// here.
 	check *TransactionCheck
 }
 
@@ -114,7 +115,7 @@ func (m *Machine) TxnCommit(tx *coordinator.Tx, r *TxnCommit) (TxnCommitted, err
 }
 
 // validateTxnCommit checks the member if the request names one. Otherwise the producer's epoch is
-// the only protection against zombies.
+// the only protection against a replaced instance of the application.
 func (m *Machine) validateTxnCommit(tx *coordinator.Tx, r *Commit) error {
 	if err := m.checkHasOffsets(r.Group); err != nil {
 		return err
@@ -292,11 +293,12 @@ func (s *Service) EndTransaction(partition int32, p kafka.Producer, end record.E
 	}
 }
 
-// A restore commits exactly the transactions of a cut (package publish), so it needs the offsets as
-// of that cut. Suppose that transaction 1 commits offset 100 and is in the cut, and transaction 2
-// commits 200 before the cut's offsets are collected. Saving 200 would skip records whose output
-// the restore aborts. So while the cluster writes cuts, an offset keeps its recent versions, each
-// with the record.Decision that identifies its transaction.
+// A restore commits exactly the transactions of a cut (backup.Cut), the set of transactions that
+// are completely in the bucket, so it needs the offsets as of that cut. Suppose that transaction 1
+// commits offset 100 and is in the cut, and transaction 2 commits 200 before the cut's offsets are
+// collected. Saving 200 would skip records whose output the restore aborts. So while the cluster
+// writes cuts, an offset keeps its recent versions, each with the record.Decision that identifies
+// its transaction.
 
 // versions are the recent values that transactions have committed for an offset.
 type versions struct {
@@ -315,7 +317,7 @@ type version struct {
 // of a cut (a consistent point for backups and standbys).
 const versionsKept = 15 * time.Second
 
-// succeed makes c the next version of an offset. have may be nil.
+// succeed makes c the next version of an offset, whose current value is have. have may be nil.
 func (c *committed) succeed(have *committed, by record.Decision, millis int64) {
 	v := &versions{}
 	if have != nil {
@@ -333,8 +335,9 @@ func (c *committed) succeed(have *committed, by record.Decision, millis int64) {
 	c.versions, c.transacted = v, true
 }
 
-// within returns the offset's value as of a cut with the transactions in set; nil if it had none
-// then. ok is false if that version was already dropped.
+// within returns the value that the offset would have if only the transactions in set (those of a
+// backup.Cut) were committed; nil if it would have none. ok is false if that version was already
+// dropped.
 func (c *committed) within(set record.Decisions) (value *committed, ok bool) {
 	if c.versions == nil {
 		return c, true
@@ -358,8 +361,9 @@ func (c *committed) view(topic string) OffsetView {
 	return o
 }
 
-// OffsetsWithin returns the values, as of a cut with the transactions in set, of all offsets that
-// transactions with a decision have committed. The views contain nothing else.
+// OffsetsWithin returns, for a backup, the values that transactional offsets would have if only the
+// transactions in set (those of a backup.Cut) were committed. The views have only offsets that a
+// transaction with a record.Decision has committed.
 func (m *Machine) OffsetsWithin(set record.Decisions) (all []View, err error) {
 	for _, id := range m.groupIDs() {
 		v := View{Group: id}

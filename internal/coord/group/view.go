@@ -35,7 +35,7 @@ type View struct {
 	Pending map[kafka.ProducerID][]string
 
 	revoked []string // the topics of the partitions that members must revoke
-	unfit   []string // the topics that WaitsFor[0] of a streams group may name
+	unfit   []string // the topology's topics, which WaitsFor[0] of a streams group may name
 }
 
 // MemberView is a member of a View.
@@ -59,8 +59,9 @@ type OffsetView struct {
 	Committed time.Time
 	Metadata  string // the text that the client committed with the offset
 	Linked    bool   // copied from the source of a link, not committed by a client here
-	// Decision identifies the transaction that committed the offset, or is zero. If it is set,
-	// Before is the last value committed without a decision; nil if there is none.
+	// Decision identifies the transaction that committed the offset, for backups. It is zero for
+	// other commits, and if backups do not need it. If it is set, Before is the last value
+	// committed without a Decision; nil if there is none.
 	Decision record.Decision
 	Before   *OffsetView
 }
@@ -77,8 +78,8 @@ func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
 	return v, true
 }
 
-// pendingOf returns View.Pending by group ID: for the group named by only, or for all if only is
-// nil.
+// pendingOf returns the partitions whose offsets are in open transactions (View.Pending), by group
+// ID: for the group named by only, or for all if only is nil.
 func (t *transactions) pendingOf(only *string) map[string]map[kafka.ProducerID][]string {
 	all := map[string]map[kafka.ProducerID][]string{}
 	for id, p := range t.producers {
@@ -311,7 +312,7 @@ func topicName(topics Topics, id kafka.TopicID) string {
 	return "a deleted topic (" + id.String() + ")"
 }
 
-// toRevoke precedes the partitions in a member's WaitsFor text.
+// toRevoke precedes the partitions in the text of View.WaitsFor for a member that must revoke them.
 const toRevoke = "to revoke "
 
 // KeepTopics removes from the view the topics for which keep returns false. If it removes any, it

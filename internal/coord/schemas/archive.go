@@ -52,30 +52,32 @@ func inherits(img *metadata.Image, m mark) bool {
 	return !standby && img.BucketDirectory() != img.ClusterID() && m.Heir != img.ClusterID()
 }
 
-// mark returns the view's current mark record. The view must be loaded.
+// mark returns the registry's own state that is stored under the key NOOP (see the type mark), as
+// this node has read it. The view must be loaded.
 func (s *Service) mark() mark {
 	defer View{s}.unlock()
 	return View{s}.lock().mark
 }
 
-// keeper is the state of the goroutine that saves and loads copies.
+// keeper is the state of the goroutine that saves copies of the registry in the bucket, and loads
+// them.
 type keeper struct {
 	*Service
 	at     place
-	saved  kafka.Offset // the end offset of the last copy that this node has saved for the place at
+	saved  kafka.Offset // the end offset of the last copy that this node has saved; valid for the topic and leader in at
 	copied string       // name of the last copy that this node has applied
 }
 
 const (
 	// keepPoll is the time between two checks of the bucket, and between attempts.
 	keepPoll = time.Second
-	// keepShare limits the time spent on copies: after each one, the keeper pauses keepShare times
-	// as long as it took, up to a minute.
+	// keepShare limits the time spent on copies of the registry: after each one, the keeper pauses
+	// keepShare times as long as it took, up to a minute.
 	keepShare = 10
 )
 
-// keep saves copies if this cluster is active, and loads them if it is a standby or has replaced
-// another cluster.
+// keep saves copies of the registry in the bucket if this cluster is active, and loads them if it
+// is a standby or has replaced another cluster.
 func (s *Service) keep(ctx context.Context) {
 	k := keeper{Service: s}
 	var warned clock.LogLimit[struct{}]
@@ -135,8 +137,8 @@ func (k *keeper) step(ctx context.Context) error {
 	return k.save(ctx)
 }
 
-// newest returns the name of the newest copy. Except on a standby, it fails while another cluster
-// may still save a newer one.
+// newest returns the name of the registry's newest copy in the bucket. Except on a standby, it
+// fails while another cluster may still save a newer one.
 func (k *keeper) newest(ctx context.Context, img *metadata.Image) (string, error) {
 	if k.opts.Archive == nil {
 		return "", nil
@@ -149,7 +151,8 @@ func (k *keeper) newest(ctx context.Context, img *metadata.Image) (string, error
 	return k.opts.Archive.Newest(ctx)
 }
 
-// entries returns records that reproduce the state, in no order, and without the mark.
+// entries returns records that reproduce the state, in no order, and without the record of the key
+// NOOP (see mark).
 func (s *state) entries() (all []entry) {
 	for context := range s.contexts {
 		all = append(all, contextEntry(context))
@@ -210,8 +213,8 @@ func (o *outcome) err() error {
 	return nil
 }
 
-// load applies the newest copy. It can be repeated, because clients can change nothing until it has
-// set mark.Heir.
+// load applies the registry's newest copy in the bucket. It can be repeated, because clients can
+// change nothing until it has set mark.Heir.
 func (k *keeper) load(ctx context.Context, img *metadata.Image) error {
 	follows := img.Follows() != ""
 	name, err := k.newest(ctx, img)
@@ -267,7 +270,7 @@ func (k *keeper) readCopy(ctx context.Context, name string) (*state, error) {
 	return s, nil
 }
 
-// stateOf returns the state in the records of a copy.
+// stateOf returns the state in the records of a saved copy of the registry.
 func stateOf(records []coordinator.Record) (*state, error) {
 	s := newState()
 	var d decoder
@@ -283,8 +286,8 @@ func stateOf(records []coordinator.Record) (*state, error) {
 	return s, nil
 }
 
-// Conflicts returns the number of versions in a copy that cannot be restored, because this registry
-// uses their IDs or version numbers for other schemas.
+// Conflicts returns the number of versions in a saved copy of a registry that cannot be restored,
+// because this registry uses their IDs or version numbers for other schemas.
 func (s *Service) Conflicts(ctx context.Context, records []coordinator.Record) (int, error) {
 	theirs, err := stateOf(records)
 	if err != nil {
@@ -317,7 +320,7 @@ func difference(ours []entry, theirs *state, replace bool) (entries []entry, con
 		case exists && bytes.Equal(own.record().Value, rec.Value):
 		case replace:
 			if entries = append(entries, e); exists && v != nil && (v.ID != own.version.ID || v.Text != own.version.Text) {
-				removals = append(removals, own.removal()) // the removal frees the schema's ID
+				removals = append(removals, own.removal()) // delete the old version first, which frees its ID
 			}
 		case v != nil && (exists && v.ID != own.version.ID || texts[v.idKey()] != "" && texts[v.idKey()] != v.Text):
 			conflicts++
@@ -342,7 +345,8 @@ func (e entry) id() int32 {
 	return e.version.ID
 }
 
-// inherit writes records of a copy, unless another leader has finished the inheritance meanwhile.
+// inherit writes records from a replaced cluster's copy of the registry, unless another leader has
+// finished loading that copy meanwhile.
 func (m *machine) inherit(tx *coordinator.Tx, cluster string, entries []entry) error {
 	if m.mark.Heir == cluster {
 		return errChanged

@@ -134,7 +134,7 @@ func (m Mode) check(scope string) error {
 	return nil
 }
 
-// scopes returns the places that can have settings for a subject or context, the most specific
+// scopes returns the scopes that can have settings for a subject or context, the most specific
 // first.
 func scopes(subject string) [3]string {
 	return [3]string{subject, Qualify(contextOf(subject), ""), everywhere}

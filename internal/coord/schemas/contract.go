@@ -22,7 +22,7 @@ type Metadata struct {
 // versionProperty holds the number of the version, if a client has asked for a certain one.
 const versionProperty = "confluent:version"
 
-// RuleSet has the rules of a schema, each list in the order in which they run.
+// RuleSet has the data contract rules of a schema, each list in the order in which they run.
 type RuleSet struct {
 	MigrationRules []Rule `json:"migrationRules,omitempty"`
 	DomainRules    []Rule `json:"domainRules,omitempty"`

@@ -20,7 +20,7 @@ type view struct {
 	state   *state // nil until the first load has ended
 	topic   kafka.TopicID
 	next    kafka.Offset
-	led     kafka.LeaderEpoch // see reader
+	led     kafka.LeaderEpoch // the leader epoch in which the state was read; see reader.led
 	changed chan struct{}     // closed and replaced at each change
 }
 
@@ -29,7 +29,7 @@ type view struct {
 type reader struct {
 	readRequest
 	state *state
-	shown bool      // state is shared with the view
+	shown bool      // requests already see state, through the view
 	heard time.Time // when the last response arrived
 	// led is the epoch of the leader that sent the last response. After an unclean election, the
 	// log of a later leader may lack records that the reader has applied.
@@ -111,7 +111,7 @@ func (s *Service) readPage(ctx context.Context, at place, r *reader) error {
 	return nil
 }
 
-// decode returns the entries of a page, and advances the reader.
+// decode returns the entries in a response of the leader, and advances the reader.
 func (r *reader) decode(p *page, skip func(error)) (entries []entry, err error) {
 	epoch, end := r.Epoch, r.From
 	for rest := p.Batches; ; {
@@ -195,7 +195,8 @@ func (v *view) reached(ctx context.Context, at place, end kafka.Offset) error {
 const (
 	// catchUpMax is how long a request waits for a leader and its records: longer than a failover.
 	catchUpMax = 8 * time.Second
-	// refreshMax is how long a read waits for new records if it can also be answered without them.
+	// refreshMax is how long a read waits to catch up with the leader if it can also be answered
+	// without them.
 	refreshMax = time.Second
 )
 
@@ -234,7 +235,7 @@ func (s *Service) refresh(ctx context.Context, limit time.Duration) error {
 //
 // A lease does not prove who leads. The controller may have moved the leadership away from a live
 // node that has not applied that change yet, for example because its disk is slow. That node would
-// report an old end of the log, so reachEnd also passes a metadata barrier.
+// report an old end of the log, so reachEnd also catches up with the metadata.
 func (s *Service) reachEnd(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

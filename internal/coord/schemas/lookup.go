@@ -13,7 +13,8 @@ import (
 
 // This file decides whether a subject already has the schema of a request.
 
-// layouts are hashes of a schema in several forms. A look-up compares them; see [schema.Identity].
+// layouts are hashes of a schema's text in several forms, such as canonical and normalized. The
+// search for an existing version compares them; see [schema.Identity].
 type layouts struct {
 	canonical, plain, normalized, indexes [md5.Size]byte
 	schema.Numbering

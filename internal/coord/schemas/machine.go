@@ -41,9 +41,9 @@ func (m *machine) Replay(rec coordinator.Replayed) error {
 	return nil
 }
 
-// Loaded writes the mark again if it is outdated or deleted, before compaction removes the records
-// that show the highest ID. Other registries delete versions without writing a mark, and
-// Confluent's deletes the mark when it starts.
+// Loaded writes the record with the highest IDs (see mark) again if it is outdated or deleted,
+// before compaction removes the records that show the highest ID. Other registries delete versions
+// without writing a mark, and Confluent's deletes the mark when it starts.
 func (m *machine) Loaded(tx *coordinator.Tx) {
 	kept, gone := m.mark, map[string]int32{}
 	for context, id := range m.highest {
@@ -59,7 +59,7 @@ func (m *machine) Loaded(tx *coordinator.Tx) {
 
 func (m *machine) Unloaded(error) {}
 
-// write appends records and applies them. Without a transaction, it only checks them.
+// write appends records and applies them. If tx is nil, it only checks them.
 func (m *machine) write(tx *coordinator.Tx, entries ...entry) error {
 	records, limit := make([]coordinator.Record, len(entries)), m.recordMax()
 	for i, e := range entries {
@@ -124,7 +124,7 @@ func (m *machine) register(tx *coordinator.Tx, p *proposal) (Version, error) {
 		entries = append(entries, contextEntry(context))
 	}
 	entries = append(entries, versionEntry(v))
-	for _, old := range m.subjects[v.Subject] { // the new version takes the place of a deleted one
+	for _, old := range m.subjects[v.Subject] { // remove soft-deleted earlier versions with the same ID, as the new one replaces them
 		if old.Deleted && old.ID == v.ID && old.Version < v.Version && len(m.referrers[old.key()]) == 0 {
 			entries = append(entries, versionEntry(*old).removal())
 		}
@@ -154,7 +154,7 @@ func (m *machine) idFor(p *proposal) (int32, error) {
 		}
 		return p.id, nil
 	}
-	// The hash omits the type, and MD5 has collisions.
+	// Equal GUIDs do not prove equal schemas: the hash omits the type, and MD5 has collisions.
 	if len(uses) > 0 && uses[0].md5 == "" && !uses[0].equal(p.schema) {
 		return 0, InvalidSchema.With("Another schema has the same GUID, %s; change the text, "+
 			"for example its documentation.", p.schema.GUID)
@@ -301,8 +301,8 @@ func (m *machine) delete(tx *coordinator.Tx, subject string, d Deletion) (number
 	return numbers, m.write(tx, versionEntry(deleted))
 }
 
-// purge returns the records that delete versions permanently. It first saves the highest ID in the
-// mark, because compaction removes all traces of the versions.
+// purge returns the records that delete versions permanently. It first saves the highest ID in a
+// record of its own (see mark), because compaction removes all traces of the versions.
 func (m *machine) purge(subject string, versions []*Version) (entries []entry) {
 	if context, kept := contextOf(subject), m.mark; kept.Highest[context] < m.highest[context] {
 		kept.Highest = union(kept.Highest, map[string]int32{context: m.highest[context]})

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// foreignRoom is the number of IDs that a merge leaves free for the other registry, which may
-	// still be in use. If its highest ID is 700, this registry continues at 100,701, so that new
-	// schemas on the two sides do not get the same ID.
+	// foreignRoom is the number of IDs that a merge of another registry's schemas leaves free for
+	// that registry, which may still be in use. If its highest ID is 700, this registry continues
+	// at 100,701, so that new schemas on the two sides do not get the same ID.
 	foreignRoom = 100_000
 	// mergeBytes is the size at which a merge ends one change and continues with the next.
 	mergeBytes = 256 << 10
@@ -89,7 +89,7 @@ type Merger struct {
 	change merge
 }
 
-// merge is a change with records of another registry.
+// merge is a change that adds records of another registry to this one.
 type merge struct {
 	Records []coordinator.Record `json:"records"`
 	// Highest has an ID for each context. This registry assigns only higher ones from now on.
@@ -246,7 +246,7 @@ func (s *state) conflict(v *Version, ownSubject bool) string {
 }
 
 func (m *Merger) planConfigs(ours, theirs *state, follow bool) {
-	shared := map[string]bool{} // scopes whose configuration holds for a subject of this registry
+	shared := map[string]bool{} // scopes whose configuration applies to a subject that was registered here
 	for subject := range ours.subjects {
 		if ours.hasOwn(subject, theirs) {
 			shared[subject], shared[Qualify(contextOf(subject), "")], shared[everywhere] = true, true, true

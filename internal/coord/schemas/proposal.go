@@ -49,7 +49,7 @@ type proposal struct {
 	asked   Request       // the request, with its references' versions resolved and the text to be stored
 	given   []Reference   // the references of asked before they were normalized
 	parsed  schema.Schema // nil if the text cannot be parsed; see unparsed.go
-	sent    *layouts      // the layouts of the request's original text, if spell has rewritten it
+	sent    *layouts      // the hashes of the request's original text, if spell has rewritten it
 	invalid error         // why only an import may store the schema
 	broken  error         // why only a verbatim import may store the schema
 	schema  *Schema       // with the inherited metadata and rules
@@ -59,7 +59,7 @@ type proposal struct {
 	renumbered int32 // a version that differs only in its Protobuf message indexes, or 0
 }
 
-// propose parses a request. The caller must hold a slot of Service.parsing.
+// propose parses a request into a proposal. The caller must hold a slot of Service.parsing.
 func (v View) propose(subject string, r Request) (*proposal, error) {
 	p := &proposal{subject: subject, asked: r, id: noID}
 	source, err := v.gather(p)

@@ -25,7 +25,9 @@ func (s *Service) ByID(ctx context.Context, id int32, subject string, prefer fun
 		if err := s.CatchUp(ctx); err != nil {
 			return Version{}, err
 		}
-	case guessed: // without a leader, keep the guess: only the creation of a first context could make it wrong
+	case guessed:
+		// The context of v was only guessed. Catch up briefly, but without a leader keep the guess:
+		// only the creation of a first context could make it wrong.
 		_ = s.refresh(ctx, refreshMax)
 	default:
 		return v, nil
@@ -36,7 +38,8 @@ func (s *Service) ByID(ctx context.Context, id int32, subject string, prefer fun
 	return Version{}, SchemaNotFound.With("Schema %d not found", id)
 }
 
-// isUse reports whether the subject, if the client has named one, has the ID in the context of v.
+// isUse reports whether the subject has a version with the ID in the context of v. It is also true
+// if the client has named no subject.
 func (s *state) isUse(id int32, subject string, v *Version) bool {
 	if _, name := Split(subject); name == "" || subject == v.Subject {
 		return true

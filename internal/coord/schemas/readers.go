@@ -46,7 +46,7 @@ func (s *state) named(id serde.ID, subject string, prefer func(string) bool) *Ve
 	return s.byID(int32(id.Number), subject, prefer)
 }
 
-// Visible reports whether the caller may see the schema with an ID: whether the function sees
+// Visible reports whether the client may see the schema with an ID: whether the function sees
 // accepts any subject that has the schema. subject is the subject of the key or value in which the
 // ID was found. sees must not block.
 func (s *Service) Visible(ctx context.Context, subject string, id serde.ID, sees func(string) bool) (bool, error) {

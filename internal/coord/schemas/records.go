@@ -54,9 +54,10 @@ func (k key) bytes() []byte {
 type mark struct {
 	// Highest has the highest ID of contexts in which versions were deleted permanently.
 	Highest map[string]int32 `json:"highestIds,omitempty"`
-	// Floor is the highest ID that the cluster replaced by this one may have assigned.
+	// Floor is the highest ID that a lost cluster, which this one has replaced, may have assigned.
 	Floor int32 `json:"idFloor,omitempty"`
-	// Saved is an ID up to which all schemas are saved in the bucket; see idRoom.
+	// Saved is an ID up to which all schemas are saved in the bucket; it limits the IDs that may be
+	// assigned (see idRoom).
 	Saved int32 `json:"idSaved,omitempty"`
 	// Copies means that this cluster is a standby, and the schemas are copies of the active
 	// cluster's.

@@ -84,14 +84,15 @@ func (d *decoder) anyVersion(k key, value []byte) (*Version, error) {
 		Metadata: v.Metadata.merge(nil), RuleSet: v.RuleSet.merge(nil),
 	}
 	s.setText(append(d.text[:0], v.Text...))
-	// Confluent stores the hash if it has encrypted the metadata afterwards.
+	// Confluent's registry stores the schema's hash if it has encrypted the metadata after hashing.
+	// That hash is then the GUID.
 	if sum, err := base64.StdEncoding.DecodeString(v.MD5); err == nil && len(sum) == len(s.GUID) {
 		s.GUID = GUID(sum)
 	}
 	return &Version{Subject: k.Subject, Version: k.Version, ID: *v.ID, Deleted: v.Deleted, Schema: s}, nil
 }
 
-// setText completes a schema. It may append to text.
+// setText sets the schema's text and the GUID that is derived from it. It may append to text.
 func (s *Schema) setText(text []byte) {
 	s.shared = unique.Make(string(text))
 	s.Text, s.GUID = s.shared.Value(), s.guid(text)
@@ -146,7 +147,7 @@ func (s *scanner) need(literal string) bool {
 	return !s.failed
 }
 
-// int reads the literal before, and then a number of up to nine digits.
+// int reads the text given as before, and then a number of up to nine digits.
 func (s *scanner) int(before string) (n int32) {
 	s.need(before)
 	digits := 0
@@ -157,8 +158,8 @@ func (s *scanner) int(before string) (n int32) {
 	return n
 }
 
-// string reads the literal before, and then a string with only short escapes. The result is valid
-// until the next call.
+// string reads the text given as before, and then a string with only short escapes. The result is
+// valid until the next call.
 func (s *scanner) string(before string) []byte {
 	if !s.need(before) || !s.need(`"`) {
 		return nil

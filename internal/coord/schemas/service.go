@@ -50,11 +50,11 @@ type Service struct {
 	// Set by Start.
 	runtime *coordinator.Runtime[*machine]
 	parsing chans.Semaphore   // has an element for each request that parses or compares schemas
-	paused  atomic.Int32      // requests that have given way; see giveWay
+	paused  atomic.Int32      // requests that have given up their slot in parsing for a while; see giveWay
 	locks   []chans.Semaphore // by the hash of a subject: held while a registration is checked
 
 	view    view
-	members sync.Map // subject → *members; see Belongs
+	members sync.Map // subject → *members, the IDs of its versions; see Belongs
 
 	registered, incompatible, skipped, saveFailures atomic.Int64
 }

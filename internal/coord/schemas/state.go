@@ -21,7 +21,7 @@ type state struct {
 	contexts map[string]bool  // all contexts except the default context
 	highest  map[string]int32 // the highest ID ever seen in each context
 	mark     mark
-	unmarked bool // the last record of the mark is a tombstone, which Confluent's registry writes
+	unmarked bool // the record that held mark was deleted, as Confluent's registry does at its start
 
 	others    map[string]*coordinator.Record // records of other types, by key
 	spellings map[key][]string               // other encodings of a key under which the log holds a value

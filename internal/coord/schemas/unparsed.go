@@ -22,8 +22,9 @@ var token = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(?s)//[^\r\n]*|/\*.*?\*/|("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|\w+|\S)`)
 })
 
-// layoutsOfText returns the layouts of a text that cannot be parsed. White space and comments do
-// not count: Confluent's registry stores a text without them, and producers send their own.
+// layoutsOfText returns the hashes by which a look-up finds a text that cannot be parsed. White
+// space and comments do not count: Confluent's registry stores a text without them, and producers
+// send their own.
 func layoutsOfText(text string) *layouts {
 	h := md5.New()
 	for rest := text; ; {
@@ -40,7 +41,7 @@ func layoutsOfText(text string) *layouts {
 	return &layouts{canonical: sum, plain: sum, normalized: sum}
 }
 
-// layouts returns the layouts of the proposed text.
+// layouts returns the hashes of the proposed text that a look-up compares.
 func (p *proposal) layouts() *layouts {
 	if p.parsed == nil {
 		return layoutsOfText(p.asked.Text)

@@ -117,7 +117,7 @@ func topicsOf(img *metadata.Image, subjects []string, records map[string]bool) (
 		return slices.ContainsFunc(subjects, func(subject string) bool { return usesSubject(topic, subject, records) })
 	}
 	sources := map[kafka.TopicID]bool{}
-	for deleted := range img.DroppedTiers() { // a deleted topic stays known for as long as a fork has its records
+	for deleted := range img.DroppedTiers() { // sources of forks; a deleted topic stays listed for as long as a fork has its records
 		sources[deleted.Topic] = uses(deleted.Name)
 	}
 	for topic := range img.Topics() {

@@ -28,7 +28,7 @@ type Version struct {
 	*Schema
 }
 
-// Schema is the content that an ID stands for. It never changes.
+// Schema is the content that a schema ID stands for. It never changes.
 type Schema struct {
 	GUID       GUID
 	Type       schema.Type
@@ -37,9 +37,9 @@ type Schema struct {
 	Metadata   *Metadata
 	RuleSet    *RuleSet
 
-	shared  unique.Handle[string]   // interns Text, so that the leader's two states share one copy
+	shared  unique.Handle[string]   // interns Text, so that the machine and the view on the leader share one copy
 	md5     string                  // the field md5 of a record that Confluent's registry wrote
-	layouts atomic.Pointer[layouts] // computed when a look-up first needs them
+	layouts atomic.Pointer[layouts] // hashes of the text; computed when a look-up first needs them
 }
 
 // Reference names the version that a schema imports. A subject without a context is in the context

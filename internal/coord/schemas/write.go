@@ -18,7 +18,7 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// change is a request to the leader. Exactly one field after Scope is set.
+// change is a request to the leader of _schemas. Exactly one field after Scope is set.
 type change struct {
 	Scope         string      `json:"scope"` // a subject or a context
 	Register      *Request    `json:"register,omitempty"`
@@ -221,7 +221,7 @@ func (s *Service) writable(ctx context.Context, dryRun bool) (place, error) {
 		return place{}, NotPermitted.With("This cluster only follows another one: change the schemas there, " +
 			"or promote this cluster with `chronik region promote`.")
 	case placeOf(img).topic.IsZero() && img.BucketDirectory() != img.ClusterID():
-		return place{}, errInheriting // the keeper will create the topic, unless the restore brings one
+		return place{}, errInheriting // keeper.load will create the topic, unless the restore brings one
 	case placeOf(img).topic.IsZero():
 		if err := s.createTopic(ctx, dryRun); err != nil || dryRun {
 			return place{}, err
@@ -255,7 +255,7 @@ func (s *Service) createTopic(ctx context.Context, validateOnly bool) error {
 	return StoreFailed.With("The topic _schemas cannot be created: %v", err)
 }
 
-// lead makes a change on the leader.
+// lead carries out a change on this node, which must lead _schemas.
 func (s *Service) lead(ctx context.Context, c *change) *outcome {
 	if !s.leads(s.place()) {
 		return failed(errors.New("the leader of _schemas has changed"), false)
@@ -266,7 +266,7 @@ func (s *Service) lead(ctx context.Context, c *change) *outcome {
 	return s.do(ctx, func(m *machine, tx *coordinator.Tx, out *outcome) error { return s.apply(m, tx, c, out) })
 }
 
-// apply runs any change but a registration. Without a transaction, it only checks the change.
+// apply runs any change but a registration. If tx is nil, it only checks the change.
 func (s *Service) apply(m *machine, tx *coordinator.Tx, c *change, out *outcome) (err error) {
 	switch {
 	case c.Delete != nil:
@@ -366,14 +366,15 @@ func (s *Service) submit(ctx context.Context, op func(*machine, *coordinator.Tx,
 }
 
 // DryRun returns a Writer that returns the same errors as the service, and changes nothing. It runs
-// the leader's machine on this node's view, without a transaction.
+// the leader's machine on this node's view, without writing records.
 //
 // With step, it skips the checks against the registry's content. That is for a step of a plan,
 // which may depend on earlier steps that the dry run has not carried out.
 func (s *Service) DryRun(step bool) Writer { return Writer{s: s, dryRun: true, step: step} }
 
 // check returns an error if the registry accepts no changes, and otherwise the error of op. For a
-// step, it only checks the sizes of the given entries instead of running op.
+// step of a plan (see Service.DryRun), it only checks the sizes of the given entries instead of
+// running op.
 func (w Writer) check(ctx context.Context, op func(*machine) error, step ...entry) error {
 	s := w.s
 	return s.Read(ctx, func(v View) error {

@@ -19,7 +19,7 @@ import (
 type excerpt struct {
 	offsets
 	batches   []batch
-	inspected []offsets // the ranges that records describes completely
+	inspected []offsets // the ranges for which the field records lists every record
 	records   []inspection
 	removed   []offsets // the offsets that the log no longer has, if scanner.findRemoved is set
 
@@ -111,8 +111,8 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 	return nil
 }
 
-// found is called for a range r that the log has. It notes the offsets from present up to r as
-// removed, and returns the next value of present.
+// found is called for a range r that the log has; present is the end of the previous such range. It
+// notes the offsets from present up to r as removed, and returns the next value of present.
 func (s *scanner) found(e *excerpt, present kafka.Offset, r offsets) kafka.Offset {
 	if s.findRemoved && present < r.first {
 		e.removed = append(e.removed, offsets{present, r.first})

@@ -15,7 +15,8 @@ const (
 	// loadWait is how long a fetch waits for share states and tiered records to load, even beyond
 	// its MaxWait.
 	loadWait = time.Second
-	// confirmInterval is the longest time that a window in use goes without a write; see prepare.
+	// confirmInterval is the longest time that a share partition in use goes without a write of its
+	// state, by which it learns of a reset; see prepare.
 	confirmInterval = 30 * time.Second
 )
 
@@ -36,11 +37,12 @@ type fetch struct {
 	moved   bool // the client must look for another leader
 
 	since      time.Time // the time of the request, or of the event that ended its wait
-	confirming bool      // records wait for a write; see confirmedFor
-	// yielding is set once a partition waits for a confirming write. The later partitions of the
-	// round then deliver nothing either. Otherwise the partition that a slow member has just
-	// acknowledged would always be the only one with a recent write, and the others would starve.
-	// They still read, and request their own writes, so that one commit serves all.
+	confirming bool      // records wait for a write that proves this node's leadership; see confirmedFor
+	// yielding is set once a partition waits for a write that proves this node's leadership (see
+	// confirmedFor). The later partitions of the round then deliver nothing either. Otherwise the
+	// partition that a slow member has just acknowledged would always be the only one with a recent
+	// write, and the others would starve. They still read, and request their own writes, so that
+	// one commit serves all.
 	yielding bool
 	cramped  bool // a batch did not fit; only a response's first batch may exceed MaxBytes
 }
@@ -97,7 +99,7 @@ func (f *fetch) await(ctx context.Context, began time.Time) {
 		}
 		f.round(ctx, waited >= wait)
 		left := wait - waited
-		if left <= 0 && f.confirming { // the next fetch would need another write
+		if left <= 0 && f.confirming { // wait for the write even beyond MaxWait, or the next fetch would need another one
 			left = acknowledgeTimeout - clock.Now().Sub(f.since)
 		} else if left <= 0 && f.loading {
 			left = loadWait - waited
@@ -182,9 +184,10 @@ func (f *fetch) each(visit func(*partition) error) {
 
 // prepare opens an entry's partition, and reports whether it can deliver.
 //
-// A window learns of a reset, a deletion or a copied state only when a write is refused, and a
-// leftover session can keep the outdated window in memory. So a member that is new to a window
-// waits for one write, and an idle window writes every confirmInterval.
+// A share partition's state in memory (the window) learns of a reset, a deletion or a copied state
+// only when a write is refused, and a leftover session can keep the outdated window in memory. So a
+// member that is new to a window waits for one write, and an idle window writes every
+// confirmInterval.
 func (f *fetch) prepare(e *entry) (ready bool, err error) {
 	if err := f.request.Check(e.id); err != nil {
 		if f.refused++; e.partition != nil {
@@ -302,7 +305,7 @@ func (p *partition) noteRead(stalled bool, since time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch now := p.mu.window.now; {
-	case !stalled && p.needsWriteLocked(since): // the fetch has not tried yet
+	case !stalled && p.needsWriteLocked(since): // the fetch waits for a write, and has not tried to read yet
 	case !stalled:
 		p.mu.stalled, p.mu.unreadable = time.Time{}, false
 	case p.mu.stalled.IsZero():

@@ -27,7 +27,8 @@ import (
 // LossesKept is how long a node reports a loss.
 const LossesKept = time.Hour
 
-// Loss counts the offsets of a share partition that were deleted before they were finished.
+// Loss counts the offsets of a share partition that were deleted before the group had finished
+// them.
 type Loss struct {
 	Key
 	Offsets     int64
@@ -36,7 +37,8 @@ type Loss struct {
 	ahead int64 // how many of Offsets the group has not reached yet
 }
 
-// trim drops the offsets below the log start from a loaded window.
+// trim drops the offsets below the log start from the partition's state, if that is loaded, and
+// reports unfinished ones as a Loss.
 func (p *partition) trim() {
 	bounds, err := p.log.Snapshot(p.epoch)
 	if err != nil {
@@ -52,8 +54,8 @@ func (p *partition) holds(rules *config.ShareGroups) bool {
 	return rules.Hold == config.HoldAlways || rules.Hold == config.HoldIfNew && p.holdsByDefault != nil && *p.holdsByDefault
 }
 
-// askHolds asks the coordinator, so that holds has a definite answer. The answer depends on the
-// group's age, which only the coordinator knows.
+// askHolds asks the coordinator whether compaction waits for the group, so that holds has a
+// definite answer. The answer depends on the group's age, which only the coordinator knows.
 func (p *partition) askHolds(ctx context.Context, rules *config.ShareGroups) error {
 	if rules.Hold != config.HoldIfNew || p.holdsByDefault != nil {
 		return nil
@@ -65,8 +67,8 @@ func (p *partition) askHolds(ctx context.Context, rules *config.ShareGroups) err
 	return err
 }
 
-// noteLoss reports offsets that the window has counted as dead. The argument where goes into the
-// log message.
+// noteLoss reports unfinished offsets that were deleted, and that State.Dead already counts. The
+// argument where goes into the log message.
 func (p *partition) noteLoss(removed int64, where string, offset kafka.Offset) {
 	if removed > 0 {
 		p.service.report(p.key, p.log, func(ahead int64) (int64, int64) { return removed - ahead, max(0, ahead-removed) }, where, offset)

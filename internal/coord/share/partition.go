@@ -20,7 +20,8 @@ type partition struct {
 	// reading serializes fetches, because concurrent ones would all read the same records.
 	// Acknowledgements do not wait for it.
 	reading clock.Slot
-	// holdsByDefault is nil until askHolds needs it. It is guarded by reading.
+	// holdsByDefault says whether retention keeps the group's unfinished records if its settings
+	// leave that open. It is nil until askHolds needs it. It is guarded by reading.
 	holdsByDefault *bool
 
 	mu struct {
@@ -32,12 +33,13 @@ type partition struct {
 		full    bool              // the window had no room after the last change
 		// written is closed after the next write; nil unless someone waits for it.
 		written chan struct{}
-		// confirming is the highest version of the window for whose commit a fetch waits.
+		// confirming is the highest version of the state (window.version) that must be committed
+		// before a waiting fetch may deliver.
 		confirming  uint64
 		confirmed   time.Time // when the last committed load or write was sent
 		sentVersion uint64
 		sent        time.Time // when sentVersion was first sent
-		configured  int64     // see Options.ConfigVersion
+		configured  int64     // the Options.ConfigVersion of the settings that window has
 		timer       clock.Timer
 		timerAt     time.Time // zero unless the timer is set
 		fetched     time.Time // when the partition was last fetched
@@ -203,8 +205,8 @@ func (p *partition) needsWriteLocked(at time.Time) bool {
 	return at.Sub(p.mu.confirmed) >= confirmedFor && w.survey().wanted < len(w.spans)
 }
 
-// awaitsWriteLocked reports whether the fetch must wait for a write. If so, it requests one, whose
-// commit wakes the fetch.
+// awaitsWriteLocked reports whether the fetch must wait for a write of the state, which proves that
+// this node still leads (see confirmedFor). If so, it requests one, whose commit wakes the fetch.
 func (f *fetch) awaitsWriteLocked(p *partition) bool {
 	if !p.needsWriteLocked(f.since) {
 		return false

@@ -32,7 +32,7 @@ func refusal(err error) error {
 	return nil
 }
 
-// load gets the window from the coordinator.
+// load gets the share partition's state from the coordinator.
 func (p *partition) load(ctx context.Context) {
 	s := p.service
 	for failures := 0; p.check() == nil; failures++ {
@@ -63,7 +63,7 @@ func (p *partition) tryLoad(ctx context.Context) error {
 	sent := o.Clock.Now()
 	loaded, err := o.Store.Load(ctx, request)
 	if err == nil && loaded.ID == 0 {
-		if p.service.dropUnused(p, true); p.check() != nil { // only a member's fetch creates a state
+		if p.service.dropUnused(p, true); p.check() != nil { // without sessions, drop the partition: only a member's fetch creates a state
 			return nil
 		}
 		if request.Initial, err = p.initialOffset(ctx); err == nil {
@@ -112,7 +112,7 @@ func (p *partition) initialOffset(ctx context.Context) (kafka.Offset, error) {
 	return offset, err
 }
 
-// writeSpans bounds the size of one call of Store.Write.
+// writeSpans bounds the size of one call of Store.Write, in ranges of unfinished offsets (spans).
 const writeSpans = 50_000
 
 // store starts to write the changes of partitions of one group. A partition has at most one write
@@ -202,7 +202,7 @@ func (p *partition) written(version uint64, err error) {
 	})
 }
 
-// awaitStored waits until a version of the window is committed.
+// awaitStored waits until a version of the share partition's state (window.version) is committed.
 func (p *partition) awaitStored(ctx context.Context, version uint64) error {
 	for {
 		p.mu.Lock()
@@ -236,8 +236,8 @@ func (p *partition) writeLetters(ctx context.Context) {
 			runs, version, topic = w.archiving(), w.version, w.rules.DeadLetterTopic
 			p.mu.lettering = len(runs) > 0
 		})
-		// Store the cause first. Otherwise the next leader could deliver a record that already has
-		// a dead letter.
+		// First store that the group has given up on these records. Otherwise the next leader could
+		// deliver a record that already has a dead letter.
 		if len(runs) == 0 || p.awaitStored(ctx, version) != nil {
 			return
 		}
@@ -250,7 +250,7 @@ func (p *partition) writeLetters(ctx context.Context) {
 		p.update(func(w *window) {
 			w.lettersWritten(runs, end)
 			if p.mu.letterErr = err; err != nil && failures%quietFailures == quietFailures-1 {
-				w.version++ // only a write finds out that the group was deleted or reset
+				w.version++ // force a write of the state, the only way to learn that the group was deleted or reset
 			}
 		})
 		if err == nil {

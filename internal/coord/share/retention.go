@@ -18,13 +18,14 @@ import (
 )
 
 const (
-	// startsTimeout limits how long a coordinator can delay retention. After a failure it is not
-	// asked again for startsPause; otherwise every partition would wait for the timeout.
+	// startsTimeout limits how long retention waits for a coordinator to report its share groups'
+	// start offsets. After a failure it is not asked again for startsPause; otherwise every
+	// partition would wait for the timeout.
 	startsTimeout, startsPause = time.Second, 3 * time.Second
 	// scanInterval is the longest time between two scans for deleted records.
 	scanInterval = 5 * time.Second
-	// A hold is no longer reported once retention has not tried to delete its records for two
-	// checks plus askedSlack, for example because retention.ms was raised.
+	// A [Hold] is no longer reported once retention has not tried to delete its records for two
+	// retention check intervals plus askedSlack, for example because retention.ms was raised.
 	askedSlack = time.Minute
 )
 
@@ -34,9 +35,10 @@ type Progress struct {
 	Start kafka.Offset `json:"start"`
 	// Started is false, and Start 0, until the group's first fetch chooses a start.
 	Started bool `json:"started,omitempty"`
-	Holds   bool `json:"holds,omitempty"` // see config.HoldKey
+	Holds   bool `json:"holds,omitempty"` // retention keeps the group's unfinished records; see config.HoldKey
 	Read    bool `json:"read,omitempty"`  // a member subscribes to the topic
-	// State is the encoded State of a started group that does not hold retention.
+	// State is the encoded State, from which deleted records are counted. It is set only if Started
+	// is true and Holds is false.
 	State []byte `json:"state,omitempty"`
 }
 
@@ -186,7 +188,7 @@ func (r *Retention) Run(ctx context.Context) {
 	interval := r.o.Config.Load().RetentionCheckInterval
 	for clock.Sleep(ctx, r.o.Clock, max(time.Second, min(interval, scanInterval))) {
 		counted = r.scan(ctx, counted)
-		for _, h := range r.Unread() { // the next check of retention may be minutes away
+		for _, h := range r.Unread() { // check the holds again now, since the next check of retention may be minutes away
 			wanted := r.o.Clock.Now().Sub(h.asked)-askedSlack-interval < interval
 			if l := r.ledLog(h.Partition); l != nil && l.LogStart() < h.end && wanted {
 				r.held(ctx, h.Partition, h.end, h.asked)

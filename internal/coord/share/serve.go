@@ -113,8 +113,9 @@ func (s *Service) Serve(ctx context.Context, r *Request) (*Response, error) {
 	return response, nil
 }
 
-// acknowledgeTimeout is longer than a change of the coordinator, and shorter than the time after
-// which clients close the connection, which would release all their records.
+// acknowledgeTimeout limits the wait for the commit of acknowledgements. It is longer than a
+// failover of the coordinator, and shorter than the time after which clients close the connection,
+// which would release all their records.
 const acknowledgeTimeout = 5 * time.Second
 
 func (s *Service) acknowledge(ctx context.Context, r *Request, m *member, response *Response) {
@@ -168,7 +169,8 @@ func (s *Service) acknowledged(r *Request, request PartitionRequest) (*partition
 			return nil, err
 		}
 	}
-	// A renewal writes nothing, so only the lease shows that no other node leads.
+	// Renewing locks writes nothing that the coordinator could refuse, so only this node's lease
+	// shows that no other node leads the partition.
 	if _, _, err := s.leaderLog(request.ID); err != nil {
 		return nil, err
 	}

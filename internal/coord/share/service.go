@@ -64,7 +64,7 @@ type Service struct {
 		sync.Mutex
 		queues   map[string]*queue // by group
 		sessions int
-		entries  int // the number of entries in all sessions
+		entries  int // the number of partitions in all sessions
 		losses   map[Key]Loss
 	}
 }
@@ -146,7 +146,7 @@ func (s *Service) open(key Key) (*partition, error) {
 // Resume loads a share partition that this node leads, and keeps it until its deleted records are
 // counted and its dead letters are written. It does not block.
 func (s *Service) Resume(key Key) {
-	if p, err := s.open(key); err == nil { // otherwise another node leads, and gets the next reminder
+	if p, err := s.open(key); err == nil { // otherwise another node leads, and will be asked to resume the partition
 		p.trim()
 	}
 }
@@ -219,8 +219,8 @@ func OnNode(o NodeOptions) (*Service, *Retention) {
 }
 
 // barrier is a metadata barrier that also fails during a restore. A restore creates the topics
-// before it copies the groups' states, so a queue that loaded its state in between would start
-// over.
+// before it copies the groups' states, so a share group that loaded its state in between would
+// start over.
 func (o *NodeOptions) barrier(ctx context.Context) error {
 	err := o.Metadata.Barrier(ctx)
 	if err == nil && o.Metadata.Image().Restores() {

@@ -11,7 +11,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// The epochs that open and close a session.
+// The share session epochs with which a request opens and closes a session.
 const (
 	InitialEpoch = 0
 	FinalEpoch   = -1
@@ -38,7 +38,8 @@ type session struct {
 type entry struct {
 	id        kafka.TopicPartition
 	partition *partition // nil until it is opened
-	// confirmation is the version of the window that must be stored before a delivery.
+	// confirmation is the version of the share partition's state (window.version) that must be
+	// stored before this member gets records.
 	confirmation uint64
 	// reported is set if the last response that named the partition had no error.
 	reported bool
@@ -118,7 +119,7 @@ func (s *Service) closeSession(closed *session) {
 
 	for _, p := range partitions {
 		if p.check() == nil {
-			_ = p.change(func(w *window) { w.releaseAll(closed.member) }) // without a window, there are no locks to release
+			_ = p.change(func(w *window) { w.releaseAll(closed.member) }) // it fails only if no state is loaded, so there are no locks to release
 		}
 		s.dropIfUnused(p)
 	}

@@ -33,7 +33,7 @@ const (
 	InvalidTime  Cause = 5 // the not-before header has an invalid time
 )
 
-// Run is a range of unfinished offsets with the same history.
+// Run is a range of unfinished offsets with the same delivery count, delay and cause.
 type Run struct {
 	First, End kafka.Offset
 	// NotBefore is the time before which none of the records is delivered, in milliseconds since
@@ -172,7 +172,8 @@ type Load struct {
 	// LeaderEpoch is stored with the state. A lower one is refused from then on.
 	LeaderEpoch kafka.LeaderEpoch
 	// Attempt increases with each load in a process, and so within a leader epoch. A delayed load
-	// with a lower Attempt is refused, because it would fence the retry that replaced it.
+	// with a lower Attempt is refused, because it would invalidate the ID that its retry has
+	// received.
 	Attempt uint64
 	// Initial is the start offset for a partition that has no state yet. If it is NoOffset, no
 	// state is created.

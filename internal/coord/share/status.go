@@ -16,7 +16,7 @@ const (
 	DelayedLimit Limit = "delayed" // MaxDelayedRuns
 )
 
-// MaxDelayedRuns limits the runs of delayed records of a share partition.
+// MaxDelayedRuns limits the ranges ([Run]) of delayed records of a share partition.
 const MaxDelayedRuns = 10_000
 
 // unfetchedAfter is the time without a fetch after which Status.Unfetched is set. A polling
@@ -27,8 +27,9 @@ const unfetchedAfter = 5 * time.Second
 type Status struct {
 	Key
 	State State
-	// Locked, Delayed and Archiving count offsets of State.Runs; the others wait for a member.
-	// BehindKey counts the waiting records that follow an unfinished record with their key.
+	// Locked, Delayed and Archiving count the unfinished offsets that a member holds, that are not
+	// due yet, and that wait for their dead letters. The other offsets of State.Runs wait for a
+	// member. BehindKey counts the waiting records that follow an unfinished record with their key.
 	Locked, Delayed, Archiving, BehindKey int64
 	// Oldest is the first unfinished record that has no delay; nil if State.Runs has none.
 	Oldest *Unfinished
@@ -39,7 +40,8 @@ type Status struct {
 	// Unfetched means that no member has asked for records for some seconds.
 	Unfetched bool
 	Awaited   bool // a fetch waits for records
-	// Overrun is the number of records in a recent multi-record delivery whose lock expired, or 0.
+	// Overrun is the size, in records, of the largest recent delivery of several records whose lock
+	// expired; 0 if there is none.
 	Overrun int64
 	Full    Limit // empty unless a limit is reached
 	// Unreadable means that reads have failed, or waited for the bucket, for some seconds.
@@ -185,7 +187,8 @@ func (w *window) locks() (locks []Lock) {
 	return locks
 }
 
-// blocker returns Status.Blocker. The caller must have called survey.
+// blocker returns the first delayed record that holds up another with its key, or nil. The caller
+// must have called survey.
 func (w *window) blocker() *Run {
 	delayed := map[uint64]*span{}
 	for i := range w.spans {

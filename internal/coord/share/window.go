@@ -41,7 +41,7 @@ type window struct {
 	overrun   int64
 	overrunAt time.Time
 
-	surveyed bool // totals and the field behind of each span are up to date
+	surveyed bool // each span's field behind, and totals, are up to date; see survey
 	totals   totals
 	keys     map[uint64]struct{} // scratch memory for survey
 	spare    []span              // scratch memory for splitAll
@@ -51,11 +51,12 @@ type window struct {
 type span struct {
 	Run
 	lock *lock
-	key  uint64 // hash of the key of a single record; 0 if the span is not ordered
+	key  uint64 // hash of the key of a single record; 0 if no order per key applies to the span
 	// latest is the highest not-before time in a delayed span that more records may still join;
 	// otherwise 0.
 	latest int64
-	// cohort is the number of records in the first delivery.
+	// cohort is the number of records that were delivered together with these in their first
+	// delivery; see isolate.
 	cohort int32
 	// inspected is set once the record's key and not-before header have been read.
 	inspected bool
@@ -145,7 +146,7 @@ func (w *window) configure(rules config.ShareGroups) {
 	w.liftDelays()
 }
 
-// liftDelays ends or shortens the delays that the group's settings no longer call for.
+// liftDelays ends or shortens the records' delays that the group's settings no longer call for.
 func (w *window) liftDelays() {
 	for i := range w.spans {
 		s := &w.spans[i]
@@ -180,7 +181,8 @@ func (w *window) advance(now time.Time) {
 	w.sweep()
 }
 
-// overrunKept is how long Status reports an overrun, in multiples of the lock duration.
+// overrunKept is how long Status reports an expired lock on several records (Status.Overrun), in
+// multiples of the lock duration.
 const overrunKept = 10
 
 func (w *window) recentOverrun(now time.Time) int64 {
@@ -281,7 +283,7 @@ type totals struct {
 	delayedRuns                         int
 	backoffRuns                         int       // how many of delayedRuns are due to a backoff
 	deadline                            time.Time // when the first lock expires; zero without locks
-	due                                 int64     // the end of the first delay; 0 without delays
+	due                                 int64     // when the first delay ends, in milliseconds since 1970; 0 without delays
 	// wanted is the index of the first span to deliver or inspect, or the number of spans.
 	wanted int
 }
@@ -373,11 +375,13 @@ func (w *window) timed(s *span) bool {
 	return w.rules.NotBeforeHeader != "" && s.Deliveries == 0 && s.free()
 }
 
-// spansLeft returns how many more spans inspection may create. It can create one for each record.
+// spansLeft returns how many more spans may be created by reading records' keys and not-before
+// headers (inspection), which can create one for each record.
 func (w *window) spansLeft() int { return MaxDelayedRuns + 2*w.rules.MaxLocks - len(w.spans) }
 
-// inspectable reports whether a span needs inspection, and there is room for the resulting spans.
-// The first span and spans that are due may exceed the limit, because delivering them frees room.
+// inspectable reports whether the keys or not-before headers of span i still have to be read, and
+// there is room for the resulting spans. The first span and spans that are due may exceed the
+// limit, because delivering them frees room.
 func (w *window) inspectable(i int) bool {
 	s := &w.spans[i]
 	if !w.needsInspection(s) {

@@ -17,7 +17,8 @@ const (
 	renew
 )
 
-// Acknowledgement has one type for all offsets from First to Last, or one for each.
+// Acknowledgement has one type, such as accept or release, for all offsets from First to Last, or
+// one for each.
 type Acknowledgement struct {
 	First, Last kafka.Offset
 	Types       []int8
@@ -46,7 +47,7 @@ func checkForm(acks []Acknowledgement, renews bool) error {
 // offsets is the range [first, end).
 type offsets struct{ first, end kafka.Offset }
 
-// byType returns the acknowledged ranges from start on, each with its type.
+// byType returns the acknowledged ranges from start on, each with its type of acknowledgement.
 func byType(acks []Acknowledgement, start kafka.Offset) iter.Seq2[offsets, int8] {
 	return func(yield func(offsets, int8) bool) {
 		for _, a := range acks {
@@ -133,8 +134,8 @@ func (w *window) splitAll(ranges iter.Seq2[offsets, int8]) {
 	w.spans, w.spare = append(divided, rest...), w.spans
 }
 
-// checkHeld returns an error unless the member holds all offsets. A gap may include offsets that
-// the leader has finished itself.
+// checkHeld returns an error unless the member holds all offsets. An acknowledgement of the type
+// gap may include offsets that the leader has finished itself.
 func (w *window) checkHeld(m *member, r offsets, ackType int8) error {
 	next := r.first
 	for i := w.search(r.first); i < len(w.spans) && w.spans[i].First < r.end; i++ {
@@ -201,7 +202,7 @@ func (w *window) archive(s *span) {
 	w.finish(s)
 }
 
-// archiving returns the runs that wait for dead letters.
+// archiving returns the ranges of records whose dead letters are yet to be written.
 func (w *window) archiving() []Run {
 	return lists.Filter(w.state().Runs, func(r Run) bool { return r.Cause != NoCause })
 }

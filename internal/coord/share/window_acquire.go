@@ -8,8 +8,8 @@ type Acquired struct {
 	Deliveries  int16
 }
 
-// claim is one delivery from one partition while it is being assembled, which may take several
-// reads.
+// claim is one delivery of records to a member from one partition while it is being assembled,
+// which may take several reads.
 type claim struct {
 	member    *member
 	left      int64 // how many more records may be acquired
@@ -23,7 +23,8 @@ type claim struct {
 	suspect  bool // the delivery has only records that have failed repeatedly
 }
 
-// acquire locks deliverable records of the excerpt, and marks their batches.
+// acquire locks deliverable records of a range of the log (e) for the delivery c, and marks their
+// batches as used.
 func (w *window) acquire(c *claim, e *excerpt) {
 	w.survey()
 	before := c.count

@@ -17,8 +17,8 @@ type plan struct {
 	localStart kafka.Offset
 }
 
-// inspectAhead is the minimum number of new offsets that a plan reads if it must inspect them,
-// because only a few may turn out to be deliverable.
+// inspectAhead is the minimum number of new offsets that one read takes if the records' keys or
+// headers decide about their delivery, because only a few may turn out to be deliverable.
 const inspectAhead = 500
 
 // plan returns the range to read in order to deliver up to n records from an offset on; ok is false
@@ -71,8 +71,8 @@ func (w *window) countDead(n int64) {
 	w.counters.dead.Add(n)
 }
 
-// absent finishes the offsets at which the log has no record to deliver, and returns their number.
-// It leaves alone spans that are locked or wait for dead letters.
+// absent marks [first, end), where the log has no record to deliver, as finished, and returns the
+// number of offsets marked. It leaves alone spans that are locked or wait for dead letters.
 func (w *window) absent(first, end kafka.Offset) (n int64) {
 	spans := w.within(first, end)
 	for i := range spans {
@@ -106,7 +106,8 @@ func (w *window) learn(e *excerpt) (invalid kafka.Offset, removed int64) {
 	}
 	w.absent(next, e.end)
 	for _, r := range e.inspected {
-		w.split(r.first) // the start of the span may be in a bucket that fails
+		// Split here: the span's earlier records may be in the bucket, which may be failing.
+		w.split(r.first)
 		for at := r.first; at < r.end; {
 			i := w.search(at)
 			if i == len(w.spans) || w.spans[i].First >= r.end {
@@ -125,7 +126,7 @@ func (w *window) learn(e *excerpt) (invalid kafka.Offset, removed int64) {
 // not-before times. It returns the offset of a record with an invalid time, or NoOffset.
 func (w *window) inspect(i int, end kafka.Offset, e *excerpt) (invalid kafka.Offset) {
 	invalid = kafka.NoOffset
-	previous := max(0, i-1) // a delayed span may grow
+	previous := max(0, i-1) // start one span earlier: a delayed one may absorb the new records
 	rest, parts := w.spans[i], append(e.spans[:0], w.spans[previous:i]...)
 	records := e.records[sort.Search(len(e.records), func(j int) bool { return e.records[j].offset >= rest.First }):]
 	for most := len(parts) + max(1, w.spansLeft()); rest.First < end && len(parts) < most; {
@@ -134,7 +135,7 @@ func (w *window) inspect(i int, end kafka.Offset, e *excerpt) (invalid kafka.Off
 		if len(records) > 0 && records[0].offset == s.First {
 			r := records[0]
 			if rest.scheduled() && !w.rules.OrderByKey && r.notBefore > w.millis {
-				rest.NotBefore = r.notBefore // the later records are due no earlier than this, apart from the slack
+				rest.NotBefore = r.notBefore // the later records are due no earlier than this, apart from scheduleSlack
 				break
 			}
 			records, s.End, s.key = records[1:], s.First+1, r.key
@@ -159,7 +160,7 @@ func (w *window) inspect(i int, end kafka.Offset, e *excerpt) (invalid kafka.Off
 	return invalid
 }
 
-// schedule applies the time in a record's header, and reports whether the time is valid.
+// schedule applies a record's not-before time to its span, and reports whether the time is valid.
 func (w *window) schedule(s *span, notBefore int64) bool {
 	s.NotBefore = 0
 	switch {

@@ -86,7 +86,8 @@ func call[Req, Resp any](
 	case to == kafka.NoLeader || s.o.Peers == nil:
 		return none, kafka.ErrCoordinatorNotAvailable.With("the group's partition of %s has no leader", kafka.OffsetsTopic)
 	}
-	ctx, cancel := context.WithCancel(ctx) // time out: a silent coordinator may have been replaced
+	// Time out, because a coordinator that does not respond may have been replaced.
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.o.Clock.AfterFunc(s.o.Config.Load().OffsetsCommitTimeout, cancel).Stop()
 	return rpc.Call(ctx, s.o.Peers, to, req)
@@ -165,7 +166,8 @@ func (s *Store) startsHere(ctx context.Context, _ peer.Identity, r *startsReques
 	return &all, err
 }
 
-// Unlisted returns the topics that List has not yet recorded for the shard. It modifies ids.
+// Unlisted returns the topics that List has not yet recorded for the shard, a partition of
+// __consumer_offsets. It modifies ids.
 func (s *Store) Unlisted(shard int32, ids []kafka.TopicID) []kafka.TopicID {
 	img := s.o.Metadata.Image()
 	return slices.DeleteFunc(ids, func(id kafka.TopicID) bool {
@@ -185,7 +187,8 @@ func (s *Store) List(ctx context.Context, shard int32, ids []kafka.TopicID) erro
 	return nil
 }
 
-// RemindInterval is the time between two calls of Remind for a group.
+// RemindInterval is the time between two reminders about a group's pending dead letters; see
+// [Store.Remind].
 const RemindInterval = 3 * time.Second
 
 // OnReminder implements share.Coordinators.

@@ -23,7 +23,7 @@ type Topics interface {
 	Partitions(name string) int32 // 0 if the topic does not exist
 }
 
-// Op is the coordinator's operation that changes a Table.
+// Op is the context of the coordinator's operation that changes a Table.
 type Op struct {
 	*coordinator.Tx
 	Topics         Topics
@@ -83,8 +83,8 @@ type state struct {
 type origin int8
 
 const (
-	byClient origin = 0 // acknowledgements or a reset
-	byLoad   origin = 1 // the first fetch
+	byClient origin = 0 // changed by acknowledgements or a reset
+	byLoad   origin = 1 // created by the first fetch
 	byLink   origin = 2
 	byBackup origin = 3
 )
@@ -97,8 +97,9 @@ func (s *state) decoded() share.State {
 	return decoded
 }
 
-// fenceWriters gives a state a new ID. IDs are random: a counter would have to outlive the deletion
-// of the group and the compaction of its tombstones.
+// fenceWriters gives a state a new ID, so that writes from earlier loads are refused. IDs are
+// random: a counter would have to outlive the deletion of the group and the compaction of its
+// tombstones.
 func (s *state) fenceWriters(op Op) {
 	sum := sha256.Sum256([]byte(op.NewID()))
 	s.id, s.sequence = max(binary.BigEndian.Uint64(sum[:]), 1), 0
@@ -242,7 +243,9 @@ func (t Table) Copy(op Op, c Copied, linked, read bool) (inUse, ahead bool) {
 		return false, s.decoded().Start() > c.State.End
 	}
 	encoded := c.State.AppendTo(nil)
-	if len(t.stateKey(c.Partition))+stateOverhead+len(encoded) > op.RecordMaxBytes { // deliver again rather than lose the start
+	// If the state is too large, keep only its start offset: delivering records again is better
+	// than losing the start.
+	if len(t.stateKey(c.Partition))+stateOverhead+len(encoded) > op.RecordMaxBytes {
 		encoded = c.State.Below(c.State.Start()).AppendTo(nil)
 	}
 	if !bytes.Equal(s.encoded, encoded) {
@@ -260,7 +263,7 @@ type View struct {
 	Partition   int32
 	State       share.State
 	LeaderEpoch kafka.LeaderEpoch // the leader epoch of the last load
-	Written     time.Time         // zero for an added partition before its first fetch
+	Written     time.Time         // zero until the first fetch if the partition was added after the group began to read its topic
 	Linked      bool              // copied from the source of a link, and not changed by a client here
 	Holds       bool              // retention by time and compaction wait for the unfinished records
 }

@@ -19,8 +19,8 @@ import (
 // publish asks the coordinators up to which position all commits have their markers, and stores
 // these positions in the bucket once the partitions are published. That is a cut.
 
-// decisionTag is the tagged field with the decision, in the records of a committed transaction and
-// in its WriteTxnMarkers. Kafka ignores it.
+// decisionTag is the tagged field with the record.Decision, in the records of a committed
+// transaction and in its WriteTxnMarkers. Kafka ignores it.
 const decisionTag = 1001
 
 func setDecision(tags *kmsg.Tags, d record.Decision) {
@@ -29,7 +29,8 @@ func setDecision(tags *kmsg.Tags, d record.Decision) {
 	}
 }
 
-// DecisionIn returns the decision among the tagged fields of a record or a marker, if there is one.
+// DecisionIn returns the commit's position (record.Decision) among the tagged fields of a record or
+// a marker, if there is one.
 func DecisionIn(tags *kmsg.Tags) (d record.Decision) {
 	tags.Each(func(tag uint32, value []byte) {
 		if tag == decisionTag {
@@ -40,7 +41,7 @@ func DecisionIn(tags *kmsg.Tags) (d record.Decision) {
 }
 
 // place returns the position of the next record in __transaction_state; the zero value if this
-// cluster writes no cuts, so that markers carry no decision.
+// cluster writes no cuts (backup.Cut), so that markers carry no decision.
 func (m *Machine) place(tx *coordinator.Tx) record.Decision {
 	if m.cluster == nil {
 		return record.Decision{}
@@ -59,8 +60,8 @@ func (m *Machine) place(tx *coordinator.Tx) record.Decision {
 // all coordinators have recorded theirs (Decided). Nobody can read A before it has markers.
 
 const (
-	// holdMax is how long markers are held back. After that the cut is given up, so that clients do
-	// not wait.
+	// holdMax is how long commit markers are held back for a backup.Cut. After that the cut is
+	// given up, so that clients do not wait.
 	holdMax = 500 * time.Millisecond
 	// decidedMax is how long Decided waits for markers.
 	decidedMax = 5 * time.Second
@@ -68,7 +69,7 @@ const (
 
 var holdKey = coordinator.TimerKey{Kind: "hold"}
 
-// cut is this partition's part of a cut, from Hold to the answer of Decided.
+// cut is this partition's part of a backup.Cut, from Hold to the answer of Decided.
 type cut struct {
 	round   string
 	end     record.Decision
@@ -78,8 +79,8 @@ type cut struct {
 	promise *coordinator.Promise[record.Decision]
 }
 
-// Hold records the partition's log end for a round of a cut, and holds back the markers of later
-// commits.
+// Hold records the partition's log end for one attempt (round) at a backup.Cut, and holds back the
+// markers of later commits.
 func (m *Machine) Hold(tx *coordinator.Tx, round string) {
 	m.release(tx)
 	m.holding = &cut{round: round, end: m.place(tx), open: map[string]bool{}}
@@ -90,7 +91,7 @@ func (m *Machine) Hold(tx *coordinator.Tx, round string) {
 	}
 }
 
-// holds reports whether the markers must be held back for a cut, and if so stores them.
+// holds reports whether the markers must be held back for a backup.Cut, and if so stores them.
 func (m *Machine) holds(tx *coordinator.Tx, markers Markers) bool {
 	if m.holding == nil || markers.Decision.IsZero() {
 		return false
@@ -101,7 +102,7 @@ func (m *Machine) holds(tx *coordinator.Tx, markers Markers) bool {
 	return true
 }
 
-// release ends the hold, if there is one.
+// release sends the commit markers that Hold has held back, if any, and stops holding.
 func (m *Machine) release(tx *coordinator.Tx) {
 	if m.holding == nil {
 		return
@@ -113,8 +114,8 @@ func (m *Machine) release(tx *coordinator.Tx) {
 	tx.Cancel(holdKey)
 }
 
-// Decided ends the hold of a round. It answers with the log end that Hold recorded, once the
-// markers of all transactions committed before that position are written.
+// Decided sends the markers that Hold has held back for a round. It answers with the log end that
+// Hold recorded, once the markers of all transactions committed before that position are written.
 func (m *Machine) Decided(tx *coordinator.Tx, round string, p *coordinator.Promise[record.Decision]) {
 	c := m.holding
 	if c == nil || c.round != round {
@@ -172,7 +173,8 @@ func (s *Service) Decided(ctx context.Context, round string) ([]record.Decision,
 	})
 }
 
-// cluster returns the Cluster field for new decisions; 0 if this cluster writes no cuts.
+// cluster returns the value for record.Decision.Cluster in new commits; 0 if this cluster writes no
+// cuts (backup.Cut).
 func (s *Service) cluster() uint64 {
 	if img := s.opts.Store.Image(); img.Cuts(s.opts.Config.Load().RegionPublishInterval) {
 		return record.ClusterSum(img.ClusterID())

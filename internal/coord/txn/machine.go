@@ -32,7 +32,7 @@ type Machine struct {
 	// cluster returns the value for the Cluster field of a new decision, the tag by which backups
 	// order committed transactions. If cluster is nil or returns 0, markers are not tagged.
 	cluster func() uint64
-	holding *cut   // nil unless markers are being held back
+	holding *cut   // nil unless commit markers are held back for a backup cut; see Hold
 	awaited []*cut // calls of Decided that wait for markers
 
 	unloaded atomic.Bool // read by the sender of markers

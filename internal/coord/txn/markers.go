@@ -26,7 +26,7 @@ type Markers struct {
 	ID       string
 	Producer kafka.Producer
 	Commit   bool
-	Decision record.Decision // zero unless the cluster writes cuts; see decided.go
+	Decision record.Decision // the commit's position in __transaction_state; zero unless backups need it (decided.go)
 	Version  Version
 	Topics   []Topic
 	// Coordinator is the partition of __transaction_state, and Epoch its leader epoch. Partitions
@@ -120,8 +120,8 @@ const (
 func (s *sender) send(m Markers) { s.route(&delivery{Markers: m}, false) }
 
 // route queues markers by leader. Partitions without a leader are retried. Unknown partitions are
-// looked up again after a barrier, with sure set; partitions that are still unknown then were
-// deleted and need no marker.
+// looked up again after catching up with the metadata, in a call with sure set; partitions that are
+// still unknown then were deleted and need no marker.
 func (s *sender) route(d *delivery, sure bool) {
 	if !s.current(d) {
 		return
@@ -245,7 +245,7 @@ func (s *sender) deliver(ctx context.Context, to kafka.BrokerID, batch []*delive
 	}
 }
 
-// answered processes the result of each partition.
+// answered handles a broker's response to the markers of a delivery, partition by partition.
 func (s *sender) answered(d *delivery, topics []kmsg.WriteTxnMarkersResponseMarkerTopic) {
 	var written, failed []Topic
 	var last int16

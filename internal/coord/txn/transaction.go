@@ -69,7 +69,7 @@ type transaction struct {
 	timeout   int32            // milliseconds
 	status    Status
 	version   Version
-	decision  record.Decision // position of the commit, kept until the markers are written; may be zero
+	decision  record.Decision // position of the commit in the log, for backups; kept until the markers are written; may be zero
 	topics    []Topic
 	started   int64 // milliseconds; -1 without a transaction
 	updated   int64

@@ -38,12 +38,12 @@ type Entry struct {
 	Topics     int             `json:"topics"`
 	Partitions int             `json:"partitions"`
 	// Transactions is the topic ID of __transaction_state in hexadecimal, by which its records are
-	// found in packs. It is empty if that topic does not exist.
+	// found among the published records (packs). It is empty if that topic does not exist.
 	Transactions string `json:"transactions,omitempty"`
 	// Retention is the default for topics that do not configure retention; nil if it is unknown.
 	Retention *Retention `json:"retention,omitempty"`
-	// Claim is the ID of the claim that was the last change to the image; empty if the last change
-	// was something else.
+	// Claim is the ID of the claim on the directory (claim.go) that was the last change to the
+	// image; empty if the last change was something else.
 	Claim string `json:"claim,omitempty"`
 	// Restoring is the number of the backup from which the cluster is being restored; 0 if no
 	// restore is in progress.
@@ -55,7 +55,7 @@ type Entry struct {
 // Owner is the cluster that may use the directory.
 func (e *Entry) Owner() string { return e.Owners[len(e.Owners)-1] }
 
-// chain is the sequence of backups in a directory of the bucket.
+// chain is the sequence of metadata backups in a directory of the bucket.
 type chain struct {
 	bucket    bucket.Bucket
 	directory string

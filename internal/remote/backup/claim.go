@@ -40,7 +40,8 @@ const (
 
 var errNoQuorum = errors.New("the claim on the bucket was not committed")
 
-// claim is the content of a claim's object.
+// claim is the content of the object with which one history of a cluster claims the directory in
+// the bucket; see the top of this file.
 type claim struct {
 	Version int            `json:"version"`
 	Number  int64          `json:"number"`
@@ -48,9 +49,9 @@ type claim struct {
 	Node    kafka.BrokerID `json:"node"`
 	Written int64          `json:"written"` // milliseconds since 1970
 	Backup  int64          `json:"backup"`  // the number of the newest backup at that time
-	// Settled is false while the claim is on probation. Its writer started after an unclean
-	// shutdown, so it may be running on a snapshot, and the original cluster may still take the
-	// directory back.
+	// Settled is false while the claim is provisional ("on probation"). Its writer started after an
+	// unclean shutdown, so it may be running on a snapshot, and the original cluster may still take
+	// the directory back.
 	Settled bool `json:"settled"`
 
 	damaged error // why the object cannot be decoded; then only Number is set
@@ -165,7 +166,7 @@ func (c claims) prune(ctx context.Context, newest int64) error {
 	return c.bucket.Delete(ctx, old...)
 }
 
-// commit adds a claim with a new ID to the metadata, and returns the ID.
+// commit adds a claim on the bucket directory with a new ID to the metadata, and returns the ID.
 func (s *Service) commit(ctx context.Context, cmd metadata.ClaimBucket) (string, error) {
 	if s.o.Store.Controller() == kafka.NoLeader {
 		return "", fmt.Errorf("%w: the cluster has no controller", errNoQuorum)
@@ -183,8 +184,9 @@ func (s *Service) commit(ctx context.Context, cmd metadata.ClaimBucket) (string,
 	return hex.EncodeToString(cmd.Claim.ID[:]), nil
 }
 
-// claim writes the next claim, numbered after the newest that this node has seen. It fails if the
-// newest claim then turns out to be from another history.
+// claim writes the next claim on the bucket directory, numbered after the newest that this node has
+// seen. It fails if the newest claim then turns out to be from another history: a copy of this
+// cluster's disks, or the original.
 func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) error {
 	next := claim{Version: version, Number: 1, Node: s.o.NodeID, Written: s.o.Clock.Now().UnixMilli(), Settled: settled}
 	if h := s.history(); h.claim != nil {
@@ -217,8 +219,8 @@ func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) err
 	return all.prune(ctx, next.Number)
 }
 
-// claimForBackup writes a new claim before a backup, if the metadata have changed since the last
-// claim. This fences copies of the disks that lack those changes.
+// claimForBackup writes a new claim on the bucket directory before a backup, if the metadata have
+// changed since the last claim. This fences copies of the disks that lack those changes.
 func (s *Service) claimForBackup(ctx context.Context, c *chain) error {
 	img := s.o.Store.Image()
 	if img.Level() >= metadata.ClaimLevel && s.history().claimed < img.Offset() {
@@ -237,16 +239,17 @@ func (s *Service) claimForBackup(ctx context.Context, c *chain) error {
 }
 
 const (
-	// claimPause is the minimum time between two claims, except those written for a backup.
+	// claimPause is the minimum time between two claims on the bucket directory, except those
+	// written for a backup.
 	claimPause = 2 * time.Second
-	// probationMargin is added to the time within which a running original cluster checks the
-	// bucket.
+	// probationMargin is added to the time that a claim stays provisional, within which a running
+	// original cluster would check the bucket; see settles.
 	probationMargin = 2 * time.Second
 )
 
-// keepClaim renews the claim between backups, on the controller's node. It does so soon after an
-// upload or a node's start, which fences earlier copies of the disks, and when a copy has started
-// beside this cluster.
+// keepClaim renews the claim on the bucket directory between backups, on the controller's node. It
+// does so soon after an upload or a node's start, which fences earlier copies of the disks, and
+// when a copy has started beside this cluster.
 func (s *Service) keepClaim(ctx context.Context) {
 	for ctx.Err() == nil {
 		pause, wake := s.o.Config.Load().BackupInterval, s.renew
@@ -262,7 +265,8 @@ func (s *Service) keepClaim(ctx context.Context) {
 	}
 }
 
-// watchUploads notes changes of the metadata after which the claim must be renewed soon.
+// watchUploads notes changes of the metadata after which the claim on the bucket directory must be
+// renewed soon.
 func (s *Service) watchUploads(ctx context.Context, cursor *metadata.Cursor) {
 	for batch := range cursor.Batches(ctx) {
 		if slices.ContainsFunc(batch.Events, func(event metadata.Event) bool {
@@ -308,7 +312,8 @@ func (s *Service) renewClaim(ctx context.Context) error {
 	return s.claim(ctx, c, s.settles(), false)
 }
 
-// contest takes the directory back from a copy of this cluster whose claim is not settled.
+// contest takes the directory back from a copy of this cluster whose claim is still provisional;
+// see settles.
 func (s *Service) contest(ctx context.Context, c *chain) error {
 	h := s.history()
 	if !errors.Is(h.err, errContested) { // another check has ended meanwhile

@@ -13,10 +13,11 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Claim forces this history of the cluster to be the directory's owner, even if another history or
-// a restored cluster has written there, or objects are missing. It does nothing if this history is
-// the owner already. With validateOnly, it returns before its first change, with the result of
-// [Service.CheckWrites] if that change would be a write.
+// Claim forces this cluster to be the owner of its bucket directory, even if another history (a
+// copy of its disks, or the original) or a restored cluster has written there, or objects are
+// missing. It does nothing if this history is the owner already. With validateOnly, it returns
+// before its first change, with the result of [Service.CheckWrites] if that change would be a
+// write.
 func (s *Service) Claim(ctx context.Context, validateOnly bool) error {
 	if err := s.writing.TakeOrEnd(ctx); err != nil {
 		return fmt.Errorf("an earlier operation on the bucket is still in progress: %w", err)
@@ -147,8 +148,8 @@ func (s *Service) abandoned(ctx context.Context, c *chain, last *Entry) error {
 }
 
 // overtake raises this cluster's leader epochs repeatedly, until one more raise would put them well
-// above those in last. last is a backup from another history, whose epochs may have been raised
-// too; it may be nil.
+// above those in last. last is a backup from a copy of this cluster or its original, whose epochs
+// may have been raised too; it may be nil.
 func (s *Service) overtake(ctx context.Context, c *chain, last *Entry) error {
 	if last == nil {
 		return nil
@@ -189,8 +190,8 @@ func (s *Service) outrun(ctx context.Context, c *chain, last *Entry) error {
 	return s.o.Store.SkipProducerIDs(ctx, other.NextProducerID()+producerIDRoom)
 }
 
-// raiseEpochs raises the leader epochs by committing a forced claim. It writes nothing to the
-// bucket.
+// raiseEpochs raises the leader epochs by committing a forced claim on the bucket
+// (metadata.ClaimBucket). It writes nothing to the bucket.
 func (s *Service) raiseEpochs(ctx context.Context) error {
 	cmd := metadata.ClaimBucket{Claim: metadata.Claim{Number: 1}, Forced: true}
 	if claims := s.o.Store.Image().Claims(); len(claims) > 0 {

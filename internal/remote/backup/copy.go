@@ -26,12 +26,13 @@ type copier struct {
 	from   *source
 	result *Result
 	static *config.Config // this node's configuration; nil for the defaults
-	// held overrides the backup's tier for partitions whose objects have not all arrived. A nil
-	// value leaves the partition's current tier in place.
+	// held overrides the backup's uploaded range (tier) for partitions whose objects have not all
+	// arrived. A nil value leaves the partition's current tier in place.
 	held map[kafka.TopicPartition]*metadata.Tier
-	// follows is true if this cluster follows the source, and false in a restore.
+	// follows is true if this cluster is a standby of the backup's cluster, and false in a restore.
 	follows bool
-	// keeps reports whether a user keeps the credentials that were set in this cluster.
+	// keeps reports whether a user keeps the credentials that were set in this cluster, instead of
+	// getting the backup's.
 	keeps func(user string) bool
 }
 
@@ -197,7 +198,7 @@ func (c *copier) quotas(ctx context.Context) error {
 	for entity := range c.from.img.Quotas().All() {
 		add(entity)
 	}
-	for entity := range have { // the source lacks these entities
+	for entity := range have { // remove the quotas that the backup lacks
 		add(entity)
 	}
 	if len(quotas.Changes) == 0 {
@@ -264,7 +265,7 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 	}
 	results := c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
 	for errors.Is(results[0].Err, kafka.ErrInvalidReplicationFactor) && int(cmd.ReplicationFactor) > max(1, topic.Partitions.At(0).ReplicationFactor()) {
-		cmd.ReplicationFactor-- // not all nodes accept new replicas
+		cmd.ReplicationFactor-- // some nodes may not accept new replicas, so try fewer
 		results = c.store.CreateTopics(ctx, []metadata.CreateTopic{cmd}, false)
 	}
 	return c.result.fail("topic "+topic.Name, results[0].Err)
@@ -315,7 +316,7 @@ func (c *copier) links(ctx context.Context) error {
 			continue
 		}
 		state := &metadata.InheritLink{Link: new(*l)}
-		state.Link.OwnProducerIDs = max(1, l.OwnProducerIDs) // this cluster has allocated IDs of its own
+		state.Link.OwnProducerIDs = max(1, l.OwnProducerIDs) // nonzero records that this cluster has allocated producer IDs of its own
 		for there, linked := range c.from.img.LinkedTopics(l.Name) {
 			if here := img.Topic(there.Name); here != nil && c.isCopy(img, here, there) {
 				t := metadata.InheritedTopic{Topic: *linked}

@@ -17,7 +17,8 @@ func (c *copier) deleteTopics(ctx context.Context) error {
 			continue
 		}
 		there := c.from.img.Topic(topic.Name)
-		// A takeover makes _schemas an internal topic, so the registry then needs its own topic.
+		// If the followed cluster's built-in registry has taken over _schemas, that topic is
+		// internal there. Delete it here too, since this cluster's registry then needs its own.
 		if there != nil && !there.Internal && (there.ID == topic.ID || !c.from.img.HasTier(there) && !c.store.Image().HasTier(topic)) {
 			continue
 		}
@@ -115,8 +116,8 @@ func (c *copier) droppedTiers(ctx context.Context) error {
 	}
 	for d := range c.from.img.DroppedTiers() {
 		missing := func(fork *metadata.Topic) bool { return c.store.Image().TopicOrKept(fork.ID) == nil }
-		// Skip a topic if one of its forks is missing here: the removal could delete objects that
-		// the fork still uses.
+		// Skip a topic if a topic that was forked from it is missing here: the removal could delete
+		// objects that the fork still uses.
 		if d.Kept != nil || c.store.Image().HasDroppedTier(d.Topic) || slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) {
 			continue
 		}

@@ -23,19 +23,20 @@ import (
 // Follower reads the backups of a followed cluster, and makes this cluster's metadata match them.
 // It is not safe for concurrent use.
 type Follower struct {
-	// Keeps reports whether a user keeps the credentials that were set in this cluster.
+	// Keeps reports whether a user keeps the credentials that were set in this cluster, instead of
+	// getting the followed cluster's.
 	Keeps func(user string) bool
 	// Static is the node's configuration without dynamic keys; nil for the defaults.
 	Static *config.Config
 	Clock  clock.Clock
-	// Lacks returns the key of a missing object that a tier needs for its records from an offset
-	// on; empty if none is missing. It is called concurrently. If Lacks is nil, all objects count
-	// as present.
+	// Lacks returns the key of a missing object that a partition needs for the uploaded records
+	// (tier) from an offset on; empty if none is missing. It is called concurrently. If Lacks is
+	// nil, all objects count as present.
 	Lacks func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
-	// Read applies transactional offset commits only if their transaction is in Cut. If Cut is nil,
-	// it applies none. A change takes effect at the next Read.
+	// Cut has the transactions that are completely in the bucket. Read applies transactional offset
+	// commits only of those, and none if Cut is nil. A change takes effect at the next Read.
 	Cut *Cut
 
 	store     metadata.Store
@@ -45,7 +46,7 @@ type Follower struct {
 	reports   map[string]*Report // by key
 	damaged   []string           // errors of damaged reports
 	copied    int64              // the number of the last backup whose metadata were copied completely
-	committed map[Text]string    // the offsets that Groups last returned
+	committed map[Text]string    // for each group, the offsets that Groups last returned
 	awaited   map[kafka.TopicPartition]awaited
 }
 
@@ -88,7 +89,8 @@ func (f *Follower) Read(ctx context.Context) error {
 	}
 	from := f.from
 	if from == nil || from.entry.Number != newest.Number {
-		// The metadata of a cluster that is being restored are not complete.
+		// While the followed cluster is being restored, its own backups are incomplete, so read the
+		// one that it is restored from.
 		if from, err = f.chain.backup(ctx, cmp.Or(newest.Restoring, newest.Number)); err != nil {
 			return err
 		}
@@ -242,12 +244,12 @@ func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 // Outcome is the state that a promotion has reached.
 type Outcome struct {
 	Logs    map[kafka.TopicPartition]Log      // the logs of this cluster
-	Packs   map[kafka.TopicPartition][]Packed // the packs of the replaced cluster
+	Packs   map[kafka.TopicPartition][]Packed // the replaced cluster's newest records, as it has published them
 	Aborted []string                          // see Result.Aborted
 	// Partial are the topics with transactions that may be committed in only some partitions.
 	Partial []string
 	// Decided is the time before which all acknowledged transactions are complete, in milliseconds
-	// since 1970; nil if the packs have no transaction states.
+	// since 1970; nil if the replaced cluster has not published __transaction_state.
 	Decided  *int64
 	Failed   []string
 	Finished int64 // milliseconds since 1970
@@ -289,8 +291,8 @@ type Ownership struct {
 	// Source is the cluster that has written the records: the owner, or the cluster that the owner
 	// is about to replace.
 	Source string
-	// Transactions is the topic ID of the source's __transaction_state; zero if packs do not
-	// include that topic.
+	// Transactions is the topic ID of the source's __transaction_state; zero if that topic's
+	// records are not published.
 	Transactions kafka.TopicID
 	// Saved is the time of the source's last backup, in milliseconds since 1970.
 	Saved int64
@@ -313,12 +315,13 @@ func ReadOwnership(ctx context.Context, b bucket.Bucket, directory string) (o Ow
 }
 
 // A replicated bucket receives objects in any order, so a backup may arrive before the objects that
-// its tiers refer to. A standby's partition keeps its old tier until they have arrived. Otherwise
-// it would delete its local copy of these records, and a promotion would not report them as lost.
+// it lists. A standby's partition keeps its old uploaded range (tier) until they have arrived.
+// Otherwise it would delete its local copy of these records, and a promotion would not report them
+// as lost.
 
 const (
-	// arrivalMax is the time after which an object counts as lost, so that it does not hold up
-	// later ones forever.
+	// arrivalMax is the time after which an object that has not arrived in a replicated bucket
+	// counts as lost, so that it does not hold up later ones forever.
 	arrivalMax = time.Hour
 	// arrivalUsual is the time for which a missing object is not reported as a problem.
 	arrivalUsual = time.Minute
@@ -326,7 +329,8 @@ const (
 	arrivalChecks = 32
 )
 
-// awaited is a partition's oldest tier whose objects have not all arrived in the bucket.
+// awaited is a partition's oldest uploaded range (tier), from the followed cluster's backups, whose
+// objects have not all arrived in the bucket.
 type awaited struct {
 	tier  *metadata.Tier
 	since time.Time
@@ -335,7 +339,8 @@ type awaited struct {
 // Awaits reports whether the last Copy left out uploads whose objects have not arrived.
 func (f *Follower) Awaits() bool { return len(f.awaited) > 0 }
 
-// holdBack finds the partitions that cannot get the backup's tier yet, because objects are missing.
+// holdBack finds the partitions that cannot get the uploaded range (tier) of the newest backup yet,
+// because its objects have not all arrived.
 func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 	img, now := f.store.Image(), f.Clock.Now()
 	if f.Lacks == nil || img.Restores() {
@@ -381,9 +386,9 @@ func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 	return nil
 }
 
-// holdAll freezes the tiers once this cluster has taken over the directory, because the promotion
-// ends transactions based on them. A tier may still grow by the objects found at the takeover, but
-// only if all earlier objects have arrived.
+// holdAll freezes the partitions' uploaded ranges (tiers) once this cluster has taken over the
+// directory, because the promotion ends transactions based on them. A tier may still grow by the
+// objects found at the takeover, but only if all earlier objects have arrived.
 func (f *Follower) holdAll(c *copier, img *metadata.Image) {
 	f.awaited = nil
 	found := f.from.continued()
@@ -401,10 +406,10 @@ func (f *Follower) holdAll(c *copier, img *metadata.Image) {
 	}
 }
 
-// check returns the key of an object that a partition's newest tier needs and the bucket lacks;
-// empty if that tier can be used. Otherwise usable is an earlier tier that is complete by now, or
-// nil, and next is the tier to wait for. Waiting only for the newest tier would not work: under
-// steady uploads it may never be complete.
+// check returns the key of an object that a partition's newest uploaded range (tier) needs and the
+// bucket lacks; empty if that tier can be used. Otherwise usable is an earlier tier that is
+// complete by now, or nil, and next is the tier to wait for. Waiting only for the newest tier would
+// not work: under steady uploads it may never be complete.
 func (f *Follower) check(
 	ctx context.Context, id kafka.TopicPartition, own *metadata.Tier, newest awaited,
 ) (key string, usable *metadata.Tier, next awaited, err error) {

@@ -21,12 +21,13 @@ import (
 // uploads.
 type Found struct {
 	Version int         `json:"version"`
-	Tiers   []FoundTier `json:"tiers"`   // tiers that continue the backup's tiers; newer topics first
+	Tiers   []FoundTier `json:"tiers"`   // partitions with uploads that continue those in the backup; newer topics first
 	Skipped []Objects   `json:"skipped"` // objects that are newer than the backup, but not in Tiers
 	Missing []Objects   `json:"missing"` // named by the backup, but not in the bucket
 }
 
-// FoundTier is a partition's tier, extended by the objects that were uploaded after the backup.
+// FoundTier is a partition's uploaded range (metadata.Tier), extended by the objects that were
+// uploaded after the backup.
 type FoundTier struct {
 	Topic       string            `json:"topic"` // the topic ID, in hexadecimal
 	Name        string            `json:"name"`  // the topic's name; empty if it is not known
@@ -48,7 +49,7 @@ type Objects struct {
 	From      kafka.Offset `json:"from"`
 	To        kafka.Offset `json:"to"`
 	Reason    string       `json:"reason,omitempty"` // why the objects are skipped
-	// Stale objects were never part of the log, because a former leader wrote them.
+	// Stale means that the objects were never part of the log, because a former leader wrote them.
 	Stale bool `json:"stale,omitempty"`
 }
 
@@ -59,15 +60,15 @@ type Search struct {
 	Saved     int64           // when the backup was written, in milliseconds since 1970
 	// Pinned are the partitions whose newer objects must not be used; see metadata.Pin.
 	Pinned map[kafka.TopicPartition]bool
-	// If Write is set, a manifest is stored for each tier that is found. Otherwise the search is a
-	// dry run.
+	// If Write is set, a manifest is stored for each partition with newer objects. Otherwise the
+	// search is a dry run.
 	Write bool
 }
 
 // Finder answers a Search.
 type Finder func(context.Context, Search) (*Found, error)
 
-// search returns the objects that are newer than the source's backup. If take is false, all are
+// search returns the objects that are newer than the backup that s holds. If take is false, all are
 // reported as skipped.
 func (s *source) search(ctx context.Context, find Finder, directory string, take, write bool) (*Found, error) {
 	if find == nil {
@@ -96,7 +97,8 @@ func foundKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".found.json"
 }
 
-// FinalPacksKey returns the key of the object that lists the packs used by a cluster's promotion.
+// FinalPacksKey returns the key of the object that lists the packs (package publish) that are used
+// by a cluster's promotion.
 func FinalPacksKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".packs.json"
 }
@@ -136,8 +138,8 @@ func (f *Follower) find(ctx context.Context, from *source) error {
 // decide searches for newer objects, and stores the result under key for find.
 func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte, error) {
 	img, b := f.store.Image(), f.chain.bucket
-	// If the final packs are already listed, an older release began this promotion: adopt no
-	// objects.
+	// If the packs for the promotion are already chosen (FinalPacksKey), an older release began
+	// this promotion: adopt no objects.
 	_, err := b.Stat(ctx, FinalPacksKey(f.chain.directory, img.ClusterID()))
 	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
 		return nil, err
@@ -153,7 +155,8 @@ func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte
 	return content, bucket.Write(ctx, b, key, content)
 }
 
-// rewindToPins replaces each pinned tier in the image by its state at the time of the pin.
+// rewindToPins replaces the uploaded range of each partition with a metadata.Pin by the range at
+// the time of the pin, since later objects may have incomplete transactions.
 func (s *source) rewindToPins() {
 	s.pinned = map[kafka.TopicPartition]bool{}
 	for topic := range s.img.Topics() {

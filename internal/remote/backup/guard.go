@@ -20,7 +20,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// freshFor is how long after a check of the directory's owner this node may write and delete.
+// freshFor is how long after a check of which cluster owns the bucket directory this node may write
+// and delete.
 const freshFor = time.Second
 
 // Guarded returns the bucket that the rest of the node must use for writing. Each write and
@@ -85,7 +86,8 @@ func (g guarded) Download(ctx context.Context, key string, offset, length int64)
 }
 
 // Deletable returns a metadata offset. Objects that were already unreferenced at this offset may be
-// deleted. It is 0 while this cluster's claim is on probation, and equal to Saved afterwards.
+// deleted. It is 0 while this cluster may still turn out to be a copy of a running one (see
+// settles), and equal to [Service.Saved] afterwards.
 func (s *Service) Deletable() metadata.Offset {
 	h := s.history()
 	if !h.settled && s.o.Store.Image().Level() >= metadata.ClaimLevel {
@@ -135,7 +137,7 @@ func misconfigured(err error) bool {
 		errors.Is(err, bucket.ErrNoDirectory)
 }
 
-// Barred returns the error of Fenced, unless that error may go away by itself.
+// Barred is like [Service.Fenced], but returns nil for an error that may go away by itself.
 func (s *Service) Barred() error {
 	if err := s.Fenced(); needsOperator(err) || errors.Is(err, ErrFenced) || errors.Is(err, errMinority) {
 		return err
@@ -143,7 +145,8 @@ func (s *Service) Barred() error {
 	return nil
 }
 
-// shared returns an error unless most voters are known to use the same bucket as this node.
+// shared returns an error unless a majority of the metadata quorum's voters are known to use the
+// same bucket as this node.
 func (s *Service) shared() error {
 	if s.o.Shared == nil {
 		return nil
@@ -178,7 +181,8 @@ func (s *Service) known(directory string) *Entry {
 	return s.mu.last
 }
 
-// publishInterval returns the time between two packs of this node; 0 if it publishes none.
+// publishInterval returns the time between two publications of this node's newest records (package
+// publish); 0 if it does not publish.
 func (s *Service) publishInterval() time.Duration {
 	return s.o.Store.Image().PublishInterval(s.o.Config.Load().RegionPublishInterval)
 }
@@ -192,8 +196,9 @@ func (s *Service) interval() time.Duration {
 	return c.BackupInterval
 }
 
-// backupOnly reports whether steps are frequent only because of metadata.BackupKey. Such steps read
-// the bucket only before they write, so that an idle cluster makes no extra requests.
+// backupOnly reports whether Run's steps are frequent only because of backup.enable, not for a
+// standby. Such steps read the bucket only before they write, so that an idle cluster makes no
+// extra requests.
 func (s *Service) backupOnly() bool {
 	c := s.o.Config.Load()
 	return c.RegionPublishInterval == 0 && 4*s.interval() <= c.BackupInterval && s.Fenced() == nil
@@ -202,8 +207,8 @@ func (s *Service) backupOnly() bool {
 // newest returns the last backup in the directory. The result owned is an error if another cluster
 // owns the directory. If Confirm has just read the bucket, newest reuses its result.
 func (s *Service) newest(ctx context.Context, c *chain) (last *Entry, owned, err error) {
-	// The probation of a copied cluster assumes that the original checks the bucket at least every
-	// 1.5 intervals; see settles.
+	// A cluster started from a copy of this one's disks assumes that the original checks the bucket
+	// at least every 1.5 backup intervals; see settles.
 	every := s.o.Config.Load().BackupInterval
 	limit := min(s.interval(), every/4)
 	if s.backupOnly() {
@@ -259,7 +264,7 @@ type Custody struct {
 	shared  bool                    // a majority of the voters use this node's bucket
 }
 
-// NewCustody returns a Custody. From now on the replicas keep their local copies of uploaded
+// NewCustody returns a Custody. From this call on, the replicas keep their local copies of uploaded
 // records until the bucket is proven to be the right one.
 func NewCustody(o CustodyOptions) *Custody {
 	o.Hold(true)
@@ -300,7 +305,8 @@ func (c *Custody) Open(ctx context.Context, o Options) *Service {
 	return s
 }
 
-// differedName is an empty file in the data directory; see Options.Differed.
+// differedName is an empty file in the data directory that persists Options.Differed: the bucket
+// had a backup from another history of this cluster.
 const differedName = "bucket-differs"
 
 func (c *Custody) differed() bool {
@@ -319,8 +325,8 @@ func (c *Custody) setDiffered(differed bool) error {
 	return c.o.FS.SyncDir(c.o.Dir)
 }
 
-// hasUpload reports whether the bucket has the manifest or the last object of a tier. Either one
-// suffices, because package tier rebuilds a lost manifest.
+// hasUpload reports whether the bucket has the manifest or the last object of a partition's
+// uploaded range t. Either one suffices, because package tier rebuilds a lost manifest.
 func (c *Custody) hasUpload(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error) {
 	if _, err := c.o.Bucket.Stat(ctx, format.ManifestKey(directory, id, t.Manifest)); !errors.Is(err, bucket.ErrNotFound) {
 		return err == nil, err

@@ -36,9 +36,9 @@ const (
 		"If the objects are lost, run `chronik tier claim`"
 )
 
-// history is the result of comparing the directory's newest claim and backup with this cluster's
-// metadata. It shows whether they were written by this history of the cluster, or by a copy with
-// the same cluster ID.
+// history is the result of comparing the directory's newest claim (claim.go) and metadata backup
+// with this cluster's metadata. It shows whether they were written by this history of the cluster,
+// or by a copy with the same cluster ID.
 type history struct {
 	directory string
 	err       error // why this cluster must not use the directory
@@ -52,14 +52,15 @@ type history struct {
 	emptied  bool            // the bucket had backups, and has none any more
 
 	// owned is set once this process has seen a claim of its own history made after its start, and
-	// ownedAt is the time at which it did. settled is set once such a claim was settled.
+	// ownedAt is the time at which it did. settled is set once such a claim was final; see
+	// Service.settles.
 	owned   bool
 	ownedAt time.Time
 	settled bool
 }
 
 // saved returns the offset of the metadata in the newest backup; 0 unless that backup is of this
-// history.
+// history, as opposed to a copy of the cluster's disks.
 func (h *history) saved() metadata.Offset {
 	if h.backup == nil || h.foreign != "" || h.err != nil {
 		return 0
@@ -73,8 +74,9 @@ func (s *Service) history() history {
 	return s.mu.history
 }
 
-// check reads the newest backup and claim from the bucket, and returns the backup. It reuses the
-// result of a check that began less than maxAge ago. Fenced then reports the conclusion.
+// check reads the newest metadata backup and claim on the directory from the bucket, and returns
+// the backup. It reuses the result of a check that began less than maxAge ago. Fenced then reports
+// the conclusion.
 func (s *Service) check(ctx context.Context, c *chain, maxAge time.Duration) (*Entry, error) {
 	since := s.o.Clock.Now().Add(-maxAge)
 	if err := s.checking.TakeOrEnd(ctx); err != nil {
@@ -131,7 +133,8 @@ func (s *Service) added(ctx context.Context, c *chain, written *Entry, own bool)
 	return err
 }
 
-// announce notifies the code that depends on the result of a check.
+// announce passes on the result of a check of the bucket: it wakes keepClaim if necessary, logs a
+// new error that needs an operator, and calls Options.Changed.
 func (s *Service) announce(before error, h *history) {
 	if errors.Is(h.err, errContested) || h.owned && !h.settled {
 		chans.Signal(s.renew)
@@ -156,7 +159,7 @@ func (s *Service) judge(ctx context.Context, c *chain, h *history, last *Entry) 
 		return err
 	}
 	if h.claim != nil && (newest == nil || newest.Number < h.claim.Number) || h.backup != nil && (last == nil || last.Number < h.backup.Number) {
-		h.complete = false // a mount has vanished, or the bucket was rolled back
+		h.complete = false // objects are gone: a mount has vanished, or the bucket was rolled back
 	}
 	h.emptied = last == nil && (h.emptied || h.backup != nil)
 	if err := s.judgeClaim(ctx, h, newest); err != nil {
@@ -210,7 +213,8 @@ func (s *Service) judgeClaim(ctx context.Context, h *history, newest *claim) err
 	return nil
 }
 
-// awaitRecord returns once this node's image has a claim's record, or is known to be up to date.
+// awaitRecord returns once this node's image has the record of the claim on the bucket with this
+// ID, or is known to be up to date.
 func (s *Service) awaitRecord(ctx context.Context, id string) error {
 	if _, ok := recordOf(s.o.Store.Image(), id); ok {
 		return nil
@@ -218,8 +222,8 @@ func (s *Service) awaitRecord(ctx context.Context, id string) error {
 	return s.catchUp(ctx)
 }
 
-// catchUpMax is the timeout of the barrier that precedes the verdict that a claim or backup is from
-// another history.
+// catchUpMax is how long this node tries to catch up with the metadata before it concludes that a
+// claim or backup in the bucket is from a copy of the cluster.
 const catchUpMax = 5 * time.Second
 
 func (s *Service) catchUp(ctx context.Context) error {
@@ -231,8 +235,9 @@ func (s *Service) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// judgeBackup decides whether the newest backup is from this history. It is called only if the
-// newest claim is from this history, or if there is no claim.
+// judgeBackup decides whether the newest backup is from this history of the cluster, rather than
+// from a copy of its disks or the original. It is called only if the newest claim is from this
+// history, or if there is no claim.
 func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *Entry) (err error) {
 	if last == nil {
 		h.backup, h.foreign = nil, ""
@@ -267,9 +272,9 @@ func (s *Service) judgeBackup(ctx context.Context, c *chain, h *history, last *E
 	return nil
 }
 
-// foreign returns why a backup is not from this history; empty if there is no such evidence.
-// certain means that it is proven to be from this history: it has one of our claims, or this
-// process's registration.
+// foreign returns why a backup is not from this history of the cluster (see history); empty if
+// there is no such evidence. certain means that it is proven to be from this history: it has one of
+// our claims, or this process's registration.
 func (s *Service) foreign(ctx context.Context, c *chain, e *Entry) (why string, certain bool, err error) {
 	if e.Claim != "" {
 		if err := s.awaitRecord(ctx, e.Claim); err != nil {
@@ -374,7 +379,7 @@ func (s *Service) missing(ctx context.Context, c *chain, h *history) (string, er
 	if h.emptied || h.claim == nil && h.backup == nil && len(claims) > 0 && claims[len(claims)-1].Number > 1 {
 		return "has no backup of cluster " + img.ClusterID(), nil
 	}
-	if h.backup == nil && h.claim != nil && h.claim.Backup > 0 { // a mount vanished just before the claim
+	if h.backup == nil && h.claim != nil && h.claim.Backup > 0 { // the claim names a backup that is missing: a mount may have vanished just before it
 		if last, err := c.newest(ctx, nil); last == nil {
 			return "has no backup of cluster " + img.ClusterID(), err
 		}

@@ -34,7 +34,9 @@ type Node struct {
 // Options.Report.
 func (n *Node) Report(ctx context.Context) (Local, bool) {
 	leased := n.Replicas.LeaseValid()
-	emptied := n.Store.Image().Level() >= SaveLevel // older releases would report emptied logs as lost
+	// Report logs whose records are all deleted only from SaveLevel on: older releases would report
+	// their records as lost.
+	emptied := n.Store.Image().Level() >= SaveLevel
 	var logs []Log
 	for _, p := range n.Replicas.Partitions() {
 		s, err := p.Bounds(kafka.NoLeaderEpoch)
@@ -59,8 +61,9 @@ func (n *Node) Report(ctx context.Context) (Local, bool) {
 	return local, leased && n.Replicas.LeaseValid()
 }
 
-// OffsetsWithin returns the offsets of this node's groups as of a cut that has the transactions in
-// set, and the partitions of __consumer_offsets that it has read.
+// OffsetsWithin returns the offsets of this node's groups as they would be if only the transactions
+// in set (those of a [Cut]) were committed, and the partitions of __consumer_offsets that it has
+// read.
 func (n *Node) OffsetsWithin(ctx context.Context, set record.Decisions) (groups []Group, partitions []int32, err error) {
 	views, partitions, err := n.Groups.OffsetsWithin(ctx, set)
 	for _, v := range views {
@@ -313,7 +316,7 @@ func (g *Group) splitShares() {
 	}
 }
 
-// sharesLeft returns why the source's share groups are not copied to a cluster; nil if they are.
+// sharesLeft returns why the backup's share groups are not copied to a cluster; nil if they are.
 func (s *source) sharesLeft(img *metadata.Image) []string {
 	if err := group.CheckShares(img); err != nil && s.known.shares {
 		return []string{fmt.Sprintf("states of share groups: %v", err)}

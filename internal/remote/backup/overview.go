@@ -33,7 +33,7 @@ type Saved struct {
 	// Restored is the result of this cluster's restore from the directory; nil if it has not
 	// finished, or there was none.
 	Restored *Result
-	Unsaved  bool // this cluster has not yet saved the records that it took over
+	Unsaved  bool // this cluster has not yet saved the records that it took over in a restore or promotion
 }
 
 // Overview reads which clusters have backups in the bucket.

@@ -34,8 +34,8 @@ type Report struct {
 	Written int64          `json:"written"`           // milliseconds since 1970
 	Logs    []Log          `json:"logs"`              // the partitions that the node leads, or led a moment ago
 	Groups  []Group        `json:"groups"`            // the groups that the node coordinates, or coordinated a moment ago
-	// Cuts is true if the cluster writes cuts. Unpublished is true if the cluster could write them,
-	// but this node does not publish: it then uploads transactions that are in no cut.
+	// Cuts is true if the cluster writes cuts (see [Cut]). Unpublished is true if the cluster could
+	// write them, but this node does not publish: it then uploads transactions that are in no cut.
 	Cuts        bool `json:"cuts,omitempty"`
 	Unpublished bool `json:"unpublished,omitempty"`
 }
@@ -67,7 +67,7 @@ type Offset struct {
 	// State is an encoded share.State, of which only the part below Offset applies; nil for a
 	// consumer group's offset.
 	State []byte `json:"state,omitempty"`
-	// Decision identifies the transaction that committed the offset, or is zero. If the cut lacks
+	// Decision identifies the transaction that committed the offset, or is zero. If the [Cut] lacks
 	// that transaction, a restore uses Before instead, which may be nil.
 	Decision record.Decision `json:"decision,omitzero"`
 	Before   *Offset         `json:"before,omitempty"`
@@ -318,7 +318,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	img, interval := s.o.Store.Image(), s.publishInterval()
 	r.Cuts, r.Unpublished = img.Cuts(interval), interval == 0 && img.Cuts(time.Second)
 	if !r.Cuts {
-		r.Groups = withoutDecisions(r.Groups) // no cut will include these decisions
+		r.Groups = withoutDecisions(r.Groups) // no Cut will list these transactions, so a restore would roll the offsets back
 	}
 	slices.SortFunc(r.Groups, func(a, b Group) int { return cmp.Compare(a.ID, b.ID) })
 	groups, err := json.Marshal(r.Groups)
@@ -345,8 +345,8 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	return nil
 }
 
-// withoutDecisions returns the groups with their offsets' transaction decisions removed, so that
-// the offsets do not depend on a cut.
+// withoutDecisions returns the groups with Offset.Decision cleared, so that a restore uses their
+// offsets whatever its Cut has.
 func withoutDecisions(groups []Group) []Group {
 	for i := range groups {
 		offsets := slices.Clone(groups[i].Offsets)

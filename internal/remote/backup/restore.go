@@ -19,35 +19,38 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// source is the backup, with reports and packs, that a cluster is restored from.
+// source is everything that a cluster is restored from: a metadata backup, the nodes' reports of
+// their logs and groups, and the newest records (packs).
 type source struct {
 	entry     *Entry // the newest backup
 	saved     *Entry // the backup that holds img; differs from entry while a cluster is being restored
 	img       *metadata.Image
 	retention *Retention // the retention settings that belong to img
-	taken     *Report    // the logs that the cluster took over and has not saved yet; nil if there are none
+	taken     *Report    // the logs that the saved cluster took over from its predecessor and had not uploaded yet; may be nil
 	known     *merged
 	times     map[place]int64                   // when each log was reported
 	reporters map[kafka.BrokerID]int64          // when each of the cluster's nodes wrote its report
 	packs     map[kafka.TopicPartition][]Packed // nil if packs are not used
-	pinned    map[kafka.TopicPartition]bool     // img has these tiers as of their metadata.Pin
+	pinned    map[kafka.TopicPartition]bool     // img has these partitions' uploads only up to their metadata.Pin
 	found     *Found                            // the objects that img was extended with; nil until it is extended
 	notes     []string                          // remarks about found
-	limited   bool                              // only the group offsets that cut includes are restored
-	cut       *Cut                              // nil if there is none
-	uncut     bool                              // the cluster was not writing cuts when it was lost
+	limited   bool                              // only the group offsets of the transactions in cut are restored
+	cut       *Cut                              // the transactions that are completely in the bucket; nil if unknown
+	uncut     bool                              // the cluster was not writing cuts (see Cut) when it was lost
 	silent    bool                              // at that time, some node was not publishing, and uploaded without waiting for cuts
 }
 
-// Packed describes a partition's records in packs, according to the newest pack of one node.
+// Packed describes a partition's newest records, which are in packs (package publish), according to
+// the newest pack of one node.
 type Packed struct {
 	Start, End kafka.Offset // the range of the records in packs
 	Log        Log          // the partition's log in the publishing cluster
 	Written    int64        // milliseconds since 1970
 }
 
-// end returns the offset up to which a partition's tier and packs have its records without a gap.
-// It also returns the latest known bounds of the original log, and when they were reported.
+// end returns the offset up to which a partition's segment objects (tier) and packs have its
+// records without a gap. It also returns the latest known bounds of the original log, and when they
+// were reported.
 func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Offset, l Log, written int64) {
 	at := place{id.Topic.Hex(), id.Partition}
 	end, l, written = tier.End, s.known.logs[at], s.times[at]
@@ -103,7 +106,7 @@ func (c *chain) source(ctx context.Context, number int64) (*source, error) {
 }
 
 // report merges the nodes' reports into s. It ignores the reports of removed nodes, except those of
-// a predecessor cluster whose groups the source may not have saved yet.
+// a predecessor cluster whose groups the saved cluster may not have saved yet.
 func (s *source) report(all []*Report) {
 	replaced := func(r *Report) bool { return r.Cluster != "" && r.Cluster != s.saved.Cluster }
 	all = slices.DeleteFunc(all, func(r *Report) bool {
@@ -159,7 +162,7 @@ func (s *Service) inspect(ctx context.Context, c *chain, number int64) (*source,
 	return from, nil
 }
 
-// topics yields the users' topics, each fork after the topic that it was made from.
+// topics yields the users' topics, each forked topic after the topic that it was forked from.
 func (s *source) topics() func(yield func(*metadata.Topic) bool) {
 	return func(yield func(*metadata.Topic) bool) {
 		for _, forks := range []bool{false, true} {
@@ -176,7 +179,8 @@ func (s *source) topics() func(yield func(*metadata.Topic) bool) {
 // configures the cluster to follow the lost cluster and be promoted at once, which also recovers
 // the records in packs.
 func (s *Service) beginRestore(ctx context.Context, c *chain) error {
-	// Read the image first. If the restore ends meanwhile, Base makes the change below fail.
+	// Read the image first. The change below names its offset as Base, and so fails if the restore
+	// ends meanwhile.
 	img := s.o.Store.Image()
 	last, err := c.newest(ctx, nil)
 	if err == nil {
@@ -196,7 +200,8 @@ func (s *Service) beginRestore(ctx context.Context, c *chain) error {
 }
 
 // restore creates the items of a backup that this cluster lacks. It can be repeated. It is used
-// below metadata.RestoreLevel, and ignores the records in packs.
+// below metadata.RestoreLevel, and ignores the newest records, which are only in packs (package
+// publish).
 func (s *Service) restore(ctx context.Context, c *chain, number int64) error {
 	from, err := s.inspect(ctx, c, number)
 	if err != nil {
@@ -271,7 +276,7 @@ func (s *source) groups(img *metadata.Image, keep func(kafka.TopicPartition, *Of
 			if topic != nil && s.img.TopicByID(topic.ID) != nil && keep(topic.TopicPartition(at.partition), &o) {
 				g.Offsets = append(g.Offsets, o)
 			} else if was := s.img.Topic(at.topic); o.State != nil && topic != nil && was != nil && was.ID != topic.ID && !s.img.HasTier(was) {
-				o.Offset = 0 // the topic begins empty; without a start, a queue would skip its first records
+				o.Offset = 0 // the topic begins empty; without a start offset, a share group would skip its first records
 				g.Offsets = append(g.Offsets, o)
 			}
 		}

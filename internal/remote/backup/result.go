@@ -72,7 +72,7 @@ func (s *source) result(directory string, to target) *Result {
 	ends := map[place]kafka.Offset{} // the end of each partition whose records are restored
 	for topic := range s.topics() {
 		if to.logs != nil && s.img.HasTier(topic) && to.img.TopicByID(topic.ID) == nil {
-			continue // the topic was not restored, and its objects stay
+			continue // the topic was not restored, so its objects stay in the bucket untouched
 		}
 		r.Topics++
 		before := r.Records
@@ -151,7 +151,7 @@ func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to targe
 		}
 	}
 	for _, o := range s.found.Missing {
-		if to.logs != nil { // a former standby keeps an earlier version of the tier
+		if to.logs != nil { // a former standby may use an earlier range of the objects than the backup lists
 			tier := to.img.TierOf(kafka.TopicPartition{Topic: ParseTopicID(o.Topic), Partition: o.Partition})
 			o.From, o.To = max(o.From, tier.Start), min(o.To, tier.End)
 		}
@@ -186,8 +186,8 @@ func (s *source) nameOf(id, name string) string {
 }
 
 // accountNewer lists as lost the records of partitions that are newer than the backup, and known
-// only from reports and packs. A partition last reported before the backup was written is not
-// newer, but deleted.
+// only from the nodes' reports and published records (packs). A partition last reported before the
+// backup was written is not newer, but deleted.
 func (s *source) accountNewer(r *Result) {
 	all := slices.Collect(maps.Keys(s.packs))
 	for at := range s.known.logs {

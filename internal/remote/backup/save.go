@@ -16,8 +16,8 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// SaveLevel is the level from which nodes save their reports on request, and a restore takes
-// objects that the last backup does not name.
+// SaveLevel is the level from which nodes save their reports of logs and groups ([Report]) on
+// request, and a restore takes objects that the last backup does not name.
 const SaveLevel compat.Level = 8
 
 const (
@@ -81,7 +81,8 @@ func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) er
 	defer s.writing.Free()
 	c := &chain{s.o.Bucket, img.BucketDirectory()}
 	for range saveAttempts {
-		// Contest a copy's claim now: this node may be stopping, and get no other chance.
+		// If a copy of this cluster has claimed the directory, take it back now: this node may be
+		// stopping, and get no other chance.
 		if err = s.Confirm(ctx); errors.Is(err, errContested) {
 			err = s.contest(ctx, c)
 		}
@@ -149,8 +150,8 @@ func (s *Service) answerSaveReport(ctx context.Context, _ peer.Identity, _ peer.
 	return peer.None{}, s.SaveReport(ctx)
 }
 
-// SaveFlushed is called after a flush. It saves the metadata, which refer to the new objects, and
-// the nodes' reports, which a restore also needs.
+// SaveFlushed is called after a topic's records were uploaded on request (a flush). It saves the
+// metadata, which refer to the new objects, and the nodes' reports, which a restore also needs.
 func (s *Service) SaveFlushed(ctx context.Context) error {
 	if err := s.saveCommitted(ctx); err != nil {
 		return kafka.ErrKafkaStorageError.With("the records are uploaded, but the backup that names them is not: %v", err)
@@ -185,9 +186,9 @@ func (s *Service) SaveAtStop(ctx context.Context, leaseValid func() bool) {
 }
 
 // Right after a promotion or restore, the newest records are only on the new cluster's disks and in
-// the old cluster's packs. The new cluster then uploads them to its tiers, saves a backup, and
-// writes an object under savedKey. Until that object exists, the old packs stay, and a restore of
-// the new cluster uses them.
+// the old cluster's packs (package publish). The new cluster then uploads them in segments, saves a
+// backup, and writes an object under savedKey. Until that object exists, the old packs stay, and a
+// restore of the new cluster uses them.
 
 func savedKey(directory, cluster string) string {
 	return directory + "/restores/" + cluster + ".saved.json"
@@ -206,8 +207,8 @@ func Takeover(ctx context.Context, b bucket.Bucket, directory, cluster string) (
 	return r, false, err
 }
 
-// MarkSaved records in the bucket that all records which a cluster took over are now in its own
-// tiers and backups.
+// MarkSaved records in the bucket that all records which a cluster took over in a restore or
+// promotion are now in its own uploaded segments and metadata backups.
 func MarkSaved(ctx context.Context, b bucket.Bucket, directory, cluster string, now int64) error {
 	content := fmt.Appendf(nil, `{"version":%d,"saved":%d}`, version, now)
 	return bucket.Ensure(ctx, b, savedKey(directory, cluster), content)

@@ -41,9 +41,9 @@ func (s *Service) Schemas() *Schemas {
 	return &Schemas{s.Guarded(), func() string { return s.o.Store.Image().BucketDirectory() }, s.Fenced}
 }
 
-// schemasTaken returns the reasons why this cluster (img) cannot take over the schemas in a
-// directory; nil if it can. saved is the metadata of that directory's backup. Without its schemas,
-// restored records would be decoded wrongly or not at all.
+// schemasTaken returns the reasons why this cluster (img) cannot take over the schemas that are
+// saved in a bucket directory; nil if it can. saved is the metadata of that directory's backup.
+// Without its schemas, restored records would be decoded wrongly or not at all.
 func (s *Service) schemasTaken(ctx context.Context, img, saved *metadata.Image, directory string) ([]string, error) {
 	const name = metadata.SchemasTopic
 	own, theirs := img.Topic(name), saved.Topic(name)
@@ -103,10 +103,10 @@ func (s *Schemas) list(ctx context.Context, prefix string) (copies []schemaCopy,
 	return copies, nil
 }
 
-// Owned returns an error unless this cluster owns the directory.
+// Owned returns an error unless this cluster owns its directory in the bucket.
 func (s *Schemas) Owned(context.Context) error { return s.fenced() }
 
-// Newest returns the key of the newest copy; "" if there is none.
+// Newest returns the key of the newest copy of the registry; "" if there is none.
 func (s *Schemas) Newest(ctx context.Context) (string, error) {
 	prefix := s.directory() + schemasElement
 	copies, err := s.list(ctx, prefix)
@@ -116,7 +116,8 @@ func (s *Schemas) Newest(ctx context.Context) (string, error) {
 	return prefix + copies[len(copies)-1].String(), nil
 }
 
-// Save adds a copy, and deletes old ones of the same topic.
+// Save writes a copy of the registry to the bucket, and deletes old copies from the same _schemas
+// topic.
 func (s *Schemas) Save(ctx context.Context, topic kafka.TopicID, epoch kafka.LeaderEpoch, end kafka.Offset, records []coordinator.Record) error {
 	prefix := s.directory() + schemasElement
 	copies, err := s.list(ctx, prefix)
@@ -155,7 +156,7 @@ func encodeSchemas(records []coordinator.Record) []byte {
 	return content.Bytes()
 }
 
-// Load returns the records of a copy.
+// Load returns the records of a saved copy of the registry.
 func (s *Schemas) Load(ctx context.Context, key string) ([]coordinator.Record, error) {
 	content, err := bucket.ReadAll(ctx, s.bucket, key, backupBytesMax)
 	if err != nil {

@@ -37,23 +37,25 @@ type Options struct {
 	Report func(ctx context.Context) (Local, bool)
 	// Commit stores the offsets of a group without members, on any node.
 	Commit func(ctx context.Context, g Group) error
-	// Published returns the ranges in a cluster's packs, by partition; nil without packs.
+	// Published returns, by partition, the offset ranges in a cluster's packs, the objects with its
+	// newest records (package publish). It is nil if packs are not used.
 	Published func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]Packed, error)
 	// SchemaConflicts counts the versions in a copy of a schema registry that contradict this
 	// cluster's; nil without a registry.
 	SchemaConflicts func(ctx context.Context, records []coordinator.Record) (int, error)
 	// Find compares the objects in the bucket with a backup; nil to trust the backup.
 	Find Finder
-	// HasUpload reports whether the bucket has the last upload of a tier; if nil, all uploads count
-	// as present.
+	// HasUpload reports whether the bucket has a partition's last upload according to t; if nil,
+	// all uploads count as present.
 	HasUpload func(ctx context.Context, directory string, id kafka.TopicPartition, t metadata.Tier) (bool, error)
-	// Shared returns an error unless most voters have the same bucket; if nil, the bucket counts as
-	// shared.
+	// Shared returns an error unless a majority of the metadata quorum's voters use this node's
+	// bucket; if nil, the bucket counts as shared.
 	Shared func() error
 	// Unclean is true if the previous process on this data directory did not shut down cleanly.
 	Unclean bool
-	// Differed is true if the last check before this start found a backup from another history.
-	// SetDiffered persists it, because later changes of the metadata can hide the evidence.
+	// Differed is true if the last check before this start found a metadata backup from another
+	// history: one written by a copy of this cluster's disks, or by the original. SetDiffered
+	// persists it, because later changes of the metadata can hide the evidence.
 	Differed    bool
 	SetDiffered func(bool) error
 	// Changed is called when the result of Proven or Problem may have changed. It may be nil.
@@ -77,14 +79,14 @@ type Service struct {
 		history   history
 		checked   time.Time // when the last complete check began
 	}
-	checking       clock.Slot    // held by check, which would overwrite concurrent changes of mu.history
+	checking       clock.Slot    // held during Service.check, which would overwrite concurrent changes of mu.history
 	differed       bool          // see Options; guarded by checking
 	changed, renew chan struct{} // wake Run and keepClaim
-	urgent         atomic.Int64  // offset of the metadata that the next claim has to include soon
-	unclaimed      atomic.Bool   // objects were written since the last claim
+	urgent         atomic.Int64  // metadata offset that the next claim on the directory (claim.go) must include soon
+	unclaimed      atomic.Bool   // objects were written since the last claim on the directory
 	writing        clock.Slot    // guards the following fields
 	reported       reported
-	contested      int64    // number of the last foreign claim for which contest raised the leader epochs
+	contested      int64    // number of the last claim by a copy of this cluster for which contest raised the leader epochs
 	wrote          struct { // the last backup that this node has written
 		at   time.Time
 		took time.Duration
@@ -110,8 +112,8 @@ const (
 	// If a backup takes longer than slowBackup, backups are spaced out to take at most a tenth of
 	// the time.
 	slowBackup = 100 * time.Millisecond
-	// takeOverPause is how long an unfinished restore protects the directory. After that, another
-	// cluster may take it over.
+	// takeOverPause is how long an unfinished restore keeps other clusters out of the directory in
+	// the bucket. After that, another cluster may take it over.
 	takeOverPause = 5 * time.Minute
 )
 
@@ -144,7 +146,7 @@ func (s *Service) Fenced() error {
 	return cmp.Or(s.mu.history.err, unshared)
 }
 
-// restoringLocked reports whether the owner's topics are being restored.
+// restoringLocked reports whether the cluster that owns the bucket directory is being restored.
 func (s *Service) restoringLocked() bool { return s.mu.last != nil && s.mu.last.Restoring != 0 }
 
 // ownedLocked returns ErrFenced if another cluster owns the directory.
@@ -258,7 +260,7 @@ func (s *Service) step(ctx context.Context) error {
 		return fmt.Errorf("%w. %s", owned, replacedAdvice)
 	}
 	if owned == nil && (last == nil || last.Restoring == 0) && img.Follows() == "" {
-		// Custody calls Wake once the nodes have compared their buckets.
+		// Not a failure: Custody calls Wake once the nodes have checked that they share one bucket.
 		if err := s.Fenced(); errors.Is(err, errNotCompared) {
 			return nil
 		} else if err != nil {
@@ -345,10 +347,11 @@ func (s *Service) lead(ctx context.Context, c *chain, last *Entry) error {
 	return err
 }
 
-// restored reports whether this cluster has already completed a restore in the directory: it has
-// tiers, and the bucket has its result. A newest backup from another cluster must then have arrived
-// late in a replicated bucket, and restoring it would undo all later changes. Tiers alone prove
-// nothing, because an unfinished restore may have created some.
+// restored reports whether this cluster has already completed a restore in the directory: its
+// metadata list uploaded records (tiers), and the bucket has the restore's Result. A newest backup
+// from another cluster must then have arrived late in a replicated bucket, and restoring it would
+// undo all later changes. Tiers alone prove nothing, because an unfinished restore may have created
+// some.
 func restored(ctx context.Context, c *chain, img *metadata.Image) (bool, error) {
 	if !hasTiers(img) {
 		return false, nil
@@ -371,9 +374,9 @@ func hasTiers(img *metadata.Image) bool {
 	return false
 }
 
-// takeOver makes this cluster the owner of the directory by writing next. If another new cluster
-// was faster, this cluster switches back to its own directory, so that a retry does not take the
-// directory from the winner.
+// takeOver makes this cluster the owner of the bucket directory by writing a backup with the entry
+// next. If another new cluster was faster, this cluster switches back to its own directory, so that
+// a retry does not take the directory from the winner.
 func (s *Service) takeOver(ctx context.Context, c *chain, last *Entry, next Entry) error {
 	var err error
 	if last.Restoring != 0 && next.Written-last.Written < takeOverPause.Milliseconds() {
@@ -416,7 +419,7 @@ func (s *Service) add(ctx context.Context, c *chain, e Entry) error {
 	return c.prune(ctx, written.Number, cmp.Or(written.Restoring, written.Number))
 }
 
-// enable copies metadata.BackupKey and metadata.KeepKey from this node's configuration file to the
+// enable copies backup.enable and backup.keep.ms from this node's configuration file to the
 // metadata, unless they are set there. Only the metadata count, so that all nodes, and a restore,
 // agree on which topics are copied and how long deletions are kept.
 func (s *Service) enable(ctx context.Context) error {

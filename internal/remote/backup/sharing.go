@@ -67,7 +67,8 @@ var probeRPC = peer.RPC[*probeRequest, *probeAnswer]{
 	Method: peer.ProbeBucket, Request: peer.JSON[probeRequest](), Response: peer.JSON[probeAnswer](),
 }
 
-// probeRequest and probeAnswer are part of the format between nodes.
+// probeRequest asks a broker whether its bucket has a test object (probe), and probeAnswer is the
+// result. Both are part of the format between nodes.
 type (
 	probeRequest struct {
 		Key string `json:"key,omitempty"`
@@ -91,13 +92,13 @@ var (
 )
 
 const (
-	// probePrefix puts probes at the top level. They avoid a directory of their own, because NFS
-	// caches for a minute that a directory does not exist.
+	// probePrefix puts the test objects (probes) at the top level of the bucket. They avoid a
+	// directory of their own, because NFS caches for a minute that a directory does not exist.
 	probePrefix   = "check-"
 	probeMax      = 10 * time.Second // the time limit for asking all nodes once
 	probePauseMin = 100 * time.Millisecond
 	probePauseMax = 30 * time.Second
-	refusalMax    = 4 << 10 // bytes
+	refusalMax    = 4 << 10 // the size limit of probeRequest.Refused, in bytes
 )
 
 // NewSharing returns a Sharing; Run starts it.
@@ -198,8 +199,9 @@ func (s *Sharing) results() map[kafka.BrokerID]probeResult {
 	return maps.Clone(s.mu.results)
 }
 
-// unsure returns the brokers to ask: those whose current process has not found a probe yet. A
-// broker that has missed one is asked again, because its directory may be mounted later.
+// unsure returns the brokers to ask: those whose current process has not found one of this node's
+// test objects (probes) yet. A broker that has missed one is asked again, because its directory may
+// be mounted later.
 func (s *Sharing) unsure(img *metadata.Image, fenced bool) (ask []*metadata.Broker) {
 	if s.o.Peers == nil || img.Level() < metadata.TierLevel || img.Follows() != "" && img.Promotes() == "" { // a standby may be unable to write to the bucket
 		return nil
@@ -263,7 +265,7 @@ func (s *Sharing) ask(ctx context.Context, b *metadata.Broker, key string) error
 }
 
 // askOld handles a broker whose release does not answer probes. It counts as sharing the bucket if
-// it has written a report there.
+// it has written its Report there.
 func (s *Sharing) askOld(ctx context.Context, b *metadata.Broker) error {
 	for _, err := range s.o.Bucket.List(ctx, nodePrefix(s.o.Store.Image().BucketDirectory(), b.ID), "") {
 		if err == nil {
@@ -314,8 +316,8 @@ func (s *Sharing) serveProbe(ctx context.Context, from peer.Identity, r *probeRe
 	return &a, nil
 }
 
-// Majority returns an error unless most voters are known to use this node's bucket. Two buckets
-// cannot both have a majority.
+// Majority returns an error unless a majority of the metadata quorum's voters are known to use this
+// node's bucket. Two buckets cannot both have a majority.
 func (s *Sharing) Majority() error {
 	voters, results := s.o.Store.Image().Voters(), s.results()
 	sharing, differing := 0, 0
@@ -339,8 +341,8 @@ func (s *Sharing) Majority() error {
 	return fmt.Errorf("broker %d writes nothing, because %w: %s", s.o.NodeID, errMinority, problem)
 }
 
-// Unanimous reports whether most voters and all live brokers use this node's bucket, so that each
-// can read the records that a replica deletes locally.
+// Unanimous reports whether a majority of the metadata quorum's voters and all live brokers use
+// this node's bucket, so that each can read the records that a replica deletes locally.
 func (s *Sharing) Unanimous() bool {
 	results := s.results()
 	for b := range s.o.Store.Image().Brokers() {

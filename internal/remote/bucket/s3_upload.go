@@ -174,7 +174,8 @@ type part struct {
 }
 
 const (
-	// smallMax is the size up to which an object does not wait for the memory of large parts.
+	// smallMax is the size up to which an object is allocated directly, instead of waiting for one
+	// of the limited part buffers.
 	smallMax = 256 << 10
 	// onceMax is the size up to which an object is created with a single request. It is a little
 	// more than a part, so that a segment of that size still fits together with its index and

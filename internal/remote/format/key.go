@@ -104,10 +104,11 @@ func parseHex(dst []byte, s string) bool {
 	return err == nil
 }
 
-// A Note records when a partition's tier start advanced. Its object is a manifest of the deleted
-// records' objects, which the tier's own manifests will stop listing.
+// A Note records when a partition's uploaded records below an offset were deleted, so that the
+// deletion can be undone. Its object is a manifest of the deleted records' objects, which the
+// partition's current manifests will stop listing.
 type Note struct {
-	Start kafka.Offset // the tier's new start offset
+	Start kafka.Offset // the partition's new start offset in the bucket
 	Time  int64        // milliseconds since 1970
 	ID    ID           // the manifest's ID
 }
@@ -118,7 +119,8 @@ func KeptPrefix(cluster string, topic kafka.TopicID) string {
 	return cluster + "/kept/" + topic.Hex() + "/"
 }
 
-// NotePrefix returns the key prefix of a partition's notes. Their keys sort by start offset.
+// NotePrefix returns the key prefix of a partition's records of deletions (see [Note]). Their keys
+// sort by start offset.
 func NotePrefix(cluster string, p kafka.TopicPartition) string {
 	return KeptPrefix(cluster, p.Topic) + strconv.Itoa(int(p.Partition)) + "/"
 }

@@ -32,10 +32,10 @@ type Manifest struct {
 	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
 	Written     int64             `json:"written"` // milliseconds since 1970
 	// Deletes is the offset below which compaction may have removed tombstones and markers from the
-	// objects of a copy.
+	// objects; it is set only in the backup of a topic without tiered storage (metadata.Tier.Copy).
 	Deletes kafka.Offset `json:"deletes,omitempty"`
 	// Compacted is the offset below which compaction may have removed overwritten values from the
-	// objects of a copy.
+	// objects; like Deletes, it is set only for a topic without tiered storage.
 	Compacted kafka.Offset `json:"compacted,omitempty"`
 	Older     []Older      `json:"older,omitempty"` // ascending; they cover the offsets below Objects
 	Objects   []Object     `json:"-"`               // ascending; encoded as one line each
@@ -55,12 +55,12 @@ type Object struct {
 	Aborted      bool         `json:"aborted,omitempty"`      // there are records of aborted transactions
 	Transactions bool         `json:"transactions,omitempty"` // there are records of transactions, or markers
 	Untimed      bool         `json:"untimed,omitempty"`      // some batches may lack a timestamp while others have one
-	// Undecided are the transactions that were open where a fork ended. For the fork they count as
-	// aborted, whatever happened later in the source.
+	// Undecided are the transactions that were open at the offset where the topic was forked from
+	// another one. For the fork they count as aborted, whatever happened later in the source.
 	Undecided []Undecided `json:"undecided,omitempty"`
 }
 
-// Undecided is a transaction whose end is not part of a fork.
+// Undecided is a transaction that was open at the offset where a topic was forked from another one.
 type Undecided struct {
 	Producer kafka.ProducerID `json:"producer"`
 	First    kafka.Offset     `json:"first"` // the offset of the transaction's first record

@@ -21,20 +21,21 @@ import (
 )
 
 const (
-	// PackEntryBytes limits the total size of an entry's batches. Only an entry with a single batch
-	// may exceed it.
+	// PackEntryBytes limits the total size of the batches of one [PackEntry]. Only an entry with a
+	// single batch may exceed it.
 	PackEntryBytes = 4 << 20
 
 	packsElement    = "/packs/"
 	packFooterSize  = 48
-	packSections    = 2 // index, ends: in this order after the batches
+	packSections    = 2 // the sections with entries and with ends, in this order after the batches
 	packTailBytes   = 64 << 10
 	packSectionsMax = 32 << 20 // the size limit of a section; enough for a million partitions
 )
 
 var packFormat = vfs.Format{Magic: "chronPCK", Version: 1, HeaderSize: packFooterSize - 4, Order: binary.BigEndian}
 
-// PackObject is a pack in the bucket.
+// PackObject identifies a pack in the bucket: an object with the newest batches of the partitions
+// that one node leads.
 type PackObject struct {
 	Key     string
 	Cluster string // the cluster that wrote the pack
@@ -86,7 +87,8 @@ func ListPacks(ctx context.Context, b bucket.Bucket, directory, cluster string) 
 	return packs, nil
 }
 
-// Pack is the index of a pack: everything but its batches.
+// Pack is the index of a pack, an object with the newest batches of the partitions that one node
+// leads. It has everything but the batches.
 type Pack struct {
 	Cluster string // the cluster that wrote the pack
 	Node    kafka.BrokerID
@@ -122,8 +124,8 @@ type PackEnd struct {
 	Partition   kafka.TopicPartition
 	LeaderEpoch kafka.LeaderEpoch // the epoch in which the node leads the partition, or last led it
 	LogStart    kafka.Offset      // the start of the whole log, including the records in the bucket
-	// Each record in [Start, End) is in a pack, possibly of an earlier leader, or in the tier of
-	// the newest backup.
+	// Each record in [Start, End) is in a pack, possibly of an earlier leader, or in an uploaded
+	// segment that the newest metadata backup lists.
 	Start, End kafka.Offset
 	// HighWatermark is at least End. The records between End and HighWatermark are not published
 	// yet.
@@ -434,8 +436,8 @@ func (w *PackWriter) include(e *PackEntry, b []byte) error {
 	return nil
 }
 
-// Finish returns the content of the pack with the given head and ends, which need not be sorted.
-// The content is valid until the next Reset.
+// Finish returns the content of the pack that a cluster's node writes at the time millis, with the
+// partitions' ends, which need not be sorted. The content is valid until the next Reset.
 func (w *PackWriter) Finish(cluster string, node kafka.BrokerID, millis int64, ends []PackEnd) ([]byte, error) {
 	p := &Pack{Cluster: cluster, Node: node, Written: millis, Bytes: int64(len(w.buf)), Entries: w.entries, Ends: ends}
 	if !slices.IsSortedFunc(w.entries, func(a, b PackEntry) int {

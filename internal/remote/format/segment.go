@@ -105,7 +105,8 @@ func (f *Footer) position(section int) int64 {
 	return at
 }
 
-// Interval is a part of an object that consists of complete record batches.
+// Interval is the range of a segment object that one entry of its index describes: complete record
+// batches, about IndexStep bytes.
 type Interval struct {
 	Offset       kafka.Offset // the offset of the first batch
 	Position     int64        // the byte position of the batches in the object
@@ -211,13 +212,13 @@ func (s section) check(b []byte, i int) ([]byte, error) {
 	return b, nil
 }
 
-// Find returns the interval at which to begin reading for an offset of the object.
+// Find returns the index in Intervals at which to begin reading for an offset of the object.
 func (s *Segment) Find(offset kafka.Offset) int {
 	return max(0, sort.Search(len(s.Intervals), func(i int) bool { return s.Intervals[i].Offset > offset })-1)
 }
 
-// Read returns verified batches, starting with the interval that contains the offset from. It reads
-// about maxBytes, but at least one interval, and also returns the offset to continue from.
+// Read returns verified batches, starting with the [Interval] that contains the offset from. It
+// reads about maxBytes, but at least one interval, and also returns the offset to continue from.
 func (s *Segment) Read(r io.ReaderAt, from kafka.Offset, maxBytes int64) (batches []byte, next kafka.Offset, err error) {
 	if len(s.Intervals) == 0 { // compaction has removed all batches
 		return nil, s.End, nil
@@ -242,8 +243,8 @@ func (s *Segment) Read(r io.ReaderAt, from kafka.Offset, maxBytes int64) (batche
 	return batches, s.Intervals[end].Offset, nil
 }
 
-// FindTime returns the first interval that has a record with at least the given timestamp; ok is
-// false if there is none.
+// FindTime returns the index of the first [Interval] that has a record with at least the given
+// timestamp; ok is false if there is none.
 func (s *Segment) FindTime(millis int64) (i int, ok bool) {
 	for i := range s.Intervals {
 		if s.Intervals[i].MaxTimestamp >= millis {
@@ -253,12 +254,12 @@ func (s *Segment) FindTime(millis int64) (i int, ok bool) {
 	return 0, false
 }
 
-// Check returns why b is not the content of an interval; nil if it is. The checksum of the interval
-// covers the checksums of the batches, which the writer has verified.
+// Check returns why b is not the content of s.Intervals[i]; nil if it is. The checksum of the
+// interval covers the checksums of the batches, which the writer has verified.
 func (s *Segment) Check(i int, b []byte) error { return s.CheckSummed(i, b, Sum(0, b)) }
 
-// Sum updates the checksum of an interval, which starts at 0, with the bytes b. Call it right after
-// reading b: it is much faster while b is in the processor's caches.
+// Sum updates the checksum of an [Interval], which starts at 0, with the bytes b. Call it right
+// after reading b: it is much faster while b is in the processor's caches.
 func Sum(sum uint32, b []byte) uint32 { return crc32c.Update(sum, b) }
 
 // CheckSummed is like Check, for a caller that has already computed the checksum of b.
@@ -338,7 +339,7 @@ func (s *Segment) decodeIndex(b []byte) error {
 	for c := cursor.BigEndian(b); c.Len() > 0; {
 		x := Interval{Offset: c.Offset(), MaxTimestamp: c.Int64(), Position: position, Length: c.Int64(), CRC: c.Uint32()}
 		c.Skip(4)
-		if x.Length == 0 { // a batch of an earlier step is so large that none begins in this step
+		if x.Length == 0 { // a batch that began earlier covers all IndexStep bytes of this entry
 			continue
 		}
 		if n := len(s.Intervals); x.Length < 0 || x.Length > s.Bytes-position || x.Offset >= s.End || n > 0 && x.Offset <= s.Intervals[n-1].Offset {

@@ -37,7 +37,7 @@ type Writer struct {
 	source Source
 	r      Range
 	footer Footer
-	middle []byte // the sections before the index
+	middle []byte // the encoded sections between the batches and the index
 
 	next  kafka.Offset // the offset of the next batch to read
 	read  int64        // bytes of batches that were read

@@ -20,9 +20,10 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// Put creates a link if l.Offset is 0, and otherwise replaces it. sent is a new login, or nil. If
-// try is set, the source must respond; a new link is also refused if it could not copy a selected
-// topic, or if a node cannot connect. The result is nil unless try is set.
+// Put creates a link if l.Offset is 0, and otherwise replaces it. sent has new credentials for the
+// source, or nil. If try is set, the source must respond; a new link is also refused if it could
+// not copy a selected topic, or if a node cannot connect. The returned plan is nil unless try is
+// set.
 func (s *Service) Put(ctx context.Context, l metadata.Link, sent login.Properties, try, validateOnly bool) (plan *settings.Plan, err error) {
 	cmd := metadata.ChangeLink{Link: l.Name, Put: &l, Reason: "link " + l.Name + " set up"}
 	if err := s.Change(ctx, cmd, true); err != nil { // before any connection is made
@@ -146,7 +147,7 @@ type Removal struct {
 	// Warnings list the data that is lost with the topics, and the problems that will no longer be
 	// reported once the link is gone.
 	Warnings []string
-	Account  []check.Item // nil if the source does not respond
+	Account  []check.Item // the outcome for each topic, group and schema; nil if the source does not respond
 }
 
 // Delete removes a link. With withTopics it abandons the migration, and also deletes the topics
@@ -181,7 +182,8 @@ func (s *Service) Delete(ctx context.Context, link string, withTopics, validateO
 	return r, s.Change(ctx, cmd, validateOnly)
 }
 
-// finalAccount lists the records that only one of the clusters has when a link is deleted.
+// finalAccount returns, for a link that is being deleted, the outcome for each topic, group and
+// schema, and warnings about records that only one of the clusters has.
 func (s *Service) finalAccount(ctx context.Context, link string) (account []check.Item, warnings []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, target.InspectMax)
 	defer cancel()

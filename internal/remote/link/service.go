@@ -62,7 +62,8 @@ func New(o Options) *Service {
 	return s
 }
 
-// Feeder is the source of linked partitions, for replica.Options.
+// Feeder is the replica.Source of linked partitions, which refuses clients' writes to them. It is
+// for replica.Options.
 var Feeder replica.Source = feeder{}
 
 type feeder struct{}
@@ -135,14 +136,16 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 // connecting is the name of the activity that connects to the source.
 const connecting = "connect"
 
-// releasing is the activity that unblocks claimed empty topics while the source is unreachable.
+// releasing is the name of the activity that calls settings.Copier.Release while the source is
+// unreachable, so that clients can again use empty topics that the link had blocked to replace
+// them.
 const releasing = "release empty topics"
 
-// run connects to the source, and reconnects when the login has changed.
+// run connects to the source, and reconnects when the link's credentials have changed.
 func (s *Service) run(ctx context.Context, r *running) {
 	defer service.Start(ctx, r.fetcher.Measure)()
 	for ctx.Err() == nil {
-		src, err := s.Connect(ctx, r.link) // also while paused, so that the node gets the login
+		src, err := s.Connect(ctx, r.link) // also while paused, so that the node fetches the credentials from its peers
 		if s.note(ctx, r, connecting, err); err != nil {
 			var held error
 			if s.Store.Controller() == s.NodeID {

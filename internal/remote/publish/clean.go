@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// groupPeriod is the time span of a group: the packs that are deleted together.
+	// groupPeriod is the time span of the packs (format.Pack) that are deleted together; see group.
 	groupPeriod = 5 * time.Minute
-	// settledMin is how long packs stay after the tier has their records, because a standby may
-	// still be reading them.
+	// settledMin is how long packs stay after their records were uploaded in segments, because a
+	// standby may still be reading them.
 	settledMin = 10 * time.Minute
-	// uploadAge is the age of a pack at which the upload of its records to the tier is forced. This
-	// limits the number of packs.
+	// uploadAge is the age of a pack at which the segments with its records are closed and
+	// uploaded. This limits the number of packs.
 	uploadAge = time.Hour
-	// uploadsAtOnce limits the segments that one round closes.
+	// uploadsAtOnce limits the segments that one round of publishing closes to force their upload.
 	uploadsAtOnce = 20
 	// sweepInterval is the time between two searches for packs whose writer no longer deletes them.
 	sweepInterval = 10 * time.Minute
@@ -51,7 +51,7 @@ func newGroup(first int64) *group {
 
 func (g *group) need(id kafka.TopicPartition, end kafka.Offset) { g.needs[id] = max(g.needs[id], end) }
 
-// group returns the group of the next pack.
+// group returns the group of packs, deleted together, that the next pack joins.
 func (r *Publisher) group() *group {
 	now := r.now().UnixMilli()
 	if n := len(r.groups); n > 0 {
@@ -97,13 +97,13 @@ func (r *Publisher) clean(ctx context.Context, publish bool) error {
 	return nil
 }
 
-// settled reports whether the tiers have had all records of a group of packs for long enough to
-// delete the packs.
+// settled reports whether all records of a group of packs have been in uploaded segments (tiers)
+// for long enough to delete the packs.
 func (r *Publisher) settled(g *group) bool {
 	img := r.o.Metadata.Image()
 	for id, end := range g.needs {
 		if !covered(img, id, end) {
-			g.since, g.settled = 0, time.Time{} // they may have been set while uploads were off
+			g.since, g.settled = 0, time.Time{} // reset these: they may have been set while uploads were off
 			return false
 		}
 		if uploads(img, id) { // with uploads off, keep the entry: they may be turned on again
@@ -124,14 +124,14 @@ func (r *Publisher) settled(g *group) bool {
 	}
 }
 
-// covered reports whether nobody needs packs for the records of a partition below end: the tier has
-// them, or will never get them.
+// covered reports whether nobody needs packs for the records of a partition below end: they are in
+// uploaded segments (the tier), or never will be.
 func covered(img *metadata.Image, id kafka.TopicPartition, end kafka.Offset) bool {
 	return !uploads(img, id) || img.PublishedTier(id).End >= end
 }
 
-// upload closes the segments that have the records of an old group, in the partitions that this
-// node leads, so that they go to the tier. They could otherwise stay open for days.
+// upload closes the segments that have the records of an old group of packs, in the partitions that
+// this node leads, so that they are uploaded. They could otherwise stay open for days.
 func (r *Publisher) upload(g *group) {
 	now := r.now()
 	if now.UnixMilli()-g.first < uploadAge.Milliseconds() || now.Sub(g.uploading) < settledMin {
@@ -204,9 +204,9 @@ type sighting struct {
 	off []kafka.TopicPartition
 }
 
-// sweep deletes the packs of nodes that no longer publish, once the tier has their records. It also
-// deletes the packs of the directory's earlier owners, once this cluster has uploaded the records
-// that it took from them.
+// sweep deletes the packs of nodes that no longer publish, once their records are in uploaded
+// segments. It also deletes the packs of the directory's earlier owners, once this cluster has
+// uploaded the records that it took from them.
 func (r *Publisher) sweep(ctx context.Context) error {
 	now, img := r.now(), r.o.Metadata.Image()
 	newest := map[string]format.PackObject{} // the newest pack under each node's key prefix
@@ -260,8 +260,8 @@ func (r *Publisher) sweep(ctx context.Context) error {
 	return nil
 }
 
-// coveredEnds reports whether the function covered is true for all partitions of a pack, and
-// returns the partitions whose uploads are turned off. pack is nil if it is damaged.
+// coveredEnds reports whether no partition needs a pack any more (see covered), and returns the
+// partitions whose uploads are turned off. pack is nil if it is damaged.
 func coveredEnds(img *metadata.Image, pack *format.Pack) (off []kafka.TopicPartition, all bool) {
 	if pack == nil {
 		return nil, true

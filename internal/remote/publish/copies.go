@@ -11,7 +11,8 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// With metadata.BackupKey, packs also continue the copies of topics without tiered storage.
+// With backup.enable, a topic without tiered storage has a copy of its log in the bucket
+// (metadata.Tier.Copy), and packs have the records after the end of that copy.
 //
 // Packs usually have no compacted records. If compaction has overtaken them, as in an outage of the
 // bucket, they wait until the copy is rewritten, and continue at its end. They also leave a large
@@ -24,24 +25,27 @@ import (
 // follow it in packs: a restore aborts the 9, and finds the 5. The copy is rewritten after the next
 // cut. Compaction has kept the tombstones and markers for this purpose (store.Partition).
 
-// errAwaitsCopy means that a partition is published once its copy has caught up.
+// errAwaitsCopy means that a partition is published only once the copy of its log in the bucket has
+// caught up.
 var errAwaitsCopy = errors.New("its records are being copied to the bucket")
 
-// awaited says whether and how the packs of a partition wait for its copy.
+// awaited says whether and how the packs of a partition wait for the copy of its log in the bucket
+// (metadata.Tier.Copy).
 type awaited uint8
 
 const (
 	awaitsNothing awaited = iota
-	// awaitsCopy is for a log without transactions. If the log gets a transaction, its copy waits
-	// for the cut.
+	// awaitsCopy makes packs wait until the copy has caught up. It applies only to a log without
+	// transactions. If the log gets a transaction, its copy waits for the next backup.Cut.
 	awaitsCopy
 	// awaitsFirstCopy is for a log that lost tombstones before it was backed up. Packs cannot
 	// publish such a log, and its copy cannot wait for a cut, because cuts wait for the partition.
 	awaitsFirstCopy
 )
 
-// awaits returns what the packs of a copied log must wait for before they can continue at the
-// offset from. begins is true if no pack has records beyond the copy's end.
+// awaits returns what the packs of a log that is backed up by a copy (metadata.Tier.Copy) must wait
+// for before they can continue at the offset from. begins is true if no pack has records beyond the
+// copy's end.
 func awaits(l store.Reader, logStart, from kafka.Offset, begins bool) awaited {
 	switch {
 	case l.DeletesRemovedBelow() > max(from, logStart):
@@ -80,9 +84,10 @@ func (r *Publisher) tellUploads() {
 	r.o.Published(ends)
 }
 
-// forgetCopies drops the progress of copied partitions while publishing is off, since their copies
-// and packs are then deleted. That includes partitions that this node knows only from its last
-// pack. Otherwise it would later tell their leaders that the deleted packs have their records.
+// forgetCopies drops the progress of partitions that are backed up by a copy (metadata.Tier.Copy)
+// while publishing is off, since their copies and packs are then deleted. That includes partitions
+// that this node knows only from its last pack. Otherwise it would later tell their leaders that
+// the deleted packs have their records.
 func (r *Publisher) forgetCopies(img *metadata.Image) {
 	r.mu.Lock()
 	maps.DeleteFunc(r.mu.partitions, func(id kafka.TopicPartition, x *progress) bool { return x.copied || !publishes(img, id) })
@@ -90,7 +95,8 @@ func (r *Publisher) forgetCopies(img *metadata.Image) {
 	r.tellUploads()
 }
 
-// copiedLog is the log of a copied partition, as packs read it.
+// copiedLog is the log of a partition that is backed up by a copy (metadata.Tier.Copy), as packs
+// read it.
 type copiedLog struct {
 	store.Reader
 	r *Publisher
@@ -110,17 +116,18 @@ func (l copiedLog) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit k
 	return b, next, nil
 }
 
-// noteCompacted keeps a partition out of the cuts that have begun so far, because its packs may
-// have compacted records. Suppose that a cut has chosen its transactions, the last of which set k
-// to 5. A later one sets k to 9, compaction removes the 5, and only then is the partition
-// published. That cut would have a transaction whose record is nowhere.
+// noteCompacted keeps a partition out of the cuts (backup.Cut) that have begun so far, because its
+// packs may have compacted records. Suppose that a cut has chosen its transactions, the last of
+// which set k to 5. A later one sets k to 9, compaction removes the 5, and only then is the
+// partition published. That cut would have a transaction whose record is nowhere.
 func (r *Publisher) noteCompacted(x *progress) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	x.compactedIn = new(r.mu.cut.round)
 }
 
-// inCut returns those of the published partitions that may be part of the cut of a round.
+// inCut returns those of the published partitions that may be part of the backup.Cut of the named
+// round; see noteCompacted.
 func (r *Publisher) inCut(round string, published []kafka.TopicPartition) []kafka.TopicPartition {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -130,13 +137,13 @@ func (r *Publisher) inCut(round string, published []kafka.TopicPartition) []kafk
 	})
 }
 
-// backupOnly reports whether this node publishes only because of metadata.BackupKey. No standby
-// then measures its lag by the packs, so an idle node writes none.
+// backupOnly reports whether this node publishes only because of backup.enable. No standby then
+// measures its lag by the published packs, so an idle node writes none.
 func (r *Publisher) backupOnly() bool { return r.o.Config.Load().RegionPublishInterval == 0 }
 
-// idleAfter is the number of rounds without a change after which a node writes no more packs. One
-// round is not enough: if a marker has no record.Decision, only later packs show that its
-// transaction is complete.
+// idleAfter is the number of publishing rounds without a change after which a node writes no more
+// packs. One round is not enough: if a marker has no record.Decision, only later packs show that
+// its transaction is complete.
 const idleAfter = 3
 
 // idle reports whether a round can do without a pack, because the last one still describes the
@@ -151,8 +158,8 @@ func (r *Publisher) idle() bool {
 	if !same {
 		r.unchanged = 0
 	}
-	// The newest group is never deleted. An empty pack starts a new group, so that the last group
-	// with records can be deleted.
+	// The newest group of packs is never deleted. An empty pack starts a new group, so that the
+	// last group with records can be deleted.
 	n := len(r.groups)
 	rotate := n > 0 && len(r.groups[n-1].needs) > 0 && r.now().UnixMilli()-r.groups[n-1].first >= groupPeriod.Milliseconds()
 	return r.unchanged >= idleAfter && !rotate

@@ -41,22 +41,22 @@ const (
 	noticeMax = 2 * time.Second
 	// stepMax is the timeout of the other steps. The publish step gets one publish interval more.
 	stepMax = 15 * time.Second
-	// cutsKept is the number of cuts that stay in the bucket. A replicated bucket may still lack
-	// the packs of the newest cuts, and a standby then uses an older one.
+	// cutsKept is the number of cuts (backup.Cut) that stay in the bucket. A replicated bucket may
+	// still lack the packs of the newest cuts, and a standby then uses an older one.
 	cutsKept = 120
-	// lateRound is sent in place of the round's name to a node that may have run the begin step
-	// after other steps.
+	// lateRound is a round name that matches no attempt at a cut. It is sent in place of the
+	// round's name to a node that may have run the begin step after other steps.
 	lateRound = "late"
 )
 
-// cutter writes the cuts, on the controller's node. Its state can be lost at any time.
+// cutter writes the cuts (backup.Cut), on the controller's node. Its state can be lost at any time.
 type cutter struct {
 	r      *Publisher
 	last   *backup.Cut            // the newest cut; only its number if another node wrote it; nil if it is not known
 	layout []kafka.TopicPartition // the partitions of the last cut; a backup is known to have them all
 }
 
-// runCuts writes cuts until ctx ends.
+// runCuts writes a backup.Cut in each publish interval until ctx ends.
 func (r *Publisher) runCuts(ctx context.Context) {
 	c, next := &cutter{r: r}, time.Time{}
 	for ctx.Err() == nil {
@@ -74,7 +74,7 @@ func (r *Publisher) runCuts(ctx context.Context) {
 	}
 }
 
-// cuts reports whether the cluster writes cuts.
+// cuts reports whether the cluster writes cuts (backup.Cut).
 func (r *Publisher) cuts() bool { return r.o.Cuts != nil && r.o.Metadata.Image().Cuts(r.interval()) }
 
 func (c *cutter) round(ctx context.Context) error {
@@ -116,7 +116,7 @@ func (c *cutter) findLast(ctx context.Context) error {
 	return nil
 }
 
-// cut takes the nodes through the second and third step, and writes the cut.
+// cut takes the nodes through the steps decide and publish, and writes the resulting backup.Cut.
 func (c *cutter) cut(ctx context.Context, round string, began time.Time, begun map[kafka.BrokerID]*answer) error {
 	r := c.r
 	next := &backup.Cut{Number: c.last.Number + 1, Began: began.UnixMilli(), Packs: map[kafka.BrokerID]int64{}}
@@ -136,7 +136,9 @@ func (c *cutter) cut(ctx context.Context, round string, began time.Time, begun m
 func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.BrokerID]*answer) (record.Decisions, error) {
 	answers := c.each(ctx, &step{Name: stepDecide, Round: round}, stepMax)
 	for node, a := range begun {
-		if a.Error != "" { // the node may have noted its ends after others have sent their markers
+		// The node's begin step failed or was late, so it may have noted its log ends after other
+		// nodes sent their markers.
+		if a.Error != "" {
 			answers[node] = a
 		}
 	}
@@ -196,7 +198,7 @@ func (c *cutter) publish(ctx context.Context, round string, begun map[kafka.Brok
 			}
 		}
 	}
-	if !slices.Equal(layout, c.layout) { // a restore takes only the partitions of a backup from packs
+	if !slices.Equal(layout, c.layout) { // a restore ignores the packs of partitions that its metadata backup lacks
 		if err := o.Cuts.SaveMetadata(ctx); err != nil {
 			return fmt.Errorf("node %d: %w", o.Broker, err)
 		}
@@ -218,7 +220,7 @@ func lacking(topic *metadata.Topic, index int32, answers map[kafka.BrokerID]*ans
 	return fmt.Errorf("node %d leads %s/%d: %s", leader, topic.Name, index, why)
 }
 
-// write creates a cut, unless the last cut is recent and has the same content.
+// write stores a cut in the bucket, unless the last cut is recent and has the same content.
 func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
 	o, img := &c.r.o, c.r.o.Metadata.Image()
 	if slices.Equal(next.Decided, c.last.Decided) && reflect.DeepEqual(next.Groups, c.last.Groups) &&
@@ -268,7 +270,8 @@ func (c *cutter) deleteOld(ctx context.Context) error {
 	return c.r.delete(ctx, keys)
 }
 
-// each runs a step on all live nodes and returns their answers, including those with errors.
+// each runs a step of a cut on all live nodes and returns their answers, including those with
+// errors.
 func (c *cutter) each(ctx context.Context, s *step, limit time.Duration) map[kafka.BrokerID]*answer {
 	return c.eachOwn(ctx, limit, func(kafka.BrokerID) *step { return s })
 }

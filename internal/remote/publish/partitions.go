@@ -11,19 +11,22 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// progress is how far a partition is published.
+// progress is how far a partition's records are published: written to the bucket in packs.
 type progress struct {
 	id    kafka.TopicPartition
 	p     Partition // nil if this node does not lead the partition any more
 	epoch kafka.LeaderEpoch
 	ended time.Time // when this node's leadership ended, if p is nil
-	// decides is true for partitions of __transaction_state; see func decides.
+	// decides is true for partitions of __transaction_state, which has the outcomes of
+	// transactions.
 	decides bool
-	copied  bool // the tier is a copy of the local log, or will be one
-	// awaits says why start and end are not known, if the copy has to catch up first.
+	copied  bool // the topic is backed up by a copy of its log (metadata.Tier.Copy), or will be
+	// awaits is set while start and end are not known because the log's copy in the bucket has to
+	// catch up first.
 	awaits awaited
-	// compactedIn is the newest round of cuts that had begun when compacted records may last have
-	// gone into packs; nil if the packs have none. See noteCompacted.
+	// compactedIn names the last round of cuts (cuts.go) that had begun when packs may last have
+	// got compacted records of the partition; nil if they have none. That round's cut must leave
+	// the partition out; see noteCompacted.
 	compactedIn *string
 	// confirmed is the time before which all committed records are published; zero if it is not
 	// known.
@@ -34,7 +37,7 @@ type progress struct {
 	// written.
 	start, end kafka.Offset
 	next       kafka.Offset // the value of end once the next pack is written
-	target     kafka.Offset // the end that the current round has to reach
+	target     kafka.Offset // the end that the current round of publishing has to reach
 	unread     bool         // the current round has not read the log up to the high watermark
 	// inherited is the offset up to which earlier leaders may have committed records. A new
 	// leader's high watermark starts below it.
@@ -47,13 +50,13 @@ type progress struct {
 		end kafka.Offset
 		at  metadata.Offset
 	}
-	saved kafka.Offset // the end of the tier in a backup
+	saved kafka.Offset // the end of the uploaded records (the tier) according to a metadata backup
 	// since is the metadata offset at which this leader chose where its packs begin. The packs
-	// count as published only once a backup includes that offset, and with it the tier that the
-	// packs continue.
+	// count as published only once a metadata backup includes that offset, and with it the tier
+	// that the packs continue.
 	since     metadata.Offset
 	logStart  kafka.Offset
-	uploading time.Time    // when the tier was last told to upload the records
+	uploading time.Time    // when the upload of these records as segments was last requested
 	high      kafka.Offset // the high watermark
 }
 
@@ -130,8 +133,8 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 	}
 }
 
-// setTier stores the current tier, and advances x.saved once a backup includes an earlier tier's
-// end.
+// setTier stores the partition's current uploaded range (tier), and advances x.saved once a
+// metadata backup includes an earlier end of that range.
 func (r *Publisher) setTier(x *progress, img *metadata.Image, tier metadata.Tier) {
 	x.tier = tier
 	if x.seen.at > 0 && r.o.Backups.Deletable() >= x.seen.at {
@@ -153,14 +156,14 @@ func tiered(img *metadata.Image, id kafka.TopicPartition) bool {
 	return topic != nil && (topic.Tiered() || img.Copies(topic)) && topic.Partitions.At(id.Partition) != nil
 }
 
-// uploads reports whether more records of a topic go to the tier.
+// uploads reports whether the partition's segments are still uploaded to the bucket.
 func uploads(img *metadata.Image, id kafka.TopicPartition) bool {
 	return tiered(img, id) && img.Uploads(img.TopicByID(id.Topic))
 }
 
-// completed returns the tiered partitions that this round has published up to their high watermark.
-// img is the image from the start of the round; partitions led in an older epoch than img's are
-// left out.
+// completed returns the tiered partitions that the current round of publishing has published up to
+// their high watermark. img is the image from the start of the round; partitions led in an older
+// epoch than img's are left out.
 func (r *Publisher) completed(img *metadata.Image) (all []kafka.TopicPartition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -58,8 +58,8 @@ func (r *Publisher) eachAge(f func(kafka.TopicPartition, time.Duration)) {
 }
 
 // savedUntil returns the time before which all of a partition's commits are in the bucket; zero if
-// that is unknown. A transaction counts only once it is in a cut. led is false if this node did not
-// lead the partition in the last round.
+// that is unknown. A transaction counts only once it is in a backup.Cut. led is false if this node
+// did not lead the partition when it last published.
 func (r *Publisher) savedUntil(id kafka.TopicPartition, cuts bool) (until time.Time, led bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -75,8 +75,9 @@ func (r *Publisher) savedUntil(id kafka.TopicPartition, cuts bool) (until time.T
 	return x.confirmed, true
 }
 
-// LastCut returns the time before which all transactions are in a cut. It returns the current time
-// if the cluster writes no cuts, and the zero time if this node has not seen a cut yet.
+// LastCut returns the time before which all transactions are completely in the bucket (in a
+// backup.Cut). It returns the current time if the cluster writes no cuts, and the zero time if this
+// node has not seen a cut yet.
 func (r *Publisher) LastCut() time.Time {
 	if !r.cuts() {
 		return r.now()

@@ -58,24 +58,24 @@ type Options struct {
 	Partitions iter.Seq[Partition] // at least the partitions that this node leads
 	Broker     kafka.BrokerID
 	Config     *config.Live
-	// Upload closes a partition's active segment, so that its records soon go to the tier.
+	// Upload closes a partition's active segment, so that its records are uploaded soon.
 	Upload func(id kafka.TopicPartition) error
-	// Save returns once a backup includes the metadata up to an offset. It is called only for
-	// copies.
+	// Save returns once a metadata backup includes an offset. It is called only for topics without
+	// tiered storage.
 	Save func(context.Context, metadata.Offset) error
 	// Published is tier.Manager.Published; it may be nil.
 	Published func(map[kafka.TopicPartition]kafka.Offset)
 	// Obstacle is tier.Manager.Obstacle; it may be nil.
 	Obstacle func(kafka.TopicID) error
-	// Works is told whether each round succeeded, so that uploads do not overtake packs. It may be
-	// nil.
+	// Works is told whether each round of publishing succeeded, so that uploads of segments do not
+	// overtake it. It may be nil.
 	Works func(bool)
 	// Pace waits until n more bytes may be written to the bucket.
 	Pace func(ctx context.Context, n int64) error
 	// Refuse makes the node refuse records for tiered topics with the given error. With nil, the
 	// node accepts them again.
 	Refuse func(error)
-	Cuts   *CutOptions // nil to take no part in cuts
+	Cuts   *CutOptions // nil to take no part in writing a backup.Cut
 	Clock  clock.Clock
 	Logger *slog.Logger
 }
@@ -93,12 +93,14 @@ type Publisher struct {
 	log   *slog.Logger
 	quiet clock.LogLimit[string]
 	began time.Time
-	wake  chan struct{} // starts a round early when a cut asks for one
+	wake  chan struct{} // starts a round of publishing early when a backup.Cut needs one
 
 	// Used only by the goroutine of Run.
-	place     place            // the place that the following fields belong to
-	last      int64            // time of this node's newest pack; 0 if there is none
-	current   time.Time        // when this node last knew that no packs were deleted because uploads were off
+	place place // the directory and cluster that the following fields belong to
+	last  int64 // time of this node's newest pack; 0 if there is none
+	// current is when this node's knowledge of its packs was last certain. Later, packs may have
+	// been deleted because uploads were off; see outdated.
+	current   time.Time
 	empty     bool             // the newest pack has no records, so it can be deleted once a newer pack states the same ends
 	ends      []format.PackEnd // the partition ends in the newest pack, sorted by partition
 	over      []string         // keys of packs without records that newer packs replace
@@ -175,7 +177,8 @@ func (r *Publisher) Run(ctx context.Context) {
 	}
 }
 
-// takeAsked removes and returns the publish steps of cuts that wait for the next round.
+// takeAsked removes and returns the requests, made for a backup.Cut, that wait for the next round
+// of publishing.
 func (r *Publisher) takeAsked(now time.Time) (asked []chan<- outcome) {
 	cuts := r.cuts()
 	r.mu.Lock()
@@ -187,7 +190,8 @@ func (r *Publisher) takeAsked(now time.Time) (asked []chan<- outcome) {
 	return asked
 }
 
-// interval returns the time between two packs; 0 if this node does not publish.
+// interval returns the publish interval, the time between two packs; 0 if this node does not
+// publish.
 func (r *Publisher) interval() time.Duration {
 	img := r.o.Metadata.Image()
 	if img.Level() < metadata.RegionLevel || img.Follows() != "" {

@@ -18,13 +18,14 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// skipBytes limits how many bytes a new leader publishes that the tier already has. Publishing them
-// lets a standby continue its logs without a gap. From this size on they are skipped: the standby
-// then restarts its log at the tier's end, and drops its local records.
+// skipBytes limits how many bytes a new leader publishes although they are already in uploaded
+// segments (the tier). Publishing them lets a standby continue its logs without a gap. From this
+// size on they are skipped: the standby then restarts its log at the tier's end, and drops its
+// local records.
 const skipBytes = 64 << 20
 
-// begin loads this node's state from its earlier packs, at startup and whenever the directory or
-// the cluster ID changes.
+// begin loads this node's state from the packs (format.Pack) that it has written earlier, at
+// startup and whenever the directory or the cluster ID changes.
 func (r *Publisher) begin(ctx context.Context, at place) error {
 	if r.place == at {
 		return nil
@@ -81,7 +82,8 @@ func (r *Publisher) open(ctx context.Context, o format.PackObject) (*format.Pack
 	return nil, nil
 }
 
-// resolve finds the offset at which to continue each partition that this node has begun to lead.
+// resolve finds the offset at which to continue publishing each partition that this node has begun
+// to lead.
 func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	r.mu.Lock()
 	unknown := r.sortedLocked(func(x *progress) bool { return x.p != nil && !x.known })
@@ -90,7 +92,7 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 		return nil
 	}
 	// Save a backup first. A restore finds uploads that are newer than its backup only for tiered
-	// topics, not for copies.
+	// topics, not for the copies of other topics' logs.
 	if slices.ContainsFunc(unknown, func(x *progress) bool { return x.copied }) {
 		if err := r.o.Save(ctx, img.Offset()); err != nil {
 			return err
@@ -113,10 +115,11 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 		x.start, x.end, x.next, x.known = start, end, end, x.awaits == awaitsNothing
 		x.since, x.inherited = img.Offset(), inherited
 		r.mu.Unlock()
-		if x.copied && x.p.Config().CleanupPolicy.Compact && end > x.tier.End { // as an earlier leader may have done
+		if x.copied && x.p.Config().CleanupPolicy.Compact && end > x.tier.End { // an earlier leader may have published compacted records
 			r.noteCompacted(x)
 		}
-		// Other nodes wrote these packs, but this node now has to get their records into the tier.
+		// Other nodes wrote these packs, but this node now has to get their records uploaded in
+		// segments.
 		if end > x.tier.End {
 			r.group().need(x.id, end)
 		}
@@ -124,7 +127,8 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	return nil
 }
 
-// readEnds returns the published ranges of partitions, according to each node's newest pack.
+// readEnds returns the published ranges of partitions, according to each node's newest pack
+// (format.Pack).
 func (r *Publisher) readEnds(ctx context.Context, of []*progress) (map[kafka.TopicPartition][]format.PackEnd, error) {
 	wanted := byPartition(of)
 	for attempt := 0; ; attempt++ {
@@ -273,8 +277,8 @@ func addRanges(pack *format.Pack, wanted map[kafka.TopicPartition]*progress, pub
 }
 
 // continuation returns the published range of a partition, according to the packs of all nodes and
-// the tier. Records are published again if it is not certain that they were published. It sets
-// x.awaits.
+// the uploaded segments (the tier). Records are published again if it is not certain that they were
+// published. It sets x.awaits.
 func (x *progress) continuation(published []format.PackEnd) (start, end, inherited kafka.Offset, err error) {
 	x.awaits = awaitsNothing
 	l, err := x.p.Log()
@@ -328,8 +332,8 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	return start, end, inherited, nil
 }
 
-// continueDecisions is like continuation, for __transaction_state. If no pack has the partition,
-// publishing starts at the high watermark.
+// continueDecisions is like continuation, for __transaction_state. If no published pack has the
+// partition, publishing starts at the high watermark.
 func (x *progress) continueDecisions(published []format.PackEnd, l store.Reader, bounds replica.Snapshot) (start, end kafka.Offset) {
 	start = bounds.HighWatermark
 	for _, e := range published { // a leader that did not know the end has reported 0

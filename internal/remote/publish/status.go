@@ -16,7 +16,7 @@ type Status struct {
 	Lag    time.Duration
 	Bytes  int64 // bytes in the logs that are not published yet
 	Err    error // the error of the last attempt
-	Packs  int64 // packs written since the node started
+	Packs  int64 // objects with new records (packs) written since the node started
 	Packed int64 // bytes of record batches in those packs
 }
 

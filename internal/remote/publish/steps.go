@@ -13,13 +13,15 @@ import (
 	"chronik/internal/remote/backup"
 )
 
-// CutOptions are the parts of a node that cuts need (cuts.go).
+// CutOptions are the parts of a node that are needed to write a [backup.Cut], the set of
+// transactions that are completely in the bucket (cuts.go).
 type CutOptions struct {
 	Peers peer.Endpoint // nil on a node without peers
 	// Barrier returns once this node has all metadata that were committed before the call.
 	Barrier      func(context.Context) error
 	SaveMetadata func(context.Context) error
-	// Begin is tier.Manager.BeginCut. Calling written releases the segments that wait for this cut.
+	// Begin is tier.Manager.BeginCut. Calling written allows the upload of the segments that wait
+	// for this cut.
 	Begin func() (written func())
 	// Hold and Decided are the txn.Service methods of the same names.
 	Hold    func(ctx context.Context, round string) error
@@ -28,7 +30,7 @@ type CutOptions struct {
 	Offsets func(context.Context, record.Decisions) ([]backup.Group, []int32, error)
 }
 
-// The names of the steps of a cut.
+// The names of the steps in which the nodes agree on a backup.Cut; cuts.go describes them.
 const (
 	stepBegin   = "begin"
 	stepDecide  = "decide"
@@ -37,7 +39,7 @@ const (
 	stepStatus  = "status" // not a step of a cut; see Protection
 )
 
-// step is the request to take a step of a cut.
+// step asks a node to take one step towards a backup.Cut (cuts.go).
 type step struct {
 	Name    string           `json:"name"`
 	Round   string           `json:"round,omitempty"`   // the same for all steps of a cut
@@ -51,7 +53,7 @@ type answer struct {
 	// Partitions lists, by hexadecimal topic ID, the partitions that the node has published, and
 	// those of __consumer_offsets that Groups covers.
 	Partitions map[string][]int32 `json:"partitions,omitempty"`
-	Pack       int64              `json:"pack,omitempty"` // the time of the last pack with these partitions
+	Pack       int64              `json:"pack,omitempty"` // identifies, by its time, the last pack with these partitions
 	Groups     []backup.Group     `json:"groups,omitempty"`
 	// Ages has the results of Publisher.Ages, in milliseconds, by topic ID.
 	Ages map[string]int64 `json:"ages,omitempty"`
@@ -62,9 +64,9 @@ type answer struct {
 
 var stepRPC = peer.RPC[*step, *answer]{Method: peer.CutStep, Request: peer.JSON[step](), Response: peer.JSON[answer]()}
 
-// cutState is a node's knowledge of the cluster's cuts.
+// cutState is a node's knowledge of the cluster's cuts (backup.Cut).
 type cutState struct {
-	round   string // the last round that has begun
+	round   string // the name of the last attempt at a cut that has begun
 	began   time.Time
 	written func()
 	until   time.Time // transactions that were committed before this time are in a cut, or need none
@@ -86,7 +88,7 @@ func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *ans
 	return a
 }
 
-// take runs a step on this node.
+// take runs one step towards a backup.Cut on this node, or answers a request for its status.
 func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer, error) {
 	if s.Name == stepStatus {
 		return r.answerStatus(), nil
@@ -95,7 +97,9 @@ func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer
 	var err error
 	if s.Name == stepBegin || s.Name == stepEnd {
 		r.notice(s)
-	} else { // a former leader does not know what its successor has committed before this step
+	} else {
+		// Catch up with the metadata first: a former leader does not know what its successor has
+		// committed before this step.
 		err = r.o.Cuts.Barrier(ctx)
 	}
 	switch {
@@ -129,7 +133,8 @@ func (r *Publisher) notice(s *step) {
 	}
 }
 
-// publishCut lets Run begin a round at once, and waits for it.
+// publishCut runs the publish step of a cut: it makes Run publish all partitions at once, and waits
+// for that round.
 func (r *Publisher) publishCut(ctx context.Context, s *step, a *answer) error {
 	done := make(chan outcome, 1)
 	r.mu.Lock()
@@ -162,7 +167,7 @@ func (r *Publisher) publishCut(ctx context.Context, s *step, a *answer) error {
 	}
 }
 
-// outcome is the result of a round of this node.
+// outcome is the result of one round in which this node has published its partitions.
 type outcome struct {
 	// published are the partitions whose records are in the bucket up to the high watermark at the
 	// start of the round.

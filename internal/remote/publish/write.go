@@ -14,8 +14,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// packBytes is the size at which the next pack begins. It leaves room for a last batch and the
-// index within one PUT request: stores write the data of multipart uploads twice.
+// packBytes is the size at which a pack (format.Pack) ends and the next one begins. It leaves room
+// for a last batch and the index within one PUT request: stores write the data of multipart uploads
+// twice.
 const packBytes = bucket.PartSize * 3 / 4
 
 // publish writes packs until they have all records that were committed when the round began. If
@@ -56,8 +57,8 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 		if err := r.write(ctx, img, began.UnixMilli()); err != nil {
 			return false, err
 		}
-		// A copy's backlog may take hours. End the round, so that the other partitions do not wait
-		// for their next round.
+		// The backlog of a topic without tiered storage may take hours. End the round, so that the
+		// other partitions do not wait for their next round.
 		if r.now().Sub(began).Abs() > stepMax+r.interval() {
 			for _, x := range behind(led) {
 				if x.copied {
@@ -147,7 +148,7 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 	g := r.group()
 	g.last = r.last
 	if err := r.o.Bucket.Create(ctx, key, newPaced(ctx, content, r.o.Pace), int64(len(content))); err != nil {
-		r.empty = false // leftover packs are deleted with the group
+		r.empty = false // so the previous pack stays; leftover packs are deleted with their group
 		return fmt.Errorf("write a pack: %w", err)
 	}
 	r.mu.Lock()
@@ -195,9 +196,9 @@ func (p *paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// deleteOver deletes empty packs that newer packs have superseded. Call it only after confirming
-// that this cluster still owns the directory: a cluster that takes over later then sees the newer
-// packs.
+// deleteOver deletes packs without records that newer packs have superseded. Call it only after
+// confirming that this cluster still owns the directory: a cluster that takes over later then sees
+// the newer packs.
 func (r *Publisher) deleteOver(ctx context.Context) {
 	if len(r.over) == 0 {
 		return

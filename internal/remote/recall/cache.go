@@ -25,10 +25,10 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// cache keeps parts of objects: the newest in memory, the others in files. It evicts the least
-// recently used ones. A part that a consumer has read to the end while it was in memory is never
-// written to a file, so that a fast consumer causes no disk writes. The cache is empty at each
-// start, because nothing is synced.
+// cache keeps parts of segment objects (see part): the newest in memory, the others in files. It
+// evicts the least recently used ones. A part that a consumer has read to the end while it was in
+// memory is never written to a file, so that a fast consumer causes no disk writes. The cache is
+// empty at each start, because nothing is synced.
 type cache struct {
 	fs     vfs.FS
 	dir    string
@@ -43,7 +43,7 @@ type cache struct {
 	coming atomic.Int64 // bytes that are being downloaded
 	files  atomic.Int64 // the number of files ever created, which names the next file
 	sent   atomic.Int64 // the number of files that responses are sending
-	held   atomic.Int64 // the number of references to blocks that responses hold
+	held   atomic.Int64 // the number of references to parts in memory (blocks) that responses hold
 
 	memory struct {
 		sync.Mutex
@@ -53,12 +53,13 @@ type cache struct {
 	}
 }
 
-// memoryMax returns the limit of the parts in memory, in bytes. A download needs room for a range.
+// memoryMax returns the limit of the parts in memory, in bytes. It leaves room for two downloads of
+// bucket.PartSize, but never exceeds the cache's minimum size.
 func (c *cache) memoryMax() int64 {
 	return min(max(c.config.Load().Memory.Scale(memoryBytes), 2*bucket.PartSize), c.least)
 }
 
-// cachedPart is a part of an object: whole record batches.
+// cachedPart is about 1 MiB of a segment object in the cache: whole record batches.
 type cachedPart struct {
 	key    partKey
 	block  atomic.Pointer[block]  // nil once the part is no longer in memory
@@ -69,17 +70,18 @@ type cachedPart struct {
 	intact atomic.Int64 // when the file was last compared with sum, in nanoseconds since 1970
 	end    kafka.Offset // where the next part begins
 	places []place
-	ahead  int       // how many spans to download ahead when a consumer reaches this part
+	ahead  int       // how many spans (about 8 MiB each) to download ahead when a consumer reaches this part
 	since  time.Time // when the part was downloaded
 	used   atomic.Bool
-	missed atomic.Bool // the part no longer counts in cache.unread
+	missed atomic.Bool // the part was not used in time, and no longer counts in cache.unread
 	read   atomic.Bool // a consumer has read the part to the end
 	filing atomic.Bool // toFile was called
 
 	modified atomic.Int64 // the file's modification time when it was last compared with sum
 }
 
-// place is the start of a batch. A part records at most one place for every placeStep bytes.
+// place is the position and offset of a batch in a cached part. A part records at most one place
+// for every placeStep bytes.
 type place struct {
 	offset   kafka.Offset
 	position int64
@@ -93,7 +95,7 @@ const (
 	// The cache leaves freeShare times disk.free.min.bytes of the disk free. With less free space,
 	// the store would start to shorten local retention.
 	freeShare = 5
-	// memoryBytes limits the size of the parts in memory.
+	// memoryBytes limits the size of the cached parts of objects that are in memory.
 	memoryBytes = 64 << 20
 	// sentMax limits the cache files that responses hold open. Beyond it, records are copied into
 	// the response.
@@ -101,8 +103,8 @@ const (
 	// heldMax limits the responses that are sent from memory. Beyond it, parts move to files,
 	// because a response pins its whole part until the client has read it.
 	heldMax = 16
-	// wantedFor is how long an unused part counts against the read-ahead limit. After that, its
-	// consumer is assumed to be gone.
+	// wantedFor is how long a downloaded but unused part of an object counts against the read-ahead
+	// limit. After that, its consumer is assumed to be gone.
 	wantedFor = 30 * time.Second
 )
 
@@ -117,7 +119,7 @@ func openCache(o *Options) (*cache, error) {
 	return &cache{fs: o.FS, dir: o.Dir, config: o.Config, clock: o.Clock, log: o.Logger, least: least}, nil
 }
 
-// get returns a part, or nil.
+// get returns a cached part of an object, or nil.
 func (c *cache) get(k partKey) *cachedPart {
 	p, _ := c.parts.get(k)
 	return p
@@ -282,7 +284,7 @@ func (c *cache) use(p *cachedPart) bool {
 // before they are used.
 func (c *cache) crowded() bool {
 	full := func() bool {
-		return c.unread.Load()+c.coming.Load()*3/2 > c.memoryMax()*3/4 // parts do not fill their buffers
+		return c.unread.Load()+c.coming.Load()*3/2 > c.memoryMax()*3/4 // the factor 3/2 allows for parts that do not fill their buffers
 	}
 	if !full() {
 		return false
@@ -293,9 +295,9 @@ func (c *cache) crowded() bool {
 	return full()
 }
 
-// part is the unit in which an object is verified, cached and sent: as many whole intervals as fit
-// into partBytes. Parts are small so that they stay in the CPU cache. The unit of a download is a
-// span of about 8 parts.
+// part is the unit in which an object is verified, cached and sent: as many whole entries of the
+// object's index (format.Interval) as fit into partBytes. Parts are small so that they stay in the
+// CPU cache. The unit of a download is a span of about 8 parts.
 type part struct {
 	object      *format.Object
 	segment     *format.Segment
@@ -306,8 +308,9 @@ type part struct {
 // partBytes is the size of a part, unless one interval is larger.
 const partBytes = 1 << 20
 
-// partOf returns the part that contains an interval. A span consists of the intervals that begin in
-// the same upload part (bucket.PartSize) of the object.
+// partOf returns the part that contains s.Intervals[interval]. The part's span, its unit of
+// download, consists of the intervals that begin in the same upload part (bucket.PartSize) of the
+// object.
 func partOf(o *format.Object, s *format.Segment, interval int) part {
 	first, end := interval, interval
 	n := s.Intervals[interval].Position / bucket.PartSize
@@ -332,7 +335,7 @@ func startPart(o *format.Object, s *format.Segment, first, end int) part {
 	return p
 }
 
-// next returns the following part of the span; false at its end.
+// next returns the following part in the same unit of download (span); false if p is its last.
 func (p part) next() (part, bool) {
 	if p.last == p.end {
 		return part{}, false
@@ -340,7 +343,8 @@ func (p part) next() (part, bool) {
 	return startPart(p.object, p.segment, p.last+1, p.end), true
 }
 
-// nextSpan returns the first part of the object's next span; false at the object's end.
+// nextSpan returns the first part of the object's next unit of download (span); false at the
+// object's end.
 func (p part) nextSpan() (part, bool) {
 	if p.end+1 == len(p.segment.Intervals) {
 		return part{}, false
@@ -352,7 +356,7 @@ func (p part) position() int64 { return p.segment.Intervals[p.first].Position }
 
 func (p part) length() int64 { return p.segment.Intervals[p.last].End() - p.position() }
 
-// rest returns the number of bytes up to the end of the span.
+// rest returns the number of bytes from the start of p to the end of its unit of download (span).
 func (p part) rest() int64 { return p.segment.Intervals[p.end].End() - p.position() }
 
 // partKey identifies a part. The key of an object contains the topic's ID and a UUID, so no other
@@ -370,8 +374,8 @@ func (p part) span() string {
 	return p.object.Key + "@" + strconv.FormatInt(p.position()/bucket.PartSize, 10)
 }
 
-// block is the memory that holds a part. It can be reused when neither the cache nor a response
-// uses it.
+// block is the memory that holds a part of an object. It can be reused when neither the cache nor a
+// response uses it.
 type block struct {
 	batches []byte
 	buffer  []byte // the pool's buffer that contains batches; nil if batches is on the heap
@@ -401,7 +405,8 @@ func (b *block) Close() error {
 func (b *block) size() int64 { return int64(max(cap(b.batches), len(b.buffer))) }
 
 const (
-	// bufferBytes is the size of a buffer. An interval can be larger than a part.
+	// bufferBytes is the size of a buffer for one part. It exceeds partBytes, because a single
+	// index entry (format.Interval) can be larger than that.
 	bufferBytes = partBytes + partBytes/4
 	// buffersMax bounds the buffers: those of the cache, of responses and of downloads. Further
 	// downloads wait.
@@ -412,8 +417,8 @@ const (
 	smallBytes = bufferBytes / 8
 )
 
-// pool has the buffers. They are outside the heap, because the garbage collector lets the heap grow
-// to a multiple of what is in use.
+// pool has the buffers for cached parts. They are outside the heap, because the garbage collector
+// lets the heap grow to a multiple of what is in use.
 type pool struct {
 	used chans.Semaphore // has a token for each buffer in use
 	mu   sync.Mutex

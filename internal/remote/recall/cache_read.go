@@ -18,14 +18,14 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// cut selects the batches to read from a part; see replica.RemoteRead.
+// cut selects the batches to read from a cached part of an object; see replica.RemoteRead.
 type cut struct {
 	from, limit kafka.Offset
 	maxBytes    int64
 	atLeastOne  bool
 }
 
-// found is a range of a part.
+// found is the range of a cached part that a read returns.
 type found struct {
 	start, end int64        // byte positions
 	next       kafka.Offset // the offset at which to continue

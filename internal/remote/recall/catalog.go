@@ -13,7 +13,7 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// catalog uses a tier's manifests to find the object that contains an offset.
+// catalog uses a partition's manifests in the bucket to find the object that contains an offset.
 type catalog struct {
 	o         *Options
 	downloads *downloads

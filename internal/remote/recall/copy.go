@@ -15,11 +15,11 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Copy reads a copy (metadata.Tier.Copy), so that a log can be loaded from it. One goroutine uses
-// it.
+// Copy reads the backup of a log without tiered storage (metadata.Tier.Copy), so that a log can be
+// loaded from it. One goroutine uses it.
 type Copy struct {
 	Objects []format.Object // ascending; not empty
-	Deletes kafka.Offset    // see format.Manifest
+	Deletes kafka.Offset    // below it, compaction may have removed tombstones; see format.Manifest
 
 	bucket bucket.Bucket
 	id     kafka.TopicPartition
@@ -45,7 +45,7 @@ func unreadable(ctx context.Context, key string, end kafka.Offset, err error) er
 	return err
 }
 
-// OpenCopy reads the manifests of a tier that is not empty.
+// OpenCopy reads the manifests of a log's copy in the bucket. tier must not be empty.
 func OpenCopy(ctx context.Context, b bucket.Bucket, directory string, id kafka.TopicPartition, tier metadata.Tier) (*Copy, error) {
 	read := func(key string) (m *format.Manifest, err error) {
 		content, err := bucket.ReadAll(ctx, b, key, format.ManifestBytesMax)

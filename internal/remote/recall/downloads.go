@@ -46,7 +46,7 @@ type job struct {
 	do       func(context.Context) error
 	state    jobState
 	wanted   bool
-	wake     []chan<- struct{} // signalled when a part has arrived, and when the job ends
+	wake     []chan<- struct{} // signalled when a part of the object has arrived, and when the job ends
 	failures int
 	err      error // the error of the last attempt
 	retry    time.Time
@@ -220,12 +220,13 @@ func (d *downloads) progress(key string) {
 	signal(wake)
 }
 
-// aheadMax is the maximum number of spans that are downloaded ahead of a sequential reader. The
-// number begins at one, and doubles when the reader has to wait for a distant store.
+// aheadMax is the maximum number of spans (ranges of about 8 MiB) that are downloaded ahead of a
+// sequential reader. The number begins at one, and doubles when the reader has to wait for a
+// distant store.
 const aheadMax = 4
 
-// aheadFor returns the new number of spans to read ahead, given the current number n. It grows if
-// the reader had to wait for a running job.
+// aheadFor returns the new number of spans (ranges of about 8 MiB) to read ahead, given the current
+// number n. It grows if the reader had to wait for a running job.
 func (d *downloads) aheadFor(key string, n int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,7 +11,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// loader downloads the indexes of objects into memory, and their verified parts into the cache.
+// loader downloads the indexes of segment objects into memory, and their batches, in verified parts
+// of about 1 MiB, into the cache.
 type loader struct {
 	o         *Options
 	downloads *downloads
@@ -20,7 +21,8 @@ type loader struct {
 	segments  lru[string, *format.Segment] // by key of the object
 }
 
-// request is the download of a part and of the parts that follow it in its span.
+// request is the download of a part of an object (about 1 MiB), and of the parts that follow it in
+// the same span (about 8 MiB).
 type request struct {
 	part
 	ahead int  // how many spans to download ahead of the reader
@@ -39,7 +41,8 @@ func (l *loader) segment(o *format.Object, wake chan<- struct{}) (*format.Segmen
 	})
 }
 
-// openAhead opens an object that nobody waits for yet, and starts the download of its first span.
+// openAhead reads the index of an object that nobody waits for yet, and starts the download of its
+// first span (about 8 MiB).
 func (l *loader) openAhead(o *format.Object, next request) {
 	next.early = true
 	l.downloads.startAhead(o.Key, func(ctx context.Context) error {
@@ -52,8 +55,8 @@ func (l *loader) openAhead(o *format.Object, next request) {
 	})
 }
 
-// open reads the end of an object. It downloads a small object whole, which saves the second
-// request. It ignores the part that q names.
+// open reads the index at the end of an object. It downloads a small object whole, which saves the
+// second request. It ignores q.part.
 func (l *loader) open(ctx context.Context, o *format.Object, q request) (*format.Segment, error) {
 	if s, ok := l.segments.get(o.Key); ok {
 		return s, nil
@@ -112,7 +115,8 @@ func (l *loader) decode(o *format.Object, content io.ReaderAt) (*format.Segment,
 	return s, nil
 }
 
-// download starts the download of a part that a client waits for, and of the rest of its span.
+// download starts the download of a part of an object that a client waits for, and of the following
+// parts in its span (see part).
 func (l *loader) download(p part, wake chan<- struct{}) error {
 	return l.downloads.start(p.span(), wake, func(ctx context.Context) error {
 		l.cache.coming.Add(p.rest())
@@ -120,7 +124,7 @@ func (l *loader) download(p part, wake chan<- struct{}) error {
 	})
 }
 
-// downloadAhead starts the download of a span that nobody waits for yet.
+// downloadAhead starts the download of a span of an object (about 8 MiB) that nobody waits for yet.
 func (l *loader) downloadAhead(q request) {
 	if l.cache.get(q.key()) != nil || q.whole && l.streams.follow(q.part, func() { l.downloadAhead(q) }) {
 		return
@@ -160,7 +164,9 @@ func (l *loader) fetch(ctx context.Context, q request) error {
 			return err
 		}
 		following, more := p.next()
-		if _, goesOn := p.nextSpan(); !more && goesOn && content.pause() { // pause before anybody can ask for the next span
+		// Make the request resumable before storing the span's last part, whose reader may ask for
+		// the next span at once.
+		if _, goesOn := p.nextSpan(); !more && goesOn && content.pause() {
 			content = nil
 		}
 		err = l.store(p, buf, q.ahead)
@@ -175,8 +181,8 @@ func (l *loader) fetch(ctx context.Context, q request) error {
 	}
 }
 
-// spansAhead returns the new number of spans to read ahead, given the current number n. A store
-// with low latency needs only one.
+// spansAhead returns the new number of spans (ranges of about 8 MiB) to read ahead, given the
+// current number n. A store with low latency needs only one.
 func (l *loader) spansAhead(name string, n int) int {
 	if l.streams.near() {
 		return 1
@@ -203,7 +209,8 @@ func (l *loader) fetchPart(ctx context.Context, content io.Reader, p part) (*blo
 // while they are in the CPU cache.
 const arriving = 128 << 10
 
-// fetchInterval reads an interval into its position in batches, and verifies it.
+// fetchInterval reads the batches of index entry i (a format.Interval) into its position in
+// batches, and verifies it.
 func (l *loader) fetchInterval(content io.Reader, p part, i int, batches []byte) error {
 	at := p.segment.Intervals[i]
 	from := at.Position - p.position()

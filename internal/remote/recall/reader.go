@@ -92,7 +92,7 @@ func (r *Reader) Read(q replica.RemoteRead) (replica.FetchResult, error) {
 			return replica.FetchResult{Pending: true, Next: q.From}, nil
 		case errors.Is(err, errEvicted):
 		case err == nil && res.Records.Len() == 0 && !res.Full && res.Next > q.From && res.Next < min(q.Limit, q.Tier.End):
-			q.From = res.Next // skip a gap at the end of a part
+			q.From = res.Next // skip offsets without records at the end of the cached part
 		default:
 			return res, err
 		}
@@ -141,13 +141,14 @@ func (r *Reader) read(q *replica.RemoteRead) (res replica.FetchResult, err error
 	return res, nil
 }
 
-// readAhead is called when a reader has reached part p. It starts the download of the spans after
-// p's span, up to the records that are in local files. Small objects count by their size.
+// readAhead is called when a consumer has reached p, about 1 MiB of an object. It starts the
+// download of the next spans (ranges of about 8 MiB), up to the records that are in local files. A
+// small object counts by its size, not as a whole span.
 func (r *Reader) readAhead(q *replica.RemoteRead, p part, reached *cachedPart) {
 	next := request{ahead: reached.ahead, whole: r.o.Clock.Now().Sub(reached.since) < streamIdle}
 	left, o := int64(next.ahead)*bucket.PartSize, p.object
 	p, more := p.nextSpan()
-	for left >= partBytes && !r.cache.crowded() { // a span can be a little smaller than a range
+	for left >= partBytes && !r.cache.crowded() { // a span can be a little smaller than bucket.PartSize
 		switch {
 		case more && p.segment.Intervals[p.first].Offset < min(q.LocalStart, o.End):
 			next.part = p
@@ -173,8 +174,8 @@ func (r *Reader) readAhead(q *replica.RemoteRead, p part, reached *cachedPart) {
 	}
 }
 
-// abortedIn is like abortedBetween, for one object. The object's undecided transactions count as
-// aborted.
+// abortedIn is like abortedBetween, for one object. Transactions that were open where a fork ended
+// (o.Undecided) count as aborted.
 func abortedIn(o *format.Object, s *format.Segment, from, to kafka.Offset) []log.AbortedTransaction {
 	all := s.Aborted
 	for _, t := range o.Undecided {
@@ -225,7 +226,7 @@ func (r *Reader) Stats() Stats {
 // errPending means that the needed data are being downloaded.
 var errPending = errors.New("the download has not finished")
 
-// errEvicted means that a part is no longer in the cache.
+// errEvicted means that a downloaded part of an object is no longer in the cache.
 var errEvicted = errors.New("no longer in the cache")
 
 // damagedError means that the content of an object is not what chronik wrote.
@@ -325,7 +326,8 @@ func (r *Reader) readProducers(ctx context.Context, l replica.RemoteLog) ([]byte
 		return nil, nil
 	}
 	o := &h.manifest.Objects[len(h.manifest.Objects)-1]
-	if name, _ := format.ParseKey(o.Key); name.Partition != l.Partition || name.End != l.Tier.End { // a fork has other producers
+	// The object comes from a fork's source topic, whose producer state does not apply here.
+	if name, _ := format.ParseKey(o.Key); name.Partition != l.Partition || name.End != l.Tier.End {
 		return nil, nil
 	}
 	content := bucket.NewReader(ctx, r.o.Bucket, o.Key)

@@ -10,8 +10,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// OffsetForTimestamp implements replica.Remote. It reads single intervals, not whole parts, and
-// does not put them into the cache: a client may ask for thousands of partitions and read none.
+// OffsetForTimestamp implements replica.Remote. It reads only the batches of single index entries
+// (format.Interval), and does not put them into the cache: a client may ask for thousands of
+// partitions and read none.
 func (r *Reader) OffsetForTimestamp(ctx context.Context, l replica.RemoteLog, millis int64, from, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
 	if millis == replica.TimestampMax {
 		var err error

@@ -20,15 +20,16 @@ import (
 // not return within streamIdle, the request ends.
 
 const (
-	// streamIdle is how long a request stays open for the next span. A slower consumer gets a range
-	// request for each span.
+	// streamIdle is how long a request to the store stays open for the object's next span (about 8
+	// MiB). A slower consumer gets a range request for each span.
 	streamIdle = 2 * time.Second
 	// streamsIdleMax is the number of idle requests beyond which the oldest one ends, because each
 	// can fill some MB of the kernel's buffers.
 	streamsIdleMax = 8
 )
 
-// streams has the requests that run or are idle.
+// streams has the read requests to the store that are running, or idle between two spans of an
+// object.
 type streams struct {
 	clock clock.Clock
 
@@ -37,7 +38,8 @@ type streams struct {
 	fast time.Time // when a response last arrived within nearDelay
 }
 
-// stream is a request for a span, or for the rest of an object from there on.
+// stream is a request to the store for a span of an object (about 8 MiB), or for the whole rest of
+// the object.
 type stream struct {
 	body   io.ReadCloser
 	of     *streams
@@ -182,7 +184,7 @@ const (
 	nearFor = time.Hour
 )
 
-// near reports whether the store is near.
+// near reports whether the store has lately responded within nearDelay.
 func (s *streams) near() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

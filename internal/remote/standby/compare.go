@@ -14,8 +14,8 @@ import (
 
 // compare returns FENCED_LEADER_EPOCH if the followed cluster has a different record at this log's
 // last offset, because it lost records in an unclean election or was restored. before is that
-// record's leader epoch in the followed cluster, if the entry includes the record. Logs can diverge
-// only when the leader epoch changes, so other entries need no comparison.
+// record's leader epoch in the followed cluster, if the pack's entry e includes the record. Logs
+// can diverge only when the leader epoch changes, so other entries need no comparison.
 func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, before kafka.LeaderEpoch) error {
 	end, here := p.LogEnd(), p.LastEpoch()
 	if end <= p.LocalStart() || here == kafka.NoLeaderEpoch || e.LeaderEpoch <= here {
@@ -74,8 +74,8 @@ func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 }
 
 // epochThere returns a record's leader epoch in the followed cluster; NoLeaderEpoch if neither the
-// tier nor a pack has the record. The tier takes precedence, because after an unclean election the
-// old leader's packs can outlive those of its successor.
+// uploaded segments (the tier) nor a pack has the record. The tier takes precedence, because after
+// an unclean election the old leader's packs can outlive those of its successor.
 func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
 	l := p.RemoteLog()
 	if tier := r.s.o.Store.Image().TierOf(p.ID()); tier.Copy {
@@ -148,7 +148,7 @@ func (r *reader) commonEnd(ctx context.Context, p *led) (kafka.Offset, error) {
 		return 0, err
 	}
 	start, end := p.LocalStart(), p.LogEnd()
-	if p.claim.End > start { // beyond this end, only packs of the lost leader have records
+	if p.claim.End > start { // beyond the published end, only packs of a former leader have records
 		end = min(end, p.claim.End)
 	}
 	n := sort.Search(int(end-start), func(i int) bool {

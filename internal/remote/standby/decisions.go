@@ -36,13 +36,13 @@ import (
 // decisions tracks which of the followed cluster's committed transactions are fully published.
 type decisions struct {
 	cluster uint64      // the record.ClusterSum of the cluster that wrote the packs
-	cut     *backup.Cut // nil if there is none
+	cut     *backup.Cut // the transactions known to be complete in the bucket; nil if there is none
 	named   bool        // a marker or state with a record.Decision was seen
 	// last has, for each coordinator and topic, the record.Decision of the last transaction.
 	last map[place]record.Decision
 	// loaded is like last, for the markers that this node has loaded from copies.
 	loaded map[place]record.Decision
-	idle   bool // the packs have no states of transactions beyond the cut
+	idle   bool // the packs have no transaction states that are newer than cut
 
 	states  bool                           // the packs have the states of transactions
 	log     kafka.TopicID                  // the topic with the states of transactions; zero if the other cluster does not publish it
@@ -50,9 +50,9 @@ type decisions struct {
 	claims  claims                         // the partition ends that the packs state
 	until   map[kafka.TopicPartition]int64 // records committed before this time are published, in milliseconds since 1970
 	newest  int64                          // the time of the newest pack
-	least   int64                          // the minimum of until, but at least overdue()
+	least   int64                          // the minimum of until, but at least the result of overdue
 	stated  int64                          // like least, for the partitions of the transaction state topic
-	unnamed map[kafka.Producer][]*decision // keyed by the producer of their markers, in order of time
+	unnamed map[kafka.Producer][]*decision // transactions without a record.Decision, by the producer of their markers, in order of time
 	codecs  record.Codecs
 }
 
@@ -63,14 +63,14 @@ type place struct {
 
 const (
 	// clocksMax is the assumed maximum clock skew between the followed cluster's nodes. Only
-	// reported times and unnamed transactions depend on it.
+	// reported times and transactions without a record.Decision depend on it.
 	clocksMax = time.Second
 	// decisionsBefore is how much history before the newest pack a starting node reads to learn
 	// transaction states. Earlier transactions are complete by now, unless a partition is not being
 	// published.
 	decisionsBefore = 2 * time.Minute
-	// overdueAfter is how long unnamed transactions wait for a partition that is not published. The
-	// packs with these transactions' states exist for at least that long.
+	// overdueAfter is how long transactions without a record.Decision wait for a partition that is
+	// not published. The packs with these transactions' states exist for at least that long.
 	overdueAfter = packsStay
 )
 
@@ -108,8 +108,9 @@ func (d *decisions) commits(m marker) bool {
 	return d.cut.Has(m.decision)
 }
 
-// beforeCuts reports whether an unnamed transaction with this time precedes the current cut. It is
-// then fully published, because a cut waits for all earlier commits.
+// beforeCuts reports whether a transaction without a record.Decision, committed at this time,
+// precedes the current backup.Cut. It is then fully published, because a cut waits for all earlier
+// commits.
 func (d *decisions) beforeCuts(millis int64) bool {
 	return d.cut != nil && millis <= d.cut.Began+clocksMax.Milliseconds()
 }
@@ -159,7 +160,7 @@ func (d *decisions) complete(written int64) int64 {
 	return written
 }
 
-// learn reads the states of transactions in packs that were not read before.
+// learn reads the states of transactions in those packs (format.Pack) that were not read before.
 func (d *decisions) learn(ctx context.Context, r *reader, img *metadata.Image) error {
 	if !d.states {
 		return nil
@@ -305,8 +306,8 @@ func (d *decisions) addUnnamed(v *kmsg.TxnMetadataValue) {
 	d.unnamed[producer] = slices.Insert(list, i, one)
 }
 
-// settle marks the unnamed transactions that are fully published, and forgets those that no future
-// marker can refer to.
+// settle marks the transactions without a record.Decision that are fully published, and forgets
+// those that no future marker can refer to.
 func (d *decisions) settle(img *metadata.Image) {
 	for producer, list := range d.unnamed {
 		last := -1 // all transactions up to this one are settled
@@ -332,7 +333,7 @@ func (d *decisions) publishedIn(img *metadata.Image, x *decision) bool {
 	needed := x.done
 	if x.alone {
 		needed = x.at
-	} else if d.stated < needed { // the next transaction may follow at once
+	} else if d.stated < needed { // its producer's next transaction may follow at once, in states that are not published yet
 		return false
 	}
 	return needed != 0 && len(x.places) > 0 && !slices.ContainsFunc(x.places, func(at place) bool {
@@ -341,8 +342,8 @@ func (d *decisions) publishedIn(img *metadata.Image, x *decision) bool {
 	})
 }
 
-// limit returns the latest timestamp up to which a producer's unnamed commit markers may be
-// appended.
+// limit returns the latest timestamp up to which a producer's commit markers without a
+// record.Decision may be appended.
 func (d *decisions) limit(producer kafka.Producer) int64 {
 	list, margin := d.unnamed[producer], clocksMax.Milliseconds()
 	next := slices.IndexFunc(list, func(x *decision) bool { return !x.settled })
@@ -366,7 +367,8 @@ func (d *decisions) limit(producer kafka.Producer) int64 {
 	return max(done, (done+after)/2, after-margin)
 }
 
-// settledUntil returns the time before which all unnamed transactions are settled.
+// settledUntil returns the time before which all transactions without a record.Decision are fully
+// published.
 func (d *decisions) settledUntil() int64 {
 	millis := d.least
 	for _, list := range d.unnamed {
@@ -377,7 +379,7 @@ func (d *decisions) settledUntil() int64 {
 	return millis
 }
 
-// force marks a marker's transaction as settled, along with its producer's earlier ones.
+// force marks a marker's transaction as fully published, along with its producer's earlier ones.
 func (d *decisions) force(m marker) {
 	list := d.unnamed[m.producer]
 	i := 0

@@ -31,7 +31,7 @@ const (
 type listing struct {
 	id    kafka.TopicPartition
 	topic *metadata.Topic // the topic in the backup; nil if it is newer than the backup
-	tier  metadata.Tier   // the tier as the backup has it
+	tier  metadata.Tier   // the partition's uploaded range according to the metadata backup
 	epoch kafka.LeaderEpoch
 
 	present   []metadata.OffsetRange // the ranges of the objects that begin within tier
@@ -87,8 +87,8 @@ func Find(ctx context.Context, b bucket.Bucket, q backup.Search) (*backup.Found,
 	return collect(all), nil
 }
 
-// collect joins the findings of all partitions. If two new topics have the same name, the newer one
-// comes first.
+// collect merges the listings of all partitions into one result. If two topics that are newer than
+// the backup have the same name, the newer one comes first.
 func collect(all []*listing) *backup.Found {
 	names, written := map[kafka.TopicID]string{}, map[kafka.TopicID]int64{}
 	for _, l := range all {
@@ -201,7 +201,7 @@ func (l *listing) objects(from, to kafka.Offset) backup.Objects {
 // manifestsMax is the number of a partition's newest manifests that are read.
 const manifestsMax = 4
 
-// Why objects are skipped.
+// The reasons for not restoring objects that are in the bucket; see backup.Objects.Reason.
 const (
 	skipGap       = "an object before them, or one of them, is missing or damaged"
 	skipStale     = "their writer was not the leader of the partition any more"
@@ -216,8 +216,9 @@ const (
 // was committed. The exception is an object from an earlier leader epoch than the backup's: it was
 // never committed, and may come from a cluster that was replaced.
 func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Search) error {
-	// The objects may be from a rewrite, or have transactions that are in no cut. The packs have
-	// their records.
+	// For a topic without tiered storage, newer objects may be from an unfinished rewrite of its
+	// copy. Beyond a metadata.Pin, they may have transactions that are in no backup.Cut. In both
+	// cases the records are restored from packs instead.
 	if l.tier.Copy || q.Image.Copies(l.topic) || q.Pinned[l.id] {
 		return nil
 	}
@@ -255,8 +256,8 @@ func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q backup.Se
 	return l.extend(ctx, b, q, base, objects)
 }
 
-// laterManifests returns the newest manifests that reach beyond the saved tier, and sets l.name and
-// l.written from them.
+// laterManifests returns the newest manifests that reach beyond the offsets that the metadata
+// backup lists (l.tier), and sets l.name and l.written from them.
 func (l *listing) laterManifests(ctx context.Context, b bucket.Bucket, directory string) (later []*format.Manifest, err error) {
 	saved := format.ManifestKey(directory, l.id, l.tier.Manifest)
 	slices.SortFunc(l.manifests, func(a, b bucket.Object) int { return b.Modified.Compare(a.Modified) })
@@ -292,8 +293,9 @@ func readManifest(ctx context.Context, b bucket.Bucket, key string) (*format.Man
 	return nil, nil
 }
 
-// chain returns the intact objects that follow the saved tier and one another, and the leader epoch
-// of the last one. If two objects begin at the same offset, the later leader's object counts.
+// chain returns the intact objects that follow the offsets in the metadata backup (l.tier) and one
+// another without a gap, and the leader epoch of the last one. If two objects begin at the same
+// offset, the later leader's object counts.
 func (l *listing) chain(ctx context.Context, b bucket.Bucket, later []*format.Manifest) (objects []format.Object, epoch kafka.LeaderEpoch, err error) {
 	slices.SortFunc(l.beyond, func(a, b segment) int {
 		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(b.Epoch, a.Epoch), cmp.Compare(b.End, a.End))
@@ -359,8 +361,8 @@ func (l *listing) skip(from kafka.Offset, later []*format.Manifest, reason strin
 	}
 }
 
-// extend builds a manifest that adds objects to the saved tier. The result is deterministic, so
-// that a retry writes the same manifest under the same key.
+// extend builds a manifest that adds objects to those that the metadata backup lists (l.tier). The
+// result is deterministic, so that a retry writes the same manifest under the same key.
 func (l *listing) extend(ctx context.Context, b bucket.Bucket, q backup.Search, base *format.Manifest, objects []format.Object) error {
 	t := backup.FoundTier{Topic: l.id.Topic.Hex(), Partition: l.id.Partition, From: objects[0].Start, Start: l.tier.Start, LeaderEpoch: l.epoch}
 	if l.tier.Empty() {

@@ -55,7 +55,8 @@ var ownKeys = map[string]bool{
 	metadata.DiscardsKey: true, metadata.SuperUsersKey: true,
 }
 
-// guard is a Gate that lets changes to local settings, internal topics and super users through.
+// guard is a backup.Gate that lets changes to local settings, internal topics and super users
+// through.
 type guard struct {
 	backup.Gate
 	keeps func(user string) bool

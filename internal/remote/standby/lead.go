@@ -20,10 +20,11 @@ type leader struct {
 	from    *backup.Follower // nil while this node does not control a cluster that follows another
 	refused string           // why the last promotion was refused
 	failed  []string         // items that could not be copied
-	listed  bool             // the final packs are chosen
-	final   bool             // the offsets of groups are those of the final cut
-	// While a discard is in progress, same is the time since which all logs have matched the
-	// followed cluster's. It is zero while a log differs.
+	listed  bool             // the packs for the promotion are chosen; see finalPacks
+	final   bool             // the groups' offsets are those of the promotion's backup.Cut
+	// While records that the followed cluster has lost are being discarded (metadata.DiscardsKey),
+	// same is the time since which all logs have matched the followed cluster's. It is zero while a
+	// log differs.
 	same    time.Time
 	asked   time.Time // when the promotion was requested; zero if it was not
 	renewed time.Time // when the offsets of all groups were last committed
@@ -79,7 +80,8 @@ func (l *leader) poll(ctx context.Context, img *metadata.Image) error {
 	return l.promote(ctx, img, nodes)
 }
 
-// sameFor is how long all logs must match the followed cluster's before a discard ends.
+// sameFor is how long all logs must match the followed cluster's before the discarding of diverged
+// records (metadata.DiscardsKey) ends.
 const sameFor = 10 * time.Second
 
 // discarded clears metadata.DiscardsKey once all logs match the followed cluster's again.

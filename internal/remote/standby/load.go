@@ -16,7 +16,7 @@ import (
 
 // A topic without tiered storage keeps all its records on the disks, on a standby too. So a log
 // that ends before its copy in the bucket (metadata.Tier.Copy) first loads the copy's objects, and
-// then continues with the packs.
+// then continues with the packs, the objects with the newest records.
 //
 // The copy of a compacted log may lack tombstones. Suppose that this log ends at offset 40 and has
 // a key that offset 50 deleted, and the copy was rewritten after compaction had removed offset 50.
@@ -26,8 +26,8 @@ import (
 const (
 	// loadBytes is how much of an object is read at once, unless a batch is larger.
 	loadBytes = 8 << 20
-	// loadReads limits the reads for one partition in a poll, so that loading does not delay the
-	// packs of other partitions.
+	// loadReads limits the reads for one partition in one poll of the bucket, so that loading does
+	// not delay the new records of other partitions.
 	loadReads = 16
 	// loadsAtOnce is the number of partitions that are loaded at a time.
 	loadsAtOnce = 4
@@ -38,7 +38,7 @@ type load struct {
 	epoch    kafka.LeaderEpoch
 	tier     metadata.Tier
 	copy     *recall.Copy // reads the tier; nil until its manifest was read
-	complete kafka.Offset // the log has missed no deletion below this offset
+	complete kafka.Offset // the log has every tombstone below this offset
 	stuck    time.Time    // when the log last grew
 	end      kafka.Offset // the log's end at the time stuck
 	skipped  bool         // an object was skipped, so the log lacks the leader epochs of its offsets
@@ -47,11 +47,11 @@ type load struct {
 	// The result of the last poll.
 	moved   bool
 	lost    []string          // keys of objects that were skipped
-	commits []record.Decision // the named transactions whose markers were appended
+	commits []record.Decision // the decisions in the commit markers that were appended
 	err     error
 }
 
-// load appends records from the copies to the logs that end before them, and reports whether any
+// load appends records to each log that ends before its copy in the bucket, and reports whether any
 // log has grown. An error in one partition does not stop the others.
 func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) (moved bool, err error) {
 	loads := map[kafka.TopicPartition]*load{}
@@ -82,7 +82,7 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 	r.loads = loads
 	for id, l := range loads {
 		if moved, r.lost = moved || l.moved, append(r.lost, l.lost...); l.moved {
-			all[id].found = false // found was computed for the previous log end
+			all[id].found = false // p.found was computed for the previous log end
 		}
 		for _, name := range l.commits {
 			r.decided.noteLoaded(all[id].Topic(), name)
@@ -111,8 +111,8 @@ func (r *reader) unloaded() (bytes int64) {
 	return bytes
 }
 
-// loadSome appends the next parts of a copy. A promotion waits for an unreadable object, but after
-// missingFor it skips that object.
+// loadSome appends the next batches of a log's copy in the bucket. A promotion waits for an
+// unreadable object, but after missingFor it skips that object.
 func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load) error {
 	for range loadReads {
 		end := p.LogEnd()
@@ -155,8 +155,8 @@ func (l *load) noteCommits(batches []byte) error {
 	return nil
 }
 
-// next returns the part of the copy that continues the log; nil if the packs will continue it
-// instead, or if the log is being emptied.
+// next returns the batches of the log's copy in the bucket that continue the log; nil if the newest
+// records (packs) will continue it instead, or if the log is being emptied.
 func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*log.CompactedRange, error) {
 	end := p.LogEnd()
 	if l.tier.Empty() {
@@ -185,8 +185,8 @@ func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*
 	return l.copy.Read(ctx, end, int64(r.s.o.Memory.Scale(loadBytes)))
 }
 
-// compare returns FENCED_LEADER_EPOCH if the copy has a different record at the last offset of the
-// log.
+// compare returns FENCED_LEADER_EPOCH if the copy in the bucket has a different record at the last
+// offset of the log.
 func (l *load) compare(p *led) error {
 	last := p.LogEnd() - 1
 	if last < max(p.LocalStart(), l.tier.Start) || l.skipped {

@@ -29,8 +29,9 @@ func (r *reader) isDamaged(name string) bool {
 	return r.wrong[name] >= wrongMax
 }
 
-// open returns the index of a pack. If the index is damaged, the next poll skips the pack, and can
-// get its records only from older packs or the tier.
+// open returns the index of a pack, an object with the followed cluster's newest records. If the
+// index is damaged, the next poll skips the pack, and can get its records only from older packs or
+// uploaded segments.
 func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, error) {
 	if p := r.packs[o.Key]; p != nil {
 		return p, nil
@@ -143,7 +144,8 @@ func (r *reader) lacks(p *led, e *format.PackEntry) bool {
 	return p != nil && e.End > p.LogEnd() && r.usable(p)
 }
 
-// noteStarts fills r.starts with the offsets at which each leader's pack entries begin.
+// noteStarts fills r.starts with the offsets at which the entries in each leader's packs
+// (format.PackEntry) begin.
 func (r *reader) noteStarts(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) error {
 	r.starts = map[kafka.TopicPartition][]kafka.EpochOffset{}
 	for _, o := range objects {
@@ -160,9 +162,9 @@ func (r *reader) noteStarts(ctx context.Context, objects []format.PackObject, al
 	return nil
 }
 
-// valid cuts off an entry's batches at the first offset that a later leader has also written, and
-// returns the remaining batches and their end. The followed cluster lost the cut-off records if
-// that election was unclean.
+// valid cuts off the batches of a pack's entry at the first offset that a later leader has also
+// written, and returns the remaining batches and their end. The followed cluster lost the cut-off
+// records if that election was unclean.
 func (r *reader) valid(e *format.PackEntry, batches []byte) ([]byte, kafka.Offset) {
 	end := e.End
 	for _, s := range r.starts[e.Partition] {
@@ -177,8 +179,8 @@ func (r *reader) valid(e *format.PackEntry, batches []byte) ([]byte, kafka.Offse
 	return batches[:len(batches)-len(rest)], end
 }
 
-// follows reports whether an entry has the next records of a partition. Records that the followed
-// cluster has deleted in between are not a gap.
+// follows reports whether a pack's entry has the next records of a partition. Records that the
+// followed cluster has deleted in between are not a gap.
 func follows(p *led, e *format.PackEntry) bool {
 	end := p.LogEnd()
 	return e.End > end && (e.Start <= end || e.Start <= p.claim.LogStart)
@@ -259,7 +261,7 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 
 var errShort = errors.New("the object is shorter than its index says")
 
-// published is a listing of a cluster's packs and cuts.
+// published is a listing of a cluster's packs (format.Pack) and cuts (backup.Cut).
 type published struct {
 	packs []format.PackObject // in the order of their times
 	cuts  []cutObject         // in the order of their numbers
@@ -287,7 +289,7 @@ func listPublished(ctx context.Context, b bucket.Bucket, directory, cluster stri
 	return all, nil
 }
 
-// packsStay is the minimum time for which packs stay in the bucket.
+// packsStay is the minimum time for which packs (format.Pack) stay in the bucket.
 const packsStay = 10 * time.Minute
 
 // newestCut returns the newest cut whose packs have all arrived, or known if there is no newer such
@@ -331,8 +333,8 @@ func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool
 	return true
 }
 
-// currentCut returns the cut up to which this node commits transactions, and whether it is the
-// promotion's final cut.
+// currentCut returns the set of transactions that this node may commit (a backup.Cut), and whether
+// it is the promotion's final cut.
 func (s *Service) currentCut() (c *backup.Cut, final bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -346,7 +348,8 @@ func (s *Service) setCut(c *backup.Cut, final bool) {
 }
 
 // Published returns the offset ranges that a cluster has published, according to each node's newest
-// pack. A restore uses them for its plan and its result; at is the level of the restoring cluster.
+// pack (format.Pack). A restore uses them for its plan and its result; at is the level of the
+// restoring cluster.
 func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at compat.Level) (map[kafka.TopicPartition][]backup.Packed, error) {
 	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
 	if err != nil {

@@ -19,7 +19,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// promotePoll is the longest pause between two polls while the cluster is being promoted.
+// promotePoll is the longest pause between two polls of the bucket while the cluster is being
+// promoted.
 const promotePoll = 200 * time.Millisecond
 
 // promote replaces the followed cluster by this cluster. Each step is derived from the bucket and
@@ -38,7 +39,9 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 	s, replaces := l.s, img.Promotes()
 	switch owner := l.from.Entry().Owner(); {
 	case owner == img.ClusterID():
-	case img.Restores() && owner != replaces: // the owner is a lost cluster: one of its backups has arrived late, in a replicated bucket
+	case img.Restores() && owner != replaces:
+		// The directory's owner is not the cluster being restored: a backup of another lost cluster
+		// has arrived late, in a replicated bucket.
 		refused := fmt.Sprintf("this cluster was not restored: the directory %s belongs to cluster %s by now; begin with empty nodes", img.Follows(), owner)
 		if refused != l.refused {
 			s.o.Logger.Error("the restore has failed", "directory", img.Follows(), "owner", owner)
@@ -84,8 +87,9 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 }
 
 // keepDeletions applies the deletions that the replaced cluster made after its last backup: it
-// raises each tier's start to the log start in the packs. Deleted records beyond a tier are removed
-// by the leader once the tier is empty; done is false until then.
+// raises the start of each partition's uploaded range (tier) to the log start that the cluster last
+// published. Deleted records beyond a tier are removed by the leader once the tier is empty; done
+// is false until then.
 func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) (done bool, err error) {
 	led := leaders(nodes)
 	done = true
@@ -111,8 +115,8 @@ func (l *leader) keepDeletions(ctx context.Context, img *metadata.Image, nodes [
 	return done, nil
 }
 
-// damagedPacks returns a warning for each pack that could not be read. A node's newest pack may be
-// the only evidence of how many records there were.
+// damagedPacks returns a warning for each pack (format.Pack) that could not be read. A node's
+// newest pack may be the only evidence of how many records there were.
 func damagedPacks(nodes []*NodeStatus) (failed []string) {
 	for _, n := range nodes {
 		for _, key := range n.Damaged {
@@ -143,8 +147,8 @@ func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeS
 	return l.from.Finish(ctx, done)
 }
 
-// finalPacks lists the packs and the cut that a promotion uses. The controller's node stores the
-// list in the bucket once, and all nodes read it from there.
+// finalPacks lists the packs (format.Pack) and the cut (backup.Cut) that a promotion uses. The
+// controller's node stores the list in the bucket once, and all nodes read it from there.
 //
 // The replaced cluster may keep publishing until it notices the takeover. If each node listed the
 // packs itself, node 1 might see cut 41 and abort a transaction, while node 2 sees cut 42 a second
@@ -168,7 +172,8 @@ type finalPack struct {
 	Size int64  `json:"size"`
 }
 
-// inherited describes the packs of an earlier owner of the directory.
+// inherited describes the packs (format.Pack) of the cluster that owned the directory before the
+// replaced one.
 type inherited struct {
 	// Transactions is the hexadecimal topic ID of that owner's __transaction_state.
 	Transactions string `json:"transactions"`
@@ -183,11 +188,12 @@ const (
 	finalBytesMax = 256 << 20
 )
 
-// errNotListed means that the controller's node has not listed the final packs yet.
+// errNotListed means that the controller's node has not chosen the packs for the promotion yet; see
+// finalPacks.
 var errNotListed = errors.New("the controller's node has not listed the last packs of the replaced cluster yet")
 
-// choosePacks lists the final packs, unless that was done before. This cluster must already own the
-// directory.
+// choosePacks stores the list of packs for the promotion (finalPacks), unless that was done before.
+// This cluster must already own the directory.
 func (s *Service) choosePacks(ctx context.Context, directory, cluster string) error {
 	key := backup.FinalPacksKey(directory, cluster)
 	if _, err := s.o.Bucket.Stat(ctx, key); !errors.Is(err, bucket.ErrNotFound) {
@@ -320,12 +326,13 @@ func (f *finalPacks) objects() []format.PackObject {
 }
 
 const (
-	// takenOver is the saver's name in logs and status messages.
+	// takenOver names the work of the saver, the uploads after a promotion, in logs and status
+	// messages.
 	takenOver = "records that were taken over"
 	// savesAtOnce is the number of partitions that are flushed at a time.
 	savesAtOnce = 32
-	// saveLimit ends an attempt to save the records that were taken over. The next attempt
-	// continues the work.
+	// saveLimit ends an attempt to save the records that came from the replaced cluster's packs.
+	// The next attempt continues the work.
 	saveLimit = 10 * time.Minute
 )
 
@@ -361,7 +368,7 @@ func (v *saver) poll(ctx context.Context, img *metadata.Image) error {
 
 func (v *saver) save(ctx context.Context, img *metadata.Image, result *backup.Result) error {
 	o := &v.s.o
-	if err := o.Save(ctx); err != nil { // the groups need not wait for the records
+	if err := o.Save(ctx); err != nil { // save the groups' offsets now; they need not wait for the upload of the records
 		return err
 	}
 	ends := logEnds(result.Ends)

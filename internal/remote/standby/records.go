@@ -19,12 +19,15 @@ import (
 )
 
 const (
-	// readBytes is how much of a pack is read at once, unless a single entry is larger.
+	// readBytes is how much of a pack (format.Pack) is read at once, unless a single entry is
+	// larger.
 	readBytes = 16 << 20
-	// appendWait is how long a node waits for its followers after it has appended a pack.
+	// appendWait is how long a node waits for its followers after it has appended the records of a
+	// pack (format.Pack).
 	appendWait = 10 * time.Second
 	// restartAfter is how long a partition waits for a missing pack with its next records, which
-	// may still arrive in a replicated bucket. After that, it continues at the end of the tier.
+	// may still arrive in a replicated bucket. After that, it continues at the end of the followed
+	// cluster's uploaded segments.
 	restartAfter = 10 * time.Second
 	// missingFor is how long a promotion waits for missing packs and objects.
 	missingFor = time.Minute
@@ -35,12 +38,12 @@ const (
 type reader struct {
 	s        *Service
 	source   string                                       // the cluster whose packs are read
-	objects  []format.PackObject                          // the packs that count, as of the last listing
+	objects  []format.PackObject                          // the packs to apply, as of the last listing
 	noPacks  bool                                         // the last listing was empty
 	packs    map[string]*format.Pack                      // by key: packs that may be needed again
 	damaged  map[string]bool                              // keys of packs that cannot be read
 	lost     []string                                     // keys of damaged objects, for the result of a promotion
-	wrong    map[string]int                               // see the method isDamaged
+	wrong    map[string]int                               // corrupt reads of each object; see isDamaged
 	applied  map[kafka.BrokerID]int64                     // see NodeStatus.Applied
 	own      backup.Ownership                             // who owned the directory when that was last read
 	gap      gap                                          // the missing records that keep applied from advancing
@@ -55,7 +58,7 @@ type reader struct {
 	final    bool                                         // the followed cluster publishes no more, because this cluster owns the directory
 	aborted  map[string]bool                              // topics in which this node has replaced a commit marker with an abort
 	partial  map[string]bool                              // topics whose transactions may be committed in only some partitions
-	chosen   *finalPacks                                  // the final packs; nil until they are read
+	chosen   *finalPacks                                  // the packs that the promotion uses; nil until they are read
 	tiered   bool                                         // learnTiered has run for the final packs
 }
 
@@ -71,7 +74,7 @@ type led struct {
 	epoch kafka.LeaderEpoch
 	claim format.PackEnd // the partition's end according to the newest packs; zero if there is none
 	found bool           // the packs have the next records of the log
-	ahead bool           // the tier has the next records of the log
+	ahead bool           // the log's next records are in uploaded segments (the tier)
 	done  bool           // nothing is left to do for the promotion
 	waits string
 }
@@ -144,7 +147,8 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	return err
 }
 
-// list returns the packs to apply, in the order of their times, and sets r.final.
+// list returns the followed cluster's packs (objects with its newest records) to apply, in the
+// order of their times, and sets r.final.
 func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []format.PackObject, err error) {
 	directory := img.Follows()
 	if img.Promotes() != "" || r.source == "" {
@@ -187,7 +191,7 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []forma
 	return objects, nil
 }
 
-// listSource returns the packs and the cut of the followed cluster.
+// listSource returns the packs and the newest usable cut (backup.Cut) of the followed cluster.
 func (r *reader) listSource(ctx context.Context, directory string) ([]format.PackObject, *backup.Cut, error) {
 	all, err := listPublished(ctx, r.s.o.Bucket, directory, r.source)
 	if err != nil {
@@ -197,12 +201,14 @@ func (r *reader) listSource(ctx context.Context, directory string) ([]format.Pac
 	return all.packs, cut, err
 }
 
-// listFinal returns the packs and the cut that the promotion uses.
+// listFinal returns the packs and the cut (backup.Cut) that the promotion uses.
 func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.PackObject, *backup.Cut, error) {
 	if r.chosen == nil {
 		chosen, err := readFinal(ctx, r.s.o.Bucket, img.Follows(), img.ClusterID())
 		if err == nil {
-			err = r.s.o.Store.Barrier(ctx) // the last tiers were copied before the packs were chosen
+			// The controller copied the last uploaded ranges to the metadata before it chose the
+			// packs, so catch up with those.
+			err = r.s.o.Store.Barrier(ctx)
 		}
 		if err != nil {
 			return nil, nil, err
@@ -241,8 +247,9 @@ func (r *reader) led() map[kafka.TopicPartition]*led {
 	return all
 }
 
-// claims reads each node's newest pack, and from these packs sets led.claim for each partition that
-// this node leads. It returns the packs of the nodes that lead a partition in the followed cluster.
+// claims reads each node's newest pack, and from these packs sets the published end (led.claim) of
+// each partition that this node leads. It returns the packs of the nodes that lead a partition in
+// the followed cluster.
 func (r *reader) claims(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) (map[kafka.BrokerID]*format.Pack, error) {
 	newest := map[kafka.BrokerID]format.PackObject{}
 	for _, o := range objects {
@@ -258,7 +265,7 @@ func (r *reader) claims(ctx context.Context, objects []format.PackObject, all ma
 		pack, err := r.open(ctx, o)
 		// the pack was deleted meanwhile, because there is a newer one
 		if errors.Is(err, bucket.ErrNotFound) {
-			r.damaged[o.Key] = r.final // the list of the final packs stays as it is
+			r.damaged[o.Key] = r.final // a promotion's list of packs never changes, so it must skip this one
 			return nil, errAgain
 		}
 		if err != nil {
@@ -334,8 +341,8 @@ func (r *reader) publishBehind(bytes int64) {
 	r.s.mu.node.Behind = bytes
 }
 
-// append appends those batches of an entry that the log lacks, and reports whether there were any.
-// Errors concern only this partition.
+// append appends those batches of a pack's entry that the log lacks, and reports whether there were
+// any. Errors concern only this partition.
 func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batches []byte) bool {
 	if !follows(p, e) { // the previous entry could not be appended
 		return false
@@ -389,8 +396,8 @@ func split(batches []byte, at kafka.Offset) (before kafka.LeaderEpoch, rest []by
 	return before, batches
 }
 
-// restart lets partitions continue at the end of the tier if no pack has their next records. To do
-// so, a partition begins a new leader epoch.
+// restart lets partitions continue at the end of the followed cluster's uploaded segments (the
+// tier) if no pack has their next records. To do so, a partition begins a new leader epoch.
 func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
 	now := r.s.o.Clock.Now()
 	for id, p := range all {
@@ -398,11 +405,13 @@ func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka
 			p.found = false // the log has caught up with the records that were found in packs
 		}
 		p.ahead = img.TierOf(id).End > p.LogEnd() && r.usable(p)
-		if p.ahead && img.TierOf(id).Copy { // see load.go
+		if p.ahead && img.TierOf(id).Copy { // the log is loaded from its copy in the bucket instead; see load.go
 			continue
 		}
 		_, holds := r.held[id]
-		if !p.ahead || !r.final && p.claim.End > 0 && (holds || !p.behind()) { // packs continue where the last ones ended
+		// Do not skip to the tier's end while packs are being published and the log is not behind
+		// them: new packs will continue where the last ones ended.
+		if !p.ahead || !r.final && p.claim.End > 0 && (holds || !p.behind()) {
 			delete(r.waiting, id)
 			if p.behind() && p.waits == "" && !holds && r.usable(p) {
 				p.waits = "the next records are not in the bucket yet"

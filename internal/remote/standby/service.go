@@ -27,7 +27,7 @@ type Options struct {
 	NodeID kafka.BrokerID
 	Store  metadata.Store
 	Bucket bucket.Bucket
-	Remote replica.Remote // reads the tiers in Bucket
+	Remote replica.Remote // reads the followed cluster's uploaded segments in Bucket
 	Static *config.Config // the node's configuration without dynamic keys
 	Memory memory.Limit   // a memory limit lowers readBytes
 	// Partitions returns the partitions of which this node has a replica.
@@ -41,7 +41,8 @@ type Options struct {
 	Fenced func() error
 	// Flush uploads all records of a partition, on any node.
 	Flush func(ctx context.Context, id kafka.TopicPartition) error
-	// Save writes a backup of the metadata, and the reports of all nodes.
+	// Save writes a backup of the metadata, and each node's report of its log ends and group
+	// offsets.
 	Save func(ctx context.Context) error
 	// Poll is the longest time between two polls of the bucket; 0 means 5 s.
 	Poll   time.Duration
@@ -53,20 +54,20 @@ type Options struct {
 // standby.
 type Service struct {
 	o     Options
-	every atomic.Int64 // time.Duration between the newest packs of a node; 0 if it is unknown
+	every atomic.Int64 // time.Duration between the followed cluster's last two publications (packs); 0 if unknown
 	mu    struct {
 		sync.Mutex
-		node   NodeStatus // as of the last poll of the packs
+		node   NodeStatus // as of the last poll for new records
 		status *Status    // the whole cluster's status, on the controller's node; nil elsewhere
 		failed map[string]string
-		cut    *backup.Cut // see currentCut
+		cut    *backup.Cut // the transactions that may be committed here; see currentCut
 		final  bool
 	}
 }
 
 const (
-	// defaultPoll is the longest time between two polls of the bucket. Polls are as frequent as the
-	// followed cluster's packs, but at least pollMin apart.
+	// defaultPoll is the longest time between two polls of the bucket. Polls happen as often as the
+	// followed cluster publishes records, but at least pollMin apart.
 	defaultPoll = 5 * time.Second
 	pollMin     = time.Second
 	// retryPause is the pause after a failure.
@@ -99,8 +100,8 @@ func (s *Service) Run(ctx context.Context) {
 // errAgain ends a poll and starts the next one at once.
 var errAgain = errors.New("more to do")
 
-// repeat calls poll as often as the followed cluster writes packs, and at once if the cluster's
-// configuration changes.
+// repeat calls poll as often as the followed cluster publishes records, and at once if the
+// cluster's configuration changes.
 func (s *Service) repeat(ctx context.Context, what string, poll func(context.Context, *metadata.Image) error) {
 	changed := make(chan struct{}, 1)
 	var watch sync.WaitGroup
@@ -131,8 +132,8 @@ func (s *Service) repeat(ctx context.Context, what string, poll func(context.Con
 }
 
 // publishInterval returns the followed cluster's publish interval; 0 unless it is set in the
-// metadata. An estimate from the times of packs can be too high, because empty packs are deleted
-// when the next one is written.
+// metadata. An estimate from the times of its packs (the published objects) can be too high,
+// because empty packs are deleted when the next one is written.
 func publishInterval(img *metadata.Image) time.Duration {
 	all := img.Config(metadata.Resource{Type: metadata.BrokerResource})
 	millis, err := strconv.ParseInt(all["region.publish.interval.ms"], 10, 32)

@@ -22,23 +22,25 @@ import (
 // NodeStatus is one node's view of the followed cluster.
 type NodeStatus struct {
 	Node kafka.BrokerID `json:"node"`
-	// Applied has, for each leader in the followed cluster, the time of its newest pack that this
-	// node has fully applied, in milliseconds since 1970.
+	// Applied has, for each leader in the followed cluster, the time of its newest pack (object
+	// with newly committed records) that this node has fully applied, in milliseconds since 1970.
 	Applied map[kafka.BrokerID]int64 `json:"applied"`
-	// NoPacks is true if this node has listed the followed cluster's packs, and found none.
+	// NoPacks is true if this node has looked for the followed cluster's packs (its objects with
+	// newly committed records), and found none.
 	NoPacks bool `json:"noPacks,omitempty"`
-	// Behind is the number of bytes in packs that this node still has to append.
+	// Behind is the number of bytes of published records that this node still has to append.
 	Behind     int64       `json:"behind"`
 	Partitions []Partition `json:"partitions"` // the partitions that the node leads
 	Error      string      `json:"error,omitempty"`
-	// Damaged lists the keys of packs that a promotion had to skip.
+	// Damaged lists the keys of unreadable objects that a promotion had to skip.
 	Damaged []string `json:"damaged,omitempty"`
-	// Aborted are the topics in which a promotion aborts transactions that were committed.
+	// Aborted are the topics in which a promotion aborts committed transactions, because the bucket
+	// lacks parts of them.
 	Aborted []string `json:"aborted,omitempty"`
 	// Partial and Decided supply the fields of the same names in backup.Outcome.
 	Partial []string `json:"partial,omitempty"`
 	Decided *int64   `json:"decided,omitempty"`
-	// Gap names a partition that has kept Applied from advancing for a long time.
+	// Gap names a partition whose missing records have kept Applied from advancing for a long time.
 	Gap string `json:"gap,omitempty"`
 }
 
@@ -50,8 +52,8 @@ type Partition struct {
 	LeaderEpoch   kafka.LeaderEpoch    `json:"leaderEpoch"`
 	End           kafka.Offset         `json:"end"`
 	HighWatermark kafka.Offset         `json:"highWatermark"`
-	// Known is the partition's end in the followed cluster, according to the newest pack; 0 if
-	// there is no pack.
+	// Known is the partition's end in the followed cluster, as that cluster last published it; 0 if
+	// it has not.
 	Known kafka.Offset `json:"known"`
 	// Complete is true once the partition is ready for the promotion.
 	Complete bool   `json:"complete,omitempty"`
@@ -78,10 +80,10 @@ type Status struct {
 	Promotes  string   `json:"promotes,omitempty"`
 	Problems  []string `json:"problems"`
 	Behinds   []Behind `json:"partitions"` // all mirrored partitions, sorted by topic and number
-	Published bool     `json:"published"`  // the other cluster publishes packs
-	// Unread is true until the nodes have either applied a pack or seen that there is none, as is
-	// the case just after they start. Meanwhile Published is false, even if the other cluster
-	// publishes.
+	Published bool     `json:"published"`  // the other cluster publishes its newest records in the bucket
+	// Unread is true until the nodes have either applied published records or seen that there are
+	// none, so it is true just after they start. Meanwhile Published is false, even if the other
+	// cluster publishes.
 	Unread bool `json:"unread,omitempty"`
 }
 
@@ -213,7 +215,7 @@ func appliedBy(all []*NodeStatus) (millis int64, published bool) {
 	return slices.Min(times), true
 }
 
-// unread reports whether no node knows yet if the followed cluster publishes packs.
+// unread reports whether no node knows yet if the followed cluster publishes its newest records.
 func unread(all []*NodeStatus) bool {
 	return !slices.ContainsFunc(all, func(n *NodeStatus) bool { return n.NoPacks || len(n.Applied) > 0 })
 }
@@ -234,14 +236,15 @@ func (s *Service) Waits(id kafka.TopicPartition) []string {
 	return nil
 }
 
-// gap is a partition that appears only in the packs, or only in the metadata. A promotion would
-// lose its records.
+// gap is a partition that appears only in the followed cluster's published records (packs), or only
+// in its metadata backup. A promotion would lose its records.
 type gap struct {
 	text  string // describes the gap; empty if there is none
 	since time.Time
 }
 
-// gapAfter is how long a gap must last before it is reported. Every new topic causes a short one.
+// gapAfter is how long a difference between packs and metadata (see gap) must last before it is
+// reported. Every new topic causes a short one.
 const gapAfter = time.Minute
 
 // noteApplied updates the times up to which this node has everything that the followed cluster has
@@ -262,7 +265,7 @@ func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*for
 	r.applied = map[kafka.BrokerID]int64{}
 	for node, pack := range newest {
 		if pack.Written < r.own.Saved && !slices.ContainsFunc(pack.Ends, func(e format.PackEnd) bool { return r.published(img, e.Partition) }) {
-			continue // the node's topics were deleted, or stay in the other cluster
+			continue // the node's topics were deleted, or are not published
 		}
 		lacks := slices.ContainsFunc(pack.Ends, func(e format.PackEnd) bool {
 			p := all[e.Partition]
@@ -285,8 +288,8 @@ func (r *reader) published(img *metadata.Image, id kafka.TopicPartition) bool {
 	return id.Topic == r.own.Transactions || img.Partition(id) != nil && img.Uploads(img.TopicByID(id.Topic))
 }
 
-// publishedUntil returns the time before which all partitions in the packs are fully published,
-// across changes of their leaders.
+// publishedUntil returns the time before which all partitions in the followed cluster's packs (see
+// package publish) are fully published, across changes of their leaders.
 func (r *reader) publishedUntil(img *metadata.Image) int64 {
 	millis := int64(math.MaxInt64)
 	for id, until := range r.decided.until {
@@ -297,7 +300,8 @@ func (r *reader) publishedUntil(img *metadata.Image) int64 {
 	return millis
 }
 
-// findGap describes a gap; "" if there is none.
+// findGap describes a partition that is only in the published records (packs) or only in the
+// metadata; "" if there is none.
 func (r *reader) findGap(img *metadata.Image, newest map[kafka.BrokerID]*format.Pack) string {
 	for _, pack := range newest {
 		for _, e := range pack.Ends {

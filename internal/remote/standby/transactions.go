@@ -19,14 +19,14 @@ import (
 // commitWait is how long a promotion waits for the in-sync replicas of a partition.
 const commitWait = 30 * time.Second
 
-// complete prepares the partitions that this node leads for a promotion, once all packs are
-// appended: it ends open transactions, and waits until the in-sync replicas have everything.
+// complete prepares the partitions that this node leads for a promotion, once all published records
+// are appended: it ends open transactions, and waits until the in-sync replicas have everything.
 func (r *reader) complete(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) error {
 	var markers map[kafka.Producer]bool
 	for id, p := range all {
 		if p.ahead {
-			// The log will restart at the tier's end, and markers in the tier may have ended its
-			// open transactions.
+			// The log will restart at the end of the uploaded segments, and markers in those may
+			// have ended its open transactions.
 			continue
 		}
 		if since, waits := r.late[id]; p.behind() && r.usable(p) && !(waits && r.s.o.Clock.Now().Sub(since) > missingFor) {
@@ -78,8 +78,8 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 
 // markers returns the producers that have a commit marker in some partition, so that their
 // transactions are committed in the other partitions too. This applies only to markers without a
-// record.Decision. With cuts it returns none, because a transaction is then committed only if all
-// of its markers are published.
+// record.Decision. If the followed cluster writes cuts (backup.Cut), it returns none, because a
+// transaction is then committed only if all of its markers are published.
 func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[kafka.Producer]bool, error) {
 	decided := map[kafka.Producer]bool{}
 	if r.decided.cut != nil || r.decided.named {
@@ -174,21 +174,21 @@ func (r *reader) abortedTopics() []string {
 }
 
 // A promotion aborts the transactions that the followed cluster did not publish completely. But the
-// commit marker of such a transaction may already be in a tier, which cannot be changed. The
-// transaction then stays committed in all partitions that have its marker, and the result lists
-// their topics. With cuts, this happens only if publishing was turned off, or in the first copy of
-// a topic, which is uploaded before any cut has the topic.
+// commit marker of such a transaction may already be in an uploaded segment, which cannot be
+// changed. The transaction then stays committed in all partitions that have its marker, and the
+// result lists their topics. With cuts (backup.Cut), this happens only if publishing was turned
+// off, or in the first copy of a topic, which is uploaded before any cut has the topic.
 
-// noteLoaded records that a commit marker was loaded from a copy.
+// noteLoaded records that a commit marker was loaded from a log's copy in the bucket.
 func (d *decisions) noteLoaded(topic string, name record.Decision) {
 	if at := (place{topic, name.Partition}); name.Cluster == d.cluster && !name.Before(d.loaded[at]) {
 		d.loaded[at] = name
 	}
 }
 
-// learnCopied marks a topic's transactions as possibly partial if its copy has commit markers
-// beyond the cut, or its first upload did not finish. The other partitions of those transactions
-// may end earlier or later.
+// learnCopied marks a topic's transactions as possibly partial if its copy in the bucket has commit
+// markers that the backup.Cut lacks, or its first upload did not finish. The other partitions of
+// those transactions may end earlier or later.
 func (r *reader) learnCopied(img *metadata.Image, all map[kafka.TopicPartition]*led) {
 	if !r.final || !r.decided.states {
 		return
@@ -207,13 +207,15 @@ func (r *reader) learnCopied(img *metadata.Image, all map[kafka.TopicPartition]*
 	}
 }
 
-// learnTiered finds the incomplete transactions whose commit markers are in a tier. It runs once,
-// after the final packs are chosen.
+// learnTiered finds the incomplete transactions whose commit markers are in uploaded segments. It
+// runs once, after the packs for the promotion are chosen.
 func (r *reader) learnTiered(ctx context.Context) error {
 	if !r.final || r.tiered || !r.decided.states {
 		return nil
 	}
-	if err := r.s.o.Store.Barrier(ctx); err != nil { // the last tiers were copied before the packs were chosen
+	// The controller copied the last uploaded ranges to the metadata before it chose the packs, so
+	// catch up with those.
+	if err := r.s.o.Store.Barrier(ctx); err != nil {
 		return err
 	}
 	img := r.s.o.Store.Image()
@@ -236,8 +238,8 @@ func (r *reader) learnTiered(ctx context.Context) error {
 	return nil
 }
 
-// learnMarkers handles the commit markers that are both in a pack's entry and in the tier. Their
-// transactions count as committed, even if incomplete.
+// learnMarkers handles the commit markers that are both in a pack's entry and in uploaded segments.
+// Their transactions count as committed, even if incomplete.
 func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format.PackObject, e *format.PackEntry) error {
 	p := img.Partition(e.Partition)
 	if p == nil || p.Tier.Empty() || !slices.ContainsFunc(e.Markers, func(m format.PackMarker) bool { return m.Commit && m.Offset < p.Tier.End }) {
@@ -257,7 +259,7 @@ func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format
 	return nil
 }
 
-// read returns the batches of an entry; none if they are damaged.
+// read returns the batches of a pack's entry; none if they are damaged.
 func (r *reader) read(ctx context.Context, o format.PackObject, e *format.PackEntry) ([]byte, error) {
 	b := make([]byte, e.Length)
 	n, err := r.s.o.Bucket.ReadAt(ctx, o.Key, b, e.Position)

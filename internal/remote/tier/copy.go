@@ -16,9 +16,10 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// A copy (metadata.Tier.Copy) grows segment by segment, like any tier. But the disks have all of
-// its records, so the leader can also rewrite it: upload the log from its start, and replace all
-// objects with one commit. That repairs each of these conditions:
+// A topic without tiered storage is backed up by a copy of its log (metadata.Tier.Copy), which
+// grows segment by segment, like a tiered topic's objects. But the disks have all of its records,
+// so the leader can also rewrite it: upload the log from its start, and replace all objects with
+// one commit. That repairs each of these conditions:
 //
 //   - Compaction has made the log much smaller than the copy.
 //   - Compaction has overtaken the copy, so that the next segments may lack deletions.
@@ -28,10 +29,12 @@ import (
 // that to 100 MB, and the leader uploads them again. A rewrite is due once a third of the copy is
 // obsolete, so rewrites upload at most two bytes for each byte that producers write.
 
-// deferFor is how long compaction waits for a rewrite that makes no progress.
+// deferFor is how long compaction waits for a rewrite of the log's copy in the bucket that makes no
+// progress.
 const deferFor = time.Minute
 
-// rewrite is a replacement for a copy, which is being uploaded and is not committed yet.
+// rewrite is a replacement for a log's copy in the bucket, which is being uploaded and is not
+// committed yet.
 type rewrite struct {
 	why     string
 	end     kafka.Offset // the rewrite covers the segments up to this offset
@@ -40,11 +43,13 @@ type rewrite struct {
 	failing bool // the bucket has refused the last upload
 }
 
-// compacted returns store.Compacted for the partition's log.
+// compacted returns the offset up to which compaction has changed the partition's log; see
+// store.Compacted.
 func (r *pass) compacted() kafka.Offset { return store.Compacted(r.log, r.p.LocalStart()) }
 
-// keepCopy maintains a copy before more segments are added: it removes, trims or rewrites the copy
-// as needed. busy is true if it has done a step; waits is true if the next step has to wait.
+// keepCopy maintains the log's copy in the bucket before more segments are added: it removes, trims
+// or rewrites the copy as needed. busy is true if it has done a step; waits is true if the next
+// step has to wait.
 func (r *pass) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 	tier, start := r.tier(), r.p.LocalStart()
 	switch {
@@ -67,7 +72,7 @@ func (r *pass) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 				return false, false, err
 			}
 		}
-		if !tier.Copy && start > 0 { // a restored log has to begin at this offset
+		if !tier.Copy && start > 0 { // commit the start first: a restored log has to begin at this offset
 			return true, false, r.replace(ctx, tier, &rewrite{why: "the backup begins"})
 		}
 	}
@@ -87,8 +92,8 @@ func (r *pass) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 	return false, false, nil
 }
 
-// followStart trims a copy to the log start, which retention or DeleteRecords has advanced on the
-// disks.
+// followStart trims the log's copy in the bucket to the log start, which retention or DeleteRecords
+// has advanced on the disks.
 func (r *pass) followStart(ctx context.Context, tier metadata.Tier) error {
 	start := r.p.LocalStart()
 	if start <= tier.Start || !r.copies && !r.tiered {
@@ -97,7 +102,7 @@ func (r *pass) followStart(ctx context.Context, tier metadata.Tier) error {
 	return r.trim(ctx, tier, start, retention{now: r.m.now(), millis: -1, bytes: -1})
 }
 
-// plan returns the rewrite that is due; nil if there is none.
+// plan returns the rewrite of the log's copy that is due; nil if there is none.
 //
 // A rewrite must reach as far as compaction has looked, or the copy would lack keys whose old value
 // was removed and whose new value lies beyond the copy's end. A log does not know that offset if a
@@ -137,13 +142,16 @@ func (r *pass) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
 		return nil, nil
 	}
 	w.why = "compaction has shrunk the log"
-	if last, ok, err := r.log.SealedFrom(tier.End - 1); !ok || last.End != tier.End { // an earlier leader had other segments
+	// Wait until the copy ends at a segment boundary of this log; an earlier leader had other
+	// boundaries.
+	if last, ok, err := r.log.SealedFrom(tier.End - 1); !ok || last.End != tier.End {
 		return nil, err
 	}
 	return w, nil
 }
 
-// check compares a copy with the log and the bucket. missing is the key of an object that is gone.
+// check compares the log's copy, as the metadata describe it, with the log and the bucket. missing
+// is the key of an object that is gone.
 func (r *pass) check(ctx context.Context, tier metadata.Tier) (differs bool, missing string, err error) {
 	if differs = r.p.LogEnd() < tier.End; differs || tier.Empty() {
 		return differs, "", nil
@@ -155,8 +163,8 @@ func (r *pass) check(ctx context.Context, tier metadata.Tier) (differs bool, mis
 	return differs, missing, err
 }
 
-// missing returns the key of an object of a copy that is gone or has the wrong size, if any, and
-// the copy's last object.
+// missing returns the key of an object of a log's copy that is gone or has the wrong size, if any,
+// and the copy's last object.
 func (m *Manager) missing(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier) (missing string, last format.Object, err error) {
 	directory := m.o.Metadata.Image().BucketDirectory()
 	key, sizes := format.ManifestKey(directory, id, tier.Manifest), map[string]int64{}
@@ -202,13 +210,13 @@ func (m *Manager) mend(ctx context.Context, id kafka.TopicPartition) error {
 			return kafka.ErrRequestTimedOut.With("the bucket has lost %s, which is not replaced yet; %s", missing, status.reason())
 		}
 	}
-	if missing != "" { // the manifest may have changed for another reason
+	if missing != "" { // check again: the manifest may have changed for another reason than a rewrite
 		return m.mend(ctx, id)
 	}
 	return nil
 }
 
-// continueRewrite uploads the next object of the rewrite, or commits it.
+// continueRewrite uploads the next object of the replacement for the log's copy, or commits it.
 func (r *pass) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, waits bool, err error) {
 	w, from := r.rewrite, r.p.LocalStart()
 	if n := len(w.objects); r.log.DeletesRemovedBelow() != w.deletes || n > 0 && w.objects[n-1].End < from {
@@ -244,7 +252,8 @@ func (r *pass) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, w
 	return true, false, err
 }
 
-// deferCompaction postpones compaction while a rewrite of the copy is under way and not failing.
+// deferCompaction postpones compaction while a rewrite of the log's copy in the bucket is under way
+// and not failing.
 func (r *pass) deferCompaction() {
 	if r.rewrite != nil && !r.rewrite.failing {
 		r.p.DeferCompaction(deferFor)
@@ -264,7 +273,7 @@ func (r *pass) endRewrite() {
 	r.p.DeferCompaction(0)
 }
 
-// replace commits the objects of a rewrite as the next generation of the copy.
+// replace commits the objects of a rewrite as the next generation of the log's copy in the bucket.
 func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) error {
 	old, err := r.manifest(ctx, tier)
 	if lost := (*lostManifest)(nil); errors.As(err, &lost) {

@@ -142,9 +142,9 @@ const (
 type dropping struct {
 	next time.Time // the time of the next listing
 	// img is a metadata image that waits for a backup. Once a backup includes it, the objects that
-	// none of its forks use are deleted. It is nil until the next listing is due.
+	// no fork of the topic uses in that image are deleted. It is nil until the next listing is due.
 	img   *metadata.Image
-	forks int // forks that shared the topic's objects at the last listing
+	forks int // the number of forks that shared the topic's objects at the last listing
 }
 
 // dropTopics removes the objects of deleted topics while this node is the controller. The metadata
@@ -218,8 +218,8 @@ func (m *Manager) warnDrop(ctx context.Context, d metadata.DroppedTier, err erro
 	}
 }
 
-// drop deletes the objects of a topic that no fork uses, and removes the topic from the metadata's
-// list if no object is left.
+// drop deletes the objects of a topic that no topic forked from it uses, and removes the topic from
+// the metadata's list if no object is left.
 func (m *Manager) drop(ctx context.Context, img *metadata.Image, d metadata.DroppedTier) error {
 	if err := m.fenced(); err != nil {
 		return err
@@ -268,7 +268,7 @@ func (m *Manager) drop(ctx context.Context, img *metadata.Image, d metadata.Drop
 	return nil
 }
 
-// prefixesOf returns the prefixes of all keys of a topic.
+// prefixesOf returns the prefixes of all of a topic's keys in the bucket.
 func prefixesOf(img *metadata.Image, id kafka.TopicID) []string {
 	prefixes := []string{format.TopicPrefix(img.BucketDirectory(), id)}
 	if img.Level() >= metadata.BackupLevel {

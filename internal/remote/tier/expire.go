@@ -16,9 +16,9 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// expire applies the topic's retention to the objects: first the tier's start moves, then the
-// objects are deleted. The log's size counts as the committed objects plus the local records that
-// follow them.
+// expire applies the topic's retention to the objects: first the start offset of the uploaded
+// records (the tier) moves, then the objects are deleted. The log's size counts as the committed
+// objects plus the local records that follow them.
 func (r *pass) expire(ctx context.Context) error {
 	tier, c := r.tier(), r.config
 	switch {
@@ -39,7 +39,8 @@ func (r *pass) expire(ctx context.Context) error {
 	return r.trim(ctx, tier, tier.Start, limit)
 }
 
-// trim removes the records below start from the tier, and then the objects that have expired.
+// trim removes the records below start from the partition's uploaded range (tier), and then the
+// objects that have expired.
 func (r *pass) trim(ctx context.Context, tier metadata.Tier, start kafka.Offset, limit retention) error {
 	m, err := r.manifest(ctx, tier)
 	if err != nil {
@@ -54,7 +55,7 @@ func (r *pass) trim(ctx context.Context, tier metadata.Tier, start kafka.Offset,
 		if err != nil {
 			return err
 		}
-		if o.End > start { // otherwise DeleteRecords was called
+		if o.End > start { // otherwise the object is below a start that DeleteRecords has set, and goes anyway
 			last, err := r.lastTime(ctx, &o)
 			if err != nil {
 				return err
@@ -109,7 +110,8 @@ func (r *pass) lastTime(ctx context.Context, o *format.Object) (int64, error) {
 	return max(o.MaxTimestamp, info.Modified.UnixMilli()), err
 }
 
-// move commits a change of the tier that adds no uploaded segment, such as a new start.
+// move commits a change of the partition's uploaded range (tier) that adds no uploaded segment,
+// such as a new start.
 func (r *pass) move(ctx context.Context, from, to metadata.Tier, reason string) error {
 	err := r.change(ctx, metadata.ChangeTier{Base: from.Manifest, Tier: to, Reason: reason})
 	if errors.Is(err, errRefused) {
@@ -172,7 +174,7 @@ const deleteMax = 1000
 // topics, objects that forks use, and objects with deleted but still restorable records stay.
 func (r *pass) remove(objects []format.Object) {
 	img := r.m.o.Metadata.Image()
-	if img.TopicByID(r.id.Topic) == nil { // dropTopics decides, because the topic may be kept
+	if img.TopicByID(r.id.Topic) == nil { // dropTopics decides, because the topic may still be restorable
 		return
 	}
 	tier := img.TierOf(r.id)
@@ -199,7 +201,8 @@ func (r *pass) delete(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// shared reports whether a fork uses records in the named object.
+// shared reports whether a topic that was forked from this one uses records in the named object.
+// shares are the ranges that such forks use.
 func shared(shares []metadata.OffsetRange, name format.Name) bool {
 	return slices.ContainsFunc(shares, func(s metadata.OffsetRange) bool { return name.Start < s.End && s.Start < name.End })
 }
@@ -220,12 +223,14 @@ func (r *pass) sweep(ctx context.Context) error {
 	img := r.m.o.Metadata.Image() // read after the tier: a newer fork shares nothing below tier.Start
 	m, err := r.manifest(ctx, tier)
 	if err == nil {
-		err = r.note(ctx, tier, tier.Start) // the manifests of an empty tier are left over
+		// Record deleted but restorable objects first (keep.go): an empty tier's manifests count as
+		// leftovers below.
+		err = r.note(ctx, tier, tier.Start)
 	}
 	if err != nil {
 		return err
 	}
-	if !r.leads() || img.TopicByID(r.id.Topic) == nil { // a deleted topic has no tier, but may be kept
+	if !r.leads() || img.TopicByID(r.id.Topic) == nil { // a deleted topic has no tier, but may still be restorable
 		return errNotLeader
 	}
 	s := sweeper{r: r, tier: tier, manifest: m, shares: img.SharesOf(r.id), abandoned: r.m.now().Add(-abandonedAge)}
@@ -265,7 +270,7 @@ func (r *pass) announce(key string) {
 	}
 }
 
-// sweeper decides which objects are left over.
+// sweeper decides which of a partition's objects are leftovers of failed uploads and deletions.
 type sweeper struct {
 	r         *pass
 	tier      metadata.Tier
@@ -274,7 +279,7 @@ type sweeper struct {
 	shares    []metadata.OffsetRange
 	abandoned time.Time // objects older than this are not part of a running upload
 
-	part *format.Manifest // the manifest that lists the objects in the range of the following fields
+	part *format.Manifest // the manifest, possibly an older one, that covers the offsets in the following fields
 	from kafka.Offset
 	to   kafka.Offset
 }

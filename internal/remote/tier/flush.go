@@ -91,7 +91,7 @@ func (m *Manager) led(id kafka.TopicPartition) (Partition, kafka.LeaderEpoch) {
 	return nil, 0
 }
 
-// hurry queues a pass for a partition at once, unless its last pass failed.
+// hurry queues the uploads of a partition (a pass) at once, unless its last pass failed.
 func (m *Manager) hurry(id kafka.TopicPartition) Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -256,8 +256,8 @@ func (m *Manager) rate(urgent bool) int64 {
 	return min(rate, max(steadyRate, int64(steadyShare*float64(written))))
 }
 
-// awaited reports whether anyone waits for a partition's pass to end: a flush, or another partition
-// in the queue.
+// awaited reports whether anyone waits for the current upload step (pass) of a partition to end: a
+// flush, or another partition in the queue.
 func (m *Manager) awaited(id kafka.TopicPartition) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()

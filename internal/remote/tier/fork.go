@@ -35,8 +35,8 @@ type Fork struct {
 // forksMax is the number of partitions that a fork prepares at the same time.
 const forksMax = 16
 
-// Fork writes the manifests of a fork, and returns the tiers that its partitions start with. If the
-// topic is not created, Unfork deletes the manifests.
+// Fork writes the manifests of a fork, and returns the uploaded ranges (tiers) that its partitions
+// start with. If the topic is not created, Unfork deletes the manifests.
 func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
 	return eachPartition(ctx, m, &f, (*forkedPartition).fork)
 }
@@ -117,7 +117,7 @@ type forkedPartition struct {
 
 func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
 	end, found, err := p.find(ctx)
-	if err == nil && !found { // the time is later than the records in the bucket
+	if err == nil && !found { // Fork.Before is later than all records in the bucket, so upload the rest
 		if err = p.f.Upload(ctx, p.from); err == nil {
 			if err = p.m.o.Metadata.Barrier(ctx); err == nil {
 				end, _, err = p.find(ctx)
@@ -138,8 +138,9 @@ func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
 	return p.write(ctx, tier, undecided)
 }
 
-// find loads the source's tier and returns the offset at which the fork ends. found is false if all
-// uploaded records precede Fork.Before, so that the true end may lie beyond the tier.
+// find loads the source partition's uploaded range (tier) and returns the offset at which the fork
+// ends. found is false if all uploaded records precede Fork.Before, so that the true end may lie
+// beyond the tier.
 func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found bool, err error) {
 	meta := p.m.o.Metadata.Image().Partition(p.from)
 	switch {
@@ -194,9 +195,9 @@ func (p *forkedPartition) objects(ctx context.Context, millis int64) iter.Seq2[f
 	}
 }
 
-// batches yields the batches of an object from the first interval with a timestamp of at least
-// millis. A batch is valid until the next. Each request reads more than the one before, because
-// most callers need only the first batches.
+// batches yields the batches of an object from the first index entry (format.Interval) with a
+// timestamp of at least millis. A batch is valid until the next. Each request reads more than the
+// one before, because most callers need only the first batches.
 func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis int64) iter.Seq2[record.Batch, error] {
 	return func(yield func(record.Batch, error) bool) {
 		r := bucket.NewReader(ctx, p.m.o.Bucket, o.Key)
@@ -224,7 +225,7 @@ func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis 
 				i++
 				for len(own) > 0 {
 					var batch record.Batch
-					if batch, own, err = record.Next(own); err == nil && batch.BaseOffset() >= o.End { // the object has more records than the topic
+					if batch, own, err = record.Next(own); err == nil && batch.BaseOffset() >= o.End { // a shared object can have records beyond this topic's o.End
 						return
 					}
 					if !yield(batch, err) || err != nil {
@@ -244,7 +245,7 @@ func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, 
 	if err != nil {
 		return 0, fmt.Errorf("read %s: %w", o.Key, err)
 	}
-	latest, last := record.NoTimestamp, s.Find(o.End-1) // o.End may fall inside the interval last
+	latest, last := record.NoTimestamp, s.Find(o.End-1) // o.End may fall inside s.Intervals[last]
 	for _, i := range s.Intervals[:last] {
 		latest = max(latest, i.MaxTimestamp)
 	}
@@ -267,7 +268,8 @@ func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, 
 	return latest, nil
 }
 
-// intervalsMax is the largest number of intervals that are read with one request.
+// intervalsMax is the largest number of index entries (format.Interval) whose batches are read with
+// one request.
 const intervalsMax = bucket.PartSize / format.IndexStep
 
 // write writes the fork's manifests. A fork shares objects with its source, but needs its own

@@ -31,8 +31,8 @@ func logStart(tier metadata.Tier, p Partition) kafka.Offset {
 	return tier.Start
 }
 
-// keep writes notes for new deletions, and releases the records that were deleted more than
-// backup.keep.ms ago.
+// keep records new deletions in the bucket (format.Note), so that they can be undone, and gives up
+// the records that were deleted more than backup.keep.ms ago.
 func (r *pass) keep(ctx context.Context) error {
 	tier := r.tier()
 	if err := r.note(ctx, tier, tier.Start); err != nil {
@@ -56,7 +56,8 @@ func (r *pass) keep(ctx context.Context) error {
 	return r.dropNotes(ctx)
 }
 
-// dropNotes deletes the notes and the objects of records that are no longer kept.
+// dropNotes deletes the notes (format.Note) and the objects of deleted records that need no longer
+// be restorable.
 func (r *pass) dropNotes(ctx context.Context) error {
 	floor, prefix := r.tier().KeptStart(), format.NotePrefix(r.directory(), r.id)
 	for ; len(r.notes) > 0 && r.notes[0].Start <= floor; r.notes = r.notes[1:] {
@@ -77,8 +78,8 @@ func isLost(err error) bool {
 	return errors.As(err, &lost)
 }
 
-// note writes notes for the tier's objects below start that no note lists yet. start is the tier's
-// current start, or the one about to be committed.
+// note keeps the objects below start restorable: it lists them in a format.Note, unless an earlier
+// note does. start is the tier's current start, or the one about to be committed.
 func (r *pass) note(ctx context.Context, tier metadata.Tier, start kafka.Offset) (err error) {
 	keeps := r.m.o.Metadata.Image().Keep() > 0
 	if tier.Kept == 0 && (!keeps || tier.Empty() || start == tier.Start) {
@@ -92,7 +93,7 @@ func (r *pass) note(ctx context.Context, tier metadata.Tier, start kafka.Offset)
 	}
 	noted := tier.KeptStart()
 	for _, n := range r.notes {
-		if n.Start <= start { // otherwise the note is from a history that a restore has abandoned
+		if n.Start <= start { // otherwise the note is of a deletion that a restore of the cluster has undone
 			noted = max(noted, n.Start)
 		}
 	}
@@ -129,7 +130,7 @@ func (r *pass) writeNote(ctx context.Context, start kafka.Offset, m *format.Mani
 	return nil
 }
 
-// notes lists the notes of a partition, ascending by start.
+// notes lists a partition's records of deletions (format.Note), ascending by start.
 func (m *Manager) notes(ctx context.Context, id kafka.TopicPartition) (notes []format.Note, err error) {
 	prefix := format.NotePrefix(m.o.Metadata.Image().BucketDirectory(), id)
 	for o, err := range m.o.Bucket.List(ctx, prefix, "") {
@@ -143,9 +144,9 @@ func (m *Manager) notes(ctx context.Context, id kafka.TopicPartition) (notes []f
 	return notes, nil
 }
 
-// objectsIn returns a flat manifest of the tier's objects that overlap the offsets [from, to).
-// These may lie below the tier's start: a manifest keeps listing deleted objects, even if the tier
-// is empty.
+// objectsIn returns a manifest without references to older manifests. It has the partition's
+// objects that overlap the offsets [from, to). These may lie below the tier's start: a manifest
+// keeps listing deleted objects, even if the tier is empty.
 func (m *Manager) objectsIn(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from, to kafka.Offset) (*format.Manifest, error) {
 	if tier.Manifest == [16]byte{} {
 		return &format.Manifest{}, nil

@@ -44,7 +44,8 @@ type Partition interface {
 	// epoch.
 	LastStable(epoch kafka.LeaderEpoch) (kafka.Offset, error)
 	LocalStart() kafka.Offset
-	// HighestStart returns the highest local start of all replicas, as far as this node knows.
+	// HighestStart returns the highest offset at which any replica's local files begin, as far as
+	// this node knows.
 	HighestStart() kafka.Offset
 	LogEnd() kafka.Offset
 	Log() (store.Reader, error)
@@ -70,7 +71,7 @@ type ManagerOptions struct {
 	Partitions iter.Seq[Partition] // at least the partitions that this node leads
 	Broker     kafka.BrokerID
 	Config     *config.Live
-	Written    func() int64 // bytes that producers and leaders have written to this node so far; nil if it does not matter
+	Written    func() int64 // bytes that producers and leaders have written to this node so far; may be nil
 	// DiskFull reports whether this node's disk is nearly full; nil for never.
 	DiskFull func() bool
 	// Fenced returns an error unless this node has proof that its cluster owns the directory in the
@@ -84,13 +85,13 @@ type ManagerOptions struct {
 	// may refer to are not deleted, because a restore would need them. Saved is nil if there are no
 	// backups.
 	Saved func() metadata.Offset
-	// Save returns once a backup includes the metadata up to an offset. It is called only for tiers
-	// that are copies (copy.go) or get pinned (pin.go).
+	// Save returns once a backup includes the metadata up to an offset. It is called only for
+	// topics without tiered storage (copy.go), and when a metadata.Pin is set (pin.go).
 	Save func(context.Context, metadata.Offset) error
 	// Flushed saves a backup after FlushTopic.
 	Flushed func(context.Context) error
-	// Load does one step of restoring a partition whose tier is marked Loading, and reports whether
-	// the partition is ready.
+	// Load does one step of restoring a partition that has metadata.Tier.Loading set, and reports
+	// whether the partition is ready.
 	Load func(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (ready bool, err error)
 	// Held tells retention which records share groups still need; see store.Options.
 	Held   func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
@@ -135,11 +136,11 @@ type Manager struct {
 	quiet     clock.LogLimit[string]
 
 	uploading   atomic.Int32 // the number of segments being uploaded
-	urgentUntil atomic.Int64 // nanoseconds since 1970
+	urgentUntil atomic.Int64 // until when uploads get the higher rate limit, in nanoseconds since 1970
 	publishing  atomic.Int64 // when publishing began to work, in nanoseconds since 1970; or notPublishing
-	// The numbers of the last cut that has begun, and of the last one written; see BeginCut.
+	// The numbers of the last backup.Cut that has begun, and of the last one written; see BeginCut.
 	cutBegun, cutWritten atomic.Int64
-	published            atomic.Pointer[map[kafka.TopicPartition]kafka.Offset] // see Published
+	published            atomic.Pointer[map[kafka.TopicPartition]kafka.Offset] // where each partition's packs end; see Published
 
 	mu struct {
 		sync.Mutex
@@ -164,9 +165,9 @@ type task struct {
 	queued   bool         // in the queue or running
 	seen     bool         // this node led the partition at the last call of schedule
 	flush    bool         // somebody waits for an upload
-	doubted  atomic.Bool  // mend has found an object of the copy missing
+	doubted  atomic.Bool  // mend has found that the log's copy in the bucket lacks an object
 	flushing bool         // the running pass began because of a flush
-	start    kafka.Offset // last seen log start; tracked only while deletions are kept
+	start    kafka.Offset // last seen log start; tracked only while deleted records stay restorable
 	status   Status
 
 	retryAt  time.Time
@@ -189,20 +190,21 @@ type progress struct {
 	// lostSince is when the bucket was first seen to lack a manifest; zero if no manifest is
 	// missing.
 	lostSince time.Time
-	// All transactions below inCut are in a written cut. If awaitedCut is not 0, those below
+	// All transactions below inCut are in a written backup.Cut. If awaitedCut is not 0, those below
 	// nextCut will be in the cut with that number.
 	inCut, nextCut kafka.Offset
 	awaitedCut     int64
 	awaitedSince   time.Time
 	pinning        pinning
 
-	kind    [2]bool  // RemoteStorage and Copied, as of the last pass
-	checked bool     // the copy was compared with the log and the bucket since the last listing
-	rewrite *rewrite // nil unless the copy is being replaced
-	// inherited is the log end when the task began; see plan.
+	kind    [2]bool  // the topic's RemoteStorage and Copied settings, as of the last pass
+	checked bool     // the log's copy was compared with the log and the bucket since the last listing
+	rewrite *rewrite // nil unless the log's copy in the bucket is being replaced
+	// inherited is the log end when this node became the leader. A rewrite of the log's copy must
+	// reach it; see plan.
 	inherited kafka.Offset
 
-	notes  []format.Note // ascending by start; see keep.go
+	notes  []format.Note // the deletions that can be undone, ascending by start; see keep.go
 	listed bool          // notes includes those that earlier leaders wrote
 }
 
@@ -299,7 +301,7 @@ func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *t
 		m.mu.tasks[id] = t
 	}
 	t.seen = true
-	if p.Config().Undoable && !t.queued { // write the note soon, because its time counts as the time of the deletion
+	if p.Config().Undoable && !t.queued { // record a deletion soon (keep.go): that time counts as the time of the deletion
 		if start := logStart(img.TierOf(id), p); start != t.start {
 			t.start, t.checkAt = start, time.Time{}
 		}
@@ -387,7 +389,8 @@ func (m *Manager) finishLocked(ctx context.Context, t *task, err error) {
 	}
 }
 
-// Keeper is the replica.Keeper of a node, with or without a bucket.
+// Keeper is the replica.Keeper of a node, with or without a bucket. It tells replicas whether they
+// must keep uploaded records on their disks, and deletes uploaded records for them.
 type Keeper struct {
 	Broker   kafka.BrokerID
 	Metadata Metadata

@@ -165,7 +165,7 @@ func (r *pass) repair(ctx context.Context, lost *lostManifest) error {
 	if topic == nil || tier.Empty() {
 		return errNotLeader
 	}
-	if tier.Copy { // the disks have the records, and the objects may be from several generations
+	if tier.Copy { // upload the log again instead: the disks have all records, and the objects may be from several rewrites
 		r.checked, r.lostSince = false, time.Time{}
 		r.m.manifests.forget(format.ManifestKey(r.directory(), r.id, tier.Manifest))
 		_, _, err := r.keepCopy(ctx)
@@ -191,7 +191,8 @@ func (r *pass) repair(ctx context.Context, lost *lostManifest) error {
 	return nil
 }
 
-// segment is an object found by listing the bucket: part of the tier, or left by a failed upload.
+// segment is an object found by listing the bucket: part of the partition's uploaded records, or
+// left by a failed upload.
 type segment struct {
 	format.Name
 	key    string
@@ -199,7 +200,7 @@ type segment struct {
 	object *format.Object // nil until the end of the object was read
 }
 
-// rediscover finds the tier's objects by listing the bucket.
+// rediscover finds the objects of a partition's uploaded range (tier) by listing the bucket.
 func (r *pass) rediscover(ctx context.Context, tier metadata.Tier, lost error) ([]format.Object, error) {
 	all, err := r.segments(ctx, tier)
 	if err != nil {
@@ -230,7 +231,8 @@ func (r *pass) rediscover(ctx context.Context, tier metadata.Tier, lost error) (
 	}
 }
 
-// segments lists the objects with records of the tier, in the order of their starts.
+// segments lists the objects with records in the uploaded range (tier), in the order of their
+// starts.
 func (r *pass) segments(ctx context.Context, tier metadata.Tier) ([]*segment, error) {
 	var all []*segment
 	for o, err := range r.m.o.Bucket.List(ctx, format.PartitionPrefix(r.directory(), r.id), "") {
@@ -266,9 +268,9 @@ func (r *pass) open(ctx context.Context, s *segment) error {
 	return nil
 }
 
-// chain returns the contiguous objects that lead up to the end of the tier, and their first offset.
-// Failed uploads may have left other objects: if two begin at the same offset, the one with the
-// higher leader epoch wins.
+// chain returns the contiguous objects that lead up to the end of the uploaded range (tier), and
+// their first offset. Failed uploads may have left other objects: if two begin at the same offset,
+// the one with the higher leader epoch wins.
 func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Offset) {
 	// best has, by start offset, the objects from which a gapless chain reaches the tier's end.
 	best := map[kafka.Offset]*segment{}
@@ -289,8 +291,8 @@ func chain(all []*segment, tier metadata.Tier) (chosen []*segment, from kafka.Of
 	return chosen, from
 }
 
-// list writes a manifest with the objects of base plus objects, and returns a tier that refers to
-// it.
+// list writes a manifest with the objects of base plus objects, and returns a metadata.Tier that
+// refers to it.
 func (r *pass) list(
 	ctx context.Context, base format.Manifest, start, end kafka.Offset, objects ...format.Object,
 ) (next metadata.Tier, err error) {

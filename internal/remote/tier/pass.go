@@ -16,7 +16,7 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// pass is one run of a task, for a partition that this node leads in an epoch.
+// pass is one round of uploads and deletions for a partition that this node leads in an epoch.
 type pass struct {
 	*progress
 	m      *Manager
@@ -25,7 +25,7 @@ type pass struct {
 	epoch  kafka.LeaderEpoch
 	stable kafka.Offset // the last stable offset
 	config *config.Topic
-	copies bool // the bucket gets a copy of the log
+	copies bool // the topic has no tiered storage, and is backed up by a copy of its log (copy.go)
 	tiered bool // tiered storage is on, according to the same metadata as copies; config may be older
 	log    store.Reader
 }
@@ -109,13 +109,14 @@ func (r *pass) leads() bool {
 // have waited a long time for the bucket.
 func (r *pass) reconfigured() bool { return *r.p.Config() != *r.config }
 
-// tier returns the partition's current tier; the zero value if there is none.
+// tier returns the partition's current range in the bucket; the zero value if there is none.
 func (r *pass) tier() metadata.Tier { return r.m.o.Metadata.Image().TierOf(r.id) }
 
 // directory returns the cluster's directory in the bucket.
 func (r *pass) directory() string { return r.m.o.Metadata.Image().BucketDirectory() }
 
-// manifest returns the manifest of a tier; an empty manifest if the tier has no records.
+// manifest returns the manifest of a partition's uploaded range (tier); an empty manifest if the
+// range has no records.
 func (r *pass) manifest(ctx context.Context, tier metadata.Tier) (*format.Manifest, error) {
 	if tier.Empty() {
 		return &format.Manifest{}, nil
@@ -130,15 +131,15 @@ var (
 	errUnknown = errors.New("it is unknown whether the change of the tier was committed")
 )
 
-// change commits a tier. If the outcome is unknown, it repeats the command until the outcome is
-// known or the leader epoch ends.
+// change commits a partition's new uploaded range (tier) to the metadata. If the outcome is
+// unknown, it repeats the command until the outcome is known or the leader epoch ends.
 //
 // Callers must tell errRefused from errUnknown. Suppose that the commit of an upload times out but
 // takes effect. Replicas may then delete their segments. If the caller treated the timeout as a
 // refusal and deleted the object, the only remaining copy of these records would be gone.
 func (r *pass) change(ctx context.Context, cmd metadata.ChangeTier) error {
 	cmd.Partition, cmd.LeaderEpoch = r.id, r.epoch
-	if old := r.tier(); cmd.Tier.Manifest != old.Manifest { // the new manifest lacks deleted objects
+	if old := r.tier(); cmd.Tier.Manifest != old.Manifest { // the new manifest lacks deleted objects, so keep them restorable first
 		if err := r.note(ctx, old, max(old.Start, cmd.Tier.Start)); err != nil {
 			return err
 		}
@@ -187,10 +188,10 @@ const (
 	// publishMargin is added to the time that all nodes need to publish a commit. It allows for the
 	// bucket's latency and for clock skew.
 	publishMargin = 2 * time.Second
-	// publishRetry is the longest pause of a publisher after a failure.
+	// publishRetry is the longest pause of a publish.Publisher after a failure.
 	publishRetry = 10 * time.Second
-	// unpublishedMax is the longest time that a segment's upload waits for a failing publisher. The
-	// disks fill meanwhile.
+	// unpublishedMax is the longest time that a segment's upload waits for a failing
+	// publish.Publisher. The disks fill meanwhile.
 	unpublishedMax = 10 * time.Minute
 
 	notPublishing = -1
@@ -206,19 +207,20 @@ func (m *Manager) Publishes(works bool) {
 	}
 }
 
-// BeginCut tells the Manager that a cut begins (package publish), which will contain all
-// transactions committed so far. The caller calls written once the cut is in the bucket.
+// BeginCut tells the Manager that a backup.Cut begins, which will contain all transactions
+// committed so far. The caller calls written once the cut is in the bucket.
 func (m *Manager) BeginCut() (written func()) {
 	number := m.cutBegun.Add(1)
 	return func() { m.cutWritten.Store(number) }
 }
 
-// Published tells the Manager where the packs of each partition end. NoOffset means that the packs
-// and the cuts wait for the partition's first copy, so that copy must not wait for packs or cuts.
+// Published tells the Manager where each partition's published records (packs) end. NoOffset means
+// that packs and cuts (backup.Cut) wait for the first upload of the partition's whole log (its
+// copy), so that copy must not wait for packs or cuts.
 func (m *Manager) Published(ends map[kafka.TopicPartition]kafka.Offset) { m.published.Store(&ends) }
 
-// packed returns where the partition's packs end, as last passed to Published; 0 if that is not
-// known.
+// packed returns where the partition's published records (packs) end, as last passed to Published;
+// 0 if that is not known.
 func (r *pass) packed() kafka.Offset {
 	if ends := r.m.published.Load(); ends != nil {
 		return (*ends)[r.id]
@@ -226,13 +228,14 @@ func (r *pass) packed() kafka.Offset {
 	return 0
 }
 
-// interval returns the time between two packs; 0 if this node does not publish.
+// interval returns the publish interval, the time between two packs; 0 if this node does not
+// publish.
 func (r *pass) interval() time.Duration {
 	return r.m.o.Metadata.Image().PublishInterval(r.m.o.Config.Load().RegionPublishInterval)
 }
 
-// awaitsCut reports whether the records below end may belong to a transaction that is in no cut
-// yet. end is at most the last stable offset.
+// awaitsCut reports whether the records below end may belong to a transaction that is in no
+// backup.Cut yet. end is at most the last stable offset.
 func (r *pass) awaitsCut(end kafka.Offset) bool {
 	if r.awaitedCut != 0 && r.m.cutWritten.Load() >= r.awaitedCut {
 		r.inCut, r.awaitedCut = r.nextCut, 0
@@ -254,8 +257,10 @@ func (r *pass) ahead(s log.Sealed) bool {
 	if every == 0 {
 		return false
 	}
-	if r.copies { // compaction stays below the end of the copy, and must stay below that of the packs
-		if end := r.packed(); end == kafka.NoOffset || end < s.End && !r.p.Closed() { // a deletion does not wait for packs
+	// Compaction may run up to the end of the log's copy in the bucket, but must not pass the end
+	// of the packs. So the copy waits for them.
+	if r.copies {
+		if end := r.packed(); end == kafka.NoOffset || end < s.End && !r.p.Closed() { // a topic that is being deleted does not wait
 			return end != kafka.NoOffset
 		}
 	}

@@ -11,8 +11,9 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// A segment with transactions waits for a cut (see ahead). On a full disk it could wait forever: a
-// cut needs writes of markers, and the disk refuses them until uploads have freed space.
+// A segment with transactions is not uploaded until a cut (backup.Cut) includes them; see
+// pass.ahead. On a full disk it could wait forever: a cut needs writes of markers, and the disk
+// refuses them until uploads have freed space.
 //
 // So the leader then uploads the segment, but first pins the tier (metadata.Pin). Suppose that the
 // tier ends at offset 100, and the segment from 100 to 200 has the commit marker of a transaction
@@ -20,17 +21,20 @@ import (
 // takes the tier only up to 100, and the rest from packs, where it can replace the marker by one
 // that aborts. The packs and the pinned manifest stay until the next cut has ended the pin.
 
-// A cut is overdue after three publish intervals plus overdueCut, which is longer than a failover.
+// A cut (backup.Cut) is overdue after three publish intervals plus overdueCut, which is longer than
+// a failover.
 const overdueCut = 20 * time.Second
 
-// pinning is what a leader knows about the pin of a tier.
+// pinning is what a leader knows about its partition's metadata.Pin, which keeps a restore from
+// using the objects that were uploaded ahead of a cut.
 type pinning struct {
 	saved bool  // a backup of the metadata has the pin
 	until int64 // the number of the cut that ends the pin (see BeginCut); 0 if it is not chosen yet
 }
 
-// starves reports whether a segment that waits for a cut must be uploaded anyway, with the tier
-// pinned, to free disk space. That is never so for a copy, whose upload frees no space.
+// starves reports whether a segment that waits for a backup.Cut must be uploaded anyway, under a
+// metadata.Pin, to free disk space. That is never so for a topic without tiered storage, whose
+// upload frees no space.
 func (r *pass) starves(s log.Sealed) bool {
 	every := r.interval()
 	return !r.copies && r.m.o.Metadata.Image().Cuts(every) && r.since(r.awaitedSince) >= 3*every+overdueCut && r.packed() >= s.End && r.needsSpace()
@@ -48,9 +52,9 @@ func (r *pass) needsSpace() bool {
 	})
 }
 
-// pin pins the tier, and returns once the newest backup of the metadata includes the pin. Only then
-// may the object be written, because a restore also takes the objects that are newer than its
-// backup.
+// pin sets the partition's metadata.Pin, and returns once the newest backup of the metadata
+// includes the pin. Only then may the object be written, because a restore also takes the objects
+// that are newer than its backup.
 func (r *pass) pin(ctx context.Context) error {
 	r.pinning.until = r.m.cutBegun.Load() + 1
 	if tier := r.tier(); !tier.Pin.Set {
@@ -73,9 +77,9 @@ func (r *pass) pin(ctx context.Context) error {
 	return err
 }
 
-// unpin ends the tier's pin once a cut has all transactions of the uploaded objects, or no cut is
-// to come. It then saves a backup: a restore from a backup with the pin would ignore the new
-// objects, and if publishing is off, no pack has their records either.
+// unpin removes the partition's metadata.Pin once a backup.Cut has all transactions of the uploaded
+// objects, or no cut is to come. It then saves a backup: a restore from a backup with the pin would
+// ignore the new objects, and if publishing is off, no pack has their records either.
 func (r *pass) unpin(ctx context.Context) error {
 	tier := r.tier()
 	if !tier.Pin.Set {
@@ -98,8 +102,8 @@ func (r *pass) unpin(ctx context.Context) error {
 	return r.m.o.Save(ctx, r.m.o.Metadata.Image().Offset())
 }
 
-// awaitUnpinned returns once the pins of a topic have ended. Until then, a restore may abort
-// transactions although they are uploaded.
+// awaitUnpinned returns once no partition of a topic has a metadata.Pin. Until then, a restore may
+// abort transactions although they are uploaded.
 func (m *Manager) awaitUnpinned(ctx context.Context, topic *metadata.Topic) error {
 	if err := m.o.Metadata.Barrier(ctx); err != nil { // other nodes set the pins
 		return err

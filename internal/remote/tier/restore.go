@@ -13,14 +13,15 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// Restore describes a fork of a topic's restorable records. The topic may have been deleted.
-// Fork.Upload may be nil.
+// Restore describes a new topic that gets a topic's restorable records, in the same way as a
+// [Fork]. The source topic may have been deleted. Fork.Upload may be nil.
 type Restore struct {
 	Fork
-	// Undeletes is true if the fork includes all deleted records that are still kept. If false, the
-	// fork begins at the log start that the source had at the time Fork.Before.
+	// Undeletes is true if the fork includes all deleted records that are still in the bucket
+	// (backup.keep.ms). If false, the fork begins at the log start that the source had at the time
+	// Fork.Before.
 	Undeletes bool
-	Copy      bool // the new topic has no tiered storage
+	Copy      bool // the new topic has no tiered storage, so its objects are only a copy of its log
 	DryRun    bool // nothing is written
 }
 
@@ -36,7 +37,8 @@ type Restored struct {
 	Oldest    int64 // the largest timestamp of the first object; 0 or less if there is none
 }
 
-// Restore is like Fork, but the returned tiers have Loading set.
+// Restore is like [Manager.Fork] for restorable records. The returned tiers have Loading set, so
+// that the partitions serve no client until their leaders have loaded them.
 func (m *Manager) Restore(ctx context.Context, r Restore) ([]Restored, error) {
 	return eachPartition(ctx, m, &r.Fork, func(p *forkedPartition, ctx context.Context) (Restored, error) {
 		got, found, err := p.findKept(ctx, &r)
@@ -62,7 +64,7 @@ func (m *Manager) Restore(ctx context.Context, r Restore) ([]Restored, error) {
 	})
 }
 
-// findKept is like find, for the records that can be restored.
+// findKept is like find, but includes the deleted records that can still be restored.
 func (p *forkedPartition) findKept(ctx context.Context, r *Restore) (got Restored, found bool, err error) {
 	source := p.m.o.Metadata.Image().TopicOrKept(p.from.Topic)
 	if source == nil {
@@ -88,7 +90,7 @@ func (p *forkedPartition) findKept(ctx context.Context, r *Restore) (got Restore
 		if at, found, err = p.search(ctx); err != nil {
 			return got, false, err
 		}
-		if found && at == p.tier.Start && i > 0 { // the time is in the gap before this run
+		if found && at == p.tier.Start && i > 0 { // the time is in the gap of lost objects before runs[i], so use the run before it
 			p.manifest, end = runs[i-1], got.Tier.End
 			break
 		}
@@ -106,7 +108,7 @@ func (p *forkedPartition) findKept(ctx context.Context, r *Restore) (got Restore
 	return got, found, nil
 }
 
-// keptNotes returns the notes that list the source's deleted but restorable records.
+// keptNotes returns the notes (format.Note) that list the source's deleted but restorable records.
 func (p *forkedPartition) keptNotes(ctx context.Context, old metadata.Tier) ([]format.Note, error) {
 	if old.Kept == 0 {
 		return nil, nil
@@ -135,9 +137,9 @@ func askedStart(r *Restore, old metadata.Tier, notes []format.Note) kafka.Offset
 // runs returns the objects from start on that are still in the bucket, as one manifest for each
 // contiguous run, in ascending order.
 //
-// A copy may have been rewritten since a note was written. If compaction has meanwhile removed
-// tombstones that followed the note's objects, joining old and new objects would bring deleted keys
-// back, so a new run begins there.
+// The copy of a log without tiered storage may have been rewritten since a note was written. If
+// compaction has meanwhile removed tombstones that followed the note's objects, joining old and new
+// objects would bring deleted keys back, so a new run begins there.
 func (p *forkedPartition) runs(ctx context.Context, old metadata.Tier, notes []format.Note, start kafka.Offset) (runs []*format.Manifest, err error) {
 	sources, err := p.manifestsFrom(ctx, old, notes, start)
 	if err != nil {
@@ -173,8 +175,8 @@ func (p *forkedPartition) runs(ctx context.Context, old metadata.Tier, notes []f
 	return runs, nil
 }
 
-// manifestsFrom reads the notes that list objects at or after the offset start, and then the tier's
-// manifest.
+// manifestsFrom reads the manifests of deleted records (notes) with objects at or after the offset
+// start, and then the partition's current manifest.
 func (p *forkedPartition) manifestsFrom(ctx context.Context, old metadata.Tier, notes []format.Note, start kafka.Offset) ([]*format.Manifest, error) {
 	notes = slices.DeleteFunc(slices.Clone(notes), func(n format.Note) bool { return n.Start <= start })
 	all, prefix := make([]*format.Manifest, len(notes)+1), format.NotePrefix(p.m.o.Metadata.Image().BucketDirectory(), p.from)
@@ -191,7 +193,9 @@ func (p *forkedPartition) manifestsFrom(ctx context.Context, old metadata.Tier, 
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	if len(notes) > 0 { // older manifests below that start may be gone
+	// Skip what the notes cover: the current manifest's older manifests for those offsets may be
+	// deleted.
+	if len(notes) > 0 {
 		start = notes[len(notes)-1].Start
 	}
 	m, err := p.m.objectsIn(ctx, p.from, old, start, old.End)
@@ -202,7 +206,7 @@ func (p *forkedPartition) manifestsFrom(ctx context.Context, old metadata.Tier, 
 	return all, err
 }
 
-// load does a pass for a partition whose topic is being restored.
+// load does one step of restoring a partition, in place of the uploads of an ordinary pass.
 func (r *pass) load(ctx context.Context, topic *metadata.Topic) (more bool, err error) {
 	tier := r.tier()
 	if !tier.Loading {

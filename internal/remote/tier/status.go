@@ -42,11 +42,11 @@ func (m *Manager) Status(id kafka.TopicPartition) (s Status, ok bool) {
 	return Status{}, false
 }
 
-// obstacleAfter is how long passes must fail before Obstacle reports it. A change of leader or
-// coordinator takes less.
+// obstacleAfter is how long a partition's uploads must fail before Obstacle reports it. A change of
+// leader or coordinator takes less.
 const obstacleAfter = 15 * time.Second
 
-// Obstacle returns the error of a partition of the topic whose passes keep failing on this node;
+// Obstacle returns the error of a partition of the topic whose uploads keep failing on this node;
 // nil if there is no such partition.
 func (m *Manager) Obstacle(topic kafka.TopicID) error {
 	now := m.now()
@@ -67,7 +67,7 @@ type Stats struct {
 	Bytes    int64 // bytes of record batches in those objects
 	Lost     int64 // objects uploaded, but not committed because another change came first
 	Deleted  int64
-	Failures int64 // passes of partitions that ended with an error
+	Failures int64 // upload attempts (passes) that ended with an error
 
 	Pending int64 // bytes that are not in the bucket yet, including the active segments
 	Failing int   // partitions whose last attempt failed
@@ -169,7 +169,7 @@ func (m *Manager) waits(p *replica.Partition, next log.Sealed, closed bool, stab
 // bucket. They begin and end independently. The zero value refuses nothing.
 type Refusals struct {
 	Replaced   Refusal // another cluster has taken over the directory in the bucket
-	Superseded Refusal // a newer history of this cluster has written to the bucket
+	Superseded Refusal // a copy of this cluster's disks, or the original, has since written to the bucket
 }
 
 // A Refusal holds the error that clients get while one reason to refuse records applies.

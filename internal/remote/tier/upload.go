@@ -20,14 +20,14 @@ import (
 type written struct {
 	format.Object
 	began time.Time // when the upload began
-	pins  bool      // the object may have transactions that are in no cut
+	pins  bool      // the object may have transactions that are in no backup.Cut, so it needs a metadata.Pin
 }
 
 // superseded is an object that the current metadata no longer refer to, and that awaits deletion.
 type superseded struct {
 	key   string
 	until time.Time       // the object stays at least until this time
-	since metadata.Offset // it also stays until a backup has the metadata of this offset
+	since metadata.Offset // it also stays until a metadata backup includes this offset
 }
 
 func (s *superseded) due(m *Manager, now time.Time) bool {
@@ -35,9 +35,9 @@ func (s *superseded) due(m *Manager, now time.Time) bool {
 }
 
 // upload uploads and commits the next closed segment below the last stable offset. It continues
-// exactly where the tier ends, even in the middle of a segment: an earlier leader's segments may
-// have had other boundaries. more is true if a segment was committed; waits is true if a closed
-// segment cannot be uploaded yet.
+// exactly where the partition's uploaded records (the tier) end, even in the middle of a segment:
+// an earlier leader's segments may have had other boundaries. more is true if a segment was
+// committed; waits is true if a closed segment cannot be uploaded yet.
 func (r *pass) upload(ctx context.Context) (more, waits bool, err error) {
 	if r.copies || r.tier().Copy {
 		if busy, waits, err := r.keepCopy(ctx); busy || waits || err != nil {
@@ -48,7 +48,9 @@ func (r *pass) upload(ctx context.Context) (more, waits bool, err error) {
 		r.report(0)
 		return false, false, nil
 	}
-	if r.written != nil { // the last pass may have failed because it wrote to a vanished mount
+	if r.written != nil {
+		// Check that the uncommitted object exists: the last pass may have failed because it wrote
+		// to a mount that has since vanished.
 		if _, err := r.m.o.Bucket.Stat(ctx, r.written.Key); errors.Is(err, bucket.ErrNotFound) {
 			r.written = nil
 		} else if err != nil {
@@ -98,12 +100,12 @@ func (r *pass) sealIdle() error {
 func (r *pass) uploads() bool {
 	c, tier := r.config, r.tier()
 	if r.copies {
-		return tier.Served().Empty() // otherwise the tier is being withdrawn
+		return tier.Served().Empty() // otherwise the objects of former tiered storage are still being removed; see withdraw
 	}
 	return c.RemoteStorage && !c.RemoteCopyDisabled && !c.CleanupPolicy.Compact
 }
 
-// next returns the closed segment, or the rest of it, that follows the tier.
+// next returns the closed segment, or the rest of it, that follows the uploaded records.
 func (r *pass) next() (log.Sealed, bool, error) {
 	tier, start := r.tier(), r.p.LocalStart()
 	from := tier.End
@@ -128,7 +130,7 @@ func (r *pass) report(pending int64) {
 }
 
 // reportUncut records in the partition's status whether its next segment waits for other nodes to
-// publish.
+// publish their parts of its transactions.
 func (r *pass) reportUncut(waits bool) {
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
@@ -170,10 +172,10 @@ func (r *pass) commit(ctx context.Context) (done bool, err error) {
 	for {
 		tier := r.tier()
 		follows := o.Start == tier.End || tier.Empty() && o.Start >= tier.End
-		if tier.Empty() && r.p.LocalStart() >= o.End { // all its records were deleted meanwhile
+		if tier.Empty() && r.p.LocalStart() >= o.End { // all of the object's records were deleted meanwhile
 			follows = false
 		}
-		if r.copies && r.compacted() > o.Start { // the object may lack deletions
+		if r.copies && r.compacted() > o.Start { // compaction has overtaken the upload, so the object may lack tombstones
 			follows = false
 		}
 		if !follows || !r.leads() || r.m.now().Sub(o.began) > uploadAgeMax {
@@ -212,8 +214,8 @@ func (r *pass) commit(ctx context.Context) (done bool, err error) {
 	}
 }
 
-// extend writes the manifest with one more object. It returns the old manifest, and the tier that
-// names the new manifest.
+// extend writes the manifest with one more object. It returns the old manifest, and the
+// metadata.Tier that names the new manifest.
 func (r *pass) extend(ctx context.Context, tier metadata.Tier, o format.Object) (old *format.Manifest, next metadata.Tier, err error) {
 	if old, err = r.manifest(ctx, tier); err != nil {
 		return nil, next, err
@@ -227,8 +229,8 @@ func (r *pass) extend(ctx context.Context, tier metadata.Tier, o format.Object) 
 	return old, next, err
 }
 
-// removeBelow deletes the objects of a replaced manifest that end at or before the start of the
-// tier.
+// removeBelow deletes the objects of a replaced manifest that end at or before start, the
+// partition's new first offset in the bucket.
 func (r *pass) removeBelow(start kafka.Offset, old *format.Manifest) {
 	var gone []format.Object
 	for _, o := range old.Objects {
@@ -242,7 +244,7 @@ func (r *pass) removeBelow(start kafka.Offset, old *format.Manifest) {
 	}
 }
 
-// retire schedules the deletion of a replaced tier's manifest, unless the manifest is pinned.
+// retire schedules the deletion of a replaced manifest, unless a metadata.Pin still refers to it.
 func (r *pass) retire(old metadata.Tier) {
 	if old.Manifest == [16]byte{} || old.Manifest == r.tier().Pin.Manifest {
 		return
@@ -304,7 +306,8 @@ const (
 	coldAge = 5 * time.Minute
 	// dropBytes is the size of the steps in which a cold segment is dropped from the page cache.
 	dropBytes = 8 << 20
-	// deferBytes is how far a rewrite must advance to postpone compaction again.
+	// deferBytes is how many bytes the rewrite of a log's copy (copy.go) must upload before it
+	// postpones compaction again.
 	deferBytes = 256 << 10
 )
 

@@ -36,19 +36,19 @@ const (
 	Unreferenced FindingKind = "unreferenced" // no manifest lists the object; it is deleted after a day
 )
 
-// Verified is the result of one part of a verification.
+// Verified is the result of one call of [Manager.Verify], which may cover only some of the objects.
 type Verified struct {
 	Objects  int // the number of objects that exist and have the right size
 	Bytes    int64
 	Findings []Finding
-	Next     string // where the next part begins; empty after the last one
+	Next     string // where the next call continues; empty if all objects are verified
 }
 
 // VerifyOptions says what to verify.
 type VerifyOptions struct {
 	Topic string // empty for all topics
 	Read  bool   // read all objects and compare their checksums
-	From  string // Verified.Next of the previous part
+	From  string // Verified.Next of the previous call; empty for the first
 	// Enough is the time after which Verify returns a partial result. It finishes the current
 	// object or listing first.
 	Enough time.Duration
@@ -122,7 +122,8 @@ func parsePosition(s string) (id kafka.TopicPartition, offset kafka.Offset, err 
 	return id, 0, kafka.ErrInvalidRequest.With("%q is not the field next of an earlier response", s)
 }
 
-// partitions returns the partitions with a tier, sorted, including those of kept topics.
+// partitions returns the partitions with records in the bucket, sorted, including those of deleted
+// topics that can still be restored.
 func (c *verifier) partitions() []kafka.TopicPartition {
 	var all []kafka.TopicPartition
 	topics := slices.Collect(c.img.Topics())
@@ -212,7 +213,8 @@ func (c *verifier) partition(ctx context.Context, id kafka.TopicPartition, from 
 	return 0, nil
 }
 
-// tier returns the current tier, because tiers change while partitions are verified.
+// tier returns the partition's current range in the bucket, which changes while partitions are
+// verified.
 func (c *verifier) tier(id kafka.TopicPartition) metadata.Tier {
 	if t := c.m.o.Metadata.Image().TopicOrKept(id.Topic); t != nil && t.Partitions.At(id.Partition).Tier != nil {
 		return *t.Partitions.At(id.Partition).Tier

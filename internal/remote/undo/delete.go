@@ -52,8 +52,9 @@ func New(o Options) *Service {
 // without this, they resume once the deletion's timeout has passed.
 const reopenMax = time.Second
 
-// Save uploads everything that a restore of a topic needs. The caller must delete the topic before
-// timeout ends; producers are refused until then. See tier.Manager.Close for attempt.
+// Save uploads everything that is needed to restore a topic after its deletion. The caller must
+// delete the topic before timeout ends; producers are refused until then. See tier.Manager.Close
+// for attempt.
 func (s *Service) Save(ctx context.Context, topic *metadata.Topic, attempt uint64, timeout time.Duration) (err error) {
 	if topic.Loading() { // the topic has no records of its own yet
 		return nil
@@ -107,8 +108,8 @@ func Named(img *metadata.Image, name string) (all []Origin) {
 	return all
 }
 
-// Purged returns the topic that a purge of name would erase; nil if there is none. A purge is
-// final, so an ambiguous name is an error.
+// Purged returns the topic that a purge of name would erase from the bucket, so that it can no
+// longer be restored; nil if there is none. A purge is final, so an ambiguous name is an error.
 func Purged(img *metadata.Image, name string) (*metadata.Topic, error) {
 	all := Named(img, name)
 	if len(all) == 0 {

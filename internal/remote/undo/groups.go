@@ -165,8 +165,8 @@ func (s *Service) readGroups(ctx context.Context, id kafka.TopicID) ([]savedGrou
 // commitsMax is the number of groups that get their offsets at the same time.
 const commitsMax = 16
 
-// commit gives groups their offsets in a restored topic. Share groups get their offsets only once
-// the topic exists.
+// commit commits the saved offsets of groups for a restored topic. Share groups get their offsets
+// only once the topic exists.
 func (s *Service) commit(ctx context.Context, name string, id kafka.TopicID, groups []savedGroup) error {
 	var all errgroup.Group
 	all.SetLimit(commitsMax)

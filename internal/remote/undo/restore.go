@@ -96,7 +96,9 @@ func (s *Service) Prepare(ctx context.Context, o Origin, cmd *metadata.CreateTop
 		return o.At != Latest && !slices.ContainsFunc(plan.Partitions, func(p tier.Restored) bool { return !p.Tier.Empty() })
 	}
 	if plan.Partitions, err = s.o.Tier.Restore(ctx, r); err == nil && uploads && dryRun && lacksTime() {
-		r.Upload = s.o.Tier.FlushPartition // only a real upload, which is due anyway, shows whether the restore would be refused
+		// Upload even in a dry run: only that shows whether the restore would be refused, and the
+		// upload is due anyway.
+		r.Upload = s.o.Tier.FlushPartition
 		plan.Partitions, err = s.o.Tier.Restore(ctx, r)
 	}
 	if err != nil {
@@ -121,7 +123,7 @@ func (s *Service) Prepare(ctx context.Context, o Origin, cmd *metadata.CreateTop
 	if plan.Groups = len(groups); err != nil || dryRun || len(groups) == 0 {
 		return plan, err
 	}
-	for i := range groups { // a group that was ahead continues at the end
+	for i := range groups { // lower offsets beyond the restored records to their end
 		offsets := slices.DeleteFunc(groups[i].Offsets, func(o savedOffset) bool { return o.Partition < 0 || int(o.Partition) >= len(cmd.Tiers) })
 		for j := range offsets {
 			offsets[j].Offset = min(offsets[j].Offset, cmd.Tiers[offsets[j].Partition].End)
@@ -172,8 +174,8 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 
 func timeText(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// Source feeds the partitions of a topic that is being restored. Nodes without a bucket also need
-// it, to refuse clients' writes to these partitions.
+// Source is the replica.Source of the partitions of a topic that is being restored. Nodes without a
+// bucket also need it, to refuse clients' writes to these partitions.
 var Source replica.Source = kept{}
 
 type kept struct{}
@@ -187,7 +189,7 @@ func (kept) Refusal(_ *metadata.Image, topic string) error {
 const (
 	// loadBytes is how much of an object is read in one step, unless a batch is larger.
 	loadBytes = 8 << 20
-	// stepMax limits how long a step waits for replicas and coordinators.
+	// stepMax limits how long one call of Load waits for replicas and coordinators.
 	stepMax = 30 * time.Second
 )
 
@@ -238,7 +240,7 @@ func (s *Service) Load(ctx context.Context, id kafka.TopicPartition, epoch kafka
 	return err == nil, err
 }
 
-// next returns the part of a copy that continues a log.
+// next returns the batches in the bucket that continue a restored log.
 func (s *Service) next(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, epoch kafka.LeaderEpoch, end kafka.Offset) (*log.CompactedRange, error) {
 	if tier.Empty() {
 		return &log.CompactedRange{From: end, Next: tier.End}, nil

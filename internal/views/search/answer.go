@@ -102,7 +102,7 @@ func (c *scan) search(ctx context.Context) {
 	}
 }
 
-// take acquires a reader. It returns false if the request's time is up.
+// take acquires one of the node's log readers. It returns false if the request's time is up.
 func (c *scan) take() bool {
 	select {
 	case c.r = <-c.readers:

@@ -22,8 +22,9 @@ const (
 	bucketRetry = time.Second
 	// bucketPatience is how long an unresponsive bucket may delay the work on local records.
 	bucketPatience = 5 * time.Second
-	// lookUpExtra is how long a repeated look-up of a timestamp may run past the request's time. It
-	// is less than the constant patience, so that the calling node still gets the answer.
+	// lookUpExtra is how long a repeated look-up of a timestamp in the bucket may run past the
+	// request's time limit. It is less than patience, the time that the calling node waits for an
+	// answer.
 	lookUpExtra = 3 * time.Second
 )
 
@@ -105,7 +106,8 @@ func (c *scan) narrowInBucket() error {
 		c.part.To = max(c.part.From, min(c.part.To, c.local))
 	}
 	err := c.await(func(soon context.Context) error {
-		if c.s.outages.has(c.part.id()) { // unlike a download, the look-up begins anew in each call
+		// Allow more time on a retry: unlike a download, the look-up restarts in each call.
+		if c.s.outages.has(c.part.id()) {
 			return c.narrow(c.late)
 		}
 		return c.narrow(soon)
@@ -153,8 +155,8 @@ func (o *outages) has(id kafka.TopicPartition) bool {
 	return known
 }
 
-// outageGap is the time without a wait after which an outage is forgotten. It is longer than a
-// round of a search.
+// outageGap is the time without a wait after which an outage is forgotten. It is longer than the
+// time between two calls of one search.
 const outageGap = 2 * patience
 
 // judge records how long a finished call has waited for the bucket. If the bucket has delivered

@@ -134,7 +134,8 @@ func (f *folder) replace(file indexFile) (replaced []indexFile) {
 	return replaced
 }
 
-// retire renames an outdated file and moves it to the list of older files.
+// retire renames an index file that a change of the schema registry has outdated, and moves it to
+// the list of files to rebuild (older).
 func (f *folder) retire(file indexFile) error {
 	old := file
 	old.older = true

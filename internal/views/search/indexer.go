@@ -44,7 +44,7 @@ type indexer struct {
 	renewLater map[kafka.TopicPartition]time.Time // like later, for the renewal of files from older releases
 	renewPause time.Time                          // pauses the renewal of all partitions, since the bucket may be unreachable
 
-	reviewed registryMark // when all files were last verified
+	reviewed registryMark // the registry's state when all files were last checked against it
 }
 
 func newIndexer(s *Service) *indexer {
@@ -69,7 +69,7 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// pass builds at most one file for each partition. It returns whether there is more to do.
+// pass builds at most one index file for each partition. It returns whether there is more to do.
 func (x *indexer) pass(ctx context.Context) (more bool) {
 	x.measure()
 	for _, id := range x.s.o.Indexed() {

@@ -18,8 +18,8 @@ import (
 // renewRetry is how long a partition waits after an error, because each attempt may download a lot.
 const renewRetry = time.Hour
 
-// renew builds a file for the newest records that have only the index of an older release, and
-// deletes the older files that are replaced.
+// renew builds an index file for the newest records that have only the index of an older release,
+// and deletes the older files that are replaced.
 func (x *indexer) renew(ctx context.Context, id kafka.TopicPartition, l Log, o replica.Snapshot) (built bool, err error) {
 	f := x.s.folder(id)
 	files, err := f.files()

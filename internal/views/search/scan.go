@@ -32,7 +32,7 @@ type scan struct {
 	part   Part // From and To are the range that is left to search
 	answer *PartAnswer
 	size   *atomic.Int64   // the size of the answers for all partitions, in bytes
-	soon   context.Context // ends when the time of the request has passed
+	soon   context.Context // ends at the request's time limit
 	late   context.Context // ends lookUpExtra after soon
 	files  []indexFile     // index files that can be used
 	epochs map[kafka.LeaderEpoch]kafka.Offset
@@ -46,17 +46,19 @@ type scan struct {
 	readers chan *reader
 	r       *reader // nil while the scan waits
 
-	local     kafka.Offset // the records before this offset are only in the bucket
-	wide      bool         // the bucket has yet to say where the records since Request.Since begin
+	local kafka.Offset // the records before this offset are only in the bucket
+	// wide is set while the range begins too early, because the bucket has yet to say where the
+	// records since Request.Since begin.
+	wide      bool
 	first     kafka.Offset // while wide is set, where those records begin on the disk
 	patient   bool         // the scan may wait for the bucket
-	waited    bool         // the scan waited for the bucket until the request's time had passed
+	waited    bool         // the scan waited for the bucket until the request's time limit
 	delivered bool         // the scan has advanced with records from the bucket
 }
 
 const (
 	windowFirst = 2000 // small, because most searches for frequent words find enough matches in so many offsets
-	windowMin   = 256  // the smallest range that counts as unreadable
+	windowMin   = 256  // a failed read is retried with fewer offsets down to this many, which are then reported as missing
 )
 
 // run searches until it has enough records or bytes, all is searched, or ctx ends.
@@ -345,7 +347,7 @@ func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error
 	case from < s.LogStart: // the records have expired meanwhile
 		c.part.From = min(max(c.part.From, s.LogStart), c.part.To)
 		return false, nil
-	case errors.Is(err, kafka.ErrOffsetNotAvailable): // until this node knows that the range is in the bucket
+	case errors.Is(err, kafka.ErrOffsetNotAvailable): // temporary, until this node knows that the range is in the bucket
 		return false, err
 	case to-from > windowMin && c.window > windowMin:
 		c.window = max((to-from)/4, windowMin)

@@ -74,7 +74,7 @@ type meaning struct {
 }
 
 // decoder decodes the records of a topic for one scan or one index file. It catches up with the
-// registry only once, so all these records must be committed before the decoder's first call.
+// registry only once, so all these records must be committed before the decoder is first used.
 type decoder struct {
 	s        *Service
 	topic    kafka.TopicID
@@ -200,7 +200,7 @@ func (d *decoder) printed() (texts [2][]byte) {
 	return texts
 }
 
-// The flags of an entry in the list of an index file (docs/internals/format/search.md).
+// The flags of an entry in an index file's list of schema IDs (docs/internals/format/search.md).
 const (
 	flagKey = 1 << iota
 	flagGUID

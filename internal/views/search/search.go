@@ -239,10 +239,10 @@ func (s *Service) call(ctx context.Context, to kafka.BrokerID, q *Request) (*Ans
 
 // take adds a leader's answer to the partition's state.
 func (p *partition) take(a *PartAnswer) {
-	if p.to < 0 { // -1 again if the leader had no time for the partition
+	if p.to < 0 { // stays -1 if the leader had no time for the partition
 		p.to, p.held = a.To, a.Held
 	}
-	if p.left.From < 0 && a.From >= 0 { // the log's start, until the leader knows where the time range begins
+	if p.left.From < 0 && a.From >= 0 { // From is the log's start until the leader knows where the time range begins
 		p.from = a.From
 	}
 	p.left.From, p.left.To, p.done = a.LeftFrom, a.LeftTo, a.Done
@@ -379,7 +379,7 @@ func (r *running) result(took time.Duration) *Result {
 			}
 		}
 		if c.From < c.To {
-			// some records are read again after an interruption
+			// Some records are read again after an interruption, so limit the count to the range.
 			c.Read = min(c.Read, int64(c.To-c.From))
 			out.Covered = append(out.Covered, c)
 		}
@@ -409,10 +409,10 @@ func joined(all []Missing) (joined []Missing) {
 	return joined
 }
 
-// Skipped counts the offsets before the first committed record of each span, as far as the leader
-// can search in 300 ms. Those offsets are not lag. Skipped is implemented as a search because
-// leaders of older releases support searches, so a group that has read everything shows no lag even
-// during an upgrade.
+// Skipped counts the offsets before the first committed record of each range of offsets in spans,
+// as far as the leader can search in 300 ms. Those offsets are not lag. Skipped is implemented as a
+// search because leaders of older releases support searches, so a group that has read everything
+// shows no lag even during an upgrade.
 func (s *Service) Skipped(ctx context.Context, leader kafka.BrokerID, spans []bounds.Span) []int64 {
 	const spansMax, withinMillis = 1000, 300
 	var parts []Part

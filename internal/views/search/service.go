@@ -76,9 +76,9 @@ type Service struct {
 	resultBytes int // the constant resultBytes, lowered to fit the memory limit
 	blocksMax   int // index.BlocksMax, lowered to fit the memory limit
 	o           Options
-	readers     chan *reader    // free readers; the capacity limits concurrent scans
+	readers     chan *reader    // free log readers with their buffers; the capacity limits concurrent scans
 	spares      chan *reader    // more free readers, which use the other processors while the node is idle
-	searches    chans.Semaphore // slots of searches that this node has received
+	searches    chans.Semaphore // limits the searches that this node coordinates to searchesMax
 	folders     struct {
 		sync.Mutex
 		byID map[kafka.TopicPartition]*folder
@@ -107,7 +107,7 @@ func New(o Options) *Service {
 	s := &Service{o: o, unindexedMin: 1 << 20, callBytes: 2 << 20, callTime: time.Second, searches: make(chans.Semaphore, limit.Count(searchesMax, 2))}
 	s.resultBytes, s.blocksMax = int(limit.Scale(resultBytes)), limit.Count(index.BlocksMax, index.BlocksMax/4)
 	processors := runtime.GOMAXPROCS(0)
-	if limit.Small() { // each reader keeps a batch
+	if limit.Small() { // use fewer readers, since each keeps a batch in memory
 		processors = min(processors, limit.Count(16, 1))
 	}
 	s.readers = make(chan *reader, max(1, processors/2))
@@ -152,8 +152,8 @@ func (s *Service) Stats() Stats {
 		Unindexed: c.unindexed.Load(), Size: c.own.Load()}
 }
 
-// recordBytes converts bytes to records in the write load that slows indexing: this many written
-// bytes count as one more record.
+// recordBytes weighs large records in Options.Written: this many written bytes count as one more
+// record.
 const recordBytes = 1000
 
 // OnReplicas returns o with the functions that describe the partitions and the disk of this node.

@@ -33,8 +33,8 @@ const (
 	// been swept, the node could create it again and believe that it had committed. So a
 	// coordinator does not rely on a version that it has known for longer than this.
 	stateMax = time.Hour
-	// cycleMax bounds one commit, and collectMax the wait for its files. If a leader needs longer,
-	// its partitions wait for the next commit.
+	// cycleMax bounds one commit to the table, and collectMax the wait for the leaders' data files.
+	// If a leader needs longer, its partitions wait for the next commit.
 	cycleMax   = 10 * time.Minute
 	collectMax = cycleMax / 2
 	// retryMax is the longest pause after a failure.
@@ -81,7 +81,7 @@ type coordinator struct {
 	next    map[int32]kafka.Offset
 	epochs  epochs
 	swept   time.Time
-	awaited time.Time // since when files of a copied table have been missing; zero if none are
+	awaited time.Time // since when files have been missing from a table in a replicated bucket; zero if none are
 	strayed bool      // a sweep has found a path outside of the table's location
 
 	mu struct {
@@ -132,7 +132,7 @@ func (c *coordinator) Status() Status {
 	return c.mu.status
 }
 
-// run commits at each interval until the context ends.
+// run commits to the table at each commit interval until the context ends.
 func (c *coordinator) run() {
 	defer c.stop()
 	failures := 0
@@ -258,7 +258,7 @@ func (c *coordinator) cycle() (more bool, err error) {
 			return false, err
 		}
 	}
-	moved := advance(c.next, next) // also past aborted records, which are in no file
+	moved := advance(c.next, next) // this also skips aborted records, which are in no data file
 	if len(lost) > 0 {
 		if err := c.remove(ctx, lost); err != nil {
 			c.table = nil

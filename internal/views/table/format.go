@@ -94,7 +94,7 @@ func Check(c *config.Config, hasSchemas bool, overrides map[string]string) error
 		decoders = new(registry.Decoders)
 	}
 	if _, chosen := overrides["chronik.table.value"]; !chosen && !t.Table && v.Schema == "" {
-		return nil // the broker's default concerns only topics with tables
+		return nil // the broker's default for chronik.table.value concerns only topics with tables
 	}
 	_, err := v.format(decoders)
 	return err

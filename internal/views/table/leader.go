@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// fileBytes is the size at which a file ends. It bounds the memory of a node.
+	// fileBytes is the size at which a Parquet data file ends. It bounds the memory of a node.
 	fileBytes = 32 << 20
 	// fileMaxBytes is an upper bound for the size of any data file.
 	fileMaxBytes = 16 * fileBytes
@@ -105,7 +105,7 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	missing := map[int]*registry.MissingError{}
 	format.Final = q.Final
 	w := datafile.NewWriter(q.Schema, format)
-	stuck := false // a partition cannot begin without more columns
+	stuck := false // a partition's next record needs more columns, so it can add nothing
 	for i, p := range q.Partitions {
 		share := (s.fileBytes() - w.Size()) / (len(q.Partitions) - i)
 		rows, m := w.Rows(), (*registry.MissingError)(nil)
@@ -122,7 +122,8 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 		}
 	}
 	misses := w.Misses()
-	if !stuck { // the next file starts with the added columns
+	if !stuck {
+		// Do not start over for a schema's new columns: the next file will begin with them.
 		misses.Stated = nil
 	}
 	if !q.Final && q.Schema.Evolve(misses) != q.Schema {
@@ -272,13 +273,14 @@ func (s *Service) fileBytes() int {
 }
 
 const (
-	// readMax is the time after which a file is closed although it is not full: records may
+	// readMax is the time after which a data file is closed although it is not full: records may
 	// compress well, or come slowly from the bucket.
 	readMax = 30 * time.Second
 	// readMin is the minimum time that a file gets when several files share readMax.
 	readMin = time.Second
 	// firstReadsMax is extra time that all partitions share for their first reads. The sum with
-	// readMax is small enough for schemaRounds files to fit into collectMax.
+	// readMax is small enough for all attempts at a file (schemaRounds) to fit into the
+	// coordinator's wait (collectMax).
 	firstReadsMax = 30 * time.Second
 	// stalledRead is the time after which a first read that delivers nothing is an error. A shorter
 	// wait proves nothing: with many partitions, a time slice can be too short even for a healthy
@@ -308,7 +310,7 @@ func (s *Service) begin(ctx context.Context) (*budget, error) {
 	return &budget{clock: s.o.Clock, left: max(readMax/n, readMin), spare: max(firstReadsMax/n, stalledRead)}, nil
 }
 
-// timeSlice is one partition's part of a budget.
+// timeSlice is one partition's part of the time for reading a data file's records.
 type timeSlice struct {
 	*budget
 	began time.Time

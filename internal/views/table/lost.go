@@ -80,7 +80,7 @@ func (c *coordinator) remove(ctx context.Context, lost map[int32]kafka.Offset) e
 	now := c.s.o.Clock.Now()
 	change := iceberg.Change{Properties: map[string]string{offsetsProperty: encodeOffsets(next), epochsProperty: c.epochs.encode(next)},
 		Tag: lostTag(c.table.Meta.Refs, now), Now: now}
-	if m == nil { // the range had only aborted records
+	if m == nil { // no data file has the lost offsets: the range had only aborted records
 		c.next = next
 		return nil
 	}
@@ -138,7 +138,8 @@ func bound(bounds []iceberg.KeyedBytes, id int32, unknown int64) int64 {
 // Such commits are recognized by their leader epochs: the copy raised them when it started, so they
 // are ahead of the original's metadata.
 
-// foreignMax is the largest number of commits by a copy that can be undone.
+// foreignMax is the largest number of table commits by a copy of this cluster (see above) that can
+// be undone.
 const foreignMax = 100
 
 // progress returns the offsets and leader epochs that are stored in a version of a table.
@@ -151,8 +152,8 @@ func progress(t *iceberg.Table) (map[int32]kafka.Offset, epochs, error) {
 }
 
 // superseded reports whether another writer is known to have committed. Even an idle table checks
-// this: after the next election, this cluster's epochs could reach those of a copy, and the copy's
-// commit would no longer be recognized.
+// this: after the next election, this cluster's epochs could reach those of a cluster started from
+// a copy of its disks, and the copy's commit would no longer be recognized.
 func (c *coordinator) superseded(ctx context.Context) bool {
 	newer, err := c.table.Superseded(ctx)
 	if err != nil { // a commit would find the newer version, too
@@ -181,7 +182,7 @@ func (c *coordinator) undoForeign(ctx context.Context) error {
 		return nil
 	}
 	// This cluster's own epochs reach its metadata before they reach a table. So an epoch that is
-	// still ahead after a barrier is foreign.
+	// still ahead after catching up with the metadata comes from a copy of the cluster.
 	if err := c.s.o.Barrier(ctx); err != nil || !c.ahead(c.epochs) {
 		return err
 	}

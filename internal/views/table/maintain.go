@@ -149,7 +149,8 @@ const (
 	// vectorized reader would have to read.
 	plainLevel = 8
 
-	// arrivalMax is how long a copied table waits for missing files of its last version.
+	// arrivalMax is how long a table in a replicated bucket waits for missing files of its last
+	// version.
 	arrivalMax = 2 * time.Minute
 )
 

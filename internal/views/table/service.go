@@ -70,7 +70,7 @@ type Service struct {
 	o        Options
 	decoders *registry.Decoders // nil without a registry
 	building clock.Slot         // held while a file is built
-	waiting  atomic.Int64       // files that wait for the slot
+	waiting  atomic.Int64       // data files that wait for building to be free
 
 	running sync.WaitGroup // the goroutines of the coordinators
 
@@ -266,7 +266,8 @@ type request struct {
 	Schema    *schema.Schema `json:"schema,omitempty"`
 	Objects   bool           `json:"objects,omitempty"` // JSON objects become columns
 	Values    *values        `json:"values,omitempty"`  // absent below cluster level 5
-	// Final requests a file even if the schema lacks columns.
+	// Final requests a file even if the schema lacks columns for some values, which are then stored
+	// whole.
 	Final      bool   `json:"final,omitempty"`
 	Partitions []span `json:"partitions,omitempty"`
 }
@@ -279,7 +280,7 @@ type span struct {
 	From kafka.Offset `json:"from"`
 	// Skipped is the number of offsets that retention deleted before they reached the table.
 	Skipped int64        `json:"skipped,omitempty"`
-	End     kafka.Offset `json:"end,omitempty"` // the last stable offset
+	End     kafka.Offset `json:"end,omitempty"` // the partition's last stable offset
 	// Epoch is the partition's leader epoch when the records below From were read; nil if unknown.
 	Epoch *kafka.LeaderEpoch `json:"epoch,omitempty"`
 	// Lost means that the topic has lost the table's records from the offset From on. The file then

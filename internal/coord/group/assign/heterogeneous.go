@@ -59,7 +59,7 @@ func (h *heterogeneous) assign() []int32 {
 }
 
 // deal assigns the topic's unassigned partitions to the subscribers with the fewest partitions,
-// preferring a subscriber in a local rack in a tie.
+// preferring a subscriber whose rack has a replica if there is a tie.
 func (h *heterogeneous) deal(t *topic) {
 	byRack := make([]*memberHeap, h.racks.n)
 	var used []int32
@@ -146,8 +146,8 @@ func (h *heterogeneous) balance(t *topic) (moved int) {
 // pickAmong is the maximum number of partitions that pick compares.
 const pickAmong = 64
 
-// pick removes and returns one of from's partitions, preferably a partition that is local to the
-// member to.
+// pick removes and returns one of from's partitions, preferably a partition that has a replica in
+// the rack of the member to.
 func (h *heterogeneous) pick(own [][]int32, from, to int32) int32 {
 	list := own[from]
 	best, most := len(list)-1, -2
@@ -171,8 +171,8 @@ func (h *heterogeneous) pick(own [][]int32, from, to int32) int32 {
 	return partition
 }
 
-// exchange swaps partitions of a topic between two members if one partition becomes local and the
-// other does not become remote.
+// exchange swaps partitions of a topic between two members if one partition moves to a rack with a
+// replica, and the other does not lose that property.
 func (h *heterogeneous) exchange() {
 	rack := make([]int32, h.partitions)
 	for i, m := range h.owner {

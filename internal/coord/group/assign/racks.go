@@ -2,7 +2,8 @@ package assign
 
 import "slices"
 
-// racks has the racks of members and partitions as indexes. Racks without members are ignored.
+// racks has the racks of members and partitions as indexes. A partition is local to a rack that has
+// one of its replicas. Racks without members are ignored.
 type racks struct {
 	n           int       // number of racks; the last one is for members without a rack
 	ofMember    []int32   // the rack of each member

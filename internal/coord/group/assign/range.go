@@ -126,8 +126,8 @@ func (p *problem) ranges(topics []int, subscribers []int32) []int32 {
 	return plain
 }
 
-// localIn reports whether the partitions with this number in all the topics are local to the
-// member.
+// localIn reports whether the partitions with this number in all the topics have a replica in the
+// member's rack.
 func (p *problem) localIn(topics []int, number int, m int32) bool {
 	for _, t := range topics {
 		if !p.racks.local(p.topics[t].first+number, p.racks.ofMember[m]) {

@@ -89,7 +89,8 @@ func (p *sharePool) assign(members []Member, got [][]kafka.TopicPartition) {
 			}
 		}
 	}
-	// Leftover slots go to the members with the fewest partitions in other pools.
+	// If the assignments do not divide evenly, the extra ones go to the members with the fewest
+	// partitions in other pools.
 	slices.SortStableFunc(p.members, func(a, b int) int { return cmp.Compare(len(got[a]), len(got[b])) })
 	for extra := range 2 {
 		for _, i := range p.members {

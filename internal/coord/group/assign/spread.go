@@ -3,7 +3,8 @@ package assign
 import "slices"
 
 // improveRacks is the maximum number of racks for which partitions move between racks to make other
-// partitions local. With more racks, a partition is local only if its rack has capacity.
+// partitions local (assigned to a rack that has a replica). With more racks, a partition is local
+// only if its rack has capacity.
 const improveRacks = 64
 
 // spread chooses the rack of each partition, so that as many partitions as possible are local, and
@@ -137,9 +138,9 @@ func (s *spread) roomiest(among []int32) int32 {
 	return best
 }
 
-// improve makes the partition local if other partitions can move and remain local. It is a
-// breadth-first search from the partition's local racks for a rack that has capacity, or that holds
-// a partition that is not local.
+// improve moves the partition to a rack with one of its replicas (makes it local) if other
+// partitions can move and remain local. It is a breadth-first search from the partition's local
+// racks for a rack that has capacity, or that holds a partition that is not local.
 func (s *spread) improve(partition int) {
 	clear(s.seen)
 	s.queue = s.queue[:0]

@@ -55,8 +55,8 @@ func (h *homogeneous) assign() []int32 {
 }
 
 // allowances returns how many partitions each member may keep, and how many of its partitions are
-// local. The shares above the minimum go to members that already have more than the minimum, and
-// first to members whose local partitions alone exceed the minimum.
+// local: have a replica in its rack. The shares above the minimum go to members that already have
+// more than the minimum, and first to members whose local partitions alone exceed the minimum.
 func (h *homogeneous) allowances() (allowed []int, local []int) {
 	members := len(h.in.Members)
 	owned, local := make([]int, members), make([]int, members)
@@ -86,7 +86,8 @@ func (h *homogeneous) allowances() (allowed []int, local []int) {
 	return allowed, local
 }
 
-// keep lets members keep partitions within their allowance, local ones first.
+// keep lets members keep as many of their partitions as allowances permits, first those with a
+// replica in their rack.
 func (h *homogeneous) keep(s *spread) {
 	allowed, local := h.allowances()
 	others := make([]int, len(allowed)) // how many remote partitions each member keeps

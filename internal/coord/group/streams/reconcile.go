@@ -54,7 +54,7 @@ func (p Progress) Next(targetEpoch int32, target, owned Tasks, free func(Task) b
 		}
 	}
 	if mayRun(next.Revoking) {
-		if p.State == Unrevoked { // fences commits for the tasks that the member has just given up
+		if p.State == Unrevoked { // a new epoch refuses commits for the tasks that the member has just given up
 			next.Epoch++
 		}
 		return next, true

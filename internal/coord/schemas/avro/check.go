@@ -39,7 +39,7 @@ func (s *Schema) Check(payload []byte) error {
 	return s.CheckWithin(payload, &budget)
 }
 
-// valuesPerStep is the number of values that take one step of a budget.
+// valuesPerStep is the number of checked values that cost one step of a schema.Budget.
 const valuesPerStep = 4
 
 // CheckWithin is like Check, and takes the steps for the values from a budget.

@@ -41,7 +41,7 @@ type decoder struct {
 	cursor.Cursor
 	end   int // the output length at which decoding gives up
 	wraps bool
-	trial encoder // finds out how a text would be read
+	trial encoder // encodes the JSON again, to find out whether a union's value needs a wrapper
 }
 
 func (d *decoder) value(dst []byte, n *node) []byte {
@@ -82,8 +82,8 @@ func (d *decoder) union(dst []byte, n *node) []byte {
 	if !d.wraps || len(out) > d.end {
 		return out
 	}
-	// Reading the text a second time counts against the limit. Otherwise nested unions would
-	// multiply the work.
+	// needsWrapper reads the JSON a second time, so charge that to the output limit d.end.
+	// Otherwise nested unions would multiply the work.
 	if d.end -= len(n.branches)/16 + (len(out)-len(dst))/256; !d.trial.needsWrapper(n, i, out[len(dst):]) {
 		return out
 	}

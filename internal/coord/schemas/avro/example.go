@@ -19,7 +19,7 @@ func (s *Schema) Example() ([]byte, error) {
 	if !ok {
 		return nil, schema.ErrNoExample
 	}
-	if s.root.kind == kindBytes { // see encode
+	if s.root.kind == kindBytes { // Confluent's serializers write no length for such a schema
 		_, n := binary.Varint(payload)
 		payload = payload[n:]
 	}

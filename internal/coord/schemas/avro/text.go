@@ -43,7 +43,7 @@ type printer struct {
 	out     []byte
 }
 
-// print returns the text of a type, without the definitions of the known types.
+// print returns the text of a type, without the definitions of the types in known.
 func (p printer) print(root *node, known []*node) []byte {
 	p.defined = map[*node]bool{}
 	for _, n := range known {

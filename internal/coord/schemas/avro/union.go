@@ -58,14 +58,14 @@ func (e *valueError) final() bool {
 	return e != nil && (errors.Is(e.err, schema.ErrLimit) || errors.Is(e.err, schema.ErrAmbiguous))
 }
 
-// unwrap encodes the content of a wrapper as the branch i.
+// unwrap encodes the content of a union wrapper, such as {"long": 5}, as the branch i.
 func (e *encoder) unwrap(dst []byte, n *node, i int, v *value, depth int) ([]byte, *valueError) {
 	defer func(was bool) { e.wrapped = was }(e.wrapped)
 	e.wrapped = true
 	return e.value(binary.AppendVarint(dst, int64(i)), n.branches[i], &v.Items[0], depth)
 }
 
-// bare encodes a value that has no wrapper.
+// bare encodes a union's value that does not name its branch with a wrapper such as {"long": 5}.
 func (e *encoder) bare(dst []byte, n *node, v *value, depth int) (_ []byte, bad *valueError) {
 	defer func(was bool) { e.choosing = was }(e.choosing)
 	e.choosing = e.choosing || n.hasChoice()

@@ -337,8 +337,8 @@ const (
 	backtrackingMax = time.Second // the time limit for all backtracking patterns of one payload
 	patternSizeMax  = 1 << 20     // the limit on the compiled instructions of all patterns in a schema
 
-	// In a [schema.Budget], decoding takes decodeSteps and one for each byte, and backtracking
-	// takes one for each stepTime.
+	// In a [schema.Budget], decoding a payload costs decodeSteps plus one step for each byte, and
+	// matching a backtracking pattern costs one step for each stepTime.
 	decodeSteps = 16
 	stepTime    = 64 * time.Nanosecond
 )

@@ -21,10 +21,10 @@ import (
 // not discard its siblings. The seed is fixed: a schema always has the same example.
 
 const (
-	exampleGuesses      = 8    // for each part of a value
-	exampleRestarts     = 50   // of the whole value
-	exampleMadeMax      = 4000 // guesses between two restarts
-	exampleRecursionMax = 3    // nested values of the same schema
+	exampleGuesses      = 8    // the attempts at each part of a value
+	exampleRestarts     = 50   // the attempts at the whole value
+	exampleMadeMax      = 4000 // the limit on guesses between two restarts
+	exampleRecursionMax = 3    // the limit on nested values of the same schema
 	exampleDepthMax     = 32
 )
 
@@ -95,7 +95,7 @@ func (e *exampler) gather(all []*node, n *node) []*node {
 	chosen := slices.Clone(n.all)
 	if len(n.branches) > 0 {
 		i := e.choose(len(n.branches))
-		if b := n.branches[i]; !e.varies && b != nil && b.excluded == typeAny&^typeNull { // null shows least
+		if b := n.branches[i]; !e.varies && b != nil && b.excluded == typeAny&^typeNull { // null makes a poor example, so take another branch
 			i = len(n.branches) - 1
 		}
 		chosen = append(chosen, n.branches[i])
@@ -217,7 +217,9 @@ func (e *exampler) object(all []*node, brief bool, depth int) (any, bool) {
 		for _, p := range n.patternProperties {
 			invented = append(invented, e.match(p.pattern))
 		}
-		for _, rival := range append(slices.Clip(n.branches), n.not) { // a property may make it fail
+		// Also try the properties of branches and of "not": one of them may make such a schema
+		// fail, as oneOf and not require.
+		for _, rival := range append(slices.Clip(n.branches), n.not) {
 			if rival != nil && e.choose(2) == 1 {
 				invented = append(invented, sortedKeys(rival.properties)...)
 			}
@@ -229,7 +231,7 @@ func (e *exampler) object(all []*node, brief bool, depth int) (any, bool) {
 	e.spend(len(optional) + len(invented))
 	for _, name := range optional {
 		if !brief && e.made <= schema.ExampleOptionalMax && e.choose(2) == 0 {
-			add(name) // the object may be valid without it
+			add(name) // ignore a failure: the object may be valid without this property
 		}
 	}
 	least := e.size(all, typeObject, e.choose(3))
@@ -238,7 +240,7 @@ func (e *exampler) object(all []*node, brief bool, depth int) (any, bool) {
 	}
 	for _, name := range append(optional, invented...) {
 		if len(object) < least {
-			add(name) // otherwise the next name is tried
+			add(name) // after a failure, the next name is tried
 		}
 	}
 	return object, true

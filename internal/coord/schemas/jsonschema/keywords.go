@@ -19,7 +19,7 @@ type pending struct {
 	at         *place
 	object     map[string]any
 	references []string // the reference keywords, which link resolves later
-	text       []byte   // becomes the signature
+	text       []byte   // the keywords as text, which becomes node.signature
 	err        error
 }
 

@@ -42,7 +42,7 @@ type node struct {
 	not, when, then, otherwise *node
 
 	hasDefault bool
-	opaque     map[string]string // the keywords that only a reader's own validator may know
+	opaque     map[string]string // keywords that this package does not evaluate, but a reader's own validator may
 
 	// Two nodes are the same if their signatures are equal and their children are the same.
 	signature   string

@@ -78,7 +78,7 @@ type parser struct {
 	metas       map[int]*resource // the meta-schema of each draft
 }
 
-// resource is a document, or a part of one with its own $id.
+// resource is a JSON Schema document, or a subschema with its own $id.
 type resource struct {
 	base    *url.URL
 	draft   int
@@ -239,7 +239,7 @@ func (p *parser) link(root *node) {
 	fingerprint(queue)
 }
 
-// fingerprint hashes the first levels of each node.
+// fingerprint sets each node's fingerprint to a hash of the node and its first levels of children.
 func fingerprint(nodes []*node) {
 	for _, n := range nodes {
 		n.fingerprint = crc32.ChecksumIEEE([]byte(n.signature))
@@ -258,7 +258,7 @@ func fingerprint(nodes []*node) {
 	}
 }
 
-// refuseLoop stops if a schema applies itself to the same value again.
+// refuseLoop aborts the parse if a schema applies itself to the same value again.
 func (p *parser) refuseLoop(n *node, finished map[*node]bool) {
 	if done, seen := finished[n]; done {
 		return

@@ -30,7 +30,7 @@ func (p *parser) pattern(text string) (*pattern, error) {
 	}
 	re := &pattern{text: text, size: len(text)}
 	text = withoutJavaClasses(text)
-	// A class such as \p{L} takes as much memory as a hundred instructions.
+	// A character class such as \p{L} takes as much memory as a hundred instructions.
 	p.patternSize += 100 * (strings.Count(text, `\p`) + strings.Count(text, `\P`))
 	p.checkPatterns()
 	tree, err := syntax.Parse(text, syntax.Perl)

@@ -40,7 +40,7 @@ type comparison struct {
 	exact          bool   // neither leniency nor defaults apply, for example inside the keyword "not"
 
 	results map[question]*result
-	passed  []question // the questions that have passed, in the order in which they were answered
+	passed  []question // the pairs of writer and reader schemas found compatible so far, oldest first
 
 	numbers      map[*node]uint64
 	conjunctions map[string]*conjunction
@@ -60,7 +60,7 @@ type question struct {
 
 type result struct {
 	problems problems
-	asked    bool // the question was asked again, so other answers may depend on this one
+	asked    bool // the same pair was compared again, so other results may depend on this one
 }
 
 func (c *comparison) lenient() bool { return c.options.Lenient && !c.exact }
@@ -122,8 +122,8 @@ func (c *comparison) compare(w *conjunction, r *node) problems {
 		known.asked = true
 		return slices.Clip(known.problems)
 	}
-	// With a recursive schema the same question comes up again for a nested value, and is then
-	// assumed to pass. If it fails after all, the answers found in the meantime are discarded.
+	// With a recursive schema the same pair of schemas comes up again for a nested value, and is
+	// then assumed to pass. If it fails after all, the answers found in the meantime are discarded.
 	answer, mark := &result{}, len(c.passed)
 	c.results[q] = answer
 	if answer.problems = c.decide(w, r); answer.problems == nil {
@@ -191,7 +191,7 @@ func (c *comparison) compareValues(w *conjunction, values []any, r *node) (list 
 	return list
 }
 
-// includes reports whether a part of w is the same as r.
+// includes reports whether one of the schemas that w combines is the same as r.
 func (c *comparison) includes(w *conjunction, r *node) bool {
 	for r.isAlias() {
 		c.spend(1)

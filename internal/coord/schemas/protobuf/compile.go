@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	filesMax = schema.ReferencesMax + 100 // leaves room for the built-in files
+	filesMax = schema.ReferencesMax + 100 // the limit on a schema's files; leaves room for the built-in files
 	// lookupsMax bounds the work of the linker, which looks for each name in each scope of each
 	// visible file.
 	lookupsMax = 32 * schema.StepsMax
@@ -30,7 +30,7 @@ type compiler struct {
 	texts map[string]string // each file as source text or as a descriptor
 	bare  bool              // drops custom options other than Confluent's
 
-	implicit map[protoreflect.FullName]bool // see File
+	implicit map[protoreflect.FullName]bool // the messages that the compiler derives from maps and groups
 	files    map[string]*compiled
 	symbols  linker.Symbols
 	lookups  int
@@ -40,7 +40,7 @@ type compiled struct {
 	linker.File // nil while the imports are compiled
 
 	paths     int  // the number of paths along public imports; the linker follows each, and diamonds multiply them
-	unchecked bool // see File
+	unchecked bool // the file came as a descriptor, which is checked less strictly
 }
 
 func (c *compiler) file(path string) (*compiled, error) {

@@ -28,7 +28,7 @@ func isMeta(name string) bool {
 // repair fixes the constructs that Confluent's Java libraries write and protoc refuses. It works on
 // a file that is not linked yet, and estimates the cost of linking it.
 type repair struct {
-	bare     bool // see compiler.bare
+	bare     bool // drop custom options other than Confluent's
 	usesMeta bool
 
 	scopes      int // counts the scopes in which the linker looks for a relative name in other files

@@ -94,7 +94,7 @@ func (e *exampler) value(f protoreflect.FieldDescriptor) (protoreflect.Value, bo
 	case protoreflect.BytesKind:
 		return protoreflect.ValueOfBytes([]byte("text")), true
 	}
-	if f.IsList() { // which has no default
+	if f.IsList() { // a repeated field has no default
 		return dynamicpb.NewMessage(f.ContainingMessage()).NewField(f).List().NewElement(), true
 	}
 	return f.Default(), true

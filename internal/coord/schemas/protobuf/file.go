@@ -31,7 +31,7 @@ type File struct {
 	// unchecked says that the compiler got a descriptor, which it checks less strictly than source
 	// text.
 	unchecked bool
-	pinned    bool // the text ends with the marker pin
+	pinned    bool // the text ends with the comment in the constant pin
 
 	layouts func() map[protoreflect.FullName]*layout
 }

@@ -63,7 +63,8 @@ func disagreement(a, b protoreflect.MessageDescriptor) error {
 		schema.ErrAmbiguous, a.FullName(), b.FullName())
 }
 
-// shiftsOnlyParts returns [schema.Identity.Parts].
+// shiftsOnlyParts reports whether each message whose index depends on map entries is used as the
+// type of a field; see [schema.Numbering].
 func (f *File) shiftsOnlyParts() bool {
 	all, types := messages(f.top().Messages(), nil), map[protoreflect.FullName]bool{}
 	for _, m := range all {
@@ -119,7 +120,7 @@ func (f *File) Of(encoded, message []byte) (protoreflect.MessageDescriptor, erro
 const candidatesMax = 16
 
 // named returns the messages that encoded indexes can name, and for which fits returns true. It
-// uses the capacity of room.
+// stores the result in room's memory if that is large enough.
 func (f *File) named(
 	room []protoreflect.MessageDescriptor, encoded []byte, fits func(protoreflect.MessageDescriptor) bool,
 ) ([]protoreflect.MessageDescriptor, error) {

@@ -98,9 +98,9 @@ func (s *Schema) addRecords(in protoreflect.MessageDescriptors) {
 // Records implements schema.Schema.
 func (s *Schema) Records() []string { return s.records }
 
-// AppendNames appends the full names of the messages that encoded indexes can refer to; usually
-// there is one. If fitting is set and the encoded message fits some of them, the others are left
-// out.
+// AppendNames appends the full names of the messages that a payload's encoded message indexes can
+// refer to; usually there is one. If fitting is set and the encoded message fits some of them, the
+// others are left out.
 func (s *Schema) AppendNames(dst []string, indexes, message []byte, fitting bool) ([]string, error) {
 	var room [4]protoreflect.MessageDescriptor
 	all, err := s.file.named(room[:0], indexes, func(protoreflect.MessageDescriptor) bool { return true })
@@ -166,7 +166,7 @@ func (s *Schema) Identity() schema.Identity {
 	return id
 }
 
-// numbering returns the fields of the identity that describe message indexes.
+// numbering returns a schema.Identity with only the fields that describe message indexes.
 func (s *Schema) numbering() (id schema.Identity) {
 	var indexes []byte
 	var visit func(in protoreflect.MessageDescriptors)
@@ -209,8 +209,8 @@ func (s *Schema) Format(name string) (string, bool) {
 	return "", false
 }
 
-// declaredFirst moves derived messages to the end, so that message indexes have the same meaning in
-// the descriptor as in the text.
+// declaredFirst moves the messages of map entries and proto2 groups to the end, so that message
+// indexes have the same meaning in the descriptor as in the text.
 func (s *Schema) declaredFirst(messages []*descriptorpb.DescriptorProto, scope protoreflect.FullName) {
 	rank := func(m *descriptorpb.DescriptorProto) int {
 		if s.file.implicit[scope.Append(protoreflect.Name(m.GetName()))] {

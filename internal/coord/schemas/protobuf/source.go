@@ -80,7 +80,8 @@ func nesting(text string) (deepest int) {
 	return deepest
 }
 
-// markEntry interprets a message's option map_entry = true, and reports whether it has that option.
+// markEntry interprets a Protobuf message's option map_entry = true, and reports whether it has
+// that option.
 func markEntry(m *descriptorpb.DescriptorProto) bool {
 	options := m.GetOptions().GetUninterpretedOption()
 	i := slices.IndexFunc(options, func(o *descriptorpb.UninterpretedOption) bool {

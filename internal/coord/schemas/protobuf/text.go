@@ -21,13 +21,13 @@ type printer struct {
 	noExtensions bool // leaves out extensions and custom options
 	noEntries    bool // writes all maps as map<K, V>, even if that changes message indexes
 	entriesLast  bool // writes nested messages before maps, wherever the schema has them
-	identity     bool // the text is only compared, so even a meaningful order may be lost
+	identity     bool // the text is only compared, so even enum values, whose order matters, may be sorted
 
 	out    []byte
 	depth  int
 	opened bool                           // the last line opened a block
-	spaced bool                           // an empty line precedes the next line
-	groups map[protoreflect.FullName]bool // the messages that groups declare
+	spaced bool                           // an empty line is to be printed before the next line
+	groups map[protoreflect.FullName]bool // the messages that proto2 group fields declare
 	inner  map[string]bool                // see innerNames
 	copied int                            // bytes copied so far; see copiedBytesMax
 	err    error
@@ -50,7 +50,7 @@ func (p *printer) line(format string, args ...any) {
 	p.out = append(p.out, '\n')
 }
 
-// section puts an empty line before the next line of the block, if there is one.
+// section starts a new section: if the current block has another line, an empty line precedes it.
 func (p *printer) section() { p.spaced = true }
 
 func (p *printer) block(head string, body func()) {
@@ -149,7 +149,8 @@ func (p *printer) splitTypes(m protoreflect.MessageDescriptor) (before, after []
 	return all[:leading], all[leading:]
 }
 
-// isDerived reports whether a message stands for a map or a group.
+// isDerived reports whether a message is a map's entry type, or was declared by a proto2 group
+// field.
 func (p *printer) isDerived(m protoreflect.MessageDescriptor) bool {
 	return m.IsMapEntry() || p.groups[m.FullName()]
 }

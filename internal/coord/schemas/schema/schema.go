@@ -72,7 +72,7 @@ type Identity struct {
 	Plain      string // compared if the request does not ask for normalization
 	Normalized string // compared if the request asks for normalization
 
-	Indexes string // the indexes of each Protobuf message, which the other two texts ignore
+	Indexes string // the indexes of each Protobuf message, which Plain and Normalized ignore
 	Numbering
 }
 
@@ -83,7 +83,8 @@ type Numbering struct {
 	// Parts means that each message whose index depends on map entries is used as the type of a
 	// field, and so is hardly ever a record of its own.
 	Parts bool
-	// MapsLater says that some nested messages precede the maps, so readers trust their indexes.
+	// MapsLater says that some nested messages are declared before the map fields. Map entries
+	// cannot shift their indexes, so readers trust those.
 	MapsLater bool
 	// Pinned means that the text was stored for a serializer that numbers messages in the order of
 	// the text. Readers rely on that, so a serializer that numbers them differently must not get

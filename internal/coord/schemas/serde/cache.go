@@ -47,7 +47,7 @@ type Cache[T any] struct {
 		sync.RWMutex
 		entries map[ID]*entry[T]
 		loading map[ID]chan struct{}
-		loads   int64 // a counter that serves as the clock for entry.used
+		loads   int64 // counts loads, and serves as the logical clock for entry.used
 		bytes   int
 	}
 }

@@ -39,7 +39,7 @@ var ErrTooLarge = fmt.Errorf("the response has more than %d bytes", responseMax)
 type Client struct {
 	o       ClientOptions
 	http    *http.Client
-	subject string // see For
+	subject string // the subject whose context numeric IDs are looked up in; see For
 }
 
 // ClientOptions say how a client reaches a registry.
@@ -55,7 +55,7 @@ type ClientOptions struct {
 	Unauthorized string
 	// Dial opens connections; nil for the default.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Transport replaces the network; nil for none.
+	// Transport sends the requests instead of the client's own HTTP transport; nil for the default.
 	Transport http.RoundTripper
 }
 

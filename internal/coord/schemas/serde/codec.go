@@ -47,10 +47,10 @@ func EncodeStandard(r *record.Record, p Part, id ID, s schema.Schema, text []byt
 	return err
 }
 
-// Keep is like Encode for a text that was printed together with the original bytes of the key or
-// value. If those bytes decode to the text with the schema s, Keep reuses their payload and returns
-// true. Encoding the text again would lose details that JSON cannot express: unknown fields, the
-// order of fields, the bits of a NaN, white space.
+// Keep is like Encode for a JSON text that comes with the original bytes of the key or value, from
+// which it may have been decoded. If those bytes decode to the text with the schema s, Keep reuses
+// their payload and returns true. Encoding the text again would lose details that JSON cannot
+// express: unknown fields, the order of fields, the bits of a NaN, white space.
 func Keep(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string, printed []byte) bool {
 	f, ok := Unframe(&record.Record{Key: printed, Value: printed, Headers: r.Headers}, p)
 	if !ok {

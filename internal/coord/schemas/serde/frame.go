@@ -127,7 +127,8 @@ func (f Frame) Check(s schema.Schema) error {
 	return f.CheckWithin(s, &budget)
 }
 
-// bytesPerStep prices a check of Avro or Protobuf: this many bytes cost one step of schema.Budget.
+// bytesPerStep is the number of bytes of an Avro or Protobuf payload whose check costs one step of
+// schema.Budget.
 const bytesPerStep = 4
 
 // CheckWithin is like Check, and takes its steps from a budget.

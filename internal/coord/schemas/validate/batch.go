@@ -22,7 +22,7 @@ type Batch struct {
 	key, value part
 	exempt     record.Exempt
 
-	steps  schema.Budget // the initial value of budget
+	steps  schema.Budget // the batch's budget before any work; see Steps
 	budget schema.Budget
 
 	failed bool
@@ -35,7 +35,8 @@ type Batch struct {
 	subjects map[string]string // interned subject names: each maps to itself
 }
 
-// part has the rule for keys or for values, and the IDs that have passed it in this batch.
+// part has the validation rule for either keys or values, and the schema IDs that have passed it in
+// this batch.
 type part struct {
 	config.SchemaRule
 	which   serde.Part
@@ -45,10 +46,10 @@ type part struct {
 	headers []byte // the backing memory of marks.Values
 }
 
-// passed is an ID that belongs to its subject.
+// passed is a schema ID that was found to be registered under the expected subject.
 type passed struct {
 	id     serde.ID
-	record string        // the name in the subject, unless the strategy is TopicName
+	record string        // the record name from which the subject was derived; unset with the strategy TopicName
 	schema schema.Schema // nil if the rule does not need it
 }
 
@@ -101,8 +102,8 @@ func (b *Batch) End() {
 // Steps returns the work for the batch so far.
 func (b *Batch) Steps() int64 { return int64(b.steps - b.budget) }
 
-// Unsure reports whether a record was refused for an ID that a newly registered schema could make
-// valid.
+// Unsure reports whether a record was refused for a schema ID that may become valid once this node
+// has caught up with the registry.
 func (b *Batch) Unsure() bool { return b.unsure }
 
 // Report counts and logs the error of the append, if the batch has refused a record. Old protocol
@@ -189,8 +190,8 @@ func (b *Batch) overBudget() error {
 		"send smaller batches, or simplify the schema", b.steps)
 }
 
-// Limits on the number and size of a part's record.Marks. The marks are searched one by one, and
-// the producer chooses the size of headers.
+// Limits on the number of schema prefixes and headers that exempt remembers, and on a header's
+// size. They are searched one by one, and the producer chooses the size of headers.
 const marksMax, markedHeaderMax = 32, 64
 
 // exempt records the prefix or header of a record that has passed, so that other records with the
@@ -213,7 +214,8 @@ func (p *part) exempt(f *serde.Frame, data, header []byte) {
 	}
 }
 
-// admit sets p.last if the frame's ID belongs to its subject.
+// admit checks that the frame's schema ID is registered under the expected subject, and if so sets
+// p.last.
 func (b *Batch) admit(p *part, f *serde.Frame) (err error) {
 	next := passed{id: f.ID, schema: p.last.schema}
 	if b.records = append(b.records[:0], ""); p.Strategy != config.TopicName {
@@ -270,7 +272,8 @@ func (b *Batch) schema(p *part, context string, id serde.ID) (schema.Schema, err
 // subjectsMax bounds the names that a Batch keeps so that it need not allocate them again.
 const subjectsMax = 4096
 
-// subject returns the subject for a key or value with a record name.
+// subject returns the subject of a key or value under the topic's naming strategy. record is the
+// name of the schema's record type.
 func (b *Batch) subject(p *part, record string) string {
 	name := b.name[:0]
 	if b.context != schemas.DefaultContext {

@@ -53,7 +53,8 @@ const (
 	// roundPause is the minimum time between the starts of two rounds in which this node catches up
 	// with the registry.
 	roundPause = 20 * time.Millisecond
-	// roundMax limits a round, during which the producer's connection waits.
+	// roundMax limits one attempt to catch up with the registry, during which the producer's
+	// connection waits.
 	roundMax = 2 * time.Second
 )
 
@@ -146,7 +147,7 @@ func (v *Validator) ReportUnavailable(topic string, err error) {
 }
 
 // ReportPostponed counts and logs a batch that has to be sent again, because its request has used
-// RequestSteps.
+// up its budget of validation work (RequestSteps).
 func (v *Validator) ReportPostponed(topic string) {
 	v.refused[overBudget].Add(1)
 	if suppressed, ok := v.logged.Allow(topic, v.clock.Now()); ok {

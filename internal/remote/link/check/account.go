@@ -44,7 +44,7 @@ type Item struct {
 type accountant struct {
 	*settings.Copier
 	status *target.Status
-	names  map[[3]string][]string // by part, outcome and reason
+	names  map[[3]string][]string // by kind (topics, groups or schemas), outcome and reason
 	paused bool                   // the link is paused, so pending items will not be copied
 }
 
@@ -206,9 +206,9 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 	}
 }
 
-// forHiddenGroups adds an item for the groups that the source may be hiding from the link's login.
-// Only the operator can tell whether they are needed. Once the link copies no topic any more, the
-// source may let these groups expire.
+// forHiddenGroups adds an item for the groups that the source may be hiding from the link's
+// credentials. Only the operator can tell whether they are needed. Once the link copies no topic
+// any more, the source may let these groups expire.
 func (a *accountant) forHiddenGroups(scope source.Scope, shown []string, fed bool) {
 	const hides = "the source shows only those on which the login has DESCRIBE"
 	if len(scope.Groups) == 0 {
@@ -387,7 +387,7 @@ func (a *accountant) forReturnedGroups(ctx context.Context, returned, pending []
 }
 
 // returnOf compares a group at the source with its offsets here. The values may differ, because a
-// return translates them and the group may have run at the source since.
+// move back to the source translates them and the group may have run at the source since.
 func returnOf(there *source.Group, here []source.Offset, pending []string) (_ Outcome, why string) {
 	missing := func(o source.Offset) bool {
 		_, ok := there.OffsetIn(o.Topic, o.Index)

@@ -43,7 +43,8 @@ type Report struct {
 	Findings []finding.Finding // the most severe first
 }
 
-// inspection is one check of a source. Its parts run concurrently, and each sets different fields.
+// inspection is one check of a source. Its individual checks run concurrently, and each sets
+// different fields.
 type inspection struct {
 	*settings.Copier
 	Report
@@ -64,8 +65,8 @@ func (c *inspection) ownership() *settings.Ownership {
 }
 
 // Check reports whether a link could copy everything that it selects. It changes neither cluster.
-// If a link with that name exists, its topics count as already copied. sent is a new login, or nil
-// to use l.Login.
+// If a link with that name exists, its topics count as already copied. sent has new credentials for
+// the source, or nil to use l.Login.
 func (s *Checker) Check(ctx context.Context, l metadata.Link, sent login.Properties) (*Report, error) {
 	if err := decide.CheckLink(&l); err != nil { // validate first: the link's name may become part of a path
 		return nil, err
@@ -112,7 +113,7 @@ func (s *Checker) newInspection(l *metadata.Link, src *source.Client, catalog *s
 	return c
 }
 
-// run plans the copy of each part, and runs further checks.
+// run plans the copy of each kind of data, such as topics and ACLs, and runs the checks in more.
 func (c *inspection) run(ctx context.Context, more ...func(context.Context) finding.List) {
 	ctx, cancel := context.WithTimeout(ctx, target.InspectMax)
 	defer cancel()
@@ -151,7 +152,8 @@ func (c *inspection) checkGroupsLeft(ctx context.Context) finding.List {
 	return c.GroupsLeft(ctx, c.ownership().Topics.Linked)
 }
 
-// checkAccess checks the groups, then the ACLs, which may refer to them, and then the ACLs' users.
+// checkAccess checks the groups, then the ACLs, which may refer to the groups, and then the ACLs'
+// users.
 func (c *inspection) checkAccess(ctx context.Context) (found finding.List) {
 	e, scope, reading := c.ownership(), source.ScopeOf(c.Link), map[string][]string{}
 	if !scope.Skips(source.PartGroups) {
@@ -325,7 +327,7 @@ func (s *Checker) TryPlan(ctx context.Context, l *metadata.Link, sent login.Prop
 	var blockers []string
 	for i, f := range c.Findings {
 		if f.Severity == finding.Blocker {
-			blockers, c.Findings[i].Severity = append(blockers, f.Text), finding.Warning // an update must stay possible: it may be the fix
+			blockers, c.Findings[i].Severity = append(blockers, f.Text), finding.Warning // only warn for an existing link, since the update may be the fix
 		}
 	}
 	if l.Offset == 0 && blockers != nil {

@@ -16,7 +16,7 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// A sample ends after sampleTime or sampleBytes.
+// Reading a sample of the source's records ends after sampleTime or sampleBytes.
 const (
 	sampleTime  = 2 * time.Second
 	sampleBytes = 128 << 20
@@ -40,7 +40,8 @@ type Need struct {
 	DiskBytes   int64 // the size of all replicas, without the topics that are tiered here
 	BucketBytes int64
 	FreeBytes   int64 // the free space of all nodes together
-	// BytesPerSecond is the rate of a sample, or the link's limit if that is lower.
+	// BytesPerSecond is the rate at which a sample was read from the source, or the link's limit if
+	// that is lower.
 	BytesPerSecond int64
 	// Growth is the bytes per second that were written to the topics in the last hour.
 	Growth  int64

@@ -40,7 +40,7 @@ type Depth int
 
 const (
 	Everything Depth = iota
-	OnDoubt          // compare a compacted partition in full only if its new records have a gap on both sides
+	OnDoubt          // reread a compacted partition only if its new records have an offset gap on both clusters
 	Nothing
 )
 
@@ -241,7 +241,7 @@ func (k keyState) offset() kafka.Offset { return kafka.Offset(k >> 3) }
 // has deleted the record.
 func (l *lastValues) add(v *record.View, here, there, expired bool) {
 	key := maphash.Bytes(l.seed, v.Key)
-	if v.Key == nil || key&l.share.mask != l.share.bits { // compaction drops records without keys
+	if v.Key == nil || key&l.share.mask != l.share.bits { // skip records without keys, which compaction drops, and keys of other passes
 		return
 	}
 	var sides keyState

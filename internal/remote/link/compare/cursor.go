@@ -25,10 +25,10 @@ import (
 // Call runs a request of Kafka's API on a node of this cluster, with the operator's permissions.
 type Call func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
 
-// sidePatience is how long a job retries a request. It covers the restart of a broker.
+// sidePatience is how long a Side retries a request. It covers the restart of a broker.
 const sidePatience = 2 * time.Minute
 
-// Side is a job's client for one of the two clusters.
+// Side is the client with which a verification or a move back reads one of a link's two clusters.
 type Side struct {
 	Cluster *target.Cluster
 	name    string // names the side in messages
@@ -39,8 +39,8 @@ type Side struct {
 	Spend func(ctx context.Context, bytes int)
 }
 
-// Here returns the Side for this cluster. It sticks to the topics' current IDs, and counts the
-// bytes that it reads in the argument read.
+// Here returns the Side for this cluster. It keeps using the topics' current IDs, so it never reads
+// a recreated topic. It counts the bytes that it reads in the argument read.
 func Here(s *target.Cluster, call Call, read *atomic.Int64) *Side {
 	first := s.Store.Image()
 	locate := func(_ context.Context, n source.Name, _ bool) (kafka.BrokerID, kafka.TopicID, error) {
@@ -55,8 +55,8 @@ func Here(s *target.Cluster, call Call, read *atomic.Int64) *Side {
 	return &Side{Cluster: s, name: "this cluster", locate: locate, Call: call, Spend: spend}
 }
 
-// There returns the Side for the source, limited to the link's rate. It sticks to the topic IDs in
-// catalog.
+// There returns the Side for the source, limited to the link's rate. It keeps using the topic IDs
+// in catalog, so it never reads a recreated topic.
 func There(s *target.Cluster, src *source.Client, catalog *source.Catalog) *Side {
 	var mu sync.Mutex
 	newer := map[string]*source.Topic{}

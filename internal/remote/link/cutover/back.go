@@ -19,14 +19,16 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// Keys of the notes that a link stores with a topic.
+// Keys of the notes, key-value pairs in the metadata, that a link stores with a topic during a move
+// back to the source (a return).
 const (
 	// returnNote holds a value of type returning, as JSON. It never changes once written.
 	returnNote = "return"
 	// sentNote holds the ends of the source's partitions after the last returned record. It is
 	// absent while the return runs.
 	sentNote = "sent"
-	// liftedNote holds the fence that a return has removed, so that a cancellation can restore it.
+	// liftedNote holds the kind of write-denying ACLs (Fence) that a return has removed at the
+	// source, so that a cancellation can restore it.
 	liftedNote = "lifted"
 )
 
@@ -94,8 +96,9 @@ func (c *steps) back(ctx context.Context) error {
 	return err
 }
 
-// fenceAgain restores the source's fences after a return was refused. The source still lacks
-// records until the operator acts, and no other producer may write there first.
+// fenceAgain restores the ACLs that deny writes at the source (fences) after a move back to it was
+// refused. The source still lacks records until the operator acts, and no other producer may write
+// there first.
 func (c *steps) fenceAgain(ctx context.Context) {
 	topics, err := c.topics(c.s.Store.Image())
 	if err == nil {
@@ -108,7 +111,8 @@ func (c *steps) fenceAgain(ctx context.Context) {
 	}
 }
 
-// send removes the source's fence, and runs the steps of a return that write there.
+// send removes the ACLs that deny writes at the source, and runs those steps of a move back
+// (Runner.Back) that write there.
 func (c *steps) send(ctx context.Context, status *target.Status, catalog *source.Catalog, topics []target.Topic) error {
 	for _, n := range target.PartitionsOf(topics...) {
 		if catalog.Topics[n.Topic].Partitions[n.Index].Leader < 0 && !c.s.jobs.has(c.jobKey("back", topics...)) {
@@ -158,9 +162,9 @@ func (c *steps) cleaned(ctx context.Context, topics []target.Topic) (string, err
 		"so the source may keep keys that were deleted here: %s", finding.SomeOf(nodes.Cleaned)), nil
 }
 
-// reopen cancels a return. It opens the topics first, because the source may be unreachable. It
-// then fences the source again and records its ends, so that the link can detect records of other
-// producers.
+// reopen cancels a move back to the source. It first makes the topics writable here, because the
+// source may be unreachable. It then denies writes at the source again and records its ends, so
+// that the link can detect records of other producers.
 func (c *steps) reopen(ctx context.Context, status *target.Status, topics []target.Topic) error {
 	if barred := target.InState(topics, metadata.LinkReturning, metadata.LinkReturned); len(barred) > 0 && c.DryRun {
 		c.did("would open for writing again: %s", finding.Some(target.NamesOf(barred)))
@@ -193,7 +197,7 @@ func (c *steps) reopen(ctx context.Context, status *target.Status, topics []targ
 	return err
 }
 
-// refence restores the fences that a return has removed.
+// refence restores the ACLs that deny writes at the source, which a move back to it has removed.
 func (c *steps) refence(ctx context.Context, topics []target.Topic) error {
 	if err := c.connect(ctx); err != nil {
 		return err
@@ -220,7 +224,7 @@ func (c *steps) refence(ctx context.Context, topics []target.Topic) error {
 	return c.s.ChangeTopics(ctx, c.Link, changes)
 }
 
-// noteSent notes the source's ends after an incomplete return, and then returns errAgain.
+// noteSent notes the source's ends after an incomplete move back to it, and then returns errAgain.
 func (c *steps) noteSent(ctx context.Context, topics []target.Topic) error {
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {
@@ -273,7 +277,8 @@ func (c *steps) returnable(ctx context.Context, topics []target.Topic) (*source.
 	return catalog, nil
 }
 
-// lift removes the source's fences, after recording them for a cancellation.
+// lift removes the ACLs that deny writes at the source (fences), after recording them for a
+// cancellation.
 func (c *steps) lift(ctx context.Context, topics []target.Topic) error {
 	var changes []metadata.ChangeLinkedTopic
 	for _, t := range topics {
@@ -287,7 +292,8 @@ func (c *steps) lift(ctx context.Context, topics []target.Topic) error {
 	return c.unfence(ctx, topics)
 }
 
-// noteReturn stores the notes of a return with the topics. It returns errAgain if it has added any.
+// noteReturn stores the starting state of a move back to the source (see returning) with the
+// topics. It returns errAgain if it has added any.
 func (c *steps) noteReturn(ctx context.Context, topics []target.Topic) error {
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t target.Topic) bool { return t.Notes[returnNote] != "" })
 	if len(topics) == 0 {
@@ -298,7 +304,7 @@ func (c *steps) noteReturn(ctx context.Context, topics []target.Topic) error {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	switch denied := errors.Is(err, kerr.ClusterAuthorizationFailed); {
-	case denied && c.Did != nil: // this call has lifted the fence
+	case denied && c.Did != nil: // this call has just removed the ACLs that deny writes
 		return errors.New("the source's brokers still have the fence")
 	case denied:
 		return finding.Refusal("%s", mayNotWrite)
@@ -314,7 +320,7 @@ func (c *steps) noteReturn(ctx context.Context, topics []target.Topic) error {
 	for _, t := range topics {
 		note, _ := json.Marshal(returning{producer, endsOf(t, ends)}) // cannot fail: only numbers
 		change := target.Noting(t, returnNote, string(note))
-		change.KeepNotes = true // another node may have begun to send
+		change.KeepNotes = true // keep an existing note: another node may have begun to send
 		changes = append(changes, change)
 	}
 	return cmp.Or(c.s.ChangeTopics(ctx, c.Link, changes), errAgain)

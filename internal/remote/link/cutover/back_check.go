@@ -22,7 +22,8 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// checkReturn checks whether a return would fail or do harm, while clients can still write here.
+// checkReturn checks whether a move back to the source (Runner.Back) would fail or do harm, while
+// clients can still write here.
 func (c *steps) checkReturn(ctx context.Context, img *metadata.Image, topics []target.Topic) error {
 	cleaned, err := c.cleaned(ctx, topics)
 	if err != nil {
@@ -57,7 +58,7 @@ func (c *steps) grownBeforeReturn(ctx context.Context, img *metadata.Image, topi
 	ends, err := c.source.Offsets(ctx, source.Latest, target.PartitionsOf(topics...))
 	var where []string
 	for _, t := range topics {
-		known, _ := knownEnds(img, t) // none while a cancellation is incomplete
+		known, _ := knownEnds(img, t) // known is empty while the cancellation of a move back is incomplete
 		for i, from := range known {
 			if n := (source.Name{Topic: t.Name, Index: int32(i)}); ends[n] > from {
 				where = append(where, fmt.Sprintf("%s offsets %d to %d", n, from, ends[n]-1))
@@ -104,8 +105,8 @@ func (c *steps) checkGroupsThere(ctx context.Context, topics []target.Topic) (st
 }
 
 // checkWriting describes where the source would refuse the link's records; "" if it would accept
-// them all. A fence hides the login's permissions, so they are inferred from the other ACLs. If
-// that is wrong, the first record is refused, and the fence is restored.
+// them all. A cutover's DENY WRITE (the fence) hides the link's permissions, so they are inferred
+// from the other ACLs. If that is wrong, the first record is refused, and the fence is restored.
 func (c *steps) checkWriting(ctx context.Context, topics []target.Topic) (string, error) {
 	may, err := c.source.Permissions(ctx, target.NamesOf(topics))
 	if err != nil {
@@ -137,8 +138,8 @@ func (c *steps) checkWriting(ctx context.Context, topics []target.Topic) (string
 	return "", nil
 }
 
-// checkWritingAgain repeats checkWriting for a return that has begun, so that the fences stay while
-// the source would refuse its records.
+// checkWritingAgain repeats checkWriting for a move back that has begun, so that the ACLs that deny
+// writes stay while the source would refuse its records.
 func (c *steps) checkWritingAgain(ctx context.Context, topics []target.Topic) error {
 	topics = slices.DeleteFunc(topics, func(t target.Topic) bool { return t.Notes[FenceNote] == "" })
 	if len(topics) == 0 || c.Force {
@@ -151,7 +152,8 @@ func (c *steps) checkWritingAgain(ctx context.Context, topics []target.Topic) er
 	return err
 }
 
-// warnOfSchemas names the schemas that were registered here, which a return does not send.
+// warnOfSchemas names the schemas that were registered here, which a move back to the source does
+// not send.
 func (c *steps) warnOfSchemas(ctx context.Context) {
 	if _, own, err := c.copier().OwnSchemas(ctx); err != nil {
 		c.warn("cannot tell whether the source lacks schemas of this cluster: %s", finding.Text(err))

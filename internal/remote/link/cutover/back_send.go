@@ -28,10 +28,11 @@ import (
 )
 
 const (
-	// sendBytes limits the batches of a return, unless one record is larger.
+	// sendBytes limits the batches that are sent back to the source (Runner.Back), unless one
+	// record is larger.
 	sendBytes = 512 << 10
-	// rangesMax limits the ranges in a warning. If there are more, the last range is extended to
-	// cover them.
+	// rangesMax limits the offset ranges in a warning about other producers' records. If there are
+	// more, the last range is extended to cover them.
 	rangesMax = 10
 
 	sizeKey     = "max.message.bytes"
@@ -89,7 +90,7 @@ func (c *steps) sendAll(ctx context.Context, j *job, status *target.Status, cata
 		c.Did = append(c.Did, fmt.Sprintf("returned %s of %s, which ends at offset %d here and at %d at the source; %s",
 			human.Count(d.records, "record"), d.own.Name, d.own.To, d.end, cmp.Or(d.differs, "all records have the same offsets")))
 	}
-	if cleaned, err := c.cleaned(ctx, topics); err != nil { // compaction has continued meanwhile
+	if cleaned, err := c.cleaned(ctx, topics); err != nil { // check again: compaction has continued meanwhile
 		return err
 	} else if cleaned != "" {
 		c.warn("%s", cleaned)

@@ -28,7 +28,7 @@ type Cutover struct {
 	Offset    kafka.Offset
 }
 
-// cutover is one call of Service.Cutover.
+// cutover is one call of Runner.Cutover.
 //
 // Producers must not write to both clusters, so a topic is opened here only after the source has
 // stopped changing and the copy is complete. Suppose that both clusters end at offset 1000, but a
@@ -42,7 +42,7 @@ type cutover struct {
 	// they have not moved.
 	ends   map[source.Name]kafka.Offset
 	still  time.Time
-	waited bool // this call has waited for its second check
+	waited bool // this call has already slept once to check the source's ends again
 }
 
 // Cutover takes the next steps to open topics for writing, all at once:
@@ -180,23 +180,25 @@ func (c *cutover) drain(ctx context.Context, status *target.Status, topics []tar
 	}
 	err := behind(status, topics, ends)
 	switch sealed := target.InState(topics, metadata.LinkSealed); {
-	case err != nil && len(sealed) > 0: // an earlier cutover with other topics has sealed them
+	case err != nil && len(sealed) > 0: // they were sealed by an earlier cutover, with other topics
 		return c.move(ctx, sealed, metadata.LinkDraining, nil)
 	case err != nil:
 		return err
 	}
-	switch rest := min(target.HoldMax/2, c.s.Poll) - now.Sub(c.still); { // each seal begins a leader epoch
+	// Seal only once the source's ends have stood still for a while, because each seal begins a
+	// leader epoch.
+	switch rest := min(target.HoldMax/2, c.s.Poll) - now.Sub(c.still); {
 	case rest <= 0:
 		return c.move(ctx, topics, metadata.LinkSealed, nil)
-	case !c.waited && clock.Sleep(ctx, c.s.Clock, rest): // the first check may have taken all of HoldMax
+	case !c.waited && clock.Sleep(ctx, c.s.Clock, rest): // check twice in this call, even if the first check took all of HoldMax
 		c.waited = true
 		return errAgain
 	}
 	return errors.New("the source still receives records; stop its producers")
 }
 
-// open opens the sealed topics at the ends in status. Sealed logs cannot grow, and the change fails
-// if a leader epoch has changed.
+// open makes the topics writable at the log ends in status. They are sealed: their copying has
+// stopped. Sealed logs cannot grow, and the change fails if a leader epoch has changed.
 func (c *cutover) open(ctx context.Context, status *target.Status, topics []target.Topic, ends map[source.Name]kafka.Offset) error {
 	c.Step = StepDrain
 	for _, n := range target.PartitionsOf(topics...) {
@@ -207,7 +209,7 @@ func (c *cutover) open(ctx context.Context, status *target.Status, topics []targ
 	if err := behind(status, topics, ends); err != nil {
 		return err
 	}
-	// A forced cutover seals the topics without fencing the source.
+	// A forced cutover stops copying the topics without denying writes at the source.
 	if plan, err := c.planFence(ctx, topics); err != nil {
 		return err
 	} else if slices.ContainsFunc(topics, func(t target.Topic) bool { return plan[t.Name] != "" && t.Notes[FenceNote] == "" }) {
@@ -222,7 +224,7 @@ func (c *cutover) open(ctx context.Context, status *target.Status, topics []targ
 		}
 		return errAgain
 	}
-	for _, t := range topics { // the fence takes a moment to reach all brokers
+	for _, t := range topics { // the ACLs that deny writes take a moment to reach all of the source's brokers
 		if c.s.Clock.Now().Sub(t.Since).Abs() < c.s.Poll {
 			return fmt.Errorf("waiting until the source has received no record for %s", c.s.Poll)
 		}
@@ -296,7 +298,8 @@ func (c *cutover) openAll(ctx context.Context, status *target.Status, topics []t
 	return errAgain
 }
 
-// The two verifications of a cutover.
+// The two verifications of a cutover: early, while producers may still write at the source, and
+// late, once copying has stopped.
 const (
 	early = "before the fence"
 	late  = "after the last write"
@@ -309,7 +312,9 @@ func (c *cutover) verifyRest(topics []target.Topic, when string) error {
 	}
 	c.Step, c.Compared = StepVerify, nil
 	again := compare.OnDoubt
-	if when == late { // producers wait, and the fetcher stops where it may have missed a tombstone
+	if when == late {
+		// Read nothing twice: producers are waiting, and the fetcher stops anyway where it may have
+		// missed a tombstone.
 		again = compare.Nothing
 	}
 	if err := c.verify(c.jobKey(when), target.NamesOf(topics), again); err != nil {
@@ -344,7 +349,7 @@ func (c *cutover) rehearse(ctx context.Context, status *target.Status, topics []
 	return c.foresee(ctx, status, topics, ends)
 }
 
-// foresee runs the checks of rehearse that read no records.
+// foresee runs the checks of a dry run (rehearse) that read no records.
 func (c *cutover) foresee(ctx context.Context, status *target.Status, topics []target.Topic, ends map[source.Name]kafka.Offset) error {
 	if err := c.fence(ctx, topics); err != nil {
 		return err
@@ -400,8 +405,8 @@ func (c *cutover) rehearseGroups(ctx context.Context, topics []target.Topic) err
 	return err
 }
 
-// cancel ends a cutover. It changes the topics' states before it removes the fence, so that a
-// concurrent cutover cannot open unfenced topics.
+// cancel ends a cutover. It changes the topics' states before it removes the ACLs that deny writes
+// at the source, so that a concurrent cutover cannot open topics that are writable there.
 func (c *cutover) cancel(ctx context.Context, topics []target.Topic) error {
 	if begun := target.InState(topics, metadata.LinkDraining, metadata.LinkSealed); len(begun) > 0 && c.DryRun {
 		c.did("would follow the source again: %s", finding.Some(target.NamesOf(begun)))

@@ -29,11 +29,13 @@ const (
 	FenceNone  Fence = "none"
 )
 
-// FenceNote is the key of the note that records a topic's fence, FenceDeny or FenceAllow. The note
-// is written before the ACLs, so that none is left at the source without a record of it.
+// FenceNote is the key of the note, stored with a linked topic in the metadata, that records the
+// topic's fence at the source: FenceDeny or FenceAllow. The note is written before the ACLs, so
+// that none is left at the source without a record of it.
 const FenceNote = "fence"
 
-// FenceACLs returns the ACLs of a topic's fence, in the order in which they are created.
+// FenceACLs returns the ACLs that keep producers from writing a topic at the source, in the order
+// in which they are created.
 func FenceACLs(topic string, fence Fence) []acl.Rule {
 	deny := acl.Rule{Resource: acl.Topic, Pattern: acl.Literal, Name: topic, Principal: acl.AnyPrincipal, Host: acl.Any, Permission: acl.Deny, Operation: acl.Write}
 	allow := deny
@@ -41,7 +43,8 @@ func FenceACLs(topic string, fence Fence) []acl.Rule {
 	return map[Fence][]acl.Rule{FenceDeny: {deny}, FenceAllow: {allow, deny}}[fence] // ALLOW comes first, so that readers never lose their access
 }
 
-// planFence returns the fence of each topic that lacks one at the source.
+// planFence chooses the kind of write-denying ACLs (Fence) for each topic that lacks them at the
+// source.
 func (c *steps) planFence(ctx context.Context, topics []target.Topic) (plan map[string]Fence, err error) {
 	if c.Fence == FenceNone {
 		return nil, nil
@@ -74,7 +77,9 @@ func (c *steps) planFence(ctx context.Context, topics []target.Topic) (plan map[
 		return nil, c.unfenced(err)
 	}
 	fence := c.Fence
-	if len(bare) > 0 && fence != FenceAllow && topics[0].State.Fed() { // a move back to the source restores the fence that it had removed
+	// Choose only during a cutover. After a move back to the source, the fence that it had removed
+	// is restored instead.
+	if len(bare) > 0 && fence != FenceAllow && topics[0].State.Fed() {
 		if fence, err = c.fenceOfBare(ctx, rules, bare); err != nil {
 			return nil, err
 		}
@@ -85,8 +90,8 @@ func (c *steps) planFence(ctx context.Context, topics []target.Topic) (plan map[
 	return plan, nil
 }
 
-// fenceOfBare chooses the kind of fence for topics that have no ACLs at the source. It does not
-// guess: the wrong kind would lock readers out, or let everyone read.
+// fenceOfBare chooses the kind of write-denying ACLs (Fence) for topics that have no ACLs at the
+// source. It does not guess: the wrong kind would lock readers out, or let everyone read.
 //
 // The link reads these topics although no ACL allows it. So either the source lets everyone use
 // such topics, or the link's login needs no ACLs. In the first case a DENY alone also locks out the
@@ -121,8 +126,8 @@ func (c *steps) fenceOfBare(ctx context.Context, rules []acl.Rule, bare []string
 		FenceDeny, finding.Some(bare), cause, FenceAllow)
 }
 
-// unfenced turns a source's refusal to create a fence into a warning, unless the operator has
-// explicitly asked for a fence.
+// unfenced turns a source's refusal to create the ACLs that deny writes (a fence) into a warning,
+// unless the operator has explicitly asked for a fence.
 func (c *steps) unfenced(err error) error {
 	var why string
 	switch {
@@ -140,7 +145,7 @@ func (c *steps) unfenced(err error) error {
 	return nil
 }
 
-// fence creates the missing fence ACLs at the source.
+// fence creates the missing ACLs that keep producers from writing the topics at the source.
 func (c *steps) fence(ctx context.Context, topics []target.Topic) error {
 	plan, err := c.planFence(ctx, topics)
 	if err != nil || len(plan) == 0 {
@@ -180,7 +185,8 @@ func (c *steps) fence(ctx context.Context, topics []target.Topic) error {
 	return nil
 }
 
-// unfence removes the ACLs that a cutover has created, and then their notes.
+// unfence removes the ACLs that a cutover has created at the source, and then the FenceNote of each
+// topic.
 func (c *steps) unfence(ctx context.Context, topics []target.Topic) error {
 	req := kmsg.NewPtrDeleteACLsRequest()
 	var notes []metadata.ChangeLinkedTopic
@@ -228,15 +234,15 @@ func (c *steps) unfence(ctx context.Context, topics []target.Topic) error {
 	return c.s.ChangeTopics(ctx, c.Link, notes)
 }
 
-// noteIgnoredFences warns about fences that do not stop the link's own login, since they may not
-// stop other clients either. Call it only after the source's brokers have had time to learn of the
-// fences.
+// noteIgnoredFences warns about write-denying ACLs (fences) that do not stop the link's own
+// credentials, since they may not stop other clients either. Call it only after the source's
+// brokers have had time to learn of the fences.
 func (c *steps) noteIgnoredFences(ctx context.Context, topics []target.Topic) {
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t target.Topic) bool { return t.Notes[FenceNote] == "" })
 	if len(topics) == 0 {
 		return
 	}
-	may, _ := c.source.Permissions(ctx, target.NamesOf(topics)) // on an error, the watch of open topics still finds records that get past the fence
+	may, _ := c.source.Permissions(ctx, target.NamesOf(topics)) // on an error, the link's check for new records at the source still finds records that get past the fence
 	if passed := slices.DeleteFunc(target.NamesOf(topics), func(name string) bool { return !may[name].Has(acl.Write) }); len(passed) > 0 {
 		c.warn("the link's own login still may write at the source, so the fence does not stop clients like it, "+
 			"such as super users: %s", finding.Some(passed))

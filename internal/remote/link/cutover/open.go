@@ -16,10 +16,10 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Open opens sealed topics for writing at the ends in status, all in one change of the metadata. It
-// does not contact the source: the caller has compared these ends with it. INVALID_UPDATE_VERSION
-// means that a leader is not ready or has a new epoch, and a later call may succeed. Topics that
-// are already open are skipped.
+// Open makes linked topics writable at the log ends in status, all in one change of the metadata.
+// Their copying must have stopped (LinkSealed). It does not contact the source: the caller has
+// compared these ends with it. INVALID_UPDATE_VERSION means that a leader is not ready or has a new
+// epoch, and a later call may succeed. Topics that are already open are skipped.
 func (s *Runner) Open(ctx context.Context, status *target.Status, topics []string) error {
 	link := status.Link.Name
 	cmd := metadata.ChangeLink{Link: link, Reason: "cutover from link " + link}
@@ -53,7 +53,8 @@ func (s *Runner) Open(ctx context.Context, status *target.Status, topics []strin
 	return s.Change(ctx, cmd, false)
 }
 
-// abortRequest asks the leader of a sealed partition to abort its open transactions.
+// abortRequest asks the leader of a linked partition whose copying has stopped (LinkSealed) to
+// abort its open transactions.
 type abortRequest struct {
 	Partition   kafka.TopicPartition `json:"partition"`
 	LeaderEpoch kafka.LeaderEpoch    `json:"leader_epoch"`
@@ -65,7 +66,7 @@ type abortResponse struct {
 
 var abortRPC = peer.RPC[*abortRequest, *abortResponse]{Method: peer.LinkAbort, Request: peer.JSON[abortRequest](), Response: peer.JSON[abortResponse]()}
 
-// force opens topics as they are, without contacting the source.
+// force makes linked topics writable as they are, without contacting the source.
 func (c *cutover) force(ctx context.Context, status *target.Status, topics []target.Topic) error {
 	c.Step = StepOpen
 	c.warn("the source was not asked: records and offsets of groups that the link had not copied yet are missing here")
@@ -164,7 +165,7 @@ func (s *Runner) serveAbort(ctx context.Context, _ peer.Identity, r *abortReques
 }
 
 // knownEnds returns the ends that the source's partitions should have if no other producer has
-// written there. ok is false while a return is sending records.
+// written there. ok is false while a move back to the source (Runner.Back) is sending records.
 func knownEnds(img *metadata.Image, t target.Topic) (ends []kafka.Offset, ok bool) {
 	if t.Notes[returnNote] != "" {
 		err := json.Unmarshal([]byte(t.Notes[sentNote]), &ends)

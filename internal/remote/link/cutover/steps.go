@@ -27,7 +27,8 @@ import (
 // callMax limits one call of Verify, Cutover or Back.
 const callMax = 15 * time.Second
 
-// Runner takes the steps of verifications, cutovers and returns on this node.
+// Runner takes the steps of verifications, cutovers and moves back to the source (returns) on this
+// node.
 type Runner struct {
 	*target.Cluster
 	jobs jobs
@@ -42,8 +43,8 @@ func NewRunner(c *target.Cluster) *Runner {
 	return s
 }
 
-// Request asks for a verification, a cutover or a return. The caller repeats it, at any node, until
-// the step is StepDone.
+// Request asks for a verification, a cutover or a move back to the source. The caller repeats it,
+// at any node, until the step is StepDone.
 type Request struct {
 	Link   string
 	Topics []string // for Verify, an empty list means all topics
@@ -52,7 +53,7 @@ type Request struct {
 	// MayRead returns why User cannot read a topic here. It is valid only during the call.
 	MayRead func(topic string) error
 	DryRun  bool
-	Run     string // Progress.Run of the previous call
+	Run     string // Progress.Run of the previous call, by which a cancellation is detected
 	Cancel  bool   // for Cutover and Back: undo the step and return to the previous state
 	// Force lets Cutover proceed without the source, and abort open transactions. It lets Back
 	// proceed despite the harm that checkReturn finds.
@@ -63,7 +64,7 @@ type Request struct {
 	NoVerify bool
 }
 
-// Step is a part of a verification, a cutover or a return.
+// Step is a part of a verification, a cutover or a move back to the source.
 type Step string
 
 // The steps.
@@ -97,7 +98,7 @@ type steps struct {
 	Request
 	Progress
 	link   *metadata.Link
-	source *source.Client // nil until connect
+	source *source.Client // the client of the source; nil until connect is called
 }
 
 // errAgain means that the next step can begin at once.
@@ -145,7 +146,7 @@ func (c *steps) leftBehind() (said string) {
 	if c.Did != nil && !c.DryRun {
 		said = ". Done so far: " + strings.Join(c.Did, "; ")
 	}
-	topics, _ := c.topics(c.s.Store.Image()) // nothing is left of a deleted topic
+	topics, _ := c.topics(c.s.Store.Image()) // ignore the error: a deleted topic has no state to describe
 	switch {
 	case c.Cancel, c.Step == StepVerify:
 	case len(target.InState(topics, metadata.LinkDraining, metadata.LinkSealed)) > 0:
@@ -262,7 +263,7 @@ func (c *steps) move(ctx context.Context, topics []target.Topic, to metadata.Lin
 }
 
 const (
-	// jobsMax limits the jobs that run on a node.
+	// jobsMax limits the background steps (see jobs) that run on a node.
 	jobsMax = 4
 	// jobIdleMax is the time after which a job is cancelled if no call has asked for its result.
 	jobIdleMax = 30 * time.Second

@@ -24,7 +24,8 @@ import (
 // partitionsAtOnce is the number of partitions that a job reads at a time.
 const partitionsAtOnce = 4
 
-// verifiedNote is the key of the topic's note that holds a value of type verified, as JSON.
+// verifiedNote is the key of the note, stored with a linked topic in the metadata, that holds a
+// value of type verified, as JSON.
 const verifiedNote = "verified"
 
 // verified records how far a topic was found equal to its source, so that a cutover reads only the
@@ -108,15 +109,15 @@ func (c *steps) compareAll(ctx context.Context, j *job, again compare.Depth) err
 	if again == compare.Everything {
 		markStops(status.Image, all)
 	}
-	if err != nil && again == compare.Everything { // the result is valid; a cutover just has to read these records again
+	if err != nil && again == compare.Everything { // only saving the result has failed; a cutover just has to read these records again
 		c.warn("the result was not saved for the cutover: %s", finding.Text(err))
 		return nil
 	}
 	return err
 }
 
-// markStops reports each stopped partition as different: its records so far are equal, but the rest
-// will never arrive.
+// markStops reports each partition whose copying has stopped as different: its records so far are
+// equal, but the rest will never arrive.
 func markStops(img *metadata.Image, all []compare.Result) {
 	for i := range all {
 		r := &all[i]

@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	// passPause is the minimum time between two passes of the fetcher over all partitions.
+	// passPause is the minimum time between two of the fetcher's scans of all its partitions.
 	passPause = 50 * time.Millisecond
-	// idlePause is the time between two passes while all partitions are being fetched.
+	// idlePause is the time between two such scans while every partition is being fetched.
 	idlePause = time.Minute
 	// backoffMax is the longest time until a partition is tried again.
 	backoffMax = 5 * time.Second
-	// reportsMax limits the reports in one command.
+	// reportsMax limits the partition reports (metadata.LinkReport) in one command to the
+	// controller.
 	reportsMax = 1000
 )
 
@@ -37,7 +38,7 @@ type Fetcher struct {
 	speed   speedometer
 	wake    chan struct{}
 	limiter pace.Limiter
-	working sync.WaitGroup // the goroutines of sessions and trims
+	working sync.WaitGroup // the goroutines of fetch sessions and of startTrimLocked
 	// adopted is the last image that adopt has applied completely. Only run uses it.
 	adopted *metadata.Image
 
@@ -132,8 +133,9 @@ func (f *Fetcher) adopt(img *metadata.Image) (complete bool) {
 	return complete
 }
 
-// schedule starts the trims that are due, and returns the partitions that can be assigned to a
-// session now. waiting is true if there will be more to do later.
+// schedule starts the due deletions below the source's log start (trims), and returns the
+// partitions that can be assigned to a session now. waiting is true if there will be more to do
+// later.
 func (f *Fetcher) schedule(ctx context.Context) (due []*partition, waiting bool) {
 	now := f.now()
 	f.mu.Lock()
@@ -165,8 +167,8 @@ func (f *Fetcher) schedule(ctx context.Context) (due []*partition, waiting bool)
 	return due, waiting
 }
 
-// startTrimLocked moves a log's start to an offset in the background, unless ChangesMax trims are
-// running.
+// startTrimLocked moves a log's start to an offset in the background, unless target.ChangesMax such
+// deletions are running.
 func (f *Fetcher) startTrimLocked(ctx context.Context, p *partition, start kafka.Offset) {
 	if f.mu.trims >= target.ChangesMax {
 		return
@@ -240,7 +242,7 @@ func (f *Fetcher) report(ctx context.Context) error {
 		}
 		f.mu.Lock()
 		for _, p := range chunk {
-			p.report, p.retryAt = nil, f.now().Add(target.RetryPause) // usually the new state replaces p
+			p.report, p.retryAt = nil, f.now().Add(target.RetryPause) // usually the report changes the link state, and a new partition replaces p
 		}
 		f.mu.Unlock()
 	}
@@ -274,8 +276,8 @@ func (f *Fetcher) reportLocked(p *partition, r *metadata.LinkReport) {
 	}
 }
 
-// Describe adds the fetcher's state to status. usual is the average bytes per offset in other
-// partitions.
+// Describe adds the fetcher's state of one partition to status. usual is the average bytes per
+// offset in other partitions, which estimates the lag of a partition that has fetched nothing yet.
 func (f *Fetcher) Describe(id kafka.TopicPartition, status *target.PartitionStatus, usual float64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -292,7 +294,8 @@ func (f *Fetcher) Describe(id kafka.TopicPartition, status *target.PartitionStat
 	status.LagBytes = int64(float64(status.Lag()) * p.offsetBytes(usual))
 }
 
-// speedSamples is the number of polls over which rates are averaged: a minute by default.
+// speedSamples is the number of samples, one per poll of the source, over which rates are averaged:
+// a minute by default.
 const speedSamples = 12
 
 // speedometer keeps recent samples of a fetcher's counters.

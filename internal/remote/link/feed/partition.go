@@ -33,9 +33,9 @@ type partition struct {
 
 	// The remaining fields are guarded by fetcher.mu.
 	fetchState *fetchState          // nil while no session fetches the partition
-	busy       bool                 // a trim is running
+	busy       bool                 // the records below the source's log start are being deleted here (a trim)
 	report     *metadata.LinkReport // a report to send to the controller; the partition waits for the result
-	beginAt    kafka.Offset         // where a trim must move the log's start; see mustBegin
+	beginAt    kafka.Offset         // where the log's start must be moved before the first append; see mustBegin
 	outside    bool                 // the source has answered OFFSET_OUT_OF_RANGE
 	fresh      bool                 // this fetcher saw the partition being created, and has not fetched it yet
 	fails      int                  // consecutive failures
@@ -44,7 +44,8 @@ type partition struct {
 
 	// The source's offsets as of its last response; NoOffset if unknown.
 	sourceStart, sourceStable, sourceEnd kafka.Offset
-	// trimTo is the source's log start. It is set only after the logs were compared.
+	// trimTo is the source's log start, below which records are deleted here too. It is set only
+	// after the logs were compared.
 	trimTo kafka.Offset
 	// synced is the latest time at which this log is known to have had all of the source's records.
 	synced time.Time
@@ -149,7 +150,8 @@ func (t *fetchState) differs(at kafka.Offset, how string) *metadata.LinkReport {
 }
 
 // lost returns the report for offsets that the source deleted before they were copied. They can be
-// skipped without asking if the copy has not begun yet, or if their only reader has deleted them.
+// skipped without asking if the copy has not begun yet, or if Kafka Streams has deleted them after
+// processing them (purgedSuffixes).
 func (t *fetchState) lost(from, to kafka.Offset) *metadata.LinkReport {
 	r := t.stop(metadata.StopLost, from, to, "the source has deleted offsets %d to %d before they were copied; go on without them "+
 		"and without the older records with `chronik link resume %s/%d --skip`", from, to-1, t.name.Topic, t.name.Index)
@@ -200,10 +202,10 @@ func (p *partition) openTransactions() ([]log.ProducerState, error) {
 	return slices.DeleteFunc(producers, func(s log.ProducerState) bool { return s.TransactionStart == kafka.NoOffset }), err
 }
 
-// advise completes the report for a partition that stops with StopCompacted. An operator must not
-// resume such a partition while a transaction is open: if the source has removed its ABORT marker,
-// the producer's next COMMIT would commit the aborted records here. An empty range tells the
-// controller so.
+// advise completes the report for a partition that stops because the source may have compacted away
+// tombstones (StopCompacted). An operator must not resume such a partition while a transaction is
+// open: if the source has removed its ABORT marker, the producer's next COMMIT would commit the
+// aborted records here. An empty range tells the controller so.
 func (p *partition) advise(stop metadata.LinkStop) *metadata.LinkStop {
 	if stop.Cause != metadata.StopCompacted {
 		return &stop
@@ -252,7 +254,7 @@ func (f *Fetcher) prepare(ctx context.Context, src *source.Client, due []*partit
 		default:
 			p.outside, p.sourceEnd = false, kafka.NoOffset
 			p.synced = target.Later(p.synced, target.Later(p.topic.Created, p.acceptedAt()))
-			if c.last != nil && c.last.MaxTimestamp() > 0 { // missing records were written after the last batch
+			if c.last != nil && c.last.MaxTimestamp() > 0 { // whatever this log lacks was written after its last batch
 				p.lastTimestamp = c.last.MaxTimestamp()
 				if written := time.UnixMilli(p.lastTimestamp); written.Before(f.now()) {
 					p.synced = target.Later(p.synced, written)
@@ -264,7 +266,8 @@ func (f *Fetcher) prepare(ctx context.Context, src *source.Client, due []*partit
 	return err
 }
 
-// acceptedAt returns when an operator accepted StopCompacted; zero if none has.
+// acceptedAt returns when an operator resumed the partition although it may have missed tombstones
+// (StopCompacted); zero if none has.
 func (p *partition) acceptedAt() time.Time {
 	if p.state.AcceptedTo == 0 {
 		return time.Time{}
@@ -352,7 +355,7 @@ func compareEpochs(ctx context.Context, src *source.Client, all []*candidate) {
 
 func (c *candidate) compareEpoch(p kmsg.OffsetForLeaderEpochResponseTopicPartition) {
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
-	case err == nil && c.endsInOwnEpoch(): // the leader has confirmed its epoch
+	case err == nil && c.endsInOwnEpoch(): // the source's leader has confirmed that its epoch is below this log's last one
 		c.report = c.differs(c.end-1, "its leader epoch is lower")
 		return
 	case errors.Is(err, kerr.ClusterAuthorizationFailed), err == nil && (p.LeaderEpoch < 0 || p.EndOffset < 0):

@@ -34,7 +34,8 @@ const (
 	// uncommittedMax is how many responses a session may append before its replicas have committed
 	// the first.
 	uncommittedMax = 4
-	// commitMax is how long a session waits for replicas before it gives their partitions back.
+	// commitMax is how long a session waits for the local replicas to commit its appends. After
+	// that it hands the lagging partitions back to the Fetcher.
 	commitMax = 5 * time.Second
 	// gapResponses is the number of empty responses after which a gap at the end of a log is
 	// assumed.
@@ -98,8 +99,8 @@ func (s *session) removeLocked(t *fetchState) {
 	delete(s.behind, t.name)
 }
 
-// run fetches until the session has no partitions. An error of the whole session releases all of
-// them.
+// run fetches until the session has no partitions. An error of the whole session hands all of them
+// back to the Fetcher.
 func (s *session) run(ctx context.Context) {
 	f := s.f
 	responses, done := make(chan []piece, 1), make(chan struct{})
@@ -290,8 +291,8 @@ func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []p
 // passGapsLocked is called after a response without any records, although it had room for a batch.
 // Older releases of Kafka can compact away a log's last batch (KAFKA-17076), which leaves no record
 // below the high watermark. Normally the next record closes such a gap. A cutover cannot wait for
-// one, so while a topic drains, the log skips to the source's end; the cutover's verification reads
-// that range again.
+// one, so while a cutover waits for a topic's last records (LinkDraining), the log skips to the
+// source's end; the cutover's verification reads that range again.
 func (s *session) passGapsLocked(now time.Time) (pieces []piece) {
 	for name, t := range s.behind {
 		if linked := s.f.s.Store.Image().LinkedTopic(t.topic.ID); linked == nil || linked.State != metadata.LinkDraining {
@@ -366,9 +367,9 @@ func ownRetention(l *metadata.Link) bool {
 	return l.TopicConfig["retention.ms"] != "" || l.TopicConfig["retention.bytes"] != ""
 }
 
-// mustBegin reports whether the log's start must be moved up to where the copy begins before
-// batches can be appended. A log that began with a gap could not be uploaded. It sets beginAt once
-// that offset is known: the first batch may begin below the configured start.
+// mustBegin reports whether the local log's start must first be raised to the offset at which
+// copying begins, because a log that began with a gap could not be uploaded. It sets beginAt once
+// that offset is known: the first batch may begin below the link's configured start.
 func (t *fetchState) mustBegin(batches []byte) bool {
 	start := t.state.Start
 	if start == 0 || t.end > start {
@@ -458,7 +459,7 @@ func (t *fetchState) compare(b record.Batch) string {
 // Suppose that delete.retention.ms is one day, and the link was paused for two. A key that this log
 // has was deleted at the source during the pause, and compaction has since removed the tombstone.
 // The copy would keep the key forever; a removed marker would likewise leave a transaction open.
-// Anything written after synced stays for delete.retention.ms, so a shorter lag is safe.
+// Anything written after the time t.synced stays for delete.retention.ms, so a shorter lag is safe.
 //
 // Thanks to this check, the log has every tombstone that applies to its records, so its replicas
 // need no log.CompactedRange.Deletes.

@@ -20,8 +20,8 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// aclsMax limits the ACLs that result from narrowing wide ACLs to single names. It is the most that
-// the metadata can hold.
+// aclsMax limits the ACLs that result from narrowing ACLs with wildcards or prefixes to single
+// names. It is the most that the metadata can hold.
 const aclsMax = 100_000
 
 func (c *Copier) copyACLs(ctx context.Context, _ *Ownership) (finding.List, error) {
@@ -31,7 +31,9 @@ func (c *Copier) copyACLs(ctx context.Context, _ *Ownership) (finding.List, erro
 	} else if err != nil {
 		return Unreadable(source.PartACLs, err), nil
 	}
-	e := NewOwnership(c.Store.Image(), c.Link, nil) // built after the ACLs were read, so that it knows every cutover whose fence they include
+	// Read the image after the source's ACLs, so that it has every cutover whose DENY WRITE they
+	// include.
+	e := NewOwnership(c.Store.Image(), c.Link, nil)
 	p, err := c.PlanACLs(ctx, e, theirs, nil)
 	if err != nil {
 		return nil, err
@@ -100,7 +102,7 @@ func (p *ACLPlan) want(r acl.Rule) {
 
 func (p *ACLPlan) follow(theirs []acl.Rule) error {
 	there := map[acl.Rule]bool{}
-	wide := map[acl.Rule][]acl.Rule{} // the wide ACLs, keyed by grantOf
+	wide := map[acl.Rule][]acl.Rule{} // the ACLs with wildcards or prefixes, keyed by grantOf
 	for _, r := range theirs {
 		if there[r] = true; isWide(r) {
 			wide[grantOf(r)] = append(wide[grantOf(r)], r)
@@ -140,9 +142,9 @@ func (p *ACLPlan) follow(theirs []acl.Rule) error {
 // add adds an ACL that this cluster lacks, narrowed if necessary to the linked topics and groups.
 func (p *ACLPlan) add(r acl.Rule) {
 	const shared = "they would apply to this cluster's own "
-	// If a wide ACL is the first one on a resource, it could lock out this cluster's own clients.
-	// They may use names that the link cannot know: transactional IDs, and groups that have no
-	// offsets yet.
+	// If an ACL with a wildcard or prefix is the first one on a resource, it could lock out this
+	// cluster's own clients. They may use names that the link cannot know: transactional IDs, and
+	// groups that have no offsets yet.
 	locks := p.lockable && p.shared() && isWide(r)
 	switch of := map[acl.Resource]Names{acl.Topic: p.Topics, acl.Group: p.groups}[r.Resource]; {
 	case len(source.Covered(r, of.own)) > 0, locks && r.Resource == acl.Group:
@@ -173,8 +175,8 @@ func (p *ACLPlan) add(r acl.Rule) {
 	}
 }
 
-// ofCutover reports whether a cutover may have created the ACL: the DENY of its fence, or the ALLOW
-// that keeps a topic without other ACLs readable.
+// ofCutover reports whether a cutover may have created the ACL: the DENY WRITE that stops producers
+// at the source (the fence), or the ALLOW that keeps a topic without other ACLs readable.
 func (p *ACLPlan) ofCutover(r acl.Rule) bool {
 	topic := p.Image.Topic(r.Name)
 	if !source.ForEveryone(r) || isWide(r) || topic == nil {
@@ -184,8 +186,8 @@ func (p *ACLPlan) ofCutover(r acl.Rule) bool {
 	return t != nil && t.State != metadata.LinkFollowing
 }
 
-// ofFence is like ofCutover, but also matches a fence that an operator has set, which may cover
-// many topics.
+// ofFence is like ofCutover, but also matches a DENY WRITE for everyone (a fence) that an operator
+// has set, which may cover many topics.
 func (p *ACLPlan) ofFence(r acl.Rule, there map[acl.Rule]bool) bool {
 	if p.ofCutover(r) {
 		return true

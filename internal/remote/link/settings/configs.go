@@ -34,7 +34,8 @@ const (
 	// Before Kafka 3.6, differenceKey takes the place of both keys above. Until Kafka 4, it
 	// provides their default.
 	differenceKey = "message.timestamp.difference.max.ms"
-	// configNote holds the configuration that the link last applied to a topic, as JSON.
+	// configNote is the key of the note, stored with a linked topic in the metadata, that holds the
+	// configuration that the link last applied to a topic, as JSON.
 	configNote = "config"
 )
 
@@ -69,7 +70,7 @@ func translated(c source.Config) map[string]string {
 			values[key] = both
 		}
 	}
-	if values["delete.retention.ms"] == "-1" { // Redpanda keeps tombstones by default
+	if values["delete.retention.ms"] == "-1" { // Redpanda's default, which keeps tombstones forever
 		values["delete.retention.ms"] = unlimited
 	}
 	if values["cleanup.policy"] == "none" {
@@ -154,7 +155,9 @@ func (c *Copier) copyConfigs(ctx context.Context, e *Ownership) (found finding.L
 	}
 	if len(changed) > 0 {
 		names := slices.Sorted(maps.Keys(changed))
-		catalog, err := c.Source.Catalog(ctx, names) // the retention of a new topic of that name must not apply
+		// Check the topics' IDs: if the source has recreated a topic, the new one's retention must
+		// not apply to the copy.
+		catalog, err := c.Source.Catalog(ctx, names)
 		if err != nil {
 			return nil, err
 		}
@@ -194,8 +197,8 @@ func (c *Copier) changeConfig(ctx context.Context, id kafka.TopicID, there *sour
 	}}, false)
 }
 
-// changedKeys returns the keys that have changed at the source since note was written, and the
-// resulting local configuration.
+// changedKeys returns the keys that have changed at the source since the link last applied the
+// configuration in note (see configNote), and the resulting local configuration.
 func changedKeys(have map[string]string, note string, want map[string]string) (values map[string]*string, next map[string]string) {
 	var before map[string]string
 	_ = json.Unmarshal([]byte(note), &before) // without a note, all keys count as changed

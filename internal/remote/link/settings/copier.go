@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	// Copying one part takes at most 1/copyShare of the time.
+	// Copying one kind of data, such as ACLs, takes at most 1/copyShare of the time.
 	copyShare = 50
-	// copyPollsMax limits the pause between two copies of a part, in polls.
+	// copyPollsMax limits the pause between two copies of one kind of data, in multiples of the
+	// link's poll interval.
 	copyPollsMax = 24
 )
 
@@ -40,8 +41,8 @@ func NewCopier(s *target.Cluster, l *metadata.Link, src *source.Client) *Copier 
 	return &Copier{Cluster: s, Link: l, Source: src, due: map[string]time.Time{}, groups: map[string]uint64{}}
 }
 
-// copiedParts lists the parts in the order in which they are copied. Topics with validation need
-// the schemas, and ACLs for all groups may need the groups.
+// copiedParts lists the kinds of data (parts) in the order in which they are copied. Topics with
+// validation need the schemas, and ACLs for all groups may need the groups.
 var copiedParts = []struct {
 	name string
 	copy func(*Copier, context.Context, *Ownership) (finding.List, error)
@@ -54,8 +55,8 @@ var copiedParts = []struct {
 	{LeftGroups, (*Copier).nameGroupsLeft}, // a part of its own, so that copying offsets does not wait for it
 }
 
-// CopyDue copies the parts that are due, and passes each result to done. The caller has checked the
-// source's cluster ID.
+// CopyDue copies the kinds of data (parts) that are due, such as ACLs or group offsets, and passes
+// each result to done. The caller has checked the source's cluster ID.
 func (c *Copier) CopyDue(ctx context.Context, done func(part string, found finding.List, err error)) {
 	for _, part := range copiedParts {
 		began := c.Clock.Now()
@@ -64,7 +65,8 @@ func (c *Copier) CopyDue(ctx context.Context, done func(part string, found findi
 		}
 		var found finding.List
 		var err error
-		// Clients that have moved may still register their schemas at the source.
+		// Once all topics are cut over, copy only schemas: clients that have moved here may still
+		// register theirs at the source.
 		if e := NewOwnership(c.Store.Image(), c.Link, nil); !e.moved || len(e.Topics.Linked) > 0 || part.name == source.PartSchemas {
 			found, err = part.copy(c, ctx, e)
 		}
@@ -135,8 +137,8 @@ func NewOwnership(img *metadata.Image, l *metadata.Link, planned []string) *Owne
 	return e
 }
 
-// shared reports whether this cluster has topics of its own, and so clients besides those that
-// migrate with the link.
+// shared reports whether this cluster has topics of its own, and therefore has clients other than
+// those that migrate with the link.
 func (e *Ownership) shared() bool { return len(e.Topics.own) > 0 }
 
 // addGroups classifies groups as own or linked, by the topics in which they have offsets.
@@ -172,8 +174,8 @@ func (l ledger) String() string {
 	return base64.RawStdEncoding.EncodeToString(all)
 }
 
-// commitAccess commits a change of ACLs or quotas together with the next ledger, unless nothing
-// changes.
+// commitAccess commits a change of ACLs or quotas together with the updated list of those that the
+// link has created (next), unless nothing changes.
 func (c *Copier) commitAccess(ctx context.Context, e *Ownership, change metadata.CopyAccess, next ledger) error {
 	change.Base, change.Copied = e.link.Offset, next.String()
 	if len(change.Add)+len(change.Remove)+len(change.Quotas) == 0 && change.Copied == e.link.Options[metadata.LinkCopiedPrefix+change.Kind] {
@@ -182,7 +184,8 @@ func (c *Copier) commitAccess(ctx context.Context, e *Ownership, change metadata
 	return c.Change(ctx, metadata.ChangeLink{Link: c.Link.Name, Reason: "as in the source of link " + c.Link.Name, Access: &change}, false)
 }
 
-// Unreadable turns the error of a part that cannot be read into a finding that says what to do.
+// Unreadable turns the error of a kind of data that cannot be read at the source, such as ACLs,
+// into a finding that says what to do.
 func Unreadable(part string, err error) (found finding.List) {
 	if errors.Is(err, source.ErrNoAPI) {
 		found.Add(finding.Notice, part, "not copied: %v", err)

@@ -32,8 +32,8 @@ const (
 	// lastCopyTries is the number of attempts at a cutover's last copy of offsets. With their
 	// pauses, they outlast an election.
 	lastCopyTries = 10
-	// renewPolls is the number of polls after which unchanged offsets are copied again, so that
-	// they do not expire here.
+	// renewPolls is the number of the link's poll intervals after which unchanged offsets are
+	// copied again, so that they do not expire here.
 	renewPolls = 60
 )
 
@@ -53,7 +53,7 @@ func (c *Copier) CopyGroups(ctx context.Context, topics []string) (warnings []st
 	}
 }
 
-// ErrDenied means that the login lacks the permission to read the offsets of a group.
+// ErrDenied means that the link's credentials lack the permission to read the offsets of a group.
 var ErrDenied = errors.New(source.WhyUnread(kerr.GroupAuthorizationFailed))
 
 func (c *Copier) copyGroupsLast(ctx context.Context, topics []string) (warnings []string, err error) {
@@ -132,7 +132,8 @@ func (c *Copier) groupWarnings(ctx context.Context, groups []*source.Group, resu
 	return warnings, nil
 }
 
-// ReadGroupsLast returns the groups that have offsets in the topics, or an error.
+// ReadGroupsLast reads the source's groups for a cutover's last copy of offsets. It returns those
+// that have offsets in the topics, or an error.
 func (c *Copier) ReadGroupsLast(ctx context.Context, topics []string) ([]*source.Group, error) {
 	scope := source.ScopeOf(c.Link)
 	groups, err := c.Source.Groups(ctx, scope)
@@ -171,8 +172,9 @@ func (c *Copier) ReadGroupsLast(ctx context.Context, topics []string) ([]*source
 	return groups, nil
 }
 
-// copyGroups copies the offsets of groups periodically. It skips sealed topics: the cutover copies
-// their offsets, and an older copy must not overwrite those.
+// copyGroups copies the offsets of groups periodically. It skips topics whose copying has stopped
+// for a cutover (LinkSealed): the cutover copies their offsets, and an older copy must not
+// overwrite those.
 func (c *Copier) copyGroups(ctx context.Context, e *Ownership) (found finding.List, err error) {
 	topics := slices.DeleteFunc(slices.Clone(e.Topics.Linked), func(name string) bool {
 		return !e.Image.LinkedTopic(e.Image.Topic(name).ID).State.Fetches()
@@ -274,7 +276,8 @@ func (c *Copier) commitOffsets(ctx context.Context, img *metadata.Image, groups 
 			continue
 		}
 		node := c.Groups.LeaderOf(g.ID)
-		if node == kafka.NoLeader || len(byNode) == 0 { // creates the topic, and waits until it is loaded
+		if node == kafka.NoLeader || len(byNode) == 0 {
+			// Coordinator creates __consumer_offsets if necessary, and waits until it is loaded.
 			if node, err = c.Groups.Coordinator(ctx, g.ID); err != nil {
 				g.Err = err
 				continue

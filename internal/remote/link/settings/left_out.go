@@ -12,8 +12,8 @@ import (
 	"chronik/internal/remote/link/target"
 )
 
-// The status lists unselected topics and groups under these names, as if they were parts that a
-// link copies.
+// The status lists unselected topics and groups under these names, as if they were kinds of data
+// that a link copies (source.PartTopics and the like).
 const (
 	LeftTopics = "names of topics"
 	LeftGroups = "names of groups"
@@ -68,7 +68,7 @@ func Contested(img *metadata.Image, l *metadata.Link, plan *Plan) (found finding
 
 func (c *Copier) nameGroupsLeft(ctx context.Context, e *Ownership) (finding.List, error) {
 	found := c.GroupsLeft(ctx, e.Topics.Linked)
-	for i := 0; e.moved && i < len(found); i++ { // the operator may be taking the source down
+	for i := 0; e.moved && i < len(found); i++ { // only a note after a cutover: the operator may be taking the source down
 		found[i].Severity = finding.Notice
 	}
 	return found, nil

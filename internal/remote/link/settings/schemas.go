@@ -21,7 +21,8 @@ import (
 // SchemasTooLarge is the text that says why large schemas are not copied, and what to do.
 const SchemasTooLarge = "they, or schemas that they refer to, exceed max.message.bytes of this cluster's topic _schemas; raise it"
 
-// Registry has the source's schemas, as read from its registry's topic so far.
+// Registry has the source's schemas, as far as they have been read from the topic of its schema
+// registry.
 type Registry struct {
 	*schemas.Foreign
 	topic kafka.TopicID

@@ -67,9 +67,10 @@ func (c *Copier) copyShareKeys(ctx context.Context, groups []*source.Group, left
 	return copied
 }
 
-// startAtEnds handles share groups that start at the latest offset. In sealed partitions where they
-// have no start, it sets one at the log end. Kafka stores no start for an idle partition, and the
-// first fetch here would otherwise skip the records written since the cutover.
+// startAtEnds handles share groups that start at the latest offset. In partitions whose copying has
+// stopped for a cutover, and where they have no start offset, it sets one at the log end. Kafka
+// stores no start for an idle partition, and the first fetch here would otherwise skip the records
+// written since the cutover.
 func (c *Copier) startAtEnds(img *metadata.Image, groups []*source.Group) {
 	for _, g := range groups {
 		own := c.Store.Image().Config(metadata.Resource{Type: metadata.GroupResource, Name: g.ID}) // read the current image, which may be newer than img

@@ -23,7 +23,7 @@ type Plan struct {
 	Follow []metadata.FollowTopic
 	// Problems say which selected topics cannot be copied, and why.
 	Problems []string
-	// Findings concern the other parts that the link copies. Only Put sets them.
+	// Findings concern what else the link copies, such as ACLs. Only link.Service.Put sets them.
 	Findings []finding.Finding
 
 	Configs map[string]source.Config // the configurations of the new topics
@@ -61,7 +61,7 @@ func (c *Copier) Discover(ctx context.Context) (problems []string, left finding.
 	}
 	errs := make([]error, len(plan.Follow))
 	var group errgroup.Group
-	group.SetLimit(target.ChangesMax) // commands that wait together share one entry
+	group.SetLimit(target.ChangesMax) // concurrent commands share one entry of the metadata log
 	for i := range plan.Follow {
 		group.Go(func() error {
 			errs[i] = c.Change(ctx, metadata.ChangeLink{Link: c.Link.Name, Reason: "as in the source of link " + c.Link.Name, Follow: &plan.Follow[i]}, false)
@@ -159,7 +159,7 @@ func lacks(img *metadata.Image, l *metadata.Link, here *metadata.Topic, there *s
 	return len(there.Partitions) > 0, ""
 }
 
-// PlanReadable is like Plan, but leaves out the topics that the login cannot read.
+// PlanReadable is like Plan, but leaves out the topics that the link's credentials cannot read.
 func (c *Copier) PlanReadable(ctx context.Context, catalog *source.Catalog) (*Plan, error) {
 	plan, err := c.Plan(ctx, catalog)
 	if err != nil {
@@ -289,7 +289,8 @@ func (c *Copier) claim(ctx context.Context, plan *Plan) error {
 	return nil
 }
 
-// Release ends the link's claims on local topics, so that clients can use them again.
+// Release unblocks the empty local topics that the link had blocked in order to replace them (see
+// claim), so that clients can use them again.
 func (c *Copier) Release(ctx context.Context) error {
 	if l := c.Store.Image().Link(c.Link.Name); l == nil || l.Options[metadata.LinkClaimsOption] == "" {
 		return nil

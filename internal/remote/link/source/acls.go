@@ -83,8 +83,8 @@ func isFence(r acl.Rule) bool {
 	return ForEveryone(r) && r.Permission == acl.Deny && r.Operation == acl.Write
 }
 
-// MayAlter returns CLUSTER_AUTHORIZATION_FAILED if the source reports that the login cannot create
-// ACLs. Before Kafka 2.8, only trying shows that.
+// MayAlter returns CLUSTER_AUTHORIZATION_FAILED if the source reports that the link's credentials
+// cannot create ACLs. Before Kafka 2.8, only trying shows that.
 func (s *Client) MayAlter(ctx context.Context) error {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeClusterAuthorizedOperations = true
@@ -109,7 +109,8 @@ func (s *Client) logsInWithIAM() bool {
 	return err == nil && strings.EqualFold(settings.Mechanism, login.MSKIAM)
 }
 
-// Principal returns the login's principal as ACLs name it; "" if only the source knows it.
+// Principal returns the principal of the link's credentials as ACLs name it; "" if only the source
+// knows it.
 func (s *Client) Principal() string {
 	switch settings, err := login.Parse(s.Properties); {
 	case err != nil || settings.Delegated:
@@ -127,8 +128,8 @@ type Permissions int32
 // Has reports whether an operation is permitted.
 func (p Permissions) Has(o acl.Operation) bool { return p&(1<<o) != 0 }
 
-// Permissions returns the login's permissions on the topics, or on all topics if topics is nil. It
-// omits topics for which the source does not report them, as before Kafka 2.3.
+// Permissions returns the link's permissions at the source on the topics, or on all topics if
+// topics is nil. It omits topics for which the source does not report them, as before Kafka 2.3.
 func (s *Client) Permissions(ctx context.Context, topics []string) (map[string]Permissions, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation, req.IncludeTopicAuthorizedOperations = false, true
@@ -177,9 +178,10 @@ func grants(rules []acl.Rule, topic, principal string, o acl.Operation) bool {
 	})
 }
 
-// ACLsBarWrites reports whether the ACLs would keep a login from writing a topic, even without the
-// fence. The answer is certain only if the login's read access also comes from ACLs, because a
-// source can grant access through roles too. An empty principal matches any.
+// ACLsBarWrites reports whether the ACLs would keep a login from writing a topic, even without a
+// cutover's DENY WRITE for everyone. The answer is certain only if the login's read access also
+// comes from ACLs, because a source can grant access through roles too. An empty principal matches
+// any.
 func ACLsBarWrites(rules []acl.Rule, topic, principal string) bool {
 	for _, r := range rules {
 		own := (r.Principal == acl.AnyPrincipal || r.Principal == principal) && r.Host == acl.Any

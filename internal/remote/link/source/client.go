@@ -40,7 +40,7 @@ type Client struct {
 // Dial opens a connection.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// New returns a client that logs in with settings, which were parsed from p.
+// New returns a client of a link's source that logs in with settings, which were parsed from p.
 func New(l *metadata.Link, p login.Properties, settings *login.Settings, machine login.Machine, dial Dial) (*Client, error) {
 	conf, err := settings.TLSConfig()
 	if err != nil {
@@ -110,8 +110,8 @@ type Partition struct {
 	LeaderEpoch kafka.LeaderEpoch // negative if the source does not say
 }
 
-// Catalog returns the named topics; if topics is nil, all topics that the login may describe. It
-// fails if the cluster that responds is not the link's source.
+// Catalog returns the named topics; if topics is nil, all topics that the link's credentials may
+// describe. It fails if the cluster that responds is not the link's source.
 func (s *Client) Catalog(ctx context.Context, topics []string) (*Catalog, error) {
 	ctx, cancel := context.WithTimeout(ctx, RequestMax)
 	defer cancel()
@@ -154,7 +154,8 @@ func (s *Client) Catalog(ctx context.Context, topics []string) (*Catalog, error)
 	return c, nil
 }
 
-// renewal says how to replace a stored login that the source refuses; "" for other errors.
+// renewal returns advice, to append to an error, on how to replace stored credentials that the
+// source refuses; "" for other errors.
 func (s *Client) renewal(err error) string {
 	switch {
 	case !errors.Is(err, kerr.SaslAuthenticationFailed) || s.Link.Login == "":
@@ -271,5 +272,6 @@ func (s *Client) WhyFailed(ctx context.Context, key kmsg.Key, right string, err 
 	return fmt.Errorf("%s at the source: %w", key.Name(), err)
 }
 
-// OwnLogin returns the value of metadata.Link.Login for a login that operators put on the nodes.
+// OwnLogin returns the value of metadata.Link.Login for credentials that operators put in a file on
+// each node, which is that file's name.
 func OwnLogin(link string) string { return link + ".properties" }

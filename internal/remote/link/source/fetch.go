@@ -53,8 +53,8 @@ func (c *Catalog) ByLeader(from []Position) map[kafka.BrokerID][]Position {
 	return all
 }
 
-// Unreadable returns the topics on which the login lacks READ. Only a fetch can tell, because
-// permissions may also come from roles and policies.
+// Unreadable returns the topics on which the link's credentials lack READ. Only a fetch can tell,
+// because permissions may also come from roles and policies.
 func (s *Client) Unreadable(ctx context.Context, catalog *Catalog, topics []metadata.FollowTopic) (denied []string) {
 	from := lists.Map(topics, func(f metadata.FollowTopic) Position { return Position{Name{f.Name, 0}, f.Starts[0]} })
 	byLeader := catalog.ByLeader(from)

@@ -27,7 +27,8 @@ type Group struct {
 	state   string // "" before Kafka 2.6
 	Kind    string // the group type, or before Kafka 3.8 the protocol type
 	Offsets []Offset
-	// Unstarted are the partitions that a share group reads, but in which it has no start.
+	// Unstarted are the partitions that a share group reads, but in which it has no start offset
+	// yet.
 	Unstarted []Offset
 	Err       error
 }
@@ -38,7 +39,7 @@ type Offset struct {
 	Index    int32        `json:"index"`
 	Offset   kafka.Offset `json:"offset"`
 	Metadata []byte       `json:"metadata,omitempty"`
-	Initial  bool         `json:"initial,omitempty"` // see group.CopiedShare
+	Initial  bool         `json:"initial,omitempty"` // use the offset only if the share group has no start offset here
 }
 
 // CompareOffsets orders by topic, then by partition.
@@ -49,7 +50,7 @@ func CompareOffsets(a, b Offset) int {
 // CompareGroups orders by ID.
 func CompareGroups(a, b *Group) int { return cmp.Compare(a.ID, b.ID) }
 
-// Reads reports whether ReadOffsets has found the group in any of the topics.
+// Reads reports whether the group consumes any of the topics that ReadOffsets was given.
 func (g *Group) Reads() bool { return g.Offsets != nil || g.Unstarted != nil }
 
 // HasMembers reports whether the group is known to be active; see ReadStates.
@@ -57,8 +58,8 @@ func (g *Group) HasMembers() bool {
 	return g.state != "" && g.state != "Empty" && g.state != "Dead"
 }
 
-// Groups returns the selected groups that the login may describe, sorted and without offsets. After
-// an error the list is incomplete.
+// Groups returns the selected groups that the link's credentials may describe, sorted and without
+// offsets. After an error the list is incomplete.
 func (s *Client) Groups(ctx context.Context, scope Scope) (all []*Group, err error) {
 	ctx, cancel := context.WithTimeout(ctx, RequestMax)
 	defer cancel()
@@ -226,15 +227,16 @@ func IDsOf(groups []*Group) []string {
 	return lists.Map(groups, func(g *Group) string { return g.ID })
 }
 
-// HidesGroups reports whether the login lacks DESCRIBE on the cluster, without which the list of
-// groups is silently incomplete. It tries DescribeAcls, which needs the same permission and returns
-// an error in every release.
+// HidesGroups reports whether the link's credentials lack DESCRIBE on the source cluster, without
+// which the list of groups is silently incomplete. It tries DescribeAcls, which needs the same
+// permission and returns an error in every release.
 func (s *Client) HidesGroups(ctx context.Context) bool {
 	_, err := s.ACLsOn(ctx, acl.Cluster)
 	return errors.Is(err, kerr.ClusterAuthorizationFailed)
 }
 
-// DeniedGroups returns the groups for which the source says that the login cannot commit offsets.
+// DeniedGroups returns the groups for which the source says that the link's credentials cannot
+// commit offsets.
 func (s *Client) DeniedGroups(ctx context.Context, ids []string) (denied []string, err error) {
 	for part := range slices.Chunk(ids, groupsPerRequest) {
 		req := kmsg.NewPtrDescribeGroupsRequest()

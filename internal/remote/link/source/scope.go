@@ -13,7 +13,7 @@ import (
 	"chronik/internal/coord/schemas"
 )
 
-// The parts that a link copies, as named in Scope.Skip.
+// The kinds of data (parts) that a link copies, as named in Scope.Skip.
 const (
 	PartTopics  = "topics" // cannot be skipped
 	PartGroups  = "groups"
@@ -26,7 +26,8 @@ const (
 // scopeOption is the key of the scope in metadata.Link.Options.
 const scopeOption = "scope"
 
-// Scope selects the parts that a link copies besides topics. The zero value selects everything.
+// Scope selects what a link copies besides topics, such as groups and ACLs. The zero value selects
+// everything.
 type Scope struct {
 	Skip   []string `json:"skip,omitempty"`
 	Groups []string `json:"groups,omitempty"` // patterns of group IDs; empty for all groups
@@ -65,7 +66,7 @@ func SetScope(l *metadata.Link, s Scope) error {
 	return nil
 }
 
-// Skips reports whether --skip names a part.
+// Skips reports whether the link leaves out a kind of data, such as PartGroups (the flag --skip).
 func (s Scope) Skips(part string) bool { return slices.Contains(s.Skip, part) }
 
 // RegistryTopic returns SchemasTopic, or its default.
@@ -74,7 +75,8 @@ func (s Scope) RegistryTopic() string { return cmp.Or(s.SchemasTopic, metadata.S
 // RegistryContext returns SchemaContext, or its default.
 func (s Scope) RegistryContext() string { return cmp.Or(s.SchemaContext, schemas.DefaultContext) }
 
-// SelectsGroup reports whether --groups matches a group.
+// SelectsGroup reports whether the link copies a group: whether s.Groups is empty or matches its
+// ID.
 func (s Scope) SelectsGroup(id string) bool {
 	flat := func(name string) string { return strings.ReplaceAll(name, "/", "\x00") } // otherwise * would not match a slash
 	return len(s.Groups) == 0 || slices.ContainsFunc(s.Groups, func(pattern string) bool {

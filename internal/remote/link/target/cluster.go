@@ -45,7 +45,7 @@ type Options struct {
 	Volume func() (total, usable int64, err error)
 	Peers  peer.Endpoint // nil on a node without peers
 	FS     vfs.FS
-	Dir    string // the directory in which logins are stored
+	Dir    string // the directory in which the credentials for sources are stored; see Logins
 	Dial   source.Dial
 	Codecs *record.Codecs
 	Memory memory.Limit
@@ -61,12 +61,13 @@ const (
 	RetryPause = time.Second
 	// NodeMax is how long another node may take to respond.
 	NodeMax = 5 * time.Second
-	// HoldMax is how long a call waits for a step before it returns with the reason for the wait.
+	// HoldMax is how long one call of a cutover or verification waits for a step to finish before
+	// it returns with the reason for the wait.
 	HoldMax = 2 * time.Second
 	// PollPause is the time between two checks while a call waits.
 	PollPause = 200 * time.Millisecond
-	// InspectMax is the timeout for the concurrent parts of a check. An HTTP request has 20 s; a
-	// part that times out becomes a finding.
+	// InspectMax is the timeout for the concurrent requests that check a link's source. An HTTP
+	// request has 20 s; a request that times out is reported as a finding.
 	InspectMax = 10 * time.Second
 	// ChangesMax limits the concurrent changes of logs or of the metadata.
 	ChangesMax = 32
@@ -87,7 +88,8 @@ func New(o Options) *Cluster {
 	return s
 }
 
-// Serve begins to answer the other nodes. view returns this node's part of a link's status.
+// Serve begins to answer the other nodes' requests about links. view returns this node's part of a
+// link's status.
 func (s *Cluster) Serve(view func(link string) *NodeStatus) {
 	if s.view = view; s.Peers != nil {
 		statusRPC.Handle(s.Peers, s.serveStatus)
@@ -96,7 +98,7 @@ func (s *Cluster) Serve(view func(link string) *NodeStatus) {
 	}
 }
 
-// Connect returns a client with this node's login for a link. The caller closes it.
+// Connect returns a client of a link's source, with this node's credentials. The caller closes it.
 func (s *Cluster) Connect(ctx context.Context, l *metadata.Link) (*source.Client, error) {
 	p, err := s.Logins.load(ctx, l)
 	if err != nil {
@@ -126,7 +128,7 @@ func awsKeys(role bool) (login.AWSKeys, error) {
 }
 
 // Try connects to the source of a link, which need not exist yet, and returns the client and the
-// source's topics. sent is a new login; if it is nil, l.Login is used. The caller closes the
+// source's topics. sent has new credentials; if it is nil, l.Login is used. The caller closes the
 // client.
 func (s *Cluster) Try(ctx context.Context, l *metadata.Link, sent login.Properties) (src *source.Client, c *source.Catalog, err error) {
 	for _, address := range l.Bootstrap {
@@ -177,7 +179,8 @@ func (s *Cluster) Change(ctx context.Context, cmd metadata.ChangeLink, validateO
 	return s.Store.ChangeLink(ctx, cmd, validateOnly)
 }
 
-// ChangeTopics commits changes of states or notes, all or none.
+// ChangeTopics commits changes of linked topics' states or notes (key-value pairs that the link
+// stores with them), all or none.
 func (s *Cluster) ChangeTopics(ctx context.Context, link string, changes []metadata.ChangeLinkedTopic) error {
 	if len(changes) == 0 {
 		return nil
@@ -226,7 +229,8 @@ func LinkOf(img *metadata.Image, name string) *metadata.Link {
 	return nil
 }
 
-// Noting returns the change that sets a note of a topic, or removes it if value is empty.
+// Noting returns the change that sets a key-value pair (note) that the link stores with a topic, or
+// removes it if value is empty.
 func Noting(t Topic, key, value string) metadata.ChangeLinkedTopic {
 	change := metadata.ChangeLinkedTopic{ID: t.TopicID(), From: t.State, To: t.State, Notes: map[string]*string{key: nil}}
 	if value != "" {

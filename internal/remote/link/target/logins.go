@@ -44,7 +44,7 @@ type Logins struct {
 
 const (
 	sentSuffix = ".login"
-	// sweepPause is the pause after a sweep of the logins has failed.
+	// sweepPause is the pause after the removal of unused login files has failed.
 	sweepPause = 10 * time.Second
 )
 
@@ -96,7 +96,8 @@ func (g *Logins) Current(l *metadata.Link, used login.Properties) bool {
 	return err == nil && maps.Equal(p, used)
 }
 
-// load is like read, but asks the other nodes for a sent login that this node lacks.
+// load is like read, but asks the other nodes for a login that came with a request (see Logins),
+// and that this node lacks.
 func (g *Logins) load(ctx context.Context, l *metadata.Link) (login.Properties, error) {
 	p, err := g.read(l)
 	switch {
@@ -120,8 +121,8 @@ func (g *Logins) load(ctx context.Context, l *metadata.Link) (login.Properties, 
 		"give it again with `chronik link update %s --source-config FILE`", g.NodeID, l.Name, l.Name)
 }
 
-// Save stores a sent login for the addresses of l, sets l.Login, and calls commit. No sweep removes
-// the file before commit has made the link refer to it.
+// Save stores a login that came with a request (sent) for the addresses of l, sets l.Login, and
+// calls commit. No sweep removes the file before commit has made the link refer to it.
 func (g *Logins) Save(l *metadata.Link, sent login.Properties, commit func() error) error {
 	g.changing.RLock()
 	defer g.changing.RUnlock()
@@ -166,7 +167,8 @@ func (p private) Create(name string) (vfs.File, error) {
 	return f, nil
 }
 
-// Sweep removes the sent logins that no link refers to, at the start and after each change.
+// Sweep removes the logins that came with requests and that no link refers to, at the start and
+// after each change.
 func (g *Logins) Sweep(ctx context.Context, changed <-chan struct{}) {
 	for {
 		if err := g.removeUnused(ctx); err != nil {

@@ -19,7 +19,8 @@ import (
 // NodeStatus is one node's view of a link. Nodes exchange it as JSON.
 type NodeStatus struct {
 	Node kafka.BrokerID `json:"node"`
-	// Bytes counts the bytes appended since the node started or the link last changed.
+	// Bytes counts the bytes that the link has appended on this node since the node started or the
+	// link last changed.
 	Bytes      int64             `json:"bytes"`
 	Speed      Speed             `json:"speed"`
 	Problems   []string          `json:"problems"`
@@ -37,7 +38,8 @@ type PartitionStatus struct {
 	LastStable    kafka.Offset `json:"last_stable"`
 	HighWatermark kafka.Offset `json:"high_watermark"`
 	End           kafka.Offset `json:"end"`
-	// HighestProducer is only set while the topic is sealed.
+	// HighestProducer is the highest producer ID in the log. It is set only while copying has
+	// stopped for a cutover (LinkSealed).
 	HighestProducer kafka.ProducerID `json:"highest_producer"`
 
 	// The source's offsets as of the last fetch; NoOffset if they are unknown.
@@ -176,7 +178,7 @@ func nextSteps(img *metadata.Image, link string) (notes []string) {
 	return notes
 }
 
-// MigrateAgain returns the advice for a topic that was returned to the source.
+// MigrateAgain returns advice on how to migrate a topic again that was moved back to the source.
 func MigrateAgain(topic string) string {
 	return fmt.Sprintf("to migrate again, run `chronik topic delete %s` here, then `chronik link update --unexclude %[1]s`", topic)
 }

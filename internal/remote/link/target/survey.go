@@ -45,7 +45,7 @@ type Survey struct {
 	Copied []OwnOffsets `json:"copied,omitempty"`
 	// Ends has the log ends of the requested partitions whose leaders have responded.
 	Ends []LogEnd `json:"ends,omitempty"`
-	// Unfit is why a node could not fetch from the source, if the request asked for a probe.
+	// Unfit is why a node could not fetch from the source, if SurveyRequest.Probe was set.
 	Unfit string `json:"unfit,omitempty"`
 }
 
@@ -66,7 +66,7 @@ type SurveyRequest struct {
 	Groups bool            `json:"groups"`
 	Topics []string        `json:"topics,omitempty"` // sorted
 	Probe  *Probe          `json:"probe,omitempty"`  // if set, the fields above are ignored
-	Ends   []kafka.TopicID `json:"ends,omitempty"`   // like Probe, replaces the ordinary survey
+	Ends   []kafka.TopicID `json:"ends,omitempty"`   // asks only for the log ends of these topics; the fields above are ignored
 }
 
 // SurveyRPC asks one node for its part of a Survey.
@@ -144,7 +144,8 @@ func pendingIn(g *group.View, topics []string) bool {
 	return false
 }
 
-// cleaned returns this node's part of survey.Cleaned. Followers count, since they may lead next.
+// cleaned returns this node's partitions in which compaction has removed a tombstone or marker
+// written after the cutover (Survey.Cleaned). Followers count, since they may lead next.
 func (s *Cluster) cleaned(topics []string) (names []string, err error) {
 	img := s.Store.Image()
 	for _, name := range topics {
@@ -155,7 +156,7 @@ func (s *Cluster) cleaned(topics []string) (names []string, err error) {
 		for m := range topic.Partitions.All() {
 			id := topic.TopicPartition(m.Index)
 			p, err := s.Replicas.Partition(id)
-			if err != nil { // other nodes have the replicas
+			if err != nil { // this node has no replica of the partition
 				continue
 			}
 			log, err := p.Log()
@@ -224,7 +225,7 @@ type LogEnd struct {
 	End         kafka.Offset         `json:"end"`
 }
 
-// logEnds returns this node's part of survey.Ends.
+// logEnds returns the log ends of the topics' partitions that this node leads, for Survey.Ends.
 func (s *Cluster) logEnds(topics []kafka.TopicID) (ends []LogEnd) {
 	img := s.Store.Image()
 	for _, id := range topics {
@@ -246,8 +247,9 @@ func (s *Cluster) logEnds(topics []kafka.TopicID) (ends []LogEnd) {
 // probeMax is how long a node tries to reach a source. It leaves time for the response.
 const probeMax = InspectMax - 2*time.Second
 
-// Probe asks a node whether it could fetch for a link. Only a node's own login is tested: a sent
-// login is the same on all nodes, and is not distributed before the link exists.
+// Probe asks a node whether it could fetch for a link. Only credentials that an operator has put on
+// the node are tested: those sent with a request are the same on all nodes, and are not distributed
+// before the link exists.
 type Probe struct {
 	Link     string   `json:"link"`
 	Seeds    []string `json:"seeds"`

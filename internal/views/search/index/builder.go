@@ -16,8 +16,8 @@ const BlocksMax = 1024
 // filter is not full, because a search reads whole blocks.
 const blockMax = 1 << 20
 
-// Block is a range of offsets whose records share one filter. It begins where the previous block
-// ends.
+// Block is a range of offsets whose records share one Bloom filter. It begins where the previous
+// block ends.
 type Block struct {
 	End          kafka.Offset
 	MinTimestamp int64 // the smallest timestamp of the block's records, in milliseconds
@@ -36,7 +36,7 @@ type Builder struct {
 	start   kafka.Offset
 	blocks  []Block
 	filters []*[filterWords]uint64 // one for each block, plus spare ones from an earlier, larger range
-	values  [][]byte               // as values.appendTo returns them; as many as filters
+	values  [][]byte               // each block's summary, as values.appendTo returns it; as many as filters
 
 	open   Filter // the filter of the last block, which is still being filled
 	fields values
@@ -46,7 +46,7 @@ type Builder struct {
 	batch  int32
 }
 
-// Reset begins a range.
+// Reset empties the builder for a new range of offsets that begins at start.
 func (b *Builder) Reset(start kafka.Offset) {
 	b.Records, b.Bytes, b.start, b.blocks, b.batch = 0, 0, start, b.blocks[:0], 0
 	b.Schemas = nil
@@ -190,7 +190,9 @@ func (c *common) add(words []text.Word, record int) {
 		c.first(words)
 		return
 	}
-	kept, shift := (*c)[:0], 0 // most words have the same position in all records, or follow a longer text
+	// Try the word's previous position first: most words have the same one in all records, or are
+	// shifted by a longer text before them.
+	kept, shift := (*c)[:0], 0
 	for _, w := range *c {
 		at := w.at + shift
 		if at < 0 || at >= len(words) || words[at].Hash != w.hash {

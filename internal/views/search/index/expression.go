@@ -18,7 +18,7 @@ type Expression struct {
 	term  Term
 	word  uint64 // the hash of the word
 	of    []Expression
-	field text.FieldName // the field's name, or the mark for hasMarked
+	field text.FieldName // for hasMarked, the pseudo field that flags blocks; otherwise the field's name
 	test  Test
 	span  span
 	once  bool // applies only to blocks in which no record has the field more than once
@@ -33,12 +33,12 @@ const (
 	unknown kind = iota // any block may have matching records: the zero value
 	every
 	none
-	has       // blocks that have a term, and perhaps a word
-	hasMarked // a term that only blocks with a mark are sure to have
+	has       // blocks whose filter has term, and that may have word
+	hasMarked // like has, but only blocks flagged with field are sure to have the term
 	and
 	or
 	not
-	some // gives no information on which blocks have only matching records
+	some // like its operand, but never claims that all records of a block match
 	// The kinds of conditions on a field. If a block lists all texts of the field, the Test is run
 	// on each of them. The kinds differ in how they treat other blocks.
 	fieldWords
@@ -281,7 +281,7 @@ func (r *Range) find(e Expression, all bool) (blocks []byte, err error) {
 		}
 	case fieldWords, fieldExists, fieldBlank, fieldSpan, fieldEither:
 		if e.once && all {
-			return r.fill(true), nil // the conditions that it combines decide
+			return r.fill(true), nil // the single conditions that within has combined decide this
 		}
 		return r.field(&e, all)
 	}
@@ -316,7 +316,7 @@ func (r *Range) findOf(e Expression, all bool) (blocks []byte, err error) {
 	return blocks, nil
 }
 
-// term returns the blocks whose filter has a term.
+// term returns the blocks whose Bloom filter has all bits of t.
 func (r *Range) term(t Term) ([]byte, error) {
 	blocks, row := r.fill(true), make([]byte, r.width)
 	for _, bit := range t {
@@ -330,15 +330,15 @@ func (r *Range) term(t Term) ([]byte, error) {
 	return blocks, nil
 }
 
-// Marks are pseudo fields. A block with a mark has all terms of that kind in its filter, so a
-// missing term excludes the block. No real field has these names.
+// Marks are pseudo fields that serve as flags of a block. A block with a mark has all terms of that
+// kind in its filter, so a missing term excludes the block. No real field has these names.
 const (
 	longPrefixes text.FieldName = 5
 	allPairs     text.FieldName = 7
 )
 
-// marked returns the blocks whose filter has a term, plus the blocks that lack the mark and so may
-// have left the term out.
+// marked returns the blocks whose filter has a term, plus the blocks that lack the flag mark and so
+// may have left the term out.
 func (r *Range) marked(t Term, mark text.FieldName) ([]byte, error) {
 	blocks, err := r.term(t)
 	if err != nil {
@@ -447,8 +447,8 @@ func (t *tester) matches(e *Expression, content []byte, all bool) bool {
 	return false
 }
 
-// widened moves both ends of the span outwards by places, if the block has rounded numbers. A
-// number that was rounded to an end may really be on either side of it.
+// widened moves both ends of the span outwards by the given number of float64 values, if the block
+// has rounded numbers. A number that was rounded to an end may really be on either side of it.
 func (s span) widened(flags byte, places int) span {
 	if flags&hasRounded == 0 {
 		return s
@@ -457,7 +457,7 @@ func (s span) widened(flags byte, places int) span {
 }
 
 // meets reports whether a block may have a number in the span s. numbers has the block's smallest
-// and largest number; gaps may be empty.
+// and largest number; gaps encodes those in between (gaps.go), and may be empty.
 func (s span) meets(numbers span, gaps []byte) bool {
 	switch {
 	case s.high < numbers.low || numbers.high < s.low || s.low > s.high:

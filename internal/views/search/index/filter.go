@@ -6,8 +6,9 @@ import (
 
 const (
 	filterBits = 1 << 16
-	// filterFull is the number of set bits at which a block ends. With 30% of the bits set, the
-	// false positive rate is 1 in 123. A false positive costs a needless read of the block.
+	// filterFull is the number of set bits in a block's Bloom filter at which the block ends. With
+	// 30% of the bits set, the false positive rate is 1 in 123. A false positive costs a needless
+	// read of the block.
 	filterFull = filterBits * 3 / 10
 	// prefixShort and prefixLong are the lengths of the prefixes that the index has, in bytes. A
 	// word of prefixLong bytes has only the short prefix.
@@ -37,8 +38,8 @@ func prefixTerm(head uint64, bytes int) Term {
 // containerOf returns the hash that marks a field as an object or an array.
 func containerOf(field text.FieldName) uint64 { return field.With(8) }
 
-// hasDigit reports whether the beginning of a word has a digit. The index has no pairs with such
-// words, of which there are too many.
+// hasDigit reports whether a word's first 8 bytes (text.Word.Head) have a digit. The index has no
+// pairs with such words, of which there are too many.
 func hasDigit(head uint64) bool {
 	const ones = 0x0101010101010101
 	return (head+(0x80-'0')*ones)&^(head+(0x7f-'9')*ones)&(0x80*ones) != 0
@@ -51,11 +52,11 @@ func rare(head uint64) bool { return head>>32 != 0 && hasDigit(head) }
 
 const recentHashes = 1 << 10
 
-// Filter has the words of a block.
+// Filter is the Bloom filter of the words in a block of records.
 type Filter struct {
 	bits  [filterWords]uint64
 	set   int
-	pairs int // how much of set is due to pairs
+	pairs int // how many of the set bits are due to pairs of consecutive words
 	// recent avoids setting the bits of frequent words again.
 	recent [recentHashes]uint64
 }
@@ -68,10 +69,10 @@ func (f *Filter) put(place uint16) {
 	*word |= 1 << (place & 63)
 }
 
-// hasPairs reports whether the filter has all pairs of its records.
+// hasPairs reports whether the filter has all pairs of consecutive words in its records.
 func (f *Filter) hasPairs() bool { return f.pairs < pairsMax }
 
-// add returns false if the hash was added recently.
+// add sets the bits of a hash. It returns false, and does nothing, if the hash was added recently.
 func (f *Filter) add(hash uint64) bool {
 	recent := &f.recent[hash%recentHashes]
 	if *recent == hash {
@@ -126,7 +127,7 @@ func (f *Filter) Add(s *text.Splitter) {
 		field := &s.Fields[i]
 		f.add(uint64(field.Name))
 		if field.Name == text.Value {
-			continue // these words are found without the field
+			continue // the filter has these words only without their field; see rare
 		}
 		for _, w := range s.Words[field.From:field.To] {
 			if w.Hash != 0 && !rare(w.Head) {

@@ -20,7 +20,7 @@ import (
 const jump = 0xff
 
 const (
-	near    = 64 // this many numbers determine a unit; then it is determined again
+	near    = 64 // the unit of the distances is chosen anew after this many numbers
 	unitMax = 57 // the largest unit, at which the distance between any two numbers fits
 )
 

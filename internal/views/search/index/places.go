@@ -16,8 +16,8 @@ import (
 
 const (
 	blockParts = 127
-	anywhere   = 127  // stands in for a part number: the value is in many parts, or the part is unknown
-	another    = 0x80 // this bit is set if the list has another part
+	anywhere   = 127  // stands in for a part number: the value is in many of the block's parts, or the part is unknown
+	another    = 0x80 // set in an entry of a list of parts if another entry follows
 	listMax    = 8
 	placesMax  = 6 << 10 // the size limit in bytes for all fields of a block together
 )
@@ -31,8 +31,9 @@ type placed struct {
 // placesOf returns the pseudo field under which a block stores the places of a field's numbers.
 func placesOf(field text.FieldName) text.FieldName { return text.FieldName(field.With(6)) }
 
-// appendPlaces appends the places of sorted numbers. gaps is their encoding, and records is the
-// number of records in the block. It appends nothing if most lists would be "anywhere".
+// appendPlaces appends, for a field's sorted numbers, the lists of the block's parts in which they
+// occur. gaps is the numbers' encoding (gaps.go), and records is the number of records in the
+// block. It appends nothing if most lists would be "anywhere".
 func appendPlaces(dst []byte, numbers []placed, gaps []byte, records int) []byte {
 	before, lists := len(dst), 0
 	c := coversOf(gaps, numbers[0].number)
@@ -55,7 +56,7 @@ func appendPlaces(dst []byte, numbers []placed, gaps []byte, records int) []byte
 	return dst
 }
 
-// closeList removes unneeded entries from a list, and returns its length.
+// closeList removes unneeded entries from a list of a block's parts, and returns its length.
 func closeList(list []byte) int {
 	slices.Sort(list)
 	list = slices.Compact(list)
@@ -70,12 +71,12 @@ func closeList(list []byte) int {
 	return len(list)
 }
 
-// places is a set of parts of a block.
+// places is a bit set of the 127 parts into which a block's records are divided.
 type places [2]uint64
 
 var everywhere = places{^uint64(0), ^uint64(0)}
 
-// placesIn returns the parts of a block that may have numbers in a span.
+// placesIn returns the parts of a block that may have numbers in the range s.
 func placesIn(lists, gaps []byte, smallest text.Number, s span) (found places) {
 	c := coversOf(gaps, smallest)
 	for more := true; more && c.first <= s.high; more = c.next() {
@@ -147,7 +148,8 @@ func (r *Range) together(all []Expression, blocks []byte) error {
 	return nil
 }
 
-// addPlaces extends each block's set in to by the parts that have numbers in the span of e.
+// addPlaces adds to each block's set in to those parts of the block that may have numbers in the
+// range that e matches.
 func (r *Range) addPlaces(to []places, e *Expression) error {
 	blocks, err := r.find(*e, false)
 	if err != nil {

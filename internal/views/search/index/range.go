@@ -18,8 +18,9 @@ import (
 	"chronik/internal/views/search/text"
 )
 
-// A file consists of pages with a checksum each. The first pages have the head and the blocks, the
-// next pages the rows of the filters, and the last pages the values of fields.
+// An index file consists of pages with a checksum each. The first pages have the header and the
+// list of blocks, the next pages the blocks' Bloom filters, transposed into one row for each bit,
+// and the last pages the values of fields.
 const (
 	pageSize    = 4096
 	pageContent = pageSize - 4
@@ -46,7 +47,7 @@ var rules = crc32c.Sum(fmt.Appendf(nil, "%s %s %d", unicode.Version, norm.Versio
 // ErrDamaged is returned for a file that is corrupt, or was built by other rules.
 var ErrDamaged = errors.New("damaged index file")
 
-// Head is the header of a file: the partition and the offsets that it covers.
+// Head is the header of an index file: the partition and the offsets that it covers.
 type Head struct {
 	Partition  kafka.TopicPartition
 	Epoch      kafka.LeaderEpoch // the leader epoch of the record before End
@@ -55,7 +56,8 @@ type Head struct {
 	Bytes      int64 // the size of the batches
 }
 
-// Range is an open file. It is not safe for concurrent use.
+// Range is an open index file, which covers a range of a partition's offsets. It is not safe for
+// concurrent use.
 type Range struct {
 	Head
 	Blocks []Block
@@ -63,7 +65,7 @@ type Range struct {
 	Schemas []byte
 
 	file  vfs.File
-	width int // bytes of a row
+	width int // bytes of a row, which has one Bloom filter bit of each block
 	rows  int // number of the first page with rows
 	page  [pageSize]byte
 	at    int // number of the page in memory; -1 for none
@@ -161,8 +163,8 @@ func (r *Range) row(bit int, dst []byte) error {
 	return nil
 }
 
-// Write writes the range to an empty file, which it does not sync: a file that a power failure
-// damages is rebuilt.
+// Write writes the builder's index to an empty file, which it does not sync: a file that a power
+// failure damages is rebuilt.
 func (b *Builder) Write(file vfs.File, id kafka.TopicPartition, epoch kafka.LeaderEpoch) error {
 	n := len(b.blocks)
 	w := pageWriter{file: file}
@@ -313,7 +315,8 @@ func (b *Builder) writeColumns(w *pageWriter) {
 	w.seal()
 }
 
-// columns are the last pages of an open file.
+// columns locates the last pages of an index file, which have one column for each field: the
+// summaries of that field's values in all blocks.
 type columns struct {
 	complete []byte // bitmap of the blocks that name all their fields
 	names    []text.FieldName

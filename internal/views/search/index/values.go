@@ -14,7 +14,7 @@ const (
 	textsMax   = 8  // the distinct texts kept for a field; with more, only its numbers are kept
 	textMax    = 32 // the length limit of such a text, in bytes
 	numbersMax = 1 << 13
-	valuesMax  = 6 << 10 // the budget of all fields: bytes of texts, plus distinct numbers with gaps
+	valuesMax  = 6 << 10 // for all fields together: bytes of texts, plus distinct numbers stored as in gaps.go
 )
 
 // values collects a block's summary: the values of its fields, and the words that all its records
@@ -24,7 +24,7 @@ type values struct {
 	common  common
 	fields  []field
 	places  [4 * fieldsMax]uint8 // a hash table of 1-based positions in fields
-	partial bool                 // the block has more fields than fit
+	partial bool                 // the block has more than fieldsMax fields
 	room    int                  // what is left of valuesMax
 	sorted  []text.Number        // scratch memory for the numbers of a field
 }
@@ -38,12 +38,12 @@ type field struct {
 	lastNumber int    // the index of the last record with a number in the field
 	texts      []byte // the distinct texts, each preceded by its length
 	count      int    // the number of texts
-	many       bool   // the field has texts that are not in texts
+	many       bool   // the field has values that the list texts omits
 	blank      bool   // one of those omitted texts has no words
 	twice      bool   // a record has the field more than once
-	rounded    bool   // see text.Rounded
+	rounded    bool   // a number has more digits than a float64 holds; see text.Rounded
 	coarse     bool   // numbers has only the smallest and the largest
-	merged     bool   // numbers lacks some of the records
+	merged     bool   // duplicates were merged, so numbers lacks some of the records
 	numbers    []placed
 	places     []byte // where in the block the numbers occur
 	before     span   // the span of the field's numbers in the previous block
@@ -90,7 +90,7 @@ func (v *values) field(name text.FieldName, position int) *field {
 	return f
 }
 
-// next begins a block of the same range.
+// next clears the summary for the next block of the same index file.
 func (v *values) next() {
 	if v.partial {
 		v.reset()
@@ -102,7 +102,7 @@ func (v *values) next() {
 	v.records, v.common = 0, v.common[:0]
 }
 
-// reset begins a range.
+// reset clears the summary for the first block of a new index file.
 func (v *values) reset() {
 	v.records, v.fields, v.common, v.partial = 0, v.fields[:0], v.common[:0], false
 	clear(v.places[:])
@@ -150,7 +150,8 @@ func (f *field) has(value []byte) bool {
 	return false
 }
 
-// leaveTexts replaces the list of texts by the summary for fields with many different texts.
+// leaveTexts stops listing the field's distinct texts, because there are too many or one cannot be
+// stored. Only the field's numbers are summarized from then on.
 func (f *field) leaveTexts() {
 	f.many, f.numeric = true, f.records-1
 	for rest := f.texts; len(rest) > 0; rest = rest[1+rest[0]:] {
@@ -193,7 +194,7 @@ const (
 	allTexts
 	hasBlank   // a text has no words
 	single     // no record has the field more than once
-	hasRounded // a number may differ from the number that stands for its place
+	hasRounded // a number has more digits than a float64 holds; see text.Rounded
 )
 
 // appendTo appends the block's summary.
@@ -215,7 +216,8 @@ func (v *values) appendTo(dst []byte) []byte {
 	return appendEntry(dst, commonWords, func(dst []byte) []byte { return v.common.appendTo(dst) })
 }
 
-// appendMark appends a name without content.
+// appendMark appends an entry that has only a name: a pseudo field that serves as a flag of the
+// block.
 func appendMark(dst []byte, name text.FieldName) []byte {
 	return appendEntry(dst, name, func(dst []byte) []byte { return dst })
 }
@@ -260,8 +262,8 @@ func (f *field) appendTo(dst []byte, v *values) []byte {
 	n := len(v.sorted)
 	now := span{v.sorted[0], v.sorted[n-1]}
 	dst = le.AppendUint64(le.AppendUint64(dst, uint64(now.low)), uint64(now.high))
-	// Numbers that grow from block to block, such as times, need no gaps: minimum and maximum are
-	// enough.
+	// Numbers that grow from block to block, such as times, need no list of their values (gaps.go):
+	// minimum and maximum are enough.
 	if grows := now.apart(f.before); !grows && !f.coarse && n > 2 && n <= v.room {
 		v.room -= n
 		start := len(dst)

@@ -63,7 +63,7 @@ func (all or) expression(partition int32) index.Expression {
 	return index.Or(expressions(all, partition)...)
 }
 
-// needles returns one clause: the union of the rarest clause of each alternative.
+// needles returns one clause (see needle): the union of the rarest clause of each alternative.
 func (all or) needles() []clause {
 	var either clause
 	for _, c := range all {
@@ -272,8 +272,8 @@ type bound struct {
 	place     text.Number
 	number    []byte
 	exclusive bool
-	// unrounded is the result of comparing place.Text() with number. It holds for all numbers at
-	// this place that need no rounding.
+	// unrounded is the result of comparing place.Text() with number. It applies to every number
+	// that maps to the same float64 (place) without rounding.
 	unrounded int
 }
 

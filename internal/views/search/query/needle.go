@@ -33,8 +33,8 @@ type needle struct {
 type clause []needle
 
 const (
-	clausesMax = 4 // the most clauses that are searched for
-	needlesMax = 8 // the most needles in a clause
+	clausesMax = 4 // the maximum number of clauses that are searched for
+	needlesMax = 8 // the maximum number of needles in a clause
 	// needleMin is the length of the shortest needle that is worth searching for, in bytes.
 	needleMin = 2
 	// needleMax limits the time to compare a needle at one position.
@@ -44,7 +44,8 @@ const (
 // frequent are the most frequent characters of logs and JSON, the most frequent ones first.
 const frequent = "\"e0ta1oinrs2,:-ldcm3u5p4g.h6789fybwvk_"
 
-// chosen returns the clauses to seek. The first clause is probably the rarest: a long word.
+// chosen selects the clauses whose texts the scanner searches for in raw bytes. The first clause is
+// probably the rarest: a long word.
 func chosen(all []clause) []clause {
 	all = slices.DeleteFunc(all, func(c clause) bool {
 		return len(c) > needlesMax || slices.ContainsFunc(c, func(n needle) bool { return len(n.text) < needleMin })
@@ -212,7 +213,8 @@ func indexPairPortable(firsts, seconds []byte, first, second byte) int {
 // both match gross. The needle is then "hidden". Records with such characters are always compared
 // in full.
 
-// hidingLeads returns the first bytes in UTF-8 of the characters that may hide a needle of a query.
+// hidingLeads returns the first bytes in UTF-8 of the characters that can match a query's word
+// without spelling its needle, as ß matches ss.
 func hidingLeads(query string) (leads []byte) {
 	folded := text.Fold([]byte(query))
 	for r, folding := range text.FoldingsToASCII() {
@@ -227,7 +229,8 @@ func hidingLeads(query string) (leads []byte) {
 	return leads
 }
 
-// beforeHidden returns the number of bytes before the first character that may hide a needle.
+// beforeHidden returns the number of bytes before the first character that may match a word without
+// spelling its needle; see hidingLeads.
 func beforeHidden(data, leads []byte) int {
 	const step = 4 << 10 // so that no search runs far beyond a position that another search finds
 	for at := 0; at < len(data); at += step {

@@ -18,7 +18,7 @@ import (
 type Query struct {
 	root    condition // nil matches all records
 	needles []clause
-	leads   []byte // see hidingLeads
+	leads   []byte // first bytes of characters that can match the query without spelling it; see hidingLeads
 	// fieldsOnly is set if the words of records are not needed.
 	fieldsOnly bool
 	hints      []string
@@ -50,15 +50,16 @@ type Scanner struct {
 
 	words  text.Splitter
 	view   record.View
-	next   []int // the next position of each needle of the first clause
-	hidden int   // position of the next character that may hide a needle
+	next   []int // the next position of each text (needle) in the query's first clause
+	hidden int   // position of the next character, such as a JSON escape, that may disguise a needle
 }
 
 // Scan calls visit for the matching records of a batch with offsets in [from, to), in order. data
 // has the batch's decompressed records. The record is valid during the call. Errors are those of
 // Batch.Views.
 //
-// Most batches and records are excluded by the query's needles.
+// Most batches and records are excluded by searching their raw bytes for the query's words; see
+// needle.
 func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit func(*record.View)) error {
 	needles := s.Query.needles
 	s.words.FieldsOnly = s.Query.fieldsOnly || s.Query.root == nil

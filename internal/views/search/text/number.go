@@ -15,7 +15,7 @@ type Number uint64
 // have 78 digits.
 const NumberMax = 128
 
-// PlaceOf returns the place of a number other than NaN.
+// PlaceOf returns the Number for a float64 other than NaN.
 func PlaceOf(n float64) Number {
 	if n == 0 {
 		return 1 << 63
@@ -104,7 +104,7 @@ func otherNumber(text, rest []byte, digits int) bool {
 // Different numbers can round to the same float64 and so share a place: 2^53 and 2^53+1, or 0.1 and
 // 0.10000000000000000001. Such numbers are compared by their digits.
 
-// Text returns the shortest decimal number that has this place.
+// Text returns the shortest decimal number that maps to n.
 func (n Number) Text() []byte { return n.appendText(nil) }
 
 func (n Number) appendText(dst []byte) []byte {
@@ -115,8 +115,8 @@ func (n Number) appendText(dst []byte) []byte {
 	return strconv.AppendFloat(dst, math.Float64frombits(b), 'e', -1, 64)
 }
 
-// Rounded reports whether a number may differ from the Text of its place, for example because it
-// has too many digits.
+// Rounded reports whether a number may differ from the [Number.Text] of its float64, for example
+// because it has too many digits.
 func Rounded(number []byte) bool {
 	if len(number) <= exactDigits && bytes.IndexByte(number, 'e') < 0 && bytes.IndexByte(number, 'E') < 0 {
 		return false
@@ -125,7 +125,7 @@ func Rounded(number []byte) bool {
 	return !exact
 }
 
-// CompareAt compares two numbers that have the same place.
+// CompareAt compares, by their digits, two numbers that both round to the float64 given as place.
 func CompareAt(place Number, a, b []byte) int {
 	var first, second [NumberMax]byte
 	x, y := digitsOf(first[:0], place, a), digitsOf(second[:0], place, b)

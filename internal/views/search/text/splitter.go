@@ -120,7 +120,7 @@ func (s *Splitter) text(from, to int32) []byte {
 // text of a JSON scalar.
 func (s *Splitter) TextOf(f *Field) []byte { return s.text(f.start, f.end) }
 
-// HasPrefix reports whether a word begins with a folded prefix.
+// HasPrefix reports whether a word begins with a case-folded prefix.
 func (s *Splitter) HasPrefix(w *Word, prefix string) bool {
 	if w.Hash == 0 {
 		return false

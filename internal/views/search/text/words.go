@@ -126,7 +126,7 @@ func Fold(word []byte) []byte {
 	return folded
 }
 
-// Head returns the first 8 bytes of a folded word as Word.Head has them.
+// Head returns the first 8 bytes of a case-folded word, little-endian, as in Word.Head.
 func Head(word []byte) uint64 {
 	if len(word) >= 8 {
 		return binary.LittleEndian.Uint64(word)
@@ -143,7 +143,7 @@ func mix(a, b uint64) uint64 {
 	return high ^ low
 }
 
-// hashOf hashes a folded word. It never returns 0.
+// hashOf hashes a case-folded word. It never returns 0.
 func hashOf(word []byte) uint64 {
 	h := uint64(len(word))
 	for len(word) > 8 {
@@ -190,13 +190,13 @@ func letters(x uint64) uint64 {
 // lower folds the ASCII letters in x.
 func lower(x uint64) uint64 { return x | letters(x)>>2 }
 
-// Hash returns Word.Hash of a folded word.
+// Hash returns Word.Hash of a case-folded word.
 func Hash(word string) uint64 { return hashOf([]byte(word)) }
 
 // Pair returns the hash of two consecutive words, for the index.
 func Pair(first, second uint64) uint64 { return mix(first, second) }
 
-// Words returns the folded words of a text.
+// Words returns the case-folded words of a text.
 func Words(text string) []string {
 	var s Splitter
 	s.words([]byte(text), s.add([]byte(text)))
@@ -231,7 +231,7 @@ const dotAbove = '\u0307'
 type runeInfo struct {
 	folded  rune // 0 if the folding has several characters
 	class   class
-	toASCII bool // see FoldsToASCII
+	toASCII bool // case folding turns the character into ASCII; see FoldsToASCII
 }
 
 type runeTable struct {

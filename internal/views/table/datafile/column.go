@@ -150,8 +150,8 @@ func (l *layout) column(f *schema.Field, parent *column, path []string) *column 
 	return c
 }
 
-// miss returns the part of the shape top that belongs to this column. It collects the nested values
-// that fit no column.
+// miss returns this column's part of top, the schema.Shape that collects the values that fit no
+// column.
 func (c *column) miss(top *schema.Shape) *schema.Shape {
 	switch {
 	case c == nil:
@@ -159,7 +159,7 @@ func (c *column) miss(top *schema.Shape) *schema.Shape {
 	case c.parent != nil && c.parent.Kind == schema.List:
 		return c.parent.miss(top).Elements()
 	case c.parent != nil && c.parent.Kind == schema.Map:
-		return new(schema.Shape) // the column's type was stated, so it does not change
+		return new(schema.Shape) // the column's type was declared, so it does not change
 	}
 	return c.parent.miss(top).Field(c.Source)
 }

@@ -17,7 +17,8 @@ import (
 	"chronik/internal/views/table/typed"
 )
 
-// depthMax limits how deep the shape of a value is examined; schema.Evolve makes no deeper columns.
+// depthMax limits how deep the types within a JSON value are examined; schema.Evolve makes no
+// deeper columns.
 const depthMax = 6
 
 // parseObject parses a JSON object. It returns nil for other values, and for objects with text that
@@ -413,8 +414,8 @@ func (w *Writer) keepNanos(c *column, nanos int64) bool {
 		if beside.Kind != schema.Long {
 			continue
 		}
-		// That column was already written: it belongs to a JSON field that happens to have this
-		// name.
+		// A column with a lower ID was already written for this row: it belongs to a JSON field
+		// that happens to have the companion's name.
 		if beside.ID < c.ID {
 			return false
 		}

@@ -213,7 +213,7 @@ func (w *Writer) Size() int { return w.out.Len() + w.group }
 type File struct {
 	Content []byte
 	Rows    int64
-	Whole   int64 // values that are kept whole, because some field has no column
+	Whole   int64 // values that are kept whole in kafka.value, because some field has no column
 	// Unmatched is the number of values that have no schema or do not match it.
 	Unmatched int64
 	Columns   []ColumnStats
@@ -276,7 +276,7 @@ func (p *plan) missing() bool {
 // these columns.
 var ErrColumns = errors.New("the table has no columns for the schema")
 
-// plansOf returns the plans of a decoder's columns.
+// plansOf maps the fields of a decoder's schema to the table's columns; see plan.
 func (w *Writer) plansOf(d typed.Decoder) ([]*plan, error) {
 	if plans, ok := w.plans[d]; ok {
 		return plans, nil
@@ -399,7 +399,7 @@ func (w *Writer) store(p *plan, v *typed.Value, rep, def int) bool {
 // Format says how values become columns.
 type Format struct {
 	Objects bool            // fields of JSON objects become columns
-	Stated  []*schema.Field // the JSON fields that have stated types
+	Stated  []*schema.Field // the JSON fields that have types that the user has declared
 	Source  typed.Source    // decodes values that have schemas; nil if they have none
-	Final   bool            // values whose schema needs more columns are kept whole
+	Final   bool            // values whose schema needs more columns are kept whole in kafka.value, instead of causing ErrColumns
 }

@@ -57,7 +57,8 @@ func (t *Table) sweepable(key string) bool {
 	return dir == t.dir+"/data" && extension == ".parquet" || dir == t.dir+"/metadata" && extension == ".avro"
 }
 
-// keeps reports whether an object may be a data file of an abandoned version; see keptProperty.
+// keeps reports whether an object may be a data file of a version that Relocate has abandoned; see
+// keptProperty.
 func (t *Table) keeps(o bucket.Object) bool {
 	until, err := strconv.ParseInt(t.Meta.Properties[keptProperty], 10, 64)
 	return err == nil && path.Ext(o.Key) == ".parquet" && o.Modified.UnixMilli() <= until

@@ -103,7 +103,7 @@ func LoadHinted(ctx context.Context, b bucket.Bucket, dir string) (*Table, error
 			if t, err := load(ctx, b, dir, version); !errors.Is(err, bucket.ErrNotFound) {
 				return t, err
 			}
-			break // the hinted version was deleted long ago
+			break // even the hinted version is gone, so list the versions instead
 		}
 		if err != nil {
 			return nil, err
@@ -161,8 +161,8 @@ func (t *Table) MetadataLocation() string {
 	return t.Meta.Location + strings.TrimPrefix(versionKey(t.dir, t.Version), t.dir)
 }
 
-// Key converts a path in the table's metadata to a key in the bucket, even if the path has a former
-// location of the table. It returns "" if the path is not in a directory of the table.
+// Key converts a path in the table's metadata to a key in the bucket, even if the path begins with
+// a former location of the table. It returns "" if the path is not in a directory of the table.
 func (t *Table) Key(location string) string {
 	name, ok := strings.CutPrefix(location, t.Meta.Location+"/")
 	if element := "/" + path.Base(t.dir) + "/"; !ok && strings.Contains(location, element) {
@@ -290,8 +290,8 @@ func (t *Table) commit(ctx context.Context, operation string, entries []entry, k
 	return t.publish(ctx, next, list)
 }
 
-// Amend commits properties and a correct snapshot log, without a new snapshot. The errors are those
-// of Append.
+// Amend commits properties, and removes gaps from the snapshot log (see [Metadata.HasGaps]),
+// without a new snapshot. The errors are those of Append.
 func (t *Table) Amend(ctx context.Context, properties map[string]string, now time.Time) (*Table, error) {
 	next := t.Meta.next()
 	maps.Copy(next.Properties, properties)

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	negativeFor = 5 * time.Minute // until a schema that does not exist is looked up again
+	negativeFor = 5 * time.Minute // the time until a schema that does not exist is looked up again
 	messagesMax = 1000            // the limit on the messages of one schema
 )
 

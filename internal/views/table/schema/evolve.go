@@ -16,8 +16,8 @@ const (
 	nameMaxBytes = 200
 )
 
-// Evolve returns the schema with columns for the values in misses, or s itself if no column has to
-// be added.
+// Evolve returns the schema with columns for the values that misses describes, which fitted no
+// column, or s itself if no column has to be added.
 func (s *Schema) Evolve(misses *Shape) *Schema {
 	e := evolution{nextID: s.LastID() + 1, leaves: s.Leaves(), paths: map[string]bool{}}
 	e.index("", s.Fields)
@@ -231,12 +231,13 @@ func (f *Field) Holds(stated *Field) bool {
 	return true
 }
 
-// Find returns the index of the first column for a field with a stated type, or -1.
+// Find returns the index of the first column for a field whose type a schema or the user has
+// declared, or -1.
 func Find(columns []*Field, stated *Field) int {
 	return slices.IndexFunc(columns, func(f *Field) bool { return f.Source == stated.Source && f.Holds(stated) })
 }
 
-// state returns fields, extended by the columns that the stated fields need.
+// state returns fields, extended by the columns that the fields with declared types (stated) need.
 func (e *evolution) state(prefix string, fields, stated []*Field) []*Field {
 	fields = slices.Clone(fields)
 	for _, want := range stated {
@@ -278,7 +279,8 @@ func (e *evolution) extend(prefix string, f, stated *Field) *Field {
 	return &deeper
 }
 
-// create returns a new column with a stated type, or nil if the limit of columns is reached.
+// create returns a new column with the declared type of stated, or nil if the limit of columns is
+// reached.
 func (e *evolution) create(prefix, name string, stated *Field) *Field {
 	before := *e
 	f := *stated
@@ -330,7 +332,7 @@ type Shape struct {
 	Seen    [types]int    `json:"seen,omitzero"`    // the number of values by type
 	Fields  []*NamedShape `json:"fields,omitempty"` // in the order in which they were seen
 	Element *Shape        `json:"element,omitempty"`
-	Stated  []*Field      `json:"stated,omitempty"` // fields with stated types; set only in the shape of a whole value
+	Stated  []*Field      `json:"stated,omitempty"` // fields with types that a schema or the user declares; set only in the shape of a whole value
 
 	byName map[string]*Shape
 }

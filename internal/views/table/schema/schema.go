@@ -42,8 +42,8 @@ const PrecisionMax = 38
 type Field struct {
 	ID        int      `json:"id,omitempty"`
 	Name      string   `json:"name"`
-	Source    string   `json:"source,omitempty"` // the field of the record values that this column holds
-	Stated    bool     `json:"stated,omitempty"` // its type was stated, not derived from JSON values
+	Source    string   `json:"source,omitempty"` // the name of the field in the records' values that this column holds
+	Stated    bool     `json:"stated,omitempty"` // its type was declared by a schema or the user, not derived from JSON values
 	Required  bool     `json:"required,omitempty"`
 	Kind      Kind     `json:"kind"`
 	Precision int      `json:"precision,omitempty"` // set only for a decimal
@@ -83,11 +83,11 @@ func First() *Schema {
 		{ID: PartitionID, Name: "partition", Required: true, Kind: Int},
 		{ID: OffsetID, Name: "offset", Required: true, Kind: Long},
 		{ID: TimestampID, Name: "timestamp", Kind: Timestamp},
-		// only if timestamp cannot hold the time
+		// set only if the column timestamp cannot hold the time
 		{ID: MillisID, Name: "timestamp_millis", Kind: Long},
 		{ID: KeyID, Name: "key", Kind: Binary},
 		{ID: HeadersID, Name: "headers", Kind: List, Fields: []*Field{header}},
-		// only if the other columns do not hold the whole value
+		// set only if the other columns do not hold the whole value
 		{ID: ValueID, Name: "value", Kind: Binary},
 	}}}}
 }

@@ -65,7 +65,7 @@ func (a *Arena) Make(n int) []Value {
 	return a.all[a.used-n : a.used : a.used]
 }
 
-// Reset makes the memory available again.
+// Reset makes the arena's memory available again, which invalidates all values from Make.
 func (a *Arena) Reset() {
 	clear(a.all[:a.used])
 	a.used = 0
@@ -79,7 +79,7 @@ type Part[V any] struct {
 	Put func(a *Arena, v V, columns []Value) bool
 }
 
-// Limits of stated types. Types beyond these limits become JSON text.
+// Limits of the types that a schema declares. Types beyond these limits become JSON text.
 const (
 	depthMax   = 12
 	columnsMax = 4 * schema.LeavesMax // schema.Evolve takes the first schema.LeavesMax
@@ -236,9 +236,10 @@ func NanosField(name, source string) *schema.Field {
 	return &schema.Field{Name: name + "_nanos", Source: source + NanosSuffix, Kind: schema.Long}
 }
 
-// Nanos returns the Part for a time with nanoseconds, which tables do not have. A second column,
-// such as created_nanos, has the nanoseconds beyond the microsecond; it is null if there are none.
-// split returns the microseconds since 1970 and the nanoseconds after them.
+// Nanos returns the Part for a time with nanoseconds. A table's time columns hold only
+// microseconds. A second column, such as created_nanos, has the nanoseconds beyond the microsecond;
+// it is null if there are none. split returns the microseconds since 1970 and the nanoseconds after
+// them.
 func Nanos[V any](b *Budget, name string, kind schema.Kind, split func(v V) (micros, nanos int64)) Part[V] {
 	b.columns += 2
 	columns := []*schema.Field{{Name: name, Source: name, Kind: kind}, NanosField(name, name)}

@@ -157,7 +157,7 @@ func (c *compiler) scalar(name string, n *avro.SchemaNode) typed.Part[any] {
 	switch n.Type {
 	case "boolean":
 		return one(schema.Boolean, func(v any) (parquet.Value, bool) { return parquet.BooleanValue(v.(bool)), true })
-	case "int": // a field of type int often becomes a long later
+	case "int": // use a long column, because a field of type int often becomes a long later
 		return one(schema.Long, func(v any) (parquet.Value, bool) { return parquet.Int64Value(int64(v.(int32))), true })
 	case "long":
 		return one(schema.Long, func(v any) (parquet.Value, bool) { return parquet.Int64Value(v.(int64)), true })

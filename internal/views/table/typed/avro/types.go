@@ -133,7 +133,8 @@ func (c *compiler) text(name string, n *avro.SchemaNode) typed.Part[any] {
 		c.err = fmt.Errorf("type %s of field %s: %w", n.Type, name, err)
 		return typed.Part[any]{}
 	}
-	// without tags, a map whose only key is the name of a type would look like a value of that type
+	// Decode unions with the names of their types. Otherwise a map whose only key is the name of a
+	// type would look like a union's value of that type.
 	c.tagged = true
 	return typed.Scalar(&c.budget, name, schema.Field{Kind: schema.String}, func(v any) (parquet.Value, bool) {
 		b, err := s.EncodeJSON(v)

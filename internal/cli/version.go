@@ -40,7 +40,8 @@ func source() (commit string, modified bool) {
 	return commit, modified
 }
 
-// revision returns a short form of source.
+// revision returns the abbreviated commit that the binary was built from, and notes if it had local
+// changes.
 func revision() string {
 	commit, modified := source()
 	commit = commit[:min(12, len(commit))]

@@ -108,7 +108,7 @@ func (p *plan) addSuperUsers(action string, op kmsg.IncrementalAlterConfigOp, pr
 	addStep(p, []item[alteration]{{c, part}}, func(a admin.Client, ctx context.Context, parts ...alteration) ([]error, error) {
 		errs, err := a.AlterConfigs(ctx, parts...)
 		if a.DryRun && afterAdditions && err == nil && !denied(errs[0]) {
-			errs[0] = nil // the check may fail only because the plan has yet to add the users
+			errs[0] = nil // ignore: the check may fail only because earlier steps have not added the users
 		}
 		return errs, err
 	})
@@ -223,7 +223,7 @@ func lockedOut(node *acl.Authorizer, principal string, have, added, removed acce
 				return node.Allows(s, acl.Request{Principal: candidate, Host: host, Operation: o, Resource: acl.Cluster, Name: acl.ClusterName})
 			}
 			if !may(before, acl.Alter) {
-				continue // the user can change ACLs, so this is someone else
+				continue // not our user, who is known to be allowed to change ACLs
 			}
 			for _, o := range []acl.Operation{acl.Alter, acl.Describe, acl.AlterConfigs, acl.DescribeConfigs} {
 				if may(before, o) && !(may(between, o) && may(after, o)) {

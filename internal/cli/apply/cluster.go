@@ -129,7 +129,7 @@ func denied(err error) bool {
 	return admin.Denied(err)
 }
 
-// described is the configuration of a resource.
+// described is the configuration of a topic, a group or the cluster, as DescribeConfigs returns it.
 type described struct {
 	own      map[string]string           // set on the resource; "" for a secret
 	synonyms map[string][]config.Synonym // the synonyms of each key in retention.Keys

@@ -383,8 +383,8 @@ func (e *export) readSchemas(ctx context.Context) error {
 func noRegistry(err error) bool { return errors.Is(err, connect.ErrNoRegistry) }
 
 // omitBrokenLetters leaves a group's dead-letter topic out of the export if that topic does not
-// accept dead letters: a new cluster would refuse the whole file. If that is unknown, the key
-// stays.
+// accept dead letters: a new cluster would refuse the whole file. If it is unknown whether it does,
+// the key stays.
 func (e *export) omitBrokenLetters(ctx context.Context, group string, values map[string]string) {
 	name := strings.TrimSpace(values[config.DeadLetterTopicKey])
 	if name == "" {

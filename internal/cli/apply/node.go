@@ -87,7 +87,9 @@ func (w *watcher) apply(ctx context.Context) error {
 	before := w.stamp
 	w.stamp = w.stampNow()
 	want, files, err := readFile(w.File, nil)
-	if !slices.Equal(files, w.files) { // the stamp must be older than the content
+	// The list of referenced files has changed. Note their state and read again, so that no edit
+	// between the two goes unnoticed.
+	if !slices.Equal(files, w.files) {
 		w.files = files
 		w.stamp = w.stampNow()
 		want, _, err = readFile(w.File, nil)
@@ -133,23 +135,23 @@ func (w *watcher) apply(ctx context.Context) error {
 	return joinSome(append(p.unmet, err))
 }
 
-// identify publishes a digest of the file's content. The digest does not depend on comments, order
-// or file names.
+// identify publishes a digest of the file's content, by which the health check finds nodes whose
+// files differ. The digest does not depend on comments, order or file names.
 func (w *watcher) identify(want *state.State) error {
 	text, err := want.Encode()
 	w.Identify(fmt.Sprintf("%x", sha256.Sum256(text)))
 	return err
 }
 
-// limitTo drops from the run all changes except those of the given fields. Changes of retention are
-// never dropped, because they depend on each other.
+// limitTo drops from the run all changes except those of the given fields of the file. Changes of
+// retention are never dropped, because they depend on each other.
 func (p *plan) limitTo(fields map[string]bool) {
 	for _, c := range p.changes() {
 		c.held = !fields[c.place.Field] && !c.affectsRetention
 	}
 }
 
-// holdDeletions drops from the run the changes that would delete records. It treats the retention
+// holdDeletions drops from the plan the changes that would delete records. It treats the retention
 // changes of the cluster and of the topics as a unit, because they are safe only together.
 func (p *plan) holdDeletions() {
 	together := false

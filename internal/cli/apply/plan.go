@@ -57,7 +57,7 @@ func (c *change) failed(err error) error {
 // cluster can foresee.
 type step struct {
 	changes []*change
-	send    func(ctx context.Context, at []int, check bool) ([]error, error) // at has indexes in changes
+	send    func(ctx context.Context, at []int, check bool) ([]error, error) // at lists indexes into changes
 	whole   bool                                                             // the changes must not be split into batches
 }
 
@@ -249,7 +249,7 @@ func (c *change) shortens(topic string, before, after retention.Keeping) {
 	c.shortened[topic] = retention.Change{Before: before, After: after}
 }
 
-// countLosses sets the amount of each change that deletes records.
+// countLosses estimates, for each change that deletes records, how many it deletes.
 func (p *plan) countLosses(ctx context.Context) {
 	topics := map[string]retention.Change{}
 	for _, c := range p.changes() {

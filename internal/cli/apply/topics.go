@@ -212,7 +212,8 @@ func deleteTopics(a admin.Client, ctx context.Context, parts ...deletedTopic) ([
 		req.Topics, ids = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: t.id}), append(ids, t.id)
 		if !a.DryRun {
 			errs[i] = errors.New("the broker's response has no result for this topic")
-		} else if t.permitted&(1<<acl.Delete) == 0 { // an earlier release has no check, and returns no results
+		} else if t.permitted&(1<<acl.Delete) == 0 {
+			// An earlier release has no dry run and returns no results, so foresee its refusal.
 			errs[i] = admin.Err(kerr.TopicAuthorizationFailed.Code, new("the user lacks the permission DELETE on topic "+t.name))
 		}
 	}

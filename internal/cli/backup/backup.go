@@ -66,7 +66,8 @@ func barred(cmd *cobra.Command, c *connect.ClusterFlags) error {
 	return nil
 }
 
-// defaultKeep is the value that `backup on` gives the key metadata.KeepKey.
+// defaultKeep is how long deleted topics and records can be restored after `backup on`, by default;
+// see metadata.KeepKey.
 const defaultKeep = 24 * time.Hour
 
 func turnOn(ctx context.Context, cmd *cobra.Command, a admin.Client) error {

@@ -264,7 +264,7 @@ type Workload struct {
 	Use, Short, Example string
 	Defaults            Options
 	Run                 func(context.Context, Options) ([]*Report, error)
-	// Lacks lists the flags that do not apply to the workload, and fixed those that allow only one
+	// Lacks lists the flags that do not apply to the workload, and Fixed those that allow only one
 	// value. Any other use of these flags is refused, so that a result never appears to have been
 	// measured with a flag that had no effect.
 	Lacks string

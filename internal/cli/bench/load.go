@@ -150,7 +150,7 @@ func progress(ctx context.Context, w io.Writer, what string, m *meter) {
 	}
 }
 
-// phases signals the phases of a workload to its workers: measuring is set after the warm-up, stop
+// phases signals the phases of a workload to its workers: Measuring is set after the warm-up, Stop
 // at the end.
 type phases struct {
 	Measuring, Stop atomic.Bool
@@ -206,7 +206,8 @@ func CPUOf(pids []int) (total, compilers time.Duration) {
 // the JIT compilers, and that of the compilers.
 func CPUSince(pids []int, totalBefore, compilersBefore time.Duration) (work, compiling time.Duration) {
 	total, compilers := CPUOf(pids)
-	compiling = max(0, compilers-compilersBefore) // an idle compiler's thread may end
+	// The sum can fall, because the JVM ends the threads of idle compilers.
+	compiling = max(0, compilers-compilersBefore)
 	return total - totalBefore - compiling, compiling
 }
 

@@ -261,7 +261,7 @@ func (w *rawProducer) answered(began time.Time, response []byte) {
 // numbers and random customers.
 type orders struct {
 	batch     record.Batch
-	numbers   []int // positions of the digits
+	numbers   []int // positions in the batch of the digits that renew overwrites
 	customers []int
 	next      uint64 // number of the next order
 	rng       *rand.Rand

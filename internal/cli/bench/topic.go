@@ -217,7 +217,7 @@ func (t *Target) Close(ctx context.Context) error {
 
 // Verify reads back the records of the workload. Offsets must have no gaps, batches must be valid,
 // and each connection's batch must be stored as often as it was acknowledged, or more often if
-// requests failed. In a compacted topic, verify counts offsets instead of records, and allows gaps.
+// requests failed. In a compacted topic, it counts offsets instead of records, and allows gaps.
 func Verify(ctx context.Context, o *Options, t *Target, r *Report, acked []Ack) error {
 	ends, err := t.Ends(ctx)
 	if err != nil {
@@ -239,7 +239,7 @@ func Verify(ctx context.Context, o *Options, t *Target, r *Report, acked []Ack) 
 	for _, a := range acked {
 		want += a.Records
 		if o.Driver != DriverRaw || t.compact || o.TopicConfig["message.timestamp.type"] == "LogAppendTime" {
-			continue // the batches are unknown: only count records
+			continue // the stored batches may differ from the sent ones: only count records
 		}
 		if got := stored[a.crc]; got < a.Batches || r.Errors == 0 && got != a.Batches {
 			return fmt.Errorf("bench: %s/%d has %d of %d acknowledged batches of one connection", t.Name, a.partition, got, a.Batches)

@@ -67,7 +67,8 @@ If a node that must take replicas is down, these replicas move once it returns.`
 	return cmd
 }
 
-// delayed returns the number of replicas that wait for other nodes, and these nodes.
+// delayed returns the number of replicas that cannot move until other nodes are running, and these
+// nodes.
 func delayed(v *api.BalanceView) (replicas int, nodes []int32) {
 	for _, u := range v.Unmet {
 		if len(u.WaitsFor) > 0 {
@@ -110,7 +111,7 @@ func newUndrain(c *connect.ClusterFlags) *cobra.Command {
 }
 
 // undrain ends a drain over Kafka's protocol. If HTTP is available, it also reports whether the
-// node stays empty.
+// node will still get no replicas.
 func undrain(cmd *cobra.Command, c *connect.ClusterFlags, id int32) error {
 	if err := setDrain(cmd, c, id, "", ""); err != nil {
 		return err

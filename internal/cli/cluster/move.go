@@ -112,7 +112,7 @@ func moveQuery(topic string, partition int32, to []int32) string {
 // at disks.
 func checkMove(cmd *cobra.Command, c *connect.ClusterFlags, topic string, partition int32, to []int32) error {
 	plan, err := getPlan(cmd.Context(), c, moveQuery(topic, partition, to))
-	if err != nil { // a move needs no HTTP, and the controller refuses invalid moves
+	if err != nil { // skip the check: a move needs no HTTP, and the controller refuses invalid ones
 		output.Note(cmd, "free disk space is not checked: %v", err)
 		return nil
 	}
@@ -209,8 +209,8 @@ const resizePlans = 5
 // errStalePlan means that moves did not start because their partitions have changed.
 var errStalePlan = errors.New("changed after the moves were planned")
 
-// Resize changes the number of replicas of a topic's partitions. If partitions change meanwhile, it
-// plans again for those whose moves did not start.
+// Resize changes the number of replicas of a topic's partitions. If the replicas of some change
+// meanwhile, it plans again for those whose moves did not start.
 func Resize(cmd *cobra.Command, c *connect.ClusterFlags, topic string, replicas int, dryRun bool) (err error) {
 	for range resizePlans {
 		if err = resizeOnce(cmd, c, topic, replicas, dryRun); !errors.Is(err, errStalePlan) {

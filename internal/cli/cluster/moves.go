@@ -268,7 +268,8 @@ func blocked(unmet []api.UnmetView, match func(api.UnmetView) bool) (names []str
 	return names
 }
 
-// staysOn returns a condition for blocked: the replica cannot leave the node now.
+// staysOn returns a condition for [blocked] that matches the replicas which cannot be moved off
+// node id now.
 func staysOn(id int32) func(api.UnmetView) bool {
 	return func(u api.UnmetView) bool {
 		return u.Goal == api.GoalEvacuate && (u.Broker == nil || *u.Broker == kafka.BrokerID(id))

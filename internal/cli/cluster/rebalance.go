@@ -331,8 +331,8 @@ func releasePartitions(ctx context.Context, client *kgo.Client, topics []api.Pla
 	return errors.Join(errs...)
 }
 
-// placedText names the partitions that an operator has placed and the nodes that an operator has
-// emptied; "" if there are none.
+// placedText names the partitions whose replicas an operator has chosen, and the nodes off which an
+// operator has moved all replicas; "" if there are none.
 func placedText(v *api.PlacedView) string {
 	if v == nil {
 		return ""
@@ -368,8 +368,8 @@ func printPlaced(p *output.Lines, v *api.BalanceView) {
 	}
 }
 
-// notePlacedLevel warns if the cluster's level is too low to keep an operator's placement of
-// replicas.
+// notePlacedLevel warns if the cluster's level is too low to keep automatic balancing from moving
+// replicas that an operator has chosen.
 func notePlacedLevel(cmd *cobra.Command, c *connect.ClusterFlags) {
 	if v, err := quickStatus(cmd, c); err == nil && v.Level > 0 && v.Level < metadata.PlacedLevel { // ignore errors: a move must work without HTTP
 		output.Note(cmd, "at level %d, the cluster may undo this move; "+

@@ -103,7 +103,8 @@ already has a replica of a partition, that partition moves to another node.`,
 func (r *removal) run(cmd *cobra.Command) error {
 	for first := true; ; first = false {
 		now, err := r.look(cmd)
-		if err != nil && !first { // a node has failed meanwhile
+		// An error after the first round means that a node has failed meanwhile, so retry.
+		if err != nil && !first {
 			err = patiently(cmd, r.c, func() (err error) { now, err = r.look(cmd); return err })
 		}
 		if err != nil {
@@ -118,8 +119,8 @@ func (r *removal) run(cmd *cobra.Command) error {
 			}
 		}
 		node := now.Broker(kafka.BrokerID(r.node))
-		// Drain a running node even if it is empty: it must pass on its vote, and get no replicas
-		// until it is stopped.
+		// Drain a running node even if it is empty: another node must replace it as a voter, and it
+		// must get no replicas until it is stopped.
 		if idle := node.State == api.StateLive && now.Level >= rebalance.Level; (node.Replicas > 0 || idle) && !r.lost {
 			if err := r.drain(cmd); err != nil || r.dryRun {
 				return err
@@ -167,7 +168,7 @@ func (r *removal) unregister(cmd *cobra.Command) error {
 	return err
 }
 
-// observed is the state that a removal depends on.
+// observed is the state of the cluster that decides the next step in the removal of a node.
 type observed struct {
 	*api.ClusterView
 	onlyCopy []string // partitions whose only in-sync replica is on the node, as far as the user may see them

@@ -356,7 +356,8 @@ func (w *watcher) run(ctx context.Context) error {
 // errOutput means that standard output is closed.
 var errOutput = errors.New("the output is closed")
 
-// one watches one node. It returns nil if it received anything before the connection ended.
+// one streams events from one node, chosen by turn. It returns nil if it received anything before
+// the connection ended.
 func (w *watcher) one(ctx context.Context, turn int) error {
 	found, err := w.flags.Find(ctx)
 	if err != nil {

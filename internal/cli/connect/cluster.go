@@ -140,7 +140,7 @@ func addressOf(ctx context.Context, client *kgo.Client, b kadm.BrokerDetail, key
 	req := admin.ConfigsRequest(kmsg.ConfigResourceTypeBroker, []string{strconv.Itoa(int(b.NodeID))}, key)
 	resp, err := req.RequestWith(ctx, client)
 	if err == nil && len(resp.Resources) == 1 && resp.Resources[0].ErrorCode != 0 && key == schemasKey {
-		return httpOff // only brokers that do not know the key refuse it
+		return httpOff // the broker does not know this key, so it has no built-in registry
 	}
 	if err != nil || len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
 		return ""
@@ -155,7 +155,7 @@ func addressOf(ctx context.Context, client *kgo.Client, b kadm.BrokerDetail, key
 		case err != nil || port == 0:
 			return httpOff
 		case host == "" || host == "0.0.0.0" || host == "::":
-			if host = b.Host; local && !secure { // a certificate has the advertised name
+			if host = b.Host; local && !secure { // keep the advertised name with TLS, since the certificate has it
 				host = "127.0.0.1"
 			}
 		}
@@ -367,7 +367,7 @@ func (c *Flags) findOwn(logsIn bool) *ownNode {
 		name, published := cfg.Advertised(i)
 		own := &ownNode{listener: hostPort(host, port), advertised: hostPort(cmp.Or(name, host), cmp.Or(published, port))}
 		if own.seed = own.listener; cfg.Kafka[i].TLS {
-			own.seed = own.advertised // the certificate has the advertised name
+			own.seed = own.advertised // connect by the advertised name, which the certificate has
 		}
 		if port != 0 && c.accepts(own.listener) {
 			return own

@@ -204,8 +204,9 @@ func (r *RegistryFlags) registryNodes(ctx context.Context) (nodes []Node, cluste
 	return r.loggedIn(nodes), meta.Cluster, nil
 }
 
-// reach returns a client of a node's registry. An address such as 127.0.0.1:8081 may be that of
-// another registry on this machine, whose IDs would garble the records.
+// reach returns a client of a node's schema registry, after checking that it belongs to the
+// cluster. An address such as 127.0.0.1:8081 may be that of another registry on this machine, whose
+// schema IDs would garble the records.
 func (r *RegistryFlags) reach(ctx context.Context, n Node, clusterID string) (*serde.Client, error) {
 	o := serde.ClientOptions{
 		URLs: []string{n.URL()}, TLS: n.TLS, Dial: n.Dial, Timeout: r.Timeout, Patience: r.Timeout, Authorize: n.Authorize,

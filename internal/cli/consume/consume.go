@@ -257,7 +257,7 @@ func (p *consumeFlags) starts(
 		if err != nil || p.last() == 0 {
 			return err
 		}
-		// --timeout limits a time without progress, not the whole reading.
+		// --timeout limits how long this may go without progress, not how long it takes in all.
 		return rest.keepLast(cmd.Context(), client, p.last(), p.isolation == "uncommitted", c.Timeout)
 	})
 	if err != nil || p.bounded() {
@@ -314,7 +314,8 @@ func assign(ctx context.Context, adm *kadm.Client, topics []string, only []int32
 const (
 	// shareRecords limits the records that one fetch locks.
 	shareRecords = 500
-	// shareWait is short, because the client asks one node at a time.
+	// shareWait is the maximum wait of a ShareFetch. It is short, because the client asks one node
+	// at a time.
 	shareWait = 50 * time.Millisecond
 	// topicsInterval is the time between two checks of the topics' IDs.
 	topicsInterval = 2 * time.Second
@@ -346,7 +347,7 @@ func (p *consumeFlags) checkGroupType(ctx context.Context, client *kgo.Client) e
 	}
 	resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, client.Broker(int(coordinator.NodeID)))
 	if err != nil {
-		return nil // the member waits for the next coordinator
+		return nil // skip the check: the consumer will wait for the next coordinator
 	}
 	for _, g := range resp.Groups {
 		if g.Group == p.group && !strings.EqualFold(g.GroupType, "share") {
@@ -358,7 +359,7 @@ func (p *consumeFlags) checkGroupType(ctx context.Context, client *kgo.Client) e
 }
 
 // shareOptions returns the options of a member that fetches only when it can print: a record that
-// is locked and released has used up one of its deliveries.
+// it locks and then releases unprinted has used up one of its deliveries.
 func (p *consumeFlags) shareOptions(topics []string) []kgo.Opt {
 	return []kgo.Opt{
 		kgo.ConsumeTopics(topics...), kgo.ShareGroup(p.group), kgo.MetadataMaxAge(2 * time.Second), kgo.FetchMaxWait(shareWait),
@@ -413,7 +414,9 @@ func (a *acknowledgements) flush(ctx context.Context, client *kgo.Client, timeou
 func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done bool, err error) {
 	for record := range fetches.RecordsAll() {
 		if err = r.print(r.out, record); err == nil {
-			err = r.out.Flush() // one record at a time: a slow reader must not let the locks of printed records expire
+			// Flush each record at once, so that a slow reader of the output does not let the locks
+			// of printed records expire.
+			err = r.out.Flush()
 		}
 		if err != nil {
 			break

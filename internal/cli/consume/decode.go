@@ -26,8 +26,9 @@ import (
 // askAgain is the time after which an unknown schema or a missing registry is looked up again.
 const askAgain = time.Minute
 
-// errUndecoded ends the command when the registry of --registry fails. A failure of the cluster's
-// registry only leaves records as bytes: reading a topic must not depend on a second port.
+// errUndecoded ends the command when the schema registry named by --registry fails; its text is the
+// advice to the user. If the cluster's own registry fails, records are printed undecoded instead:
+// reading a topic must not depend on a second port.
 var errUndecoded = errors.New("--raw prints the bytes")
 
 // decoder finds the JSON of keys and values. It looks for the registry at the first record that may
@@ -198,7 +199,7 @@ func (s *schemasOf) Schema(ctx context.Context, id serde.ID) (*schema.Source, er
 	return source, err
 }
 
-// has reports whether the subject has a schema that exists.
+// has reports whether the schema with this ID is a version of r's subject, deleted or not.
 func (r *partReader) has(ctx context.Context, client *serde.Client, id serde.ID) (bool, error) {
 	if in, known := r.inSubject[id]; known {
 		return in, nil

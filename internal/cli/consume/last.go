@@ -30,8 +30,8 @@ type tail struct {
 	fetch.Cursor
 	start   int64   // the log start offset
 	from    int64   // start of the range that the cursor reads; the result once done
-	wanted  int64   // records still wanted before the end of that range
-	offsets []int64 // offsets of the last records of the range, at least as many as wanted
+	wanted  int64   // records still wanted before the end of the cursor's range
+	offsets []int64 // the last record offsets found, at least as many as wanted
 }
 
 const tailBytes = 1 << 20
@@ -86,8 +86,8 @@ func (u unread) keepLast(ctx context.Context, client *kgo.Client, n int64, uncom
 	return nil
 }
 
-// startsAt returns a function that replaces a group member's general start offset with the start of
-// each partition. Committed offsets stay.
+// startsAt returns a function that adjusts the offsets of a group member's assignment: it replaces
+// the placeholder start with the partition's own start in parts. Committed offsets stay.
 func startsAt(
 	start kgo.Offset, parts map[string]map[int32]kgo.Offset,
 ) func(context.Context, map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {

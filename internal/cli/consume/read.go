@@ -38,8 +38,8 @@ func (p *consumeFlags) unread(ctx context.Context, a admin.Client, parts map[str
 	if err != nil {
 		return nil, err
 	}
-	// List the stable offsets after the ends. A stable offset below the end then means an open
-	// transaction, not new records.
+	// List the last stable offsets after the end offsets, not before. A stable offset below the end
+	// then means an open transaction, not new records.
 	visible := a.List(ctx, logs, admin.Latest, p.isolation != "uncommitted")
 	rest := unread{}
 	var held []string
@@ -280,7 +280,7 @@ func (r *reading) failure(fetches kgo.Fetches) error {
 		case errors.Is(e.Err, context.DeadlineExceeded):
 		case errors.As(e.Err, new(*kgo.ErrGroupSession)) && (!errors.As(e.Err, &refused) || refused.Retriable ||
 			errors.Is(refused, kerr.UnknownMemberID) || errors.Is(refused, kerr.IllegalGeneration)):
-			r.wait(e.Err) // the client joins again
+			r.wait(e.Err) // not fatal: the Kafka client rejoins the group by itself
 		case errors.Is(e.Err, kerr.InconsistentGroupProtocol) && !r.flags.share:
 			return fmt.Errorf("group %s has another type or other assignors: %w\n"+
 				"If it is a share group, add --share; otherwise choose another name", r.flags.group, kerr.InconsistentGroupProtocol)
@@ -323,9 +323,9 @@ func (r *reading) ask(ctx context.Context) error {
 	return nil
 }
 
-// look asks the leaders whether the remaining offsets have records. They may have been deleted,
-// compacted or aborted, and the client does not report its position. It returns whether any
-// partition advanced, and errors by partition.
+// look asks the leaders whether the unread offsets have records, and skips those that have none.
+// Records may have been deleted, compacted or aborted, and the Kafka client does not report its
+// position. look returns whether any partition advanced, and errors by partition.
 func (r *reading) look(ctx context.Context) (moved bool, why map[fetch.TopicPartition]error) {
 	why = map[fetch.TopicPartition]error{}
 	silent := map[int32]error{} // leaders that do not respond
@@ -356,7 +356,7 @@ func (r *reading) look(ctx context.Context) (moved bool, why map[fetch.TopicPart
 	return moved, why
 }
 
-// skip returns the offset of the next record of a partition, or left.end if there is none before
+// skip returns the offset of the next record of a partition, or left.End if there is none before
 // it.
 func (r *reading) skip(ctx context.Context, leader int32, p fetch.TopicPartition, left fetch.Stretch) (int64, error) {
 	patience := min(r.timeout, 5*time.Second)
@@ -366,7 +366,7 @@ func (r *reading) skip(ctx context.Context, leader int32, p fetch.TopicPartition
 	c.Take = func(got *kmsg.FetchResponseTopicPartition, passed int64) error {
 		records, next, err := c.Records(got)
 		if err == nil && len(records) > 0 {
-			c.Next = records[0].Offset // the client will fetch it
+			c.Next = records[0].Offset // stop at the first record: the consumer will fetch it
 		} else if err == nil {
 			c.Next = max(next, passed)
 		}
@@ -378,7 +378,7 @@ func (r *reading) skip(ctx context.Context, leader int32, p fetch.TopicPartition
 	return c.Next, c.Err
 }
 
-// skipDeleted returns left.end if all remaining records of a partition were deleted, and otherwise
+// skipDeleted returns left.End if all remaining records of a partition were deleted, and otherwise
 // the refusal of the fetch. It asks for the log start offset, which the refusal lacks.
 func (r *reading) skipDeleted(ctx context.Context, p fetch.TopicPartition, left fetch.Stretch, refusal error) (int64, error) {
 	starts, err := kadm.NewClient(r.client).ListStartOffsets(ctx, p.Topic)

@@ -35,7 +35,7 @@ import (
 type devFlags struct {
 	plan      devcluster.Plan
 	ephemeral bool
-	remove    string // the value of the hidden flag that runs removeAtEnd
+	remove    string // the directory to remove, in the helper process that runs removeAtEnd
 	noRestart bool
 	demo      bool
 	secure    bool

@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	ephemeralMark = "ephemeral"     // the file that allows the removal of its directory
+	ephemeralMark = "ephemeral"     // the marker file without which a data directory is not removed
 	removerFlag   = "remove-at-end" // runs removeAtEnd
 	appliedPoll   = 20 * time.Millisecond
 	parentPoll    = 50 * time.Millisecond
@@ -148,7 +148,8 @@ func (d *devFlags) announce(ctx context.Context, out io.Writer, laid []devcluste
 		if responses["ready"] == len(laid) {
 			break
 		}
-		// A node's attempt can fail because another node makes the same changes.
+		// Give up only if all nodes have failed: one node's attempt can fail just because another
+		// node makes the same changes.
 		if responses[api.ErrFileFailed.Error()] == len(laid) {
 			return errors.New("apply.file cannot be applied; the nodes have logged the reason above")
 		}

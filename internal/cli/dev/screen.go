@@ -114,7 +114,8 @@ func (s *devScreen) print(line string) {
 	s.printLocked(line)
 }
 
-// aside erases the panel while print writes to another stream, which may be the same terminal.
+// aside erases the status panel while print writes to another stream, which may be the same
+// terminal, and then draws it again.
 func (s *devScreen) aside(print func() error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -225,8 +226,8 @@ func (s *devScreen) look(ctx context.Context) {
 	s.drawLocked()
 }
 
-// summaryOf returns a line about the cluster that changes only with brokers, controller or
-// partitions.
+// summaryOf returns a one-line summary of the cluster. It changes only if the state of the brokers,
+// the controller or the partitions does.
 func summaryOf(v *api.ClusterView) string {
 	if v == nil {
 		return ""

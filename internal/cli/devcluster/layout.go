@@ -342,8 +342,8 @@ func FreeAddresses(n int) ([]string, error) {
 	return addrs, nil
 }
 
-// reserved are UDP sockets on the ports of the returned addresses, which mark them as taken. Nodes
-// use TCP.
+// reserved holds a UDP socket on each port that this package has handed out, to mark the port as
+// taken. Nodes use TCP, so the sockets are not in their way.
 var reserved struct {
 	sync.Mutex
 	sockets []net.PacketConn

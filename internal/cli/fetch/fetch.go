@@ -71,7 +71,8 @@ func PositionError(position input.Position, err error) error {
 	return exit.Usagef("%s: %w", position.Given, err)
 }
 
-// Outside returns a note about the logs that lack the position's offset, or "".
+// Outside returns a note that names the logs which start after, or end before, the offset that the
+// user has given; "" if there are none.
 func Outside(logs []*admin.Log, position input.Position) string {
 	var lacking []string
 	for _, l := range logs {
@@ -96,8 +97,8 @@ type Cursor struct {
 	Stretch
 	Uncommitted bool
 	Size        int32 // size of the next read, in bytes
-	// Take receives the response for the offsets from next on, and moves the cursor. If the
-	// response has no batches, the log has none below the offset passed.
+	// Take receives the response to a fetch from offset Next, and must advance Next. If the
+	// response has no batches, the log has none between Next and the argument passed.
 	Take func(got *kmsg.FetchResponseTopicPartition, passed int64) error
 	Done bool
 	Err  error // why the cursor has not finished
@@ -241,7 +242,7 @@ func (c *Cursor) receive(got *rangeread.Result, nothing bool, local func() (kadm
 	}
 	before, passed, visible := *c, c.Next, int64(got.End)
 	if nothing && c.Next < visible {
-		starts, err := local() // brokers without remote storage may not know such a request
+		starts, err := local() // ignore errors: brokers without remote storage may not support this
 		if start, ok := starts.Lookup(c.Topic, c.Partition); err == nil && ok && start.Err == nil && c.Next < start.Offset {
 			c.Err = ErrRemote
 			return false
@@ -251,7 +252,8 @@ func (c *Cursor) receive(got *rangeread.Result, nothing bool, local func() (kadm
 	if c.Err = c.Take(&got.FetchResponseTopicPartition, passed); c.Done || c.Stretch != before.Stretch || c.Uncommitted != before.Uncommitted {
 		return true
 	}
-	c.Size = min(8*before.Size, cursorBytes) // the next batch is larger than Size, or did not fit in the response
+	// The cursor has not moved, so its next batch did not fit in the response. Ask for more.
+	c.Size = min(8*before.Size, cursorBytes)
 	return false
 }
 
@@ -266,7 +268,8 @@ func (p TopicPartition) Compare(q TopicPartition) int {
 	return cmp.Or(cmp.Compare(p.Topic, q.Topic), cmp.Compare(p.Partition, q.Partition))
 }
 
-// Stretch is the unread range of a partition. end is exclusive. Some offsets may have no record.
+// Stretch is the unread range of a partition, from Next up to but not including End. Some offsets
+// may have no record.
 type Stretch struct{ Next, End int64 }
 
 // ErrRemote means that a broker has returned no records because it must first read the bucket.

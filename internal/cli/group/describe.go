@@ -258,7 +258,8 @@ func (r *committedRow) counts() *api.QueueCounts {
 	return &r.Queue.QueueCounts
 }
 
-// queueCells formats the records of the group, or of one of its partitions.
+// queueCells formats the counts of a share group's records by state, for the group or one of its
+// partitions.
 func (g *groupDescription) queueCells(started bool, c *api.QueueCounts) []string {
 	if g.Type != shareType || !started {
 		return slices.Repeat([]string{"-"}, len(output.QueueHead()))

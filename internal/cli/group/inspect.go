@@ -341,7 +341,7 @@ func streamsGroup(g *kmsg.StreamsGroupDescribeResponseGroup, topics kadm.TopicDe
 		row := memberRow{ID: m.MemberID, Instance: kafka.OrEmpty(m.InstanceID), Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
 		for _, tasks := range m.Assignment.ActiveTasks {
 			for _, topic := range inputs[tasks.SubtopologyID] {
-				// Merged topics may differ in their numbers of partitions.
+				// A subtopology can read several topics, and some may lack a task's partition.
 				read := slices.DeleteFunc(slices.Clone(tasks.Partitions), func(p int32) bool { return int(p) >= len(topics[topic].Partitions) })
 				row.Partitions += len(read)
 				assigned.add(topic, read, m.MemberID)
@@ -372,7 +372,8 @@ func describeShares(ctx context.Context, adm *kadm.Client, names []string, all *
 			row := memberRow{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Epoch: &m.MemberEpoch}
 			for topic, partitions := range m.Assignment {
 				row.Partitions += len(partitions)
-				assigned.add(topic, slices.Collect(maps.Keys(partitions)), "") // no member owns a partition
+				// Record no owner: the members of a share group share their partitions.
+				assigned.add(topic, slices.Collect(maps.Keys(partitions)), "")
 			}
 			d.Members = append(d.Members, row)
 		}

@@ -48,7 +48,7 @@ func readValues(cmd *cobra.Command, seen map[*pflag.Flag]bool) {
 		}
 		seen[f] = true
 		duration, before := f.Value.Type() == "duration", ""
-		if duration && f.DefValue == "0s" { // the help shows no default of 0
+		if duration && f.DefValue == "0s" { // the help omits a default of "0", but not of "0s"
 			f.DefValue = "0"
 		}
 		f.Value = &rewritten{f.Value, func(text string) (string, error) {
@@ -140,7 +140,8 @@ func checkArguments(cmd *cobra.Command) {
 			if err = cmp.Or(err, cmd.ValidateRequiredFlags(), cmd.ValidateFlagGroups()); err != nil {
 				return exit.Usagef("%w (see '%s --help')", err, cmd.CommandPath())
 			}
-			// A removal is planned differently with --wait than without.
+			// `cluster remove` is exempt: --wait changes its plan, and so has an effect in a dry
+			// run.
 			if dryRun, _ := cmd.Flags().GetBool("dry-run"); dryRun && cmd.Name() != "remove" {
 				NoEffect(cmd, "with --dry-run", "wait", "no-wait")
 			}

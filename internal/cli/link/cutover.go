@@ -97,7 +97,8 @@ func (s *stepper) cutOver(cmd *cobra.Command, link string, named []string, body 
 	}), failed)
 }
 
-// stillFollowing returns an error for the topics that the link has found since the command began.
+// stillFollowing returns an error that names the topics which the link still copies because it
+// found them after the command began.
 func stillFollowing(cmd *cobra.Command, c *connect.ClusterFlags, link string) error {
 	topics, err := inStates(cmd, c, link, "following")
 	if err != nil {
@@ -149,7 +150,8 @@ func (s *stepper) goBack(cmd *cobra.Command, link string, body api.LinkReturn) e
 		s.undo = ", and --cancel lets producers write here again"
 	}
 	if !body.Cancel && !body.Force {
-		items, _ := s.account(cmd, link, body.Topics, 0) // ignore errors: the return waits for the source, and checks again when it ends
+		// Ignore errors: the move back waits for the source, and repeats this check at its end.
+		items, _ := s.account(cmd, link, body.Topics, 0)
 		if err := s.incomplete(items, link, body.Topics, api.LinkFailed); err != nil {
 			return fmt.Errorf("%w\nThis command has changed nothing; --force returns the rest", err)
 		}
@@ -194,7 +196,8 @@ only the newer records.`,
 		}
 		var whole api.LinkProgress
 		var failed error
-		if len(args) == 0 { // do this first, because it waits for new topics
+		// Check the whole link before listing its topics, because the check waits for new topics.
+		if len(args) == 0 {
 			failed = s.settle(cmd, &whole, link, nil, true)
 		}
 		topics, err := topicsOf(cmd, c, link, args)

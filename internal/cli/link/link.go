@@ -116,12 +116,13 @@ func theLink(cmd *cobra.Command, c *connect.ClusterFlags, args []string) (api.Li
 const (
 	// noteEvery is the time between two notes on the same step.
 	noteEvery = 10 * time.Second
-	// restartsMax is how often a step may read from its start again and count that as progress.
+	// restartsMax is how often a step of a link operation may start over and have that count as
+	// progress.
 	restartsMax = 10
 )
 
-// stepper repeats the request of a verification, a cutover or a move back to the source, until its
-// last step.
+// stepper runs a link operation that takes several steps: a verification, a cutover or a move back
+// to the source. It repeats the HTTP request until the node reports the last step as done.
 type stepper struct {
 	c       *connect.ClusterFlags
 	waitMax time.Duration
@@ -160,7 +161,7 @@ func (s *stepper) run(cmd *cobra.Command, path string, body func(previous *api.L
 			return nil, err
 		case status > 0 && status < http.StatusInternalServerError:
 			return nil, err
-		default: // another node continues
+		default: // the node has failed: retry, since another node can continue
 			last.Waits = err.Error()
 			time.Sleep(500 * time.Millisecond)
 		}
@@ -192,7 +193,8 @@ func waiting(p *api.LinkProgress) string {
 	return strings.TrimPrefix(p.Step+": "+p.Waits, ": ")
 }
 
-// print prints the new changes and warnings in next, and then adds the earlier ones to next.
+// print prints the changes and warnings in next that before lacks, and then adds those of before to
+// next.
 func (s *stepper) print(cmd *cobra.Command, before, next *api.LinkProgress) error {
 	out := output.Lines{W: cmd.OutOrStdout()}
 	for _, what := range next.Did {
@@ -212,7 +214,8 @@ func (s *stepper) print(cmd *cobra.Command, before, next *api.LinkProgress) erro
 	return out.Err
 }
 
-// linkOf returns the link of a command's arguments.
+// linkOf returns the name of the link that a command applies to: the given name, or else the link
+// that has the first topic or, with all, the only link.
 func linkOf(cmd *cobra.Command, c *connect.ClusterFlags, topics []string, all bool, name string) (string, error) {
 	switch {
 	case all == (len(topics) > 0):
@@ -328,9 +331,9 @@ func printAccount(w io.Writer, items []api.LinkItem) error {
 	return out.Err
 }
 
-// settle adds the outcome of each topic, group and schema (the account) to the result of a step,
-// and returns an error if items have failed. An unavailable account is an error only if sure is
-// set, because the source may be switched off.
+// settle sets p.Account to the outcome of each topic, group and schema, and returns an error if any
+// has failed. If the outcomes cannot be fetched, that is an error only if sure is set, because the
+// source cluster may be switched off.
 func (s *stepper) settle(cmd *cobra.Command, p *api.LinkProgress, link string, topics []string, sure bool) (err error) {
 	patience, failures := s.waitMax, []string{api.LinkPending, api.LinkFailed}
 	if s.back && s.dryRun { // everything that would be returned is pending

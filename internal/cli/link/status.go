@@ -20,7 +20,7 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// Without --all, the status fits on a screen.
+// Limits on the output of the status without --all, so that it fits on a screen.
 const (
 	rowsMax  = 20
 	linesMax = 10

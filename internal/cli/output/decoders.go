@@ -38,7 +38,8 @@ func (d *Decoders) Add(cmd *cobra.Command) {
 	}
 }
 
-// UseSchemas reports whether keys, and values, need the JSON of their schemas.
+// UseSchemas reports, for keys and for values, whether the chosen decoder needs them decoded with
+// the schema registry.
 func (d *Decoders) UseSchemas() (keys, values bool) {
 	return decoder.Name(d.key.name).UsesSchemas(), decoder.Name(d.value.name).UsesSchemas()
 }

@@ -28,7 +28,7 @@ type mapping struct {
 	file       string // device and inode; "" for none
 	writable   bool
 	resident   bool
-	unwritten  int // how many of the fields Anonymous and Swap are 0
+	unwritten  int // how many of the smaps fields Anonymous and Swap are 0; 2 if unmodified
 }
 
 func parseMappings(smaps string) (all []mapping) {

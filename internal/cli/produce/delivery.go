@@ -55,7 +55,7 @@ func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic s
 	err := c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
 		configs, err := admin.DescribeTopicConfigs(ctx, topic)
 		if err != nil {
-			return nil // a producer may lack the permission for this
+			return nil // ignore the error: a producer need not be allowed to read the configuration
 		}
 		resource, _ := configs.On(topic, nil) // a missing topic has no configuration
 		for _, config := range resource.Configs {
@@ -115,7 +115,8 @@ func (d *delivery) send(r *kgo.Record, from place) error {
 	}
 	client, size := d.client, recordBytes(r)
 	if size > d.batchBytes {
-		// The record may fit after compression, or the topic may allow its size.
+		// The record exceeds the usual batch size, but may fit after compression, or the topic may
+		// allow its size. Use a client with larger batches.
 		if err := d.makeRoom(size); err != nil {
 			return err
 		}
@@ -147,7 +148,8 @@ func (d *delivery) makeRoom(size int) (err error) {
 	return err
 }
 
-// errStopped stops the input after a failure that flush returns.
+// errStopped stops reading the input after a record has failed. The record's own error is returned
+// by flush.
 var errStopped = errors.New("stopped")
 
 // recordBytes returns an upper bound of the size of an uncompressed batch with only this record.

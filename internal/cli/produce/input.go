@@ -48,7 +48,7 @@ func checkFiles(files []string) error {
 		if name == stdinName {
 			continue
 		}
-		info, err := os.Stat(name) // opening it could consume a pipe
+		info, err := os.Stat(name) // opening a named pipe could consume its data
 		switch path := (*fs.PathError)(nil); {
 		case errors.As(err, &path):
 			return fmt.Errorf("open %s: %w; the arguments after the topic are files, text is read from standard input", name, path.Err)
@@ -361,7 +361,7 @@ type countedLines struct {
 	in     io.Reader
 	max    int64   // maximum bytes of a value
 	read   int64   // bytes read
-	passed int64   // offset of the current value
+	passed int64   // byte offset in the input at which the current JSON value begins
 	line   int     // the line number at offset passed
 	ends   []int64 // offsets of the line ends after passed
 }
@@ -380,7 +380,7 @@ func (c *countedLines) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// pass moves to offset and returns its line.
+// pass advances to a byte offset in the input, and returns its line number.
 func (c *countedLines) pass(offset int64) int {
 	for len(c.ends) > 0 && c.ends[0] < offset {
 		c.ends = c.ends[1:]

@@ -229,7 +229,7 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 	}
 	stopSignals() // another signal ends the process, although records may not be acknowledged yet
 	if errors.Is(err, errStopped) {
-		err = nil // flush returns the cause
+		err = nil // flush returns the error of the record that failed
 	}
 	unflushed := d.flush()
 	if n := d.acked(); err != nil && unflushed == nil && n > 0 { // say how many were written, since the user may repeat the command
@@ -396,8 +396,8 @@ func (p *produceFlags) encode(r *kgo.Record, from place) (skip bool, err error) 
 	return false, nil
 }
 
-// keep reports whether a key or value is sent as the bytes that the input gives beside its JSON,
-// instead of being encoded again.
+// keep reports whether a key or value is sent as its original bytes, which the input gives beside
+// its JSON, instead of being encoded again.
 func (p *produceFlags) keep(r *record.Record, part serde.Part, text []byte) bool {
 	e, was := &p.schemas[part], p.printed[part]
 	return was.json && serde.Keep(r, part, e.id, e.schema, text, e.message, was.bytes)

@@ -72,7 +72,7 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, args []string, dryRun,
 			err = takeover.Print(c, cmd.OutOrStdout(), plan, "can be restored")
 		}
 		switch {
-		case err != nil, dryRun && all.Directory == chosen.Directory: // the restore has begun
+		case err != nil, dryRun && all.Directory == chosen.Directory: // if this directory is chosen, the restore has already begun
 			return err
 		case len(plan.Failed) > 0:
 			return fmt.Errorf("nothing was restored:\n%s\nDelete what is in the way, or restore into another new cluster", strings.Join(plan.Failed, "\n"))

@@ -73,9 +73,9 @@ type Difference struct {
 	want   map[string]state.Subject
 	have   *snapshot
 	after  *content           // the versions after the steps so far
-	lists  map[string][]int32 // the version numbers in d.after, by subject, ascending
+	lists  map[string][]int32 // the version numbers of each subject after the planned steps, ascending
 	errs   []error
-	unsure bool // the default context may inherit other settings than it shows
+	unsure bool // the settings shown for the default context may be inherited, and change
 }
 
 // Compare compares a registry with a file, and checks the schemas that are new. With prune,
@@ -99,7 +99,8 @@ func Compare(ctx context.Context, client *serde.Client, want map[string]state.Su
 	}
 	slices.SortStableFunc(scopes, func(a, b string) int { return cmp.Compare(depth(a), depth(b)) })
 	d.unsure = d.inheritsChange("")
-	for _, scope := range scopes { // modes that allow the other changes come first
+	// First make subjects writable where the file says so, since the other changes need that.
+	for _, scope := range scopes {
 		if want[scope].Mode == schemas.ReadWrite {
 			d.planMode(scope)
 		}
@@ -122,7 +123,7 @@ func Compare(ctx context.Context, client *serde.Client, want map[string]state.Su
 	return d, errors.Join(d.errs...)
 }
 
-// Checked reports whether the registry can check the steps.
+// Checked reports whether the registry supports dry runs of the steps.
 func (d *Difference) Checked() bool { return d.dry != nil }
 
 func (d *Difference) add(scope string, c Change, run func(context.Context, *serde.Client) error) {
@@ -142,7 +143,8 @@ func (d *Difference) addStep(changes []Change, run func(context.Context, *serde.
 	}})
 }
 
-// mode returns the mode that holds for a scope after the steps so far.
+// mode returns the registry mode, such as READONLY, that applies to a subject or context after the
+// steps planned so far.
 func (d *Difference) mode(scope string) (m schemas.Mode) {
 	for _, above := range []string{scope, schemas.Qualify(contextOf(scope), ""), allContexts} {
 		if own := d.have.Settings[above].Mode; (m == "" || own == schemas.ReadOnlyOverride) && (above != "" || !d.unsure) {
@@ -152,7 +154,8 @@ func (d *Difference) mode(scope string) (m schemas.Mode) {
 	return cmp.Or(m, schemas.ReadWrite)
 }
 
-// checkMode notes a change that the mode of its scope forbids.
+// checkMode adds an error to the plan if the registry mode of a subject or context forbids a
+// change.
 func (d *Difference) checkMode(scope, what string, forbids func(schemas.Mode) bool) {
 	if m := d.mode(scope); forbids(m) {
 		err := fmt.Errorf("%s: the mode %s forbids %s; set the mode READWRITE", describe(scope), m, what)
@@ -201,7 +204,8 @@ func (d *Difference) planConfig(scope string) {
 	if len(texts) > 0 {
 		d.checkMode(scope, "a change of its settings", isReadOnly)
 		d.add(scope, Change{Text: strings.Join(texts, ", ")}, func(ctx context.Context, client *serde.Client) error {
-			// The rules were checked when the file was read, unless it marks them as verbatim.
+			// The schema rules were validated when the file was read, unless it marks them as
+			// verbatim.
 			return subject.Explain(setConfig(ctx, client, scope, nil, want, d.dry != nil))
 		})
 	}
@@ -214,7 +218,7 @@ func textOf(setting any) any {
 	return strings.Trim(string(schemas.AppendJSON(nil, setting)), "\"\n")
 }
 
-// planImport plans the versions with IDs.
+// planImport plans to import the schema versions that the file lists with their IDs.
 func (d *Difference) planImport(scopes []string, prune bool) {
 	from, places := &snapshot{}, map[versionKey]state.Place{}
 	for _, scope := range scopes {
@@ -228,7 +232,9 @@ func (d *Difference) planImport(scopes []string, prune bool) {
 			from.Versions, places[keyOf(v.Version)] = append(from.Versions, v.Version), v.Place
 		}
 	}
-	for i := 0; i < len(from.Versions); i++ { // references may lead to what only the registry has
+	// Add the referenced versions that the registry has but the file lacks. The list grows during
+	// the loop.
+	for i := 0; i < len(from.Versions); i++ {
 		for _, r := range from.Versions[i].References {
 			key := targetOf(from.Versions[i], r)
 			if target, ok := d.after.versions[key]; ok && places[key] == (state.Place{}) {
@@ -247,7 +253,9 @@ func (d *Difference) planImport(scopes []string, prune bool) {
 			"or remove version and id to let the registry choose them"))
 	}
 	var changes []Change
-	for _, scope := range p.changed { // a failed run has left these in IMPORT mode, unless the file asks for that mode
+	// An interrupted import has left these subjects and contexts in IMPORT mode. Reset the mode,
+	// unless the file asks for it.
+	for _, scope := range p.changed {
 		if d.want[scope].Mode == schemas.Import {
 			p.settings[scope] = d.have.Settings[scope]
 		} else {
@@ -288,13 +296,15 @@ func conflictOf(conflict string, from *snapshot) versionKey {
 	return keyOf(from.Versions[max(i, 0)])
 }
 
-// expect notes a version that a step adds.
+// expect adds a schema version that a planned step will create to the expected content of the
+// registry.
 func (d *Difference) expect(v subject.Version) {
 	at, _ := slices.BinarySearch(d.lists[v.Subject], v.Version)
 	d.after.versions[keyOf(v)], d.lists[v.Subject] = v, slices.Insert(d.lists[v.Subject], at, v.Version)
 }
 
-// planRegistrations plans the versions without IDs, each after the versions that it refers to.
+// planRegistrations plans to register the schema versions that the file lists without IDs, each
+// after the versions that it refers to.
 func (d *Difference) planRegistrations(ctx context.Context, scopes []string) error {
 	present, waiting := contentOf(d.have), map[string][]state.Version{}
 	for _, scope := range scopes {
@@ -374,7 +384,7 @@ func (d *Difference) checkCompatible(ctx context.Context, v subject.Version, ear
 	for _, scope := range []string{v.Subject, above, allContexts} {
 		changed := changedSettings(d.have.Settings[scope].Config, d.want[scope].Settings)
 		if len(changed) > 1 || len(changed) == 1 && (!given || changed[0] != state.LevelSetting) {
-			return nil // the settings that will hold are known only to the registry
+			return nil // skip the check: only the registry knows the resulting settings
 		}
 	}
 	if c.Level = cmp.Or(schemas.Level(level), c.Level); c.Level == "NONE" || c.Group != "" || c.Alias != "" {

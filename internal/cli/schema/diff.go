@@ -50,7 +50,7 @@ ignored.`,
 	return cmd
 }
 
-// side is one of two schemas.
+// side is one of the two schemas that a diff compares.
 type side struct {
 	name    string
 	version subject.Version

@@ -299,7 +299,8 @@ func (p *plan) apply(ctx context.Context, client *serde.Client) error {
 		return err
 	}
 	pin := slices.Contains(p.changed, allContexts)
-	for _, scope := range slices.Backward(scopes) { // the mode of a context can forbid all other changes
+	// Set the contexts last, because a context's mode can forbid all other changes.
+	for _, scope := range slices.Backward(scopes) {
 		want := p.settings[scope]
 		have := p.to.Settings[scope].Config
 		if scope == "" && pin {

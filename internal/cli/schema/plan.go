@@ -122,8 +122,9 @@ func (p *plan) conflict(format string, args ...any) {
 	p.conflicts = append(p.conflicts, fmt.Sprintf(format, args...))
 }
 
-// findUnparsed notes the versions that chronik cannot parse. Adding such a version is a conflict if
-// the registry does not accept them, as in earlier releases.
+// findUnparsed records in p.unparsed the schema versions of the source that chronik cannot parse.
+// taken says whether the target registry accepts such schemas; earlier releases do not. If it does
+// not, each such version that it lacks is a conflict.
 func (p *plan) findUnparsed(taken bool) {
 	p.unparsed = map[versionKey]error{}
 	byID := map[idKey]error{}
@@ -193,7 +194,7 @@ func (p *plan) planVersion(v subject.Version) {
 	case exists:
 		p.present++
 	default:
-		if taken { // the registry accepts only its own text for this ID
+		if taken { // the target registry has this ID already, and accepts only its own text for it
 			twin = holder
 		}
 		v.Text, v.References = twin.Text, twin.References

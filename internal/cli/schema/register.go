@@ -272,7 +272,8 @@ func (f *fileFlags) check(ctx context.Context, client *serde.Client, p proposal)
 		err = client.Do(ctx, http.MethodPost, path+"/"+subject.Latest+query, p.Request(), &result)
 	}
 	switch {
-	case v.First && subject.NotFound(err) && len(p.References) == 0: // the registry has not read the schema
+	// The subject is new, so the registry has not parsed the schema. Do that here.
+	case v.First && subject.NotFound(err) && len(p.References) == 0:
 		if _, err := serde.Parse(&schema.Source{Type: p.Type, Text: p.Text}); err != nil {
 			v.Reasons = append(v.Reasons, err.Error())
 		}
@@ -289,22 +290,25 @@ func (f *fileFlags) check(ctx context.Context, client *serde.Client, p proposal)
 	return v, nil
 }
 
-// unsupported reports whether a registry lacks a route.
+// unsupported reports whether an error means that a registry lacks the route.
 func unsupported(err error) bool {
 	r, ok := errors.AsType[*serde.Refusal](err)
 	return ok && !subject.NotFound(err) && (r.Status == http.StatusNotFound || r.Status == http.StatusMethodNotAllowed)
 }
 
-// The prefixes of the built-in registry's routes that check a change and make none.
+// The path prefixes that make a request to the built-in registry a dry run.
 const (
-	whole  = "/dry-run"
-	asStep = "/dry-run-step" // dry run of a plan's step, without the checks against the registry's content
+	whole = "/dry-run"
+	// asStep checks one step of a longer plan. It skips the checks against the registry's content,
+	// which the earlier steps would change.
+	asStep = "/dry-run-step"
 )
 
 // NoDryRun is the note about a registry that lacks these routes.
 const NoDryRun = "this registry has no dry run, so it may still refuse the change, for example for a missing permission"
 
-// rehearsal returns a client whose changes are dry runs; nil if the registry has none.
+// rehearsal returns a client whose changes are dry runs; nil if the registry does not support dry
+// runs.
 func rehearsal(ctx context.Context, client *serde.Client, prefix string) (*serde.Client, error) {
 	dry := client.Below(prefix)
 	err := dry.Do(ctx, http.MethodGet, "/", nil, &struct{}{})

@@ -51,7 +51,7 @@ func (c flags) withRegistry(cmd *cobra.Command, f func(context.Context, *serde.C
 	return subject.Explain(f(cmd.Context(), client))
 }
 
-// listed is a version without its text.
+// listed is a schema version as a registry lists it, without its text.
 type listed struct {
 	Subject string      `json:"subject"`
 	Version int32       `json:"version"`
@@ -206,7 +206,8 @@ The cluster's registry refuses that while records may use the schema, unless
 	return cmd
 }
 
-// choose sets the versions that a name stands for, and returns their path.
+// choose stores in d the versions that a name, SUBJECT or SUBJECT@VERSION, stands for, and returns
+// their path in the registry's API.
 func (d *deletion) choose(ctx context.Context, client *serde.Client, name string) (path string, err error) {
 	var number string
 	d.Subject, number = subject.Split(name)

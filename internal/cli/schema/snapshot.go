@@ -82,7 +82,8 @@ func listSubjects(ctx context.Context, client *serde.Client, deleted bool) (subj
 		if scope != "" {
 			path += "&subjectPrefix=" + url.QueryEscape(scope)
 		}
-		// Some registries cut long lists, and others ignore the offset.
+		// Read pages until one adds no subject: some registries truncate long lists, and others
+		// ignore the parameter offset and repeat the first page.
 		for seen, before := map[string]bool{}, -1; len(seen) > before; {
 			var page []string
 			before = len(seen)
@@ -248,7 +249,8 @@ func (s *snapshot) readSettings(ctx context.Context, client *serde.Client, scope
 
 // adaptSettings gives the settings the form in which the built-in registry stores them, so that a
 // repeated import finds them equal. It removes and names those that the registry lacks. Invalid
-// rules stay, because they may encrypt records. So does an unknown level, which fails the import.
+// schema rules stay, because they may encrypt records. So does an unknown compatibility level,
+// which fails the import.
 func (s *snapshot) adaptSettings() (dropped, invalidRules []string) {
 	for _, scope := range slices.Sorted(maps.Keys(s.Settings)) {
 		own := s.Settings[scope]

@@ -269,7 +269,8 @@ func localHosts() []string {
 // interfaceAddresses returns the machine's addresses that other hosts can use.
 func interfaceAddresses() []string {
 	var hosts []string
-	// Ignore errors: without the addresses, clients can still use a name that the certificate has.
+	// Ignore errors: without the IP addresses, clients can still connect by a host name in the
+	// certificate.
 	all, _ := net.InterfaceAddrs()
 	for _, a := range all {
 		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {

@@ -157,7 +157,9 @@ func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps b
 			}
 		}
 	}
-	if supervised { // when the parent is killed, Linux sends SIGTERM once for each of its threads, however long these take to end
+	// Ignore further SIGTERMs in a child process: when its parent is killed, Linux sends the signal
+	// once for each of the parent's threads, however long these take to end.
+	if supervised {
 		signal.Ignore(syscall.SIGTERM)
 	}
 	process.DropEcho(signals)
@@ -179,8 +181,8 @@ func ownProcess(cfg *config.Config, deps *broker.Deps, logger *slog.Logger) *con
 	return fitMemory(cfg, os.DirFS("/"), logger)
 }
 
-// startNode starts the node. A start that fails before the directory has become secure leaves no
-// files of --secure.
+// startNode starts the node. If that fails before the node has recorded its security settings in
+// the data directory, startNode removes the files that --secure has created.
 func startNode(ctx context.Context, node *broker.Broker, files *secure.Node) error {
 	err := node.Start(ctx)
 	if err != nil && !node.RecordedProtection() {
@@ -229,7 +231,8 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 	if url := node.SchemasURL(); url != "" {
 		_, _ = fmt.Fprintf(stdout, "The schema registry is at %s\n", url)
 	}
-	if addr := connect.LocalAddr(addrs); addr != "" && !cfg.Access.Control { // otherwise these commands need ACLs
+	// With access control, the suggested commands would need ACLs first.
+	if addr := connect.LocalAddr(addrs); addr != "" && !cfg.Access.Control {
 		at := ""
 		if addr != connect.DefaultBootstrap {
 			at = " -b " + addr

@@ -50,7 +50,9 @@ func (r *reader) acls(v value) map[acl.Rule]Place {
 			if denied != nil {
 				s.Permission, s.Operations = acl.Deny, denied
 			}
-			s.Cluster = s.Cluster || exact != nil // gives one rule for each operation
+			// If the entry names its exact resource, build ACLs as for the cluster: one for each
+			// operation.
+			s.Cluster = s.Cluster || exact != nil
 			r.addRules(rules, item, s, cmp.Or(principal, acl.Principal(user)), exact)
 		}
 	}

@@ -76,7 +76,7 @@ func checkSettings(scope string, settings map[string]any, mode schemas.Mode) (ma
 	}
 	stored, err := schemas.CheckSettings(scope, settings, mode)
 	if verbatim && invalidRules(err) {
-		_, err = schemas.CheckSettings(scope, nil, mode) // the first check ended before the mode
+		_, err = schemas.CheckSettings(scope, nil, mode) // the first call stopped at the rules, before it checked the mode
 	}
 	return stored, err
 }

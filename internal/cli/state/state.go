@@ -54,7 +54,7 @@ func (p Place) Errorf(format string, args ...any) error {
 	return fmt.Errorf("%s%w", where, fmt.Errorf(format, args...))
 }
 
-// Resource is something with a configuration.
+// Resource is the cluster, a topic or a group in the file, with its configuration keys.
 type Resource struct {
 	Place
 	Config map[string]string
@@ -94,7 +94,8 @@ func IsInternal(topic string) bool {
 	return kafka.IsInternalTopic(topic) || topic == metadata.SchemasTopic || topic == kafka.ClusterMetadataTopic
 }
 
-// Excluded returns why a file cannot have a key of the cluster; "" if it can.
+// Excluded returns why a file for `chronik apply` cannot set a key of the cluster's configuration;
+// "" if it can.
 func Excluded(key, value string) string {
 	switch k := config.BrokerKey(key); {
 	case config.IsSecret(key, value) || k != nil && k.Type == config.Password:
@@ -314,7 +315,7 @@ func putConfig(resource *yaml.Node, values map[string]string, find func(string) 
 
 func mapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
 
-// put adds an entry to a mapping, and returns the value.
+// put adds an entry to the YAML mapping m, and returns the value.
 func put(m *yaml.Node, name string, value *yaml.Node) *yaml.Node {
 	key := text(name)
 	if key.Style == yaml.LiteralStyle {

@@ -365,7 +365,7 @@ func (r *reader) plain(name string, v value) value {
 	if v.Node == nil || v.Kind != yaml.ScalarNode {
 		return v
 	}
-	node, err := *v.Node, error(nil) // an anchor may be used by keys with other units
+	node, err := *v.Node, error(nil) // convert a copy: via a YAML anchor, keys with other units may share it
 	if node.Value, err = units.Plain(name, v.Value); err != nil {
 		r.fail(v, "%v", err)
 		v.Node = nil

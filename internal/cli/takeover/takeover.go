@@ -23,7 +23,8 @@ import (
 const (
 	// Poll is the interval at which the command asks for the end of a restore.
 	Poll = 500 * time.Millisecond
-	// Settle is the number of polls after which every node must have seen the chosen directory.
+	// Settle is the number of polls after which every node must have learned which directory in the
+	// bucket is being restored.
 	Settle = 10
 	// Patience is the wait after which the command prints where to look for the cause of the delay.
 	Patience = 15 * time.Second
@@ -108,7 +109,8 @@ func Report(cmd *cobra.Command, c *connect.ClusterFlags, r *api.RestoreView, wha
 	return err
 }
 
-// Outdated returns an error if the result of a restore or promotion does not describe this cluster.
+// Outdated returns an error if the bucket shows that another cluster has taken over from this one,
+// so that the result of its restore or promotion is no longer valid.
 func Outdated(all *api.BackupsView) error {
 	for _, reason := range []error{backup.ErrSuperseded, backup.ErrFenced} {
 		if strings.HasPrefix(all.Fenced, reason.Error()) {
@@ -118,8 +120,8 @@ func Outdated(all *api.BackupsView) error {
 	return nil
 }
 
-// awaitSaved returns once the cluster's own backups and tiers contain the records that it has
-// restored.
+// awaitSaved returns once the cluster's own metadata backups and its own objects in the bucket
+// cover the records that it has restored.
 func awaitSaved(cmd *cobra.Command, c *connect.ClusterFlags, directory string) error {
 	defer process.Interruptible(cmd)()
 	ctx, late, owner := cmd.Context(), time.After(Patience), ""

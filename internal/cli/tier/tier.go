@@ -64,8 +64,8 @@ You need permission to change the topic's configuration.`,
 	return cmd
 }
 
-// verifyPatience is the timeout for one part of a verification. It is long, because a node reads at
-// least one whole object, and retries if the bucket is slow.
+// verifyPatience is the timeout for one request of a verification. It is long, because a node reads
+// at least one whole object, and retries if the bucket is slow.
 const verifyPatience = 10 * time.Minute
 
 func newVerify() *cobra.Command {
@@ -115,7 +115,8 @@ refers are deleted after a day.`,
 	return cmd
 }
 
-// verifyTier requests one part after another. If a node fails, the next node continues.
+// verifyTier verifies the objects in the bucket with a series of requests, each continuing where
+// the last one ended. If a node fails, the next node continues.
 func verifyTier(ctx context.Context, nodes []connect.Node, query url.Values) (api.TierVerification, error) {
 	all := api.TierVerification{Findings: []api.TierFinding{}}
 	var errs []error

@@ -103,7 +103,8 @@ func newAlter(c *connect.Flags) *cobra.Command {
 				return err
 			}
 			return cluster.AwaitResize(cmd, nodes, names[0], func(p kadm.PartitionDetail) bool {
-				return len(p.Replicas) == replicas || partitions != 0 // new partitions were not moved
+				// If partitions were added too, accept any count: the new ones were not moved.
+				return len(p.Replicas) == replicas || partitions != 0
 			})
 		},
 	}
@@ -210,8 +211,8 @@ func configFile(name string) (string, error) {
 	})
 }
 
-// readText returns a text in UTF-8, and a descriptor set unchanged: a descriptor set begins with
-// the tag of its first field.
+// readText returns the content of a text file in UTF-8, or a binary Protobuf descriptor set
+// unchanged. A descriptor set is recognized by its first byte, the tag of its first field.
 func readText(name string) ([]byte, error) {
 	content, err := os.ReadFile(name)
 	if err == nil && !bytes.HasPrefix(content, []byte{'\n'}) {

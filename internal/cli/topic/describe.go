@@ -200,8 +200,9 @@ func printTopic(cmd *cobra.Command, t topicDescription) error {
 	return p.Err
 }
 
-// addPlaced marks the partitions that an operator has placed. A topic without that key is no error:
-// other Kafka brokers do not know it, and the description already reports a missing permission.
+// addPlaced marks the partitions whose replicas an operator has chosen. A topic without the key
+// that lists them is no error: other Kafka brokers do not know it, and the description already
+// reports a missing permission.
 func addPlaced(ctx context.Context, a admin.Client, topics []topicDescription) error {
 	names := lists.Map(topics, func(t topicDescription) string { return t.Name })
 	configs, err := a.Configs(ctx, admin.Topic, names, kafkaapi.PlacedKey)
@@ -220,7 +221,7 @@ func addPlaced(ctx context.Context, a admin.Client, topics []topicDescription) e
 	return nil
 }
 
-// storagePatience limits the time to wait for one leader.
+// storagePatience limits the wait for one leader's report on tiered storage.
 const storagePatience = 5 * time.Second
 
 // addStorage requests the state of tiered storage from the leaders of each topic that has it.

@@ -191,7 +191,7 @@ type Report struct {
 	Sent           int64 `json:"sent,omitempty"` // 0 if the history comes from a journal
 	Acknowledged   int64 `json:"acknowledged"`
 	Unknown        int64 `json:"unknown"`               // records without an acknowledgement, which may or may not be stored
-	Unacknowledged int64 `json:"stored_unacknowledged"` // unknown records that are stored
+	Unacknowledged int64 `json:"stored_unacknowledged"` // records that were not acknowledged, but are stored
 
 	Lost       int64 `json:"lost"`
 	Duplicated int64 `json:"duplicated"`

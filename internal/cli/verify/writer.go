@@ -71,7 +71,7 @@ type Writer struct {
 	}
 }
 
-// progress is the state of a partition.
+// progress tracks the records that were sent to one partition, and their acknowledgements.
 type progress struct {
 	sent    int64
 	pending int

@@ -178,7 +178,7 @@ func (c Client) checkACLs(ctx context.Context, added []acl.Rule) error {
 	switch {
 	case err != nil:
 		return err
-	case len(resp.Results) == 0: // the broker has no such check
+	case len(resp.Results) == 0: // the broker does not support this dry run, so check the permission only
 		return c.MayAlter(ctx)
 	}
 	return Err(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage)

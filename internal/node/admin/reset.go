@@ -26,7 +26,7 @@ type Mistake int
 
 // The kinds of mistakes.
 const (
-	BadPosition   Mistake = iota // the position is far beyond the logs
+	BadPosition   Mistake = iota // the requested offset or time is far beyond the end of the logs
 	NoPartition                  // the topic has fewer partitions
 	NoOffsets                    // no topic is named, and the group has committed nothing
 	NotShareGroup                // the group exists with another type

@@ -28,8 +28,8 @@ const (
 	// doubles.
 	fetchTries = 5
 	retryPause = 100 * time.Millisecond
-	// updateWait is how long a login waits for a due update of the keys, if its key is already
-	// known.
+	// updateWait is how long a login waits for a due update of the issuer's keys, if the key of its
+	// token is already known.
 	updateWait = 2 * time.Second
 	// staleMax is how long keys stay valid beyond their refresh interval while updates fail.
 	staleMax = 24 * time.Hour

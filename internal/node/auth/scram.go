@@ -201,9 +201,10 @@ func (a *Authenticator) formOf(img *metadata.Image, user string) metadata.UserFo
 	return chosen
 }
 
-// invented returns a fake credential that no password matches. Like a real one, it is the same on
-// every call, and its salt changes only if its form does, as with a new password. If the user has
-// only the other mechanism, the fake takes that mechanism's form.
+// invented returns a fake credential for an unknown user, so that a login does not reveal which
+// users exist. No password matches it. Like a real one, it is the same on every call, and its salt
+// changes only if the user's form (see [metadata.UserForm]) does, as with a new password. If the
+// user has only the other SCRAM mechanism, the fake takes that mechanism's form.
 func (m *scramMechanism) invented(user string, of metadata.UserForm) metadata.ScramCredential {
 	form := cmp.Or(of.SHA256, of.SHA512)
 	if m.name == config.ScramSHA512 {

@@ -48,7 +48,7 @@ type Session struct {
 	began   time.Time // start of the last reauthentication; zero if there was none
 }
 
-// identity is the result of an exchange.
+// identity is the client that a successful SASL exchange has authenticated.
 type identity struct {
 	user    string
 	grant   *Grant
@@ -76,7 +76,8 @@ func (s *Session) Principal() string {
 	return Principal(s.user)
 }
 
-// ExpectsToken reports whether the next frame is a token without a request header.
+// ExpectsToken reports whether the client's next message is a bare SASL token without a request
+// header, as after SaslHandshake version 0.
 func (s *Session) ExpectsToken() bool { return s.bare && s.phase == authenticating }
 
 // Admit checks a request other than SaslHandshake and SaslAuthenticate. After an error the

@@ -27,7 +27,8 @@ type Ticket struct {
 	ID       string // set by OpenTicket; differs for each call of Seal
 }
 
-// ErrNoSecret means that the cluster's level is too low for tickets.
+// ErrNoSecret means that the cluster's level is too low for tickets, the sealed cookies of console
+// sessions.
 var ErrNoSecret = errors.New("the cluster has no secret yet: run `chronik cluster upgrade`")
 
 func ticketCipher(img *metadata.Image) (cipher.AEAD, error) {

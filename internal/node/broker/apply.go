@@ -41,7 +41,7 @@ type Inside struct {
 type applying struct {
 	problem atomic.Pointer[health.Finding]
 	digest  atomic.Value // the digest of the file's content, as a string; see Inside.Identify
-	failed  atomic.Bool  // the problem is not one that waiting for other nodes will solve
+	failed  atomic.Bool  // applying has failed, and waiting for other nodes will not help
 	done    atomic.Bool  // the whole file has been applied at least once since the start
 }
 

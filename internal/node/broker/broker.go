@@ -85,7 +85,8 @@ type Deps struct {
 	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and
 	// returns the limit; nil means no limit.
 	OpenFiles func(wanted int) (limit int, err error)
-	// RecoverySyncs is passed to store.Options.
+	// RecoverySyncs is the largest number of logs that crash recovery syncs before the start
+	// continues; see store.Options.
 	RecoverySyncs int
 	// Unmounted returns a mount point at or above dir that is listed in /etc/fstab but is not
 	// mounted, or "" if there is none. nil disables the check.
@@ -128,8 +129,8 @@ type Broker struct {
 	bounds       *bounds.Finder
 	groups       *group.Service
 	shares       *share.Service
-	retention    atomic.Pointer[share.Retention]   // read by held, which the store may call before this is set
-	cuts         atomic.Pointer[publish.Publisher] // the publisher, for lastCut, which the store may call before this is set
+	retention    atomic.Pointer[share.Retention]   // atomic: the store may call b.held before this is set
+	cuts         atomic.Pointer[publish.Publisher] // b.publisher; atomic: the store may call b.lastCut before it is set
 	shareLeaders *lag.Leaders
 	txns         *txn.Service
 	markers      *txn.Writer
@@ -179,8 +180,8 @@ type Broker struct {
 
 	stops       []func(context.Context) error // the steps that Close runs, in reverse order
 	stopStreams func()
-	// background runs the services that stop right after the last request. They wait for each other
-	// and for the bucket, so they are all interrupted at once.
+	// background runs the services that stop right after the node's last client request. They wait
+	// for each other and for the bucket, so they are all interrupted at once.
 	background service.Group
 }
 

@@ -100,7 +100,7 @@ func (b *Broker) openBackups(ctx context.Context) error {
 			return standby.Find(ctx, b.bucket, q)
 		},
 		SchemaConflicts: func(ctx context.Context, records []coordinator.Record) (int, error) {
-			return b.schemas.Conflicts(ctx, records) // the next step sets b.schemas
+			return b.schemas.Conflicts(ctx, records) // b.schemas is set by a later step of the node's start
 		},
 		Clock: b.deps.Clock, Logger: b.logger("backup"),
 	})
@@ -135,7 +135,7 @@ func (b *Broker) startUploads(context.Context) error {
 		NodeID: b.id, Store: b.controller, Bucket: b.backups.Guarded(), Tier: b.uploads, Replicas: b.replicas, Groups: b.groups,
 		Peers: b.endpoint(), Memory: b.cfg.Memory, Clock: b.deps.Clock,
 	})
-	b.uploads.Publishes(false) // the publisher sets the real value in its first round
+	b.uploads.Publishes(false) // the publisher for a second region sets the real value later
 	b.background.Go(b.uploads.Run)
 	return nil
 }
@@ -152,7 +152,9 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 		Bucket: b.backups.Guarded(), Metadata: b.controller, Backups: b.backups, Broker: b.id, Config: b.live,
 		Partitions: func(yield func(publish.Partition) bool) {
 			for _, p := range b.replicas.Partitions() {
-				if p.Source() != undo.Source && !yield(p) { // the log of a topic that is being restored is shorter than its tier
+				// Skip topics that are being restored: their local logs still end before their
+				// records in the bucket do.
+				if p.Source() != undo.Source && !yield(p) {
 					return
 				}
 			}
@@ -173,7 +175,8 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 	return nil
 }
 
-// lastCut implements store.Options.LastCut. The store starts before the publisher.
+// lastCut returns the time up to which all transactions are completely in the bucket. It implements
+// store.Options.LastCut; the store starts before the publisher.
 func (b *Broker) lastCut() time.Time {
 	if p := b.cuts.Load(); p != nil {
 		return p.LastCut()

@@ -36,7 +36,8 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	})
 	b.peers.Watch(func(peer.Event) { b.watchQuorum() })
 	b.run(ctx, b.peers.Run)
-	// The streams are used only once the replicas run, and are stopped before the replicas.
+	// The replication streams are used only once the replicas run, and are stopped before the
+	// replicas.
 	b.stopStreams = b.run(ctx, b.streams.Run)
 	var voters []formation.VoterAddress
 	for _, v := range b.cfg.ClusterVoters {
@@ -232,7 +233,8 @@ func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	}
 	now := b.deps.Clock.Now()
 	silence := now.Sub(s.LastHeard)
-	if s.Connected { // a silent peer is disconnected soon
+	// A connected broker counts as lost if it is silent; it will soon be disconnected.
+	if s.Connected {
 		return silence > silentAfter || b.peers.Resuming()
 	}
 	return min(silence, now.Sub(s.Ended)) < b.cfg.BrokerLease+electionTime
@@ -321,8 +323,9 @@ func (b *Broker) handOver(ctx context.Context) {
 	}
 }
 
-// watchQuorum cancels a handover once a majority of the voters has stopped. A voter counts as
-// stopped if it announced its stop or refuses connections, not if it is merely disconnected.
+// watchQuorum cancels this stopping node's handover of its leaderships once a majority of the
+// voters has stopped. A voter counts as stopped if it announced its stop or refuses connections,
+// not if it is merely disconnected.
 func (b *Broker) watchQuorum() {
 	cancel := b.cancelHandOver.Load()
 	if cancel == nil {

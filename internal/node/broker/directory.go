@@ -63,8 +63,8 @@ func PredatesVariables(fsys vfs.FS, dir string) bool {
 }
 
 // markForVariables marks a new data directory as created by a release that reads KAFKA_* variables.
-// The mark is written before the metadata. In the other order, a kill in between would leave a
-// directory that looks like that of an older release.
+// The marker file is written before the metadata. In the other order, a kill in between would leave
+// a directory that looks like that of an older release.
 func (b *Broker) markForVariables() {
 	if _, err := b.deps.FS.Stat(b.metadataDir()); !errors.Is(err, fs.ErrNotExist) {
 		return

@@ -125,13 +125,14 @@ func (b *Broker) startShares(ctx context.Context) error {
 	return nil
 }
 
-// held implements store.Options.Held. The store starts before b.retention is set.
+// held returns the first offset below end that a share group protects from deletion, or end. It
+// implements store.Options.Held; the store starts before b.retention is set.
 func (b *Broker) held(id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
 	return b.retention.Load().Held(context.Background(), id, end)
 }
 
-// serveShareStatus answers coordinators' queries about the share locks on this node, even if it has
-// no HTTP listener.
+// serveShareStatus answers coordinators' queries about the records that share groups have locked on
+// this node, even if it has no HTTP listener.
 func (b *Broker) serveShareStatus() *lag.Leaders {
 	logs := bounds.Options{}.OnReplicas(b.replicas)
 	return lag.NewLeaders(lag.LeadersOptions{

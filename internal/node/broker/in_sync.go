@@ -76,7 +76,7 @@ func (r *recovery) check(img *metadata.Image, id kafka.BrokerID) error {
 	})
 	count := 0
 	for _, tp := range r.behind {
-		if img.Partition(tp).Leader != kafka.NoLeader { // otherwise there is nobody to copy from
+		if img.Partition(tp).Leader != kafka.NoLeader { // a replica without a leader has nobody to catch up from
 			count++
 		}
 	}
@@ -139,8 +139,8 @@ func (b *Broker) BeginStop(ctx context.Context) {
 }
 
 // running returns the other brokers that are connected and not shutting down. Fenced and slow
-// brokers are included: on a busy machine these states pass quickly, and this node's image may be
-// out of date.
+// brokers are included: on a busy machine these states pass quickly, and this node's metadata may
+// be out of date.
 func (b *Broker) running() (ids []kafka.BrokerID) {
 	for other := range b.controller.Image().Brokers() {
 		if s, _ := b.peers.Status(other.ID); s.Connected && !s.Left && !other.InControlledShutdown {

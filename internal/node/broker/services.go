@@ -37,7 +37,7 @@ var services = []struct {
 }{
 	{openingListeners, (*Broker).openListeners}, // the audit log, all ports, HTTP
 	{openingStorage, (*Broker).openStorage},
-	{joining, (*Broker).joinCluster},             // peers
+	{joining, (*Broker).joinCluster},             // also sets up the connections to other nodes
 	{openingMetadata, (*Broker).openMetadata},    // the controller, membership
 	{openingPartitions, (*Broker).startReplicas}, // the bucket, replicas, replication
 	{openingPartitions, (*Broker).startBounds},
@@ -50,7 +50,8 @@ var services = []struct {
 	{startingListeners, (*Broker).startTables},
 	{startingListeners, (*Broker).startSearch},
 	{startingListeners, (*Broker).startTokenSweep},
-	// The backups, and the services from here to the links, stop together.
+	// The backup service and the services from here to startLinks are stopped together; see
+	// Broker.background.
 	{startingListeners, (*Broker).startBackground},
 	{startingListeners, (*Broker).startUploads},
 	{startingListeners, (*Broker).startPublisher},
@@ -85,7 +86,8 @@ func (b *Broker) Close(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, b.cfg.ShutdownLimit/2) // the other half of the time is left for stopping
 	defer cancel()
 	b.BeginStop(waiting)
-	if b.servedInCluster && b.backups != nil { // save while this node still has its partitions and groups
+	// Write a metadata backup while this node still has its partitions and groups.
+	if b.servedInCluster && b.backups != nil {
 		b.backups.SaveAtStop(ctx, b.leaseValid)
 	}
 	if b.agent != nil && b.groups != nil { // before the listeners close, so that clients find the new leaders

@@ -199,7 +199,9 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 		b.onClose(b.stopStreams)
 	}
 	stopCustody := b.run(ctx, b.custody.Run)
-	b.background.Go(func(ctx context.Context) { // stopping the custody service may have to wait for the bucket
+	// Stop b.custody together with the other background services, because it too may have to wait
+	// for the bucket.
+	b.background.Go(func(ctx context.Context) {
 		<-ctx.Done()
 		stopCustody()
 	})
@@ -215,15 +217,15 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 func (b *Broker) startBounds(ctx context.Context) error {
 	b.bounds = bounds.New(bounds.Options{
 		Node: b.id, Image: b.controller.Image, Clock: b.deps.Clock, Peers: b.endpoint(),
-		// b.txns and b.search start later.
+		// b.txns and b.search are still nil here, so these functions read them at each call.
 		Coordinated: func(ctx context.Context, ids []kafka.TopicPartition) []bounds.Named {
 			return b.txns.OpenIn(ctx, ids)
 		},
 		SkippedOnOlder: func(ctx context.Context, leader kafka.BrokerID, spans []bounds.Span) []int64 {
 			return b.search.Skipped(ctx, leader, spans)
 		},
-		// Each expiry check of committed offsets uses the bounds that the previous check requested,
-		// so bounds must stay valid from one check to the next.
+		// Each check for expired committed offsets uses the log start and end offsets that the
+		// previous check requested, so these must stay valid from one check to the next.
 		MaxAge: func() time.Duration { return b.live.Load().OffsetsRetentionCheck + time.Minute },
 	}.OnReplicas(b.replicas))
 	if b.peers != nil {
@@ -260,7 +262,8 @@ func (b *Broker) serve(ctx context.Context) error {
 	cursor := b.controller.Subscribe("configuration", b.controller.Image().Offset())
 	b.refreshConfig() // the configuration may have changed while the partitions were opened
 	b.background.Go(func(ctx context.Context) { b.followConfig(ctx, cursor) })
-	if b.backups != nil && b.agent == nil { // a single node saves after its last request
+	// A node without a cluster writes a metadata backup when it stops, after its last request.
+	if b.backups != nil && b.agent == nil {
 		b.onStop(func(ctx context.Context) error {
 			if b.healthy() == nil {
 				b.backups.SaveAtStop(ctx, b.leaseValid)

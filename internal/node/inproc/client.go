@@ -76,7 +76,8 @@ func (c Client) Image() *metadata.Image { return c.Node.Kafka.Store.Image() }
 
 // BatchBytes returns the max.message.bytes of a topic.
 func (c Client) BatchBytes(t *metadata.Topic) int {
-	resolved, _ := c.Node.Kafka.Config.Load().ResolveTopic(t.Config) // has defaults for unknown keys
+	// Ignore the error: the result is valid even if some keys are unknown to this release.
+	resolved, _ := c.Node.Kafka.Config.Load().ResolveTopic(t.Config)
 	return int(resolved.MaxMessageBytes)
 }
 
@@ -241,7 +242,8 @@ type passed struct {
 	body   []byte
 }
 
-// passRPC returns the RPC of ClientCall or ClientGet; see docs/internals/format/peer.md.
+// passRPC returns the RPC between nodes that carries an HTTP client's identity and a request body,
+// as for the methods ClientCall and ClientGet; see docs/internals/format/peer.md.
 func passRPC(m peer.Method) peer.RPC[passed, []byte] {
 	encode := func(p passed) []byte {
 		b := kbin.AppendCompactString(make([]byte, 0, len(p.body)+128), p.client.Principal)

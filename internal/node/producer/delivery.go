@@ -28,13 +28,15 @@ const (
 	attemptMax = 5 * time.Second
 	// attemptGrace is the time for the leader's response after attemptMax.
 	attemptGrace = 3 * time.Second
-	// limitMin is the lowest value of queue.limit.
+	// limitMin is the lowest cap on the records in a batch after a batch was rejected; see
+	// queue.limit.
 	limitMin = 256
 
 	retryFirst, retryLongest = 10 * time.Millisecond, 500 * time.Millisecond
 )
 
-// delivery is one call of Produce. It works in rounds; each sends at most one batch of a partition.
+// delivery is the state of one call of Produce. It sends the records in rounds, each with at most
+// one batch per partition.
 type delivery struct {
 	cluster Cluster
 	clock   clock.Clock
@@ -42,7 +44,7 @@ type delivery struct {
 	id      kafka.Producer
 	records []Record
 	results []Result
-	dryRun  bool // the leaders only check the batches; id is not used
+	dryRun  bool // the leaders only check the batches; the producer ID is not used
 	begun   bool // an earlier round has had a result
 }
 
@@ -163,8 +165,8 @@ func sizeOf(r *Record) int {
 	return size
 }
 
-// build returns the current batch of a queue. Each attempt needs new memory, because a leader in
-// this process changes the batch in place.
+// build encodes the current batch of a partition's queue. Each attempt needs new memory, because a
+// leader in this process changes the batch in place.
 func (d *delivery) build(q *queue, batchBytes int) []byte {
 	for size, begins := record.HeaderSize, q.batch == 0; begins && q.batch < len(q.waiting); q.batch++ {
 		size += sizeOf(&d.records[q.waiting[q.batch]])
@@ -276,7 +278,7 @@ func (d *delivery) reject(q *queue, cause *kafka.Error, named []kmsg.ProduceResp
 	q.batch, q.cause = 0, nil
 }
 
-// abandon fails all records of a queue.
+// abandon stores an error in the result of each record that still waits in q.
 func (d *delivery) abandon(q *queue) {
 	cause, ok := errors.AsType[*kafka.Error](q.cause)
 	if !ok {

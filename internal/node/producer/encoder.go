@@ -20,7 +20,7 @@ type Strategy int
 const (
 	TopicName       Strategy = iota // TOPIC-key or TOPIC-value
 	RecordName                      // the name of the record or message
-	TopicRecordName                 // TOPIC-NAME
+	TopicRecordName                 // the topic, a hyphen, and the name of the record or message
 )
 
 // SchemaRef names the schema of keys or values. Without ID, Version and Text, it is the latest

@@ -81,7 +81,7 @@ type Cluster interface {
 	Image() *metadata.Image
 	// Require returns an error unless the client has a permission.
 	Require(o acl.Operation, resource acl.Resource, name string) error
-	// Call runs a request on a node. The errors peer.ErrNotSent and THROTTLING_QUOTA_EXCEEDED
+	// Call runs a Kafka request on a node. The errors peer.ErrNotSent and THROTTLING_QUOTA_EXCEEDED
 	// prove that the request has not run.
 	Call(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
 	// BatchBytes returns the max.message.bytes of a topic.

@@ -41,7 +41,7 @@ type Node struct {
 // its data directory, and refuses to start without it unless a setting turns it off explicitly.
 type protection struct {
 	name    string
-	on      bool   // the protection is on in this configuration
+	on      bool   // the node's configuration enables this protection
 	omitted bool   // the protection is off, and no setting says so explicitly
 	missing string // the error text if omitted is set: what is missing, and how to fix it
 }

@@ -40,7 +40,8 @@ func (r *Reader) Follow(
 		pause := pace.Backoff(retryMin, retryMax, min(idle, 8))
 		if offsets > 0 {
 			if idle, pause = -1, 0; rate > 0 {
-				pause = time.Duration(float64(offsets) / float64(rate) * float64(time.Second)) // at most a second
+				// The pause is at most a second, because a round reads at most rate offsets.
+				pause = time.Duration(float64(offsets) / float64(rate) * float64(time.Second))
 			}
 		}
 		if pause > 0 && !clock.Sleep(ctx, r.o.Clock, pause) {
@@ -60,14 +61,15 @@ type follower struct {
 	health map[int32]*health
 }
 
-// health is the state that a stream keeps about a partition's availability.
+// health is what a live stream of records remembers about a partition that it cannot read.
 type health struct {
 	end     kafka.Offset // the last end offset that was seen
 	failing time.Time    // when the partition began to fail; zero if it responds
 	warned  bool
 }
 
-// round reads one fetch of each partition with new records, and returns the number of offsets.
+// round fetches once from each partition that has new records, and returns the number of offsets by
+// which the partitions have advanced.
 func (f *follower) round(ctx context.Context) (offsets int64, err error) {
 	parts, err := f.resolve(ctx, f.g, false)
 	if err == nil && f.sentAt.IsZero() {
@@ -100,7 +102,8 @@ func (f *follower) round(ctx context.Context) (offsets int64, err error) {
 	return offsets, err
 }
 
-// skip drops all but the newest offsets of the parts, if they have more than the rate allows.
+// skip drops all but the newest unread offsets of the partitions, if there are more than the rate
+// allows.
 func (f *follower) skip(parts []*part) {
 	if f.rate == 0 {
 		return
@@ -108,15 +111,17 @@ func (f *follower) skip(parts []*part) {
 	waiting := slices.DeleteFunc(slices.Clone(parts), func(p *part) bool { return p.err != nil || p.from >= p.to })
 	slices.SortStableFunc(waiting, func(a, b *part) int { return cmp.Compare(a.to-a.from, b.to-b.from) })
 	left := kafka.Offset(f.rate)
-	for i, p := range waiting { // quiet partitions leave their share to busy ones
+	// Divide the rate limit among the partitions. Those with few new records come first, and leave
+	// the rest of their share to busy ones.
+	for i, p := range waiting {
 		keep := min(p.to-p.from, left/kafka.Offset(len(waiting)-i))
 		f.event.Skipped += int64(p.to - p.from - keep)
 		p.from, p.From, left = p.to-keep, p.to-keep, left-keep
 	}
 }
 
-// read adds one fetch of a part to the stream. It returns only errors of send; others are stored in
-// p.err.
+// read fetches once from a partition and adds the records to the stream. It returns only errors of
+// send; others are stored in p.err.
 func (f *follower) read(ctx context.Context, p *part) (err error) {
 	_, p.err = f.step(ctx, p, fetchMax, func(v *record.View) bool {
 		one, size := f.describe(ctx, p.Partition, v)
@@ -130,7 +135,7 @@ func (f *follower) read(ctx context.Context, p *part) (err error) {
 	return err
 }
 
-// watch checks a partition's availability, and adds any warnings to the next event.
+// watch tracks whether a partition can be read, and adds any warnings to the stream's next event.
 func (f *follower) watch(p *part) {
 	h := f.health[p.Partition]
 	if h == nil {

@@ -21,15 +21,16 @@ const (
 // part is the state of one partition during a request.
 type part struct {
 	*Span
-	start, end kafka.Offset // the partition's bounds; -1 if unknown
+	start, end kafka.Offset // the log start and end offsets; -1 if unknown
 	from, to   kafka.Offset // the offsets of the span that can be read now
 	deleted    int64        // number of offsets in the span that were already deleted
 	err        error
 }
 
-// resolve finds the offsets of a range that can be read now, and pins the bounds that must not move
-// between requests. A partition's error is stored in its part; resolve returns only fatal errors.
-// Unless starts is set, it asks for log start offsets only where it needs them.
+// resolve returns, for each partition of a range, the offsets that can be read now. It replaces
+// relative bounds in g, such as AtEnd, by offsets, so that they do not move between requests. A
+// partition's error is stored in its result; resolve returns only errors of the whole topic. Unless
+// starts is set, it asks for log start offsets only where it needs them.
 func (r *Reader) resolve(ctx context.Context, g *Range, starts bool) ([]*part, error) {
 	g.grow(r.topic.Partitions())
 	parts := make([]*part, len(g.Spans))
@@ -67,7 +68,8 @@ func (r *Reader) resolve(ctx context.Context, g *Range, starts bool) ([]*part, e
 	return parts, nil
 }
 
-// clamp limits a span to the offsets that exist.
+// clamp sets p.from and p.to to the offsets of the span that the log has, and counts the deleted
+// ones.
 func (p *part) clamp(newest bool) {
 	if p.to = p.end; p.To != Open {
 		p.to = min(p.To, p.end)
@@ -87,8 +89,8 @@ func (p *part) clamp(newest bool) {
 	}
 }
 
-// list asks the leaders of partitions for the offsets of a timestamp. It calls found, concurrently,
-// for each partition that answers, and sets the error of the others.
+// list sends ListOffsets with a timestamp to the leaders of partitions. It calls found,
+// concurrently, for each partition that answers, and sets the error of the others.
 func (r *Reader) list(ctx context.Context, parts []*part, timestamp int64, found func(*part, kafka.Offset)) {
 	if len(parts) == 0 {
 		return

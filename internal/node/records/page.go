@@ -19,7 +19,8 @@ import (
 // scannersMax is the number of partitions that a page reads at the same time.
 const scannersMax = 8
 
-// Limits bound a page. The deadline of the context is a third limit.
+// Limits bound the number of records and bytes in a page. The deadline of the context is a third
+// limit.
 type Limits struct {
 	Records int
 	Bytes   int // a page has at least one record, whatever its size
@@ -72,7 +73,8 @@ func (r *Reader) Page(ctx context.Context, g *Range, limits Limits) (*api.Record
 	return view, nil
 }
 
-// after returns the range of the records that will be appended after the parts' current ends.
+// after returns the range of the records that will be appended after the current end offsets of
+// parts.
 func after(parts []*part, all bool) *Range {
 	g := &Range{All: all, Since: NoTime, Until: NoTime}
 	for _, p := range parts {
@@ -85,8 +87,8 @@ func after(parts []*part, all bool) *Range {
 	return g
 }
 
-// collect offers the records of each partition to the page's selection, until the selection refuses
-// one.
+// collect offers the records of each partition to best, which keeps those of the page. The scan of
+// a partition ends at the first record that best refuses.
 func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *selection) {
 	var taken atomic.Int64
 	var scanners sync.WaitGroup
@@ -119,9 +121,9 @@ func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *
 	scanners.Wait()
 }
 
-// settle sets where the next page continues in a part. A scan may read more records than the page
-// takes; left has the first such offset of each partition, which the next page reads again. settle
-// also fills in read, the partition's summary in the response.
+// settle sets where the next page continues in the partition. A scan may read more records than the
+// page takes; left has the first such offset of each partition, which the next page reads again.
+// settle also fills in read, the partition's summary in the response.
 func (p *part) settle(read *api.PartitionRead, newest bool, left map[int32]kafka.Offset) {
 	read.Start, read.End, read.Deleted = p.start, p.end, p.deleted
 	if p.err != nil {
@@ -167,15 +169,15 @@ type candidate struct {
 	size   int
 }
 
-// selection keeps the candidates with the lowest ranks that fit into a page.
+// selection keeps the records that come first in page order (see rank), as many as fit into a page.
 type selection struct {
 	limits Limits
 
 	mu    sync.Mutex
 	kept  candidates
 	bytes int
-	bar   *rank                  // the lowest rank that was dropped; nothing above it is kept
-	left  map[int32]kafka.Offset // the first dropped record of each partition
+	bar   *rank                  // the first position that did not fit in the page; later ones are dropped too
+	left  map[int32]kafka.Offset // the offset of each partition's first record that did not fit
 	limit string
 }
 
@@ -188,7 +190,8 @@ func (s *selection) wants(r rank) bool {
 func (s *selection) add(c *candidate) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.bar != nil && c.compare(*s.bar) > 0 { // s.bar has changed since the call of wants
+	// Another partition's scan may have filled the page since the caller's call of wants.
+	if s.bar != nil && c.compare(*s.bar) > 0 {
 		if _, earlier := s.left[c.partition]; !earlier {
 			s.left[c.partition] = c.record.Offset
 		}
@@ -207,7 +210,8 @@ func (s *selection) add(c *candidate) {
 	}
 }
 
-// candidates is a heap with the highest rank on top.
+// candidates is a heap of the records for a page. The one that would come last in the page is on
+// top.
 type candidates []*candidate
 
 func (h candidates) Len() int           { return len(h) }

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// Open marks a span's bound that is not fixed yet. The bound is later resolved from the range's
-	// times, or else from the partition's start or end.
+	// Open marks a start or end of a [Span] that is not fixed yet. The bound is later resolved from
+	// the range's times, or else from the partition's start or end.
 	Open kafka.Offset = -1
 	// AtEnd makes a span start at the partition's end, as of the first read.
 	AtEnd kafka.Offset = -2
@@ -51,7 +51,7 @@ func (g *Range) open() bool {
 	return g.Until == NoTime && !slices.ContainsFunc(g.Spans, func(s Span) bool { return s.To != Open })
 }
 
-// The flags of a cursor.
+// The flags in the encoded form of a [Range], which a client sends back to get the next page.
 const (
 	flagNewest = 1 << iota
 	flagAll

@@ -59,7 +59,8 @@ type Topic struct {
 type Reader struct {
 	// Uncommitted includes the records of open and aborted transactions.
 	Uncommitted bool
-	// Cut is the number of bytes after which keys, values and headers are cut; 0 for no limit.
+	// Cut is the number of bytes after which keys, values and headers are truncated; 0 for no
+	// limit.
 	Cut int
 
 	*Service
@@ -78,10 +79,10 @@ type patience struct {
 }
 
 var (
-	// brief is the patience for a client that waits for a response. It is long enough for the
+	// brief has the retry limits for a client that waits for a response. It is long enough for the
 	// election after a node has failed.
 	brief = patience{leader: time.Second, slow: 20 * time.Second}
-	// lasting is the patience for an export, which would lose its progress on an error.
+	// lasting has the retry limits for an export, which would lose its progress on an error.
 	lasting = patience{leader: 30 * time.Second, slow: time.Minute}
 )
 

@@ -72,7 +72,7 @@ func (s *scanner) release() {
 	}
 }
 
-// forward visits the records of a part in order, and advances p.from past the records read.
+// forward visits the records in [p.from, p.to) in order, and advances p.from past the records read.
 func (s *scanner) forward(ctx context.Context, p *part, visit visitor) error {
 	for size := fetchMin; p.from < p.to; size = min(growth*size, fetchMax) {
 		if more, err := s.step(ctx, p, size, visit); err != nil || !more {
@@ -118,7 +118,8 @@ func (s *scanner) step(ctx context.Context, p *part, size int, visit visitor) (m
 	return true, nil
 }
 
-// backward visits the records of a part from the newest to the oldest, and lowers p.to as it goes.
+// backward visits the records in [p.from, p.to) from the newest to the oldest, and lowers p.to as
+// it goes.
 //
 // Fetch reads only forwards, so backward reads windows of offsets that end at p.to. Their width has
 // to be guessed: after compaction a million offsets may hold no record, while elsewhere ten hold
@@ -180,7 +181,7 @@ func (s *scanner) window(ctx context.Context, p *part, from kafka.Offset, size i
 	return w, nil
 }
 
-// reversed visits the records of a batch that are in the part, the last one first.
+// reversed visits the records of a batch with offsets in [p.from, p.to), the last one first.
 func (s *scanner) reversed(ctx context.Context, b record.Batch, p *part, visit visitor) (more bool, err error) {
 	defer s.release()
 	data, err := s.decompress(ctx, b)

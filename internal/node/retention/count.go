@@ -33,8 +33,8 @@ const countMax = 3 * time.Second
 // partition has the offsets and size of a log, as its leader reports them.
 type partition struct {
 	start, end int64
-	young      int64 // the first offset within the new retention.ms
-	held       int64 // the first offset that a share group keeps, or end
+	young      int64 // the first offset whose record the new retention.ms would keep
+	held       int64 // the first offset that a share group protects from deletion, or end
 	onDisk     int64 // the first offset that is not only in the bucket
 	bytes      int64 // size of one replica, including its part in the bucket; -1 if unknown
 	err        error // why the offsets are unknown
@@ -93,7 +93,9 @@ func (c Change) in(p *partition) api.Loss {
 	if c.After.has("delete") {
 		l.Held = max(0, p.young-p.start-l.Records)
 	}
-	if free := p.held - p.start; len(c.Before.compactionLosses(c.After)) > 0 && l.Records < all { // an exact count would require reading the keys
+	// If the change makes compaction delete more, report an upper limit: an exact count would
+	// require reading the keys.
+	if free := p.held - p.start; len(c.Before.compactionLosses(c.After)) > 0 && l.Records < all {
 		l.Records, l.AtMost = max(l.Records, free), true
 		l.Held = all - l.Records
 	}
@@ -160,7 +162,9 @@ func (l *leader) describe(ctx context.Context, now time.Time) {
 	}
 }
 
-// list calls found with the offset of a time in each partition, and sets the error of the others.
+// list sends ListOffsets with the timestamp that at returns for each topic. It calls found with
+// each partition's offset, and sets the error of the partitions that fail. For belowHolds, see
+// [kafkaapi.BelowHolds].
 func (l *leader) list(ctx context.Context, belowHolds bool, at func(Change) int64, found func(*partition, int64)) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	if belowHolds {
@@ -220,7 +224,7 @@ func (l *leader) measure(ctx context.Context) {
 	}
 }
 
-// measureTiered sets the sizes of the logs that begin in the bucket.
+// measureTiered sets the sizes of the logs whose oldest records are only in the bucket.
 func (l *leader) measureTiered(ctx context.Context) {
 	tiered := slices.DeleteFunc(slices.Collect(maps.Keys(l.indexes)), func(topic string) bool { return !l.changes[topic].Before.tiered() })
 	described, err := l.client.Configs(ctx, admin.Topic, tiered, kafkaapi.TierStatusKey)

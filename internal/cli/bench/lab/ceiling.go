@@ -269,8 +269,8 @@ type ceilingLeader struct {
 		waiting []waiter
 		total   uint64
 	}
-	wake     chan struct{} // for the writer: a group is ready
-	moved    chan struct{} // for the completer: a position or the queue changed
+	wake     chan struct{} // wakes the goroutine that writes: a group of payloads is ready
+	moved    chan struct{} // wakes the goroutine that responds: position or queue has changed
 	queue    chan []waiter
 	position []atomic.Uint64 // durable bytes of the leader, then of each follower
 }

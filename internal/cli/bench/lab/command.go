@@ -111,7 +111,7 @@ func newCeilingNodeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ceiling-node", Short: "Run a node of bench ceiling", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if role == "follower" || followers != "" { // like a member of a cluster
+			if role == "follower" || followers != "" { // tune the process as a member of a real cluster does
 				process.RelaxTimers()
 			}
 			return CeilingNode(role, path, sync, followers, cmd.OutOrStdout())

@@ -113,7 +113,7 @@ type committer struct {
 	next   int64 // offset to commit
 }
 
-// committing is one group of a committer.
+// committing is the state of one of the groups for which a committer commits offsets.
 type committing struct {
 	group string
 	frame []byte

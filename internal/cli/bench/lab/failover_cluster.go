@@ -53,7 +53,7 @@ type trio struct {
 	dir     string
 	laid    []devcluster.Node
 	running []*devcluster.Process
-	frozen  bool // the last interruption was a pause
+	frozen  bool // the last interrupted node was suspended (SIGSTOP), not killed
 }
 
 // startTrio starts a trio and waits until all nodes are ready.

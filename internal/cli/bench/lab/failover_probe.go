@@ -197,7 +197,7 @@ func (p *probe) attempt(ctx context.Context, frame []byte) (int64, error) {
 			return a.offset, a.err
 		case <-tick.C:
 			if now, newer := p.watch.leader(p.partition); newer > epoch && now != addr {
-				p.drop() // also ends the goroutine
+				p.drop() // closes the connection, which ends the goroutine that reads
 				return 0, fmt.Errorf("%s is no longer the leader", addr)
 			}
 		case <-ctx.Done():

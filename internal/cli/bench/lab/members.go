@@ -119,7 +119,7 @@ type memberGroup struct {
 	}
 }
 
-// place is the last assignment of a member.
+// place is the last assignment that a group member has received.
 type place struct {
 	generation int32
 	assignment string
@@ -142,7 +142,7 @@ func (g *memberGroup) start(ctx context.Context, i int) {
 	})
 }
 
-// placed sets the assignment of a member. nil removes the member.
+// placed records the assignment that member i has received. nil removes the member.
 func (g *memberGroup) placed(i int, p *place) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

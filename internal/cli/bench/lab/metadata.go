@@ -199,7 +199,8 @@ func seenOnce(ctx context.Context, o *bench.Options, admin *kadm.Client, each []
 	return slices.MaxFunc(at, time.Time.Compare).Sub(start), nil
 }
 
-// asker is a plain connection to one broker, because a client caches metadata.
+// asker is a plain connection to one broker for Metadata requests. A Kafka client would answer them
+// from its cache.
 type asker struct {
 	conn net.Conn
 	in   *bufio.Reader

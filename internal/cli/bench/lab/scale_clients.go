@@ -79,7 +79,8 @@ func scaleConnections(ctx context.Context, o *ScaleOptions) ([][3]string, error)
 	return rows, err
 }
 
-// crowded adds a row with the node's memory, and its growth since the measurement before.
+// crowded adds a result row with the node's memory, and its growth per connection since the
+// measurement before.
 func (o *ScaleOptions) crowded(ctx context.Context, t *trio, before idle, rows *[][3]string, name string) (idle, error) {
 	now, err := t.idle(ctx, min(o.Settle, 5*time.Second))
 	if err != nil {
@@ -294,7 +295,8 @@ func sendAll(ctx context.Context, o *bench.Options, t *bench.Target, start int64
 	return <-answered
 }
 
-// checkOffsets reads the answers, and checks that the records got one offset after the other.
+// checkOffsets reads the responses to Produce requests, and checks that the records got one offset
+// after the other.
 func checkOffsets(r *bench.Reader, t *bench.Target, start int64, count int) (err error) {
 	for n := range count {
 		if r.Buf, err = bench.ReadFrame(r.In, r.Buf); err != nil {

@@ -149,7 +149,8 @@ func (r *registry) restarts(ctx context.Context) ([][3]string, error) {
 // callAttempts limits the attempts of a request. Each waits for up to 8 s for the schemas to load.
 const callAttempts = 15
 
-// call repeats a request after an error of the server, as clients do. A slow start is a result.
+// call repeats a request after an error of the server, as clients do. A slow start of the registry
+// is thus measured, instead of failing the run.
 func (r *registry) call(ctx context.Context, method, path, body string) error {
 	for attempt := 1; ; attempt++ {
 		req, err := http.NewRequestWithContext(ctx, method, "http://"+r.rest+path, strings.NewReader(body))

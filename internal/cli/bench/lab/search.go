@@ -79,7 +79,7 @@ func (s *subject) indexCost(ctx context.Context, o *SearchOptions, bulk bench.Op
 	return table.runRows(ctx, rows)
 }
 
-// question is a kind of search. Each repetition uses different words.
+// question is a kind of search query. Each repetition uses different words.
 type question struct {
 	name  string
 	times int
@@ -169,8 +169,8 @@ func (s *subject) awaitIndex(ctx context.Context, o *SearchOptions, produced int
 	}
 }
 
-// ask asks a question several times. It returns the durations in milliseconds, and the median of
-// the number of records.
+// ask runs a search several times. It returns the durations in milliseconds, and the median number
+// of records found.
 func (s *subject) ask(ctx context.Context, o *SearchOptions, q *question) (took []float64, found int, err error) {
 	var counts []int
 	for i := range q.times {

@@ -41,7 +41,7 @@ type SuiteOptions struct {
 	Rounds   int // at least 5 for published results
 	Duration time.Duration
 	Within   time.Duration // time limit, which is met by running fewer rounds; 0 for no limit
-	Brief    bool          // only the rows that are marked as main
+	Brief    bool          // only the main rows of the result table
 	Only     []string      // only rows whose name contains one of these texts, or OnlyAbsolutes
 	Out      io.Writer
 	Progress io.Writer
@@ -51,21 +51,23 @@ type SuiteOptions struct {
 // anything.
 const OnlyAbsolutes = "absolutes"
 
-// boundPrefix begins the names of the rows that measure a reference implementation instead of
-// chronik.
+// boundPrefix begins the names of the rows of the result table that measure a reference
+// implementation instead of chronik.
 const boundPrefix = "bound: "
 
-// The rows that exist only for a single node, and those that exist only for a cluster.
+// The names of the result rows that exist only for a single node, and of those that exist only for
+// a cluster.
 const (
 	perSyncName = "records per fdatasync, 128 connections"
 	commitsName = "offset commits, 128 connections and groups"
 )
 
-// measures reports whether a row is part of the run.
+// measures reports whether a row of the result table is part of the run.
 func (o *SuiteOptions) measures(r row) bool { return o.selects(r.name) && (r.main || !o.Brief) }
 
-// selects reports whether the option Only includes a row. The names of bound rows contain the names
-// of other rows, so they are included only if Only names them explicitly.
+// selects reports whether the option Only includes a row of the result table. Rows that measure an
+// upper bound begin with boundPrefix and repeat the name of another row, so they are included only
+// if Only names them explicitly.
 func (o *SuiteOptions) selects(name string) bool {
 	bound := strings.HasPrefix(name, boundPrefix)
 	if len(o.Only) == 0 {
@@ -145,8 +147,8 @@ func (s *suite) runRows(ctx context.Context, rows []row) (err error) {
 // fewRounds is the number of rounds that a row gets if there is no time for all rounds.
 const fewRounds = 3
 
-// runRow measures both workloads in turn and prints the row. left counts this row and those after
-// it, which share the rest of s.Within equally.
+// runRow measures both sides of a comparison in turn and prints the row of the result table. left
+// counts this row and those after it, which share the remaining time of s.Within equally.
 func (s *suite) runRow(ctx context.Context, r row, left int) (as, bs []*bench.Report, err error) {
 	defer bench.Note(s.Progress, "")
 	if s.Warm && r.compares(s.SuiteOptions) {
@@ -312,7 +314,7 @@ type product struct {
 const (
 	backlogRecords = 1 << 20                // each record has 1 KiB
 	roundWarmup    = 500 * time.Millisecond // time from the start of a round until measuring begins
-	settleStep     = 300 * time.Millisecond // longer than the pauses with which chronik frees a file
+	settleStep     = 300 * time.Millisecond // longer than the pauses between the steps in which chronik frees a deleted file
 )
 
 func newSuite(o *SuiteOptions) (*suite, error) {
@@ -360,8 +362,8 @@ func (s *suite) options(p *product, of shape) bench.Options {
 	return o
 }
 
-// on returns a trial that runs a workload against a product. If config is not nil, it is the
-// topic's configuration. The first round verifies its records by reading them back.
+// on returns a function that runs one round of a workload against the broker p. If config is not
+// nil, it is the topic's configuration. The first round verifies its records by reading them back.
 func (s *suite) on(p *product, w workload, config map[string]string) trial {
 	var topic string // all rounds use the same topic
 	var java *javaProducer
@@ -439,7 +441,8 @@ func (s *suite) onDiscard(w workload) trial {
 	}
 }
 
-// backlog returns the name of p's backlog, which the first call fills.
+// backlog returns the name of a topic on p that is full of records to consume. The first call
+// creates and fills it.
 func (s *suite) backlog(ctx context.Context, p *product) (string, error) {
 	if p.backlog != nil {
 		return p.backlog.Name, nil

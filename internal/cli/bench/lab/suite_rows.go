@@ -11,7 +11,7 @@ import (
 	"chronik/internal/cli/bench"
 )
 
-// workload is a load of the suite.
+// workload is one load that the benchmark suite measures, with the brokers to compare it on.
 type workload struct {
 	name string
 	// kind names the broker code that the requests exercise. The first row of a kind does most to
@@ -36,20 +36,21 @@ type shape struct {
 	connections, bytes, batch int
 }
 
-// references is a bit set of the comparisons in which a workload takes part. Each is a row.
+// references is a bit set of the comparisons in which a workload takes part. Each gives a row of
+// the result table.
 type references int
 
 const (
-	vsCeiling  references = 1 << iota // compare with the ceiling, with fsync
+	vsCeiling  references = 1 << iota // compare with the ceiling, a minimal replicated log, with fsync
 	vsDiscard                         // compare with `chronik bench discard`, on one node
-	vsPeer                            // compare with the peer at its defaults, which do not sync
-	vsSynced                          // compare with the peer with flush.messages=1
-	vsInterval                        // compare the peer and chronik with sync=interval, on one node
-	bounds                            // compare the ceiling or the discarding broker, instead of chronik, with the peer
+	vsPeer                            // compare with the other product at its defaults, which do not sync
+	vsSynced                          // compare with the other product with flush.messages=1
+	vsInterval                        // compare the other product with one node of chronik with sync=interval
+	bounds                            // compare a reference implementation, instead of chronik, with the other product
 	extra                             // a brief run omits the row
 )
 
-// Kinds of workloads that need more than their options.
+// Kinds of workloads that need special setup in addition to their options.
 const (
 	kindTLS   = "TLS"
 	kindFetch = "fetch"
@@ -90,8 +91,8 @@ var workloads = []workload{
 	{"franz-go fetch 1 KiB", kindFetch, vsPeer, franzBulk, variant{run: bench.ConsumeFrom}},
 }
 
-// rows returns all rows: chronik against the peer, against the references and against itself, and
-// the further rows.
+// rows returns all rows of the result table: chronik against the other product, against the
+// reference implementations and against itself, followed by further.
 func (s *suite) rows(further ...row) []row {
 	each := func(against references, compare func(workload) row) (rows []row) {
 		for _, w := range workloads {
@@ -199,7 +200,7 @@ func (s *suite) peerRow(w workload) row {
 	return r
 }
 
-// syncedRow compares with equal durability: the peer syncs, too.
+// syncedRow compares with equal durability: the other product also syncs before it acknowledges.
 func (s *suite) syncedRow(w workload) row {
 	r := s.peerRow(w)
 	r.name, r.b = "flush.messages=1, "+r.name, s.on(&s.peer, w, map[string]string{"flush.messages": "1"})
@@ -217,8 +218,9 @@ func (s *suite) intervalRow(w workload) row {
 
 var syncInterval = map[string]string{"sync": "interval"}
 
-// boundRow compares a reference with the peer. No broker is faster than one that discards records,
-// and none that syncs is much faster than the ceiling.
+// boundRow compares a reference implementation, as an upper bound, with the other product. No
+// broker is faster than one that discards records, and none that syncs is much faster than the
+// ceiling (see [Ceiling]).
 func (s *suite) boundRow(w workload) row {
 	name, bound := "ceiling with fsync, ", s.onCeiling(w)
 	if w.driver != bench.DriverRaw {
@@ -239,7 +241,7 @@ func (s *suite) chronikRows() []row {
 	tail := func(name string, most float64, a, b trial) row {
 		return row{name: name, target: limit{most: most}, a: a, b: b, figure: p99, unit: "ms"}
 	}
-	// Latency is measured below the machine's limits.
+	// Limit the rate, so that latency is measured while the machine is not saturated.
 	few, one := s.options(&s.chronik, small16), s.options(&s.chronik, small128)
 	few.Rate, one.Rate = 5_000, 5_000
 	rows := []row{
@@ -279,8 +281,8 @@ func (w workload) fillsDisk() bool {
 // row begins with rounds that do not count, until the compilers are idle.
 const (
 	compilerIdle = 0.05             // the JIT compilers count as idle below this share of the brokers' CPU time
-	compileFirst = 5 * time.Minute  // the limit for the first row, which meets a cold process
-	compileMost  = 20 * time.Second // the limit for each further row
+	compileFirst = 5 * time.Minute  // the time limit for the JIT warm-up of the first row, on a cold process
+	compileMost  = 20 * time.Second // the time limit for the JIT warm-up of each further row
 )
 
 // If the CPU time of the compilers cannot be read, the peer runs each kind of request until its
@@ -322,8 +324,8 @@ func (w *warmer) warm(ctx context.Context, kind string, rate func(context.Contex
 	}
 }
 
-// rising reports whether the last third of the rates is above the middle third, or there are too
-// few rates to tell.
+// rising reports whether the last third of the rates is higher than the middle third, or there are
+// too few rates to tell.
 func rising(rates []float64) bool {
 	third := len(rates) / 3
 	if third < 2 {
@@ -334,7 +336,8 @@ func rising(rates []float64) bool {
 }
 
 // compile repeats a workload until the JIT compilers are idle. If they were busy, they must be idle
-// for two consecutive rounds. If they are still busy at the time limit, the row says so.
+// for two consecutive rounds. If they are still busy at the time limit, the row of the result table
+// says so.
 func (w *warmer) compile(ctx context.Context, kind string, share func(context.Context) (float64, error)) error {
 	most := compileMost
 	if len(w.warmed) == 0 {
@@ -357,7 +360,7 @@ func compilerShare(r *bench.Report) float64 {
 	return float64(r.Compiling) / float64(max(r.Compiling+r.BrokerCPU, 1))
 }
 
-// warmPeer warms the other product for the workload of a row.
+// warmPeer runs a row's workload on the other product until that has warmed up.
 func (s *suite) warmPeer(ctx context.Context, r row) error {
 	warm, figure := s.warmer.warm, r.figure
 	if _, compilers := bench.CPUOf(s.peer.pids); compilers > 0 {

@@ -14,7 +14,8 @@ import (
 	"chronik/internal/cli/bench"
 )
 
-// row compares two workloads by one figure, whose ratio has a target.
+// row is one row of the result table. It compares two workloads by one figure, such as the rate;
+// the ratio of their figures has a target.
 type row struct {
 	name   string
 	target limit
@@ -26,7 +27,7 @@ type row struct {
 
 	// The following are set only in comparisons with another product.
 	kind    string // the kind of requests that the row sends; see workload
-	discard trial  // the workload of a, run on a broker that discards; nil unless the client may be the limit
+	discard trial  // a's workload on a broker that stores nothing; nil unless the client may be the limit
 	typical bool   // whether the row counts for the median of all rows
 }
 
@@ -35,11 +36,14 @@ func (r *row) compares(o *SuiteOptions) bool {
 	return o.Peer != "" && strings.HasSuffix(r.name, " / "+o.PeerName)
 }
 
-// limit is the target of a figure: at least or at most a value. The zero value is no target.
+// limit is the target for a measured figure: at least or at most a value. The zero value is no
+// target.
 type limit struct{ least, most float64 }
 
 var (
-	clientLimit  = limit{least: 0.9} // a missed rate is excused at this share of a discarding broker's rate
+	// A row that misses its target still passes if it reaches this share of the rate of a broker
+	// that stores nothing: the client is then the bottleneck.
+	clientLimit  = limit{least: 0.9}
 	typicalLimit = limit{least: 1.3} // the target for the median of the typical rows
 )
 
@@ -53,8 +57,8 @@ func (l limit) String() string {
 	return ""
 }
 
-// met reports whether v reaches the target. A ratio to a workload that completed nothing never
-// does.
+// met reports whether v reaches the target. If v is a ratio to a workload that completed nothing,
+// it never does.
 func (l limit) met(v float64) bool {
 	return l == limit{} || v > 0 && !math.IsInf(v, 0) && v >= l.least && (l.most == 0 || v <= l.most)
 }
@@ -77,7 +81,7 @@ func p50(r *bench.Report) float64       { return float64(r.P50.Microseconds()) /
 type second struct {
 	name   string
 	of     func(*bench.Report) float64
-	format string // formats the figures of both workloads
+	format string // second is an additional figure, such as p99 latency, that a row of the result table compares.
 	target limit  // the target for the ratio of the two figures
 }
 
@@ -91,13 +95,15 @@ var (
 	}}
 )
 
-// atMost returns s with a target, or with none if the ratio is 0.
+// atMost returns s with the target that its ratio is at most the given one; 0 means no target.
 func (s second) atMost(ratio float64) second {
 	s.target.most = ratio
 	return s
 }
 
-// line returns the row of the table. discarded is nil unless r.discard was measured.
+// line formats r as a line of the result table from the reports of its two sides, as and bs.
+// discarded has the reports of a broker that stores nothing; it is nil unless r.discard was
+// measured.
 func (r *row) line(as, bs, discarded []*bench.Report, remarks ...string) string {
 	target, all := r.target, ratios(r.figure, as, bs)
 	targets := []string{target.String()}

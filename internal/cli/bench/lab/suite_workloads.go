@@ -72,7 +72,8 @@ func produceRetained(ctx context.Context, o *bench.Options, t *bench.Target) (*b
 }
 
 // produceWhole measures franz-go in bulk from its first record to its last acknowledgement. With
-// many partitions a request has up to 100 MB, and an interval would count only a few responses.
+// many partitions a request has up to 100 MB, and a fixed measuring period would contain only a few
+// responses.
 func produceWhole(ctx context.Context, o *bench.Options, t *bench.Target) (*bench.Report, error) {
 	o.Warmup, o.Duration = 0, o.Warmup+o.Duration
 	totalBefore, compilersBefore := bench.CPUOf(o.PIDs)
@@ -91,7 +92,7 @@ func produceWhole(ctx context.Context, o *bench.Options, t *bench.Target) (*benc
 	return r, bench.Verify(ctx, o, t, r, acked)
 }
 
-// patience limits the wait for the conditions of a workload.
+// patience limits how long a workload waits for the brokers to reach the state that it needs.
 const patience = time.Minute
 
 const groupMembers = 4

@@ -166,7 +166,7 @@ message Shipment {
 const (
 	orderEvery     = time.Second      // average time between orders
 	clicksPerOrder = 4                // on average
-	history        = 5 * time.Minute  // the first run writes this much past activity at once
+	history        = 5 * time.Minute  // the first run fills the topics with activity for this much past time
 	analyticsPace  = 2                // records per second
 	analyticsLag   = 30 * time.Minute // the analytics group stops falling behind at this lag
 	firstNumber    = 1001             // the number of the first order
@@ -258,7 +258,7 @@ func (s *Shop) storefront(ctx context.Context, opts []kgo.Opt) error {
 	for {
 		var records []*kgo.Record
 		for now := time.Now(); !at.After(now); at, number = at.Add(rand.N(2*orderEvery)), number+1 {
-			if now.Sub(at) > 2*history { // the machine was suspended
+			if now.Sub(at) > 2*history { // the machine was suspended: do not make up for all the lost time
 				at = now
 			}
 			records = append(records, visit(newOrder(number), at)...)

@@ -32,24 +32,24 @@ type BackupView struct {
 type ProtectionView struct {
 	Enabled bool                  `json:"enabled"` // the cluster has backup.enable
 	Topics  []TopicProtectionView `json:"topics"`  // by name, without internal topics
-	// Barred says why this cluster cannot write to the bucket, even if backups are enabled.
+	// Barred says why this cluster cannot write to the bucket; absent if it can. It may be set
+	// although backups are enabled.
 	Barred string `json:"barred,omitempty"`
 	// KeepSeconds is how long deleted topics and records can be restored.
 	KeepSeconds float64            `json:"keep_seconds"`
 	Deleted     []DeletedTopicView `json:"deleted"` // deleted topics that can be restored, the latest first
 }
 
-// TopicProtectionView is the state of a topic.
+// TopicProtectionView says how well the bucket protects a topic against the loss of the cluster.
 type TopicProtectionView struct {
 	Topic string `json:"topic"`
 	State string `json:"state"` // protected, behind, unprotected, opted_out, or stuck while it is restored
-	// AgeSeconds means that all committed records older than this are in the bucket; null if
-	// unknown.
+	// AgeSeconds is the age beyond which all committed records are in the bucket; null if unknown.
 	AgeSeconds *float64 `json:"age_seconds"`
 	Why        string   `json:"why,omitempty"` // why the topic is not protected
 }
 
-// Some states of a TopicProtectionView.
+// Some values of the field State of a TopicProtectionView.
 const (
 	TopicProtected = "protected"
 	TopicOptedOut  = "opted_out"
@@ -76,8 +76,8 @@ type RestoreView struct {
 	DroppedOffsets []DroppedOffsetsView `json:"dropped_offsets"`
 	Skipped        []SkippedView        `json:"skipped"` // records in the bucket that are not restored
 	Notes          []string             `json:"notes"`   // what an operator should check
-	// Saving is true until the cluster's own backups and tiers contain everything that the restore
-	// took over.
+	// Saving is true until this cluster's own metadata backups and its own objects in the bucket
+	// contain everything that was restored.
 	Saving bool `json:"saving"`
 }
 
@@ -110,10 +110,10 @@ type LostView struct {
 // TierVerification is the response to GET /v1/tier/verify.
 type TierVerification struct {
 	Node     kafka.BrokerID `json:"node"`
-	Objects  int            `json:"objects"` // objects that passed verification in this part
+	Objects  int            `json:"objects"` // objects that passed verification in this request
 	Bytes    int64          `json:"bytes"`   // size of the record batches in these objects
 	Findings []TierFinding  `json:"findings"`
-	Next     string         `json:"next,omitempty"` // absent after the last part
+	Next     string         `json:"next,omitempty"` // where the next request continues; absent once all is verified
 }
 
 // TierFinding is an object that differs from the metadata.
@@ -145,7 +145,8 @@ type RegionView struct {
 	// Published is true if the followed cluster publishes its new records
 	// (region.publish.interval.ms).
 	Published bool `json:"published"`
-	// Unread is true while the nodes have not read the bucket far enough to know Published.
+	// Unread is true while the nodes have not read enough of the bucket to know whether the
+	// followed cluster publishes its records.
 	Unread bool `json:"unread,omitempty"`
 	// LagSeconds is the age up to which this cluster has all records of the followed cluster; null
 	// if that cluster does not publish records, or if the age is not known yet.
@@ -195,8 +196,8 @@ type TableView struct {
 	LagSeconds float64 `json:"lag_seconds"`
 	// Skipped is the number of offsets that retention deleted before they were in the table.
 	Skipped int64 `json:"skipped"`
-	// KeptWhole is the number of values that are in the column kafka.value, because some field has
-	// no column.
+	// KeptWhole is the number of record values that are stored whole in the column kafka.value,
+	// because one of their fields has no column.
 	KeptWhole int64 `json:"kept_whole"`
 	// Unmatched is the number of values that have no schema or do not match their schema; these
 	// values are in kafka.value, too.
@@ -253,7 +254,7 @@ type CatalogTables struct {
 	Identifiers []CatalogTable `json:"identifiers"`
 }
 
-// CatalogTable is the name of a table.
+// CatalogTable is the name of a table in the Iceberg catalog.
 type CatalogTable struct {
 	Namespace []string `json:"namespace"`
 	Name      string   `json:"name"`

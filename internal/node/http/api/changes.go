@@ -22,7 +22,7 @@ type ResultView struct {
 	// Loss estimates the records that emptying a topic or a change of keys deletes; absent if the
 	// topics keep as much as before.
 	Loss *Loss `json:"loss,omitempty"`
-	// Notes has warnings about a change of a group's keys.
+	// Notes has warnings about a change of a group's configuration.
 	Notes []string `json:"notes,omitempty"`
 	// Registered is the version of a schema that was registered.
 	Registered *RegisteredView `json:"registered,omitempty"`
@@ -99,13 +99,13 @@ type RebalanceChange struct {
 	// Enabled is the new value of rebalance.enable on all nodes. false also cancels the moves in
 	// progress. Drains and removals continue.
 	Enabled *bool `json:"enabled,omitempty"`
-	// Release returns replicas that operators have placed to automatic balancing. A request has
-	// either this field or enabled.
+	// Release hands partitions whose replicas operators have chosen back to automatic balancing. A
+	// request has either this field or enabled.
 	Release *Release `json:"release,omitempty"`
 }
 
-// Release names the partitions and nodes whose placement by an operator ends, so that the cluster
-// may move their replicas again.
+// Release names the partitions and nodes to hand back to automatic balancing, after an operator has
+// chosen or moved their replicas.
 type Release struct {
 	// Partitions are TOPIC for all partitions of a topic, or TOPIC/PARTITION.
 	Partitions []string `json:"partitions,omitempty"`
@@ -127,10 +127,10 @@ type DrainTarget struct {
 	To *kafka.BrokerID `json:"to,omitempty"`
 }
 
-// The goals of a MoveView or an UnmetView that clients act on.
+// The reasons for moves (goals) of a MoveView or an UnmetView that clients act on.
 const (
 	GoalEvacuate = "evacuate" // a replica leaves a node that is lost, removed or draining
-	GoalDisks    = "disks"    // a disk is too full
+	GoalDisks    = "disks"    // the move relieves a disk that is too full
 )
 
 // PostponedDisabled is the value of MoveView.Postponed for a move that waits until an operator
@@ -149,8 +149,8 @@ type BalanceView struct {
 	// replicas.
 	Disabled bool `json:"disabled,omitempty"`
 	// Placed lists the partitions and nodes that the plan leaves alone because an operator has
-	// placed or emptied them. Released lists those that the request's parameters return to
-	// automatic balancing. Older releases send neither.
+	// chosen their replicas or moved all replicas off them. Released lists those that the request's
+	// parameters return to automatic balancing. Older releases send neither.
 	Placed   *PlacedView `json:"placed,omitempty"`
 	Released *PlacedView `json:"released,omitempty"`
 }
@@ -182,7 +182,8 @@ type MoveView struct {
 	PartitionEpoch *kafka.PartitionEpoch `json:"partition_epoch,omitempty"`
 }
 
-// UnmetView is a goal that cannot be met. Topic is empty if the goal concerns a broker.
+// UnmetView is a goal of rebalancing that cannot be met. Topic is empty if the goal concerns a
+// broker.
 type UnmetView struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -200,7 +201,7 @@ type UnmetView struct {
 // planned moves.
 type LoadView struct {
 	ID              kafka.BrokerID `json:"id"`
-	Leaves          bool           `json:"leaves"` // drained, lost or removed
+	Leaves          bool           `json:"leaves"` // the broker is to lose all replicas: it is drained, lost or removed
 	ReplicasBefore  int            `json:"replicas_before"`
 	Replicas        int            `json:"replicas"`
 	PreferredBefore int            `json:"preferred_leaders_before"`
@@ -214,8 +215,9 @@ type LoadView struct {
 	Vacated int `json:"replicas_vacated"`
 }
 
-// PlacedView lists the partitions that operators have placed and the nodes that operators have
-// emptied, or the partitions and nodes that a change releases.
+// PlacedView lists what automatic balancing leaves alone: partitions whose replicas operators have
+// chosen, and nodes off which they have moved all replicas. It also lists what a change hands back
+// to automatic balancing.
 type PlacedView struct {
 	Topics  []PlacedTopicView `json:"topics"`
 	Emptied []kafka.BrokerID  `json:"emptied_nodes"`

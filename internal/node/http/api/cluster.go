@@ -20,8 +20,8 @@ type ClusterView struct {
 	Learners   []kafka.BrokerID `json:"learners"`
 	Brokers    []BrokerView     `json:"brokers"`
 	Topics     int              `json:"topics"`
-	// InternalTopics and InternalPartitions are the parts of topics and partitions that the cluster
-	// keeps for itself, and that lists leave out by default; absent if 0.
+	// InternalTopics and InternalPartitions count the topics and partitions, of the totals, that
+	// the cluster keeps for itself and that lists leave out by default; absent if 0.
 	InternalTopics     int `json:"internal_topics,omitempty"`
 	InternalPartitions int `json:"internal_partitions,omitempty"`
 	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as the
@@ -30,7 +30,7 @@ type ClusterView struct {
 	Health
 }
 
-// Health counts partitions.
+// Health counts partitions, in total and by their problems.
 type Health struct {
 	Partitions      int `json:"partitions"`
 	UnderReplicated int `json:"under_replicated"` // with fewer in-sync replicas than replicas
@@ -134,9 +134,9 @@ type AuditView struct {
 	Running     bool           `json:"running"`      // a pass is in progress
 	PassStarted *time.Time     `json:"pass_started"` // start of the last pass; null if no pass has started
 	PassEnded   *time.Time     `json:"pass_ended"`   // end of the last complete pass over all topics
-	PassBytes   int64          `json:"pass_bytes"`   // bytes that the last pass has to read
+	PassBytes   int64          `json:"pass_bytes"`   // total bytes that the last pass of the audit has to read
 	PassRead    int64          `json:"pass_bytes_read"`
-	Request     string         `json:"completed_request"` // the last completed value of broker.audit; empty if there is none
+	Request     string         `json:"completed_request"` // the ID of the last requested audit that is complete; empty if none
 	Replicas    []ReplicaView  `json:"replicas"`          // by topic and partition
 	Offset      int64          `json:"metadata_offset"`
 }
@@ -146,7 +146,8 @@ type ReplicaView struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Leader    bool   `json:"leader"`
-	// Verified is when all checksums were last compared; null if never since the node started.
+	// Verified is when all checksums of the replica were last verified; null if never since the
+	// node started.
 	Verified  *time.Time     `json:"verified"`
 	Damaged   []DamageView   `json:"damaged"` // damaged ranges, which are not served
 	Repairing bool           `json:"repairing"`
@@ -231,7 +232,7 @@ type TimelineEntry struct {
 	Node     *kafka.BrokerID `json:"node,omitempty"`
 	Summary  string          `json:"summary"`
 	Cause    string          `json:"cause"` // the cause of the first event
-	Count    int             `json:"count"` // of events
+	Count    int             `json:"count"` // the number of events that the entry stands for
 	// Examples are a few of the topics, or of the partitions as TOPIC/PARTITION.
 	Examples []string `json:"examples,omitempty"`
 }

@@ -19,7 +19,7 @@ type DeadLetters struct {
 type DeadLetter struct {
 	Letter     string       `json:"letter"` // PARTITION@OFFSET in the dead-letter topic
 	Time       time.Time    `json:"time"`   // when the letter was written
-	Topic      string       `json:"topic"`  // of the dead record, like partition and offset
+	Topic      string       `json:"topic"`  // the original record's topic; partition and offset are also its own
 	Partition  int32        `json:"partition"`
 	Offset     kafka.Offset `json:"offset"`
 	Deliveries int16        `json:"deliveries"`
@@ -35,11 +35,12 @@ type DeadLetter struct {
 // LetterSelection is the body of PATCH /v1/dead-letters/{group}. By default, all pending letters
 // are sent back. Letters are named as PARTITION@OFFSET.
 type LetterSelection struct {
-	Only []string `json:"only,omitempty"` // leave all other letters pending
+	Only []string `json:"only,omitempty"` // send back only these dead letters; the others stay pending
 	Skip []string `json:"skip,omitempty"` // pass over these letters for good, without sending them
 	// SkipMissing passes over all letters whose record or topic no longer exists.
 	SkipMissing bool `json:"skip_missing,omitempty"`
-	// Ends is the field ends of a dry run. It leaves the letters pending that have arrived since.
+	// Ends is the field ends from the response to a dry run. Dead letters that have arrived since
+	// that dry run stay pending.
 	Ends []int64 `json:"ends,omitempty"`
 }
 
@@ -47,6 +48,6 @@ type LetterSelection struct {
 type RetryView struct {
 	Sent    int      `json:"sent"`    // records that are appended to their partitions again
 	Skipped int      `json:"skipped"` // letters that are passed over for good
-	Ends    []int64  `json:"ends"`    // of the partitions of the dead-letter topic
+	Ends    []int64  `json:"ends"`    // the end offset of each partition of the dead-letter topic
 	Notes   []string `json:"notes"`   // the first 20 sentences about letters that are skipped or left out
 }

@@ -114,7 +114,7 @@ type RebalanceView struct {
 	Member string    `json:"member,omitempty"`
 	Client string    `json:"client,omitempty"`
 	Reason string    `json:"reason,omitempty"`
-	Took   float64   `json:"took_seconds"` // 0 while the rebalance is in progress
+	Took   float64   `json:"took_seconds"` // the duration in seconds; 0 while the rebalance is in progress
 }
 
 // Who returns the member that caused the rebalance, with its client ID; "" if no member did.
@@ -221,8 +221,8 @@ type OffsetsChange struct {
 // ResetView is what a change of committed offsets does.
 type ResetView struct {
 	Basis      string           `json:"basis"`      // identifies the committed offsets before the change
-	Skipped    int64            `json:"skipped"`    // the sum over the partitions
-	ReadAgain  int64            `json:"read_again"` // the sum over the partitions
+	Skipped    int64            `json:"skipped"`    // records that the group will skip, in all partitions
+	ReadAgain  int64            `json:"read_again"` // records that the group will read again, in all partitions
 	Partitions []PartitionReset `json:"partitions"`
 }
 
@@ -258,24 +258,24 @@ type DeletedGroup struct {
 type QueueCounts struct {
 	Waiting   *int64 `json:"waiting"`   // records that wait for a member; null if a leader does not respond
 	Locked    *int64 `json:"locked"`    // held by members; null if a leader does not respond
-	Delayed   int64  `json:"delayed"`   // until a backoff ends, or until the time in their header
+	Delayed   int64  `json:"delayed"`   // waiting until a retry backoff ends, or until the time in their header
 	Archiving int64  `json:"archiving"` // waiting for their dead letters to be written
-	Dead      int64  `json:"dead"`      // rejected, at the delivery limit, or deleted before they were finished
+	Dead      int64  `json:"dead"`      // records given up: rejected, at the delivery limit, or deleted unfinished
 }
 
 // QueuePartition is the state of a share group in one partition.
 type QueuePartition struct {
 	QueueCounts
-	// Next is the first offset that the leader has not taken from the log for this group.
+	// Next is the first offset that the leader has not yet read from the log for this share group.
 	Next       kafka.Offset `json:"next"`
-	Unfinished int64        `json:"unfinished"` // the part of the lag that is before the offset next
+	Unfinished int64        `json:"unfinished"` // the number of unfinished records before the offset in the field next
 	// BehindKey counts the records that wait because an earlier record with the same key is
 	// unfinished.
 	BehindKey int64 `json:"behind_key"`
 	// NextDue is the earliest end of a delay; absent without delayed records.
 	NextDue *time.Time `json:"next_due,omitempty"`
-	// Full names the limit, locks or delayed, that stops the leader from reading more records for
-	// the group.
+	// Full is "locks" or "delayed" if the limit on such records stops the leader from reading more
+	// records for the group.
 	Full string `json:"full,omitempty"`
 	// DeadLettersFail is set while dead letters cannot be written; waits_for has the cause.
 	DeadLettersFail bool `json:"dead_letters_fail,omitempty"`

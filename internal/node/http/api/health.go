@@ -127,8 +127,8 @@ type Description struct {
 	LocalBytes  int64        `json:"local_bytes"`
 	BucketBytes int64        `json:"bucket_bytes"`
 	Objects     int32        `json:"bucket_objects"`
-	// WaitingBytes are the bytes on the node that are not in the bucket. Waits is the reason, and
-	// is set only on the leader.
+	// WaitingBytes are the bytes on the node that are not in the bucket. Waits says why they are
+	// not uploaded yet, and is set only on the leader.
 	WaitingBytes int64  `json:"waiting_bytes"`
 	Waits        string `json:"waits,omitempty"`
 	Failing      bool   `json:"failing"` // the last upload failed
@@ -139,7 +139,7 @@ type FollowerView struct {
 	Broker    kafka.BrokerID `json:"broker"`
 	Connected bool           `json:"connected"`   // the follower replicates in the leader's epoch
 	Since     time.Time      `json:"since"`       // the last change of Connected
-	Durable   kafka.Offset   `json:"durable_end"` // -1 if the follower has not acknowledged any offset
+	Durable   kafka.Offset   `json:"durable_end"` // the end of the records that the follower has acknowledged as durable; -1 if none
 	Lag       int64          `json:"lag"`         // in records; -1 if the follower has not acknowledged any offset
 	// Lagging is why the follower does not belong in the in-sync set; "" if it belongs there.
 	Lagging string `json:"lagging"`

@@ -64,7 +64,7 @@ type LinkResult struct {
 
 	Name     string   `json:"name"`
 	Topics   []string `json:"topics,omitempty"`   // the topics that will be created or get partitions, or that are deleted
-	Resumed  []int32  `json:"resumed,omitempty"`  // partitions
+	Resumed  []int32  `json:"resumed,omitempty"`  // the partitions that are copied again
 	Problems []string `json:"problems,omitempty"` // why selected topics cannot be copied
 	Warnings []string `json:"warnings,omitempty"` // what a deletion loses, or leaves at the source
 	// Findings say what else the link leaves out.
@@ -108,7 +108,7 @@ type LinkStatusView struct {
 	SecondsLeft *float64          `json:"seconds_left"`
 	Problems    []string          `json:"problems"`
 	Notes       []string          `json:"notes,omitempty"` // what the link leaves out by design
-	Holds       []LinkHold        `json:"holds"`           // stops first
+	Holds       []LinkHold        `json:"holds"`           // reasons for stopped partitions come first
 	Topics      []LinkedTopicView `json:"topics"`
 }
 
@@ -121,7 +121,7 @@ type LinkLag struct {
 	// Records counts offsets: markers and records that compaction has removed count, too.
 	Records int64    `json:"records"`
 	Bytes   int64    `json:"bytes"`   // an estimate
-	Seconds *float64 `json:"seconds"` // the largest that is known
+	Seconds *float64 `json:"seconds"` // the largest lag in seconds among the partitions for which it is known
 	// Skipped is the number of offsets that the source deleted before they were copied.
 	Skipped int64 `json:"skipped_records"`
 }
@@ -185,7 +185,7 @@ type LinkFinding struct {
 
 // LinkCheck says whether a source can be migrated to this cluster. Numbers that are unknown are -1.
 type LinkCheck struct {
-	Possible bool           `json:"possible"` // no finding is an error
+	Possible bool           `json:"possible"` // none of the findings is an error, so the migration can begin
 	Cluster  string         `json:"cluster"`  // the ID of the source
 	Brokers  int            `json:"brokers"`
 	Version  string         `json:"version"` // the source's Kafka version, guessed from the requests that it supports
@@ -224,18 +224,19 @@ type CheckedTopic struct {
 // the same node, until the step is done.
 type LinkVerification struct {
 	Topics []string `json:"topics,omitempty"` // by default all
-	Run    string   `json:"run,omitempty"`    // the field run of the previous response
+	Run    string   `json:"run,omitempty"`    // the field run of the previous response; absent in the first request
 }
 
 // LinkCutover is the body of POST /v1/links/{link}/cutover. The client repeats the request until
 // the step is done.
 type LinkCutover struct {
 	Topics []string `json:"topics"` // the topics to open for writing, all together
-	// Fence is auto (the default), deny, deny-and-allow or none.
+	// Fence says how ACLs block writes at the source cluster: auto (the default), deny,
+	// deny-and-allow or none.
 	Fence    string `json:"fence,omitempty"`
 	NoVerify bool   `json:"no_verify,omitempty"`
 	Force    bool   `json:"force,omitempty"`  // do not ask the source, and abort open transactions
-	Cancel   bool   `json:"cancel,omitempty"` // remove the fence, and follow the source again
+	Cancel   bool   `json:"cancel,omitempty"` // let producers write at the source again, and resume copying
 	Run      string `json:"run,omitempty"`    // the field run of the previous response; lets a cancellation end the cutover
 }
 
@@ -244,7 +245,7 @@ type LinkCutover struct {
 type LinkReturn struct {
 	Topics []string `json:"topics"`
 	Cancel bool     `json:"cancel,omitempty"` // open the topics for writing again
-	Force  bool     `json:"force,omitempty"`  // go on even if records may be skipped, repeated or kept
+	Force  bool     `json:"force,omitempty"`  // go on even if the source has changed, or cannot take all records and offsets
 	Run    string   `json:"run,omitempty"`    // the field run of the previous response; lets a cancellation end the return
 }
 
@@ -280,8 +281,8 @@ type ComparedPartition struct {
 	SourceEnd  kafka.Offset `json:"source_end_offset"`
 	Compacted  bool         `json:"compacted"`         // the last value of each key was compared
 	Records    int64        `json:"records"`           // the number of records that both clusters have, without markers
-	Committed  int64        `json:"committed_records"` // those that a read_committed consumer gets
-	Hash       string       `json:"sha256,omitempty"`  // a hash of those records and the markers
+	Committed  int64        `json:"committed_records"` // the common records that a read_committed consumer gets
+	Hash       string       `json:"sha256,omitempty"`  // a hash of the records that both clusters have, and of the markers
 	Difference string       `json:"difference,omitempty"`
 }
 
@@ -312,5 +313,5 @@ type LinkItem struct {
 	Part    string   `json:"part"`    // topics, groups or schemas
 	Outcome string   `json:"outcome"` // copied, returned, left out, pending or failed
 	Why     string   `json:"why,omitempty"`
-	Names   []string `json:"names,omitempty"` // without any, the item is about the whole part
+	Names   []string `json:"names,omitempty"` // if absent, the item is about all topics, groups or schemas
 }

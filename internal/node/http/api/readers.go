@@ -13,7 +13,8 @@ import (
 type Readers struct {
 	LogRange
 	Offset kafka.Offset `json:"offset"`
-	// Groups has the groups that have not passed the offset first, and is then sorted by name.
+	// Groups lists first the groups that have not passed the offset, and then the others, each
+	// sorted by name.
 	Groups []RecordReader `json:"groups"`
 	Total  int            `json:"total"`          // groups that match the filter, on all pages
 	Passed int            `json:"passed"`         // of these, the groups in the state passed or finished
@@ -51,7 +52,8 @@ type RecordReader struct {
 	// Committed is the committed offset, or the first unfinished one of a share group; -1 for none.
 	Committed   kafka.Offset `json:"committed"`
 	CommittedAt *time.Time   `json:"committed_at,omitempty"` // absent if unknown
-	// Ahead counts the records before this one that the group has not passed, as lag does.
+	// Ahead counts the records between the group's position and this record, without transaction
+	// markers and aborted records.
 	Ahead int64 `json:"ahead"`
 	// Deliveries counts the deliveries of an unfinished record, including one in progress.
 	Deliveries int16      `json:"deliveries,omitempty"`
@@ -68,7 +70,8 @@ func (r RecordReader) ExactName() string { return exactName(r.Group, r.GroupBase
 // HasPassed reports whether the group will not get the record, unless it is reset.
 func (r RecordReader) HasPassed() bool { return r.State == ReaderPassed || r.State == ReaderFinished }
 
-// Stands reports whether the record is the first that the group has not passed.
+// Stands reports whether the group's position is at this record: it is the next one for the group
+// to finish.
 func (r RecordReader) Stands() bool {
 	return !r.HasPassed() && r.Ahead == 0 && r.State != ReaderNoPosition && r.State != ReaderMissed && r.State != ReaderUnknown
 }

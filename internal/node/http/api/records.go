@@ -130,7 +130,7 @@ type CopyRequest struct {
 type CopyView struct {
 	DryRun  bool          `json:"dry_run,omitempty"`
 	Records int           `json:"records,omitempty"` // the number of records that were copied, or would be in a dry run
-	Bytes   int64         `json:"bytes,omitempty"`   // the size of their keys, values and headers
+	Bytes   int64         `json:"bytes,omitempty"`   // the size of the copied keys, values and headers
 	First   *kafka.Offset `json:"first,omitempty"`   // the offset of the first original
 	Last    *kafka.Offset `json:"last,omitempty"`    // the offset of the last original
 	// Copies says where each copy is, in the order of the originals; absent in a dry run.
@@ -307,14 +307,14 @@ func Text(b []byte) (text *string, encoded string) {
 	return new(string(b)), ""
 }
 
-// CoveredView is a range of offsets that was searched.
+// CoveredView is a range of offsets in one partition that a search has examined.
 type CoveredView struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
 	From      kafka.Offset `json:"from"`
 	To        kafka.Offset `json:"to"` // exclusive
-	// Read is the number of offsets whose records were compared; the index excluded the other
-	// offsets.
+	// Read is the number of offsets whose records were compared with the query; the index ruled out
+	// the other offsets.
 	Read int64 `json:"read"`
 }
 

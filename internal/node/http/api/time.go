@@ -134,7 +134,8 @@ type Position struct {
 	N int64
 }
 
-// PositionKind says what a Position counts from.
+// PositionKind says how a Position selects an offset: from the log's end, at its start, by number
+// or by time.
 type PositionKind int
 
 // The kinds of positions.
@@ -190,8 +191,8 @@ func (p Position) CheckReach(end kafka.Offset, found bool, now time.Time) error 
 	return nil
 }
 
-// Offset returns the position's offset between the start and the end of a log. For AtTime, atTime
-// is the first offset with that time or a later one, or -1 if there is none.
+// Offset returns the offset that p stands for in a log with the given start and end. For AtTime,
+// atTime is the first offset with that time or a later one, or -1 if there is none.
 func (p Position) Offset(start, end, atTime kafka.Offset) kafka.Offset {
 	at := end
 	switch {

@@ -135,7 +135,7 @@ type TopicReplicas struct {
 	Topic     string        `json:"topic"`
 	DiskBytes int64         `json:"disk_bytes"`
 	Leads     int           `json:"leads"`   // partitions that the node leads, and whose end it knows
-	Offsets   int64         `json:"offsets"` // the number of offsets in these partitions
+	Offsets   int64         `json:"offsets"` // the number of offsets in the partitions that the node leads
 	Replicas  []ReplicaSize `json:"replicas"`
 	Traffic   TopicTraffic  `json:"traffic,omitzero"` // of this node's clients; absent without traffic
 }
@@ -175,9 +175,9 @@ const (
 
 // Loss estimates how many of the existing records a configuration change deletes.
 type Loss struct {
-	Reasons []string `json:"reasons,omitempty"` // a sentence for each key
-	Records int64    `json:"records"`           // by offsets
-	Of      int64    `json:"of_records"`        // all records of the topics
+	Reasons []string `json:"reasons,omitempty"` // a sentence for each changed key that deletes records
+	Records int64    `json:"records"`           // the number of records that are deleted, estimated from offsets
+	Of      int64    `json:"of_records"`        // the number of all records in the topics
 	Bytes   int64    `json:"bytes"`             // the size per replica; -1 if unknown, as without DESCRIBE on the cluster
 	// Held counts additional records that the change deletes later, once share groups have finished
 	// them.
@@ -186,7 +186,7 @@ type Loss struct {
 	AtMost bool `json:"at_most,omitempty"`
 	// Unknown says why partitions are missing from the numbers.
 	Unknown string `json:"unknown,omitempty"`
-	Backup  bool   `json:"backup,omitempty"` // the topic's backup is deleted
+	Backup  bool   `json:"backup,omitempty"` // the change deletes the topic's backup in the bucket
 }
 
 // Add returns the sum of the numbers of two losses.

@@ -15,9 +15,10 @@ type RatesView struct {
 	Missing []string `json:"missing"`
 }
 
-// RatePoint is the traffic of one step. Bytes are those of record batches, as compressed.
+// RatePoint is the traffic in one sampling period. Bytes are those of record batches, as
+// compressed.
 type RatePoint struct {
-	Time       time.Time `json:"time"` // the start of the step
+	Time       time.Time `json:"time"` // the start of the sampling period
 	BytesIn    float64   `json:"bytes_in_per_second"`
 	BytesOut   float64   `json:"bytes_out_per_second"`
 	RecordsIn  float64   `json:"records_in_per_second"`
@@ -90,7 +91,7 @@ type ClientInstanceView struct {
 	IntervalMillis  int64              `json:"interval_ms"`
 	Closed          bool               `json:"closed"`
 	Series          int                `json:"series"`
-	Dropped         int64              `json:"dropped"`           // values of the last push that were not stored
+	Dropped         int64              `json:"dropped"`           // metric values of the last push that were invalid or exceeded a limit
 	Metrics         []ClientMetricView `json:"metrics,omitempty"` // only with the parameter instance
 }
 

@@ -46,7 +46,8 @@ func (a *API) Feature() web.Feature {
 	}}
 }
 
-// verifyPart is how long one request verifies. The client continues with further requests.
+// verifyPart is how long one request of GET /v1/tier/verify checks objects in the bucket. The
+// client continues with further requests.
 const verifyPart = 3 * time.Second
 
 var errNoBucket = web.Errorf(http.StatusNotFound, "this node has no bucket: set its key bucket")

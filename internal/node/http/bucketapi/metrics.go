@@ -54,7 +54,7 @@ func (a *API) readerSamples(out metrics.Samples) {
 	out.Gauge("chronik_tier_cache_bytes", "Bytes in the cache for records from the bucket.", s.CacheBytes)
 }
 
-// publisherSamples collects how this node publishes new records for a second region.
+// publisherSamples collects the metrics of this node's uploads of new records for a second region.
 func (a *API) publisherSamples(out metrics.Samples) {
 	if a.Publisher == nil {
 		return
@@ -87,7 +87,7 @@ func (a *API) publisherSamples(out metrics.Samples) {
 	}
 }
 
-// regionSamples collects how this node follows another cluster.
+// regionSamples collects the metrics of this node as a standby of another cluster.
 func (a *API) regionSamples(out metrics.Samples) {
 	if a.Standby == nil || a.Metadata.Image().Follows() == "" {
 		return

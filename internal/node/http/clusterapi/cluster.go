@@ -102,9 +102,9 @@ func (a *API) View() api.ClusterView {
 	return v
 }
 
-// brokerCounts are the partitions of one broker.
+// brokerCounts are the numbers of partitions that one broker leads and has replicas of.
 type brokerCounts struct {
-	led              api.Health // Offline is always 0
+	led              api.Health // the partitions that the broker leads; Offline is always 0
 	replicas, inSync int
 	alone            int // partitions whose only copy is on the broker
 }

@@ -93,7 +93,8 @@ func addLogins(values health.Settings, cfg *config.Config) {
 	}
 	add("ssl.client.auth", tls, func(s config.Security) any { return s.TLSClientAuth })
 	add("sasl.enabled.mechanisms", sasl, func(s config.Security) any { return setOf(s.Mechanisms) })
-	// Passwords are redacted when they are formatted, so they need special handling.
+	// A password prints as redacted, so convert the map to plain strings, or all values would
+	// compare equal.
 	add("sasl.jaas.config", sasl, func(s config.Security) any { return fmt.Sprintf("%q", map[string]string(s.Users)) })
 	add("connections.max.reauth.ms", sasl, func(s config.Security) any { return max(s.SessionMax, 0) })
 	add("sasl.oauthbearer.expected.issuer", sasl, func(s config.Security) any { return s.OAuth.Issuer })

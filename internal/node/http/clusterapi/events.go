@@ -109,7 +109,8 @@ func follow(ctx context.Context, cursor *metadata.Cursor, after metadata.Offset,
 }
 
 func sendBatch(o *web.EventWriter, batch metadata.Batch) error {
-	var last *api.EventView // held back until it is known whether this event gets the id
+	// An event is sent one step late, because only the batch's last event gets an SSE id.
+	var last *api.EventView
 	emit := func(event metadata.Event) error {
 		if e, ok := event.(metadata.ConfigChanged); ok && e.Resource.Type == metadata.LogoutResource {
 			return nil
@@ -172,7 +173,8 @@ func (a *API) getTimeline(r *web.Request) (any, error) {
 	return v, nil
 }
 
-// hiddenConfigs returns a function that reports whether DescribeConfigs would refuse the client.
+// hiddenConfigs returns a function that reports whether DescribeConfigs would refuse to show a
+// resource's configuration to the client.
 func hiddenConfigs(r *web.Request) func(metadata.Resource) bool {
 	onTopic, onGroup, onCluster := r.Permissions(acl.Topic), r.Permissions(acl.Group), r.Permissions(acl.Cluster)
 	return func(of metadata.Resource) bool {

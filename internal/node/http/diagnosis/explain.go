@@ -84,7 +84,8 @@ func (a *API) replica(tp kafka.TopicPartition) (s *replica.Status, transaction s
 	return &status, p.OpenTransaction()
 }
 
-// explainContinuation adds why a replica cannot yet append after the last record in the bucket.
+// explainContinuation adds why the local replica cannot take new records yet, if it must first
+// continue from the last record in the bucket.
 func explainContinuation(r *web.Request, e *api.Explanation, local *replica.Status) {
 	if local == nil || local.Continues == "" {
 		return
@@ -300,7 +301,8 @@ func (x *explainer) waits() []string {
 	return w
 }
 
-// leaderWaits returns sentences about the delays that only the leader can see.
+// leaderWaits returns sentences about what a partition waits for, as far as only its leader knows
+// it.
 func leaderWaits(s *replica.Status) []string {
 	var w []string
 	if s.Proposal != nil {

@@ -116,7 +116,7 @@ func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(top
 	if a.ApplyFile != nil {
 		digest, unapplied := a.ApplyFile()
 		if unapplied != nil {
-			f := *unapplied // its error can quote the file, with keys and ACLs
+			f := *unapplied // a copy, to hide its error, which can quote the file's keys and ACLs
 			if r.MayRead(acl.DescribeConfigs, acl.Cluster, acl.ClusterName) != nil {
 				f.Why = "the cause is shown with the permission DESCRIBE_CONFIGS on the cluster"
 			}

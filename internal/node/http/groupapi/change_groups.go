@@ -37,10 +37,12 @@ func (a *API) adminOf(r *web.Request, name string) admin.Client {
 		case *kmsg.MetadataRequest:
 		case *kmsg.ListOffsetsRequest:
 			return a.listAtLeaders(ctx, r, req)
-		case *kmsg.FindCoordinatorRequest: // the handler would need an address on the client's listener
+		// Answer here: Kafka's handler would need the coordinator's address on the client's
+		// listener, which an HTTP client does not have.
+		case *kmsg.FindCoordinatorRequest:
 			node, err = a.coordinatorOf(groupNames(), name)
 			return &kmsg.FindCoordinatorResponse{Coordinators: []kmsg.FindCoordinatorResponseCoordinator{{NodeID: int32(node)}}}, err
-		case *kmsg.OffsetCommitRequest, *kmsg.AlterShareGroupOffsetsRequest: // committing for the cluster's first group creates the offsets topic
+		case *kmsg.OffsetCommitRequest, *kmsg.AlterShareGroupOffsetsRequest: // may have to create the offsets topic first
 			if node, err = a.Groups.Coordinator(ctx, name); errors.Is(err, kafka.ErrCoordinatorNotAvailable) {
 				err = groupNames().unavailable(name)
 			}
@@ -255,7 +257,8 @@ func (a *API) planReset(ctx context.Context, r *web.Request, group string, body 
 		return nil, resetError(err)
 	}
 	for _, l := range plan.Logs {
-		// With an offset outside the log, consumers would continue wherever auto.offset.reset says.
+		// Refuse an offset outside the log: consumers would continue wherever auto.offset.reset
+		// says.
 		if to, ok := offsets[l.Partition]; ok && (to < l.Start || to > l.End) {
 			return nil, web.Refuse(http.StatusConflict, kafka.ErrOffsetOutOfRange.With(
 				"offset %d is outside of %v, which now has the offsets %d to %d: repeat the dry run", to, l.Partition, l.Start, l.End))
@@ -303,7 +306,8 @@ func (a *API) namedPartitions(r *web.Request, body *api.OffsetsChange) (named []
 	return named, offsets, nil
 }
 
-// findBounds gets the bounds of logs from their leaders: the end of a follower may lack records.
+// findBounds gets the start and end offsets of logs from their leaders, because a follower may lack
+// the last records.
 func (a *API) findBounds(ctx context.Context, logs []*admin.Log) {
 	var ids []kafka.TopicPartition
 	for _, l := range logs {
@@ -349,7 +353,8 @@ func (r *resetRow) moved() (s bounds.Span, forward bool) {
 
 func (r *resetRow) left() bounds.Span { return bounds.Span{ID: r.id, From: r.To, To: r.End} }
 
-// resetView returns how many records a plan skips and repeats.
+// resetView returns how many records a group would skip, and read again, after a planned offset
+// reset.
 func (a *API) resetView(ctx context.Context, p *resetPlan) *api.ResetView {
 	var rows []resetRow
 	var moved, left []bounds.Span
@@ -376,8 +381,9 @@ func (a *API) resetView(ctx context.Context, p *resetPlan) *api.ResetView {
 			r.ReadAgain = int64(s.To-s.From) - notRecords[s]
 		}
 		if r.queue != nil {
-			// Correct the counts for the unfinished records before Next. For a new offset among
-			// these, the counts are upper limits.
+			// So far the counts ignore which records before the share group's offset Next are
+			// unfinished; correct them. If the new offset lies among those records, the counts are
+			// upper limits.
 			passed := min(r.queue.Unfinished, int64(max(r.To-max(r.From, r.Start), 0)))
 			r.Skipped, r.ReadAgain = r.Skipped+passed, max(r.ReadAgain-(r.queue.Unfinished-passed), 0)
 		}

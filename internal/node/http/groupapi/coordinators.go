@@ -160,7 +160,7 @@ func (a *API) loading(k coordinated, responded int) []string {
 type listQuery struct {
 	name   string
 	states []string // in lower case
-	ranked bool     // sort by rank instead of by name
+	ranked bool     // sort by the list's figure, such as lag or age, instead of by name
 	after  *api.PageKey
 	limit  int
 }
@@ -190,8 +190,8 @@ func parseListQuery(values url.Values, rank string, states []string) (q listQuer
 	return q, nil
 }
 
-// firstRows returns the first rows of a list, and the cursor of the next page. more says whether
-// the list has rows beyond the given ones.
+// firstRows returns the first limit rows of a list in the order of key, and the cursor of the next
+// page. more says whether the list has rows beyond the given ones.
 func firstRows[R any](rows []R, more bool, limit int, key func(R) api.PageKey) (page []R, next string) {
 	slices.SortFunc(rows, func(a, b R) int { return key(a).Compare(key(b)) })
 	rows = slices.CompactFunc(rows, func(a, b R) bool { return key(a) == key(b) }) // two nodes may report the same row after a coordinator has moved

@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	// letterStep is the timeout of one step, and lettersWait that of a whole request. A transaction
-	// that has begun gets one more step, which still ends within web.ChangeMax.
+	// letterStep is the timeout of one step in listing or retrying dead letters, and lettersWait
+	// that of a whole request. A transaction that has begun gets one more step, which still ends
+	// within web.ChangeMax.
 	letterStep, lettersWait = 5 * time.Second, web.ChangeMax - 6*time.Second
 
 	letterBytes = 200 // maximum bytes of a key or value that a list shows
@@ -160,7 +161,7 @@ func (a *API) retryLetters(ctx context.Context, r *web.Request, body *api.Letter
 	if s.Skip, err = retry.ParsePlaces(body.Skip); err != nil {
 		return api.ResultView{}, web.RefuseField("skip", "%v", err)
 	}
-	if r.Client.Principal == auth.Anonymous { // a retry reads records
+	if r.Client.Principal == auth.Anonymous { // a retry reads records, so apply the login rules for reading
 		if err := r.CheckKafkaLogin(web.ReadingRecords); err != nil {
 			return api.ResultView{}, err
 		}

@@ -71,9 +71,9 @@ func (a *API) Views(ctx context.Context) []group.View {
 	return views
 }
 
-// shardViews is like Views, and also returns the partitions of the offsets topic that have
-// responded. In all views, the first unfinished offsets of a share group count as committed
-// offsets.
+// shardViews returns the groups that this node coordinates, and the partitions of the offsets topic
+// that have responded. In all views, the first unfinished offsets of a share group count as
+// committed offsets.
 func (a *API) shardViews(ctx context.Context) (views []group.View, responded map[int32]bool) {
 	views, responded = a.Groups.ShardViews(ctx)
 	for i := range views {

@@ -119,7 +119,8 @@ func (q *readersQuery) page(rows []api.RecordReader) (p api.Readers) {
 	return p
 }
 
-// readersHere returns the page of this node's groups.
+// readersHere returns one page of the groups that this node coordinates and that read the query's
+// topic, each with its progress relative to the query's record.
 func (a *API) readersHere(ctx context.Context, r *web.Request, q *readersQuery) api.Readers {
 	shards, cancel := context.WithTimeout(ctx, shardsWait)
 	defer cancel()

@@ -290,8 +290,8 @@ func (a *API) transactionWaits(
 	return waits
 }
 
-// stops returns the offsets at which open transactions block the group, by the producer of the
-// transaction.
+// stops returns where open transactions block the group, as texts with partition and offset, by the
+// transaction's producer.
 func (a *API) stops(
 	ctx context.Context, read []readPartition, open []bounds.Oldest, named map[kafka.ProducerID]bounds.Named,
 ) map[kafka.ProducerID][]string {
@@ -304,7 +304,7 @@ func (a *API) stops(
 	skipped := a.Bounds.Skipped(ctx, before)
 	places := map[kafka.ProducerID][]string{}
 	for i, o := range open {
-		unread := int64(before[i].To-before[i].From) - skipped[before[i]] // negative for a group that reads uncommitted records
+		unread := int64(before[i].To-before[i].From) - skipped[before[i]] // negative if the group has read past it (read_uncommitted)
 		if unread == 0 || unread > 0 && a.Now().Sub(time.UnixMilli(named[o.Producer].Started)) >= transactionOld {
 			places[o.Producer] = append(places[o.Producer], fmt.Sprintf("%s at offset %d", read[o.Partition].name, o.First))
 		}

@@ -34,7 +34,8 @@ func (a *API) auditLink(r *web.Request, err error, format string, args ...any) e
 	return err
 }
 
-// loginOf sets the kind of a link's login, and returns the properties that were sent, or nil.
+// loginOf sets how link l logs in to the source cluster. If the request has client properties for
+// that login, loginOf returns them instead; otherwise it returns nil.
 func loginOf(l *metadata.Link, given *api.LinkLogin) (map[string]string, error) {
 	switch {
 	case given == nil:

@@ -230,7 +230,8 @@ func resultOf(img *metadata.Image, moves []metadata.Reassign, errs []error) (can
 			if made++; m.Replicas == nil {
 				cancelled = append(cancelled, name)
 			}
-		case len(moves) > 1 && errors.Is(errs[i], kafka.ErrNoReassignmentInProgress): // the move has ended meanwhile
+		case len(moves) > 1 && errors.Is(errs[i], kafka.ErrNoReassignmentInProgress):
+			// The move has finished meanwhile, so there is nothing to cancel.
 		case refused == nil:
 			refused = web.RefusalOf(errs[i])
 			refused.Problem.Error = name + ": " + refused.Problem.Error
@@ -297,8 +298,8 @@ type progress struct {
 	view     api.BalanceView
 }
 
-// balance returns a plan that is at most half a progressInterval old, and is based on metadata no
-// older than the offset given as from.
+// balance returns a rebalancing plan that is at most half a progressInterval old, and is based on
+// metadata at offset from or later.
 func (a *API) balance(ctx context.Context, from metadata.Offset) (rebalance.Cluster, api.BalanceView, error) {
 	p := &a.progress
 	if err := p.planning.Acquire(ctx); err != nil {

@@ -238,8 +238,8 @@ func releaseOf(img *metadata.Image, q url.Values) (*api.Release, error) {
 	return r, nil
 }
 
-// placedIn filters a release down to the partitions that an operator has placed and the nodes that
-// an operator has emptied.
+// placedIn returns what r would hand back to automatic balancing: of the partitions and nodes that
+// r names, those whose replicas an operator has chosen or moved away.
 func placedIn(img *metadata.Image, r *api.Release) (api.PlacedView, error) {
 	v := api.PlacedView{Topics: []api.PlacedTopicView{}, Emptied: []kafka.BrokerID{}}
 	named, err := namedIn(img, r)
@@ -305,8 +305,9 @@ func releases(img *metadata.Image, v api.PlacedView) (all []metadata.Reassign) {
 	return all
 }
 
-// withRelease returns the cluster as it would be after the release that the parameters describe,
-// and the released partitions and nodes. It applies the controller's checks.
+// withRelease returns the cluster as it would be if the partitions and nodes that the parameters
+// name were handed back to automatic balancing, and those partitions and nodes. It applies the
+// controller's checks.
 func withRelease(c rebalance.Cluster, q url.Values) (rebalance.Cluster, *api.PlacedView, error) {
 	r, err := releaseOf(c.Image, q)
 	if r == nil {

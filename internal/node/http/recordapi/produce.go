@@ -311,13 +311,15 @@ func (o *produceOptions) decode(d *json.Decoder, now int64) (r producer.Record, 
 	return r, err
 }
 
-// printed has the original bytes of a key and a value whose input also has key_json or value_json.
+// printed has the original bytes of a key and a value, for an input record that also has them
+// decoded in key_json or value_json, as the output of a read does.
 type printed [2]struct {
 	json  bool
 	bytes []byte
 }
 
-// complete applies the parameters to a record. Nulls are not encoded.
+// complete applies the request's query parameters to a record: headers, key, partition and schemas.
+// A null key or value is not encoded with a schema.
 func (o *produceOptions) complete(r *producer.Record, was printed) error {
 	if r.Headers = append(r.Headers, o.headers...); o.key != nil {
 		r.Key = o.key

@@ -151,7 +151,9 @@ func (q *recordsQuery) rangeOf(t *metadata.Topic, newest bool) (*records.Range, 
 	for _, p := range partitions {
 		g.Spans = append(g.Spans, records.Span{Partition: p, From: q.offset, To: q.endOffset})
 	}
-	g.All = g.All && q.endOffset == records.Open // exclude new partitions if there is an end offset, which they would not get
+	// With an end offset, exclude partitions that are added later: the offset would not apply to
+	// them.
+	g.All = g.All && q.endOffset == records.Open
 	return g, nil
 }
 

@@ -127,7 +127,7 @@ func (a *API) accept(r *web.Request, parameters string) (*recordsRequest, error)
 // checkReach refuses an offset far beyond all partitions of a topic, if their ends are known.
 func (a *API) checkReach(ctx context.Context, t *metadata.Topic, offset kafka.Offset) error {
 	position, end := api.Position{Kind: api.AtOffset, N: int64(offset)}, kafka.Offset(0)
-	if position.CheckReach(0, false, a.Now()) == nil { // the offset is within reach even if the logs are empty
+	if position.CheckReach(0, false, a.Now()) == nil { // the offset is not too far even for empty logs
 		return nil
 	}
 	var ids []kafka.TopicPartition

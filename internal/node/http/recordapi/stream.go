@@ -193,7 +193,7 @@ func (f *exportFile) add(r api.Record) {
 		f.row(records.Row(&r))
 		return
 	}
-	r.KeyInfo, r.ValueInfo = nil, nil // as in the output of chronik consume
+	r.KeyInfo, r.ValueInfo = nil, nil // leave these out, as the output of chronik consume does
 	mustEncode(&f.buffer, &r)
 }
 

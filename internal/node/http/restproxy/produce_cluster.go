@@ -180,7 +180,8 @@ func timestampOf(text json.RawMessage) (int64, error) {
 	return at.UnixMilli(), nil
 }
 
-// part sets the key or the value of a record.
+// part sets the key or the value of r from its form in a v3 request, and returns what the response
+// reports about it.
 func (b *batch) part(r *record.Record, part serde.Part, in *dataV3) (*reportPart, error) {
 	if in == nil {
 		return nil, nil

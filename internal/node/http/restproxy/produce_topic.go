@@ -78,7 +78,8 @@ func ProduceV2(w http.ResponseWriter, r *http.Request, c Client) {
 			continue
 		case e.Code == unauthorized:
 			status = http.StatusForbidden
-		case e.Code == tooManyRequests: // a record's result can only have one of the two codes below
+		// In v2 of the API, a record's error can only be kafkaRetriable or kafkaError.
+		case e.Code == tooManyRequests:
 			e.Code = kafkaRetriable
 		case e.Code != kafkaRetriable:
 			e.Code = kafkaError

@@ -154,14 +154,16 @@ func (s *stream) read(ctx context.Context) {
 			return
 		}
 		s.texts <- text
-		if len(text) >= aheadBytes { // a large record counts against the server's limit until it is written
+		// Wait until a large record has been produced before reading on, so that it counts against
+		// the server's memory limit until then.
+		if len(text) >= aheadBytes {
 			if s.ahead.Acquire(ctx, aheadBytes) != nil {
 				return
 			}
 			s.ahead.Release(aheadBytes)
 			rest, _ := io.ReadAll(d.Buffered())
 			in = io.MultiReader(bytes.NewReader(rest), in)
-			d = json.NewDecoder(in) // the old one keeps its large buffer
+			d = json.NewDecoder(in) // the old decoder would keep its large buffer
 		}
 	}
 }

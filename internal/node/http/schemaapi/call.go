@@ -42,7 +42,7 @@ func (c *call) writer() schemas.Writer {
 	return c.registry.Writer
 }
 
-// param returns the first value of a parameter, without the allocations of url.Values.
+// param returns the first value of a query parameter, without the allocations of url.Values.
 func (c *call) param(name string) string {
 	for pair := range strings.SplitSeq(c.r.URL.RawQuery, "&") {
 		if key, value, _ := strings.Cut(pair, "="); key == name {

@@ -51,7 +51,7 @@ func (c *call) getTextByID() error {
 	return c.replyText(v)
 }
 
-// uses returns the visible versions with the ID in the path.
+// uses returns the schema versions that have the ID in the path and that the client may see.
 func (c *call) uses() (uses []schemas.Version, err error) {
 	v, err := c.byID()
 	if err != nil {

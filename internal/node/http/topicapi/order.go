@@ -19,14 +19,15 @@ type figures struct {
 	lag api.TopicLag
 }
 
-// The sources that a sort figure can come from.
+// The sources that the number for sorting topics can come from.
 const (
 	fromMetadata = iota
 	fromReplicas
 	fromGroups
 )
 
-// orders has the values of the parameter sort, besides name.
+// orders has the values of the query parameter "sort" other than "name", each with the data that it
+// needs and the number by which it ranks a topic.
 var orders = map[string]struct {
 	source int
 	rank   func(*figures) int64
@@ -78,8 +79,9 @@ func (o topicOrder) compare(a, b api.PageKey) int {
 
 // page returns the first topics after o.after, and the parameter after of the next page.
 func (o topicOrder) page(keys []api.PageKey, limit int) (page []api.PageKey, next string) {
-	// Most figures grow for all topics together. So to find where the page begins, use the current
-	// figure of the previous page's last topic, not the figure that it had then.
+	// Most sort keys, such as sizes, grow for all topics together. So to find where the page
+	// begins, use the current value of the previous page's last topic, not the value that it had
+	// then.
 	if i := slices.IndexFunc(keys, func(k api.PageKey) bool { return o.after != nil && k.Name == o.after.Name }); i >= 0 {
 		o.after = new(keys[i])
 	}

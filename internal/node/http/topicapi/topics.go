@@ -115,8 +115,8 @@ func topicView(img *metadata.Image, t *metadata.Topic) api.TopicView {
 	return v
 }
 
-// pageOfTopics returns the first topics after a name that match, the name after which the next page
-// begins, and the number of matches on all pages.
+// pageOfTopics returns up to limit matching topics whose names sort after the argument after. It
+// also returns the value of after for the next page, and the number of matches on all pages.
 func pageOfTopics(img *metadata.Image, after string, limit int, match func(*metadata.Topic) bool) (page []*metadata.Topic, next string, total int) {
 	for t := range img.Topics() {
 		if !match(t) {

@@ -131,7 +131,8 @@ func (s *Server) foreignSite(r *http.Request) error {
 	if err := s.foreignHost(r); err != nil {
 		return err
 	}
-	unsafe := *r // the origin check lets reads pass, so check the request as a POST
+	// The cross-origin check lets every GET pass, so check a copy of the request as a POST.
+	unsafe := *r
 	unsafe.Method = http.MethodPost
 	return s.foreignOrigin(&unsafe)
 }

@@ -220,7 +220,8 @@ func decodeObject(text json.RawMessage, path string, into reflect.Value) (field 
 		seen[name] = true
 		if into.Kind() == reflect.Map {
 			element := reflect.New(into.Type().Elem()).Elem()
-			if string(value) != "null" || element.Kind() != reflect.Pointer { // null removes a key
+			// JSON null stays a nil pointer, which asks to remove the key.
+			if string(value) != "null" || element.Kind() != reflect.Pointer {
 				if field, err := decodeNamed(name, value, at, element); err != nil {
 					return field, err
 				}

@@ -20,13 +20,13 @@ import (
 // descriptors. Event streams and profiles have longer deadlines.
 const (
 	connectionsMax = 256              // further connections are closed at once
-	requestMax     = 30 * time.Second // time to receive a request with its body, which is ignored
+	requestMax     = 30 * time.Second // time to receive a request with its body
 	answerMax      = 30 * time.Second // time for the client to read the response
 	profileMax     = 120              // maximum duration of a profile, in seconds
 	profilesMax    = 4                // maximum number of profiles in progress
 	profileGrace   = 1 * time.Minute  // time for the client to read a profile
 	insideMax      = 16               // maximum concurrent reads for the console, and likewise for other nodes
-	slotWait       = 5 * time.Second  // how long such a read waits for a slot
+	slotWait       = 5 * time.Second  // how long a read by the console or another node waits for a slot
 )
 
 // inTime limits the time in which the client must read the response.
@@ -196,8 +196,8 @@ func (o *EventWriter) Flush() error {
 const (
 	failureWindow = time.Minute
 	budgetsMax    = 1 << 14
-	// checksMax limits the concurrent logins that share a budget, because they may all turn out to
-	// be failures.
+	// checksMax limits the concurrent logins that share a budget of failed logins, because they may
+	// all turn out to be failures.
 	checksMax = 4
 )
 
@@ -210,12 +210,12 @@ type loginLimit struct {
 
 type budgetKey struct {
 	from  netip.Prefix
-	claim [sha256.Size]byte // hash of a user name or token; zero for all those that have not logged in yet
+	claim [sha256.Size]byte // hash of a user name or token; zero for the budget that new clients share
 }
 
 type budget struct {
 	checks chans.Semaphore // a slot for each check in progress
-	whole  time.Time       // when the failures so far no longer count; guarded by loginLimit.mu
+	whole  time.Time       // when the budget is full again after the failures so far; guarded by loginLimit.mu
 }
 
 // limitLogin runs check unless the client has failed too often. claim is the user or the token.
@@ -247,8 +247,8 @@ func (s *Server) limitLogin(r *http.Request, attempt failedLogin, claim string, 
 	return who, err
 }
 
-// networkOf returns the network that counts as one address for the budget. An IPv6 host can choose
-// any address of its network.
+// networkOf returns the network that counts as one address for the limit on failed logins. An IPv6
+// host can choose any address of its network.
 func networkOf(addr netip.Addr) netip.Prefix {
 	network, _ := addr.WithZone("").Prefix(min(addr.BitLen(), 64)) // the length is valid
 	return network
@@ -295,7 +295,7 @@ func (l *loginLimit) addLocked(key budgetKey) *budget {
 	return b
 }
 
-// forgetLocked removes a quarter of the budgets, first those without failures.
+// forgetLocked removes a quarter of the budgets of failed logins, first those without failures.
 func (l *loginLimit) forgetLocked() {
 	now := time.Now()
 	for _, alsoSpent := range []bool{false, true} {

@@ -145,7 +145,7 @@ func (s *Server) watchHandshake(conn net.Conn, state http.ConnState) {
 		return
 	}
 	var unverified *tls.CertificateVerificationError
-	if !errors.As(secured.Handshake(), &unverified) { // returns the result of the first call
+	if !errors.As(secured.Handshake(), &unverified) { // the handshake is over: this call only returns its result
 		return
 	}
 	addr, _ := netip.ParseAddrPort(conn.RemoteAddr().String())
@@ -232,7 +232,8 @@ type verifiedPassword struct {
 	login *login // shared by requests
 }
 
-// find returns nil unless the password has been verified.
+// find returns the cached login for a user's password; nil unless the password was verified at this
+// metadata offset.
 func (v *verifiedPasswords) find(at metadata.Offset, user string, hash [sha256.Size]byte) *login {
 	v.mu.RLock()
 	defer v.mu.RUnlock()

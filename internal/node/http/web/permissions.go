@@ -142,11 +142,11 @@ func (s *Server) permissionsRoute() Route {
 		}}
 }
 
-// trial applies the checks of routes to the client of one request. It is the ResponseWriter of
-// [Node.trials], whose handlers call check.
+// trial checks whether one client would be allowed to send other requests, without running them. It
+// is passed as the ResponseWriter to [Node.trials], whose handlers call its method check.
 type trial struct {
 	asker    *Request
-	admitted map[admission]admitted // checking a certificate for each request would be slow
+	admitted map[admission]admitted // cached, because checking a certificate for each tried request is slow
 	fields   []string               // the fields of the request whose permissions are being checked
 	result   error
 }

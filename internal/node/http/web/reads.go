@@ -40,7 +40,8 @@ func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 			identify = s.reader
 		}
 		var err error
-		if describes && !isFallback(pattern) { // no permission would make the path exist
+		// For a path without a route, check only the login: no permission would make it exist.
+		if describes && !isFallback(pattern) {
 			err = n.describer(r, identify)
 		} else {
 			_, err = identify(r)
@@ -207,8 +208,9 @@ func (s *Server) reader(r *http.Request) (*login, error) {
 	return who, err
 }
 
-// loginFirst checks a password or a token before next takes a slot. A failure takes time, so a few
-// clients with wrong passwords would otherwise occupy all slots. [Server.reader] keeps the result.
+// loginFirst checks a password or a token before next takes a slot of its [Pool]. A failed login
+// takes time, so a few clients with wrong passwords would otherwise occupy all slots.
+// [Server.reader] keeps the result.
 func (s *Server) loginFirst(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if c := s.opened(); c != nil && c.Kafka != nil && hasCredentials(r) && !hasCertificate(r) {
@@ -266,7 +268,9 @@ func (s *Server) kafkaLogin(r *http.Request, purpose string) (*login, error) {
 	case hasCredentials(r):
 		return s.reader(r)
 	case s.admitsAnonymous(r):
-		return anonymousLogin(), s.foreignHost(r) // check the host on every listener, not only loopback: the response has more than metadata
+		// Check the Host header even if the listener is not on loopback, because the response has
+		// records.
+		return anonymousLogin(), s.foreignHost(r)
 	case !s.hasLogins() && !s.opts.AuthorizeLoopback:
 		cause = ", because no Kafka listener admits this client without one: change the key kafka, or set http.admin.tokens"
 	}
@@ -337,7 +341,7 @@ func callerIn(ctx context.Context) *caller {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c
 	}
-	return &caller{} // a request to a CustomAPI
+	return &caller{} // requests to a CustomAPI have no caller in their context
 }
 
 // as returns a context with the given caller, for a request that does not come from the listener.
@@ -345,8 +349,8 @@ func as(ctx context.Context, c caller) context.Context {
 	return context.WithValue(ctx, callerKey{}, &c)
 }
 
-// withCaller returns the request with a caller of its own, and a function to call when the request
-// has ended.
+// withCaller returns the request with a new copy of its [caller], the state about who sent it, and
+// a function to call when the request has ended.
 func withCaller(r *http.Request) (*http.Request, context.CancelFunc) {
 	given := callerOf(r)
 	c := &caller{via: given.via, visitor: given.visitor, proxied: given.proxied, limited: given.limited, login: given.login}

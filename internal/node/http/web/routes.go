@@ -236,7 +236,8 @@ func noRoute(w http.ResponseWriter, r *http.Request, mux *http.ServeMux) {
 	fail(w, http.StatusMethodNotAllowed, "%s supports %s, not %s", r.URL.Path, allow, r.Method)
 }
 
-// dialectWriter marks a response, so that reply encodes errors in the format of a Dialect.
+// dialectWriter marks a response, so that reply encodes its errors as another product's API does;
+// see [Dialect].
 type dialectWriter struct {
 	http.ResponseWriter
 	dialect *Dialect

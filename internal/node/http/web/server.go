@@ -236,7 +236,7 @@ type Node struct {
 	// responses.
 	PeerOnly map[string]func() any
 
-	// Set by Attach:
+	// The following are set by Attach.
 	server   *Server
 	features []Feature
 	routes   func() http.Handler   // builds the mux at the first request
@@ -297,7 +297,7 @@ func (n *Node) CatchUp(ctx context.Context) {
 	_ = n.Kafka.Store.Barrier(ctx)
 }
 
-// ownRoutes returns the routes that need no feature.
+// ownRoutes returns the routes that the server itself serves, such as probes, metrics and profiles.
 func (s *Server) ownRoutes() []Route {
 	route := func(pattern string, access Access, h http.HandlerFunc) Route {
 		return Route{Pattern: pattern, Access: access, Stage: Listening, Handle: Plain(h)}

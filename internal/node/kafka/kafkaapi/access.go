@@ -18,7 +18,7 @@ type access struct {
 	acls      *acl.Set
 	principal string
 	host      string
-	asked     func(Ask) // for tests
+	asked     func(Ask) // lets tests observe each permission that a handler checks
 	denied    *denial   // set if there is an audit log
 }
 
@@ -40,7 +40,8 @@ func NewAuthorizer(c config.Access) *acl.Authorizer {
 	return a
 }
 
-// access returns a snapshot of the client's permissions. It must run on the connection's read side.
+// access returns a snapshot of the client's permissions. It must run in the goroutine that reads
+// the connection's requests.
 func (h *Handlers) access(c *Conn) access {
 	if h.Authorizer == nil || c != nil && c.Own {
 		return access{}

@@ -12,7 +12,7 @@ import (
 )
 
 // Request is a decoded request. Byte slices in Body, and the strings of a Produce request, point
-// into the connection's frame; they are valid until the reply has run.
+// into the buffer that the request was read into; they are valid until the reply has run.
 type Request struct {
 	Key      int16
 	Version  int16
@@ -36,12 +36,13 @@ type Request struct {
 	// for the requests of all other members, which need memory, too.
 	Detached bool
 	// Stored may be set by a handler that keeps Body, but no longer uses any part of it that points
-	// into the frame. The next frame of the connection can then use the same memory.
+	// into the buffer that the request was read into. The next request of the connection can then
+	// use the same buffer.
 	Stored bool
 
 	// Mutate may be set by the server. It charges the client for created or deleted partitions, and
-	// returns an error if the client's quota is exceeded (KIP-599). A negative number takes back
-	// the charge of a Metadata or StreamsGroupHeartbeat request.
+	// returns an error if the client's quota is exceeded (KIP-599). A negative number refunds
+	// partitions that a Metadata or StreamsGroupHeartbeat request was charged for.
 	Mutate func(partitions int) error
 
 	// Fetchable may be set by the server. It returns how many of maxBytes a Fetch may return; 0 if
@@ -108,8 +109,8 @@ type Conn struct {
 	Own             bool   // the node itself is the client, and has all permissions
 	host            string // Remote in the form that ACLs use
 
-	// deferredProduces counts Produce requests that append on the write side. Later Produce
-	// requests of the connection queue behind them.
+	// deferredProduces counts the Produce requests that have postponed appends to their reply,
+	// where they may wait. Later Produce requests of the connection queue behind them.
 	deferredProduces atomic.Int32
 	// drain is the connection's state for pacing backlog reads; see giveWay. Only replies use it.
 	drain drain
@@ -140,8 +141,9 @@ type Address struct {
 	Port int32
 }
 
-// Reply is the second half of a request. It runs on the connection's write side, in request order,
-// may block, and returns the response. ctx ends with the connection or the node.
+// Reply is the second half of a request. It runs in the goroutine that sends the connection's
+// responses (the write side), in request order, may block, and returns the response. ctx ends with
+// the connection or the node.
 type Reply func(ctx context.Context) Response
 
 // Response is a message that kmsg encodes, or an encoded body with file sections. Exactly one of
@@ -152,8 +154,9 @@ type Response struct {
 	Close   bool // close the connection after the response, if there is one
 }
 
-// handler is the first half of a request. It runs on the read side, in request order, and must not
-// wait for other nodes, commits or data.
+// handler is the first half of a request. It runs in the goroutine that reads the connection (the
+// read side), in request order, and must not wait for other nodes, commits or data. The Reply is
+// the second half.
 type handler func(h *Handlers, ctx context.Context, r *Request) Reply
 
 // ready returns a reply that does not block.
@@ -170,15 +173,16 @@ func (f responder[Req, Resp]) run(h *Handlers, ctx context.Context, r *Request) 
 	return resp
 }
 
-// inReply returns a handler for a request that needs no work on the read side: f runs in the reply,
-// and may block.
+// inReply returns a handler that runs all of f in the request's reply instead of in the goroutine
+// that reads requests, so f may block.
 func inReply[Req kmsg.Request, Resp kmsg.Response](f responder[Req, Resp]) handler {
 	return func(h *Handlers, _ context.Context, r *Request) Reply {
 		return func(ctx context.Context) Response { return Response{Message: f.run(h, ctx, r)} }
 	}
 }
 
-// onRead returns a handler that runs f on the read side, so f must not block.
+// onRead returns a handler that runs f in the goroutine that reads the connection's requests, so f
+// must not block.
 func onRead[Req kmsg.Request, Resp kmsg.Response](f responder[Req, Resp]) handler {
 	return func(h *Handlers, ctx context.Context, r *Request) Reply { return ready(f.run(h, ctx, r)) }
 }

@@ -17,8 +17,9 @@ import (
 // not exist.
 const barrierMillis = 2000
 
-// barriers records when a metadata barrier last failed. Without a controller, a connection full of
-// requests that each need a barrier would otherwise wait for every barrier to time out.
+// barriers records when a wait for current metadata ([Handlers.barrier]) last failed. Without a
+// controller, a connection full of requests that each need such a wait would otherwise sit through
+// every timeout.
 type barriers struct {
 	mu     sync.Mutex
 	failed time.Time
@@ -47,7 +48,8 @@ func (h *Handlers) barrier(ctx context.Context) error {
 	return h.waitApplied(ctx)
 }
 
-// noController returns an error if no controller is known and a recent barrier failed.
+// noController returns an error if no controller is known and a recent wait for current metadata
+// has failed.
 func (h *Handlers) noController() error {
 	if h.Store.Controller() != kafka.NoLeader {
 		return nil
@@ -70,17 +72,18 @@ func (h *Handlers) partition(topic string, index int32) (*replica.Partition, err
 	return h.Replicas.Partition(kafka.TopicPartition{Topic: t.ID, Partition: index})
 }
 
-// barrierOnce runs at most one barrier for a request, however many partitions it names. It can be
-// used concurrently.
+// barrierOnce waits for current metadata ([Handlers.barrier]) at most once for a request, however
+// many partitions it names. It can be used concurrently.
 type barrierOnce struct {
 	mu sync.Mutex
-	// done is closed after the barrier; nil before the barrier starts. Unlike a sync.Once, a
-	// channel can be awaited on a simulated clock.
+	// done is closed when the wait has ended; nil before it starts. Unlike a sync.Once, a channel
+	// can be awaited on a simulated clock.
 	done chan struct{}
 	err  error // why the metadata may be stale
 }
 
-// wait runs the barrier on the first call and returns the barrier's error on every call.
+// wait waits for current metadata on the first call, and returns the error of that wait on every
+// call.
 func (s *barrierOnce) wait(ctx context.Context, h *Handlers) error {
 	s.mu.Lock()
 	first := s.done == nil
@@ -98,9 +101,10 @@ func (s *barrierOnce) wait(ctx context.Context, h *Handlers) error {
 }
 
 // onPartition calls use with a partition. If the error may be due to stale metadata (unknown topic,
-// newer leader epoch, leadership not taken over yet), onPartition waits for a barrier and calls use
-// again, so onPartition must run on the write side. If the barrier fails, an unknown partition is
-// reported as NOT_LEADER_OR_FOLLOWER, on which all clients of these APIs refresh their metadata.
+// newer leader epoch, leadership not taken over yet), onPartition waits until this node's metadata
+// are current and calls use again, so onPartition must run in a request's reply, which may block.
+// If that wait fails, an unknown partition is reported as NOT_LEADER_OR_FOLLOWER, on which all
+// clients of these APIs refresh their metadata.
 func (h *Handlers) onPartition(ctx context.Context, s *barrierOnce, topic string, index int32, use func(*replica.Partition) error) error {
 	try := func() error {
 		p, err := h.partition(topic, index)
@@ -174,8 +178,8 @@ func (h *Handlers) clientError(what string, err error) error {
 	return kafka.ErrUnknownServerError.With("%s: %v", what, err)
 }
 
-// waitApplied returns once this node's partitions match its metadata, so that clients can use the
-// partitions that the response names.
+// waitApplied returns once this node has opened and closed its replicas as its metadata say, so
+// that clients can use the partitions that the response names.
 func (h *Handlers) waitApplied(ctx context.Context) error {
 	if h.Replicas == nil {
 		return nil
@@ -192,7 +196,8 @@ func reason(r *Request, api string) string {
 	return fmt.Sprintf("%s from client %q", api, r.ClientID)
 }
 
-// changesAtOnce is the number of concurrent changes of one request. They share commits.
+// changesAtOnce is the number of metadata changes of one request that run concurrently, so that
+// they can share commits.
 const changesAtOnce = 64
 
 // concurrently calls change for 0 to n-1 and waits for all.

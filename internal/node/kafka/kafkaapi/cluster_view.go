@@ -104,8 +104,8 @@ func brokerIDs(ids []kafka.BrokerID) []int32 {
 	return metadata.BrokerNumbers(ids)
 }
 
-// brokersOf is the inverse of brokerIDs. The result is never nil, because nil means "not given" in
-// the controller's commands.
+// brokersOf converts the broker IDs of a request. The result is never nil, because nil means "not
+// given" in the controller's commands.
 func brokersOf(numbers []int32) []kafka.BrokerID {
 	return append([]kafka.BrokerID{}, metadata.BrokerIDs(numbers)...)
 }

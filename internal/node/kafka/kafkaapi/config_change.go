@@ -211,7 +211,9 @@ func (c *configChange) apply(img *metadata.Image, current map[string]string) map
 		}
 		next[o.name] = value
 	}
-	if c.replace && len(c.refused) == 0 { // otherwise a refused key would be deleted
+	// AlterConfigs replaces the whole configuration, so remove the keys that it omits. Skip that if
+	// a key was refused, which would otherwise be removed too.
+	if c.replace && len(c.refused) == 0 {
 		maps.DeleteFunc(next, func(name, _ string) bool {
 			return name != metadata.SuperUsersKey && !c.changes(name)
 		})

@@ -46,7 +46,7 @@ func (a *access) topicPermissions() group.Permissions {
 		return group.Permissions{}
 	}
 	kept := *a
-	kept.denied = nil // the group keeps this copy after the request has ended
+	kept.denied = nil // do not point into the request: the group keeps this copy longer
 	return group.Permissions{ACLs: a.acls, MayDescribe: func(topic string) bool { return kept.may(acl.Describe, acl.Topic, topic) }}
 }
 

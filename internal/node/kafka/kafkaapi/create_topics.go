@@ -116,19 +116,22 @@ func (a *access) refusedCreations(names map[string]int) map[string]error {
 	return refused
 }
 
-// imageForCreation returns metadata that are current enough to validate the topics that are not
-// refused.
+// imageForCreation returns metadata that are current enough to validate the topics of req, except
+// those in refused, which have failed already.
 func (h *Handlers) imageForCreation(ctx context.Context, req *kmsg.CreateTopicsRequest, refused map[string]error) *metadata.Image {
 	img := h.Store.Image()
 	if slices.ContainsFunc(req.Topics, func(t kmsg.CreateTopicsRequestTopic) bool {
-		known := img.Topic(t.Topic) != nil || img.Collision(t.Topic) != "" // the topic may have been deleted through another node
-		leveled := img.Level() < compat.Newest && len(t.Configs) > 0       // the level decides which keys are allowed and may just have been raised
+		// A topic that this node still knows may just have been deleted through another node.
+		known := img.Topic(t.Topic) != nil || img.Collision(t.Topic) != ""
+		// The cluster level decides which keys are allowed, and may just have been raised.
+		leveled := img.Level() < compat.Newest && len(t.Configs) > 0
 		validated := slices.ContainsFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool {
 			return c.Name == RestoreOfKey || c.Value != nil && h.lacksRegistry(img, c.Name, *c.Value)
 		})
 		return refused[t.Topic] == nil && (known || leveled || validated)
 	}) {
-		_ = h.barrier(ctx) // on error the controller decides
+		// If this node cannot catch up, go on: the controller checks the creation again.
+		_ = h.barrier(ctx)
 	}
 	return h.Store.Image()
 }

@@ -72,7 +72,8 @@ func (c *configChange) checkDeadLetterTopic(img *metadata.Image, current, next m
 	return nil
 }
 
-// setBy returns the value that the hidden entry setByEntry has after the change; empty for none.
+// setBy returns who has configured the group's dead letters after the change, as the value of the
+// hidden entry setByEntry; empty for nobody.
 func (c *configChange) setBy(current, next map[string]string) string {
 	switch {
 	case deadLetterTopic(next) == "":
@@ -92,7 +93,8 @@ func (c *configChange) asksForCopies() bool {
 	return !c.replace && slices.ContainsFunc(c.operations, func(o configOperation) bool { return o.name == config.DeadLetterCopyKey })
 }
 
-// noteSetBy sets setByEntry in changes, and discards any value that the client sent for it.
+// noteSetBy records in changes who has configured the group's dead letters (see setByEntry), and
+// discards any value that the client sent for that entry.
 func (c *configChange) noteSetBy(current, next map[string]string, changes map[string]*string) {
 	switch by := c.setBy(current, next); by {
 	case current[setByEntry]:

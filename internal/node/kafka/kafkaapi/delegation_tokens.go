@@ -37,7 +37,8 @@ func tokenUser(r *Request) (string, error) {
 	return user, r.Conn.Login.CheckDelegation()
 }
 
-// issuer waits for current metadata, and returns an error if there can be no tokens.
+// issuer returns the issuer of delegation tokens once this node's metadata are current. It returns
+// an error if tokens are disabled, or the cluster's level is too low for them.
 func (h *Handlers) issuer(ctx context.Context, r *Request) (delegation.Issuer, error) {
 	i := delegation.Issuer{Store: h.Store, Config: h.Static.Delegation, Clock: h.Clock, Reason: reason(r, kmsg.NameForKey(r.Key))}
 	if i.Config.Secret == "" {
@@ -94,7 +95,9 @@ func (h *Handlers) createDelegationToken(ctx context.Context, r *Request,
 
 func (h *Handlers) createToken(ctx context.Context, r *Request, names metadata.Token, lifetimeMillis int64) (*metadata.Token, error) {
 	issuer, err := h.issuer(ctx, r)
-	salts := h.Store.Image().Salts(names.Requester) // read the salts first, so that they are not newer than the login that is checked
+	// Read the salts of the requester's passwords before checking the login, so that they are not
+	// newer than the password that was checked.
+	salts := h.Store.Image().Salts(names.Requester)
 	if err = cmp.Or(err, r.Conn.Login.CheckDelegation(), auth.CheckOwner(names.Owner)); err != nil {
 		return nil, err
 	}

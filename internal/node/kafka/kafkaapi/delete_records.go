@@ -21,7 +21,7 @@ func (h *Handlers) deleteRecords(ctx context.Context, r *Request, req *kmsg.Dele
 	resp.Topics = make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics))
 	began := h.Clock.Now()
 	var barrier barrierOnce
-	var deletions []func() // a partition may wait for its replicas until the timeout
+	var deletions []func() // run concurrently: each may wait for its replicas until the timeout
 	for i := range req.Topics {
 		in, out := &req.Topics[i], &resp.Topics[i]
 		out.Topic, out.Partitions = in.Topic, make([]kmsg.DeleteRecordsResponseTopicPartition, len(in.Partitions))

@@ -85,7 +85,7 @@ func (d *deletion) find(img *metadata.Image) *metadata.Topic {
 	case d.name == nil:
 		return img.TopicByID(d.id)
 	case d.purge:
-		topic, _ := undo.Purged(img, *d.name) // deletion.ambiguous reports the error
+		topic, _ := undo.Purged(img, *d.name) // deletion.ambiguous reports this error instead
 		return topic
 	}
 	return img.Topic(*d.name)

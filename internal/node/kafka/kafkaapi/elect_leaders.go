@@ -150,7 +150,9 @@ func (e *elections) elect(ctx context.Context, one *election) error {
 		}
 		cmd := metadata.SetPartitionLeader{Partition: topic.TopicPartition(p.Index), Leader: p.Replicas[0], Base: p.PartitionEpoch, Reason: e.reason}
 		if e.unclean {
-			cmd.Leader, cmd.Unclean = kafka.NoLeader, true // the controller prefers complete replicas
+			// Let the controller choose the leader. It prefers replicas that have all committed
+			// records.
+			cmd.Leader, cmd.Unclean = kafka.NoLeader, true
 		}
 		err := e.h.Store.SetPartitionLeader(ctx, cmd)
 		if !errors.Is(err, kafka.ErrInvalidUpdateVersion) || tries == alterAttempts {

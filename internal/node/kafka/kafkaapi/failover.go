@@ -79,7 +79,7 @@ func (h *Handlers) awaitElection(ctx context.Context, names func(img *metadata.I
 		next := h.Store.Image()
 		still := h.unreachableBrokers(next)
 		if next == img && maps.Equal(still, unreachable) {
-			continue // nothing has changed; avoid calling names, which may check every partition
+			continue // nothing has changed; skip names, which may check every partition
 		}
 		if img, unreachable = next, still; unreachable == nil || !names(img, unreachable) {
 			return

@@ -110,7 +110,8 @@ func (f *fetch) throttled() Response {
 	return f.encode(0, id)
 }
 
-// work adds the time since began to the working time, unless began is zero.
+// work adds the time since began to the time that counts against the client's request quota, unless
+// began is zero.
 func (f *fetch) work(began time.Time) {
 	if !began.IsZero() {
 		*f.worked += f.h.Clock.Now().Sub(began)
@@ -161,7 +162,8 @@ func (f *fetch) resolve() {
 			continue
 		}
 		id, err := e.resolve(image, f.req.topicIDs, f.began)
-		if kafka.CodeOf(err) == kafka.ErrInconsistentTopicID.Code { // the topic exists, so this is not a refusal
+		// The topic exists, under another ID, so do not mark the entry as refused.
+		if kafka.CodeOf(err) == kafka.ErrInconsistentTopicID.Code {
 			e.partition, e.refused = nil, false
 			e.fail(err)
 			continue
@@ -191,9 +193,9 @@ func (f *fetch) maybeStale() bool {
 	return false
 }
 
-// catchUp waits for a barrier and reads again before unknown topics and offsets are reported. If
-// the barrier fails, they are reported as NOT_LEADER_OR_FOLLOWER, on which clients refresh their
-// metadata; consumers treat LEADER_NOT_AVAILABLE and similar errors as bugs.
+// catchUp waits until this node's metadata are current, and reads again before unknown topics and
+// offsets are reported. If that wait fails, they are reported as NOT_LEADER_OR_FOLLOWER, on which
+// clients refresh their metadata; consumers treat LEADER_NOT_AVAILABLE and similar errors as bugs.
 func (f *fetch) catchUp(ctx context.Context, minBytes, maxBytes int) (enough bool) {
 	staleErr := f.barrier.wait(ctx, f.h)
 	f.resolve()
@@ -255,10 +257,13 @@ func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
 		switch e.code {
 		case kafka.ErrUnknownServerError.Code, kafka.ErrKafkaStorageError.Code, kafka.ErrCorruptMessage.Code:
 			if e.from < e.partition.LocalStart() { // package tier logs why the bucket cannot be read
-				e.pending = true // most clients ask again at once
+				// Let the fetch wait instead of failing at once: most clients would retry without a
+				// pause.
+				e.pending = true
 				return
 			}
-			if suppressed, ok := f.h.fetchFailures.Allow(e.partition.ID(), f.h.Clock.Now()); ok { // consumers retry for ever
+			// Limit the logging, because consumers retry forever.
+			if suppressed, ok := f.h.fetchFailures.Allow(e.partition.ID(), f.h.Clock.Now()); ok {
 				f.h.Logger.Error("fetch failed", "topic", e.topic, "partition", e.key.partition, "offset", e.from, "error", err, "suppressed", suppressed)
 			}
 		}
@@ -271,8 +276,8 @@ func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
 	e.full, e.more, e.pending, e.behind = res.Full, res.More, res.Pending, res.Behind
 }
 
-// hints adds the current leaders and their endpoints for clients that used another node or an old
-// epoch (KIP-951).
+// hints adds the current leader and its address to each partition that failed because the client
+// asked another node or sent an old leader epoch (KIP-951).
 func (f *fetch) hints() {
 	if f.req.version < 16 {
 		return

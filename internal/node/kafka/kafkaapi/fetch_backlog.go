@@ -22,10 +22,11 @@ const (
 	// A fetch counts as reading a backlog if at least backlogMin bytes are unread in its partitions
 	// together.
 	backlogMin = 64 << 20
-	// backlogRate is the shared rate for each processor, in bytes per second.
+	// backlogRate is the rate at which a node serves all consumers with a backlog together, in
+	// bytes per second and CPU core.
 	backlogRate = 50e6
-	// backlogReadShare is the fraction of time that backlog reads may take. It lowers the rate if
-	// the disk is slow.
+	// backlogReadShare is the fraction of time that backlog reads may take. It lowers backlogRate
+	// if the disk is slow.
 	backlogReadShare = 0.25
 	// drainFactor is the number of bytes that each consumer may read for each byte that is written
 	// to the node's logs. It takes precedence, so that every backlog ends.
@@ -38,29 +39,31 @@ const (
 	// consumer's own offset commits do not reach it.
 	writingMin = 256 << 10
 	// writingWindow is the time over which the write rate is measured. After writingStale without a
-	// backlog fetch, the measurement and each connection's drain start over.
+	// backlog fetch, the measurement and each connection's allowance ([drain]) start over.
 	writingWindow = 250 * time.Millisecond
 	writingStale  = 2 * time.Second
 )
 
 // backlogs limits the rate at which a node serves consumers that are far behind.
 type backlogs struct {
-	limiter pace.Limiter // its unit is seconds, not bytes
+	limiter pace.Limiter // counts in seconds: a response costs the time that the shared rate needs for it
 	delayed atomic.Int64 // sum of the delays, in nanoseconds
 
 	mu struct {
 		sync.Mutex
-		at      time.Time // start of the window
-		written int64     // bytes written to the node's logs when the window started
-		rate    float64   // write rate in the last window, in bytes per second
+		at      time.Time // start of the period in which the write rate is being measured
+		written int64     // bytes written to the node's logs at that time
+		rate    float64   // write rate in the previous period, in bytes per second
 	}
 }
 
-// BacklogDelay returns the total time for which fetches of backlogs were delayed for producers.
+// BacklogDelay returns the total time for which responses to consumers that are far behind were
+// delayed, in favor of producers.
 func (h *Handlers) BacklogDelay() time.Duration { return time.Duration(h.backlogs.delayed.Load()) }
 
-// giveWay delays the response to a fetch of a backlog, within the client's maximum wait. It returns
-// false if the connection ended.
+// giveWay delays the response to a consumer that is far behind, so that producers keep their share
+// of the node. The delay is within the client's maximum wait. It returns false if the connection
+// ended.
 func (f *fetch) giveWay(ctx context.Context) bool {
 	var bytes, behind int64
 	for i := range f.entries {
@@ -75,13 +78,14 @@ func (f *fetch) giveWay(ctx context.Context) bool {
 	return clock.Sleep(ctx, f.h.Clock, f.h.backlogs.delay(&f.conn.drain, now, f.h.Written(), bytes, read, most))
 }
 
-// drain tracks the bytes that a connection may read regardless of the shared rate: drainFactor for
-// each byte written. It counts bytes rather than a rate, so that a consumer that falls behind in a
-// burst of writes can make up for it afterwards.
+// drain tracks the bytes of a backlog that one connection may read regardless of the rate limit
+// that all such connections share: drainFactor for each byte that producers write to the node. It
+// counts bytes rather than a rate, so that a consumer that falls behind in a burst of writes can
+// make up for it afterwards.
 type drain struct {
 	at      time.Time // time of the last fetch of a backlog
 	written int64     // bytes written to the node's logs at that time
-	credit  float64   // in bytes; negative if the last response was sent ahead of the writes that cover it
+	credit  float64   // bytes that the consumer may read at full speed; negative if it has read more
 }
 
 // delay returns how long to delay a response of this many bytes. read is the time that reading it
@@ -102,13 +106,14 @@ func (b *backlogs) delay(d *drain, now time.Time, written, bytes int64, read, mo
 	return delay
 }
 
-// charge charges a response to the shared rate, and returns the time until the earlier responses
-// are paid off.
+// charge counts a response against the rate that all consumers with a backlog share, and returns
+// how long it must wait for the earlier responses at that rate.
 func (b *backlogs) charge(now time.Time, bytes int64, read time.Duration) time.Duration {
 	cost := max(float64(bytes)/(backlogRate*float64(runtime.GOMAXPROCS(0))), read.Seconds()/backlogReadShare)
 	seconds := pace.Rate{PerSecond: 1, Credit: time.Millisecond}
 	debt := b.limiter.Reserve(now, seconds, cost)
-	b.limiter.Forgive(backlogDelayMax.Seconds()) // cap the debt: responses may leave before it is paid
+	// Cap the accumulated delay: responses leave after backlogDelayMax at the latest anyway.
+	b.limiter.Forgive(backlogDelayMax.Seconds())
 	return min(seconds.Time(debt), backlogDelayMax)
 }
 

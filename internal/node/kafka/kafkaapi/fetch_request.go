@@ -56,8 +56,8 @@ type fetchEntry struct {
 	records         replica.Records
 	next            kafka.Offset // the offset that follows the records
 	size            int          // size of the records, in bytes
-	full            bool         // data remains beyond maxBytes
-	more            bool         // data remains that only the next fetch can return
+	full            bool         // more records remain than maxBytes allows
+	more            bool         // more records remain in another segment, which only the next fetch reads
 	behind          int64        // bytes that remain in the local log
 	// pending is set while data is being downloaded from the bucket, or cannot be downloaded. The
 	// response then waits unless it has other records.

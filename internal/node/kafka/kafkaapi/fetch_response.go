@@ -93,7 +93,7 @@ func releaseRecords(entries []fetchEntry) {
 	}
 }
 
-// topicGroup is a run of entries of one topic.
+// topicGroup has the indexes of the fetched partitions that a Fetch response lists under one topic.
 type topicGroup struct{ entries []int }
 
 // groups groups consecutive entries of the same topic: first the entries that were read, then the

@@ -18,7 +18,7 @@ type fetchKey struct {
 	partition int32
 }
 
-// fetchParams are the client's parameters for one partition.
+// fetchParams are the parameters that a Fetch request has for one partition.
 type fetchParams struct {
 	from               kafka.Offset
 	maxBytes           int32
@@ -34,7 +34,7 @@ type sessionPartition struct {
 	fetchParams            // as given in the last request
 	highWatermark   kafka.Offset
 	logStart        kafka.Offset
-	knownPartitions int32 // number of partitions that the client knows; see newPartitions
+	knownPartitions int32 // partitions of the topic that the client knows of; see newPartitions
 	prev, next      *sessionPartition
 }
 
@@ -46,7 +46,7 @@ type fetchSession struct {
 	topicIDs           bool   // the session's version identifies topics by ID
 	principal          string // only this principal may use the session, which reveals topic names
 	partitions         map[fetchKey]*sessionPartition
-	order              sessionPartition // sentinel of the ring
+	order              sessionPartition // head of the circular list of the partitions, in reading order
 	newPartitionsSince time.Time        // when a topic got partitions that the client may not know; zero for none
 	created            time.Time
 	lastUsed           time.Time

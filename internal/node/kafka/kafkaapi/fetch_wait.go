@@ -72,8 +72,8 @@ func (f *fetch) pending() bool {
 // records would not wait.
 const quietWaits = 4
 
-// recordsAreOld reports whether all partitions are idle, so that waiting for more records than were
-// found is pointless.
+// recordsAreOld reports whether no partition of the fetch has had new records recently, so that
+// waiting for more records than were found is pointless.
 func (f *fetch) recordsAreOld(wait time.Duration) bool {
 	if !f.hasRecords() {
 		return false

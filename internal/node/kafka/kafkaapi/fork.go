@@ -31,7 +31,8 @@ const (
 // clockDifferenceMax is how far the clock of a client may be ahead.
 const clockDifferenceMax = time.Minute
 
-// fork describes the records that a fork begins with.
+// fork describes a new topic that begins with the records of another topic: which one, and up to
+// which time.
 type fork struct {
 	source   *metadata.Topic
 	before   int64                 // the fork gets the records before this time, in milliseconds since 1970
@@ -61,7 +62,8 @@ func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsR
 	}
 	f := &fork{source: img.Topic(*name)}
 	switch {
-	case img.Follows() != "": // a fork would write to the other cluster's directory
+	// A fork on a standby would write to the followed cluster's directory in the bucket.
+	case img.Follows() != "":
 		return nil, kafka.ErrPolicyViolation.With("this cluster follows cluster %s: fork topics there", img.Follows())
 	case f.source == nil:
 		return nil, kafka.ErrUnknownTopicOrPartition.With("unknown topic %s", *name)
@@ -97,8 +99,9 @@ func (h *Handlers) forkTime(topic, key string, at *string) (int64, error) {
 	return before, err
 }
 
-// inherit copies the source's partition count into a request, and the configuration keys that the
-// request does not give. The retention and table keys are copied only if whole is set.
+// inherit copies the source's partition count into a request for a fork, and the configuration keys
+// that the request does not give. Unless whole is set, retention is unlimited by default instead,
+// and the key chronik.table is not copied.
 func inherit(t *kmsg.CreateTopicsRequestTopic, source *metadata.Topic, given map[string]*string, whole bool) error {
 	if t.NumPartitions != -1 && int(t.NumPartitions) != source.Partitions.Len() {
 		return kafka.ErrInvalidPartitions.With("a fork has as many partitions as its source: topic %s has %d, not %d",
@@ -107,11 +110,12 @@ func inherit(t *kmsg.CreateTopicsRequestTopic, source *metadata.Topic, given map
 	values := map[string]string{}
 	if maps.Copy(values, source.Config); !whole {
 		values["retention.ms"], values["retention.bytes"] = "-1", "-1"
-		// Do not inherit the table: it would hold a second copy of all records, and outlive the
-		// fork.
+		// Do not inherit the Iceberg table: it would hold a second copy of all records, and outlive
+		// the fork.
 		delete(values, "chronik.table")
 	}
-	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") }) // these keys name brokers
+	// Do not inherit replication throttles, which name specific brokers.
+	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") })
 	t.Configs = slices.DeleteFunc(t.Configs, func(c kmsg.CreateTopicsRequestTopicConfig) bool {
 		return slices.Contains([]string{ForkOfKey, ForkAtKey, RestoreOfKey, RestoreAtKey}, c.Name)
 	})

@@ -49,7 +49,7 @@ type Handlers struct {
 	Unreachable func(id kafka.BrokerID) bool
 	// LeaseValid reports whether this node may serve without a quorum. nil means always.
 	LeaseValid func() bool
-	// Bounds returns the bounds of the partitions whose leaders respond.
+	// Bounds returns the log start and end offsets of the partitions whose leaders respond.
 	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	// APIs is Table(). It is a field because the table itself refers to the handlers.
 	APIs []Key
@@ -61,12 +61,14 @@ type Handlers struct {
 	// partition; both are nil without a bucket.
 	FlushTier      func(ctx context.Context, topic *metadata.Topic) error
 	FlushPartition func(ctx context.Context, id kafka.TopicPartition) error
-	// AwaitSaved is publish.Publisher.Await; nil without a bucket.
+	// AwaitSaved waits until a partition's records are published in the bucket; see
+	// publish.Publisher.Await. It is nil without a bucket.
 	AwaitSaved func(ctx context.Context, id kafka.TopicPartition, before time.Time, limit time.Duration)
 	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a
 	// bucket.
 	ClaimBucket func(ctx context.Context, validateOnly bool) error
-	// ProbeBucket is backup.Service.CheckWrites; nil without a bucket.
+	// ProbeBucket returns why this node cannot write to the bucket (backup.Service.CheckWrites);
+	// nil without a bucket.
 	ProbeBucket func(context.Context) error
 	// Retention tells which records are kept for share groups; nil if none are.
 	Retention *share.Retention
@@ -84,11 +86,11 @@ type Handlers struct {
 	tokenFailures clock.LogLimit[int16]
 	backlogs      backlogs
 	barriers      barriers
-	asked         func(Ask) // for tests
+	asked         func(Ask) // lets tests observe each permission that a handler checks
 }
 
-// Dispatch starts the request and returns its reply for the connection's write side. The caller has
-// checked key and version against [Table].
+// Dispatch starts the request and returns its reply, which the goroutine that sends the
+// connection's responses must run. The caller has checked key and version against [Table].
 func (h *Handlers) Dispatch(ctx context.Context, r *Request) Reply {
 	k := lookup(r.Key)
 	if k == nil {

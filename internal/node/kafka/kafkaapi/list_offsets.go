@@ -51,8 +51,8 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOf
 	l.together(ctx, searches, l.searchMillis())
 }
 
-// heldTag is the number of a tagged field that chronik adds to ListOffsets. The field has no
-// content; see BelowHolds.
+// heldTag is the number of an empty tagged field that chronik adds to ListOffsets. It caps the
+// result at the first record that a share group protects from deletion; see [BelowHolds].
 const heldTag = 10_000
 
 // BelowHolds makes a ListOffsets request return no offset beyond the first record that a share
@@ -74,7 +74,8 @@ func (l *listOffsets) searchMillis() int32 {
 	return timeout
 }
 
-// together computes concurrently the answers that may wait for the bucket.
+// together runs the functions in answers concurrently, with a common timeout. Each computes the
+// result for one partition, and may wait for the bucket.
 func (l *listOffsets) together(ctx context.Context, answers []func(context.Context), millis int32) {
 	if len(answers) == 0 {
 		return
@@ -93,8 +94,8 @@ type listOffsets struct {
 	barrier   barrierOnce
 }
 
-// answered reports whether the request names the partition more than once, and it is already in the
-// response.
+// answered reports whether a partition that the request names more than once is in the response
+// already. The first call for such a partition notes that it now is.
 func (l *listOffsets) answered(topic string, partition int32) bool {
 	k := topicIndex{topic, partition}
 	if n := l.duplicate[k]; n > 1 {
@@ -226,8 +227,8 @@ func (h *Handlers) offsetForLeaderEpoch(ctx context.Context, r *Request,
 	}
 }
 
-// epochMillis limits the wait for epoch ends that must be read from the bucket. After that the
-// client gets OFFSET_NOT_AVAILABLE and asks again.
+// epochMillis limits the wait for the end offsets of leader epochs that must be read from the
+// bucket. After that the client gets OFFSET_NOT_AVAILABLE and asks again.
 const epochMillis = 10_000
 
 func (h *Handlers) epochEnd(ctx context.Context, barrier *barrierOnce, topic string,

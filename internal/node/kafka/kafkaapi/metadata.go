@@ -154,8 +154,8 @@ type requestedTopics struct {
 	staleErr   error                        // why the metadata may be stale
 }
 
-// code returns the error for an unknown topic. If the metadata may be stale, the error is one on
-// which all clients retry.
+// code returns the error code for a topic that was not found: the code absent, or, if the metadata
+// may be stale, one on which all clients retry.
 func (a *requestedTopics) code(absent int16) int16 {
 	if a.staleErr != nil && unknown(absent) {
 		return kafka.ErrLeaderNotAvailable.Code
@@ -212,8 +212,8 @@ func (a *access) mayCreateTopic(name string) bool {
 }
 
 // metadataTopics looks up the requested topics and creates missing topics. Either way it takes one
-// round trip to the controller: the response to a creation brings this node up to date, like a
-// barrier.
+// round trip to the controller: the response to a creation also brings this node's metadata up to
+// date.
 func (h *Handlers) metadataTopics(ctx context.Context, r *Request, req *kmsg.MetadataRequest) requestedTopics {
 	find := func() requestedTopics { return findTopics(h.Store.Image(), &r.access, req) }
 	found := find()

@@ -253,7 +253,8 @@ func copyCommitResults(to *kmsg.TxnOffsetCommitResponse, from *kmsg.OffsetCommit
 	}
 }
 
-// offsetDelete (key 47, KIP-496). It may wait for a barrier, so it runs on the write side.
+// offsetDelete (key 47, KIP-496). It may wait for current metadata, so it runs in the request's
+// reply.
 func (h *Handlers) offsetDelete(ctx context.Context, r *Request, req *kmsg.OffsetDeleteRequest, resp *kmsg.OffsetDeleteResponse) {
 	if err := r.access.check(acl.Delete, acl.Group, req.Group); err != nil {
 		resp.ErrorCode = kafka.CodeOf(err)

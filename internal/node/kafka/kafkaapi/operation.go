@@ -28,8 +28,8 @@ type operation[R any] struct {
 	queue   func() *coordinator.Promise[R]
 }
 
-// enqueue starts an operation unless it is refused. Call it on the read side if the operation must
-// keep its place among the connection's requests.
+// enqueue starts an operation unless it is refused. Call it in the handler, not in the reply, if
+// the operation must keep its place among the connection's requests.
 func enqueue[R any](refused error, queue func() *coordinator.Promise[R]) operation[R] {
 	if refused != nil {
 		return operation[R]{refused: refused}
@@ -44,8 +44,8 @@ func bind[A, R any](method func(A) R, arg A) func() R { return func() R { return
 func (o operation[R]) ready() bool { return o.refused != nil || o.promise.Done() && o.promise.Begun() }
 
 // wait returns the operation's result. If this node did not begin the operation because another
-// broker coordinates the group, wait waits for a barrier and tries again: the client may have newer
-// metadata from another node.
+// broker coordinates the group, it waits until this node's metadata are current, and tries again:
+// the client may have newer metadata from another node.
 func (o operation[R]) wait(ctx context.Context, h *Handlers) (v R, err error) {
 	if o.refused != nil {
 		return v, o.refused
@@ -56,8 +56,8 @@ func (o operation[R]) wait(ctx context.Context, h *Handlers) (v R, err error) {
 	return o.queue().Wait(ctx)
 }
 
-// gather joins the lists of all shards that this node coordinates. A shard that has moved is left
-// out, because its new coordinator lists it.
+// gather joins the lists from all coordinator shards (partitions of the internal topic) that this
+// node leads. A shard that has moved is left out, because its new coordinator lists it.
 func gather[R any](ctx context.Context, shards []*coordinator.Promise[[]R]) (all []R, _ error) {
 	for _, p := range shards {
 		switch rows, err := p.Wait(ctx); {

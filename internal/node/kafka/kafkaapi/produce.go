@@ -70,7 +70,7 @@ type produce struct {
 	begins   []partitionIndex // partitions in which a transaction begins; its coordinator is asked first
 	unsure   []partitionIndex // partitions whose batch has an unknown schema, which may just have been registered
 	caughtUp bool             // this node has caught up with the schema registry since the request arrived
-	steps    int64            // work that schema validation has done so far
+	steps    int64            // work that schema validation has done for this request, which is limited
 	queued   bool             // nothing appended yet: an earlier request of the connection comes first
 	checks   bool             // the request is a dry run that appends nothing; see CheckAppend
 	failed   bool
@@ -96,7 +96,7 @@ func (p *produce) start(h *Handlers, r *Request) {
 	p.wait, p.unsure, p.caughtUp, p.steps, p.checks = produceProgress{}, nil, false, 0, false
 }
 
-// clear drops all references to frames and partitions.
+// clear drops all references to request buffers and partitions.
 func (p *produce) clear() { *p = produce{replyFunc: p.replyFunc, hold: p.hold} }
 
 // produceWait is an append that awaits its acknowledgement.
@@ -105,7 +105,7 @@ type produceWait struct {
 	partition *replica.Partition
 	appended  replica.Appended
 	acks      replica.Acks
-	err       error // the result, once Waits has passed this append
+	err       error // the result of this append, once produce.Waits has awaited it
 }
 
 func (p *produce) appendAll() {
@@ -221,7 +221,8 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		return err
 	}
 	if p.r.OverQuota != nil {
-		partition.NoteRefused(in.Records) // the producer's next request may be within the quota
+		// Keep the producer's next batch, which may be within the quota, from overtaking this one.
+		partition.NoteRefused(in.Records)
 		return p.r.OverQuota
 	}
 	acks := replica.Acks(p.req.Acks)
@@ -277,7 +278,9 @@ var withoutLogStart = []int16{
 func (p *produce) refused(partition *replica.Partition, in *kmsg.ProduceRequestTopicPartition, answer *kmsg.ProduceResponseTopicPartition, err error) {
 	switch code := kafka.CodeOf(err); {
 	case slices.Contains(withoutLogStart, code), record.CheckForm(in.Records, p.req.Version) != nil:
-	default: // a producer compares the log start offset with its acknowledged offsets
+	// A producer compares the log start offset with its acknowledged offsets, to tell whether
+	// retention has deleted its state.
+	default:
 		answer.LogStartOffset = int64(partition.LogStart())
 	}
 	if invalid, ok := errors.AsType[*record.ValidationError](err); ok {
@@ -316,7 +319,7 @@ func (p *produce) reply(ctx context.Context) Response {
 			if ctx.Err() != nil {
 				return Response{Close: true}
 			}
-			p.fail(w.answer, err) // the offsets stay, because the records were appended
+			p.fail(w.answer, err) // the response keeps its offsets, because the records were appended
 		}
 	}
 	if p.failed {

@@ -10,9 +10,10 @@ import (
 )
 
 // A partition that is unknown, or not led by this node, may have been created through another node
-// a moment ago. Kafka returns an error, and the client retries after a pause. Here the write side
-// waits for a barrier and appends then. Later requests of the connection queue behind the deferred
-// request, which keeps their order; a retrying client cannot guarantee that.
+// a moment ago. Kafka returns an error, and the client retries after a pause. Here the request's
+// reply waits until this node's metadata are current, and appends then. Later requests of the
+// connection queue behind the deferred request, which keeps their order; a retrying client cannot
+// guarantee that.
 //
 // For example, requests 1 and 2 of a connection are for a topic created a millisecond ago, and its
 // metadata arrive between them. If request 1 were refused and request 2 appended, the retry of
@@ -36,20 +37,22 @@ func (p *produce) maybeStale(topic *metadata.Topic, answer *kmsg.ProduceResponse
 	return err == nil && partition.MayLead()
 }
 
-// countDeferred makes later requests of the connection queue behind this request if the request
-// appends on the write side.
+// countDeferred makes later requests of the connection queue behind this request if the request has
+// postponed appends to its reply.
 func (p *produce) countDeferred() {
 	if p.deferred() && p.r.Conn != nil {
 		p.r.Conn.deferredProduces.Add(1)
 	}
 }
 
-// deferred reports whether the write side still has to append.
+// deferred reports whether some of the request's appends were postponed to its reply, where waiting
+// is allowed.
 func (p *produce) deferred() bool {
 	return p.queued || len(p.stale) > 0 || len(p.begins) > 0 || len(p.unsure) > 0
 }
 
-// appendDeferred appends the batches that the read side has left. It blocks.
+// appendDeferred appends the batches that the request's handler has postponed, because it may not
+// wait. It blocks.
 func (p *produce) appendDeferred(ctx context.Context) {
 	if p.queued {
 		p.queued = false

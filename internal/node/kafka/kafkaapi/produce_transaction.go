@@ -16,10 +16,11 @@ import (
 
 // Before the first batch of a transaction is appended to a partition, the transaction's coordinator
 // must confirm that the partition belongs to the open transaction (v1 clients have added the
-// partition) or add the partition (v2 clients, KIP-890). That request waits, so it runs on the
-// write side.
+// partition) or add the partition (v2 clients, KIP-890). That request waits, so it runs in the
+// request's reply.
 
-// errBegins means that the coordinator must be asked before the append.
+// errBegins means that a transaction begins in a partition, so that the transaction coordinator
+// must be asked before the append.
 var errBegins = errors.New("a transaction begins in this partition")
 
 // producedV2 is the first Produce version that implies transaction protocol v2 (KIP-890).
@@ -65,7 +66,7 @@ func (p *produce) beginTransaction(ctx context.Context) {
 		add.Topics = append(add.Topics, txn.Topic{Name: strings.Clone(name), Partitions: []int32{in.Partition}})
 		partition, err := p.h.partition(name, in.Partition)
 		if err != nil {
-			continue // append reports the error
+			continue // the append to this partition will report the error
 		}
 		if c, err := partition.BeginTransactionCheck(add.Producer, !add.VerifyOnly); err == nil && c != nil {
 			checks = append(checks, check{partition, in.Records, c})
@@ -78,7 +79,9 @@ func (p *produce) beginTransaction(ctx context.Context) {
 		c.partition.EndTransactionCheck(c.TransactionCheck, err == nil)
 	}
 	refused := p.beginError(err)
-	if unanswered(refused) { // later batches in the connection must not begin the transaction
+	// The producer will retry. Keep its later batches on this connection from beginning the
+	// transaction first.
+	if unanswered(refused) {
 		for _, c := range checks {
 			c.partition.NoteRefused(c.batch)
 		}

@@ -15,7 +15,7 @@ import (
 // On a topic with schema validation, records are checked against the schemas that this node has. If
 // a batch names a schema ID that is not valid for the topic, the schema may just have been
 // registered through another node. So the batch is refused only after this node has caught up with
-// the registry. That blocks, so it runs on the write side.
+// the registry. That blocks, so it runs in the request's reply.
 
 // errUnsure means that the node must catch up with the schema registry before the append.
 var errUnsure = errors.New("a schema is unknown")
@@ -52,7 +52,9 @@ func (p *produce) appendValid(partition *replica.Partition, r replica.AppendRequ
 func (p *produce) appendUnsure(ctx context.Context) {
 	unavailable := p.h.Validator.CatchUp(ctx, p.r.Received)
 	p.caughtUp = unavailable == nil
-	p.steps = 0 // reset the budget, or a large batch with a wrong schema ID would be retried for ever
+	// Reset the count of validation work, which is limited per request. Otherwise a large batch
+	// with a wrong schema ID would be retried forever.
+	p.steps = 0
 	defer p.hold.Release()
 	for _, l := range p.unsure {
 		_, in, answer := p.at(l)
@@ -65,7 +67,9 @@ func (p *produce) appendUnsure(ctx context.Context) {
 			err = p.beginError(kafka.ErrTransactionAbortable.With("the transaction was aborted"))
 		case errUnsure:
 			if partition, err := p.h.partition(topic.Name, in.Partition); err == nil {
-				partition.NoteRefused(in.Records) // the producer's next batch may have known schemas
+				// Keep the producer's next batch, whose schemas may be known, from overtaking this
+				// one.
+				partition.NoteRefused(in.Records)
 			}
 			p.h.Validator.ReportUnavailable(topic.Name, unavailable)
 			// This is the only error on which all clients retry.

@@ -9,11 +9,11 @@ import (
 	"chronik/internal/base/wire"
 )
 
-// produceProgress records the progress of Waits, which awaits the acknowledgements of a request one
-// after the other.
+// produceProgress is the state of [produce.Waits], which awaits the acknowledgements of a Produce
+// request's appends one after the other.
 type produceProgress struct {
 	next    int    // index of the first append in produce.waits without a result
-	awaited bool   // the partition is waiting for that append, and will call Acknowledged
+	awaited bool   // the append at index next is awaited; its partition will call Acknowledged
 	wake    func() // the listener's callback, passed to Waits
 
 	acknowledged atomic.Bool // set as the last step of Acknowledged
@@ -61,12 +61,13 @@ func (p *produce) Cancel() bool {
 	return true
 }
 
-// A decoded Produce request points into its frame. A large request releases the frame right after
-// its appends, without waiting for the acknowledgement. All requests of a connection can then reuse
-// one buffer, which stays in the CPU cache.
+// A decoded Produce request points into its frame, the buffer that it was read into. A large
+// request releases the frame right after its appends, without waiting for the acknowledgement. All
+// requests of a connection can then reuse one buffer, which stays in the CPU cache.
 
 // copyNamesOfBulk reports whether the request is large, and if so copies its strings out of the
-// frame. Call it before the appends, because the audit log and the response keep the strings.
+// buffer that it was read into. Call it before the appends, because the audit log and the response
+// keep the strings.
 func (p *produce) copyNamesOfBulk() bool {
 	bytes := 0
 	for i := range p.req.Topics {
@@ -86,7 +87,8 @@ func (p *produce) copyNamesOfBulk() bool {
 	return true
 }
 
-// dropRecords removes the last pointers into the frame, which would keep it in memory.
+// dropRecords removes the last pointers into the buffer that the request was read into, which would
+// keep it in memory.
 func (p *produce) dropRecords() {
 	p.req.UnknownTags = kmsg.Tags{}
 	for i := range p.req.Topics {

@@ -10,7 +10,8 @@ import (
 // otherwise the in-sync replica in that rack with the highest log end offset, if it has the
 // requested offset; otherwise the leader. Kafka disables this unless replica.selector.class is set.
 
-// readReplicas selects replicas for one Fetch request. The zero value selects none.
+// readReplicas chooses the follower that a consumer should read from (KIP-392), for one Fetch
+// request. The zero value chooses none.
 type readReplicas struct {
 	view view
 	rack string // the client's rack; empty to read from the leader

@@ -168,7 +168,7 @@ func baseOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) (kafka.Parti
 }
 
 // releaseTag is chronik's own tagged field of a partition in AlterPartitionReassignments. It has no
-// content.
+// content; see [SetRelease].
 const releaseTag = 10_001
 
 // SetRelease makes the request hand a manually placed partition back to automatic balancing,
@@ -178,8 +178,9 @@ func SetRelease(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) {
 	p.UnknownTags.Set(releaseTag, nil)
 }
 
-// placementOf returns whether a move counts as placed by an operator. A move with a base epoch does
-// not: it comes from chronik's own plan for a new replication factor.
+// placementOf returns whether a reassignment pins the partition to its new replicas, so that
+// automatic balancing leaves it alone, or removes such a pin. A reassignment with a base epoch does
+// neither: it comes from chronik's own plan for a new replication factor.
 func placementOf(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, base kafka.PartitionEpoch) metadata.Placement {
 	if _, release := tagged(&p.UnknownTags, releaseTag); release {
 		return metadata.Release

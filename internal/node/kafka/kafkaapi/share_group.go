@@ -238,7 +238,8 @@ func (h *Handlers) deleteShareGroupOffsets(ctx context.Context, r *Request,
 	resp.Topics = append(resp.Topics, rows...)
 }
 
-// loadWaits is how often onceLoaded waits, each time for up to two seconds.
+// loadWaits is how often onceLoaded waits for a coordinator that is loading its groups, each time
+// for up to two seconds.
 const loadWaits = 5
 
 // onceLoaded runs an operation. If the coordinator is still loading its groups, onceLoaded waits

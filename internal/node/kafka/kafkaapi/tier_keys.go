@@ -19,7 +19,8 @@ import (
 // client can request one.
 const FlushKey = "remote.log.flush"
 
-// flushes reports whether the change is a request to flush.
+// flushes reports whether the change is a request to upload a topic's records to the bucket; see
+// [FlushKey].
 func (c *configChange) flushes() bool {
 	return c.key.kind == kmsg.ConfigResourceTypeTopic && !c.replace && c.changes(FlushKey)
 }
@@ -77,8 +78,8 @@ func (h *Handlers) CheckBucket(ctx context.Context) error {
 	return h.ProbeBucket(ctx)
 }
 
-// takesOver reports whether the change starts a restore or a promotion. Both begin with a write to
-// the bucket.
+// takesOver reports whether the configuration change starts a restore from a backup or the
+// promotion of a standby. Both begin with a write to the bucket.
 func (c *configChange) takesOver() bool {
 	return c.key.kind == kmsg.ConfigResourceTypeBroker && slices.ContainsFunc(c.operations, func(o configOperation) bool {
 		return o.value != nil && (o.name == metadata.PromoteKey || o.name == metadata.BucketDirectoryKey)

@@ -172,8 +172,8 @@ func (h *Handlers) linkRefusal(name string) error {
 	return nil
 }
 
-// exists reports whether the partition exists, waiting for a barrier first if this node does not
-// know the partition.
+// exists reports whether the partition exists, waiting for current metadata first if this node does
+// not know the partition.
 func (h *Handlers) exists(ctx context.Context, barrier *barrierOnce, topic string, index int32) bool {
 	known := func() bool {
 		t := h.Store.Image().Topic(topic)

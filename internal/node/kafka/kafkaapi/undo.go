@@ -75,7 +75,7 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 	}
 	if err := r.access.check(acl.Read, acl.Topic, name); err != nil && name == *given[RestoreOfKey] {
 		return nil, err
-	} else if err != nil { // this error would reveal the topic's name
+	} else if err != nil { // the topic was given by ID, and err would reveal its name
 		return nil, kafka.ErrTopicAuthorizationFailed.With("not authorized to read topic %s", *given[RestoreOfKey])
 	}
 	switch {
@@ -176,11 +176,12 @@ func (h *Handlers) purge(ctx context.Context, id kafka.TopicID) (notes []string,
 	return notes, nil
 }
 
-// purgeSaveMillis limits how long a purge waits for the backup that no longer has its topics.
+// purgeSaveMillis limits how long a purge waits for a metadata backup that no longer has its
+// topics.
 const purgeSaveMillis = 5000
 
-// savePurges saves a backup, so that a restore of the cluster does not bring purged topics back. If
-// that fails, it adds a warning to the results.
+// savePurges writes a metadata backup, so that a restore of the cluster does not bring purged
+// topics back. If that fails, it adds a warning to the results.
 func (h *Handlers) savePurges(ctx context.Context, topics []deletion) {
 	inBucket := func(d deletion) bool {
 		return d.purge && d.valid && d.err == nil && h.Store.Image().HasDroppedTier(d.id)

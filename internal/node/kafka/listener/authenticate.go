@@ -18,8 +18,8 @@ import (
 	"chronik/internal/node/observe/auditlog"
 )
 
-// Authentication runs on the read side, so that it decides the principal of exactly the requests
-// after it. Requests that are already in progress are not affected.
+// Authentication runs in the connection's read loop, so that it decides the principal of exactly
+// the requests after it. Requests that are already in progress are not affected.
 
 func isSASL(key int16) bool { return key == auth.HandshakeKey || key == auth.AuthenticateKey }
 
@@ -43,7 +43,8 @@ func (c *connection) authenticate(r *kafkaapi.Request) kafkaapi.Reply {
 	return c.answer(resp, err)
 }
 
-// acceptToken handles a frame that is a token, as after version 0 of SaslHandshake.
+// acceptToken handles a bare SASL token, which has no request header, as after version 0 of
+// SaslHandshake.
 func (c *connection) acceptToken() error {
 	it := &inflight{key: auth.AuthenticateKey, bare: true, began: c.server.opts.Clock.Now()}
 	token, _, err := c.session.Authenticate(c.ctx, c.frame.Bytes)
@@ -86,7 +87,8 @@ func (c *connection) admitted() {
 		return
 	}
 	c.listener.logins.count(c.session.Mechanism(), true)
-	if c.api.Principal == "" { // the principal never changes, so replies in progress can read it
+	// Set the principal only once, so that replies in progress can read it without a lock.
+	if c.api.Principal == "" {
 		c.api.Principal = c.session.Principal()
 		c.authenticated.Store(true)
 	}
@@ -97,14 +99,14 @@ func (c *connection) CheckDelegation() error {
 	switch {
 	case c.session != nil:
 		return c.session.CheckDelegation()
-	case c.api.Principal == auth.Anonymous: // no client certificate
+	case c.api.Principal == auth.Anonymous: // without SASL, anonymous means that there is no client certificate
 		return kafka.ErrDelegationTokenRequestNotAllowed
 	}
 	return nil
 }
 
-// endIfRevoked closes the connection if the client's credential no longer exists. The read side and
-// the write side call it for each request, so that no request is dispatched or answered once the
+// endIfRevoked closes the connection if the client's credential no longer exists. It is called
+// before each request is dispatched and before each is answered, so that neither happens once the
 // node knows of the removal.
 func (c *connection) endIfRevoked() {
 	if c.session == nil {

@@ -44,7 +44,8 @@ func (s *Server) Call(ctx context.Context, client *kafkaapi.Conn, clientID strin
 	return nil, errors.New("the request has no response")
 }
 
-// chargeCall applies the client's quotas before a request of Call is dispatched.
+// chargeCall applies the client's quotas before a request without a connection (see [Server.Call])
+// is dispatched.
 func (s *Server) chargeCall(ctx context.Context, quotas *quota.Client, r *kafkaapi.Request) error {
 	switch {
 	case strictMutations[r.Key] > 0 && quotas.Limited(quota.Mutations):
@@ -66,7 +67,8 @@ func (s *Server) chargeCall(ctx context.Context, quotas *quota.Client, r *kafkaa
 	return nil
 }
 
-// callPauseMax is the longest time that a request of Call waits for its client's quota.
+// callPauseMax is the longest time that a request without a connection (see [Server.Call]) waits
+// for its client's quota.
 const callPauseMax = 2 * time.Second
 
 // awaitCall waits until the client is within its quota, which has the given name.

@@ -38,7 +38,7 @@ type connection struct {
 	cancel   context.CancelFunc
 	queue    chan *inflight
 	wakeFunc func()        // the method value c.wake
-	blocking chan struct{} // passes the write side to the write loop
+	blocking chan struct{} // wakes the write loop to send responses that may block; see handOff
 
 	reader   *wire.FrameReader
 	frame    wire.Frame
@@ -53,10 +53,10 @@ type connection struct {
 	send       sender
 	work       stopwatch
 	last       bool        // the connection ends after the responses in out
-	smallFetch bool        // the last Fetch response had few bytes beside records
+	smallFetch bool        // the last Fetch response held at most countedBytes in memory
 	linger     clock.Timer // closes the socket some time after the last response; nil until then
 
-	wakeups       atomic.Int32                      // 0 while the write side has no owner; see handoff.go
+	wakeups       atomic.Int32                      // 0 while no goroutine is in charge of responding; see handoff.go
 	writes        atomic.Bool                       // the write loop was started
 	finished      atomic.Bool                       // the last response was written
 	authenticated atomic.Bool                       // set once, on a listener with SASL

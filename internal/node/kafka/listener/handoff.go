@@ -19,11 +19,12 @@ import (
 // owner; the others leave their work to the owner. The owner resets it to 0 only if it has not
 // changed since the owner last checked the replies, so no wakeup is lost.
 
-// wake makes sure that some goroutine checks the connection's replies. It does not block.
+// wake makes sure that some goroutine checks whether the connection has responses to send. It does
+// not block.
 func (c *connection) wake() {
 	switch {
 	case c.wakeups.Add(1) > 1:
-	case c.raw == nil: // any write may block
+	case c.raw == nil: // without access to the raw socket, any write may block
 		c.handOff()
 	default:
 		c.server.responders.add(c)
@@ -38,7 +39,9 @@ func (c *connection) enqueue(it *inflight) {
 		select {
 		case c.queue <- it:
 		case <-c.ctx.Done():
-			c.wake() // the full queue waits for a reply, which nothing else would cancel
+			// The queue is full because a reply still waits. The connection has ended, so wake the
+			// goroutine that responds: nothing else would cancel that reply.
+			c.wake()
 			c.queue <- it
 		}
 	}
@@ -47,9 +50,9 @@ func (c *connection) enqueue(it *inflight) {
 	}
 }
 
-// respondReady, called by the owner of the write side, responds until all replies wait, and then
-// gives up the ownership. If a step may block and mayBlock is false, it hands off to the write
-// loop.
+// respondReady sends responses until all remaining replies wait, and then gives up the ownership of
+// the write side (see the top of this file), which the caller must have. If a step may block and
+// mayBlock is false, it leaves the rest to the write loop.
 func (c *connection) respondReady(mayBlock bool) {
 	for {
 		wakeups := c.wakeups.Load()
@@ -63,13 +66,14 @@ func (c *connection) respondReady(mayBlock bool) {
 	}
 }
 
-// handOff passes the write side to the write loop.
+// handOff lets the connection's write loop, which may block, send the next responses.
 func (c *connection) handOff() {
 	c.startWriting()
-	c.blocking <- struct{}{} // does not block: only the owner of the write side sends
+	c.blocking <- struct{}{} // does not block: only the one goroutine in charge of responding sends
 }
 
-// startWriting starts the write loop, which many producer connections need only when they end.
+// startWriting starts the connection's write loop unless it runs already. It starts on demand
+// because many connections of producers need it only when they end.
 func (c *connection) startWriting() {
 	if c.writes.CompareAndSwap(false, true) {
 		c.server.goroutines.Add(1)
@@ -77,7 +81,8 @@ func (c *connection) startWriting() {
 	}
 }
 
-// writeLoop owns the write side whenever a step may block. It ends after the last response.
+// writeLoop sends the connection's responses whenever that may block. It ends after the last
+// response.
 func (c *connection) writeLoop() {
 	defer c.server.goroutines.Done()
 	for range c.blocking {
@@ -141,8 +146,8 @@ func (c *connection) advance(mayBlock bool) bool {
 	return true
 }
 
-// state reports whether a reply waits, in which case wake will be called, and whether running the
-// reply may block.
+// state reports whether a request's reply still waits for an event, which will then call c.wake,
+// and whether running the reply now may block.
 func (c *connection) state(r *kafkaapi.Request, key int16) (waits, blocks bool) {
 	if r.Pending == nil {
 		return false, r.Ready == nil || c.responseGrows(key) || !r.Ready()
@@ -164,8 +169,8 @@ func (c *connection) flushed(mayBlock bool) bool {
 	return c.raw != nil && c.tryFlush()
 }
 
-// responders are the goroutines that take over the write side of connections whose replies have
-// become ready, such as all Produce requests of a group commit. They never block.
+// responders are the goroutines that send the responses of connections whose replies have become
+// ready, such as all Produce requests of a group commit. They never block.
 type responders struct {
 	mu struct {
 		sync.Mutex
@@ -178,8 +183,8 @@ type responders struct {
 	done sync.WaitGroup
 }
 
-// respondersShare is the most connections that one responder takes at once. If more are waiting,
-// several responders share them.
+// respondersShare is the most connections that one goroutine that writes responses takes at once.
+// If more are waiting, several such goroutines share them.
 const respondersShare = 4
 
 func (r *responders) init() { r.work = sync.NewCond(&r.mu.Mutex) }
@@ -199,7 +204,7 @@ func (r *responders) close() {
 	r.done.Wait()
 }
 
-// add hands a connection's write side to a responder.
+// add queues a connection for one of the goroutines that send responses.
 func (r *responders) add(c *connection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -224,7 +229,8 @@ func (r *responders) run() {
 	}
 }
 
-// take waits for connections. It returns 0 after close.
+// take waits for connections with responses to send, stores them in share, and returns their
+// number. It returns 0 after close.
 func (r *responders) take(share *[respondersShare]*connection) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()

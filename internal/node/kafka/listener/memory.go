@@ -29,7 +29,7 @@ func (s *Server) limitBuffers(conn net.Conn) {
 // be large.
 func (c *connection) awaitResponses(it *inflight) {
 	for c.server.responsesOver() && c.responseGrows(it.key) {
-		c.flush() // the connection's own responses count, too
+		c.flush() // send first: the connection's own responses count against the limit, too
 		if !clock.Sleep(c.ctx, c.server.opts.Clock, responsesPoll) {
 			return
 		}
@@ -55,7 +55,8 @@ func (c *connection) encodeSlot(it *inflight) (done func()) {
 	}
 }
 
-// reserveOut counts the encoded responses in c.out if they exceed countedBytes.
+// reserveOut counts the encoded responses in c.out against the memory limit for responses, if they
+// exceed countedBytes.
 func (c *connection) reserveOut() {
 	if n := int64(len(c.out.B)); n > countedBytes {
 		c.server.responses.Force(n - c.reserved)
@@ -124,7 +125,8 @@ type decodedMemory struct {
 	small *wire.Budget
 }
 
-// smallDecoded is the largest decoded size of a small request, in bytes.
+// smallDecoded is the size in bytes, after decoding, up to which a request may use the memory that
+// is reserved for small requests.
 const smallDecoded = 16 << 10
 
 func newDecodedMemory(limit int64) decodedMemory {

@@ -28,7 +28,8 @@ const (
 	minProduceVersion = 3
 )
 
-// pausedFrame is the largest request, in bytes, that is kept in memory during a pause.
+// pausedFrame is the largest request, in bytes, that may wait in memory while its client is
+// throttled.
 const pausedFrame = 16 << 10
 
 // readLoop reads and dispatches requests until the connection is closed or a request is invalid:
@@ -42,7 +43,9 @@ func (c *connection) readLoop() {
 			return
 		}
 		c.read.Add(1)
-		if len(c.frame.Bytes) <= pausedFrame { // a response may have caused a pause meanwhile
+		// A response sent during the read may have throttled the client. If so, wait before this
+		// request runs, unless it is large and would hold much memory meanwhile.
+		if len(c.frame.Bytes) <= pausedFrame {
 			c.awaitQuota()
 		}
 		c.endIfRevoked()
@@ -109,7 +112,8 @@ func (c *connection) logRefusal(h *wire.Header, message string, err error) {
 	c.server.opts.Logger.Log(c.ctx, level, message, attributes...)
 }
 
-// limitFrames accepts only small requests before authentication.
+// limitFrames sets the maximum size of the connection's requests, which is small before
+// authentication.
 func (c *connection) limitFrames() {
 	if c.session == nil {
 		return
@@ -121,8 +125,8 @@ func (c *connection) limitFrames() {
 	c.reader.SetLimit(limit)
 }
 
-// accept checks, decodes and dispatches c.frame, and takes ownership of the frame unless the result
-// is an error.
+// accept checks, decodes and dispatches the request in c.frame, and takes ownership of that buffer
+// unless the result is an error.
 func (c *connection) accept() error {
 	if c.session != nil && c.session.ExpectsToken() {
 		return c.acceptToken()
@@ -186,7 +190,7 @@ func (c *connection) decode(it *inflight, h *wire.Header, cost wire.Cost) error 
 	body := it.request.Body
 	body.SetVersion(h.Version)
 	read, keepsFrame := body.ReadFrom, cost.HoldsFrame
-	if h.Key == produceKey { // a decoded Produce request's strings point into the frame, as its records do
+	if h.Key == produceKey { // a decoded Produce request's strings point into c.frame, as its records do
 		read, keepsFrame = it.produce.UnsafeReadFrom, true
 	}
 	if err := read(h.Body); err != nil {
@@ -277,7 +281,7 @@ func (s *Server) recycle(it *inflight) {
 	if cap(topics) > maxRecycledTopics {
 		return
 	}
-	clear(topics[:cap(topics)]) // the topics point into the frame
+	clear(topics[:cap(topics)]) // the topics point into the buffer of the request's bytes
 	it.request.Reset()
 	*it = inflight{request: it.request, produce: kmsg.ProduceRequest{Topics: topics[:0]}}
 	s.produces.Put(it)

@@ -27,7 +27,7 @@ type sender struct {
 	c      *connection
 	p      []byte
 	more   bool
-	prompt bool // do not wait until the socket can take more
+	prompt bool // write only what the socket accepts now, without waiting for it
 	source int
 	off    int64
 	n      int
@@ -40,7 +40,8 @@ type sender struct {
 func (s *sender) init(c *connection) {
 	s.c = c
 	timed := func(call func(fd uintptr) bool) func(fd uintptr) bool {
-		return func(fd uintptr) bool { // timing each call excludes the wait for the client to read
+		// Time each system call by itself, so that the wait for the client to read does not count.
+		return func(fd uintptr) bool {
 			defer c.work.end(c.work.begin())
 			return call(fd)
 		}

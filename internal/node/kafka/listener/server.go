@@ -237,7 +237,7 @@ type TLSOptions struct {
 type Limits struct {
 	RequestBytes          int32 // size of one request
 	PreAuthRequestBytes   int32 // size of one request before authentication, on listeners with SASL
-	RequestsInFlightBytes int64 // frames of all requests in progress
+	RequestsInFlightBytes int64 // bytes of all requests in progress, as received
 	// If Oversize is set, requests larger than RequestsInFlightBytes are accepted, one at a time.
 	Oversize bool
 	// SocketBufferBytes limits each of the kernel's buffers of a connection; 0 lets them grow.

@@ -20,7 +20,8 @@ const (
 	responsePace  = 256 << 10
 )
 
-// sweepState is the sweeper's state of a connection.
+// sweepState is what [Server.sweep], which closes idle and stalled connections, remembers about a
+// connection.
 type sweepState struct {
 	activity  int64 // bytes read and written plus completed requests, at activeAt
 	activeAt  time.Time
@@ -30,7 +31,7 @@ type sweepState struct {
 	// blockedAt is when other requests began to wait for memory that the client occupies; zero if
 	// no request waits.
 	blockedAt   time.Time
-	request     int64 // number of the partially received request
+	request     int64 // the sequence number on this connection of the partially received request
 	requestAt   time.Time
 	requestBase int64 // bytes of that request that had arrived at requestAt
 	closed      bool  // the sweeper has closed the connection

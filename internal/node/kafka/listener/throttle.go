@@ -81,7 +81,7 @@ func (c *connection) chargeProduce(it *inflight, size int) error {
 
 // limitFetch returns the function that limits the size of a Fetch response to the rest of the
 // quota. A client that has used up its quota gets an empty response, which does not count, and
-// pauses until it can fetch one second's quota at once. The function runs on the write side.
+// pauses until it can fetch one second's quota at once. The function runs in the request's reply.
 func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 	return func(maxBytes int) int {
 		now := c.server.opts.Clock.Now()
@@ -99,7 +99,7 @@ var strictMutations = map[int16]int16{19: 6, 20: 5, 37: 3} // CreateTopics, Dele
 
 // limitMutations returns the function that charges the client for created and deleted partitions.
 // Old clients, which do not understand THROTTLING_QUOTA_EXCEEDED, are paused instead, as long as
-// that enforces the quota. The function runs on the write side.
+// that enforces the quota. The function runs in the request's reply.
 func (c *connection) limitMutations(it *inflight, strict bool) func(partitions int) error {
 	return func(partitions int) error {
 		now := c.server.opts.Clock.Now()
@@ -133,8 +133,8 @@ func mutationsExceeded(wait time.Duration) error {
 	return kafka.ErrThrottlingQuotaExceeded.With("the quota controller_mutation_rate is exceeded; retry in %v", wait.Round(time.Millisecond))
 }
 
-// chargeTime applies the quota of processing time after a request was dispatched. The write side's
-// work for the request is charged with its response.
+// chargeTime applies the quota of processing time after a request was dispatched. The time spent on
+// the response is charged later, when it is sent.
 func (c *connection) chargeTime(it *inflight) {
 	if it.timed() {
 		now := c.server.opts.Clock.Now()
@@ -208,7 +208,7 @@ func (c *connection) awaitQuota() {
 }
 
 // throttle sets the response's throttle time. It first charges the client for fetched bytes, and
-// for the time that the write side has worked since the previous response.
+// for the time spent on responses since the previous response.
 func (c *connection) throttle(it *inflight, response *kafkaapi.Response) {
 	if it.quotas == nil {
 		return
@@ -228,7 +228,7 @@ func (c *connection) throttle(it *inflight, response *kafkaapi.Response) {
 	case kmsg.SetThrottleResponse:
 		m.SetThrottle(millis)
 	case nil:
-		if fetches(it.key) && response.Payload != nil { // a Fetch response begins with the throttle time
+		if fetches(it.key) && response.Payload != nil { // the body of a Fetch response begins with the throttle time
 			binary.BigEndian.PutUint32(response.Payload.Parts[0].Bytes, uint32(millis))
 		}
 	}
@@ -255,8 +255,8 @@ func (s *Server) paceConnections() {
 	}
 }
 
-// stopwatch adds up the time in which the write side of a connection works for a client whose
-// processing time is limited.
+// stopwatch adds up the time that a connection spends on responses, for a client with a quota of
+// processing time.
 type stopwatch struct {
 	clock clock.Clock
 	on    bool

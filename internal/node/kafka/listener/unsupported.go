@@ -113,7 +113,7 @@ func echo(request, response reflect.Value) {
 				d.Default()
 			}
 			if records := item.FieldByName("RecordBatches"); records.IsValid() {
-				records.SetBytes([]byte{}) // old consumers cannot read null
+				records.SetBytes([]byte{}) // empty instead of null, which old consumers cannot read
 			}
 			if from.Index(j).Kind() == reflect.Struct {
 				identify(from.Index(j), item)

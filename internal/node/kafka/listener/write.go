@@ -15,8 +15,8 @@ const (
 	countedBytes = 4 << 10  // encoded responses up to this size do not count against the limit
 )
 
-// respond runs a reply, and encodes a message or writes a payload. It reports whether the
-// connection must be closed after the response.
+// respond runs a request's reply function, and sends its result: an encoded message, or a payload
+// with file sections. It reports whether the connection must be closed after the response.
 func (c *connection) respond(it *inflight) (last bool) {
 	var response kafkaapi.Response
 	c.work.on = it.timed()
@@ -106,7 +106,8 @@ func (c *connection) sendPayload(it *inflight, p *wire.Payload) {
 	c.sent()
 }
 
-// smallPart is the size up to which copying is cheaper than a system call, in bytes.
+// smallPart is the size in bytes up to which a part of a response is copied into the output buffer,
+// because that is cheaper than a system call of its own.
 const smallPart = 16 << 10
 
 // flush writes the encoded responses.

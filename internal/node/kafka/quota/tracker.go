@@ -120,7 +120,7 @@ func (t *Tracker) Update(q *metadata.Quotas, now time.Time) {
 	t.mu.quotas = q
 	for of, u := range t.mu.usages {
 		if of.resource != connections {
-			u.add(0, q.Of(of.entity)[keys[of.resource]], now) // a rate of 0 empties the usage
+			u.add(0, q.Of(of.entity)[keys[of.resource]], now) // a rate of 0, for a removed quota, resets the usage
 		}
 	}
 }
@@ -153,7 +153,8 @@ func (t *Tracker) pause(l *limit, amount float64, now time.Time) time.Duration {
 	return l.over(t.add(l, amount, now))
 }
 
-// over returns the time until a usage level falls back to the allowed burst.
+// over returns the time until the quota's rate has reduced a usage of level to what a client may
+// use in one burst.
 func (l *limit) over(level float64) time.Duration {
 	return time.Duration(min(max(level/l.rate-burst.Seconds(), 0), pauseMax.Seconds()) * float64(time.Second))
 }
@@ -162,7 +163,8 @@ func (t *Tracker) left(l *limit, now time.Time) float64 {
 	return max(0, l.rate*burst.Seconds()-t.add(l, 0, now))
 }
 
-// add adds an amount to the client's usage and returns the new level.
+// add adds an amount to the client's usage and returns the new level: the usage that the quota's
+// rate has not covered yet.
 func (t *Tracker) add(l *limit, amount float64, now time.Time) float64 {
 	for {
 		u := l.usage.Load()
@@ -173,14 +175,14 @@ func (t *Tracker) add(l *limit, amount float64, now time.Time) float64 {
 		if level, ok := u.add(amount, l.rate, now); ok {
 			return level
 		}
-		l.usage.CompareAndSwap(u, nil) // the usage was removed meanwhile
+		l.usage.CompareAndSwap(u, nil) // the tracker has dropped this measurement meanwhile
 	}
 }
 
 // pauseMax keeps the results for tiny quotas within the range of a duration.
 const pauseMax = 24 * time.Hour
 
-// usage returns the measurement of a client.
+// usage returns the measurement of a client's usage, and creates it if there is none.
 func (t *Tracker) usage(of identity, now time.Time) *usage {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -213,8 +215,8 @@ type usage struct {
 	removed bool
 }
 
-// add adds an amount and returns the new level. ok is false if the usage was removed from its
-// tracker.
+// add adds an amount and returns the new level of the leaky bucket. ok is false if the usage was
+// removed from its tracker.
 func (u *usage) add(amount, rate float64, now time.Time) (level float64, ok bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

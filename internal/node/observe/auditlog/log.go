@@ -62,7 +62,7 @@ type Log struct {
 
 	written, dropped atomic.Int64 // numbers of events
 
-	// Used only by the goroutine.
+	// The following are used only by the goroutine that writes the file.
 	file    *os.File
 	checked time.Time
 	failing bool

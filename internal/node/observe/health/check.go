@@ -136,7 +136,7 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 
 var errUnasked = errors.New("it has become live during the check")
 
-// withSlowNodes adds a problem for each node that the controller keeps from leading because its
+// withSlowNodes adds a problem for each node that the controller gives no leaderships because its
 // disk is slow. If the node has reported that itself, only the start time is taken from the
 // metadata.
 func (f *Facts) withSlowNodes(reported []api.HealthProblem) []api.HealthProblem {
@@ -182,9 +182,9 @@ func (f *Facts) differentFiles() []api.HealthProblem {
 	}}
 }
 
-// date fills in the problems' missing start times. It uses the time of the first check since which
-// the problem has been seen without interruption. Checks limited to a client's own topics are not
-// remembered, because their results differ between clients.
+// date fills in the problems' missing start times. It uses the time of the check that first saw the
+// problem, provided that all later checks saw it too. Checks limited to a client's own topics are
+// not remembered, because their results differ between clients.
 func (c *Checker) date(problems []api.HealthProblem, now time.Time, ownTopics bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -228,7 +228,8 @@ const (
 	kindBucket       = "bucket"
 )
 
-// Fault is a problem that the state of the cluster shows.
+// Fault is a problem that the cluster's status shows, such as a missing controller or a broker that
+// does not respond.
 type Fault struct {
 	Text string
 	kind string

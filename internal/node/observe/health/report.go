@@ -108,8 +108,8 @@ type Builder struct {
 	problems []api.HealthProblem // in the same order as kinds
 }
 
-// NewBuilder returns a builder for the problems of a node. If visible is not nil, the builder keeps
-// only findings in the topics that visible accepts.
+// NewBuilder returns a builder for the health problems of a node. If visible is not nil, the
+// builder keeps only findings in the topics that visible accepts.
 func NewBuilder(node kafka.BrokerID, visible func(topic string) bool) *Builder {
 	return &Builder{node: node, visible: visible}
 }

@@ -22,15 +22,16 @@ const (
 	keyBytes  = 22 // encoded size of a key, not counting its group name
 )
 
-// Led is a leader's response about a share partition.
+// Led is what the leader of a partition reports about its log and about one share group's
+// unfinished records in it.
 type Led struct {
 	Start  kafka.Offset `json:"start"`            // the log start offset
 	End    kafka.Offset `json:"end"`              // the high watermark
-	Window *Window      `json:"window,omitempty"` // nil unless the share partition is in use
+	Window *Window      `json:"window,omitempty"` // the group's unfinished records; nil if the leader has not loaded them
 }
 
-// statusRPC returns a Led for each key, or nil if the node does not lead its partition; see
-// docs/internals/format/peer.md.
+// statusRPC asks a leader about share partitions. The response has a [Led] for each key, or nil if
+// the node does not lead its partition; see docs/internals/format/peer.md.
 var statusRPC = peer.RPC[[]share.Key, *[]*Led]{
 	Method: peer.ShareStatus, Malformed: kafka.ErrInvalidRequest,
 	Request: peer.Binary(encodeKeys, decodeKeys), Response: peer.JSON[[]*Led](),
@@ -82,7 +83,9 @@ func NewLeaders(o LeadersOptions) *Leaders {
 func (l *Leaders) here(keys []share.Key) []*Led {
 	all := make([]*Led, len(keys))
 	for i, key := range keys {
-		status, used := l.o.Status(key) // read the status before the log's bounds, so that the window lies within them
+		// Read the share group's state before the log's start and end, so that its unfinished
+		// records lie between them.
+		status, used := l.o.Status(key)
 		b, known := l.o.Local(key.Partition)
 		if _, leads := l.o.Led(key.Partition); !leads || !known {
 			continue

@@ -58,7 +58,7 @@ func (q *Query) filter(views []group.View) []group.View {
 	return matching
 }
 
-// entry is a group in a list, or in the list of one topic.
+// entry is a group with its lag, in a list of all groups or of the groups of one topic.
 type entry struct {
 	view *group.View
 	backlog
@@ -157,7 +157,7 @@ func (l *list) settle(ctx context.Context) (from, to int) {
 	}
 }
 
-// sort sorts the entries by their lag as counted so far, and returns the range of the page.
+// sort sorts the entries by their lag as estimated so far, and returns the range of the page.
 func (l *list) sort() (from, to int) {
 	for i := range l.entries {
 		e := &l.entries[i]
@@ -170,7 +170,7 @@ func (l *list) sort() (from, to int) {
 	return from, min(from+l.query.Limit, len(l.entries))
 }
 
-// largest returns the group with the largest lag in a topic, as counted so far.
+// largest returns the group with the largest lag in a topic, by the current estimates of the lags.
 func (l *list) largest(topic string) (first entry) {
 	for i, e := range l.topics[topic] {
 		e.key = api.PageKey{Rank: l.total(e.backlog), Name: e.view.Group}

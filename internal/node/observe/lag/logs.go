@@ -30,12 +30,13 @@ type Logs struct {
 	img     *metadata.Image
 	finder  Finder
 	bounds  map[kafka.TopicPartition]bounds.Bounds
-	skipped map[bounds.Span]int64 // has an entry for each span that Count has tried
+	skipped map[bounds.Span]int64 // offsets that are not lag; has an entry for each span that Count has tried
 	times   map[bounds.Span]int64
 	queues  map[queueName]*queue
 }
 
-// Find finds the bounds of the partitions that groups have committed or assigned.
+// Find fetches the log start and end offsets of the partitions in which the groups have committed
+// offsets or assignments.
 func Find(ctx context.Context, img *metadata.Image, finder Finder, now time.Time, views ...group.View) *Logs {
 	ids := map[kafka.TopicPartition]bool{}
 	for i := range views {
@@ -150,9 +151,10 @@ type backlog struct {
 	spans   []bounds.Span // contains no empty span
 	partial bool          // the end of a partition is unknown
 
-	// These fields are for share groups, whose spans begin after their windows.
-	unfinished int64         // records in the windows
-	oldest     []bounds.Span // each starts at the first unfinished record that is not delayed
+	// These fields are for share groups, whose spans cover only the offsets that the leaders have
+	// not read for the group yet.
+	unfinished int64         // unfinished records that the leaders have already read
+	oldest     []bounds.Span // ranges that start at a partition's first unfinished, undelayed record
 }
 
 func (l *Logs) backlogOf(v *group.View, offsets []group.OffsetView) (b backlog) {
@@ -179,8 +181,8 @@ func (l *Logs) spansOf(views []group.View) (spans []bounds.Span) {
 // Count refines the groups' lag by subtracting transaction markers and aborted records.
 func (l *Logs) Count(ctx context.Context, views ...group.View) { l.count(ctx, l.spansOf(views)) }
 
-// count finds the offsets that are not lag, such as markers, in the spans that it has not examined
-// yet. It reports whether there were such spans.
+// count fills l.skipped with the number of offsets in each span that are not lag, such as
+// transaction markers. It reports whether any of the spans had not been counted before.
 func (l *Logs) count(ctx context.Context, spans []bounds.Span) bool {
 	var fresh []bounds.Span
 	for _, s := range spans {
@@ -211,7 +213,7 @@ func (l *Logs) age(now time.Time, b backlog) *float64 {
 	return l.seconds(now, slices.Concat(b.oldest, b.spans)...)
 }
 
-// records returns the lag in the given spans, as a number of records.
+// records returns the lag in the given ranges of offsets, as a number of records.
 func (l *Logs) records(spans ...bounds.Span) (n int64) {
 	for _, s := range spans {
 		n += int64(s.To-s.From) - l.skipped[s]

@@ -15,13 +15,13 @@ import (
 )
 
 // A healthy queue always has locks, and records that wait behind others with the same key. These
-// are reported only above the following limits, or if the window is full.
+// are reported only above the following limits, or if the limit of records in flight is reached.
 const (
 	lockOld   = 5 * time.Second
 	hotKeyMin = 10 // records that wait for their key, per locked record
 )
 
-// waitsMax limits the sentences about a share group.
+// waitsMax limits the sentences that say what a share group waits for.
 const waitsMax = 10
 
 // urgency ranks the reasons why a share group waits. The console shows only the most urgent one on
@@ -66,7 +66,8 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 				continue
 			}
 			waiting := l.waiting(q)
-			if unserved += waiting; waiting > 0 && q.idle() && !o.Committed.IsZero() { // unfetched handles partitions without a commit time
+			// Partitions without a commit time are reported by e.unfetched instead.
+			if unserved += waiting; waiting > 0 && q.idle() && !o.Committed.IsZero() {
 				idle = append(idle, name)
 			}
 		}
@@ -98,8 +99,8 @@ func (l *Logs) QueueWaits(v *group.View, now time.Time, causes bool) (sentences 
 	return sentences
 }
 
-// unfetched reports the assigned partitions that have no share state yet, because no fetch or reset
-// has created it.
+// unfetched reports the assigned partitions in which the share group has no state yet, because no
+// member has fetched from them and no reset has set an offset.
 func (e *explanation) unfetched() {
 	type place struct {
 		topic     string
@@ -125,8 +126,9 @@ func (e *explanation) unfetched() {
 	}
 }
 
-// idle reports whether no member works on the partition, although its window is not full. If the
-// leader has no window, no member has a session with it.
+// idle reports whether no member of the share group works on the partition, although the limit of
+// records in flight is not reached. If the leader holds no state for the group (Window is nil), no
+// member has a share session with it.
 func (q *queue) idle() bool {
 	return q.Locked == 0 && q.Full == "" && (q.led.Window == nil || q.Unfetched)
 }

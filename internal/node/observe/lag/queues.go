@@ -26,7 +26,7 @@ func AddStarts(v *group.View) {
 	}
 }
 
-// queue is a share partition.
+// queue is the state of a share group in one partition.
 type queue struct {
 	Window // from the leader if it has one, otherwise from the coordinator
 	id     kafka.TopicPartition
@@ -70,13 +70,13 @@ func findQueues(
 	return queues
 }
 
-// queueOf returns a group's share partition; nil unless the group is a share group.
+// queueOf returns the state of a share group in the partition of o; nil for other types of groups.
 func (l *Logs) queueOf(v *group.View, o *group.OffsetView) *queue {
 	return l.queues[queueName{v.Group, o.Topic, o.Partition}]
 }
 
-// untouched returns the offsets that the leader has not read for the group yet. The leader must
-// have responded.
+// untouched returns the range of offsets that the partition's leader has not read for the share
+// group yet. q.led must not be nil.
 func (q *queue) untouched() bounds.Span {
 	return bounds.Span{ID: q.id, From: min(max(q.End, q.led.Start), q.led.End), To: q.led.End}
 }
@@ -95,7 +95,8 @@ func (b *backlog) addQueue(q *queue) {
 	}
 }
 
-// waiting returns the records that wait for a member. The leader must have responded.
+// waiting returns the number of records that could be delivered to a member now. q.led must not be
+// nil.
 func (l *Logs) waiting(q *queue) int64 {
 	return l.records(q.untouched()) + q.Unfinished - q.Locked - q.Delayed - q.Archiving
 }
@@ -115,7 +116,7 @@ func (l *Logs) queueCounts(v *group.View, offsets ...group.OffsetView) (c api.Qu
 	return c
 }
 
-// fillQueue completes the row of a share partition.
+// fillQueue adds to row the fields that only a share group has.
 func (l *Logs) fillQueue(row *api.GroupOffset, v *group.View, o group.OffsetView, now time.Time) {
 	q := l.queueOf(v, &o)
 	row.Offset, row.Queue = q.Start, &api.QueuePartition{
@@ -228,8 +229,9 @@ func (q *queue) demand() group.Demand {
 	return d
 }
 
-// Window sums up a [share.Status], which can have thousands of runs. Nodes send it to each other as
-// JSON. Times are in milliseconds since 1970.
+// Window is a summary of a share group's unfinished records in one partition; the full
+// [share.Status] can have thousands of ranges. Nodes send it to each other as JSON. Times are in
+// milliseconds since 1970.
 type Window struct {
 	Start      kafka.Offset `json:"start"`
 	End        kafka.Offset `json:"end"`
@@ -252,7 +254,7 @@ type Window struct {
 	DeadLetterError string      `json:"dead_letter_error,omitempty"`
 }
 
-// Oldest is the first unfinished record of a Window that is not delayed.
+// Oldest is the first record of a share group in a partition that is neither finished nor delayed.
 type Oldest struct {
 	Offset     kafka.Offset `json:"offset"`
 	Deliveries int16        `json:"deliveries"`
@@ -261,7 +263,8 @@ type Oldest struct {
 	Deadline   int64        `json:"deadline,omitempty"`
 }
 
-// Lock is a range of locked records. Oldest is the first of them.
+// Lock is a range of records that one member of a share group has locked. Oldest is the first of
+// them.
 type Lock struct {
 	Oldest
 	End kafka.Offset `json:"end"`
@@ -275,14 +278,14 @@ func oldestOf(u *share.Unfinished) Oldest {
 	return o
 }
 
-// Blocker is a delayed record that holds up others with its key.
+// Blocker is a delayed record of a share group that holds up later records with the same key.
 type Blocker struct {
 	Offset kafka.Offset `json:"offset"`
 	Due    int64        `json:"due"`
 }
 
-// storedWindow returns the window of a state without locks. Retention may have deleted records that
-// the state still has.
+// storedWindow summarizes a share group's stored state in a partition, which does not include
+// locks. Retention may have deleted records that the state still has.
 func storedWindow(s share.State, logStart kafka.Offset, now time.Time) Window {
 	w := Window{Start: s.Start(), End: s.End}
 	for _, r := range s.Runs {

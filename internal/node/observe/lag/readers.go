@@ -25,8 +25,9 @@ func Reads(v *group.View, topic string) bool {
 		slices.ContainsFunc(v.Members, func(m group.MemberView) bool { return len(m.Partitions[topic]) > 0 })
 }
 
-// Committed returns a group's row, based only on its committed offset, which is negative if the
-// group has none. The row's field Ahead still counts markers and aborted records.
+// Committed returns a group's progress relative to the record, based only on its committed offset,
+// which is negative if the group has none. The result's field Ahead still counts markers and
+// aborted records.
 func (p Place) Committed(name, kind string, members int, committed kafka.Offset) api.RecordReader {
 	r := api.RecordReader{Group: name, Type: kind, Members: members, State: api.ReaderUnread, Committed: committed}
 	_, r.GroupBase64 = api.Text([]byte(name))
@@ -37,7 +38,8 @@ func (p Place) Committed(name, kind string, members int, committed kafka.Offset)
 		r.State = api.ReaderFinished
 	case committed > p.Offset:
 		r.State = api.ReaderPassed
-	case queue && committed < p.Offset: // members finish records in any order
+	// A share group finishes records in any order, so its offset says nothing about later ones.
+	case queue && committed < p.Offset:
 		r.State = api.ReaderUnknown
 	case p.Offset < p.Start:
 		r.State = api.ReaderMissed
@@ -74,7 +76,8 @@ func (p Place) stateOf(v *group.View) *share.State {
 	return nil
 }
 
-// stored applies the durable state of a share partition, which has no locks.
+// stored fills in r from the share group's state as its coordinator has stored it. That state does
+// not say which records are locked.
 func (p Place) stored(r *api.RecordReader, s *share.State, now time.Time) {
 	var run share.Run
 	if i := slices.IndexFunc(s.Runs, func(run share.Run) bool { return run.First <= p.Offset && p.Offset < run.End }); i >= 0 {
@@ -98,9 +101,9 @@ func (p Place) stored(r *api.RecordReader, s *share.State, now time.Time) {
 	r.Ahead = s.Lag(max(p.Start, 0), p.Offset)
 }
 
-// Refine completes the rows of one page with facts that cost a call to the partition's leader: it
-// takes markers and aborted records out of Ahead, and finds the locks. viewOf returns the whole
-// view of a row's group; it is called only for share groups.
+// Refine completes the groups in one page of a record's readers with facts that cost a call to the
+// partition's leader: it takes markers and aborted records out of Ahead, and finds the locks.
+// viewOf returns the whole view of a row's group; it is called only for share groups.
 func (p Place) Refine(ctx context.Context, finder Finder, rows []api.RecordReader, viewOf func(name string) *group.View) {
 	var keys []share.Key
 	spans, views := make([]bounds.Span, len(rows)), make([]*group.View, len(rows))
@@ -108,7 +111,9 @@ func (p Place) Refine(ctx context.Context, finder Finder, rows []api.RecordReade
 		from := r.Committed
 		if r.Type == group.ShareType && (r.Ahead > 0 || r.State == api.ReaderUnfinished) {
 			views[i], from = viewOf(r.ExactName()), p.Offset
-			if s := p.stateOf(views[i]); s != nil { // the stored ranges omit transaction markers
+			// Count only the offsets after the group's stored state: the state's ranges omit
+			// transaction markers already.
+			if s := p.stateOf(views[i]); s != nil {
 				from, keys = s.End, append(keys, share.Key{Group: r.ExactName(), Partition: p.ID})
 			}
 		}
@@ -127,15 +132,17 @@ func (p Place) Refine(ctx context.Context, finder Finder, rows []api.RecordReade
 	}
 }
 
-// live uses the leader's window to find out whether the record is locked or waiting. Its state
-// stays "unfinished" if the window does not list all of its locks: the list has a limit, and a
-// leader of an earlier release sends none.
+// live uses the share group's state at the partition's leader, w, to find out whether the record is
+// locked or waiting. Its state stays "unfinished" if w does not list all of its locks: the list has
+// a limit, and a leader of an earlier release sends none.
 func (p Place) live(r *api.RecordReader, w *Window, v *group.View) {
 	if w == nil {
 		r.State = api.ReaderWaiting
 		return
 	}
-	if p.Offset < w.Start { // the record is finished, but until that is stored a new leader would deliver it again
+	// The record is finished at the leader, but leave r as it is: until that is stored, a new
+	// leader would deliver the record again.
+	if p.Offset < w.Start {
 		return
 	}
 	listed := int64(0)

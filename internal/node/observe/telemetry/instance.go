@@ -17,11 +17,11 @@ type instance struct {
 	subscription int32
 	last         time.Time // time of the last request that was not too early
 	asked        bool      // the last request was Subscribe, so the next push may be early: clients add jitter
-	mustAsk      bool      // an error has told the client to subscribe again
+	mustAsk      bool      // the client was told by an error to request its subscription again
 	closed       bool
 	expires      time.Time
 	report       Report // zero before the first push
-	weight       int    // how many series the report counts as
+	weight       int    // how many series the report counts as against the limits; see weightBytes
 }
 
 // usage is one principal's share of the node's limits.
@@ -62,7 +62,8 @@ func (r *Report) Labels(more Labels) []string {
 	return append([]string{"client_id", r.ID, "client_instance_id", r.Instance.String(), "principal", r.Principal}, more.Pairs()...)
 }
 
-// InfoLabels returns the names and values of the labels of [InfoName].
+// InfoLabels returns the names and values of the labels of the series [InfoName], which describes
+// the client.
 func (r *Report) InfoLabels() []string {
 	return append(r.Labels(r.Resource),
 		"client_software_name", r.SoftwareName, "client_software_version", r.SoftwareVersion, "client_source_address", r.Host)

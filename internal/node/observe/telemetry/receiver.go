@@ -51,7 +51,7 @@ type Receiver struct {
 	mu struct {
 		sync.Mutex
 		instances map[instanceKey]*instance
-		users     map[string]usage // by principal
+		users     map[string]usage // each principal's use of the limits on clients and series
 		swept     time.Time
 		stats     Stats
 	}
@@ -99,7 +99,7 @@ func (r *Receiver) Subscribe(c Client, id InstanceID) (Terms, error) {
 // Push is one report of a client.
 type Push struct {
 	Instance     InstanceID
-	Subscription int32 // the Terms.ID that the client was given
+	Subscription int32 // the ID of the metric subscription that the client was given
 	Terminating  bool  // the client is closing
 	Codec        record.Codec
 	Metrics      []byte // OpenTelemetry's MetricsData; not retained
@@ -176,7 +176,7 @@ func (r *Receiver) refuseLocked(why Refusal, err error) error {
 	return err
 }
 
-// Refusal is why a request was refused.
+// Refusal is why a client's request about its metrics was refused.
 type Refusal int
 
 const (
@@ -192,7 +192,7 @@ func (r Refusal) String() string {
 	return [refusals]string{"early", "outdated", "size", "invalid", "clients"}[r]
 }
 
-// Drop is why a value of an accepted push was not stored.
+// Drop is why a metric value was not stored, although its push was accepted.
 type Drop int
 
 const (

@@ -58,7 +58,7 @@ func (l Labels) Map() map[string]string {
 	return m
 }
 
-// labelSet collects the attributes of a value.
+// labelSet collects the attributes of one metric value as pairs of label name and value.
 type labelSet struct {
 	pairs   [][2]string
 	invalid bool
@@ -128,7 +128,7 @@ func identifier(s string) string {
 	}, s)
 }
 
-// budget is the room for the series of one instance.
+// budget counts how many more metric series one client instance may store.
 type budget struct {
 	left, used  int
 	sharedBytes int // size of the labels that a scrape adds to each series
@@ -143,9 +143,9 @@ func (b *budget) take(s Series) bool {
 	return true
 }
 
-// merge returns an instance's series after the decoded push. A gauge that is missing from the push
-// is dropped. A missing sum is kept if there is room, because franz-go omits sums that have not
-// changed.
+// merge returns the metric series of a client instance after the decoded push is applied to its old
+// ones. A gauge that is missing from the push is dropped. A missing sum is kept if there is room,
+// because franz-go omits sums that have not changed.
 func (d *decoder) merge(old []Series, room *budget) (merged []Series) {
 	for _, s := range d.series {
 		if i, found := slices.BinarySearchFunc(old, s, compareSeries); found && s.delta {

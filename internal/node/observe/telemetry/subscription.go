@@ -61,7 +61,7 @@ type subscription struct {
 	match    map[string]func(string) bool // a matcher for each client property, by the property's name
 }
 
-// subscriptions are compiled Configs. They do not change.
+// subscriptions are the parsed form of [Configs]. They are immutable.
 type subscriptions struct {
 	configs Configs
 	all     []subscription
@@ -137,7 +137,8 @@ func (s *subscription) matches(c Client, id InstanceID) bool {
 	return true
 }
 
-// Terms are the combined subscriptions of one instance.
+// Terms say which metrics one client instance must push, and how often. They combine all
+// subscriptions that match it.
 type Terms struct {
 	Instance InstanceID
 	// ID is the protocol's subscription ID. It is derived from the other fields, so a client can

@@ -16,7 +16,7 @@ import (
 // kind is a kind of events.
 type kind struct {
 	name, category, severity string
-	noun                     string // what the event's subjects are called
+	noun                     string // the noun for the affected objects, such as partitions
 	sentence                 string // a template that entry.view fills in
 }
 
@@ -76,7 +76,7 @@ func (t *Timeline) applyLocked(batch metadata.Batch) {
 			t.linkEventsLocked(before, e)
 		}
 	}
-	var last *metadata.Partition // one record causes up to three events
+	var last *metadata.Partition // to skip repeats: one metadata record causes up to three events
 	seen := map[kafka.TopicPartition]*metadata.Partition{}
 	partition := func(m metadata.EventMeta, topic *metadata.Topic, p *metadata.Partition) {
 		if p == last || before.TopicByID(topic.ID) == nil {
@@ -215,7 +215,8 @@ func partitionEvents(old, p *metadata.Partition, report func(*kind, kafka.Broker
 	}
 	switch was := old.Reassignment; {
 	case p.Reassignment != nil && slices.Equal(p.Reassignment.Target, p.Reassignment.Original):
-		// A cancellation that waits for an original replica is reported when it is complete.
+		// The move is being cancelled, and waits for an original replica. Report that only once it
+		// is complete.
 	case p.Reassignment != nil && !p.Reassignment.Equal(was):
 		report(&moveStarted, kafka.NoLeader)
 	case p.Reassignment != nil:

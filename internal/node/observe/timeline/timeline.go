@@ -26,7 +26,7 @@ const (
 	// their names, because a reader needs a permission on each.
 	configuredMax = 1000
 
-	// An event is folded into one of the last foldDepth entries of its kind, if it comes within
+	// An event is merged into one of the last foldDepth entries of its kind, if it comes within
 	// foldPause of that entry's last event and within foldSpan of its first.
 	foldDepth = 32
 	foldPause = 5 * time.Second
@@ -72,12 +72,12 @@ type event struct {
 	resource metadata.Resource // the resource whose configuration has changed
 }
 
-// entry is an event, together with the similar events that were folded into it.
+// entry is an event, together with the similar events that were merged into it.
 type entry struct {
 	event
 	last     time.Time
 	count    int
-	examples []string // the first subjects; all of them for topicConfigured
+	examples []string // names of the first affected objects; of all for topicConfigured
 }
 
 // New subscribes to the metadata. Call it before the metadata are replayed, to have the events from
@@ -133,7 +133,7 @@ func (t *Timeline) checkControllerLocked() {
 	t.addLocked(e)
 }
 
-// addLocked folds an event into a recent entry, or adds an entry.
+// addLocked merges an event into a recent entry of similar events, or adds an entry.
 func (t *Timeline) addLocked(e event) {
 	e.cause, e.detail = clip(e.cause), clip(e.detail)
 	if into := t.similarLocked(&e); into != nil {
@@ -173,8 +173,8 @@ func (t *Timeline) similarLocked(e *event) *entry {
 		if have.kind != e.kind || have.node != e.node || have.detail != e.detail || !sameCause(have.cause, e.cause) {
 			continue
 		}
-		// If the same subject appears again, something else happened to it in between, and folding
-		// would hide that.
+		// If the same partition, topic or node appears again, something else happened to it in
+		// between, and merging the events would hide that.
 		if e.time.Sub(have.last).Abs() > foldPause || e.time.Sub(have.time) > foldSpan || slices.Contains(have.examples, e.subject) {
 			return nil
 		}

@@ -31,7 +31,7 @@ const (
 type Meter struct {
 	bytesIn, recordsIn, bytesOut, recordsOut atomic.Int64
 
-	step atomic.Pointer[topicStep] // the current step; replaced each time Rates takes a sample
+	step atomic.Pointer[topicStep] // traffic by topic since Rates took its last sample
 
 	seed    maphash.Seed
 	writers atomic.Pointer[writerTable] // nil before the first write
@@ -106,7 +106,8 @@ func (m *Meter) note(table *writerTable, w *Writer, now int64) bool {
 			break
 		}
 		if e.Topic == w.Topic && e.Client == w.Client && e.Principal == w.Principal {
-			if e.Host != w.Host && e.last.Load() < now { // at most once a second
+			// Replace the entry for a new host at most once a second, because that allocates.
+			if e.Host != w.Host && e.last.Load() < now {
 				return s.CompareAndSwap(e, newEntry(Writer{e.Topic, e.Client, e.Principal, w.Host}, now))
 			}
 			raise(&e.last, now)

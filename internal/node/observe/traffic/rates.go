@@ -18,11 +18,12 @@ import (
 const (
 	// Step is the interval of samples.
 	Step = 10 * time.Second
-	// openStepMin is how long the current step must have run before its rate is meaningful.
+	// openStepMin is how long the current sampling period must have run before its rate is
+	// meaningful.
 	openStepMin = Step / 2
 )
 
-// Rates keeps the totals of a node at each step of the last hour.
+// Rates keeps the totals of a node at each sampling period of the last hour.
 type Rates struct {
 	meter   *Meter
 	latency func() []int64
@@ -48,7 +49,8 @@ func NewRates(m *Meter, latency func() []int64, c clock.Clock) *Rates {
 	return r
 }
 
-// Run samples at the start of each step, so at the same times on all nodes, until ctx ends.
+// Run samples at the start of each sampling period, so at the same times on all nodes, until ctx
+// ends.
 func (r *Rates) Run(ctx context.Context) {
 	for {
 		now := r.clock.Now()
@@ -74,9 +76,10 @@ func (r *Rates) sample() {
 	r.meter.step.Store(step)
 }
 
-// Interval is the traffic of one node in one step. Nodes send it to each other as JSON.
+// Interval is the traffic of one node in one sampling period ([Step]). Nodes send it to each other
+// as JSON.
 type Interval struct {
-	Start      int64   `json:"start"`  // start of the step, in Unix seconds
+	Start      int64   `json:"start"`  // start of the sampling period, in Unix seconds
 	Millis     int64   `json:"millis"` // the measured time
 	BytesIn    int64   `json:"bytes_in,omitempty"`
 	RecordsIn  int64   `json:"records_in,omitempty"`
@@ -85,8 +88,8 @@ type Interval struct {
 	Latency    []int64 `json:"latency,omitempty"` // number of Produce requests in each latency bucket
 }
 
-// Intervals returns the steps of the last hour, oldest first. The step in progress is included in
-// its second half, or if the node has just started.
+// Intervals returns the traffic in each sampling period of the last hour, oldest first. The period
+// in progress is included once half of it has passed, or if the node has just started.
 func (r *Rates) Intervals() (all []Interval) {
 	r.mu.Lock()
 	now := r.clock.Now()

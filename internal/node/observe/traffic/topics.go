@@ -10,11 +10,12 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// topicSteps is the number of steps that are kept: a minute, and the step in progress.
+// topicSteps is the number of sampling periods for which traffic by topic is kept: a minute's
+// worth, and the one in progress.
 const topicSteps = 7
 
-// topicStep counts the traffic of each topic in one step. Each step has a new map, so deleted and
-// idle topics need no cleanup.
+// topicStep counts the traffic of each topic in one sampling period. Each period has a new map, so
+// deleted and idle topics need no cleanup.
 type topicStep struct {
 	began  time.Time
 	topics sync.Map // *topicCounts by kafka.TopicID
@@ -36,7 +37,8 @@ func (m *Meter) countsOf(topic kafka.TopicID) *topicCounts {
 }
 
 // Topics returns the average traffic of the last minute, for the topics that had any. r may be nil.
-// The step in progress does not count, so the rates stay the same while someone pages through them.
+// The sampling period in progress does not count, so the rates stay the same while someone pages
+// through them.
 func (r *Rates) Topics() map[kafka.TopicID]api.TopicTraffic {
 	if r == nil {
 		return nil

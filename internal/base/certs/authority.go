@@ -60,7 +60,7 @@ func ParseAuthority(p Pair) (*Authority, error) {
 	}
 	signer, ok := pair.PrivateKey.(crypto.Signer)
 	if !ok || !pair.Leaf.IsCA {
-		return nil, fmt.Errorf("%s is not an authority", Describe(pair.Leaf))
+		return nil, fmt.Errorf("%s is not a CA certificate", Describe(pair.Leaf))
 	}
 	return &Authority{Pair: p, cert: pair.Leaf, key: signer}, nil
 }
@@ -105,7 +105,7 @@ func (a *Authority) Issue(r Request, now time.Time) (Pair, error) {
 func addHost(template *x509.Certificate, host string) error {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		if ip.Zone() != "" || ip.IsUnspecified() {
-			return fmt.Errorf("%s is not an address that others connect to", host)
+			return fmt.Errorf("%s is not an address that clients or nodes can connect to; give the node's host name or IP address", host)
 		}
 		template.IPAddresses = append(template.IPAddresses, ip.AsSlice())
 		return nil

@@ -138,7 +138,7 @@ func (n NodeName) Named(c *x509.Certificate, id int32) error {
 func (n NodeName) CheckNode(id int32) func(*Loaded, time.Time) error {
 	return func(l *Loaded, now time.Time) error {
 		if l.Authorities == nil {
-			return errors.New("no authorities for the certificates of other nodes")
+			return errors.New("no CA certificates to verify other nodes: set cluster.tls.ca")
 		}
 		// Ignore the expiry here: it is reported separately, and must not prevent the use of new
 		// authorities.

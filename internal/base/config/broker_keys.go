@@ -49,26 +49,26 @@ var nodeKeys = []Key{
 	publicURL(),
 	text("http.admin.tokens", "", func(c *Config) *string { return &c.HTTPTokens }, nil,
 		"The file with the tokens that allow changes of the cluster through /v1; "+
-			"see docs/reference/http.md. With it or http.admin.ca, changes need a login unless http.changes is on.").own(),
+			"see docs/reference/http.md. If this key or http.admin.ca is set, changes need a login unless http.changes is on.").own(),
 	text("http.admin.ca", "", func(c *Config) *string { return &c.HTTPClientCA }, nil,
 		"The PEM file with the authorities whose client certificates allow changes of the cluster through /v1. It requires https:// in http.").own(),
 	boolean(AuthorizeReadsKey, false, func(c *Config) *bool { return &c.HTTPAuthorizeReads },
-		"Whether clients need a login and permissions to read over HTTP; /healthz and /readyz need none. By default they "+
-			"need what they need over Kafka, but /metrics needs a login only with acl, and only from other hosts. "+
-			"true: always, also on the node's host. false: all metadata are open to everyone.").own().unset(),
+		"Whether clients need a login and permissions to read over HTTP; /healthz and /readyz need none. By default, "+
+			"HTTP requires the same as the Kafka listeners, except that /metrics needs a login only with acl=true, and "+
+			"only from other hosts. true: always, also on the node's host. false: all metadata are open to everyone.").own().unset(),
 	number(LoginFailuresKey, Int, 10, 0, 1_000_000, func(c *Config) *int { return &c.HTTPLoginFailures },
 		"The failed logins that one address may have in a minute, over HTTP and at the schema registry; further logins get "+
 			"status 429. Users and tokens that have logged in from the address are counted separately. 0 for no limit.").own(),
 	advertise("advertise",
 		"The address that clients connect to: host or host:port, one for all listeners or one for each. "+
-			"{id} stands for node.id and {id+N} for their sum, as in kafka-{id}.example.com:{id+30090}. "+
+			"{id} stands for node.id and {id+N} for node.id plus N, as in kafka-{id}.example.com:{id+30090}. "+
 			"By default it is the name in the listener's address or, if that is an IP address, the address that "+
 			"the client connected to (with TLS, the name). Set a name if the address can change, as in containers. "+
 			"Behind address translation, such as a published container port, set the address that clients use.").
 		flag("advertise"),
 	words(VariablesKey, []string{variablesAuto, "on", variablesOff}, discard[string],
 		"Whether the node reads the variables KAFKA_* and KAFKA_CFG_* of Kafka's container images. With auto it does, unless "+
-			"an earlier release has created the data directory, or the variables could all be meant for clients.").own(),
+			"an earlier release has created the data directory, or all variables that are set could be settings of Kafka clients.").own(),
 	words("log.level", []string{"warn", "debug", "info", "error"}, func(c *Config) *string { return &c.LogLevel },
 		"The lowest level that is logged to standard error. "+
 			"Clients can change it on a running node, also for single components: "+
@@ -77,10 +77,10 @@ var nodeKeys = []Key{
 	words("log.format", []string{"text", "json"}, func(c *Config) *string { return &c.LogFormat },
 		"The format of the log.").flag("log-format"),
 	duration(ShutdownLimitKey, Long, 10_000, 1, func(c *Config) *time.Duration { return &c.ShutdownLimit },
-		"The maximum duration of a clean stop, in milliseconds. After it the process exits; "+
-			"no acknowledged record is lost, but the next start replays more. "+
-			"A node that partitions need first waits up to 30 s for replicas that are catching up. "+
-			"If this key is set, that wait counts toward it, and takes at most half of it.").own(),
+		"The maximum duration of a clean stop, in milliseconds. After it the process exits; no "+
+			"acknowledged record is lost, but the next start replays more. If the stop would leave partitions "+
+			"with too few in-sync replicas, the node first waits up to 30 s for other replicas to catch up. "+
+			"If this key is set explicitly, that wait is part of the limit, and takes at most half of it.").own(),
 	number("node.id", Int, 1, 0, math.MaxInt32, func(c *Config) *int32 { return &c.NodeID },
 		"The node's ID in its cluster. A data directory keeps the ID that it was created with."),
 	reported(text("broker.rack", "", func(c *Config) *string { return &c.Rack }, nil,
@@ -179,7 +179,7 @@ var serverKeys = []Key{
 			"When it is used up, large responses wait, and clients that do not read theirs are disconnected.").own(),
 	duration("connections.write.stall.max.ms", Long, none, 1, func(c *Config) *time.Duration { return &c.WriteStallMax },
 		"The time after which a client that does not read its response is disconnected, in milliseconds; by default "+
-			"connections.max.idle.ms. If other clients wait for the memory of the response, it is a few seconds.").own(),
+			"connections.max.idle.ms. The limit drops to a few seconds while other clients wait for the memory that the response occupies.").own(),
 	number("replies.queued.max", Int, 64, 1, 65536, func(c *Config) *int { return &c.RepliesQueuedMax },
 		"The maximum number of requests in progress on one connection. When it is reached, the connection is not read.").own(),
 	number("fetch.max.bytes", Int, 55*mib, 1024, math.MaxInt32, func(c *Config) *int32 { return &c.FetchMaxBytes },
@@ -192,8 +192,8 @@ var serverKeys = []Key{
 		"The maximum time that a Fetch waits for data, in milliseconds, even if the client requests more.").own(),
 	scaled("fetch.backlog.delay.max.ms", Int, 500, 0, 500, int64(time.Millisecond),
 		func(c *Config) *time.Duration { return &c.FetchBacklogDelayMax },
-		"The longest delay of a response to a consumer of a backlog while producers write, in milliseconds. "+
-			"With 0 such consumers read at their full rate, and producers may wait longer.").own().dynamic().level(8),
+		"How long a Fetch response with old records may be delayed to give producers priority, in milliseconds. "+
+			"With 0, consumers read old records at their full rate, and producers may wait longer.").own().dynamic().level(8),
 	duration("group.min.session.timeout.ms", Int, 6_000, 1, func(c *Config) *time.Duration { return &c.GroupMinSessionTimeout },
 		"The minimum session timeout of a group member, in milliseconds."),
 	duration("group.max.session.timeout.ms", Int, 1_800_000, 1, func(c *Config) *time.Duration { return &c.GroupMaxSessionTimeout },
@@ -207,10 +207,10 @@ var serverKeys = []Key{
 	duration("offsets.commit.timeout.ms", Int, 5_000, 1, func(c *Config) *time.Duration { return &c.OffsetsCommitTimeout },
 		"The time limit for replicating an offset commit, in milliseconds."),
 	scaled("offsets.retention.minutes", Int, 7*24*60, -1, math.MaxInt32, int64(time.Minute), func(c *Config) *time.Duration { return &c.OffsetsRetention },
-		"How long unused committed offsets are kept after their records have expired, in minutes; -1 for ever. "+
-			"The time starts when the topic's retention.ms has passed since the group became empty, "+
-			"or since the commit for topics that the group does not subscribe to and for consumers "+
-			"that are not members (KIP-211). Offsets of topics with unlimited retention do not expire."),
+		"How long unused committed offsets are kept after their records have expired, in minutes; -1 for "+
+			"ever. Offsets expire this time plus the topic's retention.ms after the group became empty. For "+
+			"topics that the group does not subscribe to, and for consumers that are not members, the time "+
+			"counts from the commit instead (KIP-211). Offsets of topics with unlimited retention do not expire."),
 	duration("offsets.retention.check.interval.ms", Long, 600_000, 1, func(c *Config) *time.Duration { return &c.OffsetsRetentionCheck },
 		"The interval between checks for expired offsets and for groups without members and offsets, in milliseconds."),
 }
@@ -225,11 +225,11 @@ var storageKeys = []Key{
 	number("wal.max.bytes", Long, 1<<30, 4*mib, 1<<50, func(c *Config) *int64 { return &c.WALMaxBytes },
 		"The maximum size of the write-ahead log, in bytes. When it is full, producers wait until segments are synced.").own(),
 	number("wal.reference.min.bytes", Long, 256<<10, 4096, 1<<40, func(c *Config) *int64 { return &c.WALReferenceMinBytes },
-		"The size from which a partition's share of a group commit is logged by reference, in bytes. Bulk data is thus written to disk only once.").own(),
+		"The minimum size of a write to one partition for which the write-ahead log stores only a reference to the segment file, in bytes. Large writes thus reach the disk only once.").own(),
 	number("metadata.wal.file.bytes", Long, 4*mib, mib, 1<<40, func(c *Config) *int64 { return &c.MetadataWALFileBytes },
 		"The size of each file of the metadata's write-ahead log, in bytes.").own(),
 	number("checkpoint.bytes", Long, 512*mib, mib, 1<<50, func(c *Config) *int64 { return &c.CheckpointBytes },
-		"The number of bytes logged between two checkpoints, including bulk data logged by reference. A start after a crash reads about that much.").own(),
+		"The number of bytes written between two checkpoints of the write-ahead log, including large writes that go directly to segment files. A start after a crash reads about that much.").own(),
 	number("segment.sync.rate.bytes", Long, 0, 0, math.MaxInt64, func(c *Config) *int64 { return &c.SegmentSyncRateBytes },
 		"The rate of the background sync of segments, in bytes per second; 0 for no limit.").own(),
 	number("follower.cache.bytes", Long, 16*mib, -1, math.MaxInt64, func(c *Config) *int64 { return &c.FollowerCacheBytes },
@@ -243,13 +243,13 @@ var storageKeys = []Key{
 	number("files.open.max", Int, 4096, 16, math.MaxInt32, func(c *Config) *int { return &c.OpenFilesMax },
 		"The maximum number of open segment and index files. It is lower if the process's limit of open files (ulimit -n) requires it.").own(),
 	number("disk.free.min.bytes", Long, 128*mib, 0, math.MaxInt64, func(c *Config) *int64 { return &c.FreeSpaceReserveBytes },
-		"The space that appends leave free on the file system of the data directory, in bytes. "+
-			"When it is reached, producers get KAFKA_STORAGE_ERROR until space is freed. "+
-			"At twice this space, other brokers take over the leaderships.").own(),
+		"The space that appends leave free on the file system of the data directory, in "+
+			"bytes. If free space falls to this value, producers get KAFKA_STORAGE_ERROR "+
+			"until space is freed. Below twice this value, other brokers take over as leaders.").own(),
 	number("disk.full.retention.ms", Long, -1, -1, math.MaxInt64, func(c *Config) *int64 { return &c.DiskFullRetentionMillis },
-		"If the disk has less than four times disk.free.min.bytes left, the oldest records of the largest "+
-			"topics are deleted before their retention time, unless they are younger than this, in milliseconds. "+
-			"-1 keeps all records. It concerns partitions with cleanup.policy=delete that this broker leads.").own(),
+		"The minimum age of records that may be deleted early when the disk is nearly full, in milliseconds; "+
+			"-1 disables this. Once free space is below four times disk.free.min.bytes, the broker deletes the oldest "+
+			"records of the largest topics, only in partitions that it leads and that have cleanup.policy=delete.").own(),
 }
 
 // Transactions is the configuration of the transaction coordinator.
@@ -286,9 +286,9 @@ var transactionKeys = []Key{
 // searchKeys configure the search index on this node.
 var searchKeys = []Key{
 	number("search.index.cpu.percent", Int, 5, 1, 100, func(c *Config) *int { return &c.SearchIndexPercent },
-		"The share of the processors that building search indexes may take, in percent. "+
-			"Half of them may be used while the node writes less than 5,000 records per second. "+
-			"A new index covers the newest records first, and searches read what it does not cover.").own().dynamic(),
+		"The share of the processors that building search indexes may take, in percent. While the "+
+			"node writes fewer than 5,000 records per second, indexing may use half of the processors. "+
+			"The newest records are indexed first; searches scan the records that are not indexed yet.").own().dynamic(),
 	forTopic("search.index.enable", "chronik.search", 1).dynamic().level(4),
 }
 
@@ -305,7 +305,7 @@ var cleanerKeys = []Key{
 	number("log.cleaner.io.buffer.size", Int, 512<<10, 8<<10, math.MaxInt32, func(c *Config) *int { return &c.CleanerIOBytes },
 		"The memory for read and write buffers during compaction, for all threads together, in bytes. A larger batch is processed anyway.").dynamic(),
 	fraction("log.cleaner.io.buffer.load.factor", 0.9, 0.01, 0.99, func(c *Config) *float64 { return &c.CleanerLoadFactor },
-		"The maximum load factor of the table of keys. A higher value compacts more of a log in one pass but makes lookups slower.").dynamic(),
+		"The maximum load factor of the hash table of record keys that compaction builds. A higher value compacts more of a log in one pass but makes lookups slower.").dynamic(),
 	fraction("log.cleaner.io.max.bytes.per.second", math.MaxFloat64, 1024, math.MaxFloat64, func(c *Config) *float64 { return &c.CleanerBytesPerSecond },
 		"The maximum rate at which compaction reads and writes, for all threads together, in bytes per second.").dynamic(),
 	duration("log.cleaner.backoff.ms", Long, 15_000, 1, func(c *Config) *time.Duration { return &c.CleanerBackoff },
@@ -348,7 +348,7 @@ func fraction(name string, def, lowest, highest float64, field func(*Config) *fl
 const MemoryLimitKey = "memory.limit.bytes"
 
 var memoryKey = number(MemoryLimitKey, Long, none, -1, math.MaxInt64, func(c *Config) *memory.Limit { return &c.Memory },
-	"The memory that the node may use together with its page cache, in bytes; by default the limit of its cgroup, and -1 for no limit. "+
+	"The memory that the node may use, including its page cache, in bytes; by default the limit of its cgroup, and -1 for no limit. "+
 		"Below 2 GiB, the defaults of the keys that limit memory are lower in proportion.").own()
 
 // fittedKeys are the keys whose defaults shrink under a small memory limit. The value that is

@@ -27,16 +27,16 @@ var bucketKeys = []Key{
 		"The address of an S3-compatible store that is not AWS. The bucket's name is then part of the path, "+
 			"not of the host.").valid("https://host or http://host:port").own(),
 	text("bucket.region", "", func(c *Config) *string { return &c.Store.Region }, nil,
-		"The region of the bucket. By default the store is asked for it, which needs the permission s3:GetBucketLocation.").own(),
+		"The region of the bucket. By default the node asks the store for the region, which needs the permission s3:GetBucketLocation.").own(),
 	oneOf("bucket.credentials", []string{"file", "instance"}, []bool{false, true}, func(c *Config) *bool { return &c.Store.Instance },
 		"file uses the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or, if they are not set, "+
 			"the profile AWS_PROFILE in ~/.aws/credentials. instance uses the role of the machine, "+
 			"container or Kubernetes service account, and asks its metadata service.").own(),
 	text("bucket.ca", "", func(c *Config) *string { return &c.Store.CA }, nil,
-		"The PEM file with the authorities of the store's certificate. By default those of the system.").own(),
+		"The PEM file with the CA certificates that verify the store's certificate. By default, the system's CA certificates are used.").own(),
 	boolean("bucket.conditional.writes", true, func(c *Config) *bool { return &c.Store.Conditional },
 		"Whether the store can refuse to overwrite an object (If-None-Match). "+
-			"A store that ignores the condition is refused; false accepts it, and leaves out the condition.").own(),
+			"With true, chronik refuses a store that ignores this header. With false, it accepts such a store and does not send the header.").own(),
 }
 
 var bucketName = lazyRegexp(`^[A-Za-z0-9][A-Za-z0-9._-]{1,61}[A-Za-z0-9]$`)
@@ -62,7 +62,7 @@ func ParseBucket(value string) (name, location string, err error) {
 	prefix = strings.Trim(prefix, "/")
 	switch {
 	case strings.Contains(name, "@"): // do not print the value: it contains a secret
-		return "", "", errors.New("s3://NAME/PREFIX has no credentials: see bucket.credentials")
+		return "", "", errors.New("the URL must not contain credentials: set bucket.credentials")
 	case !bucketName().MatchString(name):
 		return "", "", fmt.Errorf("%q is not the name of a bucket: want s3://NAME/PREFIX", name)
 	case len(prefix) > bucketPrefixMaxBytes:
@@ -122,7 +122,7 @@ const systemEnable = "remote.log.storage.system.enable"
 var tierKeys = []Key{
 	text("bucket", "", func(c *Config) *string { return &c.Bucket }, checkBucket,
 		"The bucket or directory for old segments of topics with remote.storage.enable: "+
-			"s3://NAME/PREFIX or file:///DIRECTORY. All nodes of a cluster need the same.").
+			"s3://NAME/PREFIX or file:///DIRECTORY. Set the same value on all nodes of a cluster.").
 		valid("s3://NAME/PREFIX or file:///DIRECTORY").own(),
 	boolean(systemEnable, false, func(c *Config) *bool { return &c.RemoteStorage },
 		"Whether topics may move old segments to remote storage. By default, they may if bucket is set."),
@@ -249,26 +249,26 @@ func (c *Config) CheckTieringOff(before, after map[string]string) error {
 // backupKeys are the keys of package backup.
 var backupKeys = []Key{
 	boolean("backup.enable", false, func(c *Config) *bool { return &c.Backup },
-		"Whether the records of all topics are [saved in the bucket](../operate/recovery.md#back-up-all-topics). "+
-			"`chronik backup on` sets it for all brokers. `true` in a node's file does the same, unless the cluster has the key already.").
+		"Whether the records of all topics are [saved in the bucket](../operate/recovery.md#back-up-all-topics). `chronik backup "+
+			"on` sets it for all brokers. `true` in a node's file does the same, unless the key is already set for the whole cluster.").
 		dynamic().level(12, "false").own(),
 	duration("backup.interval.ms", Long, minute, 1000, func(c *Config) *time.Duration { return &c.BackupInterval },
 		"The interval at which the cluster's metadata and the offsets of groups are saved in "+
 			"the bucket if they have changed, in milliseconds. `chronik restore` reads them.").
 		dynamic().level(4).own(),
 	duration("backup.keep.ms", Long, 0, 0, func(c *Config) *time.Duration { return &c.BackupKeep },
-		"How long deleted records and topics [can be restored](../operate/recovery.md#undo-a-deletion), in milliseconds. "+
-			"`chronik backup on` sets a day for all brokers. A value in a node's file counts unless the cluster has the key already.").
+		"How long deleted records and topics [can be restored](../operate/recovery.md#undo-a-deletion), in milliseconds. `chronik backup "+
+			"on` sets it to one day for all brokers. A value in a node's file applies unless the key is already set for the whole cluster.").
 		dynamic().level(12, "0").own(),
 	regionInterval(),
 	text("bucket.directory", "", func(c *Config) *string { return &c.BucketDirectory }, directoryName,
-		"The cluster's directory in the bucket, by default the cluster's ID. `chronik restore` sets "+
-			"it to that of the cluster that is restored. It cannot change while topics use the bucket.").
+		"The cluster's directory in the bucket, by default the cluster's ID. `chronik restore` "+
+			"sets it to the directory of the lost cluster. It cannot change while topics use the bucket.").
 		valid("a cluster ID").dynamic().level(4).own(),
 	text("region.follows", "", func(c *Config) *string { return &c.RegionFollows }, directoryName,
-		"The directory in the bucket of the cluster that this one follows. `chronik region follow` sets it.").valid("a cluster ID").dynamic().level(5).own(),
+		"On a standby cluster, the primary's directory in the bucket. `chronik region follow` sets it.").valid("a cluster ID").dynamic().level(5).own(),
 	text("region.promote", "", discard[string], directoryName,
-		"The ID of the cluster that this one replaces. `chronik region promote` sets it.").valid("a cluster ID").dynamic().level(5).own(),
+		"On a standby cluster that is being promoted, the ID of the primary that it replaces. `chronik region promote` sets it.").valid("a cluster ID").dynamic().level(5).own(),
 	text("region.restores", "", discard[string], onlyTrue,
 		"`true` while the cluster is restored from `region.follows`. `chronik restore` sets it.").valid("true").dynamic().level(6).own(),
 	text("region.discards", "", discard[string], onlyTrue,
@@ -285,7 +285,7 @@ func onlyTrue(value string) error {
 func regionInterval() Key {
 	k := duration("region.publish.interval.ms", Long, 0, 0, func(c *Config) *time.Duration { return &c.RegionPublishInterval },
 		"The interval at which new records are published in the bucket for a [second region](../features/region.md), in milliseconds. "+
-			"0 means never or, with `backup.enable`, every 5 s while there are new records.").
+			"0 disables publishing, unless `backup.enable` is true: new records are then published every 5 s.").
 		valid("0, or at least 1000").dynamic().level(5, "0").own()
 	set := k.set
 	k.set = func(c *Config, value string) error {

@@ -14,7 +14,7 @@ import (
 var clientMetricsKeys = []Key{
 	number("interval.ms", Int, 300_000, math.MinInt32, math.MaxInt32, discard[int64], // CheckMetricsInterval checks the range
 		"How often clients send their metrics, in milliseconds."),
-	listOf("match", checkSelector, "The clients that are asked, as NAME=PATTERN. The last pattern of each NAME must match; without any, all clients do."),
+	listOf("match", checkSelector, "Selects the clients that send metrics, as a list of NAME=PATTERN. A client must match the last pattern of each NAME. An empty list selects all clients."),
 	listOf("metrics", nil, "The prefixes of the names of the metrics that clients send; * for all."),
 }
 

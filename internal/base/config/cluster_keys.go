@@ -28,23 +28,23 @@ var clusterKeys = []Key{
 			"else the source address of its connections to other nodes. {id} stands for node.id, as in advertise.").own().valid("host[:port]"),
 	voters("cluster.voters",
 		"The nodes that form the cluster and elect its controller: ID@host:port, separated by commas. "+
-			"The list is the same on each of them. Empty nodes form the cluster when all of them are running; "+
-			"a node that finds an existing cluster joins it. A node that is not in a list of several, "+
-			"and has cluster.listen or cluster.advertise, joins through them.").own(),
+			"The list is the same on each of them. Empty nodes form the cluster when all of them are "+
+			"running; a node that finds an existing cluster joins it. A node that is not listed joins "+
+			"through these nodes, if there are at least two and it has cluster.listen or cluster.advertise.").own(),
 	text("cluster.join", "", func(c *Config) *string { return &c.ClusterJoin }, hostPortOrEmpty,
 		"The cluster.listen address of any member, host:port, for a node that is added to a cluster. "+
 			"It is needed until the node has joined. Later it helps the nodes to find "+
 			"each other if the addresses of all have changed.").own().valid("host:port"),
 	words("cluster.tls", []string{TLSOff, TLSPrefer, TLSRequired}, func(c *Config) *string { return &c.ClusterTLS.Mode },
-		"TLS between nodes. With required, nodes connect only with TLS, and their certificates identify them. "+
-			"To enable it in a running cluster, restart all nodes with prefer, then all with required: with prefer, "+
-			"a node uses TLS where the other node supports it, and logs what required would refuse. A new node with "+
-			"authentication or access control, whose cluster port other hosts reach, starts only if this key is set.").own(),
+		"TLS between nodes. With required, nodes connect only with TLS, and their certificates identify them. To "+
+			"enable it in a running cluster, restart all nodes with prefer, then all with required: with prefer, a "+
+			"node uses TLS where the other node supports it, and logs what required would refuse. A new node with "+
+			"authentication or access control refuses to start without this key if other hosts can reach its cluster port.").own(),
 	text("cluster.tls.ca", "", func(c *Config) *string { return &c.ClusterTLS.CA }, notEmpty,
 		"The PEM file with the authorities that issue the certificates of the cluster's nodes. "+
-			"It is reloaded when it changes, as are the following two.").own(),
+			"It is reloaded when it changes, as are cluster.tls.cert and cluster.tls.key.").own(),
 	text("cluster.tls.cert", "", func(c *Config) *string { return &c.ClusterTLS.Cert }, notEmpty,
-		"The PEM file with this node's certificate chain. The certificate is valid for servers and clients, and has the name in cluster.tls.name.").own(),
+		"The PEM file with this node's certificate chain. The certificate must be valid for servers and clients, and have the name in cluster.tls.name.").own(),
 	text("cluster.tls.key", "", func(c *Config) *string { return &c.ClusterTLS.Key }, notEmpty,
 		"The PEM file with the private key of cluster.tls.cert.").own(),
 	text("cluster.tls.name", string(certs.DefaultNodeName), func(c *Config) *string { return &c.ClusterTLS.Name },
@@ -79,18 +79,18 @@ var rebalanceKeys = []Key{
 		"Whether this broker votes on metadata. With auto, the controller chooses the voters. "+
 			"`kafka-metadata-quorum.sh` sets it when it adds or removes a controller.").own().member().level(2, "auto"),
 	cordonedDirs(cordonKey,
-		"Closes this broker to new replicas; it keeps and leads those that it has (KIP-1066). "+
-			"The data directory is written as `kafka-log-dirs.sh` shows it.").member().level(7),
+		"Stops new replicas from being placed on this broker; it keeps and leads its current ones "+
+			"(KIP-1066). Set it to *, or to the path of the data directory that `kafka-log-dirs.sh` prints.").member().level(7),
 	text(AuditKey, "", discard[string], func(value string) error { _, _, err := ParseAuditRequest(value); return err },
 		"A request to verify all replicas of this broker now, or only those of one topic, and to compare them with the "+
 			"other replicas. `chronik audit --now` sets it, and removes it at the end. A request is valid for a day.").
 		valid("TIME or TIME/TOPIC, with the time in milliseconds since 1970").own().member().level(4),
 	boolean("rebalance.enable", true, func(c *Config) *bool { return &c.Rebalance },
 		"Whether the controller moves replicas to spread them evenly and to replace those of lost brokers. "+
-			"Brokers are drained in any case.").own().dynamic().level(2),
+			"Draining a broker also works if this is false.").own().dynamic().level(2),
 	number("rebalance.moves.max", Int, 10, 1, 10_000, func(c *Config) *int32 { return &c.RebalanceMoves },
-		"The number of partitions whose replicas the controller moves at the same time; "+
-			"replacements of lost replicas may add as many.").own().dynamic().level(2),
+		"The number of partitions whose replicas the controller moves at "+
+			"the same time. As many again may move to replace lost replicas.").own().dynamic().level(2),
 	duration("rebalance.delay.ms", Long, 60_000, 0, func(c *Config) *time.Duration { return &c.RebalanceDelay },
 		"How long all brokers must have been live before replicas move to spread them evenly, in milliseconds.").own().dynamic().level(2),
 	duration("rebalance.lost.ms", Long, 900_000, 1000, func(c *Config) *time.Duration { return &c.RebalanceLost },
@@ -100,11 +100,11 @@ var rebalanceKeys = []Key{
 			"rate, which leaves room for producers. A move never ends if its rate is below that of the producers.").
 		valid("-1, or at least 1024").own().dynamic().level(2),
 	rate("leader.replication.throttled.rate", math.MaxInt64, 0,
-		"The rate at which a broker sends data to replicas that are not in sync and in partitions of "+
-			"leader.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
+		"The rate at which a broker sends data to out-of-sync replicas of the partitions "+
+			"listed in leader.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
 	rate("follower.replication.throttled.rate", math.MaxInt64, 0,
-		"The rate at which a broker receives data for its replicas that are not in sync and in "+
-			"follower.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
+		"The rate at which a broker receives data for its out-of-sync replicas that are "+
+			"listed in follower.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
 }
 
 const cordonKey = "cordoned.log.dirs"
@@ -125,7 +125,7 @@ func checkCordonAtStart(s Setting) error {
 	if len(SplitList(s.Value)) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s: %s is set while the cluster runs: remove it here, and use "+
+	return fmt.Errorf("%s: %s is set while the cluster runs, not at startup: remove it here, and use "+
 		"kafka-configs.sh --entity-type brokers --entity-name NODE --alter --add-config '%[2]s=*'", s.Place, cordonKey)
 }
 

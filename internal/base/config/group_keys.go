@@ -252,7 +252,7 @@ var streamsKeys = []Key{
 	number("group.streams.max.size", Int, math.MaxInt32, 1, math.MaxInt32, func(c *Config) *int { return &c.StreamsGroups.MaxSize },
 		"The maximum number of members of a streams group."),
 	number("group.streams.num.standby.replicas", Int, 0, 0, math.MaxInt32, func(c *Config) *int { return &c.StreamsGroups.StandbyReplicas },
-		"The number of standby copies of each task with state."),
+		"The number of standby replicas of each stateful task of a streams group."),
 	number(maxStandbyKey, Int, 2, 0, math.MaxInt32, discard[int], "The maximum of a group's streams.num.standby.replicas."),
 	duration("group.streams.initial.rebalance.delay.ms", Int, 3_000, 0, func(c *Config) *time.Duration { return &c.StreamsGroups.InitialRebalanceDelay },
 		"How long an empty streams group waits for further members before it assigns tasks, in milliseconds."),

@@ -15,7 +15,7 @@ import (
 // features, which accept only values that disable the feature.
 var kafkaKeys = []Key{
 	endpoints(AdvertisedKey, "The addresses that clients connect to, one for each listener. Sets advertise. "+
-		"Set for a running broker, as by `chronik cluster advertise`, it overrides advertise until it is deleted.").member().level(9),
+		"If it is set on a running broker, for example by `chronik cluster advertise`, it overrides advertise until it is deleted.").member().level(9),
 	endpoints("listeners", "The listeners for Kafka clients. Sets kafka; a listener in controller.listener.names sets cluster.listen."),
 	inert("listener.security.protocol.map", String, "", "").
 		doc("The protocol of each listener: NAME:PROTOCOL, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
@@ -33,7 +33,7 @@ var kafkaKeys = []Key{
 		doc("How long a node that does not respond keeps its leaderships, in milliseconds. Sets broker.lease.ms."),
 	reported(voters("controller.quorum.voters", "The nodes that form the cluster: ID@host:port. Sets cluster.voters.")),
 	inert("controller.quorum.bootstrap.servers", List, "", "").
-		doc("The controllers' addresses. They lack the nodes' IDs: with more than one node, cluster.voters or cluster.join is required."),
+		doc("The controllers' addresses. Because this list has no node IDs, a cluster of more than one node also needs cluster.voters or cluster.join."),
 
 	inert("ssl.keystore.location", String, "", "").doc("The PEM file with certificate chain and private key of the TLS listeners. Sets tls.cert and tls.key."),
 	inert("ssl.keystore.type", String, "", "").doc("The format of ssl.keystore.location. It must be PEM."),
@@ -77,7 +77,7 @@ func printable(t Type, value string) string {
 }
 
 func processRoles(name string) Key {
-	return Key{Name: name, Type: List, Valid: "broker, controller", Doc: "The node's roles: always both.", set: func(_ *Config, value string) error {
+	return Key{Name: name, Type: List, Valid: "broker, controller", Doc: "The node's roles. Every node is both a broker and a controller.", set: func(_ *Config, value string) error {
 		roles := SplitList(value)
 		for _, e := range roles {
 			if e != "broker" && e != "controller" {

@@ -192,17 +192,17 @@ func httpChanges() Key {
 	return oneOf(ChangesKey, []string{"auto", "on", "tokens", "off"},
 		[]HTTPChanges{ChangesAuto, ChangesOn, ChangesTokens, ChangesOff},
 		func(c *Config) *HTTPChanges { return &c.HTTPChanges },
-		"Who may change the cluster and produce through /v1 and the console, as far as ACLs allow. "+
-			"auto: users with TLS or on the node's host; without security, clients on the host of a loopback listener. "+
-			"on: also users without TLS; without security, everyone. "+
-			"tokens: only owners of http.admin.tokens and certificates of http.admin.ca, who also may with auto and on. "+
-			"off: nobody. The default is tokens if a release before 0.9.0 has created the data directory.").own()
+		"Who may change the cluster and produce through /v1 and the console, as far as ACLs allow. auto: users "+
+			"who log in over TLS or from the node's host; on a node without security, local clients if HTTP listens "+
+			"on a loopback address. on: also users who log in without TLS; on a node without security, everyone. "+
+			"tokens: only clients with a token of http.admin.tokens or a certificate of http.admin.ca; auto and on admit "+
+			"these too. off: nobody. The default is tokens if a release before 0.9.0 has created the data directory.").own()
 }
 
 func publicURL() Key {
 	return text(PublicURLKey, "", func(c *Config) *string { return &c.HTTPPublicURL }, checkPublicURL,
 		"The URL at which a proxy serves the HTTP listener, such as https://example.com/chronik. The node then "+
-			"accepts that host name, and gives clients no permissions for connecting from its own host.").own()
+			"accepts that host name, and no longer trusts clients just because they connect from its own host.").own()
 }
 
 func checkPublicURL(value string) error {

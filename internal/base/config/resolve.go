@@ -99,11 +99,11 @@ func New(settings map[string]Setting) (*Config, error) {
 		if err := CheckBroker(name, settings[name].Value); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", settings[name].Place, err))
 		} else if strings.HasPrefix(name, "region.") && BrokerKey(name).Type == String {
-			errs = append(errs, fmt.Errorf("%s: %s is set while the cluster runs: use `chronik region`", settings[name].Place, name))
+			errs = append(errs, fmt.Errorf("%s: %s is set while the cluster runs, not at startup: use `chronik region`", settings[name].Place, name))
 		} else if name == cordonKey {
 			errs = append(errs, checkCordonAtStart(settings[name]))
 		} else if BrokerKey(name).Member && name != AdvertisedKey {
-			errs = append(errs, fmt.Errorf("%s: %s is set while the cluster runs: use `chronik cluster` or kafka-configs.sh", settings[name].Place, name))
+			errs = append(errs, fmt.Errorf("%s: %s is set while the cluster runs, not at startup: use `chronik cluster` or kafka-configs.sh", settings[name].Place, name))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {

@@ -107,7 +107,7 @@ var registryKeys = []Key{
 					return errors.New("want https://host or http://host:port")
 				}
 				if u.User != nil { // do not print the value: it contains a secret
-					return errors.New("the address has credentials: set schema.registry.basic.auth.user.info")
+					return errors.New("the address must not contain credentials: set schema.registry.basic.auth.user.info")
 				}
 				c.Registry.URLs = append(c.Registry.URLs, strings.TrimRight(address, "/"))
 			}
@@ -123,5 +123,5 @@ var registryKeys = []Key{
 			return nil
 		}},
 	text("schema.registry.ca", "", func(c *Config) *string { return &c.Registry.CA }, nil,
-		"The PEM file with the authorities of the registry's certificate. By default those of the system.").own(),
+		"The PEM file with the CA certificates that verify the registry's certificate. By default, the system's CA certificates are used.").own(),
 }

@@ -130,7 +130,7 @@ var securityKeys = []Key{
 		"The PEM file with the authorities that sign the certificate of sasl.oauthbearer.jwks.endpoint.url; by default "+
 			"those of the system. Kafka's option ssl.truststore.location in sasl.jaas.config sets it, too.").own(),
 	text("sasl.oauthbearer.expected.issuer", "", func(c *Config) *string { return &c.OAuth.Issuer }, nil,
-		"The issuer of valid tokens (claim iss). OAUTHBEARER requires it; * accepts every issuer that the keys belong to."),
+		"The issuer of valid tokens (claim iss). OAUTHBEARER requires it; * accepts any issuer if the token's signature is valid."),
 	list("sasl.oauthbearer.expected.audience", func(c *Config) *[]string { return &c.OAuth.Audience },
 		"The audiences of valid tokens (claim aud), of which a token needs one. OAUTHBEARER requires it; * accepts tokens for other services, too."),
 	text("sasl.oauthbearer.sub.claim.name", "sub", func(c *Config) *string { return &c.OAuth.SubjectClaim }, notEmpty,
@@ -213,7 +213,7 @@ func (o *OAuth) check() error {
 	case o.KeysURL == "":
 		return errors.New("sasl.oauthbearer.jwks.endpoint.url")
 	case o.Issuer == "":
-		return errors.New("sasl.oauthbearer.expected.issuer, or * to accept every issuer that the keys belong to")
+		return errors.New("sasl.oauthbearer.expected.issuer, or * to accept any issuer if the token's signature is valid")
 	case len(o.Audience) == 0:
 		return errors.New("sasl.oauthbearer.expected.audience, or * to accept tokens for other services, too")
 	}
@@ -370,9 +370,9 @@ var accessKeys = []Key{
 			return nil
 		}},
 	text("first.user", "", func(c *Config) *string { return &c.Access.FirstUser }, userName,
-		"The first user of a new cluster. "+
-			"It can log in with a password and do everything, from the cluster's first moment on. "+
-			"Later starts ignore it, unless a single node has no super user. Set it on all voters.").flag("first-user"),
+		"The first user of a new cluster. It is a super user, and can log in "+
+			"with a password as soon as the cluster is formed. Later starts ignore "+
+			"this key, unless a single node has no super user. Set it on all voters.").flag("first-user"),
 	text("first.user.password.file", "", func(c *Config) *string { return &c.Access.FirstPassword }, nil,
 		"The file whose first line is the password of first.user. "+
 			"Without it, the password is the value of CHRONIK_NEW_PASSWORD, or the first line of standard input. "+

@@ -113,7 +113,7 @@ var shareGroupKeys = []Key{
 		"Whether members of a share group may renew their locks."),
 
 	text(DeadLetterTopicKey, "", func(c *Config) *string { return &c.ShareGroups.DeadLetterTopic }, checkDeadLetterTopic,
-		"The topic that gets a dead letter for each record that a share group gives up on; empty for none.").level(11),
+		"A share group's dead-letter topic, for records that are rejected or reach the delivery limit; empty for none.").level(11),
 	boolean(DeadLetterCopyKey, false, func(c *Config) *bool { return &c.ShareGroups.CopyRecord },
 		"Whether a dead letter has the key, value and headers of its record, and not only its position.").level(11),
 
@@ -129,10 +129,10 @@ var shareGroupKeys = []Key{
 			"Records without a key are not ordered.").own().level(11),
 	number(MaxRecordsKey, Int, 0, 0, math.MaxInt32, func(c *Config) *int { return &c.ShareGroups.MaxRecords },
 		"The maximum number of records that a member gets with one fetch; 0 for no limit. "+
-			"With a limit, a member also gets no more than it asks for, even of one batch.").own().level(12),
+			"If a limit is set, the maximum that the member requests is also enforced strictly, even within a batch.").own().level(12),
 	oneOf(HoldKey, []string{"auto", "true", "false"}, []Hold{HoldIfNew, HoldAlways, HoldNever}, func(c *Config) *Hold { return &c.ShareGroups.Hold },
-		"Whether retention by time and compaction wait for the records that a share group has not finished. "+
-			"auto is true unless the group was created below cluster level 12.").own().level(12),
+		"Whether time-based retention and compaction keep records until the share group has "+
+			"finished them. auto means true, unless the group was created below cluster level 12.").own().level(12),
 }
 
 // ResolveShareGroup returns the configuration of a share group with these overrides. Values outside

@@ -175,7 +175,7 @@ var topicKeys = []Key{
 		"The time between two commits of the topic's table, in milliseconds. "+
 			"A shorter time makes more and smaller files, which are merged later.").own().level(4),
 	text("chronik.table.message", "", func(c *Config) *string { return &c.Topic.TableMessage }, nil,
-		"The name of the message in chronik.table.schema that the values are, with chronik.table.value=protobuf. By default the first one.").own().level(5),
+		"With chronik.table.value=protobuf, the message type of the record values. By default it is the first message in chronik.table.schema.").own().level(5),
 	text("chronik.table.schema", "", func(c *Config) *string { return &c.Topic.TableSchema }, nil,
 		"The schema of the values. With chronik.table.value=avro the JSON of an Avro schema; "+
 			"with protobuf a .proto file, or a descriptor set in base64; "+
@@ -184,7 +184,7 @@ var topicKeys = []Key{
 		func(c *Config) *string { return &c.Topic.TableValue },
 		"How the topic's table stores values. json: the fields of JSON objects become columns; other values are "+
 			"bytes. bytes: all values are bytes. avro, protobuf: the values have the schema in chronik.table.schema. "+
-			"registry: each value begins with the number of its schema in the registry at schema.registry.url, or else in the built-in one.").
+			"registry: each value begins with the ID of its schema in the registry at schema.registry.url, or else in the built-in one.").
 		own().level(5, TableJSON, TableBytes).knownFrom(4),
 	cleanupPolicy("cleanup.policy",
 		"How old records are removed. delete: whole segments beyond retention.ms or retention.bytes. compact: "+
@@ -206,20 +206,20 @@ var topicKeys = []Key{
 		func(c *Config) *SubjectStrategy { return &c.Topic.Validation.Key.Strategy },
 		"Like confluent.value.subject.name.strategy, for keys."),
 	validationContext("confluent.schema.validation.context.name",
-		"The context of the schema registry that has the subjects against which records are validated."),
+		"The schema registry context in which validation looks up the topic's subjects."),
 	schemaCheck("confluent.value.schema.validation",
 		func(c *Config) *SchemaCheck { return &c.Topic.Validation.Value.Check },
-		"Whether values are validated against the built-in schema registry. true: a value must have the ID of a "+
-			"version of its subject. payload: it must also decode with that schema. Null values pass. "+
-			"A batch with another value is rejected with INVALID_RECORD."),
+		"Whether values are validated against the built-in schema registry. true: a value must carry "+
+			"the ID of a schema that is registered under its subject. payload: it must also decode with "+
+			"that schema. Null values pass. A batch with an invalid value is rejected with INVALID_RECORD."),
 	subjectStrategy("confluent.value.subject.name.strategy",
 		func(c *Config) *SubjectStrategy { return &c.Topic.Validation.Value.Strategy },
 		"The subject against which values are validated: TOPIC-value, the record's name, or TOPIC-NAME. "+
 			"The prefix io.confluent.kafka.serializers.subject. is allowed."),
 	number("delete.retention.ms", Long, 24*hour, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.DeleteRetentionMillis },
 		"How long a compacted topic keeps a tombstone (a record without a value) after older records "+
-			"of its key are gone, and markers of transactions without records, in milliseconds. "+
-			"A consumer that reads the topic from the start within this time sees every deletion."),
+			"of its key are gone, in milliseconds. The same applies to a transaction marker whose records "+
+			"are gone. A consumer that reads the topic from the start within this time sees every deletion."),
 	boolean(DeadLetterEnableKey, false, func(c *Config) *bool { return &c.Topic.DeadLetters },
 		"Whether share groups may write their dead letters to the topic.").hidden().level(11),
 	inert("file.delete.delay.ms", Long, "60000", "0..").because("the files of a segment are deleted as soon as no request reads them").level(1),
@@ -228,16 +228,16 @@ var topicKeys = []Key{
 	number("flush.ms", Long, math.MaxInt64, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.FlushMillis }, "").
 		because(flushedAnyway).level(1),
 	throttledReplicas("follower.replication.throttled.replicas",
-		"The replicas for which follower.replication.throttled.rate limits the broker that has them, "+
-			"while they are not in sync: partition:broker, separated by commas, or * for all."),
+		"The follower replicas that follower.replication.throttled.rate throttles "+
+			"while they are out of sync: partition:broker, separated by commas, or * for all."),
 	number("index.interval.bytes", Int, 4096, 0, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.IndexIntervalBytes },
 		"The number of bytes between two entries of a segment's offset index. Each interval has its own checksum."),
 	throttledReplicas("leader.replication.throttled.replicas",
-		"The partitions and their leaders for which leader.replication.throttled.rate limits the leader's broker, "+
-			"while the receiving replica is not in sync: partition:broker, separated by commas, or * for all."),
+		"The leader replicas that leader.replication.throttled.rate throttles when they "+
+			"send to out-of-sync followers: partition:broker, separated by commas, or * for all."),
 	number("local.retention.bytes", Long, asTotal, asTotal, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.LocalRetentionBytes },
-		"The size of a partition on a node's disk beyond which segments that are in the bucket are deleted "+
-			"from the disk, in bytes; -2 for retention.bytes. Only used with remote.storage.enable.").level(1),
+		"The maximum size of a partition on a node's disk, in bytes; -2 for retention.bytes. Beyond it, "+
+			"segments that are already in the bucket are deleted from the disk. Only used with remote.storage.enable.").level(1),
 	number("local.retention.ms", Long, asTotal, asTotal, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.LocalRetentionMillis },
 		"How long segments that are in the bucket also stay on the nodes' disks, in milliseconds; "+
 			"-2 for retention.ms. Only used with remote.storage.enable.").level(1),
@@ -264,8 +264,8 @@ var topicKeys = []Key{
 	number("min.compaction.lag.ms", Long, 0, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.MinCompactionLagMillis },
 		"The minimum time that a record of a compacted topic stays uncompacted, in milliseconds."),
 	number("min.insync.replicas", Int, 1, 1, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.MinInsyncReplicas },
-		"The number of in-sync replicas that must have a record before it is acknowledged with acks=all, "+
-			"but not more than the partition has replicas. If nothing sets it, it is 2 in a cluster of at least "+
+		"The number of in-sync replicas that must have a record before it is acknowledged with acks=all; it "+
+			"is capped at the partition's number of replicas. If it is not set, it is 2 in a cluster of at least "+
 			"three brokers. If fewer are in sync, produce requests with acks=all fail with NOT_ENOUGH_REPLICAS."),
 	inert("preallocate", Boolean, "false", "").because("segments grow as they are written").level(1, "false"),
 	inert("remote.copy.lag.bytes", Long, "0", "-1..").because(uploadedAtOnce).level(1).hidden(),
@@ -284,8 +284,8 @@ var topicKeys = []Key{
 			"has at most an eighth of this size, but at least 1 MiB, so that a log is hardly larger than the limit."),
 	number("retention.ms", Long, week, -1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionMillis },
 		"How long records are kept, by their timestamps, in milliseconds; -1 for ever. Whole segments are deleted. "+
-			"A segment spans at most an eighth of this time (but at least log.retention.check.interval.ms), so a "+
-			"record is kept longer by at most that time and one check interval, unless another one in its segment "+
+			"A segment spans at most an eighth of this time (but at least log.retention.check.interval.ms), so a record "+
+			"outlives its retention by at most that span plus one check interval, unless another record in its segment "+
 			"has a timestamp in the future. Records without a timestamp are as old as the last write to their segment."),
 	number("segment.bytes", Int, 1<<30, mib, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.SegmentBytes },
 		"The size at which a partition starts a new segment file, in bytes. Retention deletes whole segments."),
@@ -295,9 +295,9 @@ var topicKeys = []Key{
 		"The age at which a partition starts a new segment file even if the current one is not full, in milliseconds."),
 	oneOf("sync", []string{"commit", "interval"}, []SyncMode{SyncCommit, SyncInterval},
 		func(c *Config) *SyncMode { return &c.Topic.Sync },
-		"When a record is acknowledged. commit: after an fsync, so that it survives a power loss. "+
-			"interval: at once, as in Kafka; it survives a kill of one node, "+
-			"also of a single one, and is synced within the broker's log.sync.interval.ms.").own(),
+		"When a record is acknowledged. commit: after an fsync, so that it survives a power "+
+			"loss. interval: at once, as in Kafka; the record survives a kill of one node, even "+
+			"without other replicas, and is synced within the broker's log.sync.interval.ms.").own(),
 	never(uncleanElection, "Whether a replica outside the in-sync set can be elected leader, which loses acknowledged records.",
 		"request such an election with chronik cluster elect --unclean"),
 }

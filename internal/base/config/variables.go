@@ -359,7 +359,7 @@ func loginModules(text, place string) ([]variable, error) {
 				modules = append(modules, variable{name: place, key: listener + "sasl.jaas.config", value: module})
 			}
 		case token == "}" && strings.TrimSpace(entry.String()) != "":
-			return nil, errors.New("a login module does not end with a semicolon")
+			return nil, errors.New("a login module does not end with a semicolon: add one before the closing }")
 		case token == "}":
 			section = ""
 		default:
@@ -369,7 +369,7 @@ func loginModules(text, place string) ([]variable, error) {
 		entry.Reset()
 	}
 	if section != "" {
-		return nil, errors.New("a section does not end with }")
+		return nil, errors.New("the last section of the JAAS configuration does not end with }: close it with };")
 	}
 	return modules, nil
 }

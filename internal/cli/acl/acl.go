@@ -59,16 +59,16 @@ type resourceFlags struct {
 
 func (r *resourceFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSliceVar(&r.groups, "group", nil, "consumer `GROUPS`")
-	f.StringSliceVar(&r.txns, "transactional-id", nil, "transactional `IDS`")
-	f.StringSliceVar(&r.tokens, "delegation-token", nil, "delegation tokens with these `IDS`")
-	f.StringArrayVar(&r.owners, "tokens-of", nil, "the delegation tokens of this `USER`; can be repeated")
-	f.BoolVar(&r.cluster, "cluster", false, "the cluster")
+	f.StringSliceVar(&r.groups, "group", nil, "select these consumer `GROUPS`")
+	f.StringSliceVar(&r.txns, "transactional-id", nil, "select these transactional `IDS`")
+	f.StringSliceVar(&r.tokens, "delegation-token", nil, "select the delegation tokens with these `IDS`")
+	f.StringArrayVar(&r.owners, "tokens-of", nil, "select the delegation tokens of this `USER`; can be repeated")
+	f.BoolVar(&r.cluster, "cluster", false, "select the cluster resource")
 	f.StringVar(&r.host, "host", acl.Any, "only clients with this IP `ADDRESS`")
 }
 
 func (r *resourceFlags) addLiteral(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&r.literal, "literal", false, "a * at the end of a name stands for itself")
+	cmd.Flags().BoolVar(&r.literal, "literal", false, "treat a * at the end of a name as part of the name, not as a wildcard")
 }
 
 // selection returns the ACLs that the arguments name: the user, then any operations and topics.

@@ -43,7 +43,7 @@ func addFlags(cmd *cobra.Command) flags {
 // request.
 func (f flags) withCluster(cmd *cobra.Command, run func(context.Context, *cluster) error) error {
 	if f.registry.InContext() {
-		return exit.Usagef("--registry: the file has all contexts; give the URL without /contexts/")
+		return exit.Usagef("--registry: the file covers all schema contexts; give the URL without /contexts/")
 	}
 	if err := f.registry.Check(); err != nil {
 		return err

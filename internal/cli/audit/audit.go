@@ -37,7 +37,7 @@ why they were not compared.
 Each node verifies its replicas once every log.scrub.interval.ms. With --now,
 all running nodes verify and compare them immediately, at
 log.scrub.bytes.per.second; the command prints the progress and waits for the
-end. A node does not remember the times after a restart.
+end. A restart clears the times of a node's last checks and repairs.
 
 The exit code is 1 if a replica is damaged or differs, or a node does not
 respond.`,

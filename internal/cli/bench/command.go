@@ -187,19 +187,19 @@ func WorkloadCommand(w Workload) *cobra.Command {
 	f.StringVar(&o.Driver, "driver", DriverClient, "client (franz-go) or raw (prebuilt requests)")
 	f.IntVar(&o.RecordBytes, "record-size", DefaultRecordBytes, "size of a record's value in bytes")
 	f.IntVar(&o.BatchSize, "batch", cmp.Or(o.BatchSize, 1),
-		"records per batch (metadata: topics per request; commit: partitions per request; transactions: records per transaction)")
+		"records per batch (in bench metadata, topics per request; in bench commit, partitions per request; in bench transactions, records per transaction)")
 	f.DurationVar(&o.Linger, "linger", 0, "time that the client waits for more records for a batch")
 	f.StringVar(&acks, "acks", "all", "required acknowledgements: 0, 1 or all")
 	f.IntVar(&o.Connections, "connections", 1, "number of connections, or of clients")
-	f.IntVar(&o.Groups, "groups", 0, "commit: number of groups (default the number of connections)")
+	f.IntVar(&o.Groups, "groups", 0, "for bench commit, the number of groups (default the number of connections)")
 	f.IntVar(&o.InFlight, "in-flight", 1, "requests in flight per connection")
 	f.StringVar(&compression, "compression", "none", "compression: none, gzip, snappy, lz4 or zstd")
-	f.IntVar(&o.Rate, "rate", 0, "total records per second; 0 for no limit (latency: 100)")
+	f.IntVar(&o.Rate, "rate", 0, "total records per second; 0 for no limit, or for 100 in bench latency")
 	f.Int32Var(&o.FetchBytes, "fetch-bytes", 1<<20, "maximum bytes per partition in a fetch")
 	input.WithUnit(f, units.Bytes, "record-size", "fetch-bytes")
-	f.Int64Var(&o.Records, "records", 0, "consume: stop after this number of records, "+
-		"and after --duration only if that is set; metadata: create at most this number of topics")
-	f.DurationVar(&o.Warmup, "warmup", time.Second, "load before measuring")
+	f.Int64Var(&o.Records, "records", 0, "for bench consume, stop after this many records (--duration then applies "+
+		"only if given); for bench metadata, create at most this many topics")
+	f.DurationVar(&o.Warmup, "warmup", time.Second, "how long to run the workload before measuring")
 	f.DurationVar(&o.Duration, "duration", 5*time.Second, "how long to measure")
 	f.BoolVar(&o.Verify, "verify", true, "read back all acknowledged records")
 	if use == "produce" {

@@ -54,8 +54,8 @@ keep it away from the nodes.`,
 
 func (f *certFlags) add(cmd *cobra.Command, lifetime time.Duration) {
 	cmd.Flags().SortFlags = false
-	cmd.Flags().StringVar(&f.dir, "out", "chronik-certs", "the authority's directory `DIR`")
-	cmd.Flags().IntVar(&f.days, "days", int(lifetime/(24*time.Hour)), "lifetime of new certificates")
+	cmd.Flags().StringVar(&f.dir, "out", "chronik-certs", "`DIR` for the certificate authority and the certificates that it issues")
+	cmd.Flags().IntVar(&f.days, "days", int(lifetime/(24*time.Hour)), "lifetime of new certificates, in days")
 	input.WithUnit(cmd.Flags(), units.Days, "days")
 	cmd.Flags().BoolVar(&f.renew, "renew", false, "replace existing certificates and their keys")
 }

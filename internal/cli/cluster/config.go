@@ -27,8 +27,8 @@ func newConfig(c *connect.ClusterFlags) *cobra.Command {
 changes the keys that are set for all nodes. The cluster stores a change, which
 then overrides the node's file and flags, also after a restart.
 
-If topics will keep less, the command says how many records that deletes, and on
-a terminal asks first.`,
+If a change shortens retention, the command prints how many records it will
+delete, and on a terminal asks for confirmation.`,
 		Example: `  chronik cluster config 1
   chronik cluster config --config log.retention.ms=30d --dry-run
   chronik cluster config 1 --delete-config log.retention.ms`,

@@ -36,8 +36,8 @@ stay until the new ones are in sync. A move that would fill a disk to more than
 95 % is refused. To change the number of replicas of a whole topic, use 'chronik
 topic alter --replicas'.
 
-The replicas and their order stay until you run 'chronik cluster release', or
-until one of their nodes drains or is lost. That needs cluster level 8.`,
+The replicas and their order are pinned until 'chronik cluster release', or
+until one of their nodes drains or is lost. Pinning needs cluster level 8.`,
 		Example: `  chronik cluster move orders/0 --to 1,2,4 --dry-run
   chronik cluster move orders/0 --to 1,2,4 --wait
   chronik cluster move orders/0 --cancel`,

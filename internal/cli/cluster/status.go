@@ -74,7 +74,7 @@ While a rolling restart changes such a key, add --ignore-differences.`,
 	}
 	c.AddJSON(cmd)
 	cmd.Flags().BoolVar(&check, "check", false, "exit with 1 if the cluster has a problem")
-	cmd.Flags().BoolVar(&rolling, "ignore-differences", false, "let --check pass although nodes differ in keys that must be equal")
+	cmd.Flags().BoolVar(&rolling, "ignore-differences", false, "let --check pass even if settings that must be equal differ between nodes")
 	return cmd
 }
 

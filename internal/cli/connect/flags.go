@@ -219,7 +219,7 @@ func (c *Flags) ExplainIn(partition string, err error) error {
 			"Is a node running? Start one with `chronik start`, or set --bootstrap", strings.Join(c.Bootstrap, ", "), err)
 	case errors.Is(err, kerr.SaslAuthenticationFailed), errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return fmt.Errorf("%w\nCheck --user, the password and --sasl-mechanism. "+
-			"A delegation token needs tokenauth=\"true\", and may have ended; the node's log has the cause", err)
+			"A delegation token needs tokenauth=\"true\", and may have expired; the node's log has the cause", err)
 	case errors.As(err, &closed) && c.usesTLS():
 		return fmt.Errorf("%w\nFor a listener without TLS omit --tls and --tls-ca, for one with SASL set --user and --password-file", err)
 	case errors.As(err, &closed):
@@ -229,7 +229,7 @@ func (c *Flags) ExplainIn(partition string, err error) error {
 	case errors.As(err, new(x509.HostnameError)):
 		return fmt.Errorf("%w\nSet --bootstrap to a name in the broker's certificate", err)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w\nSet --tls-ca to the file with the authority of the broker's certificate", err)
+		return fmt.Errorf("%w\nSet --tls-ca to the file with the CA certificate that signed the broker's certificate", err)
 	case errors.Is(err, kerr.LeaderNotAvailable):
 		return fmt.Errorf("%w\n`chronik explain %s` shows what a partition waits for", err, partition)
 	case errors.Is(err, kerr.UnknownTopicOrPartition):

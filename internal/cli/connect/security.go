@@ -195,7 +195,7 @@ func (s *security) Login() (sasl.Mechanism, error) {
 	}
 	if s.User == "" {
 		if mechanism != "" || s.passwordFile != "" {
-			return nil, errors.New("authentication needs --user or " + EnvUser + "; quota set and quota delete take only the latter")
+			return nil, errors.New("authentication needs --user or " + EnvUser + "; quota set and quota delete need the variable, because their --user selects the quota")
 		}
 		return nil, nil
 	}

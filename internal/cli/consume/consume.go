@@ -59,8 +59,8 @@ offsets, commits the offsets of printed records, and waits for new records.
 
 With --share, the group is a share group, whose members read the topics as a
 queue. Consume accepts each record that it has printed, and releases the others.
-A pipe takes more records than a reader such as head shows, so limit them with
--n. The group's keys decide where it starts: see 'chronik group config'.
+Records piped to a command such as head are accepted even if it never shows
+them, so limit them with -n. 'chronik group config' sets where the group starts.
 
 When consume reads up to the end of the topic, it prints all records or fails:
 it waits during leader elections and restarts, and lists the missing offsets if
@@ -101,7 +101,7 @@ all formats with --raw.
 	cmd.ValidArgsFunction = c.CompleteTopics()
 	cmd.RunE = func(cmd *cobra.Command, topics []string) error { return runConsume(cmd, c, p, topics) }
 	f := cmd.Flags()
-	f.StringVar(&p.from, "from", "", "start: start, end, an offset, "+
+	f.StringVar(&p.from, "from", "", "where to begin reading: start, end, an offset, "+
 		"-N for the last N records of each partition, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
 	f.Int32SliceVarP(&p.partition, "partition", "p", nil, "read only these `PARTITIONS`")
 	f.Int64VarP(&p.count, "count", "n", 0, "exit after this number of records")

@@ -78,10 +78,10 @@ run with the same DIR continues where the last one has stopped.`,
 	f.SortFlags = false
 	f.IntVar(&d.plan.Nodes, "nodes", 3, "number of nodes")
 	f.StringVar(&d.plan.Dir, "data", "./chronik-dev", "store data in `DIR`, created if missing")
-	f.BoolVar(&d.ephemeral, "ephemeral", false, "for tests: print the addresses as JSON, end with the parent, leave no data")
-	f.StringVar(&d.remove, removerFlag, "", "remove the `DIR` of an ephemeral cluster at the end of standard input")
+	f.BoolVar(&d.ephemeral, "ephemeral", false, "for tests: print the addresses as JSON, exit when the parent process exits, and delete the data")
+	f.StringVar(&d.remove, removerFlag, "", "remove the `DIR` of an ephemeral cluster when standard input is closed")
 	_ = f.MarkHidden(removerFlag) // the flag exists
-	f.BoolVar(&d.demo, "demo", false, "fill the cluster with living example data")
+	f.BoolVar(&d.demo, "demo", false, "run example producers and consumers that keep the cluster busy")
 	f.StringArrayVar(&d.plan.Set, "set", nil, "set a configuration `KEY=VALUE` on all nodes; repeatable")
 	f.BoolVar(&d.secure, "secure", false, "set up authentication, TLS and access control, also between the nodes; DIR stays secure until --secure=false")
 	f.BoolVar(&d.noRestart, "no-restart", false, "do not restart nodes that exit")

@@ -33,7 +33,7 @@ const (
 func makeEphemeral() (string, error) {
 	dir, err := os.MkdirTemp("", "chronik-dev-")
 	if err != nil {
-		return "", fmt.Errorf("create a temporary directory: %w; TMPDIR chooses its place", err)
+		return "", fmt.Errorf("create a temporary directory: %w; set TMPDIR to create it elsewhere", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, ephemeralMark), nil, 0o600); err != nil {
 		_ = os.RemoveAll(dir)

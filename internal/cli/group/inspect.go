@@ -307,7 +307,7 @@ func describeStreams(
 		req.Groups = []string{name}
 		resp, err := req.RequestWith(ctx, client.Broker(int(coordinator)))
 		if err == nil && len(resp.Groups) != 1 {
-			err = fmt.Errorf("the response has %d groups", len(resp.Groups))
+			err = fmt.Errorf("the response has %d groups, want 1", len(resp.Groups))
 		} else if err == nil {
 			err = admin.Err(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
 		}

@@ -35,7 +35,7 @@ func Command() *cobra.Command {
 with 1 otherwise. A node is alive from its start, also while it replays its log.
 
 ADDRESS is the node's HTTP address: [https://]host[:port]. The default is the
-key http as 'chronik start' finds it in the environment and the configuration
+value of the key http, read from the environment or from the configuration
 file. The command sends no credentials, and does not verify the node's
 certificate.`,
 		Example: `  chronik health

@@ -110,7 +110,7 @@ func newCreate(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create HOST:PORT[,HOST:PORT...]",
 		Short: "Begin to copy topics from another Kafka cluster",
-		Long: `Begin to copy topics from another Kafka cluster, which does not change. The link
+		Long: `Begin to copy topics from another Kafka cluster, without changing it. The link
 needs READ and DESCRIBE_CONFIGS permission on the topics there. If a topic of
 the same name exists here and has never had a record, the link replaces it. If
 it has had one, the command is refused.
@@ -162,10 +162,10 @@ but allows you to delete the topic here.`,
 	var bytesPerSecond int64
 	var paused, dryRun bool
 	source, f := addSourceFlags(cmd), cmd.Flags()
-	f.StringSliceVar(&body.Source, "source", nil, "other addresses of the same cluster, `HOST:PORT,...`; give the login again")
+	f.StringSliceVar(&body.Source, "source", nil, "new addresses of the same source cluster, `HOST:PORT,...`; also repeat --source-config or --node-config")
 	f.StringSliceVar(&body.Topics, "topics", nil, topicsHelp)
 	f.StringSliceVar(&exclude, "exclude", nil, "also leave out the topics that match these `PATTERNS`")
-	f.StringSliceVar(&include, "unexclude", nil, "remove these `PATTERNS` from those of --exclude")
+	f.StringSliceVar(&include, "unexclude", nil, "stop excluding these `PATTERNS`, which an earlier --exclude added")
 	f.Var((*rate)(&bytesPerSecond), "rate", rateHelp)
 	f.BoolVar(&paused, "paused", false, "stop fetching; --paused=false continues")
 	f.BoolVar(&dryRun, "dry-run", false, dryRunHelp)
@@ -267,7 +267,7 @@ type sourceFlags struct {
 func addSourceFlags(cmd *cobra.Command) *sourceFlags {
 	s := &sourceFlags{}
 	cmd.Flags().StringVar(&s.file, "source-config", "",
-		"log in at the source with the Kafka client properties in this `FILE`; the nodes receive a copy, and its truststore and keystore")
+		"log in at the source with the Kafka client properties in this `FILE`; the file, its truststore and its keystore are copied to the nodes")
 	cmd.Flags().BoolVar(&s.onNodes, "node-config", false,
 		"log in with the file links/NAME.properties in each node's data directory; it may refer to local files and use the node's AWS credentials")
 	cmd.MarkFlagsMutuallyExclusive("source-config", "node-config")

@@ -37,7 +37,7 @@ failed topic also stops it.`,
 	all, name := f.Bool("all", false, "all topics of the link"), f.String("link", "", linkHelp)
 	f.StringVar(&body.Fence, "fence", "", "how ACLs block writes at the source; `MODE` is auto (the default), deny, deny-and-allow or none")
 	f.BoolVar(&body.NoVerify, "no-verify", false, "do not compare the records")
-	f.BoolVar(&body.Force, "force", false, "for a lost source: open the topics as they are, and abort their open transactions")
+	f.BoolVar(&body.Force, "force", false, "if the source is lost: allow writes to the topics with the records copied so far, and abort their open transactions")
 	f.BoolVar(&body.Cancel, "cancel", false, "cancel an incomplete cutover: allow writes at the source, and follow the source again")
 	f.BoolVar(&s.dryRun, "dry-run", false, "verify the records, say what would be done, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "force", "fence")
@@ -128,8 +128,8 @@ Without --force, it does not begin if the offsets of a group cannot be returned.
 	var body api.LinkReturn
 	s, f := addStepFlags(cmd, c), cmd.Flags()
 	all, name := f.Bool("all", false, "all topics of the link that were opened"), f.String("link", "", linkHelp)
-	f.BoolVar(&body.Cancel, "cancel", false, "cancel a return: allow writes here, and block them at the source again")
-	f.BoolVar(&body.Force, "force", false, "return the topics even if the source has new records, has active groups, may keep deleted keys, cannot take some offsets, or has no ACL that lets the link write")
+	f.BoolVar(&body.Cancel, "cancel", false, "cancel an incomplete 'link back': allow writes here, and block them at the source again")
+	f.BoolVar(&body.Force, "force", false, "move the topics back even if the source has new records, has active groups, may keep deleted keys, cannot take some offsets, or has no ACL that lets the link write")
 	f.BoolVar(&s.dryRun, "dry-run", false, "say what would be done, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

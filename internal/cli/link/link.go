@@ -29,7 +29,7 @@ func Command() *cobra.Command {
 		Short: "Migrate from another Kafka cluster, with the same offsets",
 		Long: `A link copies topics from another Kafka cluster, the source, with their offsets,
 timestamps and transactions. Clients can read linked topics, but not write them.
-The flags for connections are those of this cluster.`,
+Connection flags such as --bootstrap refer to this cluster, not to the source.`,
 		Example: `  chronik link check kafka:9092
   chronik link create kafka:9092
   chronik link cutover --all`,

@@ -62,9 +62,9 @@ func Command() *cobra.Command {
 With --whole, each file is one record. The file - is standard input. It exits
 when all records are acknowledged, and fails if one is not.
 
-Byte-order marks, UTF-16 and Windows line endings are recognized and removed.
-Blank lines at the end are skipped. Other bytes are sent unchanged, or converted
-to UTF-8 with --encoding. With --encoding binary, every line is sent unchanged.
+UTF-16 with a byte-order mark is converted to UTF-8; for other encodings, set
+--encoding. Byte-order marks, the CR of CR LF, and blank lines at the end are
+dropped. With --encoding binary, every line is sent unchanged.
 
 With --format json, each record is a JSON object:
 

@@ -97,7 +97,7 @@ value is the reason why they are missing.`,
 		},
 	}
 	f.AddJSON(cmd)
-	cmd.Flags().BoolVar(&all, "all", false, "include the letters that were retried or skipped")
-	cmd.Flags().IntVarP(&count, "count", "n", 1000, "list at most this number of letters; 0 for all")
+	cmd.Flags().BoolVar(&all, "all", false, "include the dead letters that were retried or skipped")
+	cmd.Flags().IntVarP(&count, "count", "n", 1000, "list at most this number of dead letters; 0 for all")
 	return cmd
 }

@@ -57,9 +57,9 @@ in the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
 	}
 	set := cmd.Flags()
 	set.BoolVar(&s.DryRun, "dry-run", false, "list the records and check that their topics accept them; send nothing")
-	set.StringSliceVar(&only, "only", nil, "leave all letters pending but these, `PARTITION@OFFSET,...`")
-	set.BoolVar(&s.SkipMissing, "skip-missing", false, "skip and list the letters whose record or topic no longer exists")
-	set.StringSliceVar(&skip, "skip", nil, "skip these letters permanently, `PARTITION@OFFSET,...`")
+	set.StringSliceVar(&only, "only", nil, "retry only these dead letters, `PARTITION@OFFSET,...`; the others stay pending")
+	set.BoolVar(&s.SkipMissing, "skip-missing", false, "skip and list the dead letters whose record or topic no longer exists")
+	set.StringSliceVar(&skip, "skip", nil, "skip these dead letters permanently, `PARTITION@OFFSET,...`")
 	return cmd
 }
 

@@ -57,7 +57,7 @@ and accepts no writes until it is promoted. Only its super users
   chronik region follow mdvjMtjSNFR77lPfMIsvjw -b west-1:9092`,
 		Args: cobra.MaximumNArgs(1),
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print what this cluster would get and change nothing")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print what this cluster would copy from the primary, and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var now api.RegionView
 		if err := c.Get(cmd.Context(), "/v1/region", &now); err == nil && now.Follows != "" {
@@ -423,7 +423,7 @@ with the primary's records.`,
 			case <-late:
 				output.Note(cmd, "some partitions still differ; 'chronik region status' says what they wait for")
 			case <-cmd.Context().Done():
-				return errors.New("the removal continues; see 'chronik region status'")
+				return errors.New("interrupted; the cluster continues to delete the records, see 'chronik region status'")
 			}
 		}
 	}

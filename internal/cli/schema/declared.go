@@ -334,7 +334,7 @@ func (d *Difference) planRegistrations(ctx context.Context, scopes []string) err
 	for _, scope := range scopes {
 		if left := waiting[scope]; len(left) > 0 {
 			r := d.after.missing(left[0].Version)
-			d.errs = append(d.errs, left[0].Errorf("the reference %s@%d is neither in the registry nor added by the file before",
+			d.errs = append(d.errs, left[0].Errorf("the reference %s@%d is neither in the registry nor declared earlier in the file",
 				r.Subject, r.Version))
 		}
 	}

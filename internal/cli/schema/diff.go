@@ -87,7 +87,7 @@ func withPrevious(ctx context.Context, client *serde.Client, name string) ([]str
 		return nil, err
 	}
 	if v.Subject == "" {
-		return nil, exit.Usagef("an ID has no version before it: name two schemas")
+		return nil, exit.Usagef("a schema given by ID has no version before it: name two schemas")
 	}
 	versions, err := listVersions(ctx, client, v.Subject, false)
 	if err != nil {

@@ -22,7 +22,7 @@ func newLevel(c flags) *cobra.Command {
 		Short: "Show or change the compatibility level of a subject",
 		Long: `Level shows or changes how the registry checks the new versions of a subject.
 LEVEL is NONE, BACKWARD, FORWARD or FULL; the last three with _TRANSITIVE check
-all earlier versions. With INHERIT, the subject has the registry's level again.`,
+all earlier versions. INHERIT resets the subject to the registry's level.`,
 		Example:           "  chronik schema level orders-value\n  chronik schema level orders-value FULL",
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -38,7 +38,7 @@ type fileFlags struct {
 }
 
 func (f *fileFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.kind, "type", "", "avro, protobuf or json; by default as the file's name says")
+	cmd.Flags().StringVar(&f.kind, "type", "", "avro, protobuf or json; by default taken from the file's extension")
 	cmd.Flags().StringArrayVarP(&f.references, "reference", "r", nil,
 		"refer to another schema, `NAME=SUBJECT[@VERSION]`; repeatable")
 	cmd.Flags().BoolVar(&f.normalize, "normalize", false, "ignore differences of order and spelling in the schema")
@@ -183,7 +183,7 @@ cannot be read.
 		Args: cobra.MinimumNArgs(1),
 	}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&byName, "by-name", false, "take only files, whose names without the extension are the subjects")
+	cmd.Flags().BoolVar(&byName, "by-name", false, "treat all arguments as files, and use each file's name without its extension as the subject")
 	c.AddJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		pairs := args

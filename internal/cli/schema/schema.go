@@ -72,7 +72,7 @@ func newList(c flags) *cobra.Command {
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().BoolVar(&deleted, "deleted", false, "include what is deleted, but not permanently")
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "include soft-deleted subjects and versions")
 	c.AddJSON(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.withRegistry(cmd, func(ctx context.Context, client *serde.Client) error {
@@ -178,7 +178,7 @@ The cluster's registry refuses that while records may use the schema, unless
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().BoolVar(&d.Permanent, "permanent", false, "remove a subject or version that is deleted already")
+	cmd.Flags().BoolVar(&d.Permanent, "permanent", false, "permanently remove a subject or version that is already soft-deleted")
 	cmd.Flags().BoolVar(&force, "force", false, "with --permanent: even if records may use the schemas")
 	cmd.Flags().BoolVar(&d.DryRun, "dry-run", false, "print the versions and change nothing")
 	c.AddJSON(cmd)
@@ -249,7 +249,7 @@ func (d *deletion) send(ctx context.Context, client *serde.Client, path string, 
 	}
 	err := subject.Explain(client.Do(ctx, http.MethodDelete, path, nil, nil))
 	if err != nil && strings.Contains(err.Error(), "force=true") {
-		err = fmt.Errorf("%w\n--force sets force=true", err)
+		err = fmt.Errorf("%w\nTo delete it anyway, add --force, which sets force=true", err)
 	}
 	return err
 }

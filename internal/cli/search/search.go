@@ -104,7 +104,7 @@ func TraceCommand() *cobra.Command {
 	var topics []string
 	cmd := &cobra.Command{
 		Use:   "trace QUERY",
-		Short: "Find records in all topics, such as a key's, in time order",
+		Short: "Search all topics, and print the matches in time order",
 		Long: `Trace prints the matching records of all topics that you may read, the oldest
 first. Topics whose names begin with __ are left out.
 ` + queryHelp,

@@ -381,7 +381,7 @@ func (n *Node) Undo(refusal error) error {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(n.dir, name)); err != nil {
-			return errors.Join(refusal, fmt.Errorf("remove the files of --secure: %w", err))
+			return errors.Join(refusal, fmt.Errorf("remove the files that --secure created: %w", err))
 		}
 	}
 	return refusal

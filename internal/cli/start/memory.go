@@ -43,8 +43,8 @@ func fitMemory(cfg *config.Config, root fs.FS, logger *slog.Logger) *config.Conf
 	case cfg.Memory < memory.Least:
 		logger.Warn("the memory limit is too low, and the node may be killed under load; give it 256 MiB or more", "bytes", int64(cfg.Memory), "source", source)
 	case budgets > float64(cfg.Memory.Runtime()):
-		logger.Warn("the budgets for requests, responses and compaction exceed the memory limit, and the node may be killed under load; "+
-			"remove their keys, or raise the limit", "budgets", int64(budgets), "bytes", int64(cfg.Memory), "source", source)
+		logger.Warn("the budgets for requests, responses and compaction exceed the memory limit, and the node may be killed under load; give it more memory, or lower "+
+			"requests.in.flight.max.bytes, socket.request.max.bytes, requests.decoded.max.bytes, responses.in.flight.max.bytes or log.cleaner.dedupe.buffer.size", "budgets", int64(budgets), "bytes", int64(cfg.Memory), "source", source)
 	}
 	return cfg
 }

@@ -69,7 +69,7 @@ Clients that started while the cluster had no subscription need a restart.`,
 	}
 	cmd.Flags().StringSliceVar(&metrics, "metrics", []string{"*"}, "ask for the metrics with these `PREFIXES`; * for all, '' for none")
 	cmd.Flags().StringArrayVar(&match, "match", nil, "ask only clients with this `PROPERTY=PATTERN`; repeatable")
-	cmd.Flags().DurationVar(&interval, "interval", 30*time.Second, "the `DURATION` between two pushes of a client")
+	cmd.Flags().DurationVar(&interval, "interval", 30*time.Second, "how often each client sends its metrics, as a `DURATION`")
 	return cmd
 }
 

@@ -44,7 +44,7 @@ func newFlush() *cobra.Command {
 		Use:   "flush TOPIC",
 		Short: "Upload all records of a topic now",
 		Long: `Flush closes the active segment of each partition, and returns once all records
-up to now are in the bucket, with a backup that names them. Without it, records
+up to now are in the bucket, and listed in a backup. Without a flush, records
 are uploaded when their segment is full or older than segment.ms.
 
 You need permission to change the topic's configuration.`,

@@ -207,12 +207,12 @@ func addPlaced(ctx context.Context, a admin.Client, topics []topicDescription) e
 	names := lists.Map(topics, func(t topicDescription) string { return t.Name })
 	configs, err := a.Configs(ctx, admin.Topic, names, kafkaapi.PlacedKey)
 	if err != nil {
-		return fmt.Errorf("ask for the placed partitions: %w", err)
+		return fmt.Errorf("ask which partitions were placed manually: %w", err)
 	}
 	for n, t := range topics {
 		var placed []int32
 		if err := json.Unmarshal([]byte(cmp.Or(configs[n].Value(kafkaapi.PlacedKey), "[]")), &placed); err != nil {
-			return fmt.Errorf("placed partitions of %s: %w", t.Name, err)
+			return fmt.Errorf("decode the list of manually placed partitions of %s: %w", t.Name, err)
 		}
 		for i, p := range t.Partitions {
 			_, t.Partitions[i].Placed = slices.BinarySearch(placed, p.Partition)

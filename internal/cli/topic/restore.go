@@ -62,7 +62,7 @@ create the new one.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.as, "as", "", "create the topic under this `NAME`")
-	flags.StringVar(&f.at, "at", "", "the topic as it was at this `TIME`: 2h or 7d ago, 2026-12-01T08:00Z, or ms since 1970")
+	flags.StringVar(&f.at, "at", "", "restore the topic as it was at this `TIME`: 2h or 7d ago, 2026-12-01T08:00Z, or ms since 1970")
 	flags.Int16VarP(&f.replicas, "replicas", "r", -1, "replication factor; -1 for that of the old topic")
 	flags.StringArrayVarP(&f.config, "config", "c", nil, "set a topic configuration `KEY=VALUE`, or KEY=@FILE; repeatable")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only check the request, and show which records would come back")
@@ -217,7 +217,7 @@ func newFork(c *connect.Flags) *cobra.Command {
 	f := forkFlags{Flags: c}
 	cmd := &cobra.Command{
 		Use:   "fork SOURCE NAME",
-		Short: "Create a topic with the records that another one had at a time",
+		Short: "Create a topic as a point-in-time copy of another one",
 		Long: `Fork creates a topic that begins with the records of another one, at the same
 offsets, and then is independent of it: both can be written, changed and
 deleted. The records are not copied: both topics share the objects in the

@@ -89,7 +89,7 @@ func Command() *cobra.Command {
 	f.DurationVar(&v.faults.Every, "every", 30*time.Second, "time between the starts of fault commands")
 	f.DurationVar(&v.Recovery, "recovery", 2*time.Minute, "time limit for the cluster to recover after the last fault")
 	f.StringVar(&v.journal, "journal", "", "write the acknowledgements to this `FILE`, and keep the topic")
-	f.StringVar(&v.check, "check", "", "write nothing; read the topic of this journal `FILE` and check it")
+	f.StringVar(&v.check, "check", "", "produce nothing; check the topic against this `FILE` from an earlier run with --journal")
 	f.BoolVar(&v.keep, "keep", false, "keep the temporary topic")
 	return cmd
 }
@@ -334,7 +334,7 @@ func (f *Faults) await(ctx context.Context, round int) error {
 	case err := <-ended:
 		return err
 	case <-over:
-		return fmt.Errorf("it is still running %v after the end", f.Grace)
+		return fmt.Errorf("the command is still running %v after the end of the test", f.Grace)
 	}
 }
 

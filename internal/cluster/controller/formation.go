@@ -88,7 +88,7 @@ func (l formationLog) Write(formed *pb.ClusterFormed) error {
 		err = j.log.WaitDurable(context.Background(), last)
 	}
 	if err = errors.Join(err, j.close()); err != nil {
-		return fmt.Errorf("write the formation to the metadata WAL: %w", err)
+		return fmt.Errorf("write the new cluster's first state to the metadata WAL: %w", err)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func ACLsOf(messages []*pb.AclRule) ([]acl.Rule, error) {
 	for _, m := range messages {
 		for _, number := range []int32{m.GetResourceType(), m.GetPatternType(), m.GetOperation(), m.GetPermissionType()} {
 			if number != int32(int8(number)) {
-				return nil, fmt.Errorf("ACL for %q: unknown number %d", m.GetName(), number)
+				return nil, fmt.Errorf("ACL for %q: the code %d of a type or operation is out of range", m.GetName(), number)
 			}
 		}
 		r := acl.Rule{Resource: acl.Resource(m.GetResourceType()), Pattern: acl.Pattern(m.GetPatternType()), Name: m.GetName(), Principal: m.GetPrincipal(),

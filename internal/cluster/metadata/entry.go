@@ -88,7 +88,7 @@ func check(r *pb.Record) error {
 		*pb.Record_ProducerIdsAllocated, *pb.Record_LeaderEpochsRaised:
 		return nil
 	default:
-		return fmt.Errorf("unknown kind; start the release that wrote it, or a newer one")
+		return fmt.Errorf("unknown kind of metadata record; start the release that wrote it, or a newer one")
 	}
 }
 

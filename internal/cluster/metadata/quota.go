@@ -143,7 +143,7 @@ func QuotaOf(m *pb.QuotaChanged) (QuotaEntity, map[string]*float64) {
 
 func checkQuota(m *pb.QuotaChanged) error {
 	if e, _ := QuotaOf(m); e == (QuotaEntity{}) {
-		return fmt.Errorf("quota without an entity")
+		return fmt.Errorf("a quota names no user, client ID or IP address")
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func DecodeSnapshot(data []byte) (*Image, error) {
 // chunkSize returns the length of the first chunk in data.
 func chunkSize(data []byte) (int, error) {
 	if len(data) < chunkHeader {
-		return 0, fmt.Errorf("%w: %d bytes instead of a chunk", ErrCorruptSnapshot, len(data))
+		return 0, fmt.Errorf("%w: %d bytes are too few for a chunk", ErrCorruptSnapshot, len(data))
 	}
 	if string(data[:4]) != snapshotMagic {
 		return 0, fmt.Errorf("%w: chunk does not start with %q", ErrCorruptSnapshot, snapshotMagic)
@@ -134,7 +134,7 @@ func (r *SnapshotReader) item(item *pb.SnapshotItem) error {
 		return r.start(m)
 	}
 	if r.header == nil {
-		return errors.New("item before the header")
+		return errors.New("an item comes before the snapshot's header")
 	}
 	switch k := item.GetItem().(type) {
 	case *pb.SnapshotItem_Broker:

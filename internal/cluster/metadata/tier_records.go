@@ -79,7 +79,7 @@ func checkTier(m *pb.Tier) error {
 	case m.GetStart() < 0 || m.GetEnd() < m.GetStart():
 		return fmt.Errorf("a tier cannot contain offsets %d to %d", m.GetStart(), m.GetEnd())
 	case m.GetKept() < 0 || m.GetKept() > m.GetStart():
-		return fmt.Errorf("a tier cannot keep %d offsets before %d", m.GetKept(), m.GetStart())
+		return fmt.Errorf("remote storage cannot keep %d deleted offsets before its start offset %d", m.GetKept(), m.GetStart())
 	case m.GetPin().GetEnd() > m.GetEnd():
 		return fmt.Errorf("a tier that ends at offset %d cannot be pinned at %d", m.GetEnd(), m.GetPin().GetEnd())
 	case m.GetPin() != nil:
@@ -168,14 +168,14 @@ func DroppedMessage(d DroppedTier) *pb.DroppedTier {
 // DroppedOf is the inverse of DroppedMessage. It checks messages from other nodes.
 func DroppedOf(m *pb.DroppedTier) (d DroppedTier, err error) {
 	if len(m.GetTopicId()) != 16 {
-		return d, fmt.Errorf("dropped tier of %q: topic ID has %d bytes, want 16", m.GetName(), len(m.GetTopicId()))
+		return d, fmt.Errorf("remote storage of deleted topic %q: topic ID has %d bytes, want 16", m.GetName(), len(m.GetTopicId()))
 	}
 	d = DroppedTier{Topic: kafka.TopicID(m.GetTopicId()), Name: m.GetName(), Since: timeOf(m.GetSinceMs())}
 	if m.GetKept() == nil {
 		return d, nil
 	}
 	if d.Kept, err = TopicOf(m.GetKept(), m.GetPartitions()); err == nil && (d.Kept.ID != d.Topic || d.Kept.Partitions.Len() == 0) {
-		err = fmt.Errorf("dropped tier of %q: the kept topic has another ID, or no partitions", m.GetName())
+		err = fmt.Errorf("remote storage of deleted topic %q: the topic saved for a restore has another ID, or no partitions", m.GetName())
 	}
 	return d, err
 }

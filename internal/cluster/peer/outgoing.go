@@ -17,7 +17,7 @@ import (
 
 var (
 	errReplaced = errors.New("another process of the broker answered")
-	errSilent   = errors.New("no data from the peer within the limit")
+	errSilent   = errors.New("the other node has sent nothing within the time limit")
 	errStalled  = errors.New("peer does not read")
 )
 

@@ -150,7 +150,7 @@ func (n *Node) DialData(ctx context.Context, to kafka.BrokerID, kind Kind) (*Con
 		return nil, fmt.Errorf("%w: broker %d is not a peer", ErrNotSent, to)
 	}
 	if !kind.data() {
-		return nil, fmt.Errorf("a %s connection is not for data", kind)
+		return nil, fmt.Errorf("a %s connection cannot carry partition data", kind)
 	}
 	conn, peer, _, err := n.dial(ctx, o.address, to, kind)
 	if err != nil {

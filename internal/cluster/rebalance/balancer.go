@@ -351,7 +351,7 @@ func (b *Balancer) warnStalled(c Cluster) {
 		if reasons := b.Progress(c, topic, p).Reasons; len(reasons) > 0 {
 			stalled[tp] = reasons[0]
 			if b.stalled[tp] == "" {
-				b.o.Logger.Warn("rebalance: a move stands still", "topic", topic.Name, "partition", p.Index, "reason", reasons[0])
+				b.o.Logger.Warn("rebalance: a move makes no progress", "topic", topic.Name, "partition", p.Index, "reason", reasons[0])
 			}
 		}
 	}

@@ -114,7 +114,7 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 		p.endDamage(mended)
 		return nil
 	case !expendable && len(others) > 0:
-		return errors.New("no other replica is in sync or can mend it")
+		return errors.New("no other replica is in sync or has an intact copy of the damaged records")
 	case !expendable:
 		return nil
 	}
@@ -336,7 +336,7 @@ func (p *Partition) mend(ctx context.Context, others []kafka.BrokerID) bool {
 		}
 	}
 	if ranges > 0 {
-		p.node.log.Info("mended damaged ranges from other replicas", "topic", p.topic, "partition", p.id.Partition, "ranges", ranges)
+		p.node.log.Info("repaired damaged ranges with copies from other replicas", "topic", p.topic, "partition", p.id.Partition, "ranges", ranges)
 	}
 	return ranges > 0
 }

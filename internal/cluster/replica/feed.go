@@ -236,7 +236,7 @@ func (p *Partition) discard(ctx context.Context, m *metadata.Partition) error {
 	if from == kafka.NoOffset || from >= p.disk.LogEnd() || !discardsAfter(m, m.LeaderEpoch-1) {
 		return nil
 	}
-	p.node.log.Warn("removing records that the followed cluster has lost", "topic", p.topic,
+	p.node.log.Warn("removing records that the primary cluster has lost", "topic", p.topic,
 		"partition", p.id.Partition, "from", int64(from), "to", int64(p.disk.LogEnd()))
 	if err := p.disk.Truncate(ctx, from); err != nil {
 		p.mu.Lock()

@@ -391,7 +391,7 @@ func (p *Partition) answered(pr *proposal, err error) {
 	}
 	p.mu.Unlock()
 	if err != nil {
-		p.node.log.Info("in-sync set not changed", "topic", p.topic, "partition", p.id.Partition,
+		p.node.log.Info("cannot change the in-sync set", "topic", p.topic, "partition", p.id.Partition,
 			"proposed", pr.command.ISR, "reason", pr.command.Reason, "error", err)
 	}
 }

@@ -190,7 +190,7 @@ type tierEnd struct {
 
 // errReadingProducers means that a partition waits for the Remote to read its producer state. When
 // that is done, readProducers applies the metadata again.
-var errReadingProducers = errors.New("the producer state at the end of the tier is still being read")
+var errReadingProducers = errors.New("the producer state is still being read from remote storage")
 
 // continueTier resets the log to the end of its tier, the part in the bucket, if the log ends
 // before that offset. That is the case for a forked or restored topic, whose older records are only
@@ -215,7 +215,7 @@ func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) err
 		return err
 	}
 	if end > 0 {
-		p.node.log.Warn("the log ends before the records in remote storage do; continuing after those", "topic", p.topic, "partition", p.id.Partition,
+		p.node.log.Warn("the local log is behind remote storage; continuing at the end offset of remote storage", "topic", p.topic, "partition", p.id.Partition,
 			"logEnd", int64(end), "tierEnd", int64(m.Tier.End))
 	}
 	if err := p.disk.Reset(ctx, log.ResetState{Offset: m.Tier.End, Producers: producers}); err != nil {

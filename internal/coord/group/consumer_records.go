@@ -321,7 +321,7 @@ func (m *Machine) replayMark(value []byte) error {
 	at := kafka.Offset(f.Int64())
 	f.Int64()
 	if !f.end(nil) {
-		return fmt.Errorf("metadata offset of new partitions: %w", f.done())
+		return fmt.Errorf("decode the metadata offset of a member's new partitions: %w", f.done())
 	}
 	m.newPartitions.mark = at
 	return nil

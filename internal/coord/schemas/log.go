@@ -35,7 +35,7 @@ type exclusiveLog struct {
 	end kafka.Offset // NoOffset before the first call of Offsets
 }
 
-var errOtherWriter = errors.New("the log has records of another writer")
+var errOtherWriter = errors.New("another schema registry has written to _schemas; reloading the topic")
 
 func (l *exclusiveLog) Offsets() (coordinator.Offsets, error) {
 	offsets, err := l.Log.Offsets()
@@ -163,7 +163,7 @@ func encodePage(p *page) []byte {
 
 func decodePage(b []byte) (*page, error) {
 	if len(b) < 16 {
-		return nil, errors.New("the offsets are missing")
+		return nil, errors.New("the response from the leader of _schemas is truncated: it lacks the 16-byte header")
 	}
 	return &page{kafka.Offset(binary.BigEndian.Uint64(b)), kafka.Offset(binary.BigEndian.Uint64(b[8:])), b[16:]}, nil
 }

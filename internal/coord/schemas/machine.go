@@ -26,7 +26,7 @@ type machine struct {
 var errChanged = errors.New("the subject has changed during the check")
 
 // errUnsaved refuses to assign an ID until a newer copy of the registry is saved in the bucket.
-var errUnsaved = errors.New("the registry gives no more IDs until its schemas are saved in the bucket; " +
+var errUnsaved = errors.New("the registry assigns no new schema IDs until its schemas are saved in the bucket; " +
 	"see the node's log and `chronik tier check`")
 
 // Replay skips invalid records, because the topic may have had other writers. The view skips them

@@ -115,7 +115,7 @@ func (s *state) setVersion(k versionKey, v *Version) error {
 	if uses := s.ids[id]; len(uses) > 0 {
 		first := uses[0].Schema
 		if first.Text != v.Text && !first.sameJSON(v.Schema) {
-			return fmt.Errorf("version %d of %s has the ID %d of another schema", v.Version, v.Subject, v.ID)
+			return fmt.Errorf("version %d of %s has the ID %d, which already belongs to another schema", v.Version, v.Subject, v.ID)
 		}
 		if first.Text != v.Text || first.GUID == v.GUID && first.Type == v.Type {
 			v.Schema = first

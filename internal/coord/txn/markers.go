@@ -233,7 +233,7 @@ func (s *sender) deliver(ctx context.Context, to kafka.BrokerID, batch []*delive
 	timer.Stop()
 	cancel()
 	if err == nil && len(resp.Markers) != len(batch) {
-		err = errors.New("response has another number of markers than the request")
+		err = errors.New("the response and the request have different numbers of transaction markers")
 	}
 	for i, d := range batch {
 		if err != nil {

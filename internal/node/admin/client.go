@@ -135,4 +135,4 @@ func inOrder[P, R any](parts []P, results []R, ofPart func(P) string, ofResult f
 
 // errNoDryRun is returned in a dry run for a request that cannot be dry-run, so that it changes
 // nothing.
-var errNoDryRun = errors.New("the request has no dry run")
+var errNoDryRun = errors.New("this request does not support a dry run, and was not sent")

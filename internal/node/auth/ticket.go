@@ -29,7 +29,7 @@ type Ticket struct {
 
 // ErrNoSecret means that the cluster's level is too low for tickets, the sealed cookies of console
 // sessions.
-var ErrNoSecret = errors.New("the cluster has no secret yet: run `chronik cluster upgrade`")
+var ErrNoSecret = errors.New("the cluster has no secret yet to encrypt login sessions: run `chronik cluster upgrade`")
 
 func ticketCipher(img *metadata.Image) (cipher.AEAD, error) {
 	if img.Secret() == nil {

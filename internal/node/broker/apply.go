@@ -51,7 +51,7 @@ func (a *applying) status() (digest string, problem *health.Finding) {
 }
 
 // errUnformed marks the errors of [Inside.Formed].
-var errUnformed = errors.New("the cluster is not complete")
+var errUnformed = errors.New("waiting for the cluster to form")
 
 // Applied is like Ready, but also requires that the node has applied all of apply.file once. A
 // later failure does not count: a typo in the file must not take all nodes out of a load balancer.
@@ -119,7 +119,7 @@ func (in *Inside) Formed(ctx context.Context) (whole bool, err error) {
 // Resize starts the moves that give a topic's partitions a different number of replicas.
 func (in *Inside) Resize(ctx context.Context, name string, replicas int) error {
 	if in.b.balancer == nil {
-		return errors.New("a single node has one replica of each partition")
+		return errors.New("the replication factor cannot change on a single node, which has one replica of each partition")
 	}
 	cluster, err := in.b.balancer.Cluster(ctx)
 	if err != nil {

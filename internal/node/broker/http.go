@@ -95,7 +95,7 @@ func (b *Broker) markNewData() {
 		return
 	}
 	if err := vfs.ReplaceFile(b.deps.FS, path.Join(b.cfg.DataDir, changesName), nil); err != nil {
-		b.log.Warn("cannot mark the data directory as new; at later starts, http.changes is tokens by default", "error", err)
+		b.log.Warn("cannot mark the data directory as new; later starts default to http.changes=tokens", "error", err)
 	}
 }
 

@@ -90,7 +90,7 @@ func (w *Writer) begin(ctx context.Context, key share.Key, runs []share.Run) (*b
 	case source == nil:
 		return nil, kafka.ErrUnknownTopicID.With("the topic was deleted")
 	case source.Name == group.DeadLetterTopic:
-		return nil, fmt.Errorf("the group reads its own dead-letter topic %s, where letters would circle for ever: "+
+		return nil, fmt.Errorf("the group reads its own dead-letter topic %s, so failed records would loop forever: "+
 			"set its %s to another topic", source.Name, config.DeadLetterTopicKey)
 	}
 	target, err := w.target(ctx, group.DeadLetterTopic)

@@ -114,7 +114,7 @@ func (n Node) Record() {
 			continue
 		}
 		if err != nil {
-			n.Logger.Warn("cannot record the protection of the node for its next start", "file", name, "error", err)
+			n.Logger.Warn("cannot save the node's security settings; the next start cannot check that they are still on", "file", name, "error", err)
 		}
 	}
 }

@@ -158,7 +158,7 @@ func (c *chain) read(ctx context.Context, number int64) (*Entry, *metadata.Image
 func decodeEntry(b []byte) (e *Entry, rest []byte, err error) {
 	line, rest, ok := bytes.Cut(b, []byte("\n"))
 	if !ok {
-		return nil, nil, errors.New("its first line does not end")
+		return nil, nil, errors.New("the backup is truncated: its header line is incomplete")
 	}
 	e = &Entry{}
 	if err := json.Unmarshal(line, e); err != nil {

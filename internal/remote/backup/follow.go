@@ -170,7 +170,7 @@ func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 }
 
 // errPromoted stops a slow node that is still copying after another node has promoted the cluster.
-var errPromoted = errors.New("this cluster does not follow the other one any more")
+var errPromoted = errors.New("this cluster is no longer a standby of the other cluster")
 
 // stillFollows prevents copies after a promotion, which would undo the changes that clients have
 // made since. It is called after a change was computed: if the cluster still follows now, it also

@@ -186,7 +186,7 @@ func decodeSchemas(content []byte) (records []coordinator.Record, err error) {
 		for i := range fields {
 			size, err := binary.ReadUvarint(in)
 			if err == nil && size > schemaRecordMax {
-				err = fmt.Errorf("a record has %d bytes", size)
+				err = fmt.Errorf("a schema record of %d bytes exceeds the size limit", size)
 			}
 			if err == nil {
 				fields[i] = make([]byte, size)

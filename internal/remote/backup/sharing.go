@@ -88,7 +88,7 @@ type (
 var (
 	// errNotCompared means that too few brokers have answered so far.
 	errNotCompared = errors.New("it is not known yet whether the other nodes have the same bucket")
-	errMinority    = errors.New("most voters do not have its bucket")
+	errMinority    = errors.New("its bucket differs from that of most voters")
 )
 
 const (

@@ -193,7 +193,7 @@ type contentError struct{ error }
 
 func (e *contentError) Unwrap() error { return e.error }
 
-var errLonger = &contentError{errors.New("it is longer than its size")}
+var errLonger = &contentError{errors.New("the content is longer than its declared size")}
 
 // keyError is an invalid key.
 type keyError struct{ error }

@@ -224,7 +224,7 @@ func checkReplace(ctx context.Context, b Bucket, key string) error {
 	}
 	o, err := b.Stat(ctx, key)
 	if err == nil && o.Size != int64(len("other")) {
-		err = &Error{Op: "replace", Bucket: b.Name(), Key: key, Kind: ErrMisconfigured, Err: errors.New("the store returns the former object"),
+		err = &Error{Op: "replace", Bucket: b.Name(), Key: key, Kind: ErrMisconfigured, Err: errors.New("the store still returns the old content of an object that was replaced"),
 			Advice: "turn off the cache in front of the store"}
 	}
 	return err
@@ -236,7 +236,7 @@ func checkDelete(ctx context.Context, b Bucket, keys ...string) error {
 	}
 	switch _, err := b.Stat(ctx, keys[0]); {
 	case err == nil:
-		return &Error{Op: "delete", Bucket: b.Name(), Key: keys[0], Kind: ErrMisconfigured, Err: errors.New("the store still has the object")}
+		return &Error{Op: "delete", Bucket: b.Name(), Key: keys[0], Kind: ErrMisconfigured, Err: errors.New("the store still has the object after its deletion")}
 	case !errors.Is(err, ErrNotFound):
 		return err
 	}

@@ -448,7 +448,7 @@ func (w *PackWriter) Finish(cluster string, node kafka.BrokerID, millis int64, e
 	if i := slices.IndexFunc(ends, func(e PackEnd) bool {
 		return min(e.LogStart, e.Start) < 0 || e.End < e.Start || e.HighWatermark < e.End
 	}); i >= 0 {
-		return nil, fmt.Errorf("a pack cannot describe %+v", ends[i])
+		return nil, fmt.Errorf("a partition's offsets for the pack are negative or out of order: %+v", ends[i])
 	}
 	slices.SortFunc(p.Ends, func(a, b PackEnd) int { return a.Partition.Compare(b.Partition) })
 	content := w.buf

@@ -223,7 +223,7 @@ func (s *Service) note(ctx context.Context, r *running, what string, err error) 
 	r.mu.Unlock()
 	switch {
 	case err != nil && !failed:
-		s.Logger.Warn("a link fails; trying again", "link", r.link.Name, "what", what, "error", err)
+		s.Logger.Warn("a link operation failed; trying again", "link", r.link.Name, "what", what, "error", err)
 	case err == nil && failed:
 		s.Logger.Info("a link works again", "link", r.link.Name, "what", what)
 	}

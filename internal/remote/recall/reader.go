@@ -302,12 +302,12 @@ func (p *producers) attempt(ctx context.Context) ([]byte, error) {
 	}
 	about := []any{"topic", l.Topic, "partition", l.Partition.Partition, "tierEnd", int64(l.Tier.End), "error", err}
 	if waited >= producersLostAfter {
-		o.Logger.Error("the bucket has lost the state of the producers at the end of the tier; "+
+		o.Logger.Error("the producer state for the last uploaded offset is missing from the bucket; "+
 			"retried batches may be duplicated", about...)
 		return nil, nil
 	}
 	if first {
-		o.Logger.Warn("cannot continue a log at the end of the tier; trying again", about...)
+		o.Logger.Warn("cannot continue a log after its last offset in remote storage; trying again", about...)
 	}
 	return nil, err
 }

@@ -121,7 +121,7 @@ func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load
 		}
 		next, err := r.next(ctx, directory, p, l)
 		if gone := (*recall.Unreadable)(nil); errors.As(err, &gone) && r.final && r.s.o.Clock.Now().Sub(l.stuck) > missingFor {
-			r.s.o.Logger.Error("skipping records of a backup", "topic", p.Topic(), "partition", p.ID().Partition, "error", err)
+			r.s.o.Logger.Error("skipping records that cannot be read from the backup", "topic", p.Topic(), "partition", p.ID().Partition, "error", err)
 			next, err, l.lost = &log.CompactedRange{From: end, Next: gone.End}, nil, append(l.lost, gone.Key)
 			l.end, l.skipped = gone.End, true // stuck is not reset, so the next unreadable object is skipped without another wait
 		}
@@ -175,7 +175,7 @@ func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*
 	case l.copy.Deletes > max(end, l.complete) && p.found && r.s.o.Clock.Now().Sub(l.stuck) < restartAfter:
 		return nil, nil
 	case l.copy.Deletes > max(end, l.complete):
-		r.s.o.Logger.Info("loading a compacted log from its start, because the deletions after its end are gone",
+		r.s.o.Logger.Info("loading a compacted log from its start, because the backup no longer has tombstones that this copy has missed",
 			"topic", p.Topic(), "partition", p.ID().Partition, "logEnd", int64(end))
 		return nil, r.truncate(ctx, p, p.LocalStart())
 	}

@@ -44,13 +44,13 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 		// has arrived late, in a replicated bucket.
 		refused := fmt.Sprintf("this cluster was not restored: the directory %s belongs to cluster %s by now; begin with empty nodes", img.Follows(), owner)
 		if refused != l.refused {
-			s.o.Logger.Error("the restore has failed", "directory", img.Follows(), "owner", owner)
+			s.o.Logger.Error("the restore has failed: another cluster now owns the directory in the bucket", "directory", img.Follows(), "owner", owner)
 		}
 		l.refused = refused
 		return nil
 	case owner != replaces:
 		l.refused = fmt.Sprintf("this cluster was not promoted: the directory %s belongs to cluster %s by now, not to %s", img.Follows(), owner, replaces)
-		s.o.Logger.Error("the promotion is refused", "directory", img.Follows(), "owner", owner, "replaces", replaces)
+		s.o.Logger.Error("the promotion is refused: another cluster now owns the directory in the bucket", "directory", img.Follows(), "owner", owner, "replaces", replaces)
 		return s.o.Store.SetConfig(ctx, metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource},
 			Values: map[string]*string{metadata.PromoteKey: nil}, Reason: "another cluster owns the directory"}, false)
 	case l.from.Awaits() && s.o.Clock.Now().Sub(l.asked) < arrivalPolls*s.o.Poll:

@@ -126,9 +126,9 @@ func (r *pass) manifest(ctx context.Context, tier metadata.Tier) (*format.Manife
 
 // Results of change.
 var (
-	errRefused = errors.New("the tier was changed by another leader or request")
+	errRefused = errors.New("the partition's state in remote storage was changed by another leader or request")
 	// errUnknown means that the change may have been committed, so its objects must not be deleted.
-	errUnknown = errors.New("it is unknown whether the change of the tier was committed")
+	errUnknown = errors.New("it is unknown whether the change to the partition's state in remote storage was committed")
 )
 
 // change commits a partition's new uploaded range (tier) to the metadata. If the outcome is

@@ -66,7 +66,7 @@ func (r *pass) pin(ctx context.Context) error {
 		if !r.tier().Pin.Set { // change reports a refusal as success if the offsets are already as requested
 			return errRefused
 		}
-		r.m.log.Warn("a disk is full or slow, so segments are uploaded before their transactions are published; a restore takes their records from packs",
+		r.m.log.Warn("a disk is full or slow, so segments are uploaded before their transactions are published; a restore would read these records from the published objects instead",
 			"topic", r.p.Topic(), "partition", r.id.Partition, "from", int64(tier.End))
 	}
 	if r.pinning.saved {

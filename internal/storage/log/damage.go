@@ -333,7 +333,7 @@ func decodeDamage(b []byte) (all []damageIn, generation uint64, err error) {
 		}})
 	}
 	if c.Done() != nil {
-		return nil, 0, errors.New("number of ranges does not fit the size of the file")
+		return nil, 0, errors.New("the number of damaged ranges does not match the size of the file")
 	}
 	return all, generation, nil
 }
@@ -371,7 +371,7 @@ func (l *Log) openDamage(names []string) error {
 				return err
 			}
 			if err == nil {
-				l.o.Logger.Info("a damaged range was restored", "partition", l.o.Name,
+				l.o.Logger.Info("a damaged range is intact again", "partition", l.o.Name,
 					"file", s.data.path, "firstOffset", int64(d.First), "endOffset", int64(d.End))
 				continue
 			}

@@ -81,7 +81,7 @@ func checkIndexHeader(b []byte, base kafka.Offset) error {
 		return err
 	}
 	if of := kafka.Offset(binary.BigEndian.Uint64(b[16:])); of != base {
-		return fmt.Errorf("index of the segment at offset %d", of)
+		return fmt.Errorf("the index belongs to another segment, which begins at offset %d", of)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func (l *Log) ReplayReference(base kafka.Offset, position, length int64, crc uin
 // nil s, it is the same as ReplayReference.
 func (l *Log) ReplayCompactedReference(s *CompactedRange, base kafka.Offset, position, length int64, crc uint32) (Placement, error) {
 	if length <= 0 || length > maxReference {
-		return Placement{}, fmt.Errorf("reference to %d bytes in %s: %w", length, l.o.Name, kafka.ErrCorruptMessage)
+		return Placement{}, fmt.Errorf("the write-ahead log refers to an invalid length of %d bytes in %s: %w", length, l.o.Name, kafka.ErrCorruptMessage)
 	}
 	first := l.LogEnd()
 	if s != nil {
@@ -289,7 +289,7 @@ func (l *Log) ReplayUnlogged(epoch kafka.LeaderEpoch) (bytes int64, err error) {
 		}
 		switch {
 		case corruptionOf(err) != nil:
-			l.o.Logger.Error("log ends before unsynced records that cannot be read", "partition", l.o.Name, "offset", end, "error", err)
+			l.o.Logger.Error("dropping unsynced records at the end of the log, because they are damaged", "partition", l.o.Name, "offset", end, "error", err)
 			return bytes, nil
 		case err != nil:
 			return bytes, fmt.Errorf("recover unsynced records of %s at offset %d: %w", l.o.Name, end, err)

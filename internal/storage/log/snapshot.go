@@ -70,7 +70,7 @@ func decodeProducers(b []byte, end kafka.Offset) (s producers, generation uint64
 	epochRange := c.Uint8()
 	n, at, generation := c.Uint32(), c.Offset(), c.Uint64()
 	if at != end {
-		return producers{}, 0, fmt.Errorf("snapshot of offset %d", at)
+		return producers{}, 0, fmt.Errorf("the snapshot was taken at another offset, %d", at)
 	}
 	s = producers{end: end, epochRange: epochRange, byID: map[kafka.ProducerID]*producer{}}
 	for range n {

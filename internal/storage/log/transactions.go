@@ -62,7 +62,7 @@ func decodeAborted(b []byte, base kafka.Offset) ([]AbortedTransaction, error) {
 	n, segment := c.Uint32(), c.Offset()
 	list, ok := ReadAborted(c.Rest())
 	if !ok || int64(len(list)) != int64(n) || segment != base {
-		return nil, errors.New("wrong segment or file size")
+		return nil, errors.New("the transaction index has the wrong size, or belongs to another segment")
 	}
 	return list, nil
 }

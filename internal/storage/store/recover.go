@@ -137,7 +137,7 @@ func (s *Store) removeUnknown(c *checkpoint) error {
 		if _, err := hex.DecodeString(topic); known[name] || !ok || err != nil || len(topic) != 32 {
 			continue
 		}
-		s.o.Logger.Info("removing a directory without a partition", "directory", name)
+		s.o.Logger.Info("removing a leftover directory that belongs to no partition", "directory", name)
 		if err := s.o.FS.RemoveAll(path.Join(s.o.Dir, partitionsDir, name)); err != nil {
 			return err
 		}

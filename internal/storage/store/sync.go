@@ -286,7 +286,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 		e.id, e.created, e.synced, e.epoch = in.TopicPartition(), wal.LSN(in.Uint64()), readState(&in), in.EpochOffset()
 	}
 	if in.Done() != nil {
-		return nil, errors.New("partitions do not fit the size of the file")
+		return nil, errors.New("the checkpoint's number of partitions does not match its file size")
 	}
 	return c, nil
 }

@@ -267,7 +267,7 @@ func (d *decoder) verify(ctx context.Context, r *index.Range, keep func(use, mea
 			copy(then.guid[:], c.Bytes(len(then.guid)))
 		}
 		if c.Err() != nil {
-			return fmt.Errorf("%w: the list of schemas is cut", index.ErrDamaged)
+			return fmt.Errorf("%w: the list of schemas is truncated", index.ErrDamaged)
 		}
 		now, err := d.lookUp(ctx, u)
 		if err != nil {

@@ -188,7 +188,7 @@ func (c *coordinator) report(err error, failures int) {
 	c.mu.Unlock()
 	switch {
 	case failures == failuresMin:
-		c.log.Warn("the table cannot be continued; retrying", "error", err)
+		c.log.Warn("cannot add new records to the table; retrying", "error", err)
 	case failures == 0 && before != "":
 		c.log.Info("the table continues")
 	}

@@ -147,7 +147,7 @@ func (j *Input) Empty() bool {
 // Record returns the record to produce, without KeyJSON and ValueJSON; see [PreferJSON].
 func (j *Input) Record(spacing Spacing) (r Record, err error) {
 	if j.Cut || j.HeadersCut {
-		return r, errors.New("the record was cut when it was read: read it again without the parameter cut")
+		return r, errors.New("the record was cut short by the request that read it: read it again without the parameter cut")
 	}
 	r.Partition, r.Headers = -1, j.Headers
 	for _, b := range []*jsonBytes{&j.Key, &j.Value, &j.Payload} {

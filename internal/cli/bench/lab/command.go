@@ -120,7 +120,7 @@ func newCeilingNodeCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&role, "role", "leader", "what this node acts as: leader, follower or file")
 	f.StringVar(&path, "path", "", "log file")
-	f.BoolVar(&sync, "sync", false, "fdatasync")
+	f.BoolVar(&sync, "sync", false, "call fdatasync on the log file before each response")
 	f.StringVar(&followers, "followers", "", "addresses of the followers, separated by commas")
 	return cmd
 }
@@ -241,7 +241,7 @@ from them.`,
 	f := cmd.Flags()
 	f.StringVar(&o.Only, "only", "", "only the parts whose name contains this `TEXT`")
 	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
-	f.IntVar(&o.Partitions, "partitions", 50_000, "partitions of three replicas")
+	f.IntVar(&o.Partitions, "partitions", 50_000, "number of partitions, each with three replicas")
 	f.IntVar(&o.Dirty, "dirty", 10_000, "partitions with new records when the node is killed")
 	f.IntVar(&o.Connections, "connections", 10_000, "connections to one node")
 	f.IntVar(&o.Consumers, "consumers", 100, "consumers of one partition")
@@ -273,7 +273,7 @@ compares look-ups by ID with /healthz, and topics that validate IDs with others.
 	f := cmd.Flags()
 	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
 	f.IntVar(&o.Schemas, "schemas", 100_000, "number of schemas in the registry")
-	f.IntVar(&o.Rounds, "rounds", 5, "number of rounds of each row")
+	f.IntVar(&o.Rounds, "rounds", 5, "how often each measurement is repeated")
 	f.DurationVar(&o.Duration, "duration", time.Second, "duration of each measurement")
 	return cmd
 }
@@ -305,7 +305,7 @@ without an index in turn, and then searches --records of them.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.Only, "only", "", "only the `PART` cost or queries")
+	f.StringVar(&o.Only, "only", "", "run only this `PART`: cost (of the index for producers) or queries")
 	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
 	f.Int64Var(&o.Records, "records", 10_000_000, "number of records to search")
 	f.IntVar(&o.Rounds, "rounds", 5, "number of rounds with and without an index")

@@ -157,7 +157,7 @@ func commitError(response []byte, topic string) error {
 	n := int(binary.BigEndian.Uint32(response[at:]))
 	at += 4
 	if len(response) != at+6*n {
-		return fmt.Errorf("an OffsetCommit response of %d bytes for %d partitions", len(response), n)
+		return fmt.Errorf("an OffsetCommit response of %d bytes has the wrong size for %d partitions", len(response), n)
 	}
 	for p := range n {
 		if err := kerr.ErrorForCode(int16(binary.BigEndian.Uint16(response[at+6*p+4:]))); err != nil {

@@ -303,7 +303,7 @@ func numbersOf(b record.Batch, numbers map[int64]uint64) error {
 			return err
 		}
 		if len(r.Value) < 8 {
-			return fmt.Errorf("a record of %d bytes at offset %d", len(r.Value), b.BaseOffset())
+			return fmt.Errorf("a record of %d bytes at offset %d is too short to be one that this benchmark wrote", len(r.Value), b.BaseOffset())
 		}
 		numbers[int64(r.Offset)] = binary.BigEndian.Uint64(r.Value)
 	}

@@ -232,17 +232,17 @@ or SIGTERM.`,
 	f.StringVar(&o.PeerName, "peer-name", "peer", "name of that broker in the output")
 	f.IntSliceVar(&o.PeerPids, "peer-pids", nil, "process `IDS` of the brokers of --peer, to compare CPU time")
 	f.StringVar(&o.PeerTLS, "peer-tls", "", "`ADDRESSES` of the TLS listeners of --peer, for the workloads with TLS")
-	f.StringVar(&o.Certs, "certs", "chronik-certs", "`DIR` that chronik cert wrote; chronik and --peer use the certificate of node 1")
-	f.StringVar(&o.Jars, "kafka-jars", "", "`DIR` with the jars of Apache Kafka, for the row of ProducerPerformance")
-	f.BoolVar(&o.Warm, "warm", true, "load the peer until it has compiled its code; false only to try a row")
+	f.StringVar(&o.Certs, "certs", "chronik-certs", "`DIR` with certificates from 'chronik cert'; chronik and --peer use the certificate of node 1")
+	f.StringVar(&o.Jars, "kafka-jars", "", "`DIR` with the jars of Apache Kafka, to measure with its ProducerPerformance tool")
+	f.BoolVar(&o.Warm, "warm", true, "warm up the JVM of --peer before measuring; use false only for a quick trial")
 	f.StringVar(&o.Plot, "plot", "", "write an SVG image of the comparison with --peer to this `FILE`")
-	f.IntVar(&o.Rounds, "rounds", 5, "number of rounds per row")
+	f.IntVar(&o.Rounds, "rounds", 5, "how often each measurement is repeated")
 	f.DurationVar(&o.Duration, "duration", 3*time.Second, "duration of each measurement")
-	f.DurationVar(&o.Within, "within", 0, "give a row only three rounds if it exceeds its share of this time")
-	f.BoolVar(&o.Brief, "brief", false, "only the main rows: those with --peer, 128 connections and bulk "+
-		"against the ceiling, 64 partitions, a cold backlog, start and memory")
-	f.StringArrayVar(&o.Only, "only", nil, "only rows whose name contains this `TEXT`; repeatable. "+
-		"absolutes selects starts, memory, topics and failover, bound the references against --peer")
+	f.DurationVar(&o.Within, "within", 0, "try to finish within this time, by running only three rounds of slow measurements")
+	f.BoolVar(&o.Brief, "brief", false, "run a shorter suite with "+
+		"only the main measurements")
+	f.StringArrayVar(&o.Only, "only", nil, "run only measurements whose name contains this `TEXT`; repeatable. 'absolutes' selects start time, "+
+		"memory, topic creation and failover; 'bound' compares the reference implementations with --peer")
 	return cmd
 }
 

@@ -50,7 +50,7 @@ func (b *bootstrap) form(ctx context.Context) {
 		b.err = err
 		return
 	}
-	b.o.Logger.Info("all voters are empty; forming the cluster", "cluster", formation.GetClusterId(), "voters", b.list, "level", at)
+	b.o.Logger.Info("no voter has data yet; forming the cluster", "cluster", formation.GetClusterId(), "voters", b.list, "level", at)
 	open, refused := 0, false
 	b.forming = true
 	for i, t := range b.targets {
@@ -148,11 +148,11 @@ func (b *bootstrap) accept(from peer.Identity, m *pb.Form) error {
 	case err != nil:
 		return err
 	case b.formation != nil || b.mustJoin:
-		return errors.New("this node is no longer empty")
+		return errors.New("this node cannot form a new cluster: it already belongs to one, or has found one to join")
 	case len(b.challenge) == 0 || !bytes.Equal(m.GetChallenge(), b.challenge) || from.Directory != b.bound:
-		return errors.New("the challenge is outdated: this node has answered a later Hello")
+		return errors.New("the request to form the cluster is outdated: this node has since answered a newer one")
 	case !b.listed(voters):
-		return errors.New("the formation does not list this node's data directory")
+		return errors.New("the voters of the new cluster do not include this node's data directory")
 	case formation.GetClusterId() == "" || len(voters) != len(b.o.Voters):
 		return fmt.Errorf("cluster %q with %d voters does not match cluster.voters", formation.GetClusterId(), len(voters))
 	case !b.o.FirstUser.in(formation):

@@ -55,7 +55,7 @@ func (s *Schema) CheckWithin(payload []byte, budget *schema.Budget) error {
 	}
 	switch err := c.Err(); {
 	case errors.Is(err, cursor.ErrShort):
-		return &valueError{c.fields, errors.New("the payload ends within the value")}
+		return &valueError{c.fields, errors.New("the payload ends before the Avro value is complete")}
 	case err != nil:
 		return &valueError{c.fields, err}
 	case c.Len() > 0:

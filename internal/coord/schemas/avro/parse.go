@@ -209,7 +209,7 @@ func (p *parser) node(v *value, namespace string) (n *node, err error) {
 	}
 	name, ok := v.MemberText("type")
 	if !ok {
-		return nil, fmt.Errorf(`%v is no type: write a name, a union, or an object whose "type" is a name`, v)
+		return nil, fmt.Errorf(`%v is not a type: write a name, a union, or an object whose "type" is a name`, v)
 	}
 	switch name {
 	case "record", "error", "enum", "fixed":

@@ -266,7 +266,7 @@ func (p *printer) field(f protoreflect.FieldDescriptor, entries bool) {
 	}
 	if p.isGroup(f) {
 		if f.Message().Parent() != f.Parent() { // a descriptor can make a group contain itself
-			p.err = fmt.Errorf("the group %s is not declared beside its field", f.FullName())
+			p.err = fmt.Errorf("the group %s must be declared in the same message as its field", f.FullName())
 			return
 		}
 		p.message(fmt.Sprintf("%sgroup %s = %d%s", label, f.Message().Name(), f.Number(), bracketed(options)), f.Message())

@@ -42,7 +42,7 @@ func CheckName(name string) error {
 // schemas and payloads, which can be anything that users write.
 func Recover(err *error) {
 	if p := recover(); p != nil {
-		*err = fmt.Errorf("this cannot be read: %v", p)
+		*err = fmt.Errorf("the parser failed on this schema or payload: %v", p)
 	}
 }
 

@@ -176,7 +176,7 @@ func (c *Client) get(ctx context.Context, path string) (*answer, error) {
 		return nil, fmt.Errorf("%w: GET %s: %s", ErrNotFound, r.URL, r.Message)
 	}
 	if err == nil && a.Text == "" {
-		err = fmt.Errorf("schema registry: GET %s: the response is no schema", path)
+		err = fmt.Errorf("schema registry: GET %s: the response is not a schema", path)
 	}
 	return a, err
 }

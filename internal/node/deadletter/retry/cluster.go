@@ -94,7 +94,7 @@ func (c *cluster) describe(ctx context.Context, topic string) (t kmsg.MetadataRe
 	if err != nil {
 		return t, err
 	} else if len(resp.Topics) != 1 {
-		return t, fmt.Errorf("the response has %d topics", len(resp.Topics))
+		return t, fmt.Errorf("the response has %d topics, want 1", len(resp.Topics))
 	}
 	return resp.Topics[0], admin.Err(resp.Topics[0].ErrorCode, nil)
 }
@@ -123,7 +123,7 @@ func (c *cluster) read(ctx context.Context, l *admin.Log, from int64, size int32
 			return found.Err
 		}
 		if got.Throttled || len(got.RecordBatches) > 0 || int64(got.End) <= from {
-			return passing{errors.New("no record in time; an open transaction or a quota may hold it back")}
+			return passing{errors.New("no record arrived within the time limit; an open transaction or a quota may hold it back")}
 		}
 		// The response is empty if compaction has left nothing up to the end, but also while the
 		// leader waits for the bucket. Brokers without remote storage may not know the request.

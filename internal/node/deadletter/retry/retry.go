@@ -83,7 +83,7 @@ func (q *Letters) Retry(ctx context.Context, s Selection) (_ Result, err error) 
 	return r.Result, err
 }
 
-var errFound = errors.New("all letters are found")
+var errFound = errors.New("all requested dead letters were found")
 
 // checkPending refuses a place that matches no pending letter, unless no letter is pending. After
 // such a typo, the retry would send the letter that the user wanted to skip.

@@ -265,7 +265,7 @@ func ParsePageKey(text string) (PageKey, error) {
 	rank, rankErr := strconv.ParseInt(digits, 10, 64)
 	name, nameErr := base64.RawURLEncoding.DecodeString(encoded)
 	if !found || rankErr != nil || nameErr != nil {
-		return PageKey{}, errors.New("want the field next of the previous page")
+		return PageKey{}, errors.New("want the value of the field next in the previous page's response")
 	}
 	return PageKey{rank, string(name)}, nil
 }

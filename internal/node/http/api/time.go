@@ -98,7 +98,7 @@ func WithZone(text string, zone *time.Location) (string, error) {
 			return strings.Replace(strings.TrimSpace(text), " ", "T", 1) + offset, nil
 		}
 	}
-	return "", errors.New("the clocks change at this time; add an offset such as +01:00")
+	return "", errors.New("this local time is ambiguous or does not exist, because the clocks change; add an offset such as +01:00")
 }
 
 // TimeOrNull returns nil for the zero time.
@@ -183,10 +183,10 @@ const (
 func (p Position) CheckReach(end kafka.Offset, found bool, now time.Time) error {
 	switch {
 	case p.Kind == AtOffset && p.N-int64(end) > offsetsAheadMax && p.N != math.MaxInt64:
-		return fmt.Errorf("the offset is far beyond the end, which is at %d; write end for the end, "+
-			"or @ before milliseconds since 1970", end)
+		return fmt.Errorf("the offset is far beyond the end, which is at %d; use end for "+
+			"the latest offset, or @TIME for a time in milliseconds since 1970", end)
 	case p.Kind == AtTime && !found && p.N > now.Add(timeAheadMax).UnixMilli() && p.N != math.MaxInt64:
-		return fmt.Errorf("%s is in the future; write end for the end", time.UnixMilli(p.N).UTC().Format(time.RFC3339))
+		return fmt.Errorf("%s is in the future; use end for the latest offset", time.UnixMilli(p.N).UTC().Format(time.RFC3339))
 	}
 	return nil
 }

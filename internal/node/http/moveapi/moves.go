@@ -339,7 +339,7 @@ func (a *API) getProgress(r *web.Request) (any, error) {
 			return nil, web.Errorf(http.StatusBadRequest, "node=%s is not a node ID", given)
 		}
 		if img := a.Metadata.Image(); !leaves(img, node) {
-			return nil, web.Errorf(http.StatusConflict, "node %d does not drain", node)
+			return nil, web.Errorf(http.StatusConflict, "node %d is not being drained", node)
 		}
 	}
 	return nil, r.Stream(func(ctx context.Context, out *web.EventWriter) { a.followMoves(ctx, node, out) })

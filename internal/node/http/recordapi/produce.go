@@ -235,7 +235,7 @@ func setSchema(ref *producer.SchemaRef, name string) bool {
 
 const rawHint = `want records such as {"key": "a", "value": {"id": 1}}; to produce the body itself as a value, add ?format=raw`
 
-var errNoEnd = errors.New("the array of records has no end")
+var errNoEnd = errors.New("the array of records has no end: add the closing ]")
 
 // records returns the records of a body: objects, which may be in arrays.
 func (o *produceOptions) records(body []byte, now int64) (records []producer.Record, err error) {

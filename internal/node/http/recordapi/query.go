@@ -173,7 +173,7 @@ func partitionIn(t *metadata.Topic, text string) (int32, error) {
 func parseOffset(text string) (kafka.Offset, error) {
 	p, err := api.ParsePosition(text, time.Time{})
 	if err != nil || p.Kind != api.AtOffset || p.N == math.MaxInt64 {
-		return 0, errors.New("want an offset, a whole number from 0 on")
+		return 0, errors.New("want an offset, a whole number of at least 0")
 	}
 	return kafka.Offset(p.N), nil
 }
@@ -190,7 +190,7 @@ func parseCount(text string, most int64) (int64, error) {
 	n, err := strconv.ParseInt(text, 10, 64)
 	switch {
 	case err != nil || n < 1:
-		return 0, errors.New("want a whole number from 1 on")
+		return 0, errors.New("want a whole number of at least 1")
 	case n > most:
 		return 0, fmt.Errorf("want 1 to %d", most)
 	}

@@ -158,7 +158,7 @@ func (a *API) proxyClusters(r *web.Request) (any, error) {
 }
 
 func noProxyRoute(r *web.Request) (any, error) {
-	return nil, web.Errorf(http.StatusNotFound, "there is no %s %s: of the REST Proxy, chronik has the routes that produce; "+
+	return nil, web.Errorf(http.StatusNotFound, "there is no %s %s: chronik supports only the REST Proxy's routes for producing; "+
 		"see docs/features/http-records.md", r.Method, web.Clip(r.URL.Path))
 }
 

@@ -346,7 +346,7 @@ func (n visitors) Logout(r *http.Request) (failed error) {
 			continue
 		}
 		if err := c.recordLogout(r.Context(), who.principal, ticket); err != nil {
-			n.opts.Logger.Warn("a logout holds only at this node, and until it stops", "principal", who.principal, "error", err)
+			n.opts.Logger.Warn("cannot store a logout in the cluster; only this node refuses the session, and only until it restarts", "principal", who.principal, "error", err)
 			n.ownLogouts.add(who.principal, ticket)
 			failed = &api.StatusError{Status: http.StatusServiceUnavailable, Text: cmp.Or(c.NoController(), *kafka.Message(err))}
 		}

@@ -21,7 +21,7 @@ import (
 
 // errBegins means that a transaction begins in a partition, so that the transaction coordinator
 // must be asked before the append.
-var errBegins = errors.New("a transaction begins in this partition")
+var errBegins = errors.New("the batch begins a transaction in this partition, so the coordinator must be asked first")
 
 // producedV2 is the first Produce version that implies transaction protocol v2 (KIP-890).
 const producedV2 = 12

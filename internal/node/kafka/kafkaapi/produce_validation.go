@@ -93,7 +93,7 @@ func (h *Handlers) lacksRegistry(img *metadata.Image, name, value string) bool {
 func (h *Handlers) checkValidation(img *metadata.Image, topic, name, value string) error {
 	switch {
 	case config.EnablesValidation(name, value) && (kafka.IsInternalTopic(topic) || topic == metadata.SchemasTopic):
-		return fmt.Errorf("%s: the records of %s have no schemas", name, topic)
+		return fmt.Errorf("%s: %s is an internal topic, whose records have no schemas to validate", name, topic)
 	case h.lacksRegistry(img, name, value):
 		return fmt.Errorf("%s=%s needs the built-in schema registry: set the broker key schemas, "+
 			"or if another node has that key, register a schema first", name, value)

@@ -134,7 +134,7 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 	return []api.HealthProblem{p}
 }
 
-var errUnasked = errors.New("it has become live during the check")
+var errUnasked = errors.New("the node came up after the check had begun; repeat the check")
 
 // withSlowNodes adds a problem for each node that the controller gives no leaderships because its
 // disk is slow. If the node has reported that itself, only the start time is taken from the

@@ -184,7 +184,7 @@ func (c *steps) reopen(ctx context.Context, status *target.Status, topics []targ
 	}
 	c.Step = StepFence
 	if err := c.refence(ctx, topics); err != nil {
-		return fmt.Errorf("the topics are open here, but the source is not fenced yet: %w", err)
+		return fmt.Errorf("the topics accept writes here, but writes at the source are not blocked yet: %w", err)
 	}
 	if c.DryRun {
 		return nil
@@ -305,7 +305,7 @@ func (c *steps) noteReturn(ctx context.Context, topics []target.Topic) error {
 	}
 	switch denied := errors.Is(err, kerr.ClusterAuthorizationFailed); {
 	case denied && c.Did != nil: // this call has just removed the ACLs that deny writes
-		return errors.New("the source's brokers still have the fence")
+		return errors.New("the source's brokers still enforce the ACLs that block writes")
 	case denied:
 		return finding.Refusal("%s", mayNotWrite)
 	case err != nil:

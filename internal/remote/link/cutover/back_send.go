@@ -301,7 +301,7 @@ func (d *sender) produce(ctx context.Context, b *record.Builder) (base kafka.Off
 			return err
 		}
 		if denied++; denied < 10 {
-			return errors.New("the broker still has the fence")
+			return errors.New("the source's broker still enforces the ACLs that block writes")
 		}
 		return finding.Refusal("%s", mayNotWrite)
 	})

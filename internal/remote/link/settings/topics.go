@@ -272,7 +272,7 @@ func (c *Copier) claim(ctx context.Context, plan *Plan) error {
 		return nil
 	}
 	if err := c.Change(ctx, metadata.ChangeLink{Link: c.Link.Name, Reason: "claimed by link " + c.Link.Name, Claim: &ids}, false); err != nil {
-		return fmt.Errorf("claim empty topics: %w", err)
+		return fmt.Errorf("take over empty topics: %w", err)
 	}
 	img := c.Store.Image()
 	results := c.emptiness(ctx, img, ids)
@@ -307,7 +307,7 @@ func (c *Copier) replacing(f *metadata.FollowTopic, here *metadata.Topic) error 
 	fitTiering(config)
 	f.Config, f.Replaces = config, &metadata.EmptyTopic{ID: here.ID}
 	if err := c.CheckTopic(f.Name, config); err != nil {
-		return fmt.Errorf("the keys of the empty topic here do not fit the source's; delete that topic: %w", err)
+		return fmt.Errorf("the configuration of the empty topic here conflicts with that of the source's topic; delete that topic: %w", err)
 	}
 	return nil
 }

@@ -237,7 +237,7 @@ func (s *Client) offsetsAs(ctx context.Context, replica int32, position int64, p
 		}
 	}
 	if err == nil && len(found) < len(partitions) {
-		err = fmt.Errorf("the source has named the offsets of only %d of %d partitions", len(found), len(partitions))
+		err = fmt.Errorf("the source has returned the offsets of only %d of %d partitions", len(found), len(partitions))
 	}
 	return found, err
 }

@@ -119,7 +119,7 @@ func (s *Client) ReadOffsets(ctx context.Context, groups []*Group, topics []stri
 			}
 		}
 		for _, g := range asked {
-			g.Err = cmp.Or(err, errors.New("the source does not respond for the group"))
+			g.Err = cmp.Or(err, errors.New("the source returned no result for the group"))
 		}
 	}
 }

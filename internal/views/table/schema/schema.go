@@ -334,7 +334,7 @@ func (p *typeParser) word() (string, error) {
 		if p.take(quote) {
 			name, rest, ok := strings.Cut(p.rest, quote)
 			if !ok {
-				return "", fmt.Errorf("the name %.40q has no end", p.rest)
+				return "", fmt.Errorf("the name %.40q has no end: add the closing quote", p.rest)
 			}
 			p.rest = rest
 			return name, nil
@@ -404,7 +404,7 @@ func (p *typeParser) typ(depth int) (*Field, error) {
 			return nil, err
 		}
 		if !p.take(">") {
-			return nil, fmt.Errorf("the type %s has no end", name)
+			return nil, fmt.Errorf("the type %s has no end: add the closing >", name)
 		}
 		return f, nil
 	case Binary, Int, Float:
@@ -413,7 +413,7 @@ func (p *typeParser) typ(depth int) (*Field, error) {
 			return f, nil
 		}
 	}
-	return nil, fmt.Errorf("%q is not a type; they are boolean, long, double, decimal(PRECISION,SCALE), date, "+
+	return nil, fmt.Errorf("%q is not a type; the types are boolean, long, double, decimal(PRECISION,SCALE), date, "+
 		"time, timestamp, timestamptz, uuid, string, list<TYPE>, map<string, TYPE> and struct<NAME: TYPE, …>",
 		name)
 }

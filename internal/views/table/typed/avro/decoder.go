@@ -78,7 +78,7 @@ func New(text string, references ...string) (*Decoder, error) {
 // Columns implements typed.Decoder.
 func (d *Decoder) Columns() []*schema.Field { return d.columns }
 
-var errTrailing = errors.New("bytes follow the value")
+var errTrailing = errors.New("extra bytes follow the Avro value")
 
 // Decode implements typed.Decoder.
 func (d *Decoder) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, error) {

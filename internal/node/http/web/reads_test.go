@@ -81,7 +81,11 @@ func TestAuthorizedReads(t *testing.T) {
 				if strings.HasPrefix(r[1], "/v1/topics/{topic}/") { // a refusal may repeat the name in the request
 					topic = "asked"
 				}
-				paths = append(paths, strings.NewReplacer("{topic}", topic, "{partition}", "0", "{group}", "orders", "{node}", "1").Replace(r[1]))
+				group := "orders"
+				if r[1] == "/v1/dead-letters/{group}" || r[1] == "/v1/group-configs/{group}" { // likewise
+					group = "asked"
+				}
+				paths = append(paths, strings.NewReplacer("{topic}", topic, "{partition}", "0", "{group}", group, "{node}", "1").Replace(r[1]))
 			}
 		}
 		for _, path := range paths {

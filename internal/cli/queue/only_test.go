@@ -44,3 +44,27 @@ func TestQueueRetryOfChosenLetters(t *testing.T) {
 		})
 	})
 }
+
+// The letter of record 10 was written again after the dead-letter topic had got a second partition.
+func TestChosenRetryKeepsARepeatedLetterPending(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr := workersNode(t)
+		grown := strings.Replace(harness.WorkersState, "partitions: 1, config", "partitions: 2, config", 1)
+		harness.RunSteps(t, addr, []harness.Step{{Stdin: grown, Args: "apply -"}})
+		letter := func(partition int32, offset int64, value string) *kgo.Record {
+			r := harness.LetterOf("workers", "jobs", offset, value)
+			r.Partition = partition
+			return r
+		}
+		client := harness.Connect(t, addr, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		if err := client.ProduceSync(t.Context(), letter(0, 10, "a"), letter(1, 10, "a"), letter(1, 11, "b")).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "queue retry workers --only 1@1", Want: "sent 1 record"},
+			{Args: "queue retry workers", Want: "sent 1 record"},
+			{Args: "queue dead workers --json", Want: "=[]\n"},
+			{Args: "consume jobs --from start", Want: "=first\nb\na\n"},
+		})
+	})
+}

@@ -140,13 +140,13 @@ func (q *Letters) Each(ctx context.Context, all bool, visit func(*Letter) error)
 			return err
 		}
 	}
-	return q.each(ctx, from, visit)
+	return q.each(ctx, from, visit, func(*Letter) {})
 }
 
 // each visits the letters that are still pending at the position from, but only the first letter of
-// each record. To recognize repeated letters, it first reads the letters that are no longer
-// pending.
-func (q *Letters) each(ctx context.Context, from position, visit func(*Letter) error) error {
+// each record; it calls repeat for the others. To recognize repeated letters, it first reads the
+// letters that are no longer pending.
+func (q *Letters) each(ctx context.Context, from position, visit func(*Letter) error, repeat func(*Letter)) error {
 	waiting := false
 	for p, l := range q.logs {
 		waiting = waiting || max(from[p].next, l.Start) < l.End
@@ -179,6 +179,7 @@ func (q *Letters) each(ctx context.Context, from position, visit func(*Letter) e
 				return visit(one)
 			}
 			repeated++
+			repeat(one)
 			return nil
 		})
 		foreign += n

@@ -134,7 +134,7 @@ func (r *run) attempt(ctx context.Context) error {
 	for _, m := range from {
 		t.at = append(t.at, mark{m.next, slices.Clone(m.done)})
 	}
-	err = r.each(ctx, from, func(l *Letter) error { return t.add(ctx, l) })
+	err = r.each(ctx, from, func(l *Letter) error { return t.add(ctx, l) }, t.repeated)
 	if errors.Is(err, ErrMissing) || errors.Is(err, ErrUnread) {
 		return errors.Join(t.finish(ctx), err)
 	} else if err != nil {
@@ -196,6 +196,15 @@ func (t *transfer) add(ctx context.Context, l *Letter) error {
 		return refusalOf(l, name, err)
 	}
 	return err
+}
+
+// repeated keeps the position before a repeated letter whose first letter may stay pending. The
+// two are in different partitions if the dead-letter topic has grown between them. If the position
+// passed the repeated one, the next retry would take the record as sent, and never send it.
+func (t *transfer) repeated(l *Letter) {
+	if len(t.left) > 0 {
+		t.left[l.Record.Partition] = true
+	}
 }
 
 // check is the dry run of one record.

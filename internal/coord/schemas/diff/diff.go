@@ -49,11 +49,38 @@ func (s Side) lines() []string {
 	return difflib.SplitLines(strings.TrimSuffix(text, "\n"))
 }
 
-// LaidOut formats a schema's text on several lines. Registries store JSON schemas on one line.
+// indentationMax limits the bytes that LaidOut adds. Deep nesting can make a text 250 times longer.
+const indentationMax = 8 << 20
+
+// LaidOut formats a schema's text on several lines. Registries store JSON schemas on one line. A
+// text stays as it is if its indentation would exceed indentationMax.
 func LaidOut(text string) string {
 	var indented bytes.Buffer
-	if json.Indent(&indented, []byte(text), "", "  ") == nil {
+	if indentation(text) <= indentationMax && json.Indent(&indented, []byte(text), "", "  ") == nil {
 		text = indented.String()
 	}
 	return strings.TrimSpace(text) + "\n"
+}
+
+// indentation returns an upper limit of the bytes that LaidOut puts before the lines of JSON.
+func indentation(text string) (size int64) {
+	depth, inString := int64(0), false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			inString = !inString
+		case c == '\\':
+			i++
+		case inString:
+		case c == '{', c == '[':
+			depth++
+			size += 2 * depth
+		case c == '}', c == ']':
+			depth--
+			size += 2 * depth
+		case c == ',':
+			size += 2 * depth
+		}
+	}
+	return size
 }

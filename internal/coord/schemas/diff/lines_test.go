@@ -67,3 +67,14 @@ func TestHunks(t *testing.T) {
 		}
 	}
 }
+
+func TestLayoutIsBounded(t *testing.T) {
+	deep := strings.Repeat("[", 250) + strings.Repeat("1,", 20_000) + "1" + strings.Repeat("]", 250)
+	if got := LaidOut(deep); got != deep+"\n" {
+		t.Errorf("%d bytes have become %d", len(deep), len(got))
+	}
+	quoted := `"\"` + deep + `"`
+	if got := LaidOut("[" + quoted + "]"); got != "[\n  "+quoted+"\n]\n" {
+		t.Errorf("brackets in a string count as nesting: %.20q", got)
+	}
+}

@@ -62,12 +62,8 @@ func Sees(client web.Client) func(subject string) bool {
 	}
 }
 
-const (
-	// subjectsMax is how long a request waits for the registry's leader.
-	subjectsMax = 5 * time.Second
-	// diffBytesMax limits the memory for a comparison. Only deep nesting makes a text that long.
-	diffBytesMax = 8 << 20
-)
+// subjectsMax is how long a request waits for the registry's leader.
+const subjectsMax = 5 * time.Second
 
 var errNoRegistry = errors.New("this cluster has no schema registry; set the broker key schemas")
 
@@ -221,9 +217,6 @@ func lastBefore(all []schemas.Version, number int64) (last schemas.Version) {
 func (a *API) compareVersions(from, to schemas.Version) (string, error) {
 	var sides [2]diff.Side
 	for i, v := range []schemas.Version{from, to} {
-		if len(diff.LaidOut(v.Text)) > diffBytesMax {
-			return "", fmt.Errorf("version %d has more than %d MiB when it is indented; compare it with `chronik schema diff`", v.Version, diffBytesMax>>20)
-		}
 		source, err := a.Schemas.Source(v)
 		if err != nil {
 			return "", err

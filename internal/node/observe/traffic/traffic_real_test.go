@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
 )
 
 func TestWriterThatHasMoved(t *testing.T) {
@@ -49,5 +52,17 @@ func TestWritersAreBounded(t *testing.T) {
 	write("late", start.Add(2*time.Hour))
 	if got := writersOf(m, start.Add(2*time.Hour)); len(got) != 1 || m.Overflowed(start.Add(2*time.Hour)) {
 		t.Errorf("a new writer has not replaced an idle one: %q", got)
+	}
+}
+
+func TestCountingByTopicDoesNotAllocate(t *testing.T) {
+	m, topic := NewMeter(), kafka.TopicID{1, 2, 3}
+	r := NewRates(m, func() []int64 { return nil }, clock.System{})
+	if n := testing.AllocsPerRun(100, func() { m.Wrote(Writer{Topic: topic}, 1, 1, start); m.Read(topic, 1, 1) }); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+	r.sample()
+	if got := r.Topics()[topic]; got.BytesIn == 0 || got.BytesOut == 0 {
+		t.Errorf("%+v", got)
 	}
 }

@@ -87,6 +87,8 @@ func printReaders(w io.Writer, v *api.Readers) error {
 		p.Printf("  note:    the leader does not respond, so the offset may be outside of the log")
 	} else if v.Offset < v.Start {
 		p.Printf("  note:    the record was deleted; the partition begins at offset %d", v.Start)
+	} else if v.NoRecord {
+		p.Printf("  note:    the offset is a transaction marker, or its record was aborted or removed by compaction")
 	}
 	for _, sentence := range v.Missing {
 		p.Printf("  note:    %s", sentence)
@@ -101,7 +103,7 @@ func printReaders(w io.Writer, v *api.Readers) error {
 		if g.Committed >= 0 {
 			committed = fmt.Sprint(g.Committed)
 		}
-		rows = append(rows, output.Row(output.Printable(g.Group), g.Type, g.Members, committed, g.State, g.Meaning()))
+		rows = append(rows, output.Row(output.Printable(g.Group), g.Type, g.Members, committed, g.State, v.Explain(g)))
 	}
 	p.Printf("")
 	p.Table([]string{"GROUP", "TYPE", "MEMBERS", "COMMITTED", "STATE", "MEANING"}, rows)

@@ -29,3 +29,11 @@ func TestReadersSayHowToSkip(t *testing.T) {
 		}
 	}
 }
+
+func TestNobodyHasReadAMarker(t *testing.T) {
+	var out strings.Builder
+	err := printReaders(&out, &api.Readers{LogRange: api.LogRange{End: 9}, NoRecord: true, Groups: []api.RecordReader{{State: api.ReaderPassed}}})
+	if text := out.String(); err != nil || !strings.Contains(text, "transaction marker") || strings.Contains(text, "read, unless") {
+		t.Errorf("%v:\n%s", err, text)
+	}
+}

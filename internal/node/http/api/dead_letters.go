@@ -13,6 +13,8 @@ type DeadLetters struct {
 	Total   int          `json:"total"`          // letters on all pages
 	Next    string       `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
 	Notes   []string     `json:"notes"`          // sentences about letters that are left out
+	// Uncounted says that there are more letters than total: the count ends 10,000 after the page.
+	Uncounted bool `json:"uncounted,omitempty"`
 }
 
 // DeadLetter says that a share group has given up a record, and why.

@@ -13,6 +13,9 @@ import (
 type Readers struct {
 	LogRange
 	Offset kafka.Offset `json:"offset"`
+	// NoRecord says that the offset is known to be a transaction marker, or that its record was
+	// aborted or deleted.
+	NoRecord bool `json:"no_record,omitempty"`
 	// Groups lists first the groups that have not passed the offset, and then the others, each
 	// sorted by name.
 	Groups []RecordReader `json:"groups"`
@@ -74,6 +77,15 @@ func (r RecordReader) HasPassed() bool { return r.State == ReaderPassed || r.Sta
 // to finish.
 func (r RecordReader) Stands() bool {
 	return !r.HasPassed() && r.Ahead == 0 && r.State != ReaderNoPosition && r.State != ReaderMissed && r.State != ReaderUnknown
+}
+
+// Explain is like [RecordReader.Meaning], but does not say "read" or "accepted" of an offset
+// without a record: groups pass such offsets whether or not they have got a record there.
+func (v *Readers) Explain(r RecordReader) string {
+	if v.NoRecord && r.HasPassed() {
+		return "the group is past this offset; whether it has got a record there is unknown"
+	}
+	return r.Meaning()
 }
 
 // Meaning explains the state. It claims no more than the cluster knows: a group stores a position,

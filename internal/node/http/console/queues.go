@@ -80,7 +80,9 @@ func deadLettersPage(r *request) (*page, error) {
 	}
 	view.MayRetry = !view.All && r.may(link("dead-retry", "group", name))
 	view.SetUp = commandOn("group config", name, "-c", config.DeadLetterTopicKey+"=TOPIC")
-	view.Pager = r.pagerAfter(view.Next, counted(view.Total, "letter"))
+	if view.Pager = r.pagerAfter(view.Next, counted(view.Total, "letter")); view.Uncounted {
+		view.Pager.Summary = "more than " + view.Pager.Summary
+	}
 	if p.Data, p.Command = view, commandOn("queue dead", name); view.All {
 		p.Command = commandOn("queue dead", name, "--all")
 	}

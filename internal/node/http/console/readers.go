@@ -70,7 +70,8 @@ type readerList struct {
 
 type readerRow struct {
 	api.RecordReader
-	Badge badge
+	Badge   badge
+	Meaning string
 }
 
 func readersPage(r *request) (*page, error) {
@@ -88,7 +89,7 @@ func readersPage(r *request) (*page, error) {
 		api.ReaderArchiving: "warn", api.ReaderMissed: "bad",
 	}
 	for _, g := range view.Groups {
-		view.Rows = append(view.Rows, readerRow{g, badge{tones[g.State], strings.ReplaceAll(g.State, "_", " ")}})
+		view.Rows = append(view.Rows, readerRow{g, badge{tones[g.State], strings.ReplaceAll(g.State, "_", " ")}, view.Explain(g)})
 	}
 	view.Pager = r.pagerAfter(view.Next, counted(view.Total, "group"))
 	return &page{
@@ -131,9 +132,27 @@ func skipRecord(r *request) (*form, error) {
 			}
 			c.Result, c.Details = details, "group-skip"
 			c.Will, c.Did = "The group will never get this record.", "The group continues after the record. Start its consumers again."
+			c.Will += abortedBefore(r, place)
 			return c, nil
 		},
 	}, nil
+}
+
+// abortedBefore returns a warning if an aborted record lies between the group's offset and the
+// record to skip. The cluster does not know the isolation level of a consumer group, so the group
+// may be stuck at either record.
+func abortedBefore(r *request, p recordPlace) string {
+	from := r.param("from")
+	if from == "" || from == fmt.Sprint(p.Offset) {
+		return ""
+	}
+	found := load[api.RecordsView](r, link(v1("topics", p.Topic, "records"), "partition", p.Partition, "offset", from,
+		"order", "oldest", "limit", 1, "cut", 1, "timeout", "1s", "isolation", "read_uncommitted")).Value.Records
+	if len(found) == 0 || found[0].Offset >= p.Offset {
+		return ""
+	}
+	return fmt.Sprintf(" Before it, offset %d has an aborted record, which consumers get unless they use read_committed. "+
+		"If they are stuck at that one, reset the group to offset %d instead.", found[0].Offset, found[0].Offset+1)
 }
 
 // checkSkip returns why a group cannot skip a record now, with the next step.

@@ -29,7 +29,10 @@ const (
 
 	letterBytes = 200 // maximum bytes of a key or value that a list shows
 	notesMax    = 20
+	countedMax  = 10_000 // letters after a page that a list reads only to count them
 )
+
+var errCounted = errors.New("enough letters are counted")
 
 func (a *API) deadLetterRoutes() []web.Route {
 	position := func(resource acl.Resource) func(*http.Request) (acl.Resource, string) {
@@ -116,18 +119,22 @@ func (a *API) getDeadLetters(r *web.Request) (any, error) {
 		return nil, letterRefusal(err, "")
 	}
 	v.Topic = q.Topic
+	later := 0
 	err = q.Each(ctx, all, func(l *retry.Letter) error {
+		if v.Uncounted = later == countedMax; v.Uncounted {
+			return errCounted
+		}
 		v.Total++
 		switch at := l.Place(); {
 		case cmp.Or(cmp.Compare(at.Partition, after.Partition), cmp.Compare(at.Offset, after.Offset)) <= 0:
 		case len(v.Letters) < limit:
 			v.Letters = append(v.Letters, letterView(l))
 		default:
-			v.Next = v.Letters[limit-1].Letter
+			v.Next, later = v.Letters[limit-1].Letter, later+1
 		}
 		return nil
 	})
-	if err != nil {
+	if err != nil && !errors.Is(err, errCounted) {
 		return nil, letterRefusal(err, "")
 	}
 	return v, nil

@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/bounds"
 	"chronik/internal/coord/group"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
@@ -97,6 +98,9 @@ func (a *API) parseReaders(r *web.Request, into *api.Readers) (*readersQuery, er
 		if into.Start, into.End, q.Start = b.Start, b.End, b.Start; q.Offset >= b.End {
 			return nil, web.Errorf(http.StatusNotFound, "%s/%d has no offset %d yet: its next record gets offset %d", q.Topic, partition, offset, b.End)
 		}
+		span := bounds.Span{ID: q.ID, From: q.Offset, To: q.Offset + 1}
+		// A node that forwards the request takes only the groups from the response.
+		into.NoRecord = q.Offset < b.Start || !r.Forwarded() && a.Bounds.Skipped(ctx, []bounds.Span{span})[span] > 0
 	}
 	return q, nil
 }

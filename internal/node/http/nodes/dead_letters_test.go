@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/node/deadletter"
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -101,6 +102,37 @@ func TestDeadLettersOfSmallUser(t *testing.T) {
 		n.WantShown(t, reader, "GET /v1/dead-letters/g", 403, "READ on topic dlq.secret", "")
 		n.Change(t, "POST /v1/acls", `{"user": "reader", "operations": ["read"], "topics": ["dlq.secret"]}`)
 		n.WantShown(t, reader, "GET /v1/dead-letters/g", 200, `"total": 0`, "")
+	})
+}
+
+func TestManyDeadLettersAreNotAllRead(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 1, "http.admin.tokens="+nodetest.TokenFile(t), "offsets.topic.num.partitions=1")
+		n := c.Nodes[0]
+		n.Change(t, "POST /v1/topics", `{"name": "dlq.jobs", "partitions": 1, "config": {"errors.deadletterqueue.group.enable": "true"}}`)
+		n.Change(t, "POST /v1/topics", `{"name": "jobs", "partitions": 1}`)
+		n.Change(t, "PATCH /v1/offsets/q", `{"to": "start", "topics": ["jobs"], "share": true}`)
+		nodetest.SetQueueKeys(t, c.Client(), "q", "errors.deadletterqueue.topic.name=dlq.jobs")
+		var letters []*kgo.Record
+		for i := range int64(10_200) {
+			r, l := &kgo.Record{Topic: "dlq.jobs", Value: []byte("x")}, deadletter.Letter{Group: "q", Topic: "jobs", Offset: i}
+			for _, h := range l.AppendHeaders(nil) {
+				r.Headers = append(r.Headers, kgo.RecordHeader(h))
+			}
+			letters = append(letters, r)
+		}
+		if err := c.Client().ProduceSync(testkit.Context(t, time.Minute), letters...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		if v := awaitLetters(t, n, "?limit=1", "x"); v.Total != 10_001 || !v.Uncounted || v.Next != "0@0" {
+			t.Errorf("%+v", v)
+		}
+		if v := awaitLetters(t, n, "?limit=1&after=0@198", "x"); v.Total != 10_200 || v.Uncounted {
+			t.Errorf("%+v", v)
+		}
+		browser := nodetest.VisitTab(t, n).Login("", nodetest.AliceToken)
+		browser.Want("dead-letters?group=q", 200, "more than 10,")
+		browser.Want("dead-letters?group=q", 200, ">Retry all<")
 	})
 }
 

@@ -69,6 +69,7 @@ func TestReadersOfARecord(t *testing.T) {
 		}
 		nodetest.Step(t, "consumer groups", c.consumerGroups)
 		nodetest.Step(t, "skip", c.skip)
+		nodetest.Step(t, "aborted", c.aborted)
 		nodetest.Step(t, "queue", c.queue)
 	})
 }
@@ -78,6 +79,9 @@ func (c readersCluster) consumerGroups(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 	c.await(t, "7?name=A", "a:unread:0:0")
+	if marker, record := c.await(t, "5?name=a", "a:passed:0:0"), c.await(t, "4?name=a", "a:passed:0:0"); !marker.NoRecord || record.NoRecord {
+		t.Errorf("a marker: %+v; a record: %+v", marker, record)
+	}
 	first := c.await(t, "6?limit=2", "b:unread:0:0 c\xff:unread:4:0")
 	c.await(t, "6?limit=2&after="+first.Next, "d:no_position:0:0 a:passed:0:0")
 	for path, want := range map[string]int{"jobs/0/12": 404, "jobs/2/0": 404, "none/0/0": 404, "jobs/0/-1": 400, "jobs/x/0": 400, "jobs/0/0?sort=lag": 400} {
@@ -99,6 +103,26 @@ func (c readersCluster) skip(t *testing.T) {
 	browser.Want(skip, 200, "continues after the record", confirmation(browser, skip)...)
 	c.await(t, "7?name=b", "b:unread:0:0")
 	browser.Want(skip, 409, "nothing to skip")
+}
+
+// Group e stands at an aborted record, and the first committed one is at offset 2.
+func (c readersCluster) aborted(t *testing.T) {
+	producer := c.Client(txntest.NewEpochs.Producer("u", kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+		if err := producer.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.MustProduce(t, producer, &kgo.Record{Topic: "other", Value: []byte("x")})
+		if err := producer.EndTransaction(testkit.Context(t, time.Minute), end); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, n := range c.Nodes {
+		nodetest.AwaitJSON(t, n, "/v1/readers/other/0/0", func(v api.Readers) bool { return v.NoRecord && v.End == 4 })
+	}
+	browser := nodetest.VisitTab(t, c.Nodes[1]).Login("", nodetest.AliceToken)
+	browser.Want("group-skip?group=e&topic=other&partition=0&from=0", 200, "reset the group to offset 1 instead")
+	browser.Want("group-skip?group=e&topic=other&partition=0&from=1", 200, "never get this record.<")
 }
 
 func (c readersCluster) queue(t *testing.T) {
@@ -132,6 +156,7 @@ func (c readersCluster) queue(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.await(t, "2?name=c", "c\xff:missed:0:0")
+	browser.Want("readers?topic=jobs&partition=0&offset=2&q=a", 200, "whether it has got a record there is unknown")
 	c.Stop(int(c.Nodes[0].Image().Topic("jobs").Partitions.At(0).Leader) - 1)
 	if v := c.await(t, "6?name=a", "a:passed:0:0"); v.End != -1 {
 		t.Errorf("the end is %d without a leader", v.End)

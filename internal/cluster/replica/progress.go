@@ -126,7 +126,7 @@ func (p *progress) advance() bool {
 	return true
 }
 
-// underMinInsync reports whether the committed in-sync set is too small to commit records.
+// underMinInsync reports whether the ISR, without replicas that a reassignment adds, is too small.
 func (p *progress) underMinInsync() bool { return p.settled() < p.effectiveMinInsync() }
 
 // settled returns the number of committed in-sync replicas without those that a reassignment adds.

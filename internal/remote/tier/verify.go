@@ -372,5 +372,5 @@ func (c *verifier) strangers(ctx context.Context) error {
 	}
 }
 
-// findingsMax limits the findings about unknown topics.
+// findingsMax is the total of findings at which the search for objects of unknown topics stops.
 const findingsMax = 10_000

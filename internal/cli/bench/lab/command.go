@@ -284,7 +284,7 @@ func newSearchCommand() *cobra.Command {
 		Use:   "search",
 		Short: "Measure searches, and what the index costs producers",
 		Long: `Search starts a node on free ports. It produces JSON records to topics with and
-without an index in turn, and then searches --records of them.`,
+without an index in turn. Then it searches a topic of --records records.`,
 		Example: "  chronik bench search\n  chronik bench search --only cost --rounds 9\n  chronik bench search --only queries --records 1000000",
 		Args:    cobra.NoArgs,
 		PreRunE: findSelf(&o.Binary),

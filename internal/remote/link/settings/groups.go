@@ -133,7 +133,7 @@ func (c *Copier) groupWarnings(ctx context.Context, groups []*source.Group, resu
 }
 
 // ReadGroupsLast reads the source's groups for a cutover's last copy of offsets. It returns those
-// that have offsets in the topics, or an error.
+// that have offsets in the topics, and those that could not be read, with Err set.
 func (c *Copier) ReadGroupsLast(ctx context.Context, topics []string) ([]*source.Group, error) {
 	scope := source.ScopeOf(c.Link)
 	groups, err := c.Source.Groups(ctx, scope)

@@ -153,8 +153,8 @@ func (s *Cluster) Status(ctx context.Context, link string) (*Status, error) {
 	return status, nil
 }
 
-// nextSteps returns advice for topics in states that only an operator's command can end, since that
-// command may have been interrupted.
+// nextSteps returns advice for topics that wait for an operator: those in an unfinished cutover or
+// return to the source, and those that were returned.
 func nextSteps(img *metadata.Image, link string) (notes []string) {
 	const cutover = "; unless `chronik link cutover` still runs, repeat it, or take it back with --cancel"
 	named := finding.Tally{}

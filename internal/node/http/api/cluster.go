@@ -235,6 +235,8 @@ type TimelineEntry struct {
 	Count    int             `json:"count"` // the number of events that the entry stands for
 	// Examples are a few of the topics, or of the partitions as TOPIC/PARTITION.
 	Examples []string `json:"examples,omitempty"`
+	// Gone has the examples whose topic no longer exists.
+	Gone []string `json:"gone,omitempty"`
 }
 
 // The categories of a TimelineEntry.

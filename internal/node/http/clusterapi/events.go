@@ -170,6 +170,15 @@ func (a *API) getTimeline(r *web.Request) (any, error) {
 	q.HidesConfig = hiddenConfigs(r)
 	v := a.Timeline.View(q)
 	v.Node = a.NodeID
+	img := a.Metadata.Image()
+	for i := range v.Entries {
+		e := &v.Entries[i]
+		for _, name := range e.Examples {
+			if topic, _, _ := strings.Cut(name, "/"); img.Topic(topic) == nil {
+				e.Gone = append(e.Gone, name)
+			}
+		}
+	}
 	return v, nil
 }
 

@@ -221,8 +221,8 @@ func timelineRows(entries []api.TimelineEntry) (rows []timelineRow) {
 		if row.Links = exampleLinks(e.Examples); len(row.Links) > 0 {
 			row.More = e.Count - len(row.Links)
 		}
-		if e.Kind == "topic_deleted" {
-			for i := range row.Links {
+		for i, name := range e.Examples {
+			if e.Kind == "topic_deleted" || slices.Contains(e.Gone, name) {
 				row.Links[i].URL = ""
 			}
 		}

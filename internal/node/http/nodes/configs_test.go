@@ -72,6 +72,21 @@ func TestTimelineShowsKeysOnlyWithDescribeConfigs(t *testing.T) {
 	})
 }
 
+func TestTimelineLinksNoDeletedTopic(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.StartSecured(t)
+		for _, name := range []string{"kept", "gone"} {
+			n.Change(t, "POST /v1/topics", fmt.Sprintf(`{"name": %q}`, name))
+		}
+		n.Change(t, "DELETE /v1/topics/gone", "")
+		time.Sleep(time.Second)
+		_, page := nodetest.VisitTab(t, n.Node).Login("", nodetest.AliceToken).Request("timeline")
+		if !strings.Contains(page, "topic=kept") || strings.Contains(page, "topic=gone") {
+			t.Errorf("want a link only to the topic that exists:\n%s", page)
+		}
+	})
+}
+
 // The error can quote the file, which has keys and ACLs.
 func TestErrorOfApplyFileNeedsDescribeConfigs(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {

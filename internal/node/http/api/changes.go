@@ -22,7 +22,7 @@ type ResultView struct {
 	// Loss estimates the records that emptying a topic or a change of keys deletes; absent if the
 	// topics keep as much as before.
 	Loss *Loss `json:"loss,omitempty"`
-	// Notes has warnings about a change of a group's configuration.
+	// Notes has warnings about a change of a group's or a node's configuration.
 	Notes []string `json:"notes,omitempty"`
 	// Registered is the version of a schema that was registered.
 	Registered *RegisteredView `json:"registered,omitempty"`

@@ -2,6 +2,8 @@ package clusterapi
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"chronik/internal/base/acl"
@@ -51,6 +53,11 @@ func (a *API) changeNodeConfig(ctx context.Context, r *web.Request, body *api.Co
 	own := img.Config(metadata.Resource{Type: metadata.BrokerResource, Name: name})
 	if err := web.CheckKeys(body.Config, own, admin.CheckNodeKey); err != nil {
 		return v, err
+	}
+	for _, key := range slices.Sorted(maps.Keys(body.Config)) {
+		if id != admin.Routed && img.BrokerCount() > 1 && body.Config[key] != nil && mustBeEqual(key) {
+			v.Notes = append(v.Notes, key+" must be equal on all nodes: while it differs, what clients get depends on the node that serves them")
+		}
 	}
 	v.Loss = retention.PreviewDefaults(ctx, r.Admin(), id, body.Config, a.Now())
 	return v, client.SetConfig(ctx, admin.Broker, name, body.Config)

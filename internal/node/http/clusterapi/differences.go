@@ -37,6 +37,16 @@ var sharedPrefixes = []string{
 	"log.local.retention.", "log.cleaner.delete.retention.ms", "log.cleaner.min.compaction.lag.ms",
 }
 
+// mustBeEqual reports whether [API.Settings] compares a key that can change at run time.
+func mustBeEqual(key string) bool {
+	return slices.Contains([]string{"log.retention.ms", "log.retention.bytes", "log.cleanup.policy", "log.sync"}, key) || hasSharedPrefix(key)
+}
+
+func hasSharedPrefix(key string) bool {
+	k := config.BrokerKey(key)
+	return k != nil && k.NoEffect == "" && slices.ContainsFunc(sharedPrefixes, func(p string) bool { return strings.HasPrefix(key, p) })
+}
+
 // Settings returns a digest of each setting that must be equal on all nodes. It leaves out
 // those that the node does not know yet, or that do not matter to it.
 func (a *API) Settings() health.Settings {
@@ -60,7 +70,7 @@ func (a *API) Settings() health.Settings {
 	keys := config.BrokerKeys()
 	for i := range keys {
 		k := &keys[i]
-		if k.NoEffect == "" && slices.ContainsFunc(sharedPrefixes, func(p string) bool { return strings.HasPrefix(k.Name, p) }) {
+		if hasSharedPrefix(k.Name) {
 			values[k.Name] = canonical(k.Type, a.Kafka.Setting(k.Name))
 		}
 	}

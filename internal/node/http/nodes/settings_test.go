@@ -200,7 +200,8 @@ func TestTopicsAndKeysAcrossNodes(t *testing.T) {
 			[]string{"DELETE /v1/topics/__consumer_offsets/records?dry_run=true", "400", "internal"},
 
 			[]string{`PATCH /v1/cluster/config?dry_run=true {"config": {"log.retention.ms": "1s"}}`, "200", `"records": 180`},
-			[]string{`PATCH /v1/nodes/2/config {"config": {"log.retention.ms": "30d"}}`, "200"},
+			[]string{`PATCH /v1/nodes/2/config {"config": {"log.retention.ms": "30d"}}`, "200", "log.retention.ms must be equal on all nodes"},
+			[]string{`PATCH /v1/nodes/2/config?dry_run=true {"config": {"min.insync.replicas": "1"}}`, "200", "must be equal"},
 			[]string{"GET /v1/nodes/2/config", "200", `"value": "2592000000", "source": "node"`, `"read_only": true`},
 			[]string{`PATCH /v1/nodes/2/config?dry_run=true {"config": {"log.retention.ms": null}}`, "200", "goes from 2592000000 to 604800000"},
 			[]string{`PATCH /v1/nodes/2/config {"config": {"http": "127.0.0.1:1"}}`, "400", "cannot be changed while"},

@@ -84,8 +84,8 @@ func readersPage(r *request) (*page, error) {
 	if err := r.get(path, &view.Readers); err != nil {
 		return nil, err
 	}
-	tones := map[string]string{
-		api.ReaderPassed: "ok", api.ReaderFinished: "ok", api.ReaderLocked: "info", api.ReaderDelayed: "info",
+	tones := map[string]string{ // "finished" has none, because the record may be dead
+		api.ReaderPassed: "ok", api.ReaderLocked: "info", api.ReaderDelayed: "info",
 		api.ReaderArchiving: "warn", api.ReaderMissed: "bad",
 	}
 	for _, g := range view.Groups {
@@ -118,14 +118,17 @@ func skipRecord(r *request) (*form, error) {
 	}
 	return &form{
 		Title: "Skip a record", Verb: "Skip the record", Danger: true, Crumbs: groupCrumbs(name), Back: link("group", "group", name),
-		Intro: fmt.Sprintf("The group continues after %v.", place),
+		Intro: fmt.Sprintf("A skip moves the group to the offset after %v.", place),
 		Change: func() (change, error) {
+			if err := checkPosition(&g, place); err != nil { // without a command, which would do the wrong thing
+				return change{}, err
+			}
 			partition, to := fmt.Sprintf("%s/%d", place.Topic, place.Partition), fmt.Sprint(place.Offset+1)
 			details := &skipDetails{Place: place, Queue: g.Queue != nil}
 			c := resetTo(r, name, api.OffsetsChange{To: to, Topics: []string{partition}}, &details.resetDetails)
 			reset := c.Run
 			c.Run = func(dryRun bool) error {
-				if err := checkSkip(&g, place); err != nil {
+				if err := checkStopped(&g); err != nil {
 					return err
 				}
 				return reset(dryRun)
@@ -155,8 +158,8 @@ func abortedBefore(r *request, p recordPlace) string {
 		"If they are stuck at that one, reset the group to offset %d instead.", found[0].Offset, found[0].Offset+1)
 }
 
-// checkSkip returns why a group cannot skip a record now, with the next step.
-func checkSkip(g *api.GroupView, place recordPlace) error {
+// checkPosition returns an error unless a record is between the group's offset and the log's end.
+func checkPosition(g *api.GroupView, place recordPlace) error {
 	for _, o := range g.Offsets {
 		if o.Topic != place.Topic || o.Partition != place.Partition {
 			continue
@@ -167,6 +170,11 @@ func checkSkip(g *api.GroupView, place recordPlace) error {
 			return statusError(http.StatusConflict, "there is no record %v yet", place)
 		}
 	}
+	return nil
+}
+
+// checkStopped returns an error with the next step if a group has members.
+func checkStopped(g *api.GroupView) error {
 	if len(g.MemberRows) == 0 {
 		return nil
 	}

@@ -18,13 +18,24 @@ func TestReadersPage(t *testing.T) {
 				{Group: "far", State: api.ReaderUnread, Ahead: 12, Members: 1},
 				{Group: "q", Type: "share", State: api.ReaderLocked, Ahead: 1, Deliveries: 2, Lock: &api.QueueLock{Member: markup, Until: time.Now()}},
 				{Group: "done", State: api.ReaderPassed},
+				{Group: "jobs", Type: "share", State: api.ReaderFinished},
 			},
 		},
 	})
 	s.get("readers?topic=orders&partition=0&from=9007199254740993").want(200, "You may not read it", "Node 3 is missing", "1 of 4 groups",
 		link("group-skip", "group", markup, "topic", "orders", "partition", 0, "offset", 9007199254740993),
 		"12 records left before it; a member may have read it", "delivery 2 is held by", "unless the group began or was reset",
+		"dead-letters?all=true&group=jobs",
 	).lacks("group-skip?group=far", "group-skip?group=q", "group-skip?group=done")
 	s.get("readers?topic=orders&partition=0").want(400)
 	s.get("readers?topic=orders&partition=0&offset=-1").want(400)
+}
+
+// The command of a skip is a reset, which would move this group back.
+func TestSkipOfAPassedRecordShowsNoCommand(t *testing.T) {
+	s := newSite(t, map[string]any{"GET /v1/consumer-groups/g": api.GroupView{
+		Offsets: []api.GroupOffset{{Topic: "orders", Offset: 8, End: 9}},
+	}})
+	s.get("group-skip?group=g&topic=orders&partition=0&offset=2").want(409, "nothing to skip").lacks("reset-offsets")
+	s.wantChanges()
 }

@@ -91,12 +91,16 @@ func TestRetentionAndEmptying(t *testing.T) {
 	s.get(form).want(200, "As now: no limit", "The cluster's default: 7 d", "30 days")
 	s.post(form, "step", "preview").want(400, "another time")
 	s.post(form, "step", "preview", "other_time", "7").want(400, "add a unit")
+	s.post(form, "step", "preview", "other_time", "1.5").want(400, "The time is not valid: add a unit")
 	s.post(form, "step", "preview", "other_size", "7d").want(400, `name="other_size" aria-invalid`)
 	s.post(form, "step", "preview", "time", "1d", "other_time", "2d").want(400, "As now")
 	s.wantChanges()
 	s.post(form, "step", "preview", "time", "default", "other_size", "1.5GiB").want(200,
 		"chronik topic alter a --delete-config retention.ms --config retention.bytes=1.5GiB")
 	s.wantChanges(`PATCH /v1/topics/a?dry_run=true {"config":{"retention.bytes":"1610612736","retention.ms":null}}`)
+
+	s.post(form, "step", "preview", "time", "9223372036854775807").want(200, "its value already").lacks("will change")
+	s.changes()
 
 	s.post("topic-empty?topic=a", "step", "apply", "retyped", "b").want(400, "Nothing was changed", "1,234 in 2 partitions", "3 MiB")
 	s.post("topic-empty?topic=a", "step", "apply", "retyped", "a").want(200, "chronik topic empty a")
@@ -108,6 +112,7 @@ func TestDeletedTopics(t *testing.T) {
 	s := newSite(t, map[string]any{"GET /v1/backups/topics": api.ProtectionView{KeepSeconds: 86400, Deleted: []api.DeletedTopicView{
 		{Topic: markup, ID: "id", KeptUntil: time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)}, {Topic: "other"}}}})
 	s.get("topics-deleted?q=B").want(200, "2026-12-24 08:00 UTC", link("topic-restore", "topic", "id", "as", markup)).lacks("other")
+	s.get("topic-restore?topic=id&as=orders").want(200, "Restore orders")
 }
 
 func TestKeysOfGroupsAndNodes(t *testing.T) {

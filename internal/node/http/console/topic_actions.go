@@ -114,8 +114,8 @@ func restoreTopic(r *request) (*form, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &form{
-		Title: "Restore " + topic, Verb: "Restore", Crumbs: []anchor{{Label: "Backups", URL: "backups"}},
+	return &form{ // the link of a deleted topic has its ID in "topic", and its name in "as"
+		Title: "Restore " + cmp.Or(r.param("as"), topic), Verb: "Restore", Crumbs: []anchor{{Label: "Backups", URL: "backups"}},
 		Intro: "A restore creates a topic with the deleted records that the bucket keeps, at their offsets. It overwrites nothing.",
 		Fields: append([]field{
 			{Name: "name", Label: "Name of the new topic", Value: cmp.Or(r.param("as"), topic+"-restored"), Required: true},

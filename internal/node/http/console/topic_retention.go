@@ -83,12 +83,15 @@ func retentionChange(r *request, topic string, config api.TopicConfig) (change, 
 	var flags, will, did []string
 	for _, l := range retentionLimits {
 		name, given := l.field, r.param(l.field)
+		refuse := func(why any) error { // badField would show the field's name, such as other_time
+			return &fieldError{name, statusError(http.StatusBadRequest, "the %s is not valid: %v", l.field, why)}
+		}
 		if other := strings.TrimSpace(r.param("other_" + name)); other != "" {
 			if name = "other_" + name; given != "" {
-				return change{}, badField(name, `choose "As now" in the list above, or leave this field empty`)
+				return change{}, refuse(`choose "As now" in the list above, or leave this field empty`)
 			}
-			if given = other; strings.Trim(given, "0123456789") == "" { // a number without a unit, such as 7, would mean milliseconds
-				return change{}, badField(name, "add a unit. %s", l.help)
+			if given = other; strings.Trim(given, "0123456789.") == "" { // a number without a unit, such as 7, would mean milliseconds
+				return change{}, refuse("add a unit. " + l.help)
 			}
 		}
 		var value *string
@@ -98,7 +101,7 @@ func retentionChange(r *request, topic string, config api.TopicConfig) (change, 
 		case given == presetDefault:
 			flags = append(flags, "--delete-config", l.key)
 		case err != nil:
-			return change{}, badField(name, "%v", err)
+			return change{}, refuse(err)
 		default:
 			value, flags = &plain, append(flags, "--config", l.key+"="+given)
 		}

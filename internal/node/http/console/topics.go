@@ -355,11 +355,17 @@ func keyChange(topic string, key api.TopicKey, value *string) change {
 		return abridged(value, 80)
 	}
 	to, flags := *cmp.Or(value, &key.Inherited), keyFlags(key.Name, value)
+	will := key.Name + " will change from " + shown(key.Value) + " to " + shown(to) + "."
+	if to == key.Value && value == nil {
+		will = key.Name + " will be reset, and stays " + shown(to) + "."
+	} else if to == key.Value {
+		will = key.Name + " will be set to " + shown(to) + ", which is its value already."
+	}
 	return change{
 		Result: new(plannedKey), Details: "topic-key-loss",
 		Method: http.MethodPatch, Path: v1("topics", topic), Body: api.TopicChange{Config: map[string]*string{key.Name: value}},
 		Command: commandOn("topic alter", topic, flags...),
-		Will:    key.Name + " will change from " + shown(key.Value) + " to " + shown(to) + ".",
+		Will:    will,
 		Did:     key.Name + " is now " + shown(to) + ".",
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"math"
 	"net/http"
 	"reflect"
+	"regexp"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -190,3 +192,8 @@ type empty struct {
 }
 
 func newEmpty(title, text string, commands ...string) empty { return empty{title, text, commands} }
+
+// lazyRegexp compiles an expression at its first use, so that a start does not pay for it.
+func lazyRegexp(expression string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expression) })
+}

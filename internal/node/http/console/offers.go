@@ -5,7 +5,6 @@ import (
 	"html"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -26,7 +25,7 @@ type verdicts struct {
 	}
 }
 
-var placeholder = regexp.MustCompile(`\{\w+\}`)
+var placeholder = lazyRegexp(`\{\w+\}`)
 
 // needsOf returns the needs of the route of a relative URL, with the URL's parameters.
 func (c *console) needsOf(target string) (requests []string) {
@@ -34,7 +33,7 @@ func (c *console) needsOf(target string) (requests []string) {
 	path, rawQuery, _ := strings.Cut(target, "?")
 	query, _ := url.ParseQuery(rawQuery) // encoded by this package
 	for _, need := range c.routes[path].needs {
-		requests = append(requests, placeholder.ReplaceAllStringFunc(need, func(name string) string {
+		requests = append(requests, placeholder().ReplaceAllStringFunc(need, func(name string) string {
 			return api.PathSegment(query.Get(name[1 : len(name)-1]))
 		}))
 	}
@@ -122,9 +121,9 @@ func (r *request) offerFrame(p *page) (menu []section) {
 }
 
 var (
-	hrefAttribute  = regexp.MustCompile(` href="([^"]*)"`)
-	offerClass     = regexp.MustCompile(` class="(?:[^"]* )?(?:button|offer)[ "]`)
-	linkAttributes = regexp.MustCompile(` (?:href|title|aria-label|tabindex|rel)="[^"]*"`)
+	hrefAttribute  = lazyRegexp(` href="([^"]*)"`)
+	offerClass     = lazyRegexp(` class="(?:[^"]* )?(?:button|offer)[ "]`)
+	linkAttributes = lazyRegexp(` (?:href|title|aria-label|tabindex|rel)="[^"]*"`)
 )
 
 // element is an <a> in rendered HTML.
@@ -147,7 +146,7 @@ func linksIn(text []byte) (links []element) {
 			return links
 		}
 		at = start + length + len("</a>")
-		if href := hrefAttribute.FindSubmatch(text[start : start+tag]); href != nil {
+		if href := hrefAttribute().FindSubmatch(text[start : start+tag]); href != nil {
 			links = append(links, element{start, start + tag + 1, at, html.UnescapeString(string(href[1]))})
 		}
 	}
@@ -170,12 +169,12 @@ func (r *request) offerLinks(text []byte) []byte {
 		out = append(out, text[at:l.start]...)
 		tag, other := text[l.start:l.content], r.console.insteadOf(l.target)
 		switch at = l.content; {
-		case offerClass.Match(tag):
+		case offerClass().Match(tag):
 			at = l.end
 		case other != "" && r.may(other):
-			out = append(out, hrefAttribute.ReplaceAllLiteral(tag, []byte(` href="`+html.EscapeString(other)+`"`))...)
+			out = append(out, hrefAttribute().ReplaceAllLiteral(tag, []byte(` href="`+html.EscapeString(other)+`"`))...)
 		default:
-			out = append(out, linkAttributes.ReplaceAll(tag, nil)...)
+			out = append(out, linkAttributes().ReplaceAll(tag, nil)...)
 		}
 	}
 	return append(out, text[at:]...)

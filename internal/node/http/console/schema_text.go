@@ -1,7 +1,6 @@
 package console
 
 import (
-	"regexp"
 	"strings"
 )
 
@@ -20,8 +19,8 @@ type piece struct{ Class, Text string }
 var (
 	pieceClasses = []string{"t-comment", "t-name", "t-string", "t-word", "t-number"}
 
-	jsonPieces  = regexp.MustCompile(`(^\b\B)|(` + quoted + `):|(` + quoted + `)|\b(true|false|null)\b|(-?\d[\d.eE+-]*)`)
-	protoPieces = regexp.MustCompile(`(//.*|(?s:/\*.*?\*/))|(\b[a-zA-Z_]\w*) = \d|(` + quoted + `|'(?:[^'\\\n]|\\.)*')|` +
+	jsonPieces  = lazyRegexp(`(^\b\B)|(` + quoted + `):|(` + quoted + `)|\b(true|false|null)\b|(-?\d[\d.eE+-]*)`)
+	protoPieces = lazyRegexp(`(//.*|(?s:/\*.*?\*/))|(\b[a-zA-Z_]\w*) = \d|(` + quoted + `|'(?:[^'\\\n]|\\.)*')|` +
 		`\b(syntax|edition|package|import|public|option|message|enum|service|rpc|returns|stream|oneof|map|group|` +
 		`repeated|optional|required|reserved|extend|extensions|true|false|` +
 		`double|float|[su]?int(?:32|64)|s?fixed(?:32|64)|bool|string|bytes)\b|(-?\b\d[\w.]*)`)
@@ -31,9 +30,9 @@ const quoted = `"(?:[^"\\\n]|\\.)*"`
 
 // colored splits the text of a schema into pieces. kind is its type, such as AVRO.
 func colored(kind, text string) (pieces []piece) {
-	pattern := jsonPieces
+	pattern := jsonPieces()
 	if kind == "PROTOBUF" {
-		pattern = protoPieces
+		pattern = protoPieces()
 	}
 	for range colorsMax {
 		match := pattern.FindStringSubmatchIndex(text)

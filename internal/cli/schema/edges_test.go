@@ -30,7 +30,7 @@ func TestSchemaDeletionByForce(t *testing.T) {
 			{Stdin: order, Args: "produce orders --schema v1.avsc"},
 			{Args: "schema delete orders-value"},
 			{Args: "schema delete orders-value --permanent", Code: 1, Want: "the records of topic orders"},
-			{Args: "schema delete orders-value@1 --permanent", Code: 1, Want: "--force sets force=true"},
+			{Args: "schema delete orders-value@1 --permanent", Code: 1, Want: "add --force, which sets force=true"},
 			{Args: "consume orders --from start", Want: "=" + order + "\n"},
 			{Args: "schema delete orders-value --permanent --force", Want: "=deleted version 1 of orders-value permanently\n"},
 			{Args: "consume orders --from start", Want: "the value at orders/0@0 is printed as bytes"},

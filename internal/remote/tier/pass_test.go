@@ -158,8 +158,9 @@ func TestFullDiskEndsTheWaitForCut(t *testing.T) {
 			_, err := w.bucket.Stat(t.Context(), format.ManifestKey(w.controller.Image().BucketDirectory(), w.id, before.Manifest))
 			return err == nil
 		}
-		for range 2 {
-			if time.Sleep(3 * abandonedAge); w.controller.Image().PublishedTier(w.id) != before || !pinned() {
+		// Replaced manifests are deleted within an hour, and abandoned ones by the second sweep.
+		for _, wait := range []time.Duration{time.Hour, sweepSpread + sweepInterval + time.Hour} {
+			if time.Sleep(wait); w.controller.Image().PublishedTier(w.id) != before || !pinned() {
 				t.Fatalf("the published tier is %v, want %v; its manifest exists: %v", w.controller.Image().PublishedTier(w.id), before, pinned())
 			}
 			w.leader().restart()

@@ -46,7 +46,8 @@
 // A function describes the form and the change. action.go shows the form, then the dry run with the
 // equivalent command, and after a confirmation the result:
 //
-//	{path: "topic-grow", section: "topics", action: growTopic, needs: needs{"PATCH /v1/topics/{topic} partitions"}},
+//	{path: "topic-grow", section: "topics", action: growTopic,
+//		needs: needs{"PATCH /v1/topics/{topic} partitions"}},
 //
 //	func growTopic(r *request) (*form, error) {
 //		topic := r.param("topic")
@@ -74,7 +75,8 @@
 //
 // /v1 answers from the declaration that also guards the route:
 //
-//	web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup).Needing(web.OnGroup(acl.Delete))
+//	web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup).
+//		Needing(web.OnGroup(acl.Delete))
 //
 // TestConsoleOffersNoRefusal in package nodes follows all links as users with few permissions.
 //

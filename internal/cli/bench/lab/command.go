@@ -23,7 +23,7 @@ import (
 // are hidden from its help, because only developers need them.
 func AddTo(parent *cobra.Command) *cobra.Command {
 	all := []*cobra.Command{
-		newSuiteCommand(), newCeilingCommand(), newFailoverCommand(), newMembersCommand(),
+		newSuiteCommand(), newSteadyCommand(), newCeilingCommand(), newFailoverCommand(), newMembersCommand(),
 		newColdStartCommand(), newScaleCommand(), newSearchCommand(), newSchemasCommand(),
 	}
 	for _, w := range loads() {

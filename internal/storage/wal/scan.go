@@ -111,20 +111,31 @@ func (s *scan) cut(from LSN) error {
 				start = i
 				continue
 			}
-			return &CorruptionError{s.run[i].path, 0, fmt.Sprintf("the previous file, number %d, is missing or its header is damaged", s.run[i].number-1)}
+			return s.lacks(s.run[i].path, fmt.Sprintf("the previous file, number %d, is missing or its header is damaged", s.run[i].number-1))
 		}
 	}
 	if len(s.run) == 0 {
 		if from > 1 {
-			return &CorruptionError{s.dir, 0, fmt.Sprintf("record %d, the first one needed, is in no file", from)}
+			return s.lacks(s.dir, fmt.Sprintf("record %d, the first one needed, is in no file", from))
 		}
 		return nil
 	}
 	s.run = s.run[start:]
 	if from > 0 && s.run[0].first > from {
-		return &CorruptionError{s.run[0].path, 0, fmt.Sprintf("the oldest record is %d, but records from %d on are needed", s.run[0].first, from)}
+		return s.lacks(s.run[0].path, fmt.Sprintf("the oldest record is %d, but records from %d on are needed", s.run[0].first, from))
 	}
 	return nil
+}
+
+// lacks returns the error for records that are in no file. It names the files with damaged headers,
+// which probably have them.
+func (s *scan) lacks(name, detail string) error {
+	for _, f := range s.all {
+		if f.state == headerDamaged {
+			detail += fmt.Sprintf("; %s has a damaged header", f.path)
+		}
+	}
+	return &CorruptionError{name, 0, detail}
 }
 
 // read reads all groups of run in order, calls fn for their records from LSN from on, and finds the

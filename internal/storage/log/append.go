@@ -164,6 +164,9 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 			l.o.Logger.Warn("cannot write index entries; retrying with the next ones", "partition", l.o.Name, "error", err)
 		}
 	}
+	if first == 0 {
+		l.writeFirstEpoch()
+	}
 	return p, nil
 }
 
@@ -352,7 +355,12 @@ func (l *Log) roll() error {
 		l.mu.synced.Segment, l.mu.synced.Position, l.mu.synced.EndOffset = end, 0, end
 	}
 	l.mu.segments = append(l.mu.segments, s)
-	l.takeSnapshotLocked()
+	if end > 0 { // no producer has a state before the first record
+		l.takeSnapshotLocked()
+	}
+	if old != nil && old.base == 0 { // its batches may now be deleted; see writeFirstEpoch
+		l.mu.epochsDirty = true
+	}
 	l.mu.Unlock()
 	if empty {
 		if err := l.unlink(old); err != nil {

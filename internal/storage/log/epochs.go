@@ -1,7 +1,9 @@
 package log
 
 import (
+	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -162,6 +164,34 @@ func (l *Log) epochsPath() string { return path.Join(l.o.Dir, epochsName) }
 func (l *Log) syncEpochs() error {
 	return l.replaceIfDirty(l.epochsPath(), &l.mu.epochsDirty, func() []byte { return l.mu.epochs.encode(l.mu.generation) })
 }
+
+// writeFirstEpoch creates the file after the append at offset 0, without a sync. That spares the
+// first checkpoint a replacement, with its two syncs, for each new partition. A power loss may
+// leave the file missing or blank. Open then rebuilds the history from the batches, so the file
+// needs a sync only after the first segment is sealed. If the file exists or cannot be written,
+// the next sync replaces it as usual.
+func (l *Log) writeFirstEpoch() {
+	l.mu.Lock()
+	if h := l.mu.epochs; !l.mu.epochsDirty || len(h) != 1 || h[0].Epoch != l.w.batches[0].LeaderEpoch() {
+		l.mu.Unlock()
+		return
+	}
+	content := l.mu.epochs.encode(l.mu.generation)
+	l.mu.Unlock()
+	file, err := l.o.FS.Create(l.epochsPath())
+	if err != nil {
+		return
+	}
+	_, err = file.WriteAt(content, 0)
+	if errors.Join(err, file.Close()) == nil {
+		l.mu.Lock()
+		l.mu.epochsDirty = false // only the caller, which serializes changes, can have changed the history
+		l.mu.Unlock()
+	}
+}
+
+// blank reports whether the content of a file never reached the disk; see writeFirstEpoch.
+func blank(content []byte) bool { return len(bytes.Trim(content, "\x00")) == 0 }
 
 // LastRecordEpoch returns the leader epoch of the last record of a log that is not open. ok is
 // false if the log must be opened to find the epoch: the epoch file is missing, damaged, or not as

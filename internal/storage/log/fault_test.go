@@ -105,7 +105,8 @@ func TestFailedSync(t *testing.T) {
 		for _, suffix := range []string{dataSuffix, indexSuffix, epochsName} {
 			fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
 			l := openFresh(t, options(fault, Config{}))
-			p := mustAppend(t, l, plain(3, 100, 1), 1)
+			mustAppend(t, l, plain(3, 100, 1), 1)
+			p := mustAppend(t, l, plain(3, 100, 1), 2) // only the second epoch needs a sync
 			fault.Add(vfstest.Rule{Path: suffix, Op: vfstest.OpSync, Err: syscall.EIO})
 			if _, err := l.Sync(); !errors.Is(err, syscall.EIO) {
 				t.Errorf("%s: %v", suffix, err)

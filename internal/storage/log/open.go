@@ -321,12 +321,12 @@ func (l *Log) openEpochs() error {
 		return err
 	}
 	generation := l.mu.generation
-	if b != nil {
+	if !blank(b) {
 		if l.mu.epochs, generation, err = decodeEpochs(b); err != nil {
 			l.o.Logger.Warn("rebuilding the leader epochs from the batches", "partition", l.o.Name, "file", l.epochsPath(), "reason", err)
 		}
 	}
-	rebuild := b == nil || err != nil || l.o.Checkpoint == nil
+	rebuild := blank(b) || err != nil || l.o.Checkpoint == nil
 	if rebuild && len(l.mu.segments) > 0 {
 		// Without a checkpoint there may be batches after the last epoch in the file.
 		first := l.mu.segments[0].base

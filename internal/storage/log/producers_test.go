@@ -167,6 +167,9 @@ func TestExpiry(t *testing.T) {
 func TestSnapshotsKept(t *testing.T) {
 	fs := vfstest.NewMem(0)
 	l := openFresh(t, options(fs, Config{}))
+	if err := l.Reset(10); err != nil { // a segment at offset 0 has no snapshot
+		t.Fatal(err)
+	}
 	for s := range int32(5) {
 		if _, err := produce(l, 1, 0, s, false); err != nil {
 			t.Fatal(err)
@@ -187,7 +190,7 @@ func TestSnapshotsKept(t *testing.T) {
 	if count() != snapshotsKept+1 {
 		t.Errorf("%d snapshots", count())
 	}
-	if _, err := l.TruncateTo(1); err != nil {
+	if _, err := l.TruncateTo(11); err != nil {
 		t.Fatal(err)
 	}
 	if count() != 1 {

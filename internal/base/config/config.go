@@ -148,6 +148,7 @@ type Config struct {
 	// If a partition has at least this many bytes in a group commit, the WAL stores a reference to
 	// them instead of a copy; see wal.Reference.
 	WALReferenceMinBytes    int64
+	WALReferenceSyncs       int
 	MetadataWALFileBytes    int64
 	CheckpointBytes         int64         // bytes written between two checkpoints, including bulk data
 	SegmentSyncRateBytes    int64         // background segment sync, bytes per second; 0 for no limit

@@ -182,7 +182,9 @@ func (p *Partition) append(op operation, batches []byte, by appender, write func
 	}
 	p.sinceSnapshot.Add(at.Length)
 	p.s.appended(at.Length)
-	p.s.writeBack.appended(p, at.Length)
+	if !e.ByReference { // otherwise the group commit syncs the segment
+		p.s.writeBack.appended(p, at.Length)
+	}
 	if lazy {
 		p.advance(int64(at.EndOffset))
 	}

@@ -86,6 +86,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	c.WALFileBytes = int64(16+rng.IntN(64)) << 10
 	c.WALMaxBytes = c.WALFileBytes * int64(2+rng.IntN(4))
 	c.WALReferenceMinBytes = int64(1+rng.IntN(8)) << 10
+	c.WALReferenceSyncs = []int{0, 20, 500}[seed%3]
 	c.CheckpointBytes = int64(8+rng.IntN(120)) << 10
 	c.FreeSpaceReserveBytes = 0
 	c.FollowerCacheBytes = c.WALFileBytes / 4

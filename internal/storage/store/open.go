@@ -151,7 +151,7 @@ func (s *Store) openWAL(c *checkpoint) (*wal.Log, error) {
 		FS: s.o.FS, Dir: path.Join(s.o.Dir, walDir), FileSize: cfg.WALFileBytes,
 		FilesMax: int(max(cfg.WALMaxBytes/max(cfg.WALFileBytes, 1), 2)), ReferenceBytes: cfg.WALReferenceMinBytes,
 		From: c.from, Clock: s.o.Clock, Logger: s.o.Logger, Fatal: s.fail, OnFull: s.onWALFull,
-		LazyDelay: cfg.SyncInterval, Remove: s.files.Remove,
+		LazyDelay: cfg.SyncInterval, ReferenceSyncs: cfg.WALReferenceSyncs, Remove: s.files.Remove,
 	}
 	if c.clean {
 		o.Clean = c.from

@@ -386,9 +386,6 @@ func (w *writeBack) init(unit int64) {
 }
 
 func (w *writeBack) appended(p *Partition, n int64) {
-	if n >= p.s.o.Config.WALReferenceMinBytes { // large appends are synced by the WAL's group commit anyway
-		return
-	}
 	if p.sinceWriteBack.Add(n) >= w.unit {
 		select {
 		case w.queue <- p:

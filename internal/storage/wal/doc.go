@@ -10,8 +10,8 @@
 // once. Group g+1 is written only after the sync of g returned, so a complete group after a broken
 // group proves corruption.
 //
-// Bulk data is not written twice: once the share of one [Stream] in a group reaches
-// Options.ReferenceBytes, the stream's records contain only their head. The body is in a file that
+// Bulk data is not written twice: once the share of one [Stream] in a group is worth a sync of its
+// own (budget.go), the stream's records contain only their head. The body is in a file that
 // the owner of the stream has already written, and that is synced in parallel with the log. Later
 // entries of the stream become durable after the reference; entries of other streams do not wait
 // for it.

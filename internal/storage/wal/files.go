@@ -208,6 +208,9 @@ func newSalt() uint64 {
 
 // Release allows the reuse of files whose records are all below lsn.
 func (l *Log) Release(lsn LSN) {
+	l.mu.Lock()
+	l.mu.budget.renew()
+	l.mu.Unlock()
 	fs := &l.files
 	var free []*file
 	fs.mu.Lock()

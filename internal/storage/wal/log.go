@@ -35,6 +35,7 @@ type Stream struct {
 	slot       int     // the stream's index in that group's members
 	bytes      int64   // size of the stream's bodies in that group
 	referenced LSN     // LSN of the stream's last record that is stored by reference
+	period     uint64  // the last period of the budget in which the stream had a small reference
 	unsynced   *member // the stream's state in the last written group whose referenced files are not synced yet
 }
 
@@ -65,6 +66,8 @@ type Entry struct {
 	// AwaitCommit says that the submitter will call Commit or Request soon. Like a lazy entry, the
 	// entry does not request a sync by itself.
 	AwaitCommit bool
+	// ByReference is set by Submit if the log has not copied Body.
+	ByReference bool
 }
 
 // Log is an open write-ahead log. It is safe for concurrent use.
@@ -82,6 +85,7 @@ type Log struct {
 		buffered int      // number of buffers allocated so far
 		writing  bool     // a group is being written, by the writer or a caller of Commit
 		turns    int      // how often the writer woke up or yielded; for tests
+		budget   budget
 		sequence uint64
 		next     LSN // the LSN of the next record
 		durable  LSN // all records below this LSN are durable
@@ -118,18 +122,19 @@ func (l *Log) Submit(e *Entry) (LSN, error) {
 	if err != nil {
 		return 0, err
 	}
-	byReference := false
+	e.ByReference = false
 	if s := e.Stream; s != nil {
 		m := g.joinLocked(s)
 		s.bytes += int64(len(e.Body))
 		m.end = e.End
-		if e.Reference != nil && l.o.ReferenceBytes >= 0 && s.bytes >= l.o.ReferenceBytes {
-			byReference = true
+		// Once the group syncs a file, further references to that file cost nothing.
+		if e.Reference != nil && l.o.ReferenceBytes >= 0 && (m.lastRef == e.Reference || l.mu.budget.grants(s, &l.o)) {
+			e.ByReference = true
 			g.referLocked(m, e.Reference)
 			s.referenced = l.mu.next
 		}
 	}
-	g.addRecord(e.Head, e.Body, byReference)
+	g.addRecord(e.Head, e.Body, e.ByReference)
 	lsn := l.mu.next
 	l.mu.next++
 	if e.Lazy && len(g.buf) < l.o.GroupBytesMax/4 {

@@ -32,6 +32,7 @@ func Open(o Options) (*Log, error) {
 		return nil, err
 	}
 	l.mu.next, l.mu.durable = end, end
+	l.mu.budget.renew()
 	l.referencesUntil.Store(uint64(end))
 	l.files.wake = make(chan struct{}, 1)
 	l.files.released = make(chan struct{}, 1)
@@ -228,6 +229,9 @@ type Options struct {
 	// If a stream has at least ReferenceBytes in one group commit, the WAL stores a reference to
 	// the records instead of a copy. Default 256 KiB, negative for never.
 	ReferenceBytes int64
+	// ReferenceSyncs is the number of syncs a second up to which smaller shares are stored by
+	// reference too, down to an eighth of ReferenceBytes; 0 for never.
+	ReferenceSyncs int
 	// LazyDelay bounds how long a group of only lazy entries waits for other entries; default 50
 	// ms.
 	LazyDelay time.Duration

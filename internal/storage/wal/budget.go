@@ -1,0 +1,57 @@
+package wal
+
+import (
+	"time"
+
+	"chronik/internal/base/pace"
+)
+
+const (
+	// smallReference divides Options.ReferenceBytes into the smallest share that is stored by
+	// reference. Below 32 KiB, the inode and the partial page that a sync writes are a large part
+	// of what the copy would write.
+	smallReference = 8
+	// budgetWindow is the time whose syncs may be spent at once.
+	budgetWindow = 100 * time.Millisecond
+	// budgetStreams limits the streams with small references between two calls of Release. After a
+	// crash the owner must read and sync each referenced file before it serves, whereas copies can
+	// be applied later.
+	budgetStreams = 256
+)
+
+// budget decides which shares of a group are stored by reference. Guarded by Log.mu.
+//
+// A copy costs the disk bytes, and a reference costs it writes. A disk in a cloud limits both, so
+// the log spends Options.ReferenceSyncs on the largest shares and copies the rest. The required
+// share rises with the recent syncs. With 256 KiB and 500 syncs a second, it is 32 KiB after a
+// quiet time, 144 KiB while 25 syncs are not paid off, and 256 KiB from 50 on.
+type budget struct {
+	syncs   pace.Limiter
+	period  uint64 // counts the calls of Release, from 1
+	streams int    // streams with small references in this period
+}
+
+// grants reports whether a stream's share of the pending group is worth a sync, and counts the sync.
+func (b *budget) grants(s *Stream, o *Options) bool {
+	always := o.ReferenceBytes
+	least, small := always/smallReference, s.bytes < always
+	if o.ReferenceSyncs == 0 || s.bytes < least || small && s.period != b.period && b.streams >= budgetStreams {
+		return !small
+	}
+	rate := pace.Rate{PerSecond: float64(o.ReferenceSyncs)}
+	most := rate.PerSecond * budgetWindow.Seconds()
+	b.syncs.Forgive(most + 1) // large shares are granted beyond the budget
+	spent := min(b.syncs.Reserve(o.Clock.Now(), rate, 0)/most, 1)
+	if s.bytes < least+int64(spent*float64(always-least)) {
+		return false
+	}
+	b.syncs.Spend(1)
+	if small && s.period != b.period {
+		s.period = b.period
+		b.streams++
+	}
+	return true
+}
+
+// renew begins a period.
+func (b *budget) renew() { b.period, b.streams = b.period+1, 0 }

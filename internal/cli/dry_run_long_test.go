@@ -258,6 +258,11 @@ var stages = []stage{
 			args: "queue retry workers", refused: "WRITE on transactional ID"},
 		{before: only("write", "--transactional-id workers.chronik-retry"), args: "queue retry workers"}, // it fits with zstd
 	}},
+	{"skips", deadLetter(), []rehearsal{
+		{args: "queue skip workers jobs/0@0", refused: "nothing to skip"},
+		{before: []harness.Step{{Stdin: "b\nc\n", Args: "produce jobs"}}, args: "queue skip workers jobs/0@1"},
+		{before: only("describe", "--group workers"), args: "queue skip workers jobs/0@2", refused: "READ on group workers"},
+	}},
 	{"short transactions", deadLetter("--set", "transaction.max.timeout.ms=1000"), []rehearsal{
 		{args: "queue retry workers", refused: "INVALID_TRANSACTION_TIMEOUT"},
 	}},

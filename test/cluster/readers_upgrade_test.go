@@ -55,4 +55,9 @@ func TestReadersDuringUpgrade(t *testing.T) {
 	if out, err := chronik("explain jobs/0@5"); err != nil || !strings.Contains(out, "passed by 2 of 6 groups") {
 		t.Errorf("%v\n%s", err, out)
 	}
+
+	// The upgraded node has restarted, so it leads no partition until it is asked to.
+	if out, err := chronik("queue skip q2 jobs/0@5"); err == nil || !strings.Contains(out, "runs an earlier release, which cannot skip") {
+		t.Errorf("%v\n%s", err, out)
+	}
 }

@@ -34,6 +34,7 @@ func TestRetryADeadLetterOfTheDemo(t *testing.T) {
 	b.click("Lag")
 	b.want("Records by state", "Delayed")
 	b.click("css:dd a[href^='dead-letters?']")
+	b.want("0 retried or skipped")
 	b.fill("letter", "true")
 	b.submit("Retry selected")
 	b.want("Dry run", "chronik queue retry shop.mailer --only=0@0")
@@ -43,4 +44,27 @@ func TestRetryADeadLetterOfTheDemo(t *testing.T) {
 	if text := b.text("main"); strings.Contains(text, " 0@0") {
 		t.Errorf("the letter is still pending:\n%s", text)
 	}
+}
+
+func TestSkipARecordOfAQueue(t *testing.T) {
+	const group = "skipping"
+	b := asAdmin(t)
+	b.site.v1(t, "POST /v1/topics", `{"name": "skipping.jobs", "partitions": 1}`)
+	b.site.v1(t, "POST /v1/topics", `{"name": "dlq.skipping", "partitions": 1, "config": {"errors.deadletterqueue.group.enable": "true"}}`)
+	b.site.v1(t, "POST /v1/topics/skipping.jobs/records", `{"value": "first"}{"value": "poison"}{"value": "later"}`)
+	b.site.v1(t, "PATCH /v1/offsets/"+group, `{"to": "start", "topics": ["skipping.jobs"], "share": true}`)
+	b.site.v1(t, "PATCH /v1/group-configs/"+group, `{"config": {"errors.deadletterqueue.topic.name": "dlq.skipping"}}`)
+	b.site.v1(t, "PATCH /v1/queues/"+group, `{"skip": "skipping.jobs/0@0"}`)
+	b.open("dead-letters", "group", group)
+	b.reloadUntil("skipped by an operator")
+	b.site.v1(t, "PATCH /v1/dead-letters/"+group, `{}`)
+	b.open("group", "group", group)
+	b.reloadUntil("Offset 1")
+	b.click("css:a[href^='group-skip?']")
+	b.want("Dry run", "poison", "chronik queue skip skipping skipping.jobs/0@1")
+	b.submit("Skip the record")
+	b.open("readers", "topic", "skipping.jobs", "partition", "0", "offset", "1")
+	b.reloadUntil("its dead letter 0@1")
+	b.open("dead-letters", "group", group, "all", "true")
+	b.want("Of 2 letters: 1 pending, 1 retried or skipped")
 }

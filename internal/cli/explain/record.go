@@ -103,20 +103,20 @@ func printReaders(w io.Writer, v *api.Readers) error {
 		if g.Committed >= 0 {
 			committed = fmt.Sprint(g.Committed)
 		}
-		rows = append(rows, output.Row(output.Printable(g.Group), g.Type, g.Members, committed, g.State, v.Explain(g)))
+		rows = append(rows, output.Row(output.Printable(g.Group), g.Type, g.Members, committed, g.State, output.Printable(v.Explain(g))))
 	}
 	p.Printf("")
 	p.Table([]string{"GROUP", "TYPE", "MEMBERS", "COMMITTED", "STATE", "MEANING"}, rows)
-	if i := slices.IndexFunc(v.Groups, api.RecordReader.Stands); i >= 0 {
+	if i := slices.IndexFunc(v.Groups, api.RecordReader.MaySkip); i >= 0 {
 		g, first := v.Groups[i], ""
-		if g.Members > 0 {
+		command := fmt.Sprintf("group reset-offsets --dry-run --topic=%s/%d --to=%d -- %s", v.Topic, v.Partition, v.Offset+1, shell.Word(g.ExactName()))
+		if g.Type == "share" {
+			command = fmt.Sprintf("queue skip --dry-run -- %s %s/%d@%d", shell.Word(g.ExactName()), v.Topic, v.Partition, v.Offset)
+		} else if g.Members > 0 {
 			first = "stop its members, and then "
 		}
 		p.Printf("\nto make %s skip the record, %srun this, and again without --dry-run:", output.Printable(g.Group), first)
-		p.Printf("  chronik group reset-offsets --dry-run --topic=%s/%d --to=%d -- %s", v.Topic, v.Partition, v.Offset+1, shell.Word(g.ExactName()))
-		if g.Type == "share" {
-			p.Printf("a share group then gets all later records of the partition again, also finished ones")
-		}
+		p.Printf("  chronik %s", command)
 	}
 	return p.Err
 }

@@ -19,6 +19,7 @@ import (
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
+	"chronik/internal/node/deadletter/retry"
 	"chronik/internal/node/http/api"
 )
 
@@ -265,6 +266,9 @@ func (g *groupDescription) addLag(logs admin.Topics, err error, unknown *fetch.U
 		default:
 			p.Start, p.End = l.Start, l.End
 			p.Lag = api.Lag(kafka.Offset(p.Committed), kafka.Offset(l.Start), kafka.Offset(l.End))
+			if g.Type != shareType && retry.QueueOf(g.Group, len(g.Members)) != "" {
+				p.Lag = 0
+			}
 			g.TotalLag += max(p.Lag, 0)
 			if p.Committed < 0 && (g.Type != shareType && p.Member != "" || g.Type == shareType && started[p.Topic]) {
 				g.Uncommitted += l.End - l.Start

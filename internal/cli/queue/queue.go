@@ -3,9 +3,11 @@ package queue
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/cli/connect"
@@ -25,14 +27,18 @@ type flags struct {
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
-		Short: "List and retry the dead letters of share groups",
+		Short: "List and retry the dead letters of share groups, and skip records",
 		Example: `  chronik queue dead workers
-  chronik queue retry workers`,
+  chronik queue retry workers
+  chronik queue skip workers jobs/0@17`,
 	}
 	f := &flags{Flags: connect.AddFlags(cmd)}
-	cmd.PersistentFlags().StringVar(&f.topic, "dead-letter-topic", "", "read this `TOPIC` instead of the group's dead-letter topic")
-	cmd.AddCommand(newDead(f), newRetry(f))
-	connect.CompleteArguments(cmd, f.CompleteGroups(), "dead", "retry")
+	for _, sub := range []*cobra.Command{newDead(f), newRetry(f)} {
+		sub.Flags().StringVar(&f.topic, "dead-letter-topic", "", "read this `TOPIC` instead of the group's dead-letter topic")
+		cmd.AddCommand(sub)
+	}
+	cmd.AddCommand(newSkip(f))
+	connect.CompleteArguments(cmd, f.CompleteGroups(), "dead", "retry", "skip")
 	return cmd
 }
 
@@ -54,6 +60,8 @@ func (f *flags) withLetters(cmd *cobra.Command, name string, use func(context.Co
 type deadRow struct {
 	At   string    `json:"letter"`
 	Time time.Time `json:"time"`
+	// Pending says that no retry has sent or skipped the letter; absent if that is unknown.
+	Pending *bool `json:"pending,omitempty"`
 	deadletter.Letter
 }
 
@@ -76,28 +84,47 @@ value is the reason why they are missing.`,
 			if count < 0 {
 				return exit.Usagef("--count %d: want at least 0", count)
 			}
-			return f.withLetters(cmd, names[0], func(ctx context.Context, q *retry.Letters) error {
-				list, rows := []deadRow{}, [][]string{}
-				err := q.Each(ctx, all, func(l *retry.Letter) error {
-					if count > 0 && len(list) == count {
-						return errEnough
-					}
-					list = append(list, deadRow{l.Place().String(), l.Record.Timestamp.UTC(), l.Letter})
-					rows = append(rows, output.Row(l.Place(), output.Time(l.Record.Timestamp), l.Source(), l.Deliveries,
-						output.Printable(string(l.Copy)), output.Printable(l.Cause)))
-					return nil
-				})
-				if errors.Is(err, errEnough) {
-					defer output.Note(cmd, "there are more dead letters; --count 0 lists all")
-				} else if err != nil {
-					return err
-				}
-				return f.PrintList(cmd, list, []string{"LETTER", "TIME", "RECORD", "DELIVERIES", "COPY", "CAUSE"}, rows)
-			})
+			return f.withLetters(cmd, names[0], func(ctx context.Context, q *retry.Letters) error { return f.printDead(ctx, cmd, q, all, count) })
 		},
 	}
 	f.AddJSON(cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "include the dead letters that were retried or skipped")
 	cmd.Flags().IntVarP(&count, "count", "n", 1000, "list at most this number of dead letters; 0 for all")
 	return cmd
+}
+
+func (f *flags) printDead(ctx context.Context, cmd *cobra.Command, q *retry.Letters, all bool, count int) (err error) {
+	header, pending := []string{"LETTER", "TIME", "RECORD", "DELIVERIES", "COPY", "CAUSE"}, func(retry.Place) bool { return true }
+	if all {
+		// The letters themselves need no permission on the position.
+		if pending, err = q.Pending(ctx); errors.Is(err, kerr.GroupAuthorizationFailed) {
+			output.Note(cmd, "it is unknown which letters are pending: %v", err)
+			pending = nil
+		} else if err != nil {
+			return err
+		} else {
+			header = slices.Insert(header, len(header)-1, "PENDING")
+		}
+	}
+	list, rows := []deadRow{}, [][]string{}
+	err = q.Each(ctx, all, func(l *retry.Letter) error {
+		if count > 0 && len(list) == count {
+			return errEnough
+		}
+		one := deadRow{At: l.Place().String(), Time: l.Record.Timestamp.UTC(), Letter: l.Letter}
+		row := output.Row(l.Place(), output.Time(l.Record.Timestamp), l.Source(), l.Deliveries, output.Printable(string(l.Copy)))
+		if pending != nil {
+			if one.Pending = new(pending(l.Place())); all {
+				row = append(row, map[bool]string{true: "yes", false: "no"}[*one.Pending])
+			}
+		}
+		list, rows = append(list, one), append(rows, append(row, output.Printable(l.Cause)))
+		return nil
+	})
+	if errors.Is(err, errEnough) {
+		defer output.Note(cmd, "there are more dead letters; --count 0 lists all")
+	} else if err != nil {
+		return err
+	}
+	return f.PrintList(cmd, list, header, rows)
 }

@@ -61,6 +61,7 @@ const (
 	DeadLetters Method = 74 // call: a Produce request to a leader of a dead-letter topic; from level 11 on
 	ResumeShare Method = 75 // call: to a partition leader, to write waiting dead letters; from level 11 on
 	ShareStarts Method = 76 // call: to a group coordinator, for the start offsets of share groups in a partition; from level 12 on
+	SkipShare   Method = 77 // call: to a partition leader, to give up one record of a share group; any level, because older nodes refuse it
 
 	CutStep     Method = 80 // call: the controller asks a node for one step in listing the completely uploaded transactions; from level 12 on
 	CloseTier   Method = 81 // call: to a partition leader, to upload its log before the topic is deleted; from level 12 on
@@ -116,6 +117,7 @@ var methods = map[Method]string{
 	DeadLetters:        "DeadLetters",
 	ResumeShare:        "ResumeShare",
 	ShareStarts:        "ShareStarts",
+	SkipShare:          "SkipShare",
 	CutStep:            "CutStep",
 	CloseTier:          "CloseTier",
 	TopicGroups:        "TopicGroups",

@@ -14,9 +14,9 @@
 //   - A window changes at once, and an answer waits until the change is committed. A failed write
 //     is repeated, never undone. After a refused write the window is dropped.
 //   - An offset has at most one lock. Locks are deadlines in the window, and are not stored.
-//   - An offset is finished only by its member, by the delivery limit, or on proof that the log has
-//     no record to deliver there. With a dead-letter topic, a record that the group gives up on is
-//     finished only after its dead letter is committed.
+//   - An offset is finished only by its member, by the delivery limit, by a [Skip], or on proof
+//     that the log has no record to deliver there. With a dead-letter topic, a record that the
+//     group gives up on is finished only after its dead letter is committed.
 //   - Retention by time deletes a record only after each group that holds retention has finished it
 //     in the committed state; see Retention. Compaction waits likewise. An unfinished record that
 //     is deleted anyway counts as dead, and is reported as a Loss.

@@ -3,6 +3,7 @@ package share
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -244,7 +245,7 @@ func (p *partition) writeLetters(ctx context.Context) {
 		end, err := runs[len(runs)-1].End, error(nil)
 		if topic != "" {
 			end, err = s.opts.DeadLetters.Write(ctx, p.key, runs)
-		} else {
+		} else if slices.ContainsFunc(runs, func(r Run) bool { return r.Cause != Skipped }) {
 			p.warn("records are archived without dead letters: errors.deadletterqueue.topic.name was removed", "offset", runs[0].First)
 		}
 		p.update(func(w *window) {

@@ -174,7 +174,7 @@ func (s *Service) dropUnused(p *partition, loader bool) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if w := p.mu.window; w == nil && loader || w != nil && w.stored == w.version && w.survey().locked+w.survey().archiving == 0 {
+	if w := p.mu.window; w == nil && loader || w != nil && p.mu.pins == 0 && w.stored == w.version && w.survey().locked+w.survey().archiving == 0 {
 		p.dropLocked(errUnused)
 	}
 }

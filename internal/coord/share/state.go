@@ -31,7 +31,13 @@ const (
 	LockExpired  Cause = 3
 	SessionEnded Cause = 4
 	InvalidTime  Cause = 5 // the not-before header has an invalid time
+	// Skipped is the cause after [Service.Skip]. It is encoded as Rejected with the time
+	// skippedTime, which earlier releases read as a plain rejection.
+	Skipped Cause = 6
 )
+
+// skippedTime marks the encoding of Skipped. A run with a cause has no delay otherwise.
+const skippedTime = 1
 
 // Run is a range of unfinished offsets with the same delivery count, delay and cause.
 type Run struct {
@@ -52,7 +58,8 @@ func (r Run) Len() int64 { return int64(r.End - r.First) }
 type State struct {
 	End  kafka.Offset
 	Runs []Run // ascending, and below End
-	// Dead counts the records that were rejected, reached the delivery limit or were deleted.
+	// Dead counts the records that were rejected or skipped, reached the delivery limit or were
+	// deleted.
 	Dead int64
 }
 
@@ -104,7 +111,9 @@ func (s State) AppendTo(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(r.First-end))
 		b = binary.AppendUvarint(b, uint64(r.Len()))
 		b = binary.AppendUvarint(b, uint64(r.Deliveries))
-		end = r.End
+		if end = r.End; r.Cause == Skipped {
+			r.Cause, r.NotBefore = Rejected, skippedTime
+		}
 		if r.NotBefore == 0 {
 			b = append(b, byte(r.Cause))
 			continue
@@ -136,7 +145,9 @@ func DecodeState(b []byte) (State, error) {
 		}
 		c.Require(end <= r.First && r.First < r.End && r.End <= s.End)
 		c.Require(deliveries <= math.MaxInt16 && r.Cause <= InvalidTime && flags&^(causeBits|delayBit) == 0)
-		end = r.End
+		if end = r.End; r.Cause == Rejected && r.NotBefore == skippedTime {
+			r.Cause, r.NotBefore = Skipped, 0
+		}
 	}
 	if err := c.Done(); err != nil {
 		return State{}, fmt.Errorf("state of a share partition: %w", err)

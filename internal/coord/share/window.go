@@ -40,6 +40,7 @@ type window struct {
 	// overrunAt is when the last one expired.
 	overrun   int64
 	overrunAt time.Time
+	revoked   []revoked // ascending
 
 	surveyed bool // each span's field behind, and totals, are up to date; see survey
 	totals   totals

@@ -2,6 +2,7 @@ package share
 
 import (
 	"iter"
+	"slices"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -78,7 +79,7 @@ func (w *window) acknowledge(m *member, acks []Acknowledgement) error {
 		return notHeld(last)
 	}
 	start := w.start()
-	for r, t := range byType(acks, start) {
+	for r, t := range w.effective(m, acks, start) {
 		if t == renew && !w.rules.Renew {
 			return kafka.ErrInvalidRecordState.With("the group does not renew locks: set share.renew.acknowledge.enable=true")
 		}
@@ -86,9 +87,9 @@ func (w *window) acknowledge(m *member, acks []Acknowledgement) error {
 			return err
 		}
 	}
-	w.splitAll(byType(acks, start))
+	w.splitAll(w.effective(m, acks, start))
 	var renewed *lock
-	for r, t := range byType(acks, start) {
+	for r, t := range w.effective(m, acks, start) {
 		spans := w.within(r.first, r.end)
 		for i := range spans {
 			switch s := &spans[i]; t {
@@ -164,6 +165,7 @@ func (w *window) releaseAll(m *member) {
 		}
 	}
 	w.sweep()
+	w.revoked = slices.DeleteFunc(w.revoked, func(r revoked) bool { return r.member == m })
 }
 
 // release ends a delivery without success.

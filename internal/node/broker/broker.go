@@ -132,6 +132,7 @@ type Broker struct {
 	retention    atomic.Pointer[share.Retention]   // atomic: the store may call b.held before this is set
 	cuts         atomic.Pointer[publish.Publisher] // b.publisher; atomic: the store may call b.lastCut before it is set
 	shareLeaders *lag.Leaders
+	skipper      *share.Skipper
 	txns         *txn.Service
 	markers      *txn.Writer
 	producerIDs  *txn.ProducerIDs

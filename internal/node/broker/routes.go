@@ -37,6 +37,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 	access := &accessapi.API{Node: n}
 	groups := &groupapi.API{
 		Node: n, Groups: b.groups, Transactions: b.txns, Bounds: b.bounds, ShareLeaders: b.shareLeaders, Retention: b.retention.Load(),
+		Skipper: b.skipper,
 	}
 	clients := &clientapi.API{Node: n, Rates: rates, Groups: groups.Views}
 	subjects := &subjectapi.API{Node: n, Schemas: b.schemas}

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/kafka/listener"
@@ -256,7 +257,7 @@ func (b *Broker) startTransactions(ctx context.Context) error {
 
 func (b *Broker) serve(ctx context.Context) error {
 	b.bounds.ServeTransactions()
-	b.shareLeaders = b.serveShareStatus()
+	b.shareLeaders, b.skipper = b.serveShareStatus(), share.NewSkipper(b.shares, b.id, b.endpoint())
 	b.groups.OnSurvey(b.shareLeaders.Demands)
 	b.attachComplete(ctx)
 	cursor := b.controller.Subscribe("configuration", b.controller.Image().Offset())

@@ -61,7 +61,11 @@ var causes = [...]string{
 	share.LockExpired:  "delivery limit reached: the lock expired",
 	share.SessionEnded: "delivery limit reached: the member's session ended",
 	share.InvalidTime:  "the header of chronik.share.not.before.header is not a time, or is more than 366 days ahead",
+	share.Skipped:      "skipped by an operator",
 }
+
+// CauseText returns a cause as a dead letter has it.
+func CauseText(c share.Cause) string { return causes[c] }
 
 // AppendHeaders appends the letter's headers to those of its record.
 func (l *Letter) AppendHeaders(headers []record.Header) []record.Header {

@@ -132,7 +132,8 @@ func (l *Letter) Source() string {
 }
 
 // Each visits the pending letters, by partition and offset, until visit returns an error. If all is
-// set, it also visits those that a retry has sent or skipped.
+// set, it also visits those that a retry has sent or skipped. Its cost does not grow with the
+// letters that it leaves out; see lookBack.
 func (q *Letters) Each(ctx context.Context, all bool, visit func(*Letter) error) (err error) {
 	from := make(position, len(q.logs))
 	if !all {
@@ -140,13 +141,24 @@ func (q *Letters) Each(ctx context.Context, all bool, visit func(*Letter) error)
 			return err
 		}
 	}
-	return q.each(ctx, from, visit, func(*Letter) {})
+	return q.each(ctx, from, lookBack, visit, func(*Letter) {})
+}
+
+// lookBack is how many offsets before the position a list reads, in each partition, to recognize a
+// repeated letter. A new leader repeats the last letters of its predecessor, soon after them.
+// A retry reads all, because it must not send a record twice.
+const lookBack = 2000
+
+// Pending returns a function that reports whether no retry has sent or skipped a letter.
+func (q *Letters) Pending(ctx context.Context) (func(Place) bool, error) {
+	at, err := q.committed(ctx, false)
+	return func(p Place) bool { return !at[p.Partition].has(p.Offset) }, err
 }
 
 // each visits the letters that are still pending at the position from, but only the first letter of
 // each record; it calls repeat for the others. To recognize repeated letters, it first reads the
-// letters that are no longer pending.
-func (q *Letters) each(ctx context.Context, from position, visit func(*Letter) error, repeat func(*Letter)) error {
+// letters that are no longer pending, from back offsets before the position on.
+func (q *Letters) each(ctx context.Context, from position, back int64, visit func(*Letter) error, repeat func(*Letter)) error {
 	waiting := false
 	for p, l := range q.logs {
 		waiting = waiting || max(from[p].next, l.Start) < l.End
@@ -160,7 +172,7 @@ func (q *Letters) each(ctx context.Context, from position, visit func(*Letter) e
 		if n := len(from[p].done); n > 0 {
 			end = from[p].done[n-1] + 1
 		}
-		if _, err := q.scan(ctx, l, 0, end, func(one *Letter) error {
+		if _, err := q.scan(ctx, l, from[p].next-back, end, func(one *Letter) error {
 			if from[p].has(one.Record.Offset) {
 				known.add(one)
 			}
@@ -196,31 +208,32 @@ func (q *Letters) each(ctx context.Context, from position, visit func(*Letter) e
 // scan visits the group's letters in a range of a partition, and counts the records that are not
 // dead letters.
 func (q *Letters) scan(ctx context.Context, l *admin.Log, next, end int64, visit func(*Letter) error) (foreign int, err error) {
+	for next, end = max(next, l.Start), min(end, l.End); next < end && err == nil; {
+		var n int
+		next, n, err = q.scanOnce(ctx, l, next, end, visit)
+		foreign += n
+	}
+	return foreign, err
+}
+
+// scanOnce is like scan, for the records of one fetch. It also returns the offset after them.
+func (q *Letters) scanOnce(ctx context.Context, l *admin.Log, from, end int64, visit func(*Letter) error) (next int64, foreign int, _ error) {
+	records, next, err := q.read(ctx, l, from, 1<<20, false)
 	var headers []record.Header
-	for next, end = max(next, l.Start), min(end, l.End); next < end; {
-		var records []*kgo.Record
-		if records, next, err = q.read(ctx, l, next, 1<<20, false); err != nil {
-			return foreign, err
+	for i := 0; i < len(records) && records[i].Offset < end && err == nil; i++ {
+		r := records[i]
+		headers = headers[:0]
+		for _, h := range r.Headers {
+			headers = append(headers, record.Header(h))
 		}
-		for _, r := range records {
-			if r.Offset >= end {
-				break
-			}
-			headers = headers[:0]
-			for _, h := range r.Headers {
-				headers = append(headers, record.Header(h))
-			}
-			if one, copied, ok := deadletter.Parse(headers); !ok {
-				foreign++
-			} else if one.Group == q.Group {
-				r.Headers = r.Headers[:copied]
-				if err := visit(&Letter{one, r}); err != nil {
-					return foreign, err
-				}
-			}
+		if one, copied, ok := deadletter.Parse(headers); !ok {
+			foreign++
+		} else if one.Group == q.Group {
+			r.Headers = r.Headers[:copied]
+			err = visit(&Letter{one, r})
 		}
 	}
-	return foreign, nil
+	return next, foreign, err
 }
 
 type digest [16]byte

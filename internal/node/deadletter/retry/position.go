@@ -19,7 +19,18 @@ import (
 // ID names the consumer group that stores the position of a share group's retries, and is also the
 // transactional ID. It begins with the share group's name, so that an ACL for that prefix covers
 // it.
-func ID(group string) string { return group + ".chronik-retry" }
+func ID(group string) string { return group + idSuffix }
+
+const idSuffix = ".chronik-retry"
+
+// QueueOf returns the share group whose position of retries a group stores, or "". Such a group
+// reads nothing, so it has no lag. One with members is some consumer's, whatever its name.
+func QueueOf(group string, members int) string {
+	if queue, ok := strings.CutSuffix(group, idSuffix); ok && members == 0 {
+		return queue
+	}
+	return ""
+}
 
 // mark is the position in one partition of the dead-letter topic. All letters before next were sent
 // or skipped, and so were those in done.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -134,7 +135,7 @@ func (r *run) attempt(ctx context.Context) error {
 	for _, m := range from {
 		t.at = append(t.at, mark{m.next, slices.Clone(m.done)})
 	}
-	err = r.each(ctx, from, func(l *Letter) error { return t.add(ctx, l) }, t.repeated)
+	err = r.each(ctx, from, math.MaxInt64, func(l *Letter) error { return t.add(ctx, l) }, t.repeated)
 	if errors.Is(err, ErrMissing) || errors.Is(err, ErrUnread) {
 		return errors.Join(t.finish(ctx), err)
 	} else if err != nil {

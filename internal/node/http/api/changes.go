@@ -41,6 +41,8 @@ type ResultView struct {
 	Reset *ResetView `json:"reset,omitempty"`
 	// Retry is the retry of a share group's dead letters.
 	Retry *RetryView `json:"retry,omitempty"`
+	// Skipped is the record that a share group has given up.
+	Skipped *SkippedRecord `json:"skipped,omitempty"`
 	// Group is the consumer group that was deleted.
 	Group *DeletedGroup `json:"group,omitempty"`
 	// Link is the effect of a change of a link.

@@ -11,6 +11,7 @@ type DeadLetters struct {
 	Topic   string       `json:"topic"`          // the group's dead-letter topic; empty if it has none
 	Letters []DeadLetter `json:"letters"`        // by partition and offset
 	Total   int          `json:"total"`          // letters on all pages
+	Pending int          `json:"pending"`        // of these, the letters that no retry has sent or skipped
 	Next    string       `json:"next,omitempty"` // the parameter after for the next page; absent on the last page
 	Notes   []string     `json:"notes"`          // sentences about letters that are left out
 	// Uncounted says that there are more letters than total: the count ends 10,000 after the page.
@@ -26,6 +27,7 @@ type DeadLetter struct {
 	Offset     kafka.Offset `json:"offset"`
 	Deliveries int16        `json:"deliveries"`
 	Cause      string       `json:"cause"`
+	Pending    bool         `json:"pending"` // no retry has sent or skipped the letter
 	// Copy is full if the letter has the record's key, value and headers. Any other value says why
 	// it has not.
 	Copy string `json:"copy"`

@@ -35,6 +35,9 @@ type GroupRow struct {
 	// has never fetched. A member may start anywhere in them, so the true lag is between Lag and
 	// Lag + Uncommitted.
 	Uncommitted int64 `json:"uncommitted_records,omitempty"`
+	// RetriesOf names a share group, if this group only stores which of its dead letters were
+	// retried. Such a group has no lag.
+	RetriesOf string `json:"retries_of,omitempty"`
 }
 
 // GroupView is the response to GET /v1/consumer-groups/GROUP and GET /v1/groups/GROUP: the state of

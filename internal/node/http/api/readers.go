@@ -41,6 +41,14 @@ const (
 	ReaderUnknown    = "unknown"
 )
 
+// The outcomes of a record that a share group has finished.
+const (
+	OutcomeAccepted = "accepted"
+	OutcomeDead     = "dead"
+	OutcomeNoLetter = "no_letter"
+	OutcomeUnknown  = "unknown"
+)
+
 // RecordReader is what the cluster knows about one group and one record.
 type RecordReader struct {
 	Group string `json:"group"`
@@ -58,13 +66,20 @@ type RecordReader struct {
 	// Ahead counts the records between the group's position and this record, without transaction
 	// markers and aborted records.
 	Ahead int64 `json:"ahead"`
-	// Deliveries counts the deliveries of an unfinished record, including one in progress.
+	// Deliveries counts the deliveries of an unfinished record, including one in progress, or those
+	// in the dead letter of a finished one. The deliveries of an accepted record are not kept.
 	Deliveries int16      `json:"deliveries,omitempty"`
 	Lock       *QueueLock `json:"lock,omitempty"` // only in the state locked
 	Due        *time.Time `json:"due,omitempty"`  // the earliest end of the delay; only in the state delayed
 	// Dead counts the records of the partition that a share group has given up since its last
 	// reset. A finished record can be one of them.
 	Dead int64 `json:"dead,omitempty"`
+	// Outcome is set in the state finished: accepted (the group has given up no record of the
+	// partition), dead (it has a letter), no_letter (its dead-letter topic has none) or unknown.
+	Outcome     string      `json:"outcome,omitempty"`
+	OutcomeNote string      `json:"outcome_note,omitempty"` // why the outcome is unknown
+	Letter      *DeadLetter `json:"letter,omitempty"`       // only with the outcome dead
+	Cause       string      `json:"cause,omitempty"`        // why the group has given the record up
 }
 
 // ExactName returns the group's ID, also if it is not UTF-8.
@@ -79,10 +94,19 @@ func (r RecordReader) Stands() bool {
 	return !r.HasPassed() && r.Ahead == 0 && r.State != ReaderNoPosition && r.State != ReaderMissed && r.State != ReaderUnknown
 }
 
+// MaySkip reports whether the group can skip this record alone. A share group can skip any record
+// that it has neither finished nor given up.
+func (r RecordReader) MaySkip() bool {
+	if r.Type != "share" {
+		return r.Stands()
+	}
+	return r.State == ReaderWaiting || r.State == ReaderLocked || r.State == ReaderDelayed || r.State == ReaderUnfinished
+}
+
 // Explain is like [RecordReader.Meaning], but does not say "read" or "accepted" of an offset
 // without a record: groups pass such offsets whether or not they have got a record there.
 func (v *Readers) Explain(r RecordReader) string {
-	if v.NoRecord && r.HasPassed() {
+	if v.NoRecord && r.HasPassed() && r.Letter == nil {
 		return "the group is past this offset; whether it has got a record there is unknown"
 	}
 	return r.Meaning()
@@ -95,10 +119,7 @@ func (r RecordReader) Meaning() string {
 	case ReaderPassed:
 		return "read, unless the group began or was reset after it"
 	case ReaderFinished:
-		if r.Dead > 0 {
-			return "accepted or given up, unless the group began or was reset after it"
-		}
-		return "accepted, unless the group began or was reset after it"
+		return r.outcome()
 	case ReaderNoPosition:
 		return "the group has no offset in this partition, and its reset policy decides where it begins"
 	case ReaderMissed:
@@ -108,13 +129,13 @@ func (r RecordReader) Meaning() string {
 	case ReaderLocked:
 		return fmt.Sprintf("delivery %d is held by %s until %s", r.Deliveries, r.Lock.Who(), utcText(r.Lock.Until))
 	case ReaderDelayed:
-		return r.delivered() + "; not due before " + utcText(*r.Due)
+		return delivered(r.Deliveries) + "; not due before " + utcText(*r.Due)
 	case ReaderArchiving:
-		return r.delivered() + " and given up; its dead letter is not written yet"
+		return r.givenUp() + "; its dead letter is not written yet"
 	case ReaderUnfinished:
 		return "not finished; whether a member holds it is unknown"
 	case ReaderWaiting:
-		return r.delivered() + "; " + r.distance()
+		return delivered(r.Deliveries) + "; " + r.distance()
 	}
 	if r.Members > 0 {
 		return r.distance() + "; a member may have read it without a commit"
@@ -122,11 +143,40 @@ func (r RecordReader) Meaning() string {
 	return r.distance()
 }
 
-func (r RecordReader) delivered() string {
-	if r.Deliveries == 0 {
+// outcome explains the state finished.
+func (r RecordReader) outcome() string {
+	const unless = "unless the group began or was reset after it"
+	switch {
+	case r.Letter != nil && r.Letter.Pending:
+		return fmt.Sprintf("%s; its dead letter %s of %s is pending", r.givenUp(), r.Letter.Letter, utcText(r.Letter.Time))
+	case r.Letter != nil:
+		return fmt.Sprintf("%s; its dead letter %s of %s was retried or skipped", r.givenUp(), r.Letter.Letter, utcText(r.Letter.Time))
+	case r.Outcome == OutcomeAccepted:
+		return "accepted, " + unless + "; its deliveries are not kept"
+	case r.Outcome == OutcomeNoLetter:
+		return "no dead letter: accepted, " + unless + ", or gave it up before it had its dead-letter topic; its deliveries are not kept"
+	case r.OutcomeNote != "":
+		return "accepted or given up, " + unless + "; " + r.OutcomeNote
+	}
+	return "accepted or given up, " + unless
+}
+
+func (r RecordReader) givenUp() string {
+	text := "given up without a delivery"
+	if r.Deliveries > 0 {
+		text = delivered(r.Deliveries) + " and given up"
+	}
+	if r.Cause != "" {
+		text += " (" + r.Cause + ")"
+	}
+	return text
+}
+
+func delivered(times int16) string {
+	if times == 0 {
 		return "not delivered yet"
 	}
-	return "delivered " + human.Count(int(r.Deliveries), "time")
+	return "delivered " + human.Count(int(times), "time")
 }
 
 func (r RecordReader) distance() string {

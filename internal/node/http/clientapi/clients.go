@@ -15,6 +15,7 @@ import (
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/listener"
+	"chronik/internal/node/observe/lag"
 	"chronik/internal/node/observe/metrics"
 	"chronik/internal/node/observe/telemetry"
 	"chronik/internal/node/observe/traffic"
@@ -114,6 +115,9 @@ func (a *API) writers(r *web.Request, wanted func(topic string) bool) (v api.Cli
 func (a *API) readers(ctx context.Context, r *web.Request, wanted func(topic string) bool) (v api.ClientsView) {
 	img, visible := a.Metadata.Image(), r.Describable(acl.Group)
 	for _, g := range a.Groups(ctx) {
+		if lag.RetriesOf(&g) != "" {
+			continue
+		}
 		var reader *api.ReaderView // the entry for the previous offset's topic; nil if that topic is not shown
 		for i, o := range g.Offsets {
 			if i == 0 || o.Topic != g.Offsets[i-1].Topic {

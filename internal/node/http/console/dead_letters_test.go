@@ -17,16 +17,17 @@ func TestDeadLetterPages(t *testing.T) {
 	s := newSite(t, map[string]any{
 		"GET /v1/consumer-groups/{group}": g,
 		"GET /v1/lag/{group}":             api.LagHistory{Since: time.Now(), Samples: []api.LagSample{{Time: time.Now(), Queue: g.Queue}}},
-		"GET /v1/dead-letters/{group}": api.DeadLetters{Topic: "dlq.a", Total: 2, Notes: []string{"left out " + markup}, Letters: []api.DeadLetter{
+		"GET /v1/dead-letters/{group}": api.DeadLetters{Topic: "dlq.a", Total: 2, Pending: 1, Notes: []string{"left out " + markup}, Letters: []api.DeadLetter{
 			{Letter: "0@1", Topic: markup, Cause: "cause " + markup, Copy: "full", Record: api.Record{Key: new(markup), Value: new(markup), KeyInfo: text, ValueInfo: text}},
-			{Letter: "0@2", Topic: "jobs", Offset: 5, Copy: "too-large", Record: api.Record{KeyInfo: text, ValueInfo: text}},
+			{Letter: "0@2", Pending: true, Topic: "jobs", Offset: 5, Copy: "too-large", Record: api.Record{KeyInfo: text, ValueInfo: text}},
 		}},
 		"PATCH /v1/dead-letters/{group}": api.ResultView{Retry: &api.RetryView{Sent: 2, Ends: []int64{9007199254740993}}},
 	})
-	s.get(link("group", "group", markup)).want(200, link("dead-letters", "group", markup)+`">3</a>`, "Locked <b>9</b>", "Dead records")
+	s.get(link("group", "group", markup)).want(200, link("dead-letters", "group", markup, "all", true)+`">3</a>`, "Locked <b>9</b>", "Dead records")
 	s.get(link("group-members", "group", markup)).want(200, "@70 to 78", "delivery 2")
-	s.get(link("dead-letters", "group", markup)).want(200, "cause "+markup, ">@5<", "no copy: too-large", "Retry all 2", `value="0@2"`)
-	s.get(link("dead-letters", "group", markup, "all", true)).want(200).lacks("Retry")
+	s.get(link("dead-letters", "group", markup)).want(200, "cause "+markup, ">@5<", "no copy: too-large", "Retry all 1", `value="0@2"`)
+	s.get(link("dead-letters", "group", markup, "all", true)).want(200, "Retry all 1 pending", "The list lacks 1 dead record", ">retried or skipped<").
+		lacks(`value="0@1"`)
 
 	s.get("dead-retry?group=q&do=retry").want(400, "o letter is selected")
 	const some = "dead-retry?group=q&do=retry&letter=0@1&letter=0@2"

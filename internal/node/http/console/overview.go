@@ -38,6 +38,8 @@ func overviewPage(r *request) (*page, error) {
 	defer loading.Wait()
 	loading.Go(func() {
 		v.Lags = load[api.GroupPage](r, link(v1("consumer-groups"), "sort", "lag", "limit", overviewRows))
+		// A position of retries has no lag, so it has not displaced a group with lag.
+		v.Lags.Value.Groups = slices.DeleteFunc(v.Lags.Value.Groups, func(g api.GroupSummary) bool { return g.RetriesOf != "" })
 	})
 	// The page refreshes itself, so it avoids requests that would be refused: each refusal is a
 	// line in the audit log.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -57,6 +58,24 @@ type letterList struct {
 	Pager    pager
 }
 
+// Done returns the number of listed letters that were retried or skipped.
+func (l *letterList) Done() int { return l.Total - l.Pending }
+
+// Difference explains why the list of all letters is not as long as the group's count of dead
+// records; "" if it is.
+func (l *letterList) Difference() string {
+	switch more := int64(l.Total) - l.Dead; {
+	case !l.All || more == 0 || more < 0 && l.Uncounted:
+		return ""
+	case more > 0:
+		return "There are more letters than dead records. A reset starts the count anew, and the count leaves out " +
+			"topics that were deleted or that you may not describe, and records that are still archiving."
+	default:
+		return "The list lacks " + counted(-more, "dead record") + ". A record has no letter here if it was deleted before the group " +
+			"had finished it, if it was given up before the group had this dead-letter topic, or if its letter has expired."
+	}
+}
+
 type letterRow struct {
 	api.DeadLetter
 	Copied recordRow
@@ -78,9 +97,13 @@ func deadLettersPage(r *request) (*page, error) {
 	for _, l := range view.Letters {
 		view.Rows = append(view.Rows, letterRow{l, rowOf(&l.Record, false)})
 	}
-	view.MayRetry = !view.All && r.may(link("dead-retry", "group", name))
+	view.MayRetry = view.Pending > 0 && r.may(link("dead-retry", "group", name))
 	view.SetUp = commandOn("group config", name, "-c", config.DeadLetterTopicKey+"=TOPIC")
-	if view.Pager = r.pagerAfter(view.Next, counted(view.Total, "letter")); view.Uncounted {
+	noun := "pending letter"
+	if view.All {
+		noun = "letter"
+	}
+	if view.Pager = r.pagerAfter(view.Next, counted(view.Total, noun)); view.Uncounted {
 		view.Pager.Summary = "more than " + view.Pager.Summary
 	}
 	if p.Data, p.Command = view, commandOn("queue dead", name); view.All {
@@ -130,4 +153,31 @@ func retryLetters(r *request) (*form, error) {
 	}
 	f.Change = func() (change, error) { return c, nil }
 	return f, nil
+}
+
+// queueSkip is the data of the template "queue-skip".
+type queueSkip struct {
+	api.ResultView
+	Place recordPlace
+}
+
+// skipInQueue is the action that makes a queue give up one record.
+func skipInQueue(r *request, name string, place recordPlace) *form {
+	result := &queueSkip{Place: place}
+	c := change{
+		Command: command("queue", "skip", name, place.String()), Result: result, Details: "queue-skip",
+		Will: "The group will give this record up. Its members keep running, and no other record is affected.",
+		Did:  "The group has given the record up.", Next: anchor{Label: "Show the group", URL: link("group", "group", name)},
+		Run: func(dryRun bool) error {
+			return r.send(http.MethodPatch, link(v1("queues", name), "dry_run", dryRun), api.QueueChange{Skip: place.String()}, &result.ResultView)
+		},
+	}
+	if strings.HasPrefix(name, "-") || strings.HasPrefix(place.Topic, "-") {
+		c.Command = command("queue", "skip", "--", name, place.String())
+	}
+	return &form{
+		Title: "Skip a record", Verb: "Skip the record", Danger: true, Crumbs: groupCrumbs(name), Back: c.Next.URL,
+		Intro:  fmt.Sprintf("A skip makes the queue give up %v.", place),
+		Change: func() (change, error) { return c, nil },
+	}
 }

@@ -74,6 +74,9 @@ type readerRow struct {
 	Meaning string
 }
 
+// LetterURL returns the URL of the row's dead letter, which must not be nil.
+func (r readerRow) LetterURL() string { return rowOf(&r.Letter.Record, false).URL }
+
 func readersPage(r *request) (*page, error) {
 	place, err := placeOf(r)
 	if err != nil {
@@ -85,11 +88,15 @@ func readersPage(r *request) (*page, error) {
 		return nil, err
 	}
 	tones := map[string]string{ // "finished" has none, because the record may be dead
-		api.ReaderPassed: "ok", api.ReaderLocked: "info", api.ReaderDelayed: "info",
+		api.OutcomeAccepted: "ok", api.OutcomeDead: "bad", api.ReaderPassed: "ok", api.ReaderLocked: "info", api.ReaderDelayed: "info",
 		api.ReaderArchiving: "warn", api.ReaderMissed: "bad",
 	}
 	for _, g := range view.Groups {
-		view.Rows = append(view.Rows, readerRow{g, badge{tones[g.State], strings.ReplaceAll(g.State, "_", " ")}, view.Explain(g)})
+		state := g.State
+		if g.Outcome == api.OutcomeDead || g.Outcome == api.OutcomeAccepted && !view.NoRecord {
+			state = g.Outcome
+		}
+		view.Rows = append(view.Rows, readerRow{g, badge{tones[state], strings.ReplaceAll(state, "_", " ")}, view.Explain(g)})
 	}
 	view.Pager = r.pagerAfter(view.Next, counted(view.Total, "group"))
 	return &page{
@@ -102,10 +109,9 @@ func readersPage(r *request) (*page, error) {
 type skipDetails struct {
 	resetDetails
 	Place recordPlace
-	Queue bool
 }
 
-// skipRecord is a reset to the offset after one record.
+// skipRecord is a reset to the offset after one record, except for a queue.
 func skipRecord(r *request) (*form, error) {
 	name := r.param("group")
 	place, err := placeOf(r)
@@ -115,6 +121,8 @@ func skipRecord(r *request) (*form, error) {
 	var g api.GroupView
 	if err := r.get(v1("consumer-groups", name), &g); err != nil {
 		return nil, err
+	} else if g.Queue != nil {
+		return skipInQueue(r, name, place), nil
 	}
 	return &form{
 		Title: "Skip a record", Verb: "Skip the record", Danger: true, Crumbs: groupCrumbs(name), Back: link("group", "group", name),
@@ -124,7 +132,7 @@ func skipRecord(r *request) (*form, error) {
 				return change{}, err
 			}
 			partition, to := fmt.Sprintf("%s/%d", place.Topic, place.Partition), fmt.Sprint(place.Offset+1)
-			details := &skipDetails{Place: place, Queue: g.Queue != nil}
+			details := &skipDetails{Place: place}
 			c := resetTo(r, name, api.OffsetsChange{To: to, Topics: []string{partition}}, &details.resetDetails)
 			reset := c.Run
 			c.Run = func(dryRun bool) error {
@@ -182,14 +190,7 @@ func checkStopped(g *api.GroupView) error {
 	for _, m := range g.MemberRows {
 		names = append(names, cmp.Or(m.Instance, m.Client, m.ID)+" on "+strings.TrimPrefix(m.Host, "/"))
 	}
-	why := "a running consumer keeps its own position, and would overwrite the skip"
-	if g.Queue != nil {
-		why = "a queue changes its position only while no member holds records"
-	}
-	text := fmt.Sprintf("%s. Stop the group's %s (%s), and then try again. A member that was killed stays until its session ends",
-		why, counted(len(names), "member"), human.List(names, 5))
-	if g.Queue != nil {
-		text += ". Without a stop, the queue gives the record up when a member rejects it, or after share.delivery.count.limit deliveries"
-	}
-	return statusError(http.StatusConflict, "%s", text)
+	return statusError(http.StatusConflict, "a running consumer keeps its own position, and would overwrite the skip. "+
+		"Stop the group's %s (%s), and then try again. A member that was killed stays until its session ends",
+		counted(len(names), "member"), human.List(names, 5))
 }

@@ -18,15 +18,18 @@ func TestReadersPage(t *testing.T) {
 				{Group: "far", State: api.ReaderUnread, Ahead: 12, Members: 1},
 				{Group: "q", Type: "share", State: api.ReaderLocked, Ahead: 1, Deliveries: 2, Lock: &api.QueueLock{Member: markup, Until: time.Now()}},
 				{Group: "done", State: api.ReaderPassed},
-				{Group: "jobs", Type: "share", State: api.ReaderFinished},
+				{Group: "jobs", Type: "share", State: api.ReaderFinished, Outcome: api.OutcomeUnknown, OutcomeNote: "no telling"},
+				{Group: "dead", Type: "share", State: api.ReaderFinished, Outcome: api.OutcomeDead, Deliveries: 5, Cause: markup, Letter: &api.DeadLetter{
+					Letter: "1@8", Record: api.Record{Topic: "dlq", Partition: 1, Offset: 8, KeyInfo: &api.PartInfo{}, ValueInfo: &api.PartInfo{}},
+				}},
 			},
 		},
 	})
 	s.get("readers?topic=orders&partition=0&from=9007199254740993").want(200, "You may not read it", "Node 3 is missing", "1 of 4 groups",
 		link("group-skip", "group", markup, "topic", "orders", "partition", 0, "offset", 9007199254740993),
 		"12 records left before it; a member may have read it", "delivery 2 is held by", "unless the group began or was reset",
-		"dead-letters?all=true&group=jobs",
-	).lacks("group-skip?group=far", "group-skip?group=q", "group-skip?group=done")
+		"dead-letters?all=true&group=jobs", "no telling", "delivered 5 times and given up ("+markup+")", "topic=dlq", "group-skip?group=q",
+	).lacks("group-skip?group=far", "group-skip?group=dead", "group-skip?group=done")
 	s.get("readers?topic=orders&partition=0").want(400)
 	s.get("readers?topic=orders&partition=0&offset=-1").want(400)
 }

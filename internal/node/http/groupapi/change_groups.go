@@ -99,19 +99,25 @@ func (a *API) idleGroup(ctx context.Context, r *web.Request, name string) (g idl
 	if err != nil || !g.Share {
 		return g, groupError(name, err)
 	}
-	var v api.GroupView
-	node, err := a.coordinatorOf(groupNames(), name)
-	if err == nil && node == a.NodeID {
-		v, err = a.visibleGroup(ctx, r, name)
-	} else if err == nil {
-		err = r.Client.Get(ctx, node, "/v1/consumer-groups/"+api.PathSegment(name), &v)
-	}
+	v, err := a.anyGroup(ctx, r, name)
 	g.Offsets, g.queue = map[admin.Partition]int64{}, map[admin.Partition]*api.QueuePartition{}
 	for _, o := range v.Offsets {
 		p := admin.Partition{Topic: o.Topic, Index: o.Partition}
 		g.Offsets[p], g.queue[p] = int64(o.Offset), o.Queue
 	}
 	return g, err
+}
+
+// anyGroup is like visibleGroup, for a group of any coordinator.
+func (a *API) anyGroup(ctx context.Context, r *web.Request, name string) (v api.GroupView, _ error) {
+	node, err := a.coordinatorOf(groupNames(), name)
+	if err != nil {
+		return v, err
+	} else if node == a.NodeID {
+		return a.visibleGroup(ctx, r, name)
+	}
+	err = r.Client.Get(ctx, node, "/v1/consumer-groups/"+api.PathSegment(name), &v)
+	return v, err
 }
 
 // groupError returns the refusal for the error code of a coordinator. Other errors are returned

@@ -57,9 +57,8 @@ func (a *API) deadLetterRoutes() []web.Route {
 	}
 }
 
-// openLetters returns the letters of the group in a request's path, and collects remarks in notes.
-func (a *API) openLetters(ctx context.Context, r *web.Request, notes *[]string) (*retry.Letters, error) {
-	name := r.PathValue("group")
+// openLetters returns the letters of a group, and collects remarks in notes.
+func (a *API) openLetters(ctx context.Context, r *web.Request, name string, notes *[]string) (*retry.Letters, error) {
 	c := r.Admin()
 	here, ofGroup, ofPosition := c.Send, a.adminOf(r, name).Send, a.adminOf(r, retry.ID(name)).Send
 	c.Send = func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (_ kmsg.Response, err error) {
@@ -112,23 +111,30 @@ func (a *API) getDeadLetters(r *web.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), lettersWait)
 	defer cancel()
 	v := &api.DeadLetters{Letters: []api.DeadLetter{}, Notes: []string{}}
-	q, err := a.openLetters(ctx, r, &v.Notes)
+	q, err := a.openLetters(ctx, r, r.PathValue("group"), &v.Notes)
 	if errors.Is(err, retry.ErrNoTopic) {
 		return v, nil
 	} else if err != nil {
 		return nil, letterRefusal(err, "")
 	}
 	v.Topic = q.Topic
-	later := 0
+	later, pending := 0, func(retry.Place) bool { return true }
+	if all {
+		if pending, err = q.Pending(ctx); err != nil {
+			return nil, letterRefusal(err, "")
+		}
+	}
 	err = q.Each(ctx, all, func(l *retry.Letter) error {
 		if v.Uncounted = later == countedMax; v.Uncounted {
 			return errCounted
 		}
-		v.Total++
+		if v.Total++; pending(l.Place()) {
+			v.Pending++
+		}
 		switch at := l.Place(); {
 		case cmp.Or(cmp.Compare(at.Partition, after.Partition), cmp.Compare(at.Offset, after.Offset)) <= 0:
 		case len(v.Letters) < limit:
-			v.Letters = append(v.Letters, letterView(l))
+			v.Letters = append(v.Letters, letterView(l, pending(at)))
 		default:
 			v.Next, later = v.Letters[limit-1].Letter, later+1
 		}
@@ -141,7 +147,7 @@ func (a *API) getDeadLetters(r *web.Request) (any, error) {
 }
 
 // letterView shortens all texts, because whoever may write to the dead-letter topic can forge them.
-func letterView(l *retry.Letter) api.DeadLetter {
+func letterView(l *retry.Letter, pending bool) api.DeadLetter {
 	millis := l.Record.Timestamp.UnixMilli()
 	r := api.Record{Topic: l.Record.Topic, Partition: l.Record.Partition, Offset: kafka.Offset(l.Record.Offset), Timestamp: millis}
 	part := func(data []byte) (text *string, encoded string, info *api.PartInfo) {
@@ -155,6 +161,7 @@ func letterView(l *retry.Letter) api.DeadLetter {
 	return api.DeadLetter{
 		Letter: l.Place().String(), Time: l.Record.Timestamp.UTC(), Topic: short(l.Topic), Partition: l.Partition,
 		Offset: kafka.Offset(l.Offset), Deliveries: l.Deliveries, Cause: short(l.Cause), Copy: short(string(l.Copy)), Record: r,
+		Pending: pending,
 	}
 }
 
@@ -176,7 +183,7 @@ func (a *API) retryLetters(ctx context.Context, r *web.Request, body *api.Letter
 	ctx, cancel := context.WithTimeout(ctx, lettersWait)
 	defer cancel()
 	v := &api.RetryView{Notes: []string{}}
-	q, err := a.openLetters(ctx, r, &v.Notes)
+	q, err := a.openLetters(ctx, r, r.PathValue("group"), &v.Notes)
 	if err != nil {
 		return api.ResultView{}, letterRefusal(err, "")
 	}

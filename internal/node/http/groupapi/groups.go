@@ -27,6 +27,7 @@ type API struct {
 	Bounds       *bounds.Finder
 	ShareLeaders *lag.Leaders
 	Retention    *share.Retention
+	Skipper      *share.Skipper
 
 	lags *lag.History
 }
@@ -50,6 +51,7 @@ func (a *API) Feature() web.Feature {
 		web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup).Needing(web.OnGroup(acl.Delete)),
 		serving("GET /v1/lag/{group...}", a.getLagHistory).Needing(web.OnGroup(acl.Describe).Later()),
 		web.Change("PATCH /v1/offsets/{group...}", a.resetOffsets).Needing(web.OnGroup(acl.Read), web.OnAny(acl.Read, acl.Topic)),
+		web.Change("PATCH /v1/queues/{group...}", a.skipRecord).Needing(web.OnGroup(acl.Read), web.OnAny(acl.Read, acl.Topic)),
 		serving("GET /v1/readers/{topic}/{partition}/{offset}", a.getReaders).Needing(web.OnTopic(acl.Describe).Later()),
 		serving("GET /v1/transactions", a.getTransactions),
 		serving("GET /v1/transactions/{id...}", a.getTransaction).Needing(web.On(acl.Describe, pathTransaction).Later()),

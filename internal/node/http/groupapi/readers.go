@@ -60,7 +60,9 @@ func (a *API) getReaders(r *web.Request) (any, error) {
 		all.Total, all.Passed, more = all.Total+p.Total, all.Passed+p.Passed, more || p.Next != ""
 	}
 	all.Groups, all.Next = firstRows(all.Groups, more, q.limit, readerKey)
-	all.Missing = api.OrEmpty(missing)
+	if all.Missing = api.OrEmpty(missing); !r.Forwarded() {
+		a.addOutcomes(r, q, all)
+	}
 	return all, nil
 }
 

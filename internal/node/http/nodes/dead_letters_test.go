@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/node/deadletter"
@@ -133,6 +134,20 @@ func TestManyDeadLettersAreNotAllRead(t *testing.T) {
 		browser := nodetest.VisitTab(t, n).Login("", nodetest.AliceToken)
 		browser.Want("dead-letters?group=q", 200, "more than 10,")
 		browser.Want("dead-letters?group=q", 200, ">Retry all<")
+
+		// Two letters are repeated. A list looks back only to the recent one, and a retry to both.
+		var position kadm.Offsets
+		position.AddOffset("dlq.jobs", 0, 10_199, -1)
+		if err := kadm.NewClient(c.Client()).CommitAllOffsets(testkit.Context(t, time.Minute), "q.chronik-retry", position); err != nil {
+			t.Fatal(err)
+		}
+		for _, i := range []int{0, 10_000} {
+			nodetest.MustProduce(t, c.Client(), &kgo.Record{Topic: "dlq.jobs", Value: []byte("y"), Headers: letters[i].Headers})
+		}
+		awaitLetters(t, n, "", "xy")
+		if got := n.Change(t, "PATCH /v1/dead-letters/q?dry_run=true", `{"skip_missing": true}`).Retry; got.Skipped != 1 {
+			t.Errorf("%+v", got)
+		}
 	})
 }
 
@@ -145,4 +160,7 @@ func requestDeadLetters(t *testing.T, n *nodetest.Node) {
 	nodetest.SetQueueKeys(t, client, "q", "errors.deadletterqueue.topic.name=dlq.q")
 	nodetest.AwaitJSON(t, n, "/v1/dead-letters/q", func(v api.DeadLetters) bool { return v.Topic != "" })
 	n.Change(t, "PATCH /v1/dead-letters/q?dry_run=true", `{"skip_missing": true}`)
+	n.Change(t, "PATCH /v1/offsets/skipping", `{"to": "start", "topics": ["dlq.q"], "share": true}`)
+	n.Change(t, "POST /v1/topics/dlq.q/records", `{"value": "b", "partition": 0}`)
+	n.Change(t, "PATCH /v1/queues/skipping?dry_run=true", `{"skip": "dlq.q/0@0"}`)
 }

@@ -217,6 +217,7 @@ var operations = map[string]operation{
 		{"after", "string", "Continue here: the field next of the previous page."},
 		{"limit", "integer", "The maximum number of letters, 1 to 1000; 100 by default."}}},
 	"PATCH /v1/dead-letters/{group}": {summary: "Send the records of dead letters back to their partitions, or skip letters", body: api.LetterSelection{}},
+	"PATCH /v1/queues/{group}":       {summary: "Make a share group give up one record", body: api.QueueChange{}},
 	"GET /v1/transactions": {summary: "The transactional IDs of all nodes", response: api.TransactionPage{}, errors: []int{400},
 		query: listParameters("name, or age to get open transactions first, beginning with the oldest.")},
 	"GET /v1/transactions/{id}": {summary: "A transactional ID, and what its transaction waits for", response: api.TransactionView{}, errors: []int{404, 504}},

@@ -148,7 +148,7 @@ func (c readersCluster) queue(t *testing.T) {
 	member.MarkAcks(kgo.AckAccept, records[3:]...)
 	member.Close()
 	browser := nodetest.VisitTab(t, c.Nodes[0]).Login("", nodetest.AliceToken)
-	browser.Want("group-skip?group=q&topic=jobs&partition=0&offset=1", 200, "skips 1, reads 8 again")
+	browser.Want("group-skip?group=q&topic=jobs&partition=0&offset=1", 200, "Delivered 1 time; not due before")
 
 	var before kadm.Offsets
 	before.AddOffset("jobs", 0, 3, -1)

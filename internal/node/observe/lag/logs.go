@@ -14,6 +14,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/share"
+	"chronik/internal/node/deadletter/retry"
 	"chronik/internal/node/http/api"
 )
 
@@ -131,11 +132,19 @@ func (l *Logs) Uncommitted(v *group.View) (n int64) {
 	return n
 }
 
-// unread returns the span after a committed offset, which is empty without lag. known is false if
-// the end of the partition is unknown.
-func (l *Logs) unread(o *group.OffsetView) (s bounds.Span, known bool) {
+// RetriesOf returns the share group whose position of retries v stores, or ""; see [retry.QueueOf].
+func RetriesOf(v *group.View) string {
+	if v.Type == group.ShareType {
+		return ""
+	}
+	return retry.QueueOf(v.Group, len(v.Members))
+}
+
+// unread returns the span after a committed offset of v, which is empty without lag. known is false
+// if the end of the partition is unknown.
+func (l *Logs) unread(v *group.View, o *group.OffsetView) (s bounds.Span, known bool) {
 	topic := l.img.Topic(o.Topic)
-	if topic == nil || o.Offset < 0 {
+	if topic == nil || o.Offset < 0 || RetriesOf(v) != "" {
 		return bounds.Span{}, true
 	}
 	id := topic.TopicPartition(o.Partition)
@@ -163,7 +172,7 @@ func (l *Logs) backlogOf(v *group.View, offsets []group.OffsetView) (b backlog) 
 			b.addQueue(q)
 			continue
 		}
-		s, known := l.unread(&offsets[i])
+		s, known := l.unread(v, &offsets[i])
 		if b.partial = b.partial || !known; s.From < s.To {
 			b.spans = append(b.spans, s)
 		}
@@ -250,8 +259,11 @@ func (l *Logs) Offsets(v *group.View, now time.Time) []api.GroupOffset {
 			l.fillQueue(&row, v, o, now)
 		} else if topic := l.img.Topic(o.Topic); topic != nil {
 			if b, ok := l.bounds[topic.TopicPartition(o.Partition)]; ok {
-				s, _ := l.unread(&o)
+				s, _ := l.unread(v, &o)
 				row.Start, row.End, row.Lag = b.Start, b.End, api.Lag(o.Offset, b.Start, b.End)-l.skipped[s]
+				if RetriesOf(v) != "" {
+					row.Lag = 0
+				}
 				if row.Lag >= 0 {
 					row.LagSeconds = l.seconds(now, s)
 				}
@@ -267,7 +279,7 @@ func (l *Logs) Summary(v *group.View, now time.Time) api.GroupSummary {
 	b := l.backlogOf(v, v.Offsets)
 	s := api.GroupSummary{LagPartial: b.partial, Topics: []string{}, GroupRow: api.GroupRow{
 		Group: v.Group, Type: v.Type, State: v.State, Epoch: v.Epoch, Members: len(v.Members), Lag: l.total(b),
-		Uncommitted: l.Uncommitted(v),
+		Uncommitted: l.Uncommitted(v), RetriesOf: RetriesOf(v),
 	}}
 	_, s.GroupBase64 = api.Text([]byte(v.Group))
 	for topic := range byTopic(v.Offsets) {

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/share"
+	"chronik/internal/node/deadletter"
 	"chronik/internal/node/http/api"
 )
 
@@ -21,6 +23,9 @@ type Place struct {
 
 // Reads reports whether a group has an offset or an assigned partition in a topic.
 func Reads(v *group.View, topic string) bool {
+	if RetriesOf(v) != "" {
+		return false
+	}
 	return slices.ContainsFunc(v.Offsets, func(o group.OffsetView) bool { return o.Topic == topic }) ||
 		slices.ContainsFunc(v.Members, func(m group.MemberView) bool { return len(m.Partitions[topic]) > 0 })
 }
@@ -86,10 +91,12 @@ func (p Place) stored(r *api.RecordReader, s *share.State, now time.Time) {
 	r.Dead, r.Deliveries = s.Dead, run.Deliveries
 	switch {
 	case p.Offset < s.End && run.Len() == 0:
-		r.State = api.ReaderFinished
+		if r.State = api.ReaderFinished; s.Dead == 0 {
+			r.Outcome = api.OutcomeAccepted
+		}
 		return
 	case run.Cause != share.NoCause:
-		r.State = api.ReaderArchiving
+		r.State, r.Cause = api.ReaderArchiving, deadletter.CauseText(run.Cause)
 	case p.Offset < p.Start:
 		r.State = api.ReaderMissed
 		return
@@ -155,4 +162,17 @@ func (p Place) live(r *api.RecordReader, w *Window, v *group.View) {
 	if listed >= w.Locked || p.Offset >= w.End || len(w.Locks) > 0 && p.Offset < w.Locks[len(w.Locks)-1].Offset {
 		r.State = api.ReaderWaiting
 	}
+}
+
+// Skipped describes a record of a share group with these members, as it was before its skip.
+func Skipped(place api.RecordPlace, before share.Before, members []api.GroupMember) *api.SkippedRecord {
+	s := &api.SkippedRecord{RecordPlace: place, State: api.ReaderWaiting, Deliveries: before.Deliveries}
+	if before.Due != 0 {
+		s.State, s.Due = api.ReaderDelayed, new(dueTime(before.Due))
+	} else if len(before.Member) > 0 {
+		v := &group.View{Members: lists.Map(members, func(m api.GroupMember) group.MemberView { return group.MemberView(m) })}
+		held := Oldest{Member: before.Member, Acquired: before.Acquired, Deadline: before.Deadline}
+		s.State, s.Lock = api.ReaderLocked, held.record(v).Lock
+	}
+	return s
 }

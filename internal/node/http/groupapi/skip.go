@@ -1,0 +1,100 @@
+package groupapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/group"
+	"chronik/internal/coord/share"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/lag"
+)
+
+// skipLevel is the highest cluster level supported by the first release whose leaders can skip.
+const skipLevel compat.Level = 12
+
+// skipRecord makes a share group give up one record. It needs the permissions with which a member
+// could reject the record.
+func (a *API) skipRecord(ctx context.Context, r *web.Request, body *api.QueueChange) (api.ResultView, error) {
+	name := r.PathValue("group")
+	place, err := api.ParseRecordPlace(body.Skip)
+	if err != nil {
+		return api.ResultView{}, web.RefuseField("skip", "%v", err)
+	}
+	if err := r.Client.Require(acl.Read, acl.Group, name); err != nil {
+		return api.ResultView{}, err
+	}
+	if err := r.Client.Require(acl.Read, acl.Topic, place.Topic); err != nil {
+		return api.ResultView{}, err
+	}
+	topic, err := web.FindTopic(a.Metadata.Image(), place.Topic)
+	if err != nil {
+		return api.ResultView{}, err
+	} else if n := topic.Partitions.Len(); int(place.Partition) >= n {
+		return api.ResultView{}, kafka.ErrUnknownTopicOrPartition.With("topic %s has no partition %d, only 0 to %d", topic.Name, place.Partition, n-1)
+	}
+	g, err := a.anyGroup(ctx, r, name)
+	if err != nil {
+		return api.ResultView{}, err
+	}
+	if g.Type != group.ShareType {
+		return api.ResultView{}, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With(
+			"group %s is not a share group: stop its consumers, and reset its offset to %d", name, place.Offset+1))
+	}
+	if !slices.ContainsFunc(g.Offsets, func(o api.GroupOffset) bool {
+		return o.Topic == place.Topic && o.Partition == place.Partition && o.Offset >= 0
+	}) {
+		return api.ResultView{}, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With(
+			"group %s has no position in %s/%d: let a member fetch from it, or reset the group's offsets", name, place.Topic, place.Partition))
+	}
+	key := share.Key{Group: name, Partition: topic.TopicPartition(place.Partition)}
+	before, err := a.skipAtLeader(ctx, share.Skip{Key: key, Offset: place.Offset, DryRun: r.DryRun}, place)
+	if !r.DryRun {
+		r.Client.Audit(fmt.Sprintf("skip record %v of group %s", place, web.Clip(name)), err)
+	}
+	skipped := lag.Skipped(place, before, g.MemberRows)
+	skipped.DeadLetter = a.keysOf(name).DeadLetterTopic != ""
+	return api.ResultView{Skipped: skipped}, err
+}
+
+// skipAtLeader runs a skip, and repeats it during an election if it has certainly changed nothing.
+func (a *API) skipAtLeader(ctx context.Context, s share.Skip, place api.RecordPlace) (share.Before, error) {
+	refuse := func(status int, code *kafka.Error, format string, args ...any) (share.Before, error) {
+		return share.Before{}, web.Refuse(status, code.With("skip %v: %s", place, fmt.Sprintf(format, args...)))
+	}
+	for began := time.Now(); ; {
+		var before share.Before
+		err := error(kafka.ErrLeaderNotAvailable.With("the partition has no leader"))
+		if p := a.Metadata.Image().Partition(s.Partition); p != nil && p.Leader != kafka.NoLeader {
+			if release, known := a.Calls.Releases()[p.Leader]; known && release.Highest < skipLevel {
+				return refuse(http.StatusConflict, kafka.ErrUnsupportedVersion,
+					"its leader, node %d, runs an earlier release, which cannot skip a record: upgrade that node", p.Leader)
+			}
+			before, err = a.Skipper.Skip(ctx, p.Leader, s)
+		}
+		code := kafka.ErrBrokerNotAvailable
+		switch coded := errors.As(err, &code); {
+		case err == nil:
+			return before, nil
+		case errors.Is(err, kafka.ErrInvalidRecordState):
+			return refuse(http.StatusConflict, code, "%s", code.Msg)
+		case errors.Is(err, kafka.ErrRequestTimedOut) && !s.DryRun:
+			return refuse(http.StatusGatewayTimeout, code, "%s; `chronik explain %v` shows the outcome", code.Msg, place)
+		case !coded && !errors.Is(err, peer.ErrNotSent), errors.Is(err, kafka.ErrCorruptMessage):
+			a.Logger().Warn("cannot read a record to skip", "record", place, "error", err) // the text may name files
+			return refuse(http.StatusServiceUnavailable, kafka.ErrKafkaStorageError, "its leader cannot read it; the log of node %d has the cause", a.NodeID)
+		case time.Since(began) > loadWait || !clock.Sleep(ctx, clock.System{}, 100*time.Millisecond):
+			return refuse(http.StatusServiceUnavailable, code, "%s; nothing was changed, so try again", *kafka.Message(err))
+		}
+	}
+}

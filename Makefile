@@ -58,7 +58,7 @@ integration: ## test real clients, clusters, upgrades, power cuts, stores and pa
 soak: ## run a long SUITE: chaos, simulations, mutations, fuzzing, oracle, conformance; SUITE=list names all
 	@$(call suites,soak,$(SUITE))
 
-bench: build ## measure the rows of docs/reference/benchmarks.md, with one node and with three
+bench: build ## measure delay, sustained rate and disk writes, with one node and with three
 	scripts/bench.sh
 
 proto: ## regenerate internal/cluster/metadata/*.pb.go (needs protoc)

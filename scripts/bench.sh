@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Runs `chronik bench suite` in the network of quiet-net.sh. Arguments are passed to the suite. BENCH_PEER=kafka also measures Apache Kafka
-# (installed by scripts/clients.sh), with as many nodes.
+# (installed by scripts/clients.sh), with as many nodes. The rows are saved in .run/bench.json, and a further run continues them.
 set -eu
 cd "$(dirname "$0")/.."
 mkdir -p .run
+case " $* " in *" --workloads"* | *" --within"*) workloads=true ;; *) workloads=false ;; esac
 kafkas=()
 trap 'kill "${kafkas[@]}" 2>/dev/null || true' EXIT
 # kafka NODES: starts Apache Kafka brokers at ports 19092, 19094 and 19096, with TLS at 19192, 19194 and 19196, and sets peer to the
@@ -22,9 +23,10 @@ kafka() {
     "controller.quorum.voters=${voters[*]}" "offsets.topic.replication.factor=$1"
     "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT" ssl.keystore.type=PEM "ssl.keystore.location=$certs/keystore.pem"
     # Files are deleted during their round, not minutes later while something else is measured. A delay of 0 would poll every millisecond.
-    log.segment.delete.delay.ms=100 log.retention.check.interval.ms=1000 log.initial.task.delay.ms=1000
-    group.initial.rebalance.delay.ms=0
+    log.segment.delete.delay.ms=100 log.initial.task.delay.ms=1000 group.initial.rebalance.delay.ms=0
   )
+  # Only one workload has retention. Under steady load, checks of 1,000 partitions each second would count against Apache Kafka.
+  ! $workloads || settings+=(log.retention.check.interval.ms=1000)
   for ((i = 1; i <= $1; i++)); do
     local listeners=PLAINTEXT://${plain[i]},SSL://${secure[i]}
     scripts/apache-kafka.sh "$PWD/.run/kafka/$i" "${plain[i]#*:}" "node.id=$i" "${settings[@]}" \
@@ -33,21 +35,27 @@ kafka() {
   done
   SECONDS=0
   until bin/chronik topic create ready --if-missing --replicas "$1" -b 127.0.0.1:19092 >/dev/null 2>&1; do # all brokers can have replicas
-    if [ "$SECONDS" -gt 120 ] || [ "$(jobs -pr | wc -l)" -lt "$1" ]; then
+    if [ "$SECONDS" -gt 300 ] || [ "$(jobs -pr | wc -l)" -lt "$1" ]; then
       echo "bench: Apache Kafka did not start; its logs are in .run/kafka" >&2
       exit 1
     fi
     sleep 0.5
   done
-  peer=(--peer "${plain[*]}" --peer-name "Apache Kafka" --peer-pids "${kafkas[*]}" --peer-tls "${secure[*]}" --certs "$certs"
-    --kafka-jars .cache/clients/java --plot "docs/reference/benchmarks-$1.svg")
+  peer=(--peer "${plain[*]}" --peer-pids "${kafkas[*]}")
+  if $workloads; then
+    peer+=(--peer-name "Apache Kafka" --peer-tls "${secure[*]}" --certs "$certs" --kafka-jars .cache/clients/java)
+  else
+    local jar=(.cache/clients/java/kafka-server-[0-9]*.jar)
+    peer+=(--peer-name "Apache Kafka $(basename "${jar[0]##*/kafka-server-}" .jar)" --plot docs/reference/benchmarks.svg)
+  fi
 }
 inner() {
   # BENCH_NODES=1 or 3 selects one of the two suites.
-  local nodes
+  local nodes results=()
+  $workloads || results=(--results .run/bench.json)
   for nodes in ${BENCH_NODES:-1 3}; do
     kafka "$nodes"
-    bin/chronik bench suite --nodes "$nodes" --dir .run "${peer[@]}" "$@"
+    bin/chronik bench suite --nodes "$nodes" --dir .run "${results[@]}" "${peer[@]}" "$@"
     [ ${#kafkas[@]} = 0 ] || { kill "${kafkas[@]}"; wait "${kafkas[@]}" || true; kafkas=(); }
     echo
   done

@@ -9,18 +9,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"chronik/internal/base/certs"
 	"chronik/internal/cli/bench"
-	"chronik/internal/cli/exit"
-	"chronik/internal/cli/output"
 )
 
 // SuiteOptions configure Suite.
@@ -36,7 +31,7 @@ type SuiteOptions struct {
 	Certs    string // directory of `chronik cert`; all TLS listeners have the certificate of node 1
 	Jars     string // directory with the jars of Apache Kafka's tools; "" to skip the rows that use them
 	Warm     bool   // warm up the peer first; always set for published results
-	Plot     string // file for an SVG image of the comparison with Peer
+	Plot     string // file for an SVG image of the comparison under steady load
 
 	Rounds   int // at least 5 for published results
 	Duration time.Duration
@@ -78,8 +73,8 @@ func (o *SuiteOptions) selects(name string) bool {
 	})
 }
 
-// Suite measures the rows of benchmarks.md and prints each as a row of a Markdown table. The two
-// workloads of a row alternate, so that both run under the same conditions.
+// Suite measures the rows of `chronik bench suite --workloads` and prints each as a row of a
+// Markdown table. The two workloads of a row alternate, so that both run under the same conditions.
 func Suite(ctx context.Context, o SuiteOptions) error {
 	o.Rounds = cmp.Or(o.Rounds, 5)
 	o.Duration = cmp.Or(o.Duration, 3*time.Second)
@@ -119,7 +114,6 @@ func (s *suite) runRows(ctx context.Context, rows []row) (err error) {
 		return err
 	}
 	rows = slices.DeleteFunc(rows, func(r row) bool { return !s.measures(r) })
-	var bars []bar
 	var typical []float64
 	for i, r := range rows {
 		as, bs, err := s.runRow(ctx, r, len(rows)-i)
@@ -128,12 +122,6 @@ func (s *suite) runRows(ctx context.Context, rows []row) (err error) {
 		}
 		if r.typical {
 			typical = append(typical, median(ratios(r.figure, as, bs)))
-		}
-		if s.Plot != "" && r.compares(s.SuiteOptions) && !strings.HasPrefix(r.name, boundPrefix) {
-			bars = append(bars, newBar(s.SuiteOptions, r, as, bs))
-			if err := os.WriteFile(s.Plot, plot(s.SuiteOptions, bars), 0o644); err != nil {
-				return fmt.Errorf("bench suite: %w", err)
-			}
 		}
 	}
 	if len(typical) == 0 {
@@ -195,97 +183,6 @@ func measure(ctx context.Context, run trial, reports *[]*bench.Report) error {
 	r, err := run(ctx)
 	*reports = append(*reports, r)
 	return cmp.Or(err, ctx.Err()) // an interrupted workload returns a partial result without an error
-}
-
-func newSuiteCommand() *cobra.Command {
-	o := SuiteOptions{}
-	cmd := &cobra.Command{
-		Use:   "suite",
-		Short: "Measure one or three new nodes against the limits of the machine",
-		Long: `Suite starts a node, or three with --nodes 3, on free ports and measures the
-rows of docs/reference/benchmarks.md, each alternating with its reference. It
-takes several minutes. Nothing else should run on the machine.
-
-The rows write as fast as the disk allows, so the space that a run needs in
---dir grows with --duration: with the defaults, and Apache Kafka as the peer on
-the same disk, up to 30 GB. Suite removes its data at the end, also after SIGINT
-or SIGTERM.`,
-		Example: "  chronik bench suite\n  chronik bench suite --nodes 3\n" +
-			"  chronik bench suite --rounds 1 --only fetch\n" +
-			"  chronik bench suite --peer 127.0.0.1:19092 --peer-name 'Apache Kafka'",
-		Args:    cobra.NoArgs,
-		PreRunE: findSelf(&o.Binary),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			o.Out = cmd.OutOrStdout()
-			o.Only = slices.DeleteFunc(o.Only, func(text string) bool { return text == "" })
-			if err := checkSuite(cmd, o); err != nil {
-				return err
-			}
-			o.Progress = bench.ProgressOf(cmd)
-			return Suite(cmd.Context(), o)
-		},
-	}
-	f := cmd.Flags()
-	f.IntVar(&o.Nodes, "nodes", 1, "number of nodes: 1, or 3 for a cluster with acks=all")
-	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
-	f.StringVar(&o.Peer, "peer", "", "also compare with the broker at this `ADDRESS` (three addresses with --nodes 3)")
-	f.StringVar(&o.PeerName, "peer-name", "peer", "name of that broker in the output")
-	f.IntSliceVar(&o.PeerPids, "peer-pids", nil, "process `IDS` of the brokers of --peer, to compare CPU time")
-	f.StringVar(&o.PeerTLS, "peer-tls", "", "`ADDRESSES` of the TLS listeners of --peer, for the workloads with TLS")
-	f.StringVar(&o.Certs, "certs", "chronik-certs", "`DIR` with certificates from 'chronik cert'; chronik and --peer use the certificate of node 1")
-	f.StringVar(&o.Jars, "kafka-jars", "", "`DIR` with the jars of Apache Kafka, to measure with its ProducerPerformance tool")
-	f.BoolVar(&o.Warm, "warm", true, "warm up the JVM of --peer before measuring; use false only for a quick trial")
-	f.StringVar(&o.Plot, "plot", "", "write an SVG image of the comparison with --peer to this `FILE`")
-	f.IntVar(&o.Rounds, "rounds", 5, "how often each measurement is repeated")
-	f.DurationVar(&o.Duration, "duration", 3*time.Second, "duration of each measurement")
-	f.DurationVar(&o.Within, "within", 0, "try to finish within this time, by running only three rounds of slow measurements")
-	f.BoolVar(&o.Brief, "brief", false, "run a shorter suite with "+
-		"only the main measurements")
-	f.StringArrayVar(&o.Only, "only", nil, "run only measurements whose name contains this `TEXT`; repeatable. 'absolutes' selects start time, "+
-		"memory, topic creation and failover; 'bound' compares the reference implementations with --peer")
-	return cmd
-}
-
-// checkSuite refuses flags that would have no effect, or fail only after minutes of measuring.
-func checkSuite(cmd *cobra.Command, o SuiteOptions) error {
-	if o.Nodes != 1 && o.Nodes != 3 {
-		return exit.Usagef("--nodes %d: want 1 or 3", o.Nodes)
-	}
-	if o.Jars != "" {
-		files, _ := os.ReadDir(o.Jars) // a directory that cannot be read has no jars
-		if !slices.ContainsFunc(files, func(f os.DirEntry) bool { return strings.HasSuffix(f.Name(), ".jar") }) {
-			return exit.Usagef("--kafka-jars %s: want a directory with jars, such as libs of Apache Kafka", o.Jars)
-		}
-	}
-	for _, name := range []string{"plot", "peer-pids", "peer-tls", "kafka-jars", "peer-name", "warm"} {
-		if flag := cmd.Flag(name); o.Peer == "" && flag.Value.String() != flag.DefValue {
-			return exit.Usagef("--%s needs --peer, the broker to compare with", name)
-		}
-	}
-	if _, err := os.Stat(filepath.Dir(o.Plot)); o.Plot != "" && err != nil {
-		return exit.Usagef("--plot: %w", err)
-	}
-	unmatched := slices.DeleteFunc(slices.Clone(o.Only), o.hasRow)
-	if len(unmatched) == 0 {
-		return nil
-	}
-	const format = "--only %q matches no row; the rows depend on --nodes, --peer and --brief, " +
-		"and docs/reference/benchmarks.md has their names"
-	if len(unmatched) == len(o.Only) {
-		return exit.Usagef(format, strings.Join(unmatched, ", "))
-	}
-	output.Note(cmd, format, strings.Join(unmatched, ", "))
-	return nil
-}
-
-// hasRow reports whether a value of --only matches a row.
-func (o SuiteOptions) hasRow(text string) bool {
-	o.Only = []string{text}
-	s, further := &suite{SuiteOptions: &o}, row{name: perSyncName}
-	if o.Nodes == 3 {
-		further.name = commitsName
-	}
-	return o.selects(OnlyAbsolutes) || slices.ContainsFunc(s.rows(further), s.measures)
 }
 
 // suite has the brokers that a run compares, and turns workloads into trials on them.

@@ -2,12 +2,7 @@ package lab
 
 import (
 	"context"
-	"encoding/xml"
-	"errors"
-	"io"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -59,23 +54,6 @@ func TestMissesAreBold(t *testing.T) {
 	}
 }
 
-func TestInterruptedRunKeepsItsPlot(t *testing.T) {
-	dir := t.TempDir()
-	o := &SuiteOptions{Dir: dir, Peer: "x", PeerName: "K", Plot: filepath.Join(dir, "plot.svg"), Rounds: 1, Out: io.Discard}
-	interrupted := func(context.Context) (*bench.Report, error) { return nil, context.Canceled }
-	s := &suite{SuiteOptions: o, now: time.Now}
-	err := s.runRows(t.Context(), []row{
-		{name: "first / K", a: unity, b: unity, figure: records},
-		{name: "second / K", a: unity, b: interrupted, figure: records},
-	})
-	if !errors.Is(err, context.Canceled) {
-		t.Errorf("the run ended with %v", err)
-	}
-	if svg, err := os.ReadFile(o.Plot); err != nil || !strings.Contains(string(svg), ">first<") {
-		t.Errorf("the plot lacks the first row: %s, %v", svg, err)
-	}
-}
-
 func TestRowsShareTheTime(t *testing.T) {
 	var out strings.Builder
 	var now time.Time
@@ -114,32 +92,6 @@ func TestOnlyFindsRows(t *testing.T) {
 	} {
 		if got := tc.o.hasRow(tc.text); got != tc.want {
 			t.Errorf("%q with %+v: %t", tc.text, tc.o, got)
-		}
-	}
-}
-
-func TestPlot(t *testing.T) {
-	report := func(rate float64, p99 time.Duration) *bench.Report {
-		return &bench.Report{RequestsPerSecond: rate, P99: p99}
-	}
-	o := &SuiteOptions{Peer: "x", PeerName: "A & <B>"}
-	r := row{name: "16 connections / " + o.PeerName, figure: rate, unit: "req/s"}
-	if !r.compares(o) || (&row{name: "16 connections"}).compares(o) {
-		t.Fatal("compares does not find the rows of the peer")
-	}
-	b := newBar(o, r, []*bench.Report{report(1000, time.Millisecond), report(20_000, 2*time.Millisecond), report(30_000, 3*time.Millisecond)},
-		[]*bench.Report{report(10_000, 4*time.Millisecond)})
-	svg := string(plot(o, []bar{b}))
-	for _, want := range []string{"A &amp; &lt;B&gt;", ">16 connections<", ">20,000 req/s<", ">10,000 req/s<", `width="230" height="13" fill="#2f6f9f"`, `width="115" height="13" fill="#c9a227"`} {
-		if !strings.Contains(svg, want) {
-			t.Errorf("the plot lacks %s:\n%s", want, svg)
-		}
-	}
-	for d := xml.NewDecoder(strings.NewReader(svg)); ; {
-		if _, err := d.Token(); err == io.EOF {
-			break
-		} else if err != nil {
-			t.Fatal(err)
 		}
 	}
 }

@@ -99,6 +99,20 @@ func control(dir, name, value string) error {
 	return errors.Join(err, f.Close())
 }
 
+func (g cgroups) limit(limited bool) (err error) {
+	if g.counter != CgroupV2 {
+		return nil
+	}
+	rule := string(g.disk) + " wbps=max wiops=max"
+	if limited {
+		rule = fmt.Sprintf("%s wbps=%d wiops=%d", g.disk, limitedBytesPerSecond, limitedWritesPerSecond)
+	}
+	for _, c := range g.byPID {
+		err = errors.Join(err, control(c.dir, "io.max", rule))
+	}
+	return err
+}
+
 func (g cgroups) close() (err error) {
 	for pid, c := range g.byPID {
 		moveErr := control(c.former, "cgroup.procs", strconv.Itoa(pid))

@@ -4,6 +4,6 @@
 // The load is an open loop. Each record has a due time that does not depend on the brokers, and its
 // delay counts from that time, so a stall shows in all records that it holds up.
 //
-// Start reading at [Run], which measures one rate. docs/reference/benchmarks.md describes the
-// method.
+// Start reading at [Run], which measures one rate, and at [Comparison], which decides on the runs
+// and does no I/O itself. docs/reference/benchmarks.md describes the method.
 package steady

@@ -37,6 +37,8 @@ type NodeUsage struct {
 	// Files counts the files that were written or replaced, by extension. It is nil if the data
 	// directory is unknown.
 	Files map[string]int `json:"files,omitempty"`
+	// Beside counts those of Files that belong to a partition of chronik and are not segments.
+	Beside int `json:"files_beside_segments,omitempty"`
 }
 
 // Written counts writes to a disk.
@@ -74,6 +76,12 @@ func NewMeter(dir string, clusters ...*Cluster) (*Meter, error) {
 	return &Meter{disk: d, pids: pids, cgroups: groups}, err
 }
 
+// Counter returns how the meter counts writes.
+func (m *Meter) Counter() Counter { return m.cgroups.counter }
+
+// Limit gives each node the limited disk, or the whole one, if the kernel can enforce that.
+func (m *Meter) Limit(limited bool) error { return m.cgroups.limit(limited) }
+
 // Close returns the nodes to their former cgroups, and removes the meter's own.
 func (m *Meter) Close() error { return m.cgroups.close() }
 
@@ -100,7 +108,7 @@ func (m *Meter) begin(c *Cluster) (end func() (Usage, error), err error) {
 		}
 		u.setDisk(c, before, after)
 		for i, n := range c.Nodes {
-			if u.Nodes[i].Files, err = changedFiles(n.Dir, machine.at); err != nil {
+			if err := u.Nodes[i].countFiles(n.Dir, machine.at); err != nil {
 				return u, err
 			}
 		}
@@ -178,16 +186,28 @@ func eachFile(dir string, visit func(path string, info fs.FileInfo) error) error
 	})
 }
 
-// changedFiles counts the files under dir that were written since a time, by their extension, or
+// Names in the data directory of chronik.
+const (
+	partitionsDir  = "partitions"
+	segmentSuffix  = ".log"
+	checkpointName = "checkpoint"
+)
+
+// countFiles counts the files under dir that were written since a time, by their extension, or
 // their name if they have none.
-func changedFiles(dir string, since time.Time) (kinds map[string]int, err error) {
+func (u *NodeUsage) countFiles(dir string, since time.Time) error {
 	if dir == "" {
-		return nil, nil
+		return nil
 	}
-	kinds = map[string]int{}
-	return kinds, eachFile(dir, func(path string, info fs.FileInfo) error {
-		if !info.ModTime().Before(since) {
-			kinds[cmp.Or(filepath.Ext(path), info.Name())]++
+	u.Files = map[string]int{}
+	return eachFile(dir, func(path string, info fs.FileInfo) error {
+		if info.ModTime().Before(since) {
+			return nil
+		}
+		kind := cmp.Or(filepath.Ext(path), info.Name())
+		u.Files[kind]++
+		if kind != segmentSuffix && filepath.Dir(filepath.Dir(path)) == filepath.Join(dir, partitionsDir) {
+			u.Beside++
 		}
 		return nil
 	})

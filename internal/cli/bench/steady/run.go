@@ -39,6 +39,12 @@ type Load struct {
 	Duration time.Duration `json:"duration_ns"`
 }
 
+// Bytes returns at most how much the records of the load take on a number of nodes.
+func (l Load) Bytes(nodes int) int64 {
+	const recordOverhead = 15 // of a record in its batch
+	return recordsIn(l.Warmup+l.Duration, l.Rate) * (recordBytes + recordOverhead + batchHeaderBytes) * int64(nodes)
+}
+
 // Result is what a run has measured. All its records were acknowledged, consumed and verified.
 type Result struct {
 	Load

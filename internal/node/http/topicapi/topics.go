@@ -297,7 +297,7 @@ func (a *API) replicaSizes(topics []*metadata.Topic, after, limit int) api.Repli
 	view := api.ReplicaSizes{Node: a.NodeID, Topics: []api.TopicReplicas{}}
 	rates := a.Rates.Topics()
 	for _, t := range topics {
-		sum := api.TopicReplicas{Topic: t.Name, Traffic: rates[t.ID], Replicas: []api.ReplicaSize{}}
+		sum := api.TopicReplicas{Topic: t.Name, Traffic: rates.Of(t.ID), Replicas: []api.ReplicaSize{}}
 		for p := range t.Partitions.All() {
 			if !slices.Contains(p.Replicas, a.NodeID) {
 				continue

@@ -36,28 +36,35 @@ func (m *Meter) countsOf(topic kafka.TopicID) *topicCounts {
 	return counts.(*topicCounts)
 }
 
-// Topics returns the average traffic of the last minute, for the topics that had any. r may be nil.
-// The sampling period in progress does not count, so the rates stay the same while someone pages
-// through them.
-func (r *Rates) Topics() map[kafka.TopicID]api.TopicTraffic {
+// TopicRates has the average traffic of each topic in one minute.
+type TopicRates struct {
+	steps   []*topicStep
+	seconds float64
+}
+
+// Topics returns the traffic of the last minute, in constant time. r may be nil. The sampling
+// period in progress does not count, so the rates stay the same while someone pages through them.
+func (r *Rates) Topics() TopicRates {
 	if r == nil {
-		return nil
+		return TopicRates{seconds: 1}
 	}
 	r.mu.Lock()
 	steps := r.mu.steps
 	r.mu.Unlock()
 	open := len(steps) - 1
-	seconds := max(steps[open].began.Sub(steps[0].began).Seconds(), 1)
-	rate := func(n *atomic.Int64) float64 { return math.Round(float64(n.Load())/seconds*1000) / 1000 }
-	all := map[kafka.TopicID]api.TopicTraffic{}
-	for _, step := range steps[:open] {
-		for topic, counts := range step.topics.Range {
-			id, c := topic.(kafka.TopicID), counts.(*topicCounts)
-			all[id] = all[id].Add(api.TopicTraffic{
-				BytesIn: rate(&c.bytesIn), BytesOut: rate(&c.bytesOut),
-				RecordsIn: rate(&c.recordsIn), RecordsOut: rate(&c.recordsOut),
-			})
+	return TopicRates{steps[:open], max(steps[open].began.Sub(steps[0].began).Seconds(), 1)}
+}
+
+// Of returns the rates of a topic.
+func (r TopicRates) Of(topic kafka.TopicID) api.TopicTraffic {
+	var bytesIn, recordsIn, bytesOut, recordsOut int64
+	for _, step := range r.steps {
+		if counts, ok := step.topics.Load(topic); ok {
+			c := counts.(*topicCounts)
+			bytesIn, recordsIn = bytesIn+c.bytesIn.Load(), recordsIn+c.recordsIn.Load()
+			bytesOut, recordsOut = bytesOut+c.bytesOut.Load(), recordsOut+c.recordsOut.Load()
 		}
 	}
-	return all
+	rate := func(n int64) float64 { return math.Round(float64(n)/r.seconds*1000) / 1000 }
+	return api.TopicTraffic{BytesIn: rate(bytesIn), BytesOut: rate(bytesOut), RecordsIn: rate(recordsIn), RecordsOut: rate(recordsOut)}
 }

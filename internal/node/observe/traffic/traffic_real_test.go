@@ -62,7 +62,34 @@ func TestCountingByTopicDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 	r.sample()
-	if got := r.Topics()[topic]; got.BytesIn == 0 || got.BytesOut == 0 {
+	if got := r.Topics().Of(topic); got.BytesIn == 0 || got.BytesOut == 0 {
 		t.Errorf("%+v", got)
+	}
+}
+
+// BenchmarkTopicRates reads the rates of one page of topics, and of all, while 10,000 have traffic.
+func BenchmarkTopicRates(b *testing.B) {
+	m, topics := NewMeter(), make([]kafka.TopicID, 10_000)
+	for i := range topics {
+		topics[i] = kafka.NewTopicID()
+	}
+	r := NewRates(m, func() []int64 { return nil }, clock.System{})
+	for range topicSteps {
+		for _, topic := range topics {
+			m.Read(topic, 1, 100)
+		}
+		r.sample()
+	}
+	for name, some := range map[string][]kafka.TopicID{"page": topics[:50], "all": topics} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				rates := r.Topics()
+				for _, topic := range some {
+					if rates.Of(topic).BytesOut == 0 {
+						b.Fatal("a topic has no traffic")
+					}
+				}
+			}
+		})
 	}
 }

@@ -25,6 +25,7 @@ type cluster struct {
 	mu      sync.Mutex
 	logs    []*testLog
 	fetches int
+	fetched int // bytes
 	// before can answer in place of a node, or change the logs. It runs under mu.
 	before func(node kafka.BrokerID, req kmsg.Request) error
 }
@@ -218,6 +219,7 @@ func (c *cluster) call(_ context.Context, node kafka.BrokerID, req kmsg.Request)
 	if fetch, ok := req.(*kmsg.FetchRequest); ok {
 		c.fetches++
 		answer := l.fetch(&fetch.Topics[0].Partitions[0], fetch.IsolationLevel == 1)
+		c.fetched += len(answer.RecordBatches)
 		answer.Partition = fetch.Topics[0].Partitions[0].Partition
 		topic := kmsg.FetchResponseTopic{TopicID: fetch.Topics[0].TopicID, Partitions: []kmsg.FetchResponseTopicPartition{answer}}
 		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{topic}}, nil

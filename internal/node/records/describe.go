@@ -1,12 +1,14 @@
 package records
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
@@ -86,7 +88,7 @@ type described struct {
 }
 
 func (r *Reader) describePart(ctx context.Context, v *record.View, p serde.Part, data []byte) *described {
-	d := &described{PartInfo: api.PartInfo{Type: api.TypeOf(data), Size: len(data)}}
+	d := &described{PartInfo: api.PartInfo{Type: typeOf(data, r.Cut), Size: len(data)}}
 	if data == nil {
 		return d
 	}
@@ -112,6 +114,27 @@ func (r *Reader) describePart(ctx context.Context, v *record.View, p serde.Part,
 	}
 	d.bytes = len(data) + len(d.json) + len(d.JSONStart)
 	return d
+}
+
+// typeBytes is how much of a truncated key or value decides its type. It covers any record of a
+// topic with the default max.message.bytes.
+const typeBytes = 1 << 20
+
+// typeOf returns the type of a key or value of which a response has the first cut bytes; 0 for all.
+// Checking the syntax of megabytes that are not shown would take most of a page's time.
+func typeOf(data []byte, cut int) string {
+	if cut == 0 || len(data) <= max(cut, typeBytes) {
+		return api.TypeOf(data)
+	}
+	start := api.Start(data, max(cut, typeBytes))
+	if !api.IsText(start) {
+		return api.TypeBinary
+	}
+	if t := bytes.TrimSpace(start); len(t) > 0 && (t[0] == '{' || t[0] == '[') &&
+		errors.Is(json.NewDecoder(bytes.NewReader(start)).Decode(new(json.RawMessage)), io.ErrUnexpectedEOF) {
+		return api.TypeJSON
+	}
+	return api.TypeText
 }
 
 // decode returns a key or value as JSON, with the ID of its schema. All results are zero if it has

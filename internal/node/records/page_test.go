@@ -106,6 +106,51 @@ func TestNewestOfHugePartition(t *testing.T) {
 	})
 }
 
+// The newest records are complete wherever large batches lie among them, and these are not fetched
+// again and again.
+func TestNewestWithLargeBatches(t *testing.T) {
+	const large = 2 * fetchMax
+	synctest.Test(t, func(t *testing.T) {
+		total := 0
+		for seed := range uint64(20) {
+			random, c := rand.New(rand.NewPCG(seed, 0)), newCluster(t, 1)
+			for _, size := range []int{large, large, 0} {
+				for range random.IntN(15) {
+					c.add(0, record.None, 0, 10, 1, 1)
+					c.logs[0].end += kafka.Offset(random.IntN(2))
+				}
+				c.add(0, record.None, 0, size, 1)
+			}
+			r := c.reader()
+			r.Cut = 100
+			if got, want := c.pages(r, c.whole(true), roomy), c.expected(c.whole(true), false); !slices.Equal(got, want) {
+				t.Fatalf("seed %d:\n%v, want\n%v", seed, got, want)
+			}
+			total += c.fetched
+		}
+		if times := float64(total) / (20 * 2 * large); times > 1.5 {
+			t.Errorf("a large batch is fetched %.1f times on average", times)
+		}
+	})
+}
+
+func TestTypeOfTruncatedValues(t *testing.T) {
+	long := strings.Repeat("é", typeBytes)
+	for _, c := range []struct{ value, cut, whole string }{
+		{`{"a": "` + long + `"}`, api.TypeJSON, api.TypeJSON},
+		{`{"a": "` + long, api.TypeJSON, api.TypeText},
+		{`{"a": "` + long[:1000], api.TypeText, api.TypeText},
+		{`{"a": 1}` + "\n" + `{"a": "` + long + `"}`, api.TypeText, api.TypeText},
+		{`"` + long + `"`, api.TypeText, api.TypeText},
+		{"[INFO] " + long, api.TypeText, api.TypeText},
+		{"\x00" + long, api.TypeBinary, api.TypeBinary},
+	} {
+		if cut, whole := typeOf([]byte(c.value), 100), typeOf([]byte(c.value), 0); cut != c.cut || whole != c.whole {
+			t.Errorf("%.20q is %s if truncated, and else %s; want %s and %s", c.value, cut, whole, c.cut, c.whole)
+		}
+	}
+}
+
 func TestBatchWithManyRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

@@ -123,11 +123,20 @@ func (s *scanner) step(ctx context.Context, p *part, size int, visit visitor) (m
 //
 // Fetch reads only forwards, so backward reads windows of offsets that end at p.to. Their width has
 // to be guessed: after compaction a million offsets may hold no record, while elsewhere ten hold
-// megabytes. So a window grows while it returns little. One that returns too much is abandoned, and
-// the search bisects the range above its start.
+// megabytes. So a window grows while it returns little. One that returns too much is set aside, and
+// the search bisects the range above it. The last such window is kept until the scan reaches it, so
+// that a large batch is not fetched again.
 func (s *scanner) backward(ctx context.Context, p *part, visit visitor) error {
 	width, size, dense := kafka.Offset(1), fetchMin, kafka.NoOffset
+	var aside []record.Batch // the batches of the window that ends at dense
 	for p.from < p.to {
+		if p.to == dense {
+			if more, err := s.reversedAll(ctx, aside, p, visit); err != nil || !more {
+				return err
+			}
+			aside, dense = nil, kafka.NoOffset
+			continue
+		}
 		from := p.to - min(width, p.to-p.from)
 		if dense != kafka.NoOffset && dense < p.to {
 			from = max(from, dense+(p.to-dense)/2)
@@ -141,14 +150,12 @@ func (s *scanner) backward(ctx context.Context, p *part, visit visitor) error {
 			p.start, p.from = w.next, min(w.next, p.to)
 			continue
 		case w.next < p.to:
-			dense = w.next
+			aside, dense = w.batches, w.next
 			continue
 		}
 		width = p.to - from
-		for _, b := range slices.Backward(w.batches) {
-			if more, err := s.reversed(ctx, b, p, visit); err != nil || !more {
-				return err
-			}
+		if more, err := s.reversedAll(ctx, w.batches, p, visit); err != nil || !more {
+			return err
 		}
 		p.to = min(p.to, from)
 		if w.bytes < fetchMax/growth {
@@ -179,6 +186,16 @@ func (s *scanner) window(ctx context.Context, p *part, from kafka.Offset, size i
 		w.next = f.next
 	}
 	return w, nil
+}
+
+// reversedAll calls reversed for each batch, the last one first.
+func (s *scanner) reversedAll(ctx context.Context, batches []record.Batch, p *part, visit visitor) (more bool, err error) {
+	for _, b := range slices.Backward(batches) {
+		if more, err := s.reversed(ctx, b, p, visit); err != nil || !more {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // reversed visits the records of a batch with offsets in [p.from, p.to), the last one first.

@@ -229,6 +229,7 @@ var stages = []stage{
 		{args: "topic empty debug"},
 		{args: "topic empty nothing", refused: "UNKNOWN_TOPIC"},
 		{before: []harness.Step{{Args: "topic create latest -c cleanup.policy=compact"}}, args: "topic empty latest", refused: "compact,delete"},
+		{before: only("delete", "latest"), args: "topic empty latest", refused: "compact,delete"},
 		{before: only("describe,write", "debug"), args: "topic empty debug", refused: "DELETE"},
 		{args: "cluster config 1 -c log.retention.ms=30d"},
 		{args: "cluster config -c http=:1", refused: "cannot be changed"},
@@ -310,6 +311,7 @@ var stages = []stage{
 		{args: "link update --source " + harness.DeadAddress, refused: harness.DeadAddress},
 		{args: "link update --unexclude taken"},
 		{args: "link cutover --all", refused: "1 failed (taken)"},
+		{args: "topic empty orders", refused: "follows link kafka"},
 		{args: "link resume orders", refused: "has stopped"},
 		{stdin: "topics: {fresh: {}}", args: "apply - --prune --yes", refused: "follows link kafka"},
 		{args: "link back orders", refused: "no records of its own"},
@@ -381,6 +383,7 @@ var stages = []stage{
 	{"a second region", afterALoss, []rehearsal{
 		{args: "region follow"},
 		{stdin: newRule, args: "apply -", refused: "this cluster follows"},
+		{args: "topic empty orders", refused: "only follows another one"},
 		{args: "tier claim", refused: "this cluster follows"},
 		{args: "topic restore orders --as whole", refused: "this cluster follows"},
 		{args: "region promote"},

@@ -86,7 +86,13 @@ func TestUndoCommands(t *testing.T) {
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "topic create orders -p 1"},
 			{Args: "topic restore orders --as other", Code: 1, Want: "`chronik backup on` sets it"},
+			{Stdin: "a\n", Args: "produce emptied"},
+			{Args: "topic empty emptied --dry-run", Want: "emptied: this cannot be undone"},
 			{Args: "backup on", Want: "can be restored for a day"},
+			{Args: "topic empty emptied --dry-run", Want: "'chronik topic restore emptied --as NEW' brings back"},
+			{Args: "topic empty emptied"},
+			{Args: "topic restore emptied --as refilled"},
+			{Args: "consume refilled --from start -n 1", Want: "=a\n"},
 			{Stdin: "first\nsecond\n", Args: "produce orders"},
 			{Args: "consume orders --group readers --from start -n 1", Want: "=first\n"},
 			{Args: "topic restore orders", Code: 1, Want: "choose another name with --as"},

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
@@ -23,7 +24,8 @@ func newEmpty(c *connect.Flags) *cobra.Command {
 		Short: "Delete all records of a topic, and keep the topic",
 		Long: `Empty deletes all records of a topic, including those that groups have not read.
 The topic keeps its partitions and configuration, and new records continue its
-offsets. On a terminal, the command asks first.`,
+offsets. The command says whether the records can be restored, and on a terminal
+it asks first.`,
 		Example: "  chronik topic empty orders --dry-run\n  chronik topic empty orders",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -33,11 +35,15 @@ offsets. On a terminal, the command asks first.`,
 		name := names[0]
 		var loss *api.Loss
 		err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
-			if err := a.Dry(true).EmptyTopic(ctx, name); err != nil {
+			undo, err := a.Dry(true).EmptyTopic(ctx, name)
+			if err != nil {
 				return fmt.Errorf("empty %s: %w", name, err)
 			}
 			loss = retention.PreviewEmptying(ctx, a, name, time.Now())
 			output.Note(cmd, "%s: this %s", name, loss.Amount(human.Size[int64]))
+			if undo != nil && loss.Deletes() {
+				output.Note(cmd, "%s: %s", name, undoOfEmptying(name, undo.KeptUntil))
+			}
 			return nil
 		})
 		switch {
@@ -52,11 +58,20 @@ offsets. On a terminal, the command asks first.`,
 		}
 		return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { // start a new --timeout, since the user may have taken long to confirm
 			a.Timeout = brokerTimeout(c)
-			if err := a.EmptyTopic(ctx, name); err != nil {
+			if _, err := a.EmptyTopic(ctx, name); err != nil {
 				return fmt.Errorf("empty %s: %w", name, err)
 			}
 			return output.Printf(cmd, "emptied %s\n", name)
 		})
 	}
 	return cmd
+}
+
+// undoOfEmptying says how the records come back. DeleteRecords waits only so long for their upload.
+func undoOfEmptying(name string, keptUntil *time.Time) string {
+	if keptUntil == nil {
+		return "this cannot be undone"
+	}
+	return fmt.Sprintf("until %s, 'chronik topic restore %s --as NEW' brings back the records that have reached the bucket",
+		keptUntil.Format(time.RFC3339), shell.Word(name))
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -99,6 +100,9 @@ func (f *restoreFlags) run(cmd *cobra.Command, source string) error {
 		return nil
 	})
 	if err != nil {
+		if strings.HasSuffix(err.Error(), kafkaapi.ChooseName) {
+			err = fmt.Errorf("%w with --as", err)
+		}
 		return connect.TopicError("restore", source, err, "")
 	}
 	if !f.dryRun && !f.noWait {

@@ -39,6 +39,17 @@ func (m *Manager) sourceOf(img *metadata.Image, topic *metadata.Topic) Source {
 	return nil
 }
 
+// ClientRefusal returns why clients cannot change the records of a topic, or nil.
+func (m *Manager) ClientRefusal(img *metadata.Image, topic *metadata.Topic) error {
+	if s := m.sourceOf(img, topic); s != nil {
+		return s.Refusal(img, topic.Name)
+	}
+	if m.o.Barred == nil {
+		return nil
+	}
+	return m.o.Barred(img, topic)
+}
+
 // setSource sets the Source that feeds the partition from its next leader epoch on.
 func (p *Partition) setSource(s Source) {
 	p.mu.Lock()

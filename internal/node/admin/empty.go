@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,14 +15,21 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // EmptyTopic deletes all committed records of a topic. The topic keeps its configuration and its
 // end offsets. Each leader deletes on its own, so an error names the partitions that have failed.
-func (c Client) EmptyTopic(ctx context.Context, name string) error {
+// The result says whether the deletion can be undone; it is nil if the broker does not tell.
+func (c Client) EmptyTopic(ctx context.Context, name string) (*api.TopicDeletionView, error) {
 	byLeader, err := c.planEmptying(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	undo, err := c.foreseeDeletion(ctx, name)
 	if err != nil || c.DryRun {
-		return err
+		return undo, err
 	}
 	var calls sync.WaitGroup
 	failures := make(chan error, len(byLeader))
@@ -32,7 +40,24 @@ func (c Client) EmptyTopic(ctx context.Context, name string) error {
 	for range byLeader {
 		err = errors.Join(err, <-failures)
 	}
-	return err
+	return undo, err
+}
+
+// foreseeDeletion returns the refusal that a broker foresees for DeleteRecords, or else how long the
+// records would be kept. Both results are nil if the broker does not have the key for that.
+func (c Client) foreseeDeletion(ctx context.Context, name string) (*api.TopicDeletionView, error) {
+	keys, err := c.Config(ctx, Topic, name, kafkaapi.DeletionKey)
+	switch {
+	case Denied(err): // a broker without the key wants DESCRIBE_CONFIGS
+		return nil, nil
+	case err != nil || keys.Value(kafkaapi.DeletionKey) == "":
+		return nil, err
+	}
+	var d kafkaapi.Deletion
+	if err := json.Unmarshal([]byte(keys.Value(kafkaapi.DeletionKey)), &d); err != nil {
+		return nil, fmt.Errorf("decode %s: %w", kafkaapi.DeletionKey, err)
+	}
+	return &api.TopicDeletionView{KeptUntil: d.KeptUntil}, Err(d.ErrorCode, d.ErrorMessage)
 }
 
 // planEmptying returns the partitions by their leaders. DeleteRecords has no dry run, so the
@@ -56,8 +81,8 @@ func (c Client) planEmptying(ctx context.Context, name string) (map[kafka.Broker
 	case topic.IsInternal:
 		return nil, &Error{kafka.ErrInvalidTopic.Code, "an internal topic cannot be emptied"}
 	}
-	// If the user may not read cleanup.policy, skip this check: the leaders will refuse the real
-	// deletion.
+	// This check is for brokers that lack the key of foreseeDeletion. If the user may not read
+	// cleanup.policy, their leaders will refuse the real deletion.
 	if keys, err := c.Config(ctx, Topic, name, "cleanup.policy"); err == nil &&
 		slices.Equal(config.SplitList(keys.Value("cleanup.policy")), []string{"compact"}) {
 		return nil, &Error{kafka.ErrPolicyViolation.Code, "a compacted topic can be emptied only with cleanup.policy=compact,delete"}

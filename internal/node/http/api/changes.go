@@ -19,6 +19,8 @@ type ResultView struct {
 	Restored *RestoredTopicView `json:"restored,omitempty"`
 	// Deleted says whether the deletion of a topic can be undone.
 	Deleted *TopicDeletionView `json:"deleted,omitempty"`
+	// Emptied says whether the records that emptying a topic deletes can be restored.
+	Emptied *TopicDeletionView `json:"emptied,omitempty"`
 	// Loss estimates the records that emptying a topic or a change of keys deletes; absent if the
 	// topics keep as much as before.
 	Loss *Loss `json:"loss,omitempty"`

@@ -242,9 +242,9 @@ type DeletedTopicView struct {
 	KeptUntil time.Time `json:"kept_until"`
 }
 
-// TopicDeletionView is the result of the deletion of a topic.
+// TopicDeletionView is the result of the deletion of a topic, or of all its records.
 type TopicDeletionView struct {
-	KeptUntil *time.Time `json:"kept_until"`      // null if the topic cannot be restored
+	KeptUntil *time.Time `json:"kept_until"`      // null if nothing can be restored
 	Notes     []string   `json:"notes,omitempty"` // where records stay after a purge, and which groups lose their dead letters
 }
 

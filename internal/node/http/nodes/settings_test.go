@@ -192,7 +192,7 @@ func TestTopicsAndKeysAcrossNodes(t *testing.T) {
 			[]string{"GET /v1/topic-summaries?sort=color", "400", "want name"},
 			[]string{"GET /v1/topic-summaries?sort=disk&after=a", "400", "after"},
 			[]string{"GET /v1/replica-sizes?all=true", "200", `"topic": "a"`, `"topic": "table"`},
-			[]string{"DELETE /v1/topics/c/records?dry_run=true", "200", `"records": 120`},
+			[]string{"DELETE /v1/topics/c/records?dry_run=true", "200", `"records": 120`, `"emptied": {`},
 			[]string{"GET /v1/topic-summaries?topic=c", "200", `"offsets": 120`},
 			[]string{"DELETE /v1/topics/c/records", "200", `"records": 120`},
 			[]string{"GET /v1/topics/c/partitions", "200", `"offsets": 0`, `"start_offset": 40, "end_offset": 40`},

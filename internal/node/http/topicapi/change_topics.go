@@ -122,14 +122,11 @@ func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicCh
 }
 
 func (a *API) emptyTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v api.ResultView, err error) {
-	img := a.Metadata.Image()
-	topic, err := web.FindTopic(img, r.PathValue("topic"))
-	if err == nil {
-		err = img.LinkRefusal(topic)
-	}
+	topic, err := web.FindTopic(a.Metadata.Image(), r.PathValue("topic"))
 	if err != nil {
 		return v, err
 	}
 	v.Loss = retention.PreviewEmptying(ctx, r.Admin(), topic.Name, a.Now())
-	return v, r.Admin().EmptyTopic(ctx, topic.Name)
+	v.Emptied, err = r.Admin().EmptyTopic(ctx, topic.Name)
+	return v, err
 }

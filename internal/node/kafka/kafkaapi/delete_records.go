@@ -7,7 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 )
 
@@ -57,4 +59,38 @@ func (h *Handlers) deletePartitionRecords(ctx context.Context, barrier *barrierO
 		return err
 	})
 	return low, err
+}
+
+// DeletionKey is a read-only topic key that stands in for a dry run of DeleteRecords. Its value is a
+// [Deletion] as JSON. DescribeConfigs returns the key only if a request names no other, and then
+// needs the permission of DeleteRecords.
+const DeletionKey = "chronik.records.deletion"
+
+// Deletion is the value of DeletionKey.
+type Deletion struct {
+	// ErrorCode and ErrorMessage say why clients cannot delete records of the topic.
+	ErrorCode    int16   `json:"error_code,omitempty"`
+	ErrorMessage *string `json:"error_message,omitempty"`
+	// KeptUntil is when the bucket erases the records that are deleted now; nil if it keeps none.
+	KeptUntil *time.Time `json:"kept_until,omitempty"`
+}
+
+func asksForDeletion(r *kmsg.DescribeConfigsRequestResource) bool {
+	return r.ResourceType == kmsg.ConfigResourceTypeTopic && len(r.ConfigNames) == 1 && r.ConfigNames[0] == DeletionKey
+}
+
+func (h *Handlers) foreseeDeletion(img *metadata.Image, t *metadata.Topic) config.Entry {
+	var err error
+	if h.Replicas != nil {
+		err = h.Replicas.ClientRefusal(img, t)
+	}
+	keys, _ := h.Config.Load().ResolveTopic(t.Config) // the configuration was validated when it was set
+	if err == nil && keys.CleanupPolicy.Compact && !keys.CleanupPolicy.Delete {
+		err = kafka.ErrPolicyViolation.With("a compacted topic can be emptied only with cleanup.policy=compact,delete")
+	}
+	d := Deletion{ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)}
+	if img.Keep() > 0 && img.Uploads(t) {
+		d.KeptUntil = new(h.Clock.Now().Add(img.Keep()).UTC())
+	}
+	return reportEntry(DeletionKey, "Whether records can be deleted, and until when they could be restored.", &d)
 }

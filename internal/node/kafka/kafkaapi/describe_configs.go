@@ -26,7 +26,9 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.De
 	var barrier barrierOnce
 	refused := make([]error, len(req.Resources))
 	for i := range req.Resources {
-		if t := &req.Resources[i]; !asksForHTTPAddress(t) {
+		if t := &req.Resources[i]; asksForDeletion(t) {
+			refused[i] = r.access.check(acl.Delete, acl.Topic, t.ResourceName)
+		} else if !asksForHTTPAddress(t) {
 			refused[i] = r.access.checkConfig(acl.DescribeConfigs, t.ResourceType, t.ResourceName)
 		}
 	}
@@ -49,6 +51,9 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.De
 		}
 		if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic && slices.Contains(resource.ConfigNames, PlacedKey) {
 			entries = append(entries, placedPartitions(img.Topic(resource.ResourceName)))
+		}
+		if err == nil && asksForDeletion(resource) {
+			entries = []config.Entry{h.foreseeDeletion(img, img.Topic(resource.ResourceName))}
 		}
 		if barrier.err != nil && unknown(kafka.CodeOf(err)) {
 			err = barrier.err

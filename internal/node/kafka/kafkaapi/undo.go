@@ -59,6 +59,9 @@ func ResultOf[T v1.RestoredTopicView | v1.TopicDeletionView](tags *kmsg.Tags) (v
 	return view
 }
 
+// ChooseName ends the refusals of the name for a restored topic. The command adds its flag.
+const ChooseName = "choose another name"
+
 // restoreOf is like forkOf, for a request that restores a topic.
 func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsRequestTopic, given map[string]*string) (*fork, error) {
 	if given[RestoreOfKey] == nil || given[ForkOfKey] != nil || given[ForkAtKey] != nil {
@@ -90,11 +93,11 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 	case origin.Deleted.IsZero() && !img.Keeps(origin.Topic):
 		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in the bucket; `chronik backup status` says why", name)
 	case img.Topic(t.Topic) != nil:
-		return nil, kafka.ErrTopicAlreadyExists.With("topic %s exists, and a restore overwrites nothing; choose another name with --as", t.Topic)
+		return nil, kafka.ErrTopicAlreadyExists.With("topic %s exists, and a restore overwrites nothing; %s", t.Topic, ChooseName)
 	case t.Topic == origin.Topic.ID.String():
-		return nil, kafka.ErrInvalidRequest.With("this is the ID of topic %s; choose a name with --as", name)
+		return nil, kafka.ErrInvalidRequest.With("this is the ID of topic %s; %s", name, ChooseName)
 	case kafka.IsInternalTopic(t.Topic) || t.Topic == metadata.SchemasTopic:
-		return nil, kafka.ErrInvalidTopic.With("topic %s is internal; choose another name with --as", t.Topic)
+		return nil, kafka.ErrInvalidTopic.With("topic %s is internal; %s", t.Topic, ChooseName)
 	}
 	if len(t.ReplicaAssignment) == 0 && t.ReplicationFactor == -1 {
 		t.ReplicationFactor = int16(min(origin.Topic.Partitions.At(0).ReplicationFactor(), len(slices.Collect(img.Brokers()))))

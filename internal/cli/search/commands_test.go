@@ -44,3 +44,21 @@ func TestSearchMessages(t *testing.T) {
 		})
 	})
 }
+
+func TestDecoderFlags(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		_, addr := harness.StartWithBucket(t, t.TempDir())
+		steps := []harness.Step{{Stdin: `{"key_base64": "AQAAAAAAAAE=", "value": "ok"}`, Args: "produce orders --format json"}}
+		for _, command := range []string{"search orders ok ", "trace ok "} {
+			steps = append(steps, []harness.Step{
+				{Args: command + "--key-decoder auto --value-decoder auto", Want: "  72057594037927937  ok\n"},
+				{Args: command + "--format key-value --key-decoder hex --value-decoder int16", Want: "=0100000000000001\t28523\n"},
+				{Args: command + "--format json --key-decoder int64 --value-decoder hex", Want: `"key_json":72057594037927937,"value_json":"6f6b"}`},
+				{Args: command + "--value-decoder int64", Want: "int64 needs 8 bytes, not 2"},
+				{Args: command + "--key-decoder long", Code: 2, Want: "want one of auto registry text hex int16"},
+				{Args: command + "--raw --value-decoder hex", Code: 2, Want: "--raw and --value-decoder exclude each other"},
+			}...)
+		}
+		harness.RunSteps(t, addr, steps)
+	})
+}

@@ -104,46 +104,6 @@ type createdJSON struct {
 	Replicas   int16  `json:"replicas"`
 }
 
-// topicRow is a topic in the output of `topic list --json`.
-type topicRow struct {
-	Name       string `json:"name"`
-	ID         string `json:"id"`
-	Partitions int    `json:"partitions"`
-	Replicas   int    `json:"replicas"`
-	Internal   bool   `json:"internal"`
-}
-
-func newList(c *connect.Flags) *cobra.Command {
-	var internal bool
-	cmd := &cobra.Command{
-		Use:     "list",
-		Short:   "List topics",
-		Example: "  chronik topic list\n  chronik topic list --internal --json",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
-				list := adm.ListTopics
-				if internal {
-					list = adm.ListTopicsWithInternal
-				}
-				details, err := list(ctx)
-				if err != nil {
-					return err
-				}
-				rows := []topicRow{}
-				for _, t := range details.Sorted() {
-					rows = append(rows, topicRow{t.Topic, kafkaID(t.ID), len(t.Partitions), len(t.Partitions[0].Replicas), t.IsInternal})
-				}
-				table := lists.Map(rows, func(r topicRow) []string { return output.Row(r.Name, r.Partitions, r.Replicas) })
-				return c.PrintList(cmd, rows, []string{"TOPIC", "PARTITIONS", "REPLICAS"}, table)
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
-	c.AddJSON(cmd)
-	return cmd
-}
-
 // kafkaID returns a topic ID in the format of Kafka's tools.
 func kafkaID(id kadm.TopicID) string { return kafka.TopicID(id).String() }
 

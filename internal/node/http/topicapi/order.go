@@ -46,6 +46,18 @@ var orders = map[string]struct {
 	"lag":     {fromGroups, func(f *figures) int64 { return f.lag.Lag + f.lag.Uncommitted }},
 }
 
+// Orders returns the names of the orders of topics.
+func Orders() []string { return append([]string{"name"}, slices.Sorted(maps.Keys(orders))...) }
+
+// SortKey returns the place of a topic in one of the [Orders].
+func SortKey(by string, topic api.TopicSummary, lag api.TopicLag) api.PageKey {
+	key := api.PageKey{Name: topic.Name}
+	if order, ranked := orders[by]; ranked {
+		key.Rank = order.rank(&figures{topic, lag})
+	}
+	return key
+}
+
 // topicOrder is the order of a list, and the place at which a page begins.
 type topicOrder struct {
 	by      string
@@ -57,7 +69,7 @@ func parseOrder(q *web.Query) topicOrder {
 	o := topicOrder{by: q.Get("sort"), reverse: q.Flag("reverse", false)}
 	_, ranked := orders[o.by]
 	if !ranked && o.by != "" && o.by != "name" {
-		q.Err = web.RefuseField("sort", "want name, %s", strings.Join(slices.Sorted(maps.Keys(orders)), ", "))
+		q.Err = web.RefuseField("sort", "want %s", strings.Join(Orders(), ", "))
 	}
 	if after := q.Get("after"); after != "" && !ranked {
 		o.after = &api.PageKey{Name: after}
@@ -119,11 +131,11 @@ func (a *API) rank(r *web.Request, img *metadata.Image, topics []*metadata.Topic
 	for _, t := range topics {
 		key := api.PageKey{Name: t.Name}
 		if byFigure {
-			f := figures{metadataSummary(img, t), lags[t.Name]}
+			summary := metadataSummary(img, t)
 			if result.sizes != nil {
-				result.sizes.addTo(&f.TopicSummary)
+				result.sizes.addTo(&summary)
 			}
-			key.Rank = order.rank(&f)
+			key = SortKey(by, summary, lags[t.Name])
 		}
 		result.keys = append(result.keys, key)
 	}

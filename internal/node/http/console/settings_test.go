@@ -74,19 +74,22 @@ func TestExampleInTheFormForProducing(t *testing.T) {
 
 func TestSortedTopics(t *testing.T) {
 	s := topicSite(t, api.GroupPage{})
-	s.get("topics").want(200, `aria-sort="ascending"><a class="sort" href="topics?reverse=true&sort=name">Topic`, `href="topics?sort=lag"`)
+	s.get("topics").want(200, `aria-sort="ascending"><a class="sort" href="topics?reverse=true&sort=name">Topic`, `href="topics?sort=lag"`,
+		"chronik topic list --sort name")
 	s.changes()
 	s.get("topics?sort=disk&q=b&after=x").want(200, `aria-sort="descending"><a class="sort" href="topics?q=b&reverse=true&sort=disk">On disk`,
 		link("topics?sort=disk&q=b", "after", markup), "topics?q=b&show=problems&sort=disk", `name="sort" value="disk"`)
 	if !strings.Contains(s.calls[0], "sort=disk") {
 		t.Errorf("the node does not sort: %s", s.calls[0])
 	}
-	s.get("topics?sort=disk&reverse=true").want(200, `aria-sort="ascending"><a class="sort" href="topics?sort=disk">`)
+	s.get("topics?sort=disk&reverse=true").want(200, `aria-sort="ascending"><a class="sort" href="topics?sort=disk">`,
+		"chronik topic list --sort disk --reverse")
 }
 
 func TestRetentionAndEmptying(t *testing.T) {
 	s := topicSite(t, api.GroupPage{})
-	s.v1.HandleFunc("DELETE /v1/topics/a/records", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("{}")) })
+	emptied := `{"emptied": {}}`
+	s.v1.HandleFunc("DELETE /v1/topics/a/records", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(emptied)) })
 	const form = "topic-retention?topic=a"
 	s.get(form).want(200, "As now: no limit", "The cluster's default: 7 d", "30 days")
 	s.post(form, "step", "preview").want(400, "another time")
@@ -102,8 +105,9 @@ func TestRetentionAndEmptying(t *testing.T) {
 	s.post(form, "step", "preview", "time", "9223372036854775807").want(200, "its value already").lacks("will change")
 	s.changes()
 
-	s.post("topic-empty?topic=a", "step", "apply", "retyped", "b").want(400, "Nothing was changed", "1,234 in 2 partitions", "3 MiB")
-	s.post("topic-empty?topic=a", "step", "apply", "retyped", "a").want(200, "chronik topic empty a")
+	s.post("topic-empty?topic=a", "step", "apply", "retyped", "b").want(400, "Nothing was changed", "1,234 in 2 partitions", "3 MiB", "cannot be undone")
+	emptied = `{"emptied": {"kept_until": "2026-12-24T08:00:00Z"}}`
+	s.post("topic-empty?topic=a", "step", "apply", "retyped", "a").want(200, "chronik topic empty a", "Until 2026-12-24 08:00 UTC")
 	s.wantChanges("DELETE /v1/topics/a/records?dry_run=true", "DELETE /v1/topics/a/records?dry_run=false")
 }
 
@@ -112,7 +116,7 @@ func TestDeletedTopics(t *testing.T) {
 	s := newSite(t, map[string]any{"GET /v1/backups/topics": api.ProtectionView{KeepSeconds: 86400, Deleted: []api.DeletedTopicView{
 		{Topic: markup, ID: "id", KeptUntil: time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)}, {Topic: "other"}}}})
 	s.get("topics-deleted?q=B").want(200, "2026-12-24 08:00 UTC", link("topic-restore", "topic", "id", "as", markup)).lacks("other")
-	s.get("topic-restore?topic=id&as=orders").want(200, "Restore orders")
+	s.get("topic-restore?topic=id&as=orders").want(200, "Restore orders", `href="topics-deleted">Cancel`)
 }
 
 func TestKeysOfGroupsAndNodes(t *testing.T) {

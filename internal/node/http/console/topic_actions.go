@@ -114,8 +114,12 @@ func restoreTopic(r *request) (*form, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &form{ // the link of a deleted topic has its ID in "topic", and its name in "as"
-		Title: "Restore " + cmp.Or(r.param("as"), topic), Verb: "Restore", Crumbs: []anchor{{Label: "Backups", URL: "backups"}},
+	crumbs := topicCrumbs(topic)
+	if r.param("as") != "" { // the link of a deleted topic has its ID in "topic", and its name in "as"
+		crumbs[1] = anchor{Label: "Deleted", URL: "topics-deleted"}
+	}
+	return &form{
+		Title: "Restore " + cmp.Or(r.param("as"), topic), Verb: "Restore", Crumbs: crumbs, Back: crumbs[1].URL,
 		Intro: "A restore creates a topic with the deleted records that the bucket keeps, at their offsets. It overwrites nothing.",
 		Fields: append([]field{
 			{Name: "name", Label: "Name of the new topic", Value: cmp.Or(r.param("as"), topic+"-restored"), Required: true},

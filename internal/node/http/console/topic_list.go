@@ -11,7 +11,7 @@ func topicTabs(r *request) []anchor {
 		}
 	}
 	return []anchor{
-		tab("All", ""), tab("With problems", "problems"), tab("With internal topics", "internal"),
+		tab("All", ""), tab("With problems", "problems"), tab("With internal", "internal"),
 		{Label: "Deleted", URL: link("topics-deleted", "q", r.param("q")), Current: r.path == "topics-deleted"},
 	}
 }

@@ -101,9 +101,12 @@ func topicsPage(r *request) (*page, error) {
 	}
 	view.Missing = append(view.Missing, groups.Missing...)
 	p := &page{
-		Title: "Topics", Template: "topics", Data: view, Command: command("topic", "list"),
+		Title: "Topics", Template: "topics", Data: view, Command: command("topic", "list", "--sort", cmp.Or(r.param("sort"), "name")),
 		Tabs:    topicTabs(r),
 		Buttons: []anchor{{Label: "Create topic", URL: "topic-create", Tone: "primary"}},
+	}
+	if r.param("reverse") == "true" {
+		p.Command += " --reverse"
 	}
 	if show != "" {
 		p.Command += " --internal"

@@ -28,7 +28,7 @@ type browser struct {
 	status int    // of the current page
 	tab    *tab
 
-	audits bool // runs axe-core on each page
+	auditor *auditor // if set, it checks each page
 
 	mu struct {
 		sync.Mutex
@@ -174,8 +174,10 @@ func (b *browser) loaded() {
 	}
 	b.checkCommands(page.URL, page.Commands)
 	b.report()
-	if b.audits {
-		b.checkAccessibility(page.URL)
+	if b.auditor != nil {
+		for _, violation := range b.auditor.violations(b) {
+			b.t.Errorf("%s: %s", strings.TrimPrefix(page.URL, b.base), violation)
+		}
 	}
 	b.screenshot(page.URL)
 }

@@ -71,8 +71,9 @@ func (b *browser) crawl(kindOf func(page string) string) map[string]string {
 
 func TestCrawlAsAdmin(t *testing.T) {
 	b := asAdmin(t)
-	b.audits = true
+	b.auditor = &auditor{}
 	texts := b.crawl(shapeOf)
+	t.Logf("axe-core has run on %d pages", b.auditor.pages)
 	// A name that is escaped twice, or cut at one of its characters, is not shown exactly.
 	shown := map[string]bool{}
 	for page, text := range texts {

@@ -75,6 +75,37 @@ func TestTopicActions(t *testing.T) {
 	b.want("No topic matches")
 }
 
+func TestRestoreDeletedTopic(t *testing.T) {
+	emptyCluster(t)
+	b := asAdmin(t)
+	b.auditor = &auditor{}
+	b.allow(http.StatusConflict)
+	b.site.v1(t, "PATCH /v1/cluster/config", `{"config": {"backup.enable": "true", "backup.keep.ms": "86400000"}}`)
+	for _, topic := range []string{"orders", "shop.payments.settled-by-region.europe-west.v2"} {
+		b.site.v1(t, "POST /v1/topics", `{"name": "`+topic+`", "partitions": 1}`)
+		b.site.v1(t, "POST /v1/topics/"+topic+"/records", `{"value": "kept"}`)
+		b.open("topic-empty", "topic", topic)
+		b.want("Restore brings back the records")
+		b.site.v1(t, "DELETE /v1/topics/"+topic, "")
+	}
+	b.site.v1(t, "POST /v1/topics", `{"name": "orders"}`)
+	b.open("topics")
+	b.click("Deleted")
+	b.want("orders", "europe-west.v2")
+	var scrolls bool
+	check(t, b.tab.resize(narrow))
+	if b.eval(&scrolls, `(e => e.scrollWidth > e.clientWidth)(document.querySelector(".table"))`); scrolls {
+		t.Error("a phone does not show the buttons of the table")
+	}
+	b.click(`css:a[aria-label="Restore orders"]`)
+	b.submit("Preview")
+	b.want("choose another name")
+	b.wantNot("with --as")
+	b.fill("name", "orders-old")
+	b.submit("Preview")
+	b.confirm("Restore", "--as=orders-old")
+}
+
 func TestInternalTopicsKeepTheirPartitions(t *testing.T) {
 	b := asAdmin(t)
 	b.allow(http.StatusBadRequest, http.StatusConflict, http.StatusForbidden)

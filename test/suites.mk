@@ -246,7 +246,7 @@ day: build ## soak: latencies under RATE (20) MB/s while nodes are upgraded, add
 moves: build ## soak: latencies under RATE (20) MB/s with and without moves of replicas (15 minutes, 60 GB)
 	$(RUN_TESTS) $(QUIET_NET) -timeout 60m ./test/chaos -run TestMoves -day $(RATE) -rounds 5 -calm 30s $(QUIETLY)
 
-pages: build ## soak: time and weight of the console's pages with 10,000 topics, 10,000 groups and 100 million offsets
+pages: build ## soak: time and weight of the console's pages with 10,000 topics, groups, subjects and dead letters, and 100 million offsets
 	$(RUN_TESTS) -timeout 30m ./test/console -run TestScale -scale
 
 scale: build ## soak: what many partitions, connections and consumers cost (docs/deploy/sizing.md), about 10 minutes

@@ -24,8 +24,8 @@ const (
 )
 
 // TestScale prints the times and the weight of each page of a large cluster. The weight and the CPU
-// time can fail the test; the other times depend on the load of the machine. The CPU time is that of
-// all three nodes, with their background work, and the least of three requests.
+// time can fail the test; the other times depend on the load of the machine. The CPU time is that
+// of all three nodes, with their background work, and the least of three requests.
 func TestScale(t *testing.T) {
 	if !*scale {
 		t.Skip("a measurement; run make soak SUITE=pages")

@@ -43,8 +43,8 @@ func (c Client) EmptyTopic(ctx context.Context, name string) (*api.TopicDeletion
 	return undo, err
 }
 
-// foreseeDeletion returns the refusal that a broker foresees for DeleteRecords, or else how long the
-// records would be kept. Both results are nil if the broker does not have the key for that.
+// foreseeDeletion returns the refusal that a broker foresees for DeleteRecords, or else how long
+// the records would be kept. Both results are nil if the broker does not have the key for that.
 func (c Client) foreseeDeletion(ctx context.Context, name string) (*api.TopicDeletionView, error) {
 	keys, err := c.Config(ctx, Topic, name, kafkaapi.DeletionKey)
 	switch {

@@ -61,8 +61,8 @@ func (h *Handlers) deletePartitionRecords(ctx context.Context, barrier *barrierO
 	return low, err
 }
 
-// DeletionKey is a read-only topic key that stands in for a dry run of DeleteRecords. Its value is a
-// [Deletion] as JSON. DescribeConfigs returns the key only if a request names no other, and then
+// DeletionKey is a read-only topic key that stands in for a dry run of DeleteRecords. Its value is
+// a [Deletion] as JSON. DescribeConfigs returns the key only if a request names no other, and then
 // needs the permission of DeleteRecords.
 const DeletionKey = "chronik.records.deletion"
 

@@ -16,7 +16,7 @@ import (
 // Coordinators of the last release lack GET /v1/readers.
 func TestReadersDuringUpgrade(t *testing.T) {
 	t.Parallel()
-	c := node.NewCluster(t, 3, "offsets.topic.num.partitions=3", "rebalance.enable=false")
+	c := node.NewCluster(t, 3, "offsets.topic.num.partitions=3", "rebalance.enable=false", "auto.leader.rebalance.enable=false")
 	explain(t, c)
 	for _, m := range c.Members {
 		m.Bin = node.Release(t, node.Last)
@@ -56,7 +56,7 @@ func TestReadersDuringUpgrade(t *testing.T) {
 		t.Errorf("%v\n%s", err, out)
 	}
 
-	// The upgraded node has restarted, so it leads no partition until it is asked to.
+	// The upgraded node has restarted, so an earlier release leads the partition.
 	if out, err := chronik("queue skip q2 jobs/0@5"); err == nil || !strings.Contains(out, "runs an earlier release, which cannot skip") {
 		t.Errorf("%v\n%s", err, out)
 	}

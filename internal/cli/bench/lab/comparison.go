@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/bench/steady"
@@ -46,6 +47,7 @@ func compare(ctx context.Context, o *SuiteOptions, c comparisonOptions) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close(context.WithoutCancel(ctx))) }()
+	s.idleCores = 0.7 * c.MaxForeign * float64(runtime.NumCPU()) // leaves room for steal
 	c.Counter, c.Machine = s.meter.Counter(), fmt.Sprintf("%d cores and one disk", runtime.NumCPU())
 	if len(c.Keys()) == 0 {
 		return fmt.Errorf("--only matches no row that this machine can measure; it counts writes by %s", c.Counter)
@@ -86,9 +88,10 @@ type stage struct {
 	*suite
 	actors     []*actor // chronik, and the peer if there is one
 	meter      *steady.Meter
-	stop       func() // ends chronik
-	space      int64  // bytes that all topics may take
-	partitions int    // of the current topics
+	stop       func()  // ends chronik
+	space      int64   // bytes that all topics may take
+	idleCores  float64 // CPU time per second that a product may take while the other is measured
+	partitions int     // of the current topics
 }
 
 // actor is a product on the stage.
@@ -215,10 +218,27 @@ func (s *stage) measure(ctx context.Context, product int, k steady.Key, l steady
 	if err := s.awaitSpace(ctx, l.Bytes(k.Nodes)); err != nil {
 		return nil, err
 	}
+	idle := s.actors[(product+1)%len(s.actors)] // a itself if there is no peer
+	busy := func(before time.Duration, began time.Time) bool {
+		cpu, _ := bench.CPUOf(idle.pids)
+		return idle != a && float64(cpu-before) > s.idleCores*float64(time.Since(began))
+	}
+	for range 20 { // the compilers of the idle product may still be at work
+		before, _ := bench.CPUOf(idle.pids)
+		began := time.Now()
+		if clock.Pause(ctx, settleStep) != nil || !busy(before, began) {
+			break
+		}
+	}
+	before, _ := bench.CPUOf(idle.pids)
+	began := time.Now()
 	r, err := steady.Run(ctx, s.meter, a.cluster, a.topics[0], l)
 	if err != nil {
 		return nil, err
 	}
 	a.stored += r.StoredBytes*int64(k.Nodes) + steady.Load{Rate: l.Rate, Duration: l.Warmup}.Bytes(k.Nodes)
-	return r, nil
+	if busy(before, began) { // many idle partitions take CPU time, which would spoil each repetition
+		err = s.drop(ctx, idle)
+	}
+	return r, err
 }

@@ -211,6 +211,9 @@ func TestDisturbedFailureWithholdsALowerRate(t *testing.T) {
 		}
 	}
 	wantAll(t, tr.run(t), "| 3 nodes, 16 partitions, sustained | K: other programs took 50.0%")
+	if side := tr.Results.Rows[0].Sides[1]; !side.Sustained || side.Run.Rate < 44_000 || side.Run.Foreign > 0 {
+		t.Errorf("want an undisturbed run at nearly 50,000/s: %+v", side)
+	}
 }
 
 func TestWarmUpWaitsForTheCompilers(t *testing.T) {

@@ -51,7 +51,7 @@ func TestPlot(t *testing.T) {
 			}
 		}
 	}
-	if curves != 12 || strings.Contains(svg, "NaN") {
+	if curves != 12 || strings.Contains(svg, "NaN") || strings.Contains(svg, "%!") {
 		t.Errorf("%d curves, want 12:\n%s", curves, svg)
 	}
 }

@@ -112,7 +112,7 @@ func (p *canvas) text(x, y float64, attributes, s string) {
 
 // marker draws a circle for chronik and a square for the other product.
 func (p *canvas) marker(product int, x, y, radius float64) {
-	fmt.Fprintf(p, `<rect class="dot%d" x="%.1f" y="%.1f" width="%.1f" height="%[4].1f" rx="%.1f"/>`+"\n",
+	fmt.Fprintf(p, `<rect class="dot%d" x="%.1f" y="%.1f" width="%.1f" height="%.1[4]f" rx="%.1f"/>`+"\n",
 		product, x-radius, y-radius, 2*radius, radius*float64(1-product))
 }
 

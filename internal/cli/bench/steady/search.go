@@ -67,7 +67,11 @@ func (s *search) probe(rate float64) (passed float64, err error) {
 			}
 		} else {
 			s.failed, s.failedFlaw = r.Rate, flaw
-			rate = max(leastRate, min(float64(r.Rate)/resolution, r.capacity(s.limited)))
+			step := 1 / resolution
+			if passed == 0 && i >= 3 { // the estimates are poor, as when the delay is high but constant
+				step = 0.6
+			}
+			rate = max(leastRate, min(step*float64(r.Rate), r.capacity(s.limited)))
 		}
 		failed := float64(s.failed)
 		if passed >= float64(s.round(math.Inf(1))) || s.failed > 0 && failed <= max(passed*resolution, leastRate) {

@@ -167,7 +167,7 @@ func (l *Log) syncEpochs() error {
 
 // writeFirstEpoch creates the file after the append at offset 0, without a sync. That spares the
 // first checkpoint a replacement, with its two syncs, for each new partition. A power loss may
-// leave the file missing or blank. Open then rebuilds the history from the batches, so the file
+// leave the file missing or empty. Open then rebuilds the history from the batches, so the file
 // needs a sync only after the first segment is sealed. If the file exists or cannot be written,
 // the next sync replaces it as usual.
 func (l *Log) writeFirstEpoch() {
@@ -190,8 +190,17 @@ func (l *Log) writeFirstEpoch() {
 	}
 }
 
-// blank reports whether the content of a file never reached the disk; see writeFirstEpoch.
-func blank(content []byte) bool { return len(bytes.Trim(content, "\x00")) == 0 }
+// neverWritten reports whether content is what a crash leaves of writeFirstEpoch's file: a part of
+// it, or zeros. The file's size tells that from the empty result for an unreadable file.
+func (l *Log) neverWritten(content []byte) bool {
+	const whole = epochsHeaderSize + epochsEntrySize + 4
+	torn := len(content) < whole || bytes.Equal(content, make([]byte, whole))
+	if _, _, err := decodeEpochs(content); err == nil || !torn {
+		return false
+	}
+	info, err := l.o.FS.Stat(l.epochsPath())
+	return err == nil && info.Size == int64(len(content))
+}
 
 // LastRecordEpoch returns the leader epoch of the last record of a log that is not open. ok is
 // false if the log must be opened to find the epoch: the epoch file is missing, damaged, or not as

@@ -320,13 +320,16 @@ func (l *Log) openEpochs() error {
 	if err != nil {
 		return err
 	}
+	if b != nil && l.neverWritten(b) {
+		b = nil
+	}
 	generation := l.mu.generation
-	if !blank(b) {
+	if b != nil {
 		if l.mu.epochs, generation, err = decodeEpochs(b); err != nil {
 			l.o.Logger.Warn("rebuilding the leader epochs from the batches", "partition", l.o.Name, "file", l.epochsPath(), "reason", err)
 		}
 	}
-	rebuild := blank(b) || err != nil || l.o.Checkpoint == nil
+	rebuild := b == nil || err != nil || l.o.Checkpoint == nil
 	if rebuild && len(l.mu.segments) > 0 {
 		// Without a checkpoint there may be batches after the last epoch in the file.
 		first := l.mu.segments[0].base
@@ -340,6 +343,11 @@ func (l *Log) openEpochs() error {
 		l.mu.epochs = found
 	}
 	dirty := rebuild || generation != l.mu.generation
+	// The last process may have sealed the first segment, and died before it synced the file of
+	// writeFirstEpoch.
+	if l.o.Unclean && len(l.mu.segments) > 0 && l.mu.segments[0].base == 0 && l.mu.synced.Segment > 0 && len(l.mu.epochs) == 1 {
+		dirty = true
+	}
 	// Drop the epochs that begin at or after the log's end: the file may be newer than the
 	// checkpoint, or older than the last truncation. The store adds these epochs from its
 	// checkpoint and WAL.

@@ -36,7 +36,7 @@ func (l *Log) Verify(ctx context.Context, found func(*Corruption)) error {
 	l.mu.Unlock()
 	check := func(name string, decode func([]byte) error) error {
 		b, err := l.readFile(name)
-		if err != nil || b == nil || name == l.epochsPath() && blank(b) {
+		if err != nil || b == nil || name == l.epochsPath() && l.neverWritten(b) {
 			return err
 		}
 		if err := decode(b); err != nil {

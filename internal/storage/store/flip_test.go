@@ -43,6 +43,7 @@ func fillForFlips(t *testing.T, clean bool) *flipped {
 	f.config.WALFileBytes, f.config.WALMaxBytes = 64<<10, 16<<20
 	f.config.Transactions.Verify = false // there is no coordinator
 	f.config.WALReferenceMinBytes, f.config.FreeSpaceReserveBytes = 4<<10, 0
+	f.config.WALReferenceSyncs = 500
 	f.config.Topic.SegmentBytes, f.config.Topic.IndexIntervalBytes = 32<<10, 1024
 	s := f.open(t, f.disk, nil)
 	ctx := context.Background()

@@ -31,7 +31,7 @@ var background = context.Background()
 func testConfig() *config.Config {
 	c := *config.Default()
 	c.WALFileBytes, c.WALMaxBytes = 64<<10, 64<<20
-	c.WALReferenceMinBytes, c.WALReferenceSyncs = 8<<10, 0 // the size alone decides what is copied
+	c.WALReferenceMinBytes = 8 << 10
 	c.CheckpointBytes = 256 << 10
 	c.FreeSpaceReserveBytes = 0
 	c.Topic.SegmentBytes = 64 << 10

@@ -5,7 +5,9 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -112,6 +114,23 @@ func TestFirstEpochSurvivesPowerLoss(t *testing.T) {
 				t.Errorf("seed %d: epochs %v, want %v", seed, got, want)
 			}
 			_ = s.Close()
+		}
+	})
+}
+
+// Only the remains of an unsynced first epoch are no damage: an unreadable file is.
+func TestVerifyReportsUnreadableEpochs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+		s := openStore(t, fault, nil)
+		produce(t, create(t, s, 1), 3, 10, "a")
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		fault.Add(vfstest.Rule{Path: "leader-epochs", Op: vfstest.OpRead, Err: syscall.EIO})
+		found := ""
+		if _, err := Verify(background, fault, "data", func(p Problem) { found += p.String() }); err != nil || !strings.Contains(found, "leader-epochs") {
+			t.Errorf("verify found %q, %v", found, err)
 		}
 	})
 }

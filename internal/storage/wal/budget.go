@@ -14,8 +14,7 @@ const (
 	// budgetWindow is the time whose syncs may be spent at once.
 	budgetWindow = 100 * time.Millisecond
 	// budgetStreams limits the streams with small references between two calls of Release. After a
-	// crash the owner must read and sync each referenced file before it serves, whereas copies can
-	// be applied later.
+	// crash the owner must read and sync each referenced file before it serves.
 	budgetStreams = 256
 )
 
@@ -31,18 +30,19 @@ type budget struct {
 	streams int    // streams with small references in this period
 }
 
-// grants reports whether a stream's share of the pending group is worth a sync, and counts the sync.
-func (b *budget) grants(s *Stream, o *Options) bool {
+// grants reports whether a stream's newest entry, of n bytes, is worth a sync, and counts the sync.
+// Below Options.ReferenceBytes only that entry counts, because the earlier ones are already copied.
+func (b *budget) grants(s *Stream, n int64, o *Options) bool {
 	always := o.ReferenceBytes
 	least, small := always/smallReference, s.bytes < always
-	if o.ReferenceSyncs == 0 || s.bytes < least || small && s.period != b.period && b.streams >= budgetStreams {
+	if o.ReferenceSyncs == 0 || small && n < least || small && s.period != b.period && b.streams >= budgetStreams {
 		return !small
 	}
 	rate := pace.Rate{PerSecond: float64(o.ReferenceSyncs)}
 	most := rate.PerSecond * budgetWindow.Seconds()
 	b.syncs.Forgive(most + 1) // large shares are granted beyond the budget
 	spent := min(b.syncs.Reserve(o.Clock.Now(), rate, 0)/most, 1)
-	if s.bytes < least+int64(spent*float64(always-least)) {
+	if small && n < least+int64(spent*float64(always-least)) {
 		return false
 	}
 	b.syncs.Spend(1)

@@ -128,7 +128,7 @@ func (l *Log) Submit(e *Entry) (LSN, error) {
 		s.bytes += int64(len(e.Body))
 		m.end = e.End
 		// Once the group syncs a file, further references to that file cost nothing.
-		if e.Reference != nil && l.o.ReferenceBytes >= 0 && (m.lastRef == e.Reference || l.mu.budget.grants(s, &l.o)) {
+		if e.Reference != nil && l.o.ReferenceBytes >= 0 && (m.lastRef == e.Reference || l.mu.budget.grants(s, int64(len(e.Body)), &l.o)) {
 			e.ByReference = true
 			g.referLocked(m, e.Reference)
 			s.referenced = l.mu.next

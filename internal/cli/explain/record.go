@@ -107,7 +107,12 @@ func printReaders(w io.Writer, v *api.Readers) error {
 	}
 	p.Printf("")
 	p.Table([]string{"GROUP", "TYPE", "MEMBERS", "COMMITTED", "STATE", "MEANING"}, rows)
-	if i := slices.IndexFunc(v.Groups, api.RecordReader.MaySkip); i >= 0 {
+	// A queue can also skip a record that it has not reached, but the group that is stuck comes first.
+	i := slices.IndexFunc(v.Groups, func(g api.RecordReader) bool { return g.MaySkip() && g.Stands() })
+	if i < 0 {
+		i = slices.IndexFunc(v.Groups, api.RecordReader.MaySkip)
+	}
+	if i >= 0 {
 		g, first := v.Groups[i], ""
 		command := fmt.Sprintf("group reset-offsets --dry-run --topic=%s/%d --to=%d -- %s", v.Topic, v.Partition, v.Offset+1, shell.Word(g.ExactName()))
 		if g.Type == "share" {

@@ -44,6 +44,8 @@ type SkippedRecord struct {
 	Due        *time.Time `json:"due,omitempty"`  // the earliest end of the delay; only in the state delayed
 	// DeadLetter says that the group has a dead-letter topic, where the record gets a letter.
 	DeadLetter bool `json:"dead_letter"`
+	// DeadLettersFail says that this topic is missing, or that letters cannot be written to it.
+	DeadLettersFail bool `json:"dead_letters_fail,omitempty"`
 }
 
 // Effects returns sentences about the record, and about what follows from its skip.
@@ -55,7 +57,9 @@ func (s *SkippedRecord) Effects() []string {
 	case ReaderDelayed:
 		state += "; not due before " + utcText(*s.Due)
 	}
-	if s.DeadLetter {
+	if s.DeadLettersFail {
+		return []string{state, "the dead-letter topic is missing or refuses letters; the record holds the queue up until its letter is written"}
+	} else if s.DeadLetter {
 		return []string{state, "the record counts as dead and gets a dead letter, from which a retry can send it again"}
 	}
 	return []string{state, "the record counts as dead; the group has no dead-letter topic, so only a reset delivers it again"}

@@ -146,15 +146,16 @@ func (r RecordReader) Meaning() string {
 // outcome explains the state finished.
 func (r RecordReader) outcome() string {
 	const unless = "unless the group began or was reset after it"
+	const since = "; after a reset, the group may have accepted it since"
 	switch {
 	case r.Letter != nil && r.Letter.Pending:
-		return fmt.Sprintf("%s; its dead letter %s of %s is pending", r.givenUp(), r.Letter.Letter, utcText(r.Letter.Time))
+		return fmt.Sprintf("%s; its dead letter %s of %s is pending", r.givenUp(), r.Letter.Letter, utcText(r.Letter.Time)) + since
 	case r.Letter != nil:
-		return fmt.Sprintf("%s; its dead letter %s of %s was retried or skipped", r.givenUp(), r.Letter.Letter, utcText(r.Letter.Time))
+		return fmt.Sprintf("%s; its dead letter %s of %s was retried or skipped", r.givenUp(), r.Letter.Letter, utcText(r.Letter.Time)) + since
 	case r.Outcome == OutcomeAccepted:
 		return "accepted, " + unless + "; its deliveries are not kept"
 	case r.Outcome == OutcomeNoLetter:
-		return "no dead letter: accepted, " + unless + ", or gave it up before it had its dead-letter topic; its deliveries are not kept"
+		return "no dead letter: accepted, " + unless + ", lost it to a deletion, or gave it up before it had its dead-letter topic; its deliveries are not kept"
 	case r.OutcomeNote != "":
 		return "accepted or given up, " + unless + "; " + r.OutcomeNote
 	}

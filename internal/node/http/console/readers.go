@@ -32,6 +32,7 @@ func (p recordPlace) String() string { return fmt.Sprintf("%s/%d@%d", p.Topic, p
 
 // placeOf reads the parameters topic, partition, and either offset or from. from selects the first
 // record at or after an offset, because a committed offset can be that of a marker or of a gap.
+// With uncommitted, that may be an aborted record, which a queue delivers by default.
 func placeOf(r *request) (p recordPlace, _ error) {
 	name := "offset"
 	if r.param(name) == "" {
@@ -49,7 +50,11 @@ func placeOf(r *request) (p recordPlace, _ error) {
 		p.Err = statusError(http.StatusForbidden, "the record itself is shown with the permission READ on the topic")
 		return p, nil
 	}
-	found := load[api.RecordsView](r, link(v1("topics", p.Topic, "records"),
+	isolation := ""
+	if r.param("uncommitted") == "true" {
+		isolation = "read_uncommitted"
+	}
+	found := load[api.RecordsView](r, link(v1("topics", p.Topic, "records"), "isolation", isolation,
 		"partition", p.Partition, "offset", p.Offset, "order", "oldest", "limit", 1, "cut", 2*rowBytes, "timeout", "1s"))
 	if p.Err = found.Err; len(found.Value.Records) > 0 {
 		if first := &found.Value.Records[0]; name == "from" || first.Offset == p.Offset {

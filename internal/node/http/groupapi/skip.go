@@ -63,7 +63,12 @@ func (a *API) skipRecord(ctx context.Context, r *web.Request, body *api.QueueCha
 		r.Client.Audit(fmt.Sprintf("skip record %v of group %s", place, web.Clip(name)), err)
 	}
 	skipped := lag.Skipped(place, before, g.MemberRows)
-	skipped.DeadLetter = a.keysOf(name).DeadLetterTopic != ""
+	if letters := a.keysOf(name).DeadLetterTopic; letters != "" {
+		_, missing := web.FindTopic(a.Metadata.Image(), letters)
+		skipped.DeadLetter = true
+		skipped.DeadLettersFail = missing != nil ||
+			slices.ContainsFunc(g.Offsets, func(o api.GroupOffset) bool { return o.Queue != nil && o.Queue.DeadLettersFail })
+	}
 	return api.ResultView{Skipped: skipped}, err
 }
 

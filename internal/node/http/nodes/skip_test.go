@@ -88,6 +88,34 @@ func TestSkipInAQueue(t *testing.T) {
 	})
 }
 
+// A queue delivers aborted records, so its page must offer to skip the aborted one and not the
+// next. The skip warns of a dead-letter topic that does not exist.
+func TestSkipOfAbortedRecord(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 1, "http.admin.tokens="+nodetest.TokenFile(t), "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+		n, ctx := c.Nodes[0], testkit.Context(t, time.Minute)
+		n.Change(t, "POST /v1/topics", `{"name": "jobs", "partitions": 1}`)
+		n.Change(t, "POST /v1/topics", `{"name": "dlq.jobs", "config": {"errors.deadletterqueue.group.enable": "true"}}`)
+		n.Change(t, "PATCH /v1/offsets/q", `{"to": "start", "topics": ["jobs"], "share": true}`)
+		nodetest.SetQueueKeys(t, c.Client(), "q", "errors.deadletterqueue.topic.name=dlq.jobs")
+		writer := c.Client(kgo.TransactionalID("writer"))
+		if err := writer.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.MustProduce(t, writer, &kgo.Record{Topic: "jobs", Value: []byte("aborted")})
+		if err := writer.EndTransaction(ctx, kgo.TryAbort); err != nil {
+			t.Fatal(err)
+		}
+		nodetest.MustProduce(t, c.Client(), &kgo.Record{Topic: "jobs", Value: []byte("good")})
+		browser := nodetest.VisitTab(t, n).Login("", nodetest.AliceToken)
+		const skip = "group-skip?from=0&group=q&partition=0&topic=jobs&uncommitted=true"
+		browser.Want("group?group=q", 200, "group-skip?from=0", "uncommitted=true")
+		browser.Want(skip, 200, "chronik queue skip q jobs/0@0", "gets a dead letter")
+		n.Change(t, "DELETE /v1/topics/dlq.jobs", "")
+		browser.Want(skip, 200, "dead-letter topic is missing")
+	})
+}
+
 func TestSkipOfSmallUser(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		n, reader := nodetest.StartSecured(t, "http.changes=on"), nodetest.User("reader", "")

@@ -30,7 +30,7 @@ type budget struct {
 	streams int    // streams with small references in this period
 }
 
-// grants reports whether a stream's newest entry, of n bytes, is worth a sync, and counts the sync.
+// grants reports whether a stream's newest entry, of n bytes, is worth a sync, and counts it.
 // Below Options.ReferenceBytes only that entry counts, because the earlier ones are already copied.
 func (b *budget) grants(s *Stream, n int64, o *Options) bool {
 	always := o.ReferenceBytes

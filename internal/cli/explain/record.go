@@ -107,7 +107,7 @@ func printReaders(w io.Writer, v *api.Readers) error {
 	}
 	p.Printf("")
 	p.Table([]string{"GROUP", "TYPE", "MEMBERS", "COMMITTED", "STATE", "MEANING"}, rows)
-	// A queue can also skip a record that it has not reached, but the group that is stuck comes first.
+	// A queue can also skip a record that it has not reached, but a stuck group comes first.
 	i := slices.IndexFunc(v.Groups, func(g api.RecordReader) bool { return g.MaySkip() && g.Stands() })
 	if i < 0 {
 		i = slices.IndexFunc(v.Groups, api.RecordReader.MaySkip)

@@ -160,6 +160,7 @@ type transfer struct {
 	left    map[int32]bool  // the partitions in which a letter stays pending
 
 	records         []outgoing
+	letters         []Letter // those of the records; only in a dry run
 	bytes, omitted  int
 	positionChecked bool // a dry run has already checked the group's position
 }
@@ -168,7 +169,7 @@ func (t *transfer) add(ctx context.Context, l *Letter) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	name := fmt.Sprintf("letter %v of %s", l.Place(), l.Source())
+	name := nameOf(l)
 	if slices.Contains(t.Skip, l.Place()) {
 		t.omit(l, name)
 		return nil
@@ -186,7 +187,7 @@ func (t *transfer) add(ctx context.Context, l *Letter) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
 	case t.DryRun:
-		return t.check(ctx, l, name, out)
+		t.letters = append(t.letters, *l)
 	}
 	t.pass(l)
 	t.records, t.bytes = append(t.records, out), t.bytes+size
@@ -208,20 +209,30 @@ func (t *transfer) repeated(l *Letter) {
 	}
 }
 
-// check is the dry run of one record.
-func (t *transfer) check(ctx context.Context, l *Letter, name string, out outgoing) error {
+// check is the dry run of a transaction. It asks about whole batches, and only after a refusal
+// about each record, to name the letter.
+func (t *transfer) check(ctx context.Context) error {
 	if err := t.checkPosition(ctx); err != nil {
 		return err
 	}
-	if err := t.sender.checkRecord(ctx, out); refused(err) {
-		return refusalOf(l, name, err)
-	} else if err != nil {
-		return fmt.Errorf("%s: %w", name, err)
+	together := t.sender.checkRecords(ctx, t.records)
+	for i := range t.letters {
+		l := &t.letters[i]
+		if together != nil {
+			if err := t.sender.checkRecords(ctx, t.records[i:i+1]); refused(err) {
+				return refusalOf(l, nameOf(l), err)
+			} else if err != nil {
+				return fmt.Errorf("%s: %w", nameOf(l), err)
+			}
+		}
+		if err := t.Would(l); err != nil {
+			return err
+		}
 	}
-	t.pass(l)
-	t.Sent++
-	return t.Would(l)
+	return nil
 }
+
+func nameOf(l *Letter) string { return fmt.Sprintf("letter %v of %s", l.Place(), l.Source()) }
 
 func refusalOf(l *Letter, name string, err error) error {
 	return &LetterError{l.Place(), fmt.Errorf("%w %s: %w", ErrRefused, name, err)}
@@ -253,7 +264,7 @@ func (t *transfer) commit(ctx context.Context) (err error) {
 		}
 	}
 	if len(t.changed) > 0 && t.DryRun {
-		err = t.checkPosition(ctx)
+		err = t.check(ctx)
 	} else if len(t.changed) > 0 {
 		err = t.sender.commit(ctx, t.records, t.changed)
 	}
@@ -261,7 +272,7 @@ func (t *transfer) commit(ctx context.Context) (err error) {
 		return err
 	}
 	t.Sent, t.Skipped = t.Sent+len(t.records), t.Skipped+t.omitted
-	t.changed, t.records, t.bytes, t.omitted = map[int32]*mark{}, nil, 0, 0
+	t.changed, t.records, t.letters, t.bytes, t.omitted = map[int32]*mark{}, nil, nil, 0, 0
 	return nil
 }
 

@@ -225,22 +225,39 @@ func (s *sender) append(ctx context.Context, l *admin.Log, req *kmsg.ProduceRequ
 	}), "write", acl.Topic, l.Topic)
 }
 
-// checkRecord asks the partition's leader whether it would accept a record, in the form that a real
+// checkRecords asks the leaders whether they would accept the records, in the form that a real
 // retry would use for its last attempt.
-func (s *sender) checkRecord(ctx context.Context, r outgoing) error {
-	batch, err := s.fill(record.NewBuilder(), []outgoing{r}, true)
-	if err == nil {
-		err = s.append(ctx, r.to, kafkaapi.CheckAppend(r.to.Topic, r.to.ID.Topic, r.to.Index, batch))
+func (s *sender) checkRecords(ctx context.Context, records []outgoing) error {
+	byLog := map[*admin.Log][]outgoing{}
+	for _, r := range records {
+		byLog[r.to] = append(byLog[r.to], r)
 	}
-	if !errors.Is(err, errNoResult) {
+	for _, r := range records { // in a fixed order
+		for len(byLog[r.to]) > 0 {
+			b := record.NewBuilder()
+			batch, err := s.fill(b, byLog[r.to], true)
+			if err == nil {
+				err = s.checkBatch(ctx, r.to, batch)
+			}
+			if err != nil {
+				return err
+			}
+			byLog[r.to] = byLog[r.to][b.Count():]
+		}
+	}
+	return nil
+}
+
+func (s *sender) checkBatch(ctx context.Context, to *admin.Log, batch []byte) error {
+	if err := s.append(ctx, to, kafkaapi.CheckAppend(to.Topic, to.ID.Topic, to.Index, batch)); !errors.Is(err, errNoResult) {
 		return err
 	}
 	// With an earlier release, only the permission can be checked.
 	return admin.Needs(s.repeat(ctx, func(ctx context.Context) error {
-		t, err := s.describe(ctx, r.to.Topic)
+		t, err := s.describe(ctx, to.Topic)
 		if err == nil && t.AuthorizedOperations&(1<<acl.Write) == 0 {
 			err = admin.Err(kerr.TopicAuthorizationFailed.Code, nil)
 		}
 		return err
-	}), "write", acl.Topic, r.to.Topic)
+	}), "write", acl.Topic, to.Topic)
 }

@@ -91,7 +91,7 @@ func TestSkipInAQueue(t *testing.T) {
 // A queue delivers aborted records, so its page must offer to skip the aborted one and not the
 // next. The skip warns of a dead-letter topic that does not exist.
 func TestSkipOfAbortedRecord(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := nodetest.NewCluster(t, 1, "http.admin.tokens="+nodetest.TokenFile(t), "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
 		n, ctx := c.Nodes[0], testkit.Context(t, time.Minute)
 		n.Change(t, "POST /v1/topics", `{"name": "jobs", "partitions": 1}`)
@@ -109,8 +109,9 @@ func TestSkipOfAbortedRecord(t *testing.T) {
 		nodetest.MustProduce(t, c.Client(), &kgo.Record{Topic: "jobs", Value: []byte("good")})
 		browser := nodetest.VisitTab(t, n).Login("", nodetest.AliceToken)
 		const skip = "group-skip?from=0&group=q&partition=0&topic=jobs&uncommitted=true"
-		browser.Want("group?group=q", 200, "group-skip?from=0", "uncommitted=true")
-		browser.Want(skip, 200, "chronik queue skip q jobs/0@0", "gets a dead letter")
+		browser.Want("group?group=q", 200, "topic=jobs&uncommitted=true")
+		browser.Want(skip, 200, "chronik queue skip q jobs/0@0")
+		browser.Want(skip, 200, "gets a dead letter")
 		n.Change(t, "DELETE /v1/topics/dlq.jobs", "")
 		browser.Want(skip, 200, "dead-letter topic is missing")
 	})

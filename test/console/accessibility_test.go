@@ -1,6 +1,7 @@
 package console
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -63,7 +64,9 @@ func (a *auditor) violations(b *browser) (all []string) {
 		Overflows bool
 	}
 	check(b.t, b.tab.resize(narrow))
-	if b.eval(&page, survey, a.structures); page.Overflows {
+	known, err := json.Marshal(a.structures)
+	check(b.t, err)
+	if b.eval(&page, survey, json.RawMessage(known)); page.Overflows {
 		all = append(all, "the page is wider than a phone")
 	}
 	if len(page.Fresh) == 0 {
@@ -111,7 +114,7 @@ func TestAuditorFindsNewFaults(t *testing.T) {
 		if found := a.violations(b); len(found) > 0 || before > 0 && a.pages > before {
 			t.Errorf("the unchanged page was audited again, or has faults: %q", found)
 		}
-		b.eval(nil, fault+"; true")
+		check(t, b.tab.evaluate(fault+"; true", nil))
 		if found := strings.Join(a.violations(b), "\n"); !strings.Contains(found, want) {
 			t.Errorf("%s: want %q, got %q", fault, want, found)
 		}

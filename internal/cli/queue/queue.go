@@ -27,7 +27,7 @@ type flags struct {
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
-		Short: "List and retry the dead letters of share groups, and skip records",
+		Short: "List and retry dead letters of share groups; skip records",
 		Example: `  chronik queue dead workers
   chronik queue retry workers
   chronik queue skip workers jobs/0@17`,

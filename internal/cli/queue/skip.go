@@ -26,8 +26,8 @@ func newSkip(f *flags) *cobra.Command {
 a member. The members keep running, and no other record is affected.
 
 The record counts as dead. If the group has a dead-letter topic, the record gets
-a letter, from which 'chronik queue retry' can send it again. A member that holds
-the record is not interrupted, and its acknowledgement is ignored.
+a letter, from which 'chronik queue retry' can send it again. A member that
+holds the record is not interrupted, and its acknowledgement is ignored.
 
 'chronik explain GROUP' shows the oldest record of each partition.`,
 		Example: `  chronik queue skip workers jobs/0@17 --dry-run

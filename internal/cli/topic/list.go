@@ -48,8 +48,8 @@ func newList(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List topics",
-		Long: `List prints the topics by name. With --sort, it also prints their state, sizes,
-traffic in the last minute and largest lag, which it gets from the HTTP API.
+		Long: `List topics by name. With --sort, the list also has their state, sizes,
+traffic in the last minute and largest lag, which come from the HTTP API.
 Names are sorted from A to Z, and other columns from the largest down.`,
 		Example: "  chronik topic list\n  chronik topic list --sort in\n  chronik topic list --internal --json",
 		Args:    cobra.NoArgs,

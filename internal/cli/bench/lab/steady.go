@@ -33,13 +33,13 @@ func newSteadyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "steady",
 		Short: "Measure delay, CPU time and disk writes at a fixed rate",
-		Long: `Steady starts one or three nodes on free ports. A franz-go producer sends records
-of 1 KiB at a fixed rate with acks=all, to all partitions in turn, and a consumer
-verifies them. Steady prints the delay from each record's due time to its arrival,
-and the CPU time and disk writes of each node. It needs Linux, and root to count
-writes in addition to bytes.`,
+		Long: `Steady starts one or three nodes on free ports. A franz-go producer sends
+records of 1 KiB at a fixed rate with acks=all, to all partitions in turn, and a
+consumer verifies them. Steady prints the delay from each record's due time to
+its arrival, and the CPU time and disk writes of each node. It needs Linux, and
+root to count writes in addition to bytes.`,
 		Example: "  chronik bench steady --nodes 3 --rate 20000\n" +
-			"  chronik bench steady --binary old/chronik --partitions 1000 --duration 1m --json",
+			"  chronik bench steady --binary old/chronik --partitions 1000 --json",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.nodes != 1 && o.nodes != 3 {

@@ -27,15 +27,15 @@ func newSuiteCommand() *cobra.Command {
 		Long: `Suite starts a node, or three with --nodes 3, on free ports. For each number of
 partitions, it measures delay, CPU time and disk writes at fixed rates, and the
 highest sustained rate on this disk and on a limited one. With --peer, it
-alternates with another broker, whose data must be on the disk of --dir. As root,
-it moves all brokers into cgroups of its own until the end.
+alternates with another broker, whose data must be on the disk of --dir. As
+root, it moves all brokers into cgroups of its own until the end.
 docs/reference/benchmarks.md describes the method.
 
 With --workloads, it measures short rounds of many kinds of requests at full
 speed instead, each alternating with its reference.
 
-A run takes up to half an hour and 40 GB in --dir. Nothing else should run on the
-machine. Suite removes its data at the end, also after SIGINT or SIGTERM.`,
+A run takes up to half an hour and 40 GB in --dir. Nothing else should run on
+the machine. Suite removes its data at the end, also after SIGINT or SIGTERM.`,
 		Example: "  chronik bench suite --nodes 3 --results results.json\n" +
 			"  chronik bench suite --only '100 partitions, sustained'\n" +
 			"  chronik bench suite --peer 127.0.0.1:19092 --peer-pids 4711 --plot delay.svg\n" +

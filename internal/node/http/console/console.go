@@ -141,7 +141,11 @@ func (c *console) serve(w http.ResponseWriter, r *request) error {
 		return c.logout(w, r)
 	}
 	visitor, err := c.node.Visitor(r.Request)
-	if errors.Is(err, ErrLoginNeeded) {
+	if errors.Is(err, ErrLoginNeeded) && r.Header.Get("Accept") == "text/event-stream" {
+		// A stream cannot show the login page. This status closes it, and the script reloads.
+		w.WriteHeader(http.StatusNoContent)
+		return nil
+	} else if errors.Is(err, ErrLoginNeeded) {
 		ended, _ := errors.AsType[Ending](err)
 		login := link("login", "next", r.with(), "ended", string(ended))
 		if r.Method == http.MethodPost {

@@ -251,3 +251,12 @@ func TestCommandsHaveNoControlCharacters(t *testing.T) {
 		}
 	}
 }
+
+// A browser that opens a stream again after its session has ended would reject the login page.
+func TestStreamWithoutSessionIsClosed(t *testing.T) {
+	s := newSite(t, nil)
+	s.secret = "secret"
+	r := httptest.NewRequest(http.MethodGet, Path+"records-live?topic=orders", nil)
+	r.Header.Set("Accept", "text/event-stream")
+	s.do(r).want(http.StatusNoContent)
+}

@@ -26,8 +26,7 @@ const (
 // quiet time, 144 KiB while 25 syncs are not paid off, and 256 KiB from 50 on.
 type budget struct {
 	syncs   pace.Limiter
-	period  uint64 // counts the calls of Release, from 1
-	streams int    // streams with small references in this period
+	streams map[*Stream]bool // the streams with small references since the last Release
 }
 
 // grants reports whether a stream's newest entry, of n bytes, is worth a sync, and counts it.
@@ -35,7 +34,7 @@ type budget struct {
 func (b *budget) grants(s *Stream, n int64, o *Options) bool {
 	always := o.ReferenceBytes
 	least, small := always/smallReference, s.bytes < always
-	if o.ReferenceSyncs == 0 || small && n < least || small && s.period != b.period && b.streams >= budgetStreams {
+	if o.ReferenceSyncs == 0 || small && n < least || small && len(b.streams) >= budgetStreams && !b.streams[s] {
 		return !small
 	}
 	rate := pace.Rate{PerSecond: float64(o.ReferenceSyncs)}
@@ -46,12 +45,8 @@ func (b *budget) grants(s *Stream, n int64, o *Options) bool {
 		return false
 	}
 	b.syncs.Spend(1)
-	if small && s.period != b.period {
-		s.period = b.period
-		b.streams++
+	if small {
+		b.streams[s] = true
 	}
 	return true
 }
-
-// renew begins a period.
-func (b *budget) renew() { b.period, b.streams = b.period+1, 0 }

@@ -209,7 +209,7 @@ func newSalt() uint64 {
 // Release allows the reuse of files whose records are all below lsn.
 func (l *Log) Release(lsn LSN) {
 	l.mu.Lock()
-	l.mu.budget.renew()
+	clear(l.mu.budget.streams)
 	l.mu.Unlock()
 	fs := &l.files
 	var free []*file

@@ -35,7 +35,6 @@ type Stream struct {
 	slot       int     // the stream's index in that group's members
 	bytes      int64   // size of the stream's bodies in that group
 	referenced LSN     // LSN of the stream's last record that is stored by reference
-	period     uint64  // the last period of the budget in which the stream had a small reference
 	unsynced   *member // the stream's state in the last written group whose referenced files are not synced yet
 }
 

@@ -32,7 +32,7 @@ func Open(o Options) (*Log, error) {
 		return nil, err
 	}
 	l.mu.next, l.mu.durable = end, end
-	l.mu.budget.renew()
+	l.mu.budget.streams = map[*Stream]bool{}
 	l.referencesUntil.Store(uint64(end))
 	l.files.wake = make(chan struct{}, 1)
 	l.files.released = make(chan struct{}, 1)

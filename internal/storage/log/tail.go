@@ -15,12 +15,14 @@ const (
 	// tailAppendMax is the largest append that is buffered in a tail (see tailFile), in bytes.
 	// Copying a larger one costs as much as the system call that it saves.
 	tailAppendMax = 16 << 10
-	// A tail doubles from tailAppendMax up to tailMax bytes. tailsMax limits all tails of a node.
+	// A tail doubles from tailAppendMax up to tailMax bytes. tailsMax limits all tails of a node,
+	// and is enough for 1,000 small ones.
 	tailMax  = 128 << 10
 	tailsMax = 16 << 20
 	// tailDelay is the longest time that bytes stay in a tail, and the longest pause between
-	// appends that count as frequent.
-	tailDelay = 100 * time.Millisecond
+	// appends that count as frequent. It is long because a busy node can have slow partitions:
+	// 20,000 appends a second over 1,000 partitions are 50 ms apart in each.
+	tailDelay = time.Second
 	// reserveTails is the disk space that is reserved at a time, in multiples of the write buffer's
 	// size.
 	reserveTails = 8
@@ -166,7 +168,11 @@ func (f *tailFile) grow() bool {
 	if more == 0 {
 		return t.bytes != nil
 	}
-	if all.Add(more) > f.of.files.Memory.Scale(tailsMax) {
+	most := f.of.files.Memory.Scale(tailsMax)
+	if t.bytes != nil { // a first tail saves more writes than a doubled one, so leave room for those
+		most /= 2
+	}
+	if all.Add(more) > most {
 		all.Add(-more)
 		return t.bytes != nil
 	}

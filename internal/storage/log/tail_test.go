@@ -156,6 +156,32 @@ func TestTailsAreLimited(t *testing.T) {
 	})
 }
 
+func TestTailsLeaveRoomForOthers(t *testing.T) {
+	withTail(t, func(t *testing.T, l *tailed) {
+		l.files.tails.Store(tailsMax / 2)
+		if p := l.add(100, 1000); !p.InMemory || l.files.tails.Load() != tailsMax/2+tailAppendMax {
+			t.Fatalf("the tail has %d bytes", l.files.tails.Load()-tailsMax/2)
+		}
+	})
+}
+
+// One of 1,000 partitions on a node with 20,000 appends a second.
+func TestTailOfASlowPartition(t *testing.T) {
+	withTail(t, func(t *testing.T, l *tailed) {
+		l.add(5, 1000)
+		writes := l.faults.Calls(vfstest.OpWrite)
+		const n = 200
+		for range n {
+			time.Sleep(50 * time.Millisecond)
+			l.add(1, 1000)
+		}
+		if writes = l.faults.Calls(vfstest.OpWrite) - writes; writes > n/10 {
+			t.Errorf("%d appends took %d writes", n, writes)
+		}
+		l.checkReads()
+	})
+}
+
 // Another program fills the disk. What the log has accepted can still be written.
 func TestTailOnAFullDisk(t *testing.T) {
 	withTail(t, func(t *testing.T, l *tailed) {

@@ -112,6 +112,9 @@ func (l *Log) nowNanos() int64 { return l.o.FS.Now().UnixNano() }
 
 // trusts reports whether the bytes in [from, to) of a segment need no verification.
 func (l *Log) trusts(s *segment, file vfs.File, from, to int64) bool {
+	if w, ok := file.(*watchedFile); ok && w.inFile(from, to-from) == 0 {
+		return true // the bytes are in the tail, and have never left this process
+	}
 	now := l.nowNanos()
 	l.mu.Lock()
 	covered, quiet := s.trust.covers(from, to, now), s.trust.quiet(now)

@@ -82,7 +82,7 @@ const (
 	// recoverySyncs is the default of Options.RecoverySyncs.
 	recoverySyncs = 256
 	// tailAfter is the default of Options.TailAfter.
-	tailAfter = 32
+	tailAfter = 8
 	// replayBytes is the default of Options.ReplayBytes.
 	replayBytes = 64 << 20
 	// snapshotBytes is the number of appended bytes that triggers a producer snapshot at the next

@@ -53,7 +53,7 @@ inner() {
   # BENCH_NODES=1 or 3 selects one of the two suites.
   local nodes results=()
   $workloads || results=(--results .run/bench.json)
-  for nodes in ${BENCH_NODES:-1 3}; do
+  for nodes in ${BENCH_NODES:-3 1}; do
     kafka "$nodes"
     bin/chronik bench suite --nodes "$nodes" --dir .run "${results[@]}" "${peer[@]}" "$@"
     [ ${#kafkas[@]} = 0 ] || { kill "${kafkas[@]}"; wait "${kafkas[@]}" || true; kafkas=(); }

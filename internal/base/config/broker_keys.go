@@ -227,9 +227,9 @@ var storageKeys = []Key{
 	number("wal.reference.min.bytes", Long, 256<<10, 4096, 1<<40, func(c *Config) *int64 { return &c.WALReferenceMinBytes },
 		"The minimum size of a write to one partition for which the write-ahead log stores only a reference to the segment file, in bytes. Large writes thus reach the disk only once.").own(),
 	number("wal.reference.sync.rate", Int, 0, 0, 1_000_000, func(c *Config) *int { return &c.WALReferenceSyncs },
-		"The number of syncs of segments per second up to which smaller writes reach the disk only once too, down to an eighth "+
-			"of wal.reference.min.bytes. A sync takes about three of the disk's writes, and a start after a crash takes longer. "+
-			"0 copies all these writes to the write-ahead log.").own(),
+		"How many syncs of segments per second the node may spend so that batches of 32 KiB or more (an eighth of "+
+			"wal.reference.min.bytes) are written once, and not to the write-ahead log too. A sync takes about three of the "+
+			"disk's writes, and a start after a crash takes longer. With 0, only wal.reference.min.bytes applies.").own(),
 	number("metadata.wal.file.bytes", Long, 4*mib, mib, 1<<40, func(c *Config) *int64 { return &c.MetadataWALFileBytes },
 		"The size of each file of the metadata's write-ahead log, in bytes.").own(),
 	number("checkpoint.bytes", Long, 512*mib, mib, 1<<50, func(c *Config) *int64 { return &c.CheckpointBytes },

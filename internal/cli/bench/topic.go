@@ -56,7 +56,10 @@ func Prepare(ctx context.Context, o *Options) (_ *Target, err error) {
 	for k, v := range o.TopicConfig {
 		config[k] = &v
 	}
-	_, err = t.Admin.CreateTopic(ctx, o.Partitions, o.Replicas, config, t.Name)
+	created, err := t.Admin.CreateTopic(ctx, o.Partitions, o.Replicas, config, t.Name)
+	if code, ok := errors.AsType[*kerr.Error](err); ok && created.ErrMessage != "" && code != kerr.TopicAlreadyExists {
+		err = fmt.Errorf("%w (the broker says: %s)", err, created.ErrMessage)
+	}
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return nil, fmt.Errorf("bench: create topic %s at %v: %w", t.Name, o.Bootstrap, err)
 	}

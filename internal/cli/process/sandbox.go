@@ -57,13 +57,16 @@ func (s Sandbox) DialTLS(conf *tls.Config) func(ctx context.Context, network, ad
 	}
 }
 
-// Interruptible makes the first interrupt end the command's context instead of the process, so that
-// the command can clean up, or say which work continues after it exits.
+// Interruptible makes the first interrupt or hangup end the command's context instead of the
+// process, so that the command can clean up, or say which work continues after it exits.
 func Interruptible(cmd *cobra.Command) (stop func()) {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	cmd.SetContext(ctx)
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // Notify would undo nohup
+		signal.Notify(signals, syscall.SIGHUP)
+	}
 	go func() {
 		defer signal.Stop(signals)
 		select {

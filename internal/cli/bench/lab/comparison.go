@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -17,6 +18,7 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/bench/steady"
+	"chronik/internal/cli/exit"
 )
 
 // maxSpace is the most that the topics of a comparison take on the disk, in bytes.
@@ -25,7 +27,8 @@ const maxSpace = 40e9
 // comparisonOptions configure the comparison under steady load, in addition to SuiteOptions.
 type comparisonOptions struct {
 	steady.Plan
-	file string // for the results; "" to keep none
+	file string   // for the results; "" to keep none
+	set  []string // keys and values for the nodes of chronik
 	note func(format string, args ...any)
 }
 
@@ -35,27 +38,46 @@ func compare(ctx context.Context, o *SuiteOptions, c comparisonOptions) (err err
 	defer debug.SetGCPercent(debug.SetGCPercent(clientGCPercent))
 	began, results := time.Now(), &steady.Results{}
 	if c.file != "" {
-		if results, err = steady.ReadResults(c.file); err != nil {
+		unlock, err := lockResults(c.file)
+		if err != nil {
 			return err
 		}
+		defer unlock()
+		if results, err = steady.ReadResults(c.file); err != nil {
+			return exit.Usagef("--results: %w", err)
+		}
+	}
+	if err := reachPeer(ctx, o.Peer); err != nil {
+		return err
 	}
 	if c.Build, err = buildOf(o.Binary); err != nil {
 		return err
 	}
-	s, err := newStage(ctx, o)
+	if len(c.set) > 0 {
+		c.Build += " with " + strings.Join(c.set, ", ")
+	}
+	s, err := newStage(ctx, o, c.set)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.close(context.WithoutCancel(ctx))) }()
-	s.idleCores = 0.7 * c.MaxForeign * float64(runtime.NumCPU()) // leaves room for steal
+	s.idleCores = 0.7 * c.MaxForeign * float64(runtime.NumCPU()) // leaves room for other programs
 	c.Counter, c.Machine = s.meter.Counter(), fmt.Sprintf("%d cores and one disk", runtime.NumCPU())
-	if len(c.Keys()) == 0 {
+	dir, err := filepath.Abs(o.Dir)
+	if err != nil {
+		return err
+	}
+	if c.Disk = s.meter.Disk() + " " + dir; len(c.Keys()) == 0 {
 		return fmt.Errorf("--only matches no row that this machine can measure; it counts writes by %s", c.Counter)
 	}
 	plot := func() error {
-		if svg := results.Plot(); svg != nil && o.Plot != "" {
+		if o.Plot == "" {
+			return nil
+		}
+		if svg := results.Plot(); svg != nil {
 			return os.WriteFile(o.Plot, svg, 0o644)
 		}
+		c.note("%s was not written, because no published row has a delay to draw", o.Plot)
 		return nil
 	}
 	run := &steady.Comparison{Plan: c.Plan, Space: s.space, Results: results, Measure: s.measure, Note: c.note}
@@ -68,6 +90,33 @@ func compare(ctx context.Context, o *SuiteOptions, c comparisonOptions) (err err
 	err = run.Run(ctx)
 	c.note("measured for %v", time.Since(began).Round(time.Second))
 	return errors.Join(err, plot(), results.WriteMarkdown(o.Out, o.Nodes))
+}
+
+// lockResults keeps other runs from replacing the rows of this one. It also shows, before anything
+// is measured, that the results can be saved.
+func lockResults(file string) (unlock func(), err error) {
+	lock, err := vfs.OS{}.Lock(file + ".lock")
+	if errors.Is(err, vfs.ErrLocked) {
+		return nil, exit.Usagef("--results: another run uses %s; wait for its end, or name another file", file)
+	} else if err != nil {
+		return nil, exit.Usagef("--results: %w; name a file in a writable directory", err)
+	}
+	return func() {
+		_ = os.Remove(file + ".lock") // a file that remains locks nothing
+		_ = lock.Close()
+	}, nil
+}
+
+// reachPeer checks that something listens at each address of --peer.
+func reachPeer(ctx context.Context, addresses string) error {
+	for addr := range strings.FieldsFuncSeq(addresses, func(r rune) bool { return r == ',' }) {
+		conn, err := (&net.Dialer{Timeout: patience}).DialContext(ctx, "tcp", addr)
+		if err != nil {
+			return fmt.Errorf("--peer: %w; start the broker first", err)
+		}
+		_ = conn.Close() // nothing was sent
+	}
+	return nil
 }
 
 // buildOf returns the beginning of a file's SHA-256, which also tells uncommitted builds apart.
@@ -101,7 +150,7 @@ type actor struct {
 	stored  int64 // bytes of its topic, on all nodes
 }
 
-func newStage(ctx context.Context, o *SuiteOptions) (*stage, error) {
+func newStage(ctx context.Context, o *SuiteOptions, set []string) (*stage, error) {
 	suite, err := newSuite(o)
 	if err != nil {
 		return nil, err
@@ -111,7 +160,7 @@ func newStage(ctx context.Context, o *SuiteOptions) (*stage, error) {
 		return nil, err
 	}
 	s := &stage{suite: suite, space: min(maxSpace, free/4*3)}
-	own, stop, err := startCluster(ctx, o.Binary, o.Dir, o.Nodes)
+	own, stop, err := startCluster(ctx, o.Binary, o.Dir, o.Nodes, set...)
 	if err != nil {
 		return nil, err
 	}

@@ -79,9 +79,12 @@ func (t *trio) begin(ctx context.Context, dir string, set ...string) (*trio, err
 	return t, nil
 }
 
+// tempPrefix begins the name of a directory with the data of a run.
+const tempPrefix = "chronik-bench-"
+
 // lay creates the trio's directory in dir, and the configuration of the nodes.
 func (t *trio) lay(dir string, set ...string) (err error) {
-	if t.dir, err = os.MkdirTemp(dir, "chronik-bench-"); err != nil {
+	if t.dir, err = os.MkdirTemp(dir, tempPrefix); err != nil {
 		return err
 	}
 	count := 3

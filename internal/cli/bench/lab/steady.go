@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
+	"os"
+	"path/filepath"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"chronik/internal/cli/bench/steady"
 	"chronik/internal/cli/exit"
@@ -36,8 +39,10 @@ func newSteadyCommand() *cobra.Command {
 		Long: `Steady starts one or three nodes on free ports. A franz-go producer sends
 records of 1 KiB at a fixed rate with acks=all, to all partitions in turn, and a
 consumer verifies them. Steady prints the delay from each record's due time to
-its arrival, and the CPU time and disk writes of each node. It needs Linux, and
-root to count writes in addition to bytes.`,
+its arrival, and for each node the CPU time, the disk writes, and how many files
+of each kind have changed. It needs Linux, and root to count writes in addition
+to bytes. A run that stores less than 300 MB overstates the bytes, because new
+nodes fill the files of their write-ahead log with zeros.`,
 		Example: "  chronik bench steady --nodes 3 --rate 20000\n" +
 			"  chronik bench steady --binary old/chronik --partitions 1000 --json",
 		Args: cobra.NoArgs,
@@ -47,6 +52,9 @@ root to count writes in addition to bytes.`,
 			}
 			if o.Rate < 1 || o.partitions < 1 {
 				return exit.Usagef("--rate and --partitions must be positive")
+			}
+			if err := checkDir(cmd, o.dir); err != nil {
+				return err
 			}
 			if o.binary == "" {
 				if err := findSelf(&o.binary)(cmd, args); err != nil {
@@ -87,7 +95,9 @@ func (o *steadyOptions) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	defer topic.Client.Close() // stop removes the topic with the nodes
-	output.Note(cmd, "process IDs and data of the nodes: %s", fmt.Sprint(cluster.Nodes))
+	for i, n := range cluster.Nodes {
+		output.Note(cmd, "node %d is process %d, with data in %s", i+1, n.PID, n.Dir)
+	}
 	r, err := steady.Run(ctx, meter, cluster, topic, o.Load)
 	if err != nil {
 		return err
@@ -96,6 +106,23 @@ func (o *steadyOptions) run(cmd *cobra.Command) (err error) {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(r)
 	}
 	return r.WriteText(cmd.OutOrStdout())
+}
+
+// checkDir checks the value of --dir, and names the data that killed runs have left there.
+func checkDir(cmd *cobra.Command, dir string) error {
+	entries, err := os.ReadDir(dir)
+	if err == nil {
+		err = unix.Access(dir, unix.W_OK)
+	}
+	if err != nil {
+		return exit.Usagef("--dir %s: %w; name a writable directory on the disk to measure", dir, err)
+	}
+	for _, e := range entries {
+		if e.IsDir() && strings.HasPrefix(e.Name(), tempPrefix) {
+			output.Note(cmd, "%s has the data of another run; remove it if that run has ended", filepath.Join(dir, e.Name()))
+		}
+	}
+	return nil
 }
 
 // startCluster starts one or three nodes of chronik. stop ends them and removes their data.

@@ -34,8 +34,8 @@ docs/reference/benchmarks.md describes the method.
 With --workloads, it measures short rounds of many kinds of requests at full
 speed instead, each alternating with its reference.
 
-A run takes up to half an hour and 40 GB in --dir. Nothing else should run on
-the machine. Suite removes its data at the end, also after SIGINT or SIGTERM.`,
+A run takes up to an hour and 40 GB in --dir. Nothing else should run on
+the machine. Suite removes its data at the end, also if it is interrupted.`,
 		Example: "  chronik bench suite --nodes 3 --results results.json\n" +
 			"  chronik bench suite --only '100 partitions, sustained'\n" +
 			"  chronik bench suite --peer 127.0.0.1:19092 --peer-pids 4711 --plot delay.svg\n" +
@@ -50,13 +50,13 @@ the machine. Suite removes its data at the end, also after SIGINT or SIGTERM.`,
 			}
 			c.complete(cmd, &o)
 			if reason := c.obstacle(&o); workloads || reason != "" {
+				if !workloads && (len(o.Only) == 0 || slices.ContainsFunc(o.Only, c.hasRow) || slices.ContainsFunc(o.Only, o.hasRow)) {
+					output.Note(cmd, "measuring as with --workloads, because %s", reason)
+				}
 				if err := checkOnly(cmd, o.Only, o.hasRow); err != nil {
 					return err
 				}
-				if !workloads {
-					output.Note(cmd, "measuring as with --workloads, because %s", reason)
-				}
-				input.NoEffect(cmd, "with --workloads", "partitions", "rates", "sustain", "max-foreign", "results", "plot")
+				input.NoEffect(cmd, "with --workloads", "partitions", "rates", "sustain", "max-foreign", "results", "plot", "set")
 				return Suite(cmd.Context(), o)
 			}
 			if err := c.check(cmd, &o); err != nil {
@@ -77,7 +77,7 @@ func (o *SuiteOptions) addFlags(cmd *cobra.Command) {
 	f.StringVar(&o.Dir, "dir", ".", "directory for temporary data")
 	f.StringVar(&o.Peer, "peer", "", "also compare with the broker at this `ADDRESS` (three addresses with --nodes 3)")
 	f.StringVar(&o.PeerName, "peer-name", "peer", "name of that broker in the output")
-	f.IntSliceVar(&o.PeerPids, "peer-pids", nil, "process `IDS` of the brokers of --peer, to compare CPU time")
+	f.IntSliceVar(&o.PeerPids, "peer-pids", nil, "process `IDS` of the brokers of --peer; required for steady load")
 	f.StringVar(&o.PeerTLS, "peer-tls", "", "`ADDRESSES` of the TLS listeners of --peer, for the workloads with TLS")
 	f.StringVar(&o.Certs, "certs", "chronik-certs", "`DIR` with certificates from 'chronik cert'; chronik and --peer use the certificate of node 1")
 	f.StringVar(&o.Jars, "kafka-jars", "", "`DIR` with the jars of Apache Kafka, to measure with its ProducerPerformance tool")
@@ -94,10 +94,12 @@ func (o *SuiteOptions) addFlags(cmd *cobra.Command) {
 func (c *comparisonOptions) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.IntSliceVar(&c.Partitions, "partitions", []int{16, 100, 1000}, "`NUMBERS` of partitions")
-	f.IntSliceVar(&c.Rates, "rates", []int{2000, 20_000, 50_000}, "fixed `RATES` in records per second")
+	f.IntSliceVar(&c.Rates, "rates", []int{2000, 10_000, 20_000, 50_000}, "fixed `RATES` in records per second")
 	f.DurationVar(&c.Sustain, "sustain", time.Minute, "how long the highest rate must be sustained")
-	f.Float64Var(&c.MaxForeign, "max-foreign", 0.05, "`SHARE` of the machine's CPU time that other programs and steal may take in a published row")
-	f.StringVar(&c.file, "results", "", "save each row in this JSON `FILE`, and keep its published rows of the same build and settings")
+	f.Float64Var(&c.MaxForeign, "max-foreign", 0.1,
+		"`SHARE` of the machine's CPU time that other programs, with the idle broker, may take in a published row")
+	f.StringArrayVar(&c.set, "set", nil, "configure the nodes of chronik with `KEY=VALUE`, under steady load; repeatable")
+	f.StringVar(&c.file, "results", "", "save each row in this JSON `FILE`, and keep its published rows of the same build, disk and settings")
 }
 
 // complete adds the flags that the comparison shares with the workloads.
@@ -149,7 +151,10 @@ func (c *comparisonOptions) check(cmd *cobra.Command, o *SuiteOptions) error {
 		return exit.Usagef("--results: %w", err)
 	}
 	input.NoEffect(cmd, "without --workloads", "peer-tls", "certs", "kafka-jars")
-	return checkOnly(cmd, o.Only, c.hasRow)
+	if err := checkOnly(cmd, o.Only, c.hasRow); err != nil {
+		return err
+	}
+	return checkDir(cmd, o.Dir)
 }
 
 // checkSuite refuses flags that would have no effect, or fail only after minutes of measuring.

@@ -36,7 +36,7 @@ func (c Counter) Explain() string {
 			"What the kernel writes in the background" + rest
 	}
 	return string(c) + ": an estimate from the pages that a node dirties, which counts large pages whole and misses " +
-		"metadata. Writes cannot be counted without a cgroup, which needs root"
+		"metadata. Writes cannot be counted without a cgroup, which needs root and a directory on a block device"
 }
 
 // cgroups has a cgroup for each node, unless the counter is ProcIO.

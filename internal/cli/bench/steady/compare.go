@@ -67,9 +67,17 @@ const (
 // repeats is how often a run that cannot be published is repeated.
 const repeats = 2
 
-// Run measures each row that the results lack, or have with a flaw or from another setup.
+// Run measures each row that the results lack, or have with a flaw or from another setup. Rows with
+// a flaw get a second turn at the end, when the other product's compilers have had more time.
 func (c *Comparison) Run(ctx context.Context) error {
-	for _, k := range c.Keys() {
+	if err := c.measure(ctx, c.Keys()); err != nil || c.Hasty {
+		return err
+	}
+	return c.measure(ctx, lists.Filter(c.Keys(), func(k Key) bool { return c.Results.find(k, c.Setup).flaw() != "" }))
+}
+
+func (c *Comparison) measure(ctx context.Context, keys []Key) error {
+	for _, k := range keys {
 		if old := c.Results.find(k, c.Setup); old != nil && old.flaw() == "" {
 			c.Note("%s: kept from %s", k, old.At.Format(time.DateTime))
 			continue
@@ -160,8 +168,8 @@ func (c *Comparison) order() []int {
 // fixed measures a fixed rate. Of several rounds, the one with the middle median delay counts.
 func (c *Comparison) fixed(ctx context.Context, k Key) (sides []Side, err error) {
 	l := Load{Rate: k.Rate, Warmup: c.Duration / 10, Duration: c.Duration}
-	if k.Rate == targetRate && k.Partitions == targetPartitions {
-		l.Duration *= 3 // its bytes have a target, so it spans several checkpoints
+	if k.Rate == targetRate {
+		l.Duration *= 3 // its bytes have a target, so it spans at least two checkpoints
 	}
 	rounds := make([][]Side, len(c.products()))
 	for range c.Rounds {

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"chronik/internal/base/lists"
 )
 
 // model is a product whose runs are computed.
@@ -170,10 +172,10 @@ func TestEnforcedDiskHasItsOwnRuns(t *testing.T) {
 
 func TestRulesForPublishing(t *testing.T) {
 	for want, disturb := range map[string]func(*Result){
-		"":                                  func(r *Result) { r.Nodes[0].Compiling, r.Steal = r.Nodes[0].CPU/10, r.Capacity/20 },
+		"":                                  func(r *Result) { r.Nodes[0].Compiling, r.Steal = r.Nodes[0].CPU/10, r.Capacity/8 },
 		"K: its compilers took 11%":         func(r *Result) { r.Nodes[0].Compiling = r.Nodes[0].CPU / 8 },
 		"K: other programs took 6.2%":       func(r *Result) { r.Foreign = r.Capacity / 16 },
-		"machine's CPU time, and steal 4.0": func(r *Result) { r.Foreign, r.Steal = r.Capacity/50, r.Capacity/25 },
+		"machine's CPU time, and steal 20.": func(r *Result) { r.Foreign, r.Steal = r.Capacity/50, r.Capacity/5 },
 		"K: other programs wrote 30.0 MB":   func(r *Result) { r.ForeignBytes = 30e6 },
 	} {
 		tr := newTrial("2,000/s")
@@ -235,6 +237,19 @@ func TestWarmUpWaitsForTheCompilers(t *testing.T) {
 	}
 }
 
+func TestWithheldRowIsMeasuredAgainAtTheEnd(t *testing.T) {
+	tr := newTrial("/s")
+	late := false
+	tr.disturb = func(_ int, l Load, r *Result) {
+		if late = late || l.Duration > tr.Duration && l.Rate == targetRate; !late && l.Duration == tr.Duration {
+			r.Foreign = r.Capacity
+		}
+	}
+	if out := tr.run(t); strings.Contains(out, "not published") || len(tr.Results.Rows) != 2 {
+		t.Error(out)
+	}
+}
+
 func TestProductsAlternate(t *testing.T) {
 	tr := newTrial("2,000/s")
 	tr.Hasty, tr.Rounds = true, 3
@@ -288,8 +303,24 @@ func TestOtherFileIsNotContinued(t *testing.T) {
 		if err := os.WriteFile(file, []byte(content), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ReadResults(file); err == nil || !strings.Contains(err.Error(), "remove the file") {
+		if _, err := ReadResults(file); err == nil || !strings.Contains(err.Error(), "name another file") {
 			t.Errorf("%s: %v", content, err)
+		}
+	}
+}
+
+func TestDisturbedRunKeepsThePublishedRow(t *testing.T) {
+	tr := newTrial("2,000/s")
+	tr.Hasty = true
+	for _, step := range []struct {
+		disk    string
+		foreign time.Duration
+		want    []string // the disks of the rows
+	}{{"a", 0, []string{"a"}}, {"b", time.Hour, []string{"a", "b"}}, {"c", time.Hour, []string{"a", "c"}}, {"d", 0, []string{"d"}}} {
+		tr.Disk, tr.disturb = step.disk, func(_ int, _ Load, r *Result) { r.Foreign = step.foreign }
+		tr.run(t)
+		if got := lists.Map(tr.Results.Rows, func(r Row) string { return r.Setup.Disk }); !slices.Equal(got, step.want) {
+			t.Errorf("after a run on disk %s, the rows are of %q, want %q", step.disk, got, step.want)
 		}
 	}
 }

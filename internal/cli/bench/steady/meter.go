@@ -79,6 +79,9 @@ func NewMeter(dir string, clusters ...*Cluster) (*Meter, error) {
 // Counter returns how the meter counts writes.
 func (m *Meter) Counter() Counter { return m.cgroups.counter }
 
+// Disk returns the number of the block device; "" if there is none.
+func (m *Meter) Disk() string { return string(m.disk) }
+
 // Limit gives each node the limited disk, or the whole one, if the kernel can enforce that.
 func (m *Meter) Limit(limited bool) error { return m.cgroups.limit(limited) }
 
@@ -138,7 +141,8 @@ func (m *Meter) readDisk(c *Cluster) (r diskReading, err error) {
 		}
 	}
 	for pid := range processTimes() {
-		if !slices.Contains(m.pids, pid) {
+		// When this process writes the nodes' pages, it dirties the blocks that describe their files.
+		if pid != os.Getpid() && !slices.Contains(m.pids, pid) {
 			dirtied, _ := dirtiedBytes(pid) // 0 if the process has ended, or belongs to another user
 			r.foreign += dirtied
 		}
@@ -149,6 +153,7 @@ func (m *Meter) readDisk(c *Cluster) (r diskReading, err error) {
 // setDisk sets what the nodes of c have written between two readings. A cgroup misses the file
 // system's journal and, in version 1, the pages that the kernel writes back on its own. If no other
 // program has written, the nodes have caused these writes, and share them equally as replicas.
+// The number of such writes can be negative, because a cgroup counts writes before they are merged.
 func (u *Usage) setDisk(c *Cluster, before, after diskReading) {
 	u.Device, u.ForeignBytes = after.device.minus(before.device), max(0, after.foreign-before.foreign)
 	rest := u.Device
@@ -156,11 +161,11 @@ func (u *Usage) setDisk(c *Cluster, before, after diskReading) {
 		rest = rest.minus(w.minus(before.nodes[pid]))
 	}
 	if u.Counter != ProcIO && u.aloneOnDisk() {
-		u.Background = Written{max(0, rest.Bytes-u.ForeignBytes), max(0, rest.Writes)}
+		u.Background = Written{max(0, rest.Bytes-u.ForeignBytes), rest.Writes}
 	}
 	for i, n := range c.Nodes {
 		own, count := after.nodes[n.PID].minus(before.nodes[n.PID]), int64(len(c.Nodes))
-		u.Nodes[i].Written = Written{own.Bytes + u.Background.Bytes/count, own.Writes + u.Background.Writes/count}
+		u.Nodes[i].Written = Written{own.Bytes + u.Background.Bytes/count, max(0, own.Writes+u.Background.Writes/count)}
 	}
 }
 
@@ -236,6 +241,8 @@ func readMachine(c *Cluster) machine {
 
 func (u *Usage) setMachine(before, after machine) {
 	u.ClientCPU, u.Steal = after.client-before.client, after.steal-before.steal
-	u.Foreign = max(0, after.foreign-before.foreign) // the sum falls if no process waits for one that ends
 	u.Capacity = after.at.Sub(before.at) * time.Duration(after.cores)
+	// The sum falls if no process waits for one that ends, and jumps if a process is read both
+	// before its end and as a part of its parent.
+	u.Foreign = max(0, min(after.foreign-before.foreign, u.Capacity-u.Steal))
 }

@@ -45,6 +45,7 @@ type Setup struct {
 	Build      string        `json:"build"` // identifies the binary of chronik
 	Peer       string        `json:"peer"`  // the name of the other product; "" without one
 	Machine    string        `json:"machine"`
+	Disk       string        `json:"disk"` // identifies the file system; not printed
 	Counter    Counter       `json:"counter"`
 	Duration   time.Duration `json:"duration_ns"` // of a run at a fixed rate
 	Sustain    time.Duration `json:"sustain_ns"`  // of the run that confirms a sustained rate
@@ -104,14 +105,11 @@ func ReadResults(file string) (*Results, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
-	if err == nil {
-		err = json.Unmarshal(data, r)
-	}
-	if err == nil && (len(r.Rows) == 0 || slices.ContainsFunc(r.Rows, Row.incomplete)) {
-		err = errors.New("rows are missing or incomplete")
-	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot continue the results in %s: %w; remove the file, or name another", file, err)
+		return nil, fmt.Errorf("%w; name another file", err)
+	}
+	if json.Unmarshal(data, r) != nil || len(r.Rows) == 0 || slices.ContainsFunc(r.Rows, Row.incomplete) {
+		return nil, fmt.Errorf("%s is damaged, or has no results of chronik bench suite; name another file", file)
 	}
 	return r, nil
 }
@@ -142,11 +140,13 @@ func (r *Results) find(k Key, s Setup) *Row {
 	return nil
 }
 
-// put adds or replaces a row.
+// put adds a row in place of those with its key. A disturbed run does not replace a published row.
 func (r *Results) put(row Row) {
-	r.Rows = append(slices.DeleteFunc(r.Rows, func(old Row) bool { return old.Key == row.Key }), row)
+	r.Rows = append(slices.DeleteFunc(r.Rows, func(old Row) bool {
+		return old.Key == row.Key && (row.flaw() == "" || old.flaw() != "")
+	}), row)
 	disk := map[bool]int{true: 1}
-	slices.SortFunc(r.Rows, func(a, b Row) int {
+	slices.SortStableFunc(r.Rows, func(a, b Row) int {
 		return cmp.Or(b.Nodes-a.Nodes, a.Partitions-b.Partitions, disk[a.Limited]-disk[b.Limited], a.Rate-b.Rate)
 	})
 }

@@ -11,6 +11,10 @@ const (
 // maxCompiling is the share of a product's CPU time that its JIT compilers may take in a run.
 const maxCompiling = 0.1
 
+// maxSteal is the share of the machine's CPU time that the hypervisor may withhold. It is above the
+// limit for other programs, because the nodes' own wake-ups and syncs cause about 5% on an idle host.
+const maxSteal = 0.15
+
 // diskLoad returns the share of the limited disk that the busiest node has needed.
 func (r *Result) diskLoad() (load float64) {
 	for _, n := range r.Nodes {
@@ -43,14 +47,14 @@ func (r *Result) compilingShare() float64 {
 }
 
 // flaw returns why a run must not be published, or "". maxForeign is the share of the machine's CPU
-// time that others may take.
+// time that other programs may take.
 func (r *Result) flaw(maxForeign float64) string {
 	switch {
 	case r.compilingShare() > maxCompiling:
 		return fmt.Sprintf("its compilers took %.0f%% of its CPU time", 100*r.compilingShare())
-	case r.foreignShare() > maxForeign:
+	case r.share(r.Foreign) > maxForeign || r.share(r.Steal) > max(maxSteal, maxForeign):
 		return fmt.Sprintf("other programs took %.1f%% of the machine's CPU time, and steal %.1f%%",
-			100*float64(r.Foreign)/float64(r.Capacity), 100*float64(r.Steal)/float64(r.Capacity))
+			100*r.share(r.Foreign), 100*r.share(r.Steal))
 	case !r.aloneOnDisk():
 		return fmt.Sprintf("other programs wrote %.1f MB", float64(r.ForeignBytes)/1e6)
 	}

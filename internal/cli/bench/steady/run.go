@@ -109,8 +109,5 @@ func (r *Result) total() (sum NodeUsage) {
 	return sum
 }
 
-// foreignShare returns the share of the machine's CPU time that other programs and the hypervisor
-// have taken.
-func (u *Usage) foreignShare() float64 {
-	return float64(u.Foreign+u.Steal) / float64(max(u.Capacity, 1))
-}
+// share returns a CPU time as a share of the machine's.
+func (u *Usage) share(cpu time.Duration) float64 { return float64(cpu) / float64(max(u.Capacity, 1)) }

@@ -13,6 +13,8 @@ const (
 	leastRate        = 100  // records per second; the search gives up below
 	resolution       = 1.08 // probes end when a rate this much higher has failed
 	margin           = 0.97 // a rate at the very edge would often cost a second long run
+	// probeMargin is lower, because a probe ends before a tenth too many records have piled up.
+	probeMargin = 0.93
 )
 
 // search finds the highest rate that a product sustains. Short probes bracket the rate, and a long
@@ -35,7 +37,7 @@ func (s *search) run(first float64) (Side, error) {
 		return Side{}, err
 	}
 	if s.failed > 0 {
-		rate *= margin
+		rate *= probeMargin
 	}
 	for i := 0; i < maxConfirmations && rate >= leastRate; i++ {
 		r, flaw, err := s.try(s.round(rate), s.duration)

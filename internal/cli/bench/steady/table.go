@@ -60,7 +60,8 @@ func (s Setup) conditions() []string {
 	return []string{
 		"Records of 1 KiB to all partitions in turn; franz-go with acks=all and a linger of 1 ms; delay from each record's due time.",
 		durability + ".",
-		fmt.Sprintf("The clients and all nodes share %s. Other programs took at most %.0f%% of the CPU time.", s.Machine, 100*s.MaxForeign),
+		fmt.Sprintf("The clients and all nodes share %s. Other programs took at most %.0f%% of the CPU time, and steal %.0f%%.",
+			s.Machine, 100*s.MaxForeign, 100*max(maxSteal, s.MaxForeign)),
 		fmt.Sprintf("Build %s. Fixed rates: %d × %v; sustained rates: %v.", s.Build, s.Rounds, s.Duration, s.Sustain),
 		"Writes are counted by " + s.Counter.Explain() + ".",
 		limited,

@@ -36,7 +36,7 @@ func (r *Result) WriteText(w io.Writer) error {
 	}
 	_ = t.Flush() // a Builder does not fail
 	sum := r.total()
-	fmt.Fprintf(&b, "\nall nodes wrote %.1f MB in %s writes; the disk, with other programs, %.1f MB in %d\n",
+	fmt.Fprintf(&b, "\nall nodes wrote %.1f MB in %s writes; the disk got %.1f MB in %d, merged and with other programs'\n",
 		float64(sum.Bytes)/1e6, r.ofWrites("%.0f", float64(sum.Writes)), float64(r.Device.Bytes)/1e6, r.Device.Writes)
 	if r.aloneOnDisk() {
 		fmt.Fprintf(&b, "%.1f MB of the nodes' bytes are background writes of the kernel\n", float64(r.Background.Bytes)/1e6)
@@ -44,7 +44,7 @@ func (r *Result) WriteText(w io.Writer) error {
 		fmt.Fprintf(&b, "other programs wrote %.1f MB, so background writes of the kernel are NOT counted\n", float64(r.ForeignBytes)/1e6)
 	}
 	fmt.Fprintf(&b, "CPU time of the clients %.2f s; other programs and steal took %.0f%% of the machine\n",
-		r.ClientCPU.Seconds(), 100*r.foreignShare())
+		r.ClientCPU.Seconds(), 100*r.share(r.Foreign+r.Steal))
 	fmt.Fprintf(&b, "counted by %s\n", r.Counter.Explain())
 	_, err := io.WriteString(w, b.String())
 	return err

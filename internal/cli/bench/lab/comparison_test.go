@@ -1,0 +1,40 @@
+package lab
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+func TestOneRunUsesTheResults(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "results.json")
+	for range 2 {
+		unlock, err := lockResults(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := lockResults(file); err == nil || !strings.Contains(err.Error(), "another run uses") {
+			t.Errorf("a second run got %v", err)
+		}
+		unlock()
+	}
+}
+
+func TestDirIsChecked(t *testing.T) {
+	dir, cmd := t.TempDir(), &cobra.Command{}
+	var notes strings.Builder
+	cmd.SetErr(&notes)
+	left := filepath.Join(dir, tempPrefix+"1")
+	if err := checkDir(cmd, left); err == nil || !strings.Contains(err.Error(), "--dir") {
+		t.Errorf("a missing directory: %v", err)
+	}
+	if err := os.Mkdir(left, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := checkDir(cmd, dir); err != nil || !strings.Contains(notes.String(), left) {
+		t.Errorf("the data of another run: %v, %q", err, notes.String())
+	}
+}

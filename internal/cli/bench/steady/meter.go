@@ -141,7 +141,8 @@ func (m *Meter) readDisk(c *Cluster) (r diskReading, err error) {
 		}
 	}
 	for pid := range processTimes() {
-		// When this process writes the nodes' pages, it dirties the blocks that describe their files.
+		// When this process writes the nodes' pages, it dirties the blocks that describe their
+		// files.
 		if pid != os.Getpid() && !slices.Contains(m.pids, pid) {
 			dirtied, _ := dirtiedBytes(pid) // 0 if the process has ended, or belongs to another user
 			r.foreign += dirtied

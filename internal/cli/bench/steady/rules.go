@@ -12,7 +12,8 @@ const (
 const maxCompiling = 0.1
 
 // maxSteal is the share of the machine's CPU time that the hypervisor may withhold. It is above the
-// limit for other programs, because the nodes' own wake-ups and syncs cause about 5% on an idle host.
+// limit for other programs, because the nodes' own wake-ups and syncs cause about 5% on an idle
+// host.
 const maxSteal = 0.15
 
 // diskLoad returns the share of the limited disk that the busiest node has needed.

@@ -128,6 +128,7 @@ var topicDefaultKeys = []Key{
 	forTopic("log.roll.hours", "segment.ms", hour).after("log.roll.ms"),
 	forTopic("log.roll.ms", "segment.ms", 1).dynamic().unset(),
 	forTopic("log.sync", "sync", 1),
+	forTopic("replication.via", viaKey, 1).dynamic().level(12),
 	forTopic("table.interval.ms", "chronik.table.interval.ms", 1).own(),
 	forTopic("table.value", "chronik.table.value", 1).own(),
 	forTopic("unclean.leader.election.enable", "unclean.leader.election.enable", 1).dynamic(),

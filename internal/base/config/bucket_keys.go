@@ -226,13 +226,20 @@ func (c *Config) CheckTopicHere(name, value string) error {
 				"object (bucket.conditional.writes=true): otherwise records could be in the table twice")
 		}
 	}
+	if name == viaKey && strings.EqualFold(strings.TrimSpace(value), viaBucket) && c.Bucket == "" {
+		return errors.New("chronik.replication.via=bucket needs a bucket: set the broker key bucket on all nodes")
+	}
 	if name == remoteStorageKey && strings.EqualFold(strings.TrimSpace(value), "true") && !c.RemoteStorage {
 		return errors.New("remote.storage.enable=true needs a bucket: set the broker key bucket on all nodes")
 	}
 	return nil
 }
 
-const remoteStorageKey = "remote.storage.enable"
+const (
+	remoteStorageKey = "remote.storage.enable"
+	viaKey           = "chronik.replication.via"
+	viaBucket        = "bucket"
+)
 
 // CheckTieringOff returns an error if a change of a topic's overrides disables remote storage but
 // would leave its records in the bucket.

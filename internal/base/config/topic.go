@@ -35,6 +35,7 @@ type Topic struct {
 	LocalRetentionBytes      int64
 	Sync                     SyncMode
 	Search                   bool // the topic has a search index
+	ViaBucket                bool // followers in other racks get the records through the bucket
 	IndexIntervalBytes       int32
 	FlushMessages            int64 // maximum number of unsynced records; see ResolveTopic
 	FlushMillis              int64 // maximum time that records stay unsynced; see ResolveTopic
@@ -162,6 +163,9 @@ var topicKeys = []Key{
 	boolean("chronik.backup", true, discard[bool],
 		"Whether the topic's records are saved in the bucket if the cluster has backup.enable. "+
 			"false deletes what was saved. It has no effect on a topic with remote.storage.enable.").own().level(12),
+	oneOf(viaKey, []string{"network", viaBucket}, []bool{false, true}, func(c *Config) *bool { return &c.Topic.ViaBucket },
+		"How followers in other racks get the records. bucket: the leader uploads them and the followers download them, which "+
+			"[saves the traffic between zones](zones.md), and delays them by about half a second.").own().level(12),
 	boolean("chronik.schemas", false, discard[bool],
 		"Whether the topic _schemas belongs to the built-in schema registry, which is then its only writer. "+
 			"Set it to true to take over the topic of another registry, and to false to hand the topic to one.").own().level(9),

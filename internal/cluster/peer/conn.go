@@ -45,7 +45,7 @@ func newConn(n *Node, conn net.Conn, kind Kind, peer Identity) *Conn {
 // Peer returns the identity of the peer.
 func (c *Conn) Peer() Identity { return c.identity() }
 
-// Kind returns Hot or CatchUp.
+// Kind returns the kind, which is not Control.
 func (c *Conn) Kind() Kind { return c.kind }
 
 // ReadFrame returns the next frame. Any error ends the connection; io.EOF means that the peer

@@ -324,7 +324,29 @@ const (
 	Control Kind = 1 // calls, notifications, pings
 	Hot     Kind = 2 // replication of new records
 	CatchUp Kind = 3 // replication to replicas that are far behind
+
+	// The same for partitions whose records take another way than the network; from level 12 on.
+	RelayedHot     Kind = 4
+	RelayedCatchUp Kind = 5
 )
+
+// DataKind returns the kind of a connection for replication.
+func DataKind(catchUp, relayed bool) Kind {
+	k := Hot
+	if relayed {
+		k = RelayedHot
+	}
+	if catchUp {
+		k++
+	}
+	return k
+}
+
+// CatchesUp reports whether k is CatchUp or RelayedCatchUp.
+func (k Kind) CatchesUp() bool { return k == CatchUp || k == RelayedCatchUp }
+
+// Relayed reports whether k is RelayedHot or RelayedCatchUp.
+func (k Kind) Relayed() bool { return k == RelayedHot || k == RelayedCatchUp }
 
 func (k Kind) String() string {
 	switch k {
@@ -334,8 +356,12 @@ func (k Kind) String() string {
 		return "hot"
 	case CatchUp:
 		return "catch-up"
+	case RelayedHot:
+		return "relayed hot"
+	case RelayedCatchUp:
+		return "relayed catch-up"
 	}
 	return fmt.Sprintf("kind %d", byte(k))
 }
 
-func (k Kind) data() bool { return k == Hot || k == CatchUp }
+func (k Kind) data() bool { return Hot <= k && k <= RelayedCatchUp }

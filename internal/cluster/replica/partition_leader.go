@@ -249,6 +249,10 @@ func (p *Partition) isSettled() bool {
 	return at == notLeading || at != unsettled && at == int64(p.disk.LogStart()+p.disk.LogEnd())
 }
 
+// bucketLagMin is the least lagMax of a topic that replicates through the bucket. One request that
+// hangs delays its records by up to 3 s, which is not the follower's fault.
+const bucketLagMin = 5 * time.Second
+
 // checkLag checks which replicas are in sync. It is called several times per lagMax.
 func (p *Partition) checkLag(now time.Time) {
 	start, end := p.disk.LogStart(), p.disk.LogEnd()
@@ -259,6 +263,9 @@ func (p *Partition) checkLag(now time.Time) {
 		return
 	}
 	p.endReplacedLocked()
+	if p.mu.progress.lagMax = p.node.lagMax; p.Config().ViaBucket {
+		p.mu.progress.lagMax = max(p.node.lagMax, bucketLagMin)
+	}
 	p.mu.progress.checkLag(now, p.disk.LogEnd())
 	p.reviewLocked()
 	if start > p.mu.sentStart { // retention raises the log start without telling the streams

@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
@@ -96,6 +97,8 @@ type Session interface {
 	Acked(durable, logStart kafka.Offset) error
 	// InSync reports whether the high watermark waits for the follower.
 	InSync() bool
+	// Config returns the topic's current configuration.
+	Config() *config.Topic
 	// Close ends the session because its connection has ended. The follower stays in the in-sync
 	// set until it lags or is fenced.
 	Close()
@@ -309,6 +312,8 @@ func (s *session) Close() {
 		p.endSessionLocked(s.follower)
 	}
 }
+
+func (s *session) Config() *config.Topic { return s.p.Config() }
 
 func (s *session) InSync() bool {
 	s.p.mu.Lock()

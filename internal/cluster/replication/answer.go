@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 )
 
@@ -240,6 +241,7 @@ func (s *Streams) enlist(f *feed) bool {
 		return false
 	case old[at] != f:
 		before = old[at]
+		f.returned = before.o.kind == peer.RelayedCatchUp
 		s.led.feeds[id] = append(slices.Delete(slices.Clone(old), at, at+1), f)
 	}
 	s.led.Unlock()

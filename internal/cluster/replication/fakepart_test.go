@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/replica"
@@ -170,6 +171,8 @@ func (s *fakeSession) Read(dst []byte, from kafka.Offset, maxBytes int) (replica
 	}
 	return out, nil
 }
+
+func (s *fakeSession) Config() *config.Topic { return &config.Topic{} }
 
 func (s *fakeSession) InSync() bool {
 	s.p.mu.Lock()

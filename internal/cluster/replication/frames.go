@@ -248,7 +248,7 @@ func decodeRefuse(b []byte) (m refuse, err error) {
 	return m, nil
 }
 
-// move tells the follower to follow on the other of its two connections (hot and catch-up).
+// move tells the follower to follow on another connection.
 type move struct {
 	session sessionID
 	to      peer.Kind
@@ -264,7 +264,7 @@ func decodeMove(b []byte) (m move, err error) {
 	if c.Done() != nil {
 		return move{}, errSize(b, "Move")
 	}
-	if m.to != peer.Hot && m.to != peer.CatchUp {
+	if m.to != peer.DataKind(m.to.CatchesUp(), m.to.Relayed()) {
 		return m, fmt.Errorf("invalid Move frame to a connection of kind %d", m.to)
 	}
 	return m, nil

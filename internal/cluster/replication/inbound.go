@@ -36,7 +36,7 @@ type inbound struct {
 	committed     writing   // the frames that the reader writes after a commit; used only by the reader
 
 	running   bool // the inbound's goroutine is running
-	conn      conn // nil while disconnected
+	conn      Conn // nil while disconnected
 	broken    bool // conn has ended
 	reachable bool // the broker has just become reachable: dial immediately
 	closed    bool
@@ -83,7 +83,7 @@ func (in *inbound) leaveLocked(f *following) {
 }
 
 // closeLocked ends the inbound. The caller closes the returned connection.
-func (in *inbound) closeLocked() conn {
+func (in *inbound) closeLocked() Conn {
 	in.closed = true
 	in.work.Broadcast()
 	if in.timer != nil {
@@ -106,6 +106,9 @@ func (in *inbound) run() {
 			continue
 		}
 		in.s.stats.connects.Add(1)
+		if in.kind.Relayed() {
+			c = in.s.relay.Receive(c)
+		}
 		if in.use(c) {
 			failures = 0
 			continue
@@ -143,7 +146,7 @@ func (in *inbound) pause(d time.Duration) {
 
 // use replicates over a new connection until the connection ends or is idle. It returns false if
 // the connection failed before a frame arrived.
-func (in *inbound) use(c conn) bool {
+func (in *inbound) use(c Conn) bool {
 	in.src.mu.Lock()
 	if in.closed {
 		in.src.mu.Unlock()
@@ -196,7 +199,7 @@ type writing struct {
 }
 
 // write writes Follows and acks until the connection ends or is idle.
-func (in *inbound) write(c conn) error {
+func (in *inbound) write(c Conn) error {
 	var w writing
 	for again := false; in.take(&w, again); again = true {
 		for _, id := range w.stops {
@@ -282,7 +285,7 @@ func (in *inbound) armLocked() {
 }
 
 // writeFollow starts a session at the partition's log end, and acknowledges what is durable.
-func (in *inbound) writeFollow(c conn, f *following) {
+func (in *inbound) writeFollow(c Conn, f *following) {
 	at, err := f.p.FollowPosition(f.epoch)
 	in.src.mu.Lock()
 	if f.gone || f.inbound != in || f.session != 0 || f.repairing {
@@ -316,7 +319,7 @@ func (in *inbound) writeFollow(c conn, f *following) {
 }
 
 // writeAcks acknowledges the current durable ends in one frame.
-func (in *inbound) writeAcks(c conn, acks []*following) {
+func (in *inbound) writeAcks(c Conn, acks []*following) {
 	if len(acks) == 0 {
 		return
 	}

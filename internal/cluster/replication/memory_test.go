@@ -17,6 +17,18 @@ func TestIdleFeedIsSmall(t *testing.T) {
 	}
 }
 
+// Acknowledgements that are 500 frames behind release all but a few frames' worth.
+func TestWindowWithManyFramesInFlight(t *testing.T) {
+	const inFlight = 500
+	var w window
+	for end := range kafka.Offset(10_000) {
+		w.sent(end+1, 1)
+		if w.acked(end + 1 - inFlight); w.bytes > inFlight*5/4 {
+			t.Fatalf("after %d frames, %d count as unacknowledged", end+1, w.bytes)
+		}
+	}
+}
+
 func TestWindowEntries(t *testing.T) {
 	var w window
 	sent := int64(0)

@@ -19,9 +19,10 @@ import (
 // acks, another one sends; neither waits for the other.
 type outbound struct {
 	s        *Streams
-	conn     conn
+	conn     Conn
 	follower kafka.BrokerID
 	kind     peer.Kind
+	sample   backlogSample // used by the sender, on a relay's connection
 
 	mu struct {
 		sync.Mutex
@@ -56,10 +57,17 @@ type outbound struct {
 }
 
 // serve handles a connection dialled by a follower, until the connection ends.
-func (s *Streams) serve(c conn) {
+func (s *Streams) serve(c Conn) {
 	<-s.running
 	<-s.started
 	o := &outbound{s: s, conn: c, follower: c.Peer().Broker, kind: c.Kind(), ended: make(chan struct{})}
+	if o.kind.Relayed() {
+		if s.relay == nil {
+			return
+		}
+		o.conn = s.relay.Send(c, o.relayed)
+		defer func() { _ = o.conn.Close() }() // ends the relay's goroutine
+	}
 	o.work = sync.NewCond(&o.mu.Mutex)
 	o.mu.sessions = map[sessionID]*feed{}
 	s.mu.Lock()
@@ -248,7 +256,7 @@ func (o *outbound) freeLocked(bytes int64) {
 	if o.mu.inFlight == 0 {
 		o.wakeLocked() // no further ack would wake the sender
 	}
-	if o.s.o.Limits.StreamWindow-o.mu.inFlight >= roomMin && len(o.mu.waiting) > 0 {
+	if o.limits().StreamWindow-o.mu.inFlight >= roomMin && len(o.mu.waiting) > 0 {
 		for _, g := range o.mu.waiting {
 			g.queued = false
 			o.queueLocked(g)
@@ -306,6 +314,9 @@ type feed struct {
 	lagging bool // the high watermark moved since the last read
 	listed  bool // the feed is in o.mu.lagging
 	due     bool // the high watermark has waited long enough, and is sent even without a batch
+	// returned means that the follower comes from a relay's catch-up connection. Its backlog is
+	// from the relay's delay, so moving it there again would never end.
+	returned bool
 	// early is the last ack that arrived before the session started. early.session is 0 if there
 	// was none.
 	early   ack
@@ -349,8 +360,8 @@ func (f *feed) backlog(logEnd kafka.Offset) int64 {
 
 // window counts the bytes of one partition that were sent and not acknowledged. An acknowledgement
 // names an offset, so each entry maps the end offset of a frame to its size. At windowEntries
-// entries, neighbours are merged, which only delays the release of their bytes. The window of an
-// idle partition takes no memory.
+// entries, the smallest two neighbours are merged, which only delays the release of their bytes.
+// The window of an idle partition takes no memory.
 type window struct {
 	bytes   int64
 	entries []windowEntry
@@ -366,11 +377,14 @@ type windowEntry struct {
 func (w *window) sent(end kafka.Offset, bytes int64) {
 	w.bytes += bytes
 	if len(w.entries) == windowEntries {
-		for i := range windowEntries / 2 {
-			a, b := w.entries[2*i], w.entries[2*i+1]
-			w.entries[i] = windowEntry{b.end, a.bytes + b.bytes}
+		e, least := w.entries, 0
+		for i := 1; i < windowEntries-1; i++ {
+			if e[i].bytes+e[i+1].bytes < e[least].bytes+e[least+1].bytes {
+				least = i
+			}
 		}
-		w.entries = w.entries[:windowEntries/2]
+		e[least+1].bytes += e[least].bytes
+		w.entries = slices.Delete(e, least, least+1)
 	}
 	w.entries = append(w.entries, windowEntry{end, bytes})
 }

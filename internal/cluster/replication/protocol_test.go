@@ -59,7 +59,7 @@ func TestStaleAcks(t *testing.T) {
 			t.Errorf("a delayed Follow replaced the session: high watermark %d", hw)
 		}
 		for _, o := range n.streams.outbounds() {
-			if o.conn == conn(a) && len(o.mu.sessions) > 0 {
+			if o.conn == Conn(a) && len(o.mu.sessions) > 0 {
 				t.Error("the old connection keeps ended sessions")
 			}
 		}
@@ -311,7 +311,7 @@ func TestFollowerChecks(t *testing.T) {
 
 // scriptDialer returns connections whose other end is the test.
 func scriptDialer(conns chan<- *scriptConn) dialer {
-	return func(_ context.Context, to kafka.BrokerID, kind peer.Kind) (conn, error) {
+	return func(_ context.Context, to kafka.BrokerID, kind peer.Kind) (Conn, error) {
 		c := newScriptConn(to, kind)
 		conns <- c
 		return c, nil

@@ -10,7 +10,7 @@ import (
 
 // receive reads the leader's frames. It waits only for appends to the page cache: syncs are
 // acknowledged by the writer, and repairs run on other goroutines.
-func (in *inbound) receive(c conn) error {
+func (in *inbound) receive(c Conn) error {
 	defer func() {
 		if in.unsynced != nil {
 			in.unsynced.Commit()
@@ -43,7 +43,7 @@ const commitBytes = 128 << 10
 // commit syncs and acknowledges the reader's appends, on the reader's goroutine. Frames that the
 // leader sends meanwhile would have to wait for the next group commit anyway, and waking the WAL's
 // writer and then the inbound's writer would take as long as the rest of the work.
-func (in *inbound) commit(c conn) {
+func (in *inbound) commit(c Conn) {
 	in.src.mu.Lock()
 	in.committing = true
 	in.src.mu.Unlock()
@@ -111,6 +111,9 @@ func (in *inbound) handle(frame peer.Frame) error {
 		if err != nil {
 			return err
 		}
+		if m.to.Relayed() && in.s.relay == nil {
+			return fmt.Errorf("a Move frame names a %s connection, but this node has no relay", m.to)
+		}
 		in.moved(m)
 	default:
 		return fmt.Errorf("unexpected frame of type %d from a leader", frame.Type)
@@ -141,7 +144,7 @@ func (in *inbound) append(body []byte) error {
 		return err
 	}
 	in.received(m.session, m.leaderEpoch, arrival{m.base, m.highWatermark, int64(len(batches))}, func(f *following) error {
-		hold := in.kind == peer.Hot && in.unsyncedBytes+len(batches) <= commitBytes
+		hold := !in.kind.CatchesUp() && in.unsyncedBytes+len(batches) <= commitBytes
 		if hold { // commit even if the append fails: it may have written before the epoch ended
 			in.unsynced = f.p
 			in.unsyncedBytes += len(batches)
@@ -179,7 +182,7 @@ func (in *inbound) received(id sessionID, epoch kafka.LeaderEpoch, r arrival, do
 	if retried {
 		in.recovered(f)
 	}
-	if in.kind == peer.CatchUp {
+	if in.kind.CatchesUp() {
 		in.receivedLate(f, r)
 	} else {
 		in.s.hot.Add(r.bytes)
@@ -248,8 +251,7 @@ func (in *inbound) refused(m refuse) {
 	in.src.retryLaterLocked(f)
 }
 
-// moved handles a Move frame: the partition continues on the other of the two connections (hot and
-// catch-up).
+// moved handles a Move frame: the partition continues on another connection.
 func (in *inbound) moved(m move) {
 	in.src.mu.Lock()
 	defer in.src.mu.Unlock()

@@ -170,7 +170,7 @@ func (o *outbound) flush() bool {
 	n := o.unsent
 	o.unsent = 0
 	o.s.stats.writes.Add(1)
-	if n > 0 && n < holdBytes {
+	if n > 0 && n < holdBytes && !o.kind.Relayed() { // a relay gathers small writes itself
 		o.mu.Lock()
 		o.mu.small++
 		o.mu.Unlock()
@@ -185,6 +185,9 @@ func (o *outbound) flush() bool {
 func (o *outbound) look(f *feed) {
 	room, due, ok := o.prepare(f)
 	if !ok {
+		return
+	}
+	if o.leave(f, o.kind.CatchesUp()) { // the topic's key has changed, or whether the follower is in sync
 		return
 	}
 	if room = o.allow(f, room); room == 0 {
@@ -226,6 +229,9 @@ func (o *outbound) look(f *feed) {
 	if bytes > 0 {
 		f.perOffset = float64(bytes) / float64(got.Next-f.next)
 	}
+	if o.kind.Relayed() && got.HighWatermark != f.highWatermark { // consumers of the follower need not wait for the frame
+		o.marks = append(o.marks, watermark{r.session, r.leaderEpoch, got.HighWatermark, got.LogStart})
+	}
 	f.next, f.highWatermark, f.logStart = got.Next, got.HighWatermark, got.LogStart
 	o.unsent += bytes
 	if fresh := f.spend(bytes, got.LogEnd); len(f.limits) == 0 {
@@ -236,6 +242,11 @@ func (o *outbound) look(f *feed) {
 	}
 	o.s.stats.framesSent.Add(1)
 	o.s.stats.bytesSent.Add(bytes)
+	if o.kind.Relayed() {
+		o.watchBacklog(f, got.LogEnd)
+	} else if o.s.o.Sent != nil {
+		o.s.o.Sent(r.id.Topic, o.follower, bytes, false)
+	}
 	o.sent(f, bytes, got.LogEnd, first)
 }
 
@@ -267,7 +278,7 @@ func (o *outbound) prepare(f *feed) (room int, due, ok bool) {
 		return 0, false, false
 	}
 	defer o.mu.Unlock()
-	l := &o.s.o.Limits
+	l := o.limits()
 	own, all := l.PartitionWindow-f.window.bytes, l.StreamWindow-o.mu.inFlight
 	switch {
 	case own < roomMin && f.window.bytes > 0:
@@ -282,7 +293,7 @@ func (o *outbound) prepare(f *feed) (room int, due, ok bool) {
 	switch {
 	case f.perOffset == 0:
 		frame = min(frame, firstBytes)
-	case o.kind == peer.CatchUp:
+	case o.kind.CatchesUp():
 		frame *= 4
 	}
 	due, f.due = f.due, false
@@ -301,32 +312,23 @@ func (o *outbound) sent(f *feed, bytes int64, logEnd kafka.Offset, first bool) {
 	}
 	f.window.sent(f.next, bytes)
 	o.mu.inFlight += bytes
-	l := &o.s.o.Limits
+	l := o.limits()
 	full := first || l.PartitionWindow-f.window.bytes < roomMin || l.StreamWindow-o.mu.inFlight < roomMin
-	moves := o.kind == peer.Hot && full && backlog > l.CatchUpBytes || o.kind == peer.CatchUp && backlog < l.CatchUpBytes/8
-	if moves {
-		o.movedLocked(f)
-	} else if logEnd > f.next {
+	catchUp := o.kind.CatchesUp()
+	moves := !catchUp && !f.returned && full && backlog > l.CatchUpBytes || catchUp && backlog < l.CatchUpBytes/8
+	if !moves && logEnd > f.next {
 		o.queueLocked(f)
 	}
 	o.mu.Unlock()
 	if moves {
-		o.move(f)
+		o.leave(f, !catchUp)
 	}
 }
 
 // nothing updates the state of a feed that has no new records to send.
 func (o *outbound) nothing(f *feed, got *replica.FollowerRead, due bool) {
-	if o.kind == peer.CatchUp {
-		o.mu.Lock()
-		moves := f.state == feedStreaming
-		if moves {
-			o.movedLocked(f)
-		}
-		o.mu.Unlock()
-		if moves {
-			o.move(f)
-		}
+	if o.kind.CatchesUp() {
+		o.leave(f, false)
 		return
 	}
 	switch {
@@ -351,23 +353,26 @@ func (o *outbound) writeWatermarks() {
 	o.s.stats.framesSent.Add(1)
 }
 
-// movedLocked ends sending on this connection. The follower sends no more acks for this session, so
-// its unacknowledged bytes must stop counting against the limits.
-func (o *outbound) movedLocked(f *feed) {
-	f.state = feedMoved
-	o.freeLocked(f.window.bytes)
-	f.window = window{}
-}
-
-// move tells the follower to follow on the other of its two connections (hot and catch-up), from
-// its log end.
-func (o *outbound) move(f *feed) {
-	to := peer.CatchUp
-	if o.kind == peer.CatchUp {
-		to = peer.Hot
+// leave tells the follower to follow on another connection, from its log end. It returns false if
+// the feed belongs on this connection.
+func (o *outbound) leave(f *feed, catchUp bool) bool {
+	to := o.kindFor(f, catchUp)
+	if to == o.kind {
+		return false
 	}
-	o.s.stats.moves.Add(1)
-	o.conn.EndFrame(move{f.request.session, to}.appendTo(o.conn.BeginFrame(frameMove)))
+	o.mu.Lock()
+	streaming := f.state == feedStreaming
+	if streaming { // no more acks come for this session, so its bytes must stop counting against the limits
+		f.state = feedMoved
+		o.freeLocked(f.window.bytes)
+		f.window = window{}
+	}
+	o.mu.Unlock()
+	if streaming {
+		o.s.stats.moves.Add(1)
+		o.conn.EndFrame(move{f.request.session, to}.appendTo(o.conn.BeginFrame(frameMove)))
+	}
+	return true
 }
 
 // watermark is called when a partition's high watermark has moved, but it has no new records to

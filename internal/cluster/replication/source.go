@@ -14,14 +14,14 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// source is a broker that leads partitions followed here, with up to two connections to it.
+// source is a broker that leads partitions followed here, with up to one connection of each kind.
 type source struct {
 	s      *Streams
 	leader kafka.BrokerID
 
 	mu struct {
 		sync.Mutex
-		inbounds [2]*inbound // one for the hot connection, one for the catch-up connection
+		inbounds [4]*inbound // by kind, from peer.Hot on
 		closed   bool
 	}
 }
@@ -145,17 +145,10 @@ func (s *Streams) peerUp(id kafka.BrokerID) {
 
 func newSource(s *Streams, leader kafka.BrokerID) *source {
 	src := &source{s: s, leader: leader}
-	for i, kind := range []peer.Kind{peer.Hot, peer.CatchUp} {
-		src.mu.inbounds[i] = &inbound{s: s, src: src, kind: kind, work: sync.NewCond(&src.mu.Mutex), partitions: map[kafka.TopicPartition]*following{}}
+	for i := range src.mu.inbounds {
+		src.mu.inbounds[i] = &inbound{s: s, src: src, kind: peer.Hot + peer.Kind(i), work: sync.NewCond(&src.mu.Mutex), partitions: map[kafka.TopicPartition]*following{}}
 	}
 	return src
-}
-
-func (src *source) inboundLocked(kind peer.Kind) *inbound {
-	if kind == peer.Hot {
-		return src.mu.inbounds[0]
-	}
-	return src.mu.inbounds[1]
 }
 
 // add starts to replicate a partition over the hot connection, the one for replicas that keep up.
@@ -167,13 +160,12 @@ func (src *source) add(f *following) {
 	}
 }
 
-// placeLocked moves a partition to the connection of the given kind, hot or catch-up, and sends a
-// new Follow there.
+// placeLocked moves a partition to the connection of the given kind, and sends a new Follow there.
 func (src *source) placeLocked(f *following, kind peer.Kind) {
 	if f.inbound != nil {
 		f.inbound.leaveLocked(f)
 	}
-	f.inbound = src.inboundLocked(kind)
+	f.inbound = src.mu.inbounds[kind-peer.Hot]
 	f.inbound.partitions[f.id] = f
 	f.inbound.queueFollowLocked(f)
 	f.inbound.runLocked()
@@ -234,7 +226,7 @@ func (src *source) followAgain(f *following) {
 }
 
 func (src *source) shut() {
-	var conns []conn
+	var conns []Conn
 	src.mu.Lock()
 	src.mu.closed = true
 	for _, in := range src.mu.inbounds {

@@ -31,6 +31,9 @@ type Streams struct {
 	hot     atomic.Int64 // bytes sent and received that producers wait for
 	traffic traffic      // measures the rate of the counter hot
 
+	relay       Relay // may be nil
+	relayLimits Limits
+
 	sent, received budgets
 	lagging, added copies
 	pacer          *pacer                    // adapts the rates of the fields lagging and added; used by keepPace
@@ -69,7 +72,7 @@ var _ replica.Streams = (*Streams)(nil)
 
 // New returns streams that do nothing before Run.
 func New(o Options) *Streams {
-	s := newStreams(o, func(ctx context.Context, to kafka.BrokerID, kind peer.Kind) (conn, error) {
+	s := newStreams(o, func(ctx context.Context, to kafka.BrokerID, kind peer.Kind) (Conn, error) {
 		c, err := o.Peers.DialData(ctx, to, kind)
 		if err != nil {
 			return nil, err // do not return c: a nil pointer in an interface is not nil
@@ -90,7 +93,7 @@ func newStreams(o Options, dial dialer) *Streams {
 	o.setDefaults()
 	s := &Streams{
 		o: o, log: o.Logger, clock: o.Clock, dial: dial, running: make(chan struct{}), started: make(chan struct{}),
-		lagging: laggingCopies(o.Limits.CatchUpRate), added: addedCopies(o.Limits.MoveRate),
+		lagging: laggingCopies(o.Limits.CatchUpRate), added: addedCopies(o.Limits.MoveRate), relayLimits: relayLimits(&o),
 	}
 	s.pacer = newPacer(s.clock.Now(), &s.lagging, &s.added)
 	s.led.feeds = map[kafka.TopicPartition][]*feed{}
@@ -252,8 +255,8 @@ func (s *Streams) leads(id kafka.TopicPartition) {
 // These interfaces are the parts of packages peer and replica that this package uses. Tests replace
 // them.
 
-// conn is a *peer.Conn. One goroutine reads while another writes.
-type conn interface {
+// Conn is a *peer.Conn, or a Relay's wrapper of one. One goroutine reads while another writes.
+type Conn interface {
 	Peer() peer.Identity
 	Kind() peer.Kind
 	ReadFrame() (peer.Frame, error)
@@ -290,7 +293,7 @@ type partition interface {
 type finder func(id kafka.TopicPartition) (partition, error)
 
 // dialer opens a data connection to a broker.
-type dialer func(ctx context.Context, to kafka.BrokerID, kind peer.Kind) (conn, error)
+type dialer func(ctx context.Context, to kafka.BrokerID, kind peer.Kind) (Conn, error)
 
 type counters struct {
 	framesSent, bytesSent, writes atomic.Int64
@@ -347,7 +350,7 @@ func (s *Streams) Stats() Stats {
 			}
 			switch {
 			case f.state != feedStreaming:
-			case o.kind == peer.Hot:
+			case !o.kind.CatchesUp():
 				st.HotFeeds++
 			default:
 				st.CatchUpFeeds++
@@ -386,7 +389,10 @@ type Options struct {
 	Config *config.Live
 	// Syncs returns the sync statistics of this node's write-ahead log, to which the automatic
 	// limits adapt. If Syncs is nil, the limits do not adapt.
-	Syncs  func() wal.Syncs
+	Syncs func() wal.Syncs
+	// Sent, unless it is nil, is told the bytes of batches that have gone to a follower, and
+	// whether a relay has kept them off the network. It must not block.
+	Sent   func(topic kafka.TopicID, follower kafka.BrokerID, bytes int64, relayed bool)
 	Clock  clock.Clock  // clock.System if nil
 	Logger *slog.Logger // if nil, nothing is logged
 	Limits Limits

@@ -131,7 +131,7 @@ func (s *Streams) limitsOf(limits []limit, b *budgets, img *metadata.Image, kind
 	switch {
 	case t.Moves != rebalance.Unlimited || t.Added && !throttled:
 		limits = append(limits, limit{&b.moves, t.Moves, &s.added})
-	case !t.Added && kind == peer.CatchUp:
+	case !t.Added && kind.CatchesUp():
 		limits = append(limits, limit{&b.catchUp, rebalance.Automatic, &s.lagging})
 	}
 	if t.Leader != rebalance.Unlimited {

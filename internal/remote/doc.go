@@ -6,6 +6,7 @@
 //   - backup: the metadata in the bucket, the proof of owning it, and restores
 //   - publish, standby: the newest records for a second region; the cluster that follows them
 //   - undo: deleted topics and records that come back into the running cluster
+//   - transit: records for followers in other racks, which take the bucket instead of the network
 //   - link: topics that are copied from another Kafka cluster; it needs no bucket
 //   - nodes: only tests, of the above on whole nodes; those of links are in link/nodes
 package remote

@@ -287,6 +287,8 @@ func checkBucket(cmd *cobra.Command, b bucket.Bucket, size int64) error {
 		case s.Err != nil:
 			failed++
 			_, _ = fmt.Fprintf(out, "FAILED  %s: %v\n", s.Name, s.Err)
+		case s.Note != "":
+			_, _ = fmt.Fprintf(out, "note    %s\n", s.Note)
 		case s.Bytes > 0:
 			_, _ = fmt.Fprintf(out, "ok      %s %s: %s/s\n", s.Name, human.Size(s.Bytes), human.Size(int64(float64(s.Bytes)/s.Took.Seconds())))
 		default:

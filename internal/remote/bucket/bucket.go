@@ -96,6 +96,18 @@ func Write(ctx context.Context, b Bucket, key string, content []byte) error {
 	return b.Create(ctx, key, bytes.NewReader(content), int64(len(content)))
 }
 
+// WriteNow is like [Write], but sends up to a part's size from content itself, and so does not wait
+// for the buffers that other uploads hold. The caller must never change content again.
+func WriteNow(ctx context.Context, b Bucket, key string, content []byte) error {
+	return b.Create(ctx, key, lent{bytes.NewReader(content), content}, int64(len(content)))
+}
+
+// lent is content that a bucket need not copy.
+type lent struct {
+	*bytes.Reader
+	content []byte
+}
+
 // Ensure is like [Write], but keeps an existing object without an error.
 func Ensure(ctx context.Context, b Bucket, key string, content []byte) error {
 	if err := Write(ctx, b, key, content); !errors.Is(err, ErrExists) {

@@ -115,6 +115,7 @@ type Step struct {
 	Err   error  // nil if it succeeded
 	Bytes int64  // bytes transferred; 0 if the step does not measure the rate
 	Took  time.Duration
+	Note  string // something to know although nothing has failed; such a step has no other fields
 }
 
 // Check tries all operations that tiered storage needs, on test objects that it deletes afterwards,
@@ -150,6 +151,10 @@ func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 		}
 		return err
 	})
+	if keepsVersions(ctx, b, small) {
+		report(Step{Note: "the bucket keeps deleted objects as earlier versions, and charges for them: add a lifecycle rule that " +
+			"expires them, above all below transit/ if topics have chronik.replication.via=bucket"})
+	}
 	step("list it", 0, func() error {
 		found := false
 		for o, err := range b.List(ctx, checkPrefix, "") {
@@ -175,6 +180,17 @@ func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 		_, err := b.Sweep(ctx, checkPrefix, time.Now().Add(-24*time.Hour))
 		return err
 	})
+}
+
+// keepsVersions reports whether an object has a version, which needs no further permission. Another
+// step reports an object that cannot be read.
+func keepsVersions(ctx context.Context, b Bucket, key string) bool {
+	s, ok := b.(*s3Bucket)
+	if !ok {
+		return false
+	}
+	info, err := s.stat(ctx, "stat", key)
+	return err == nil && info.VersionID != "" && info.VersionID != "null"
 }
 
 // checkListing checks the kinds of listings that are used to find backups: sorted, in pages, with a

@@ -33,6 +33,10 @@ func (s *s3Bucket) Create(ctx context.Context, key string, content io.Reader, si
 	if size > onceMax {
 		return w.large(ctx, content, size)
 	}
+	if l, ok := content.(lent); ok {
+		sum := md5.Sum(l.content)
+		return w.once(ctx, &part{content: l.content, sum: base64.StdEncoding.EncodeToString(sum[:])})
+	}
 	part, err := s.readPart(ctx, content, size, true)
 	if err != nil {
 		return s.error(ctx, "create", key, err)

@@ -182,6 +182,14 @@ groups:
           severity: warning
         annotations:
           summary: "Consumers of {{ $labels.instance }} wait for downloads that fail."
+      - alert: ChronikReplicationBypassesBucket
+        # The value is in dollars a day, at $0.02 per GB.
+        expr: rate(chronik_transit_sent_bytes_total{way="fallback"}[5m]) * 86400 * 0.02 / 1e9 > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} replicates to other racks over the network instead of the bucket, for about ${{ $value | printf \"%.2f\" }} a day."
       - alert: ChronikBackupBehind
         expr: chronik_backup_age_seconds > 300
         for: 5m

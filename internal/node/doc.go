@@ -12,7 +12,7 @@
 //   - web: the server, with logins, permissions and limits
 //   - api, openapi: the bodies of /v1, and a client; the document that describes them
 //   - clusterapi, moveapi, topicapi, accessapi, groupapi, clientapi, subjectapi, recordapi,
-//     linkapi, bucketapi, tableapi: the routes and metrics of one feature each
+//     linkapi, bucketapi, rackapi, tableapi: the routes and metrics of one feature each
 //   - diagnosis: health and explanations
 //   - nodes: only tests, with whole nodes
 //   - console: the web console, a client of /v1

@@ -196,6 +196,7 @@ func breakBucket(t *testing.T, p *prometheus, first, second *cluster) {
 		local, err := admin.ListLocalLogStartOffsets(testkit.Context(t, node.Patience), "unread")
 		return err == nil && local["unread"][0].Offset > 0
 	})
+	first.run("topic", "create", "far", "--partitions", "1", "--config", "chronik.replication.via=bucket")
 	first.run("backup", "on")
 	away := filepath.Join(t.TempDir(), "away")
 	must(t, os.Rename(first.bucket, away))
@@ -204,6 +205,9 @@ func breakBucket(t *testing.T, p *prometheus, first, second *cluster) {
 	p.fires("first", "BackupBehind", "RegionNotPublishing", "DownloadsFailing", "TableFailing")
 	first.produce("t", 1, time.Now())
 	p.fires("first", "UploadsFailing")
+	large := first.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	must(t, large.ProduceSync(testkit.Context(t, node.Patience), &kgo.Record{Topic: "far", Value: make([]byte, 500_000)}).FirstErr())
+	p.fires("first", "ReplicationBypassesBucket")
 	p.fires("second", "RegionLagging")
 	must(t, os.Rename(away, first.bucket))
 	second.run("region", "promote", "--no-wait")

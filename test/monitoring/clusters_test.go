@@ -3,6 +3,7 @@ package monitoring
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os/exec"
@@ -26,6 +27,9 @@ type cluster struct {
 
 func start(t *testing.T, nodes int, set ...string) *cluster {
 	c := &cluster{Cluster: node.NewCluster(t, nodes, append(set, "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")...), t: t}
+	for i, m := range c.Members {
+		m.Env = append(m.Env, fmt.Sprint("CHRONIK_BROKER_RACK=zone-", i))
+	}
 	c.Start()
 	return c
 }

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,7 +26,7 @@ import (
 
 // Command returns `chronik explain`.
 func Command() *cobra.Command {
-	var isGroup, isTransaction bool
+	var isGroup, isTransaction, racks bool
 	cmd := &cobra.Command{
 		Use:   "explain TOPIC/PARTITION[@OFFSET] | GROUP | --transaction ID",
 		Short: "Explain what a partition, group or transaction waits for",
@@ -44,24 +45,34 @@ also shows the records of each partition by their state, and the record and the
 member that block the queue.
 
 For a transactional ID, it shows what the open transaction waits for, and where
-read_committed consumers wait for the transaction.`,
+read_committed consumers wait for the transaction.
+
+With --racks, it shows the traffic between racks in the last minute, of all
+topics or of one, and what would reduce it.`,
 		Example: `  chronik explain orders/0
   chronik explain orders/0 --json
   chronik explain orders/0@1500
   chronik explain billing
   chronik explain --group a/1
-  chronik explain --transaction payments-1`,
-		Args: cobra.ExactArgs(1),
+  chronik explain --transaction payments-1
+  chronik explain --racks orders`,
+		Args: func(cmd *cobra.Command, args []string) error { return checkArgs(cmd, args, racks) },
 	}
 	c := connect.AddClusterFlags(cmd)
 	c.AddJSON(cmd)
 	cmd.Flags().BoolVarP(&isGroup, "group", "g", false, "the argument is a group, even if it looks like TOPIC/PARTITION")
 	cmd.Flags().BoolVar(&isTransaction, "transaction", false, "the argument is a transactional ID")
+	cmd.Flags().BoolVar(&racks, "racks", false, "show the traffic between racks; the argument is a topic, if there is one")
 	cmd.ValidArgsFunction = c.CompletePartitions()
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if isTransaction && isGroup {
+		switch {
+		case isTransaction && isGroup:
 			return exit.Usagef("--group and --transaction exclude each other")
-		} else if isTransaction {
+		case racks && (isTransaction || isGroup):
+			return exit.Usagef("--racks excludes --group and --transaction")
+		case racks:
+			return explainRacks(cmd, c, strings.Join(args, ""))
+		case isTransaction:
 			return explainTransaction(cmd, c, args[0])
 		}
 		if path, ok := readersPath(args[0]); ok && !isGroup {
@@ -80,6 +91,13 @@ read_committed consumers wait for the transaction.`,
 		})
 	}
 	return cmd
+}
+
+func checkArgs(cmd *cobra.Command, args []string, optional bool) error {
+	if optional && len(args) == 0 {
+		return nil
+	}
+	return cobra.ExactArgs(1)(cmd, args)
 }
 
 // askExplanation returns the response of the partition's leader, or else of the node with the

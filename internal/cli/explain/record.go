@@ -31,7 +31,7 @@ func readersPath(arg string) (path string, ok bool) {
 
 func explainRecord(cmd *cobra.Command, c *connect.ClusterFlags, arg, path string) error {
 	return c.WithNodes(cmd, func(ctx context.Context, found []connect.Node) error {
-		v, err := askReaders(ctx, found, path)
+		v, err := askAny(found, "a record", func(n connect.Node) (*api.Readers, error) { return allReaders(ctx, n, path) })
 		if err != nil {
 			if g, groupErr := askGroup(ctx, found, arg); groupErr == nil { // the argument may also be a group's name
 				return printGroup(cmd, c, g)
@@ -42,18 +42,18 @@ func explainRecord(cmd *cobra.Command, c *connect.ClusterFlags, arg, path string
 	})
 }
 
-// askReaders returns all pages from the first node that has them. Any node will do, because each
-// one asks the coordinators.
-func askReaders(ctx context.Context, found []connect.Node, path string) (*api.Readers, error) {
+// askAny returns the first node's explanation of a subject, for routes at which each node asks the
+// others.
+func askAny[T any](found []connect.Node, subject string, ask func(connect.Node) (*T, error)) (*T, error) {
 	var errs []error
 	var earlier error
 	for _, n := range found {
-		all, err := allReaders(ctx, n, path)
+		all, err := ask(n)
 		switch {
 		case err == nil:
 			return all, nil
 		case api.Status(err) == http.StatusNotFound && strings.Contains(err.Error(), "there is no GET "):
-			earlier = fmt.Errorf("node %d runs an earlier release, which cannot explain a record: upgrade one node", n.ID)
+			earlier = fmt.Errorf("node %d runs an earlier release, which cannot explain %s: upgrade one node", n.ID, subject)
 		case api.Status(err) != 0: // a response is more specific than a failed connection, so report it first
 			errs = append([]error{err}, errs...)
 		default:

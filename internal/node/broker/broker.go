@@ -50,6 +50,7 @@ import (
 	"chronik/internal/remote/recall"
 	"chronik/internal/remote/standby"
 	"chronik/internal/remote/tier"
+	"chronik/internal/remote/transit"
 	"chronik/internal/remote/undo"
 	"chronik/internal/storage/store"
 	"chronik/internal/views/search"
@@ -76,6 +77,8 @@ type Deps struct {
 	// MirrorPoll is the longest time between two polls of another cluster, by a standby or by a
 	// link; 0 means the defaults of packages standby and link.
 	MirrorPoll time.Duration
+	// RelayMinBytes is transit.Options.MinBytes.
+	RelayMinBytes int
 	// FirstUser is the first user of a new cluster; nil for none. A single node also adds the user
 	// at a later start if there is no super user.
 	FirstUser *formation.FirstUser
@@ -162,6 +165,7 @@ type Broker struct {
 	peers           *peer.Node
 	transport       *transport.Transport
 	streams         *replication.Streams
+	relay           *transit.Relay
 	agent           *membership.Agent
 	begin           formation.Start                         // the result of forming or joining the cluster
 	opened          atomic.Pointer[replica.Manager]         // a copy of the field replicas that the agent's goroutine may read

@@ -6,6 +6,7 @@ import (
 	"path"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/remote/backup"
@@ -14,6 +15,7 @@ import (
 	"chronik/internal/remote/recall"
 	"chronik/internal/remote/standby"
 	"chronik/internal/remote/tier"
+	"chronik/internal/remote/transit"
 	"chronik/internal/remote/undo"
 )
 
@@ -52,6 +54,41 @@ func (b *Broker) openBucket(ctx context.Context) (err error) {
 	b.run(ctx, b.remote.Run)
 	b.replicas.SetRemote(b.remote)
 	return nil
+}
+
+// drainLimit is above the time that a frame can spend in the bucket.
+const drainLimit = 3 * time.Second
+
+// drainRelay waits until the followers have the records that are on their way through the bucket.
+// Producers with acks=1 have their acknowledgements for half a second's records that no follower
+// has, and a new leader would drop them.
+func (b *Broker) drainRelay(ctx context.Context) {
+	if b.relay == nil {
+		return
+	}
+	b.relay.Bypass()
+	deadline := b.deps.Clock.Now().Add(drainLimit)
+	for _, p := range b.replicas.Partitions() {
+		if !p.Config().ViaBucket {
+			continue
+		}
+		for s := p.Status(); s.Leads && p.HighWatermark() < s.LogEnd; {
+			if b.deps.Clock.Now().After(deadline) || !clock.Sleep(ctx, b.deps.Clock, 5*time.Millisecond) {
+				return
+			}
+		}
+	}
+}
+
+// startRelay lets topics replicate through the bucket. A node without a bucket has a relay too,
+// which tells the leaders so.
+func (b *Broker) startRelay(ctx context.Context) {
+	b.relay = transit.New(transit.Options{
+		NodeID: b.id, Image: b.controller.Image, Bucket: b.bucket, Sweep: b.cfg.Rack != "", MinBytes: b.deps.RelayMinBytes,
+		Memory: b.cfg.Memory, Clock: b.deps.Clock, Logger: b.logger("transit"),
+	})
+	b.streams.SetRelay(b.relay)
+	b.run(ctx, b.relay.Run)
 }
 
 // checkBucket tests the bucket and logs any problem, so that operators learn of it long before the

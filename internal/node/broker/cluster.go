@@ -33,6 +33,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	b.streams = replication.New(replication.Options{
 		Peers: b.peers, BrokerEpoch: b.brokerEpoch, Clock: b.deps.Clock, Logger: b.logger("stream"),
 		Image: func() *metadata.Image { return b.controller.Image() }, Config: b.live, Syncs: b.store.Syncs, Memory: b.cfg.Memory,
+		Sent: b.countBetweenRacks(),
 	})
 	b.peers.Watch(func(peer.Event) { b.watchQuorum() })
 	b.run(ctx, b.peers.Run)

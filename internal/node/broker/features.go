@@ -152,3 +152,18 @@ func (b *Broker) openDeadLetters(context.Context) error {
 	})
 	return nil
 }
+
+// countBetweenRacks returns replication.Options.Sent, which is nil for a node without a rack.
+func (b *Broker) countBetweenRacks() func(kafka.TopicID, kafka.BrokerID, int64, bool) {
+	if b.cfg.Rack == "" {
+		return nil
+	}
+	return func(topic kafka.TopicID, follower kafka.BrokerID, bytes int64, relayed bool) {
+		switch to := b.controller.Image().Broker(follower); {
+		case relayed:
+			b.handlers.Traffic.Add(topic, traffic.Relayed, bytes)
+		case to != nil && to.Rack != "" && to.Rack != b.cfg.Rack:
+			b.handlers.Traffic.Add(topic, traffic.Replicated, bytes)
+		}
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/node/http/linkapi"
 	"chronik/internal/node/http/moveapi"
 	"chronik/internal/node/http/openapi"
+	"chronik/internal/node/http/rackapi"
 	"chronik/internal/node/http/recordapi"
 	"chronik/internal/node/http/subjectapi"
 	"chronik/internal/node/http/tableapi"
@@ -46,17 +47,18 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 	bucket := &bucketapi.API{
 		Node: n, Replicas: b.replicas, Tier: b.uploads, TierReader: b.remote, Backups: b.backups, Publisher: b.publisher, Standby: b.standby,
 	}
+	racks := &rackapi.API{Node: n, Rates: rates, Relay: b.relay, HasBucket: b.bucket != nil}
 	tables := &tableapi.API{Node: n, Tables: b.tables}
 	problems := &diagnosis.API{
 		API: cluster, Transactions: b.txns, Balancer: b.balancer, Certificates: certificates,
-		Checks:          []diagnosis.Check{bucket.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth},
+		Checks:          []diagnosis.Check{bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth},
 		ClusterProblems: groups.DeadLetterProblems,
-		Explainers:      []diagnosis.Explainer{bucket.Explain, links.Explain},
+		Explainers:      []diagnosis.Explainer{bucket.Explain, racks.Explain, links.Explain},
 	}
 	return []web.Feature{
 		cluster.Feature(), moves.Feature(), topics.Feature(), access.Feature(), groups.Feature(), clients.Feature(),
 		subjects.Feature(), content.Feature(), links.Feature(), bucket.Feature(), tables.Feature(), problems.Feature(),
-		openapi.Feature(),
+		racks.Feature(), openapi.Feature(),
 	}
 }
 

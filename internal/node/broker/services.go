@@ -91,6 +91,7 @@ func (b *Broker) Close(ctx context.Context) error {
 		b.backups.SaveAtStop(ctx, b.leaseValid)
 	}
 	if b.agent != nil && b.groups != nil { // before the listeners close, so that clients find the new leaders
+		b.drainRelay(ctx)
 		b.handOver(ctx)
 	}
 	var errs []error
@@ -144,6 +145,9 @@ func (b *Broker) newHandlers(audit *auditlog.Log) {
 		Volume: func() (int64, int64, error) { return b.store.Volume() },
 	}
 	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
+	if b.cfg.HTTP != "" {
+		b.handlers.Traffic = traffic.NewMeter()
+	}
 }
 
 // completeHandlers gives the handlers the services that they call. It runs before the services that
@@ -160,7 +164,6 @@ func (b *Broker) completeHandlers(context.Context) error {
 	}
 	if b.admin != nil {
 		_, h.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())
-		h.Traffic = traffic.NewMeter()
 	}
 	if b.schemaServer != nil {
 		host, _, _ := config.SplitHostPort(b.cfg.Schemas) // validated with the configuration

@@ -192,6 +192,7 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 	}
 	b.replicas.ServeComparisons()
 	if b.streams != nil {
+		b.startRelay(ctx)
 		b.replicas.SetStreams(b.streams)
 		b.streams.Serve(b.replicas)
 	}

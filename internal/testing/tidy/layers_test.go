@@ -19,13 +19,13 @@ var wings = []struct {
 	{"storage", "wal log store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds"},
 	{"coord", "coordinator share sharestore group txn schemas nodes"},
-	{"remote", "bucket format recall backup tier publish standby undo link nodes"},
+	{"remote", "bucket format recall backup tier publish standby undo transit link nodes"},
 	{"views", "search table"},
 	{"node", "http/api observe/history observe/traffic observe/telemetry observe/timeline observe/health records " +
 		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/kafkaapi admin retention kafka/listener " +
 		"inproc producer deadletter http/restproxy http/console observe/lag observe/metrics http/web http/openapi " +
 		"http/clusterapi http/moveapi http/topicapi http/accessapi http/groupapi http/clientapi http/subjectapi http/recordapi " +
-		"http/linkapi http/bucketapi http/tableapi http/diagnosis http/schemaapi http/nodes broker"},
+		"http/linkapi http/bucketapi http/rackapi http/tableapi http/diagnosis http/schemaapi http/nodes broker"},
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
 		"health explain audit log telemetry tier backup restore region link bench verify ."},

@@ -254,6 +254,7 @@ var sections = []section{
 	{"", "tables", "Tables", "i", "M2 3h12v10H2zM2 6.5h12M6.5 6.5V13"},
 
 	{"Cluster", "nodes", "Nodes", "n", "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5"},
+	{"", "racks", "Racks", "z", "M1.5 3h4v10h-4zM10.5 3h4v10h-4zM5.5 6h5M5.5 10h5"},
 	{"", "moves", "Moves", "m", "M2 3v10M5 8h9l-3-3m3 3-3 3"},
 	{"", "backups", "Backups", "b", "M1.5 3h13v3h-13zM3 6v7.5h10V6M6.5 9h3"},
 	{"", "region", "Second region", "r", "M8 1.8a6.2 6.2 0 1 0 .01 0M2 8h12M8 2q-5 6 0 12 5-6 0-12"},

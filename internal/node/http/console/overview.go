@@ -15,6 +15,7 @@ func overviewRoutes() []route {
 		{path: "", section: "", page: overviewPage},
 		{path: "timeline", section: "timeline", page: timelinePage, needs: needs{"GET /v1/timeline"}},
 		{path: "clients", section: "clients", page: clientsPage, needs: needs{"GET /v1/clients"}},
+		{path: "racks", section: "racks", page: racksPage, needs: needs{"GET /v1/racks"}},
 		{path: "client-metrics", section: "client-metrics", page: clientMetricsPage, needs: needs{"GET /v1/client-metrics"}},
 		{path: "client-instance", section: "client-metrics", page: clientInstancePage, needs: needs{"GET /v1/client-metrics"}},
 	}

@@ -156,6 +156,9 @@ var operations = map[string]operation{
 		{"q", "string", "Only topics whose names contain this text, in any case."},
 		{"after", "string", "Only topics after this name: the field next of the previous page."},
 		{"limit", "integer", "The maximum number of topics, 1 to 1000; 100 by default."}}},
+	"GET /v1/racks": {summary: "The traffic between racks by topic and cause, and what would reduce it", response: api.RacksView{}, errors: []int{400, 404}, query: []parameter{
+		{"topic", "string", "Only this topic."},
+		{"limit", "integer", "The maximum number of topics, 1 to 1000; 100 by default."}}},
 	"GET /v1/client-metrics": {summary: "The clients that send their own metrics", response: api.ClientMetricsView{}, errors: []int{400}, query: []parameter{
 		{"instance", "string", "Only the client with this instance ID, with its metrics."},
 		{"q", "string", "Only clients whose client ID or principal contains this text, in any case."},

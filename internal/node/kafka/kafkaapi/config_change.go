@@ -275,6 +275,11 @@ func (c *configChange) value(img *metadata.Image, current map[string]string, o c
 			return "", bad.With("%s: %v", o.name, err)
 		}
 	}
+	if o.name == "replication.via" { // the default needs what the topic key needs
+		if err := c.h.Config.Load().CheckTopicHere("chronik."+o.name, value); err != nil {
+			return "", bad.With("%v", err)
+		}
+	}
 	if c.key.kind == kmsg.ConfigResourceTypeTopic && value != current[o.name] {
 		if err := c.h.Config.Load().CheckTopicHere(o.name, value); err != nil {
 			return "", bad.With("%v", err)

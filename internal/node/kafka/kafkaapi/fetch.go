@@ -304,7 +304,7 @@ func (f *fetch) encode(code int16, sessionID int32) Response {
 	}
 	for i := range entries {
 		if e := &entries[i]; e.size > 0 {
-			f.h.Traffic.Read(e.partition.ID().Topic, int64(e.next-e.from), int64(e.size))
+			f.count(e)
 		}
 	}
 	p, err := (&fetchResponse{version: f.req.version, code: code, sessionID: sessionID, entries: entries, nodes: f.nodes}).encode(&f.h.fetchEntries)

@@ -13,7 +13,6 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/node/observe/traffic"
 )
 
 // produce (key 0). Version 3 is the first with record batches; see table.go for the versions
@@ -74,6 +73,7 @@ type produce struct {
 	queued   bool             // nothing appended yet: an earlier request of the connection comes first
 	checks   bool             // the request is a dry run that appends nothing; see CheckAppend
 	failed   bool
+	relayed  bool // the acknowledgement waits for a topic that replicates through the bucket
 	wait     produceProgress
 	hold     replica.Hold // used by the appends in progress
 
@@ -93,7 +93,7 @@ func (p *produce) start(h *Handlers, r *Request) {
 	}
 	p.deadline = p.received.Add(max(time.Duration(p.req.TimeoutMillis)*time.Millisecond, minWait))
 	p.waits, p.stale, p.begins, p.queued, p.failed = p.oneWait[:0], nil, nil, false, false
-	p.wait, p.unsure, p.caughtUp, p.steps, p.checks = produceProgress{}, nil, false, 0, false
+	p.wait, p.unsure, p.caughtUp, p.steps, p.checks, p.relayed = produceProgress{}, nil, false, 0, false, false
 }
 
 // clear drops all references to request buffers and partitions.
@@ -253,19 +253,11 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 	}
 	answer.BaseOffset, answer.LogAppendTime = int64(appended.BaseOffset), appended.AppendTime
 	answer.LogStartOffset = int64(appended.LogStart)
-	p.count(topic, &appended, len(in.Records))
+	p.count(topic, &appended, len(in.Records), acks == replica.AcksAll && partition.Config().ViaBucket)
 	if p.req.Acks != 0 {
 		p.waits = append(p.waits, produceWait{answer: answer, partition: partition, appended: appended, acks: acks})
 	}
 	return nil
-}
-
-// count reports an append to the traffic meter.
-func (p *produce) count(topic *metadata.Topic, a *replica.Appended, bytes int) {
-	if c := p.r.Conn; c != nil && !a.Duplicate {
-		writer := traffic.Writer{Topic: topic.ID, Client: p.r.ClientID, Principal: c.Principal, Host: c.Remote}
-		p.h.Traffic.Wrote(writer, int64(a.EndOffset-a.BaseOffset), int64(bytes), p.received)
-	}
 }
 
 // withoutLogStart lists the errors for which Kafka does not return the log start offset.
@@ -321,6 +313,9 @@ func (p *produce) reply(ctx context.Context) Response {
 			}
 			p.fail(w.answer, err) // the response keeps its offsets, because the records were appended
 		}
+	}
+	if p.relayed {
+		p.noteDelay()
 	}
 	if p.failed {
 		p.addLeaderHints()

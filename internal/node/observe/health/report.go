@@ -54,6 +54,8 @@ var (
 		"Read the node's log; repair damage first.", ""}
 	Uploads = Kind{"uploads", api.HealthWarning, "Node {node} cannot upload {partitions}", true,
 		"Restore access to the bucket; until then, the records stay on the disk.", "chronik tier check"}
+	Transit = Kind{"transit", api.HealthWarning, "Node {node} replicates to other racks over the network instead of the bucket", false,
+		"Restore the access of all nodes to the bucket; until then, the cloud charges for this traffic.", "chronik tier check"}
 	Backups = Kind{"backups", api.HealthWarning, "Backups fail on node {node}", false,
 		"Restore access to the bucket; until then, a restore loses recent changes.", "chronik tier check"}
 	Tables = Kind{"tables", api.HealthWarning, "Node {node} cannot continue a table", false,

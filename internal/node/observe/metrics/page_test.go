@@ -36,7 +36,7 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Security", "", "authentications_ http_ tls_ certificate_ cluster_connections audit_"},
 	{"Storage", "", "store_ wal_"},
 	{"Compaction", "", "log_cleaner_"},
-	{"Replication", "Only a node with a listener for other nodes has these metrics.", "stream_"},
+	{"Replication", "Only a node with a listener for other nodes has these metrics.", "stream_ transit_"},
 	{"Tiered storage", "Most of these metrics exist only with a [bucket](../features/tiering.md).", "bucket_ tier_"},
 	{"Backups", "These metrics exist after [`chronik backup on`](../operate/recovery.md#back-up-all-topics).", "backup_"},
 	{"Second region", "A cluster that follows another one has `chronik_region_lag_*` and `chronik_region_failing`. Every\n" +

@@ -21,7 +21,10 @@ type topicStep struct {
 	topics sync.Map // *topicCounts by kafka.TopicID
 }
 
-type topicCounts struct{ bytesIn, recordsIn, bytesOut, recordsOut atomic.Int64 }
+type topicCounts struct {
+	bytesIn, recordsIn, bytesOut, recordsOut atomic.Int64
+	racks                                    rackCounts
+}
 
 // countsOf returns the current counts of a topic; nil unless a [Rates] samples the meter.
 func (m *Meter) countsOf(topic kafka.TopicID) *topicCounts {

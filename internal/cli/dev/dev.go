@@ -84,6 +84,7 @@ run with the same DIR continues where the last one has stopped.`,
 	f.BoolVar(&d.demo, "demo", false, "run example producers and consumers that keep the cluster busy")
 	f.StringArrayVar(&d.plan.Set, "set", nil, "set a configuration `KEY=VALUE` on all nodes; repeatable")
 	f.BoolVar(&d.secure, "secure", false, "set up authentication, TLS and access control, also between the nodes; DIR stays secure until --secure=false")
+	f.BoolVar(&d.plan.Racks, "racks", false, "put the nodes into the racks a, b and c")
 	f.BoolVar(&d.noRestart, "no-restart", false, "do not restart nodes that exit")
 	f.IntVar(&d.plan.KafkaPort, "kafka-port", 9092, "Kafka port of node 1; other nodes use the next ports; 0 selects free ports")
 	f.IntVar(&d.plan.ClusterPort, "cluster-port", 9291, "cluster port of node 1; other nodes use the next ports")

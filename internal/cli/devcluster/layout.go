@@ -41,6 +41,7 @@ type Plan struct {
 	// the nodes have no registry.
 	Schemas func(id int) int
 	Set     []string // KEY=VALUE, for all nodes
+	Racks   bool     // the nodes are in the racks a, b and c in turn
 	// Own returns additional configuration keys for a node, which Set overrides. It may be nil; if
 	// it is not, node.toml is made readable only by its owner.
 	Own func(id int) map[string]string
@@ -142,10 +143,13 @@ func (p *Plan) write(n *Node, all []Node) error {
 		name, value, _ := strings.Cut(s, "=")
 		return config.IsSecret(strings.TrimSpace(name), value)
 	})
-	if p.Own == nil && !secret {
-		return os.WriteFile(n.ConfigFile(), tomlOf(n, all, p.Scheme, p.Set), 0o644)
-	}
 	set, own := slices.Clone(p.Set), map[string]string{}
+	if p.Racks {
+		set = append(set, fmt.Sprintf("rack=%c", 'a'+(n.ID-1)%3))
+	}
+	if p.Own == nil && !secret {
+		return os.WriteFile(n.ConfigFile(), tomlOf(n, all, p.Scheme, set), 0o644)
+	}
 	if p.Own != nil {
 		own = p.Own(n.ID)
 	}
@@ -180,7 +184,7 @@ func (p *Plan) Check() error {
 		if key == "schemas" && !isOff(value) {
 			return fmt.Errorf("--set %s: each node gets its own address; use --schemas-port, or schemas=none", s)
 		}
-		if slices.Contains(ownKeys, key) {
+		if slices.Contains(ownKeys, key) || p.Racks && strings.TrimPrefix(key, "broker.") == "rack" {
 			return fmt.Errorf("--set %s: each node gets its own %s", s, key)
 		}
 		value, err := units.Plain(key, value)

@@ -69,6 +69,7 @@ func TestInvalidPlans(t *testing.T) {
 	}{
 		{Plan{Nodes: 0}, "0 nodes"},
 		{Plan{Nodes: 3, KafkaPort: 65534}, "port 65534"},
+		{Plan{Nodes: 3, Racks: true, Set: []string{"rack=x"}}, "its own rack"},
 		{Plan{Nodes: 3, Set: []string{"data=/x"}}, "its own data"},
 		{Plan{Nodes: 3, Set: []string{"num.partition=3"}}, "num.partitions?"},
 		{Plan{Nodes: 3, Set: []string{"num.partitions=x"}}, "not a number"},

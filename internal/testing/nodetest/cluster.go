@@ -24,10 +24,19 @@ type Cluster struct {
 	Configs []*config.Config
 	Disks   []*vfstest.Mem
 	Bucket  bucket.Bucket // of all nodes, if they have the key
+	Prepare func(*Node)   // called before each start of a node; may be nil
 }
 
 // NewCluster starts nodes that form a cluster. NODE in a setting is replaced by the node's ID.
 func NewCluster(t *testing.T, nodes int, set ...string) *Cluster {
+	t.Helper()
+	c := StoppedCluster(t, nodes, set...)
+	c.StartAll()
+	return c
+}
+
+// StoppedCluster is like NewCluster, but leaves the start to StartAll.
+func StoppedCluster(t *testing.T, nodes int, set ...string) *Cluster {
 	t.Helper()
 	c := &Cluster{T: t, Bucket: buckettest.NewMem(clock.System{}, 0)}
 	var voters []string
@@ -38,15 +47,20 @@ func NewCluster(t *testing.T, nodes int, set ...string) *Cluster {
 	for range nodes {
 		c.Add(append([]string{"cluster.voters=" + strings.Join(voters, ","), lease}, set...)...)
 	}
+	return c
+}
+
+// StartAll starts all nodes, and waits until they are ready.
+func (c *Cluster) StartAll() {
+	c.T.Helper()
 	var starting sync.WaitGroup
-	for i := range nodes {
+	for i := range c.Nodes {
 		starting.Go(func() { c.Start(i) })
 	}
-	if starting.Wait(); t.Failed() {
-		t.FailNow()
+	if starting.Wait(); c.T.Failed() {
+		c.T.FailNow()
 	}
 	c.AwaitReady()
-	return c
 }
 
 // Add adds a stopped node with the next ID. NODE in a setting is replaced by that ID.
@@ -63,7 +77,9 @@ func (c *Cluster) Add(set ...string) {
 // Start starts the node at an index, which is its ID less one.
 func (c *Cluster) Start(i int) {
 	n := NewNode(c.T, c.Configs[i], c.Disks[i])
-	n.Deps.Bucket = c.Bucket
+	if n.Deps.Bucket = c.Bucket; c.Prepare != nil {
+		c.Prepare(n)
+	}
 	if err := n.Start(testkit.Context(c.T, time.Minute)); err != nil {
 		c.T.Errorf("start of node %d: %v\n%s", i+1, err, n.Log)
 		return

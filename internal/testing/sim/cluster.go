@@ -60,6 +60,9 @@ func newCluster(p *plan) *cluster {
 	if p.tiered || p.tables {
 		c.bucket = buckettest.NewMem(clock.System{}, p.seed)
 		c.bucket.SetFaults(buckettest.Faults{SlowDown: 0.1, Timeout: 0.05, TimeoutAfter: time.Second, Lost: 0.1, Half: 0.05, DelayMax: 50 * time.Millisecond})
+	} else if p.zones() { // each fault keeps the records from the bucket for seconds
+		c.bucket = buckettest.NewMem(clock.System{}, p.seed)
+		c.bucket.SetFaults(buckettest.Faults{SlowDown: 0.01, Timeout: 0.01, TimeoutAfter: 5 * time.Second, Lost: 0.01, DelayMax: 100 * time.Millisecond})
 	}
 	c.addNodes()
 	return c
@@ -90,6 +93,9 @@ func (c *cluster) addNodes() {
 		}
 		if p.schemas {
 			member = append(member, fmt.Sprintf("schemas=%s:%d", c.nodeIP(id), schemasPort))
+		}
+		if p.zones() {
+			member = append(member, p.zoneKeys(id)...)
 		}
 		if p.changes {
 			member = append(member, fmt.Sprintf("http=%s:%d", c.nodeIP(id), httpPort), "http.changes=on")

@@ -60,6 +60,12 @@ func RunFailover(seed uint64) Report {
 	p := &plan{seed: seed, nodes: 3, partitions: 6, syncTime: slices.Repeat([]time.Duration{200 * time.Microsecond}, 3),
 		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond}
 	limits, id := failovers[seed/3%uint64(len(failovers))], 1+int(seed%3)
+	if limits.cluster += p.bucketTime(); limits.clients > 0 {
+		limits.clients += p.bucketTime()
+	}
+	if limits.kind == faultTerminate {
+		limits.misled += p.bucketTime()
+	}
 	var out outage
 	c := newCluster(p)
 	m := &nemesis{cluster: c}

@@ -154,7 +154,7 @@ type watchedBucket struct {
 }
 
 func (w *watchedBucket) changes(op, key string) {
-	if w.site.barred.Load() && !strings.HasPrefix(key, "check-") {
+	if w.site.barred.Load() && !strings.HasPrefix(key, "check-") && !strings.HasPrefix(key, "transit/") {
 		w.site.fail("invariant 31: %s %s in a bucket that is not the node's to change", op, key)
 	}
 }

@@ -90,6 +90,7 @@ func (n *node) start() {
 		FS: gated, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial,
 		Logger: slog.New(n.cluster.trace.handler(inc.String())), Fatal: inc.fatal,
 		RecoverySyncs: -(inc.number % 2), // every other process leaves the logs that it recovers closed
+		RelayMinBytes: 200,               // the workloads are small
 	}
 	if deps.Highest = n.cluster.plan.highest; n.old.Load() {
 		deps.Highest = oldLevel

@@ -328,6 +328,9 @@ func (c *cluster) operate() (wait func()) {
 	if c.plan.upgrades {
 		operators.Go(func() { c.upgrade(rng) })
 	}
+	if c.plan.zones() {
+		operators.Go(c.switchWay)
+	}
 	return operators.Wait
 }
 

@@ -55,7 +55,7 @@ func (c *cluster) stopCoordinator(rng *rand.Rand, stalls bool) time.Duration {
 	}
 	c.converge("before the stop")
 	time.Sleep(between(rng, 0, time.Second))
-	n, limit := c.nodes[id-1], time.Second
+	n, limit := c.nodes[id-1], time.Second+c.plan.bucketTime()
 	var waits sync.WaitGroup
 	if stalls {
 		limit += stallTime + time.Second

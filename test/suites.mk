@@ -17,6 +17,8 @@ ROUNDS ?= 10
 KILLS ?= 20
 SIZE ?= 20
 STORE ?= versitygw
+# The suites conformance and streams replicate through the bucket of a real server, if this is set.
+ZONES ?=
 STORES ?= versitygw seaweedfs minio
 
 # The same random histories in each run; the other targets try new ones.
@@ -180,12 +182,17 @@ oracle: build ## soak: every supported API version, compared with Apache Kafka
 	$(REQUIRE) java
 	CHRONIK_ORACLE=1 $(RUN_TESTS) -p 1 -timeout 30m ./test/oracle/... $(QUIETLY)
 
-conformance: build ## soak: franz-go's integration tests against three nodes; RUN selects tests
-	CHRONIK_CONFORMANCE=1 $(RUN_TESTS) -timeout 60m ./test/conformance $(QUIETLY)
+conformance: build ## soak: franz-go's integration tests against three nodes; RUN selects tests; ZONES=1 replicates through a bucket
+	$(if $(ZONES),$(REQUIRE) versitygw)
+	CHRONIK_ZONES=$(ZONES) CHRONIK_CONFORMANCE=1 $(RUN_TESTS) -timeout 60m ./test/conformance $(QUIETLY)
 
-streams: build ## soak: exactly-once processing with Kafka Streams, Kafka Connect and Flink under kills
-	$(REQUIRE) java streams flink python
-	CHRONIK_STREAMS=1 $(RUN_TESTS) -timeout 60m ./test/streams $(QUIETLY)
+streams: build ## soak: exactly-once processing with Kafka Streams, Kafka Connect and Flink under kills; with ZONES=1, TestKafkaStreams replicates through a bucket
+	$(REQUIRE) java streams flink python $(if $(ZONES),versitygw)
+	CHRONIK_ZONES=$(ZONES) CHRONIK_STREAMS=1 $(RUN_TESTS) -timeout 60m ./test/streams $(QUIETLY)
+
+zones: build ## soak: replication through the bucket: bytes between network namespaces, a store that is down, kills, transactions (needs root, and an idle machine)
+	$(REQUIRE) iproute versitygw python
+	$(RUN_TESTS) -timeout 30m ./test/zones $(QUIETLY)
 
 links: build ## soak: migrations from Apache Kafka 4.3.1 and 2.8 under load and kills, with all logins, a group and Kafka Streams
 	$(REQUIRE) java streams kafka2

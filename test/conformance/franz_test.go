@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"chronik/test/node"
+	"chronik/test/s3"
 )
 
 var verdict = regexp.MustCompile(`(?m)^--- (PASS|FAIL|SKIP): (\S+)`)
@@ -34,18 +35,21 @@ func TestFranzGo(t *testing.T) {
 	if err != nil {
 		t.Fatalf("find the source of franz-go: %v", err)
 	}
-	against := func(nodes int, flags ...string) ([]byte, error) {
-		cluster := node.NewCluster(t, nodes)
+	against := func(cluster *node.Cluster, flags ...string) ([]byte, error) {
 		cluster.Start()
 		cmd := exec.Command(suite, append(flags, "-test.v", "-test.timeout=55m")...)
 		cmd.Dir = strings.TrimSpace(string(source)) // some tests read it
-		cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.Bootstrap(), ","), fmt.Sprint("KGO_TEST_RF=", nodes), "KGO_LOG_LEVEL=none")
+		cmd.Env = append(os.Environ(), "KGO_SEEDS="+strings.Join(cluster.Bootstrap(), ","), fmt.Sprint("KGO_TEST_RF=", len(cluster.Members)), "KGO_LOG_LEVEL=none")
 		return cmd.CombinedOutput()
 	}
 	run := cmp.Or(os.Getenv("RUN"), ".")
-	out, err := against(3, "-test.run="+run, "-test.skip=^"+oneBroker+"$")
+	var relayed int64 // selected tests may produce too little for the bucket
+	if run == "." {
+		relayed = 16 << 20
+	}
+	out, err := against(s3.NewCluster(t, relayed), "-test.run="+run, "-test.skip=^"+oneBroker+"$")
 	if selected, _ := regexp.MatchString(run, oneBroker); selected {
-		more, failed := against(1, "-test.run=^"+oneBroker+"$")
+		more, failed := against(node.NewCluster(t, 1), "-test.run=^"+oneBroker+"$")
 		out, err = append(out, more...), errors.Join(err, failed)
 	}
 

@@ -88,6 +88,16 @@ func StartTLS(t testing.TB) *Server {
 	return s
 }
 
+// StartOn is Start for versitygw on another address of this machine than 127.0.0.1.
+func StartOn(t testing.TB, host string) *Server {
+	t.Helper()
+	s := prepare(t)
+	s.addresses[0] = strings.Replace(s.addresses[0], "127.0.0.1", host, 1)
+	s.Endpoint = "http://" + s.addresses[0]
+	s.startVersity()
+	return s
+}
+
 // Start starts a server until the test ends, and sets its credentials in the environment. Without
 // the program the test is skipped, or fails in CI.
 func Start(t testing.TB, name string) *Server {
@@ -123,7 +133,7 @@ func (s *Server) startVersity(args ...string) {
 	if err := os.Mkdir(filepath.Join(s.Dir, Bucket), 0o750); err != nil {
 		s.t.Fatal(err)
 	}
-	s.args = append([]string{installed(s.t, "s3/versitygw"), "--port", s.addresses[0], "--access", AccessKey, "--secret", SecretKey, "--quiet"}, args...)
+	s.args = append([]string{Installed(s.t, "s3/versitygw"), "--port", s.addresses[0], "--access", AccessKey, "--secret", SecretKey, "--quiet"}, args...)
 	s.args = append(s.args, "posix", s.Dir)
 	s.Restart()
 }
@@ -134,14 +144,14 @@ func (s *Server) startMinIO() {
 		s.t.Fatal(err)
 	}
 	s.env = []string{"MINIO_ROOT_USER=" + AccessKey, "MINIO_ROOT_PASSWORD=" + SecretKey, "MINIO_UPDATE=off", "MINIO_BROWSER=off", "HOME=" + s.t.TempDir()}
-	s.args = []string{installed(s.t, "minio/bin/minio"), "server", "--quiet", "--address", s.addresses[0], s.Dir}
+	s.args = []string{Installed(s.t, "minio/bin/minio"), "server", "--quiet", "--address", s.addresses[0], s.Dir}
 	s.ready = "/minio/health/cluster"
 	s.Restart()
 }
 
 func (s *Server) startSeaweed() {
 	s.t.Helper()
-	s.args = append([]string{installed(s.t, "seaweedfs/bin/weed")}, seaweedfs(s.t, s.Dir, s.addresses)...)
+	s.args = append([]string{Installed(s.t, "seaweedfs/bin/weed")}, seaweedfs(s.t, s.Dir, s.addresses)...)
 	s.Restart()
 	// Writes to a new bucket wait for 20 s while the server creates a volume.
 	for _, url := range []string{
@@ -229,8 +239,8 @@ func (s *Server) Freeze(d time.Duration) {
 	time.AfterFunc(d, func() { _ = s.cmd.Process.Signal(syscall.SIGCONT) })
 }
 
-// installed returns the path of a program that scripts/clients.sh installs.
-func installed(t testing.TB, name string) string {
+// Installed returns the path of a program that scripts/clients.sh installs.
+func Installed(t testing.TB, name string) string {
 	t.Helper()
 	path := filepath.Join(node.Root(t), ".cache", "clients", name)
 	if _, err := os.Stat(path); err == nil {

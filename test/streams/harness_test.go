@@ -2,6 +2,7 @@ package streams
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -46,7 +47,12 @@ func start(t *testing.T, topics ...string) *node.Cluster {
 func startWith(t *testing.T, settings []string, topics ...string) *node.Cluster {
 	t.Helper()
 	demanded(t)
-	c := node.NewCluster(t, 3, settings...)
+	return startCluster(t, node.NewCluster(t, 3, settings...), topics...)
+}
+
+// startCluster runs the nodes and creates the topics.
+func startCluster(t *testing.T, c *node.Cluster, topics ...string) *node.Cluster {
+	t.Helper()
 	c.Start()
 	res, err := admin(t, c).CreateTopics(within(t, time.Minute), partitions, 3, nil, topics...)
 	if err == nil {
@@ -282,6 +288,12 @@ func inSync(t *testing.T, c *node.Cluster) {
 // feed produces lines to the topic "lines" until it is stopped, which returns how many there are.
 func feed(t *testing.T, c *node.Cluster, line func(int) string) (stop func() int) {
 	t.Helper()
+	return feedPadded(t, c, line, 0)
+}
+
+// feedPadded is feed with a header of that many random bytes in each record, unless that is 0.
+func feedPadded(t *testing.T, c *node.Cluster, line func(int) string, padding int) (stop func() int) {
+	t.Helper()
 	p := client(t, c)
 	stopped, sent := make(chan struct{}), make(chan int)
 	go func() {
@@ -297,7 +309,12 @@ func feed(t *testing.T, c *node.Cluster, line func(int) string) (stop func() int
 				sent <- n
 				return
 			}
-			p.Produce(t.Context(), &kgo.Record{Topic: "lines", Value: []byte(line(n))}, func(_ *kgo.Record, err error) {
+			r := &kgo.Record{Topic: "lines", Value: []byte(line(n))}
+			if padding > 0 {
+				r.Headers = []kgo.RecordHeader{{Key: "padding", Value: make([]byte, padding)}}
+				_, _ = rand.Read(r.Headers[0].Value) // it never fails
+			}
+			p.Produce(t.Context(), r, func(_ *kgo.Record, err error) {
 				if err != nil && t.Context().Err() == nil {
 					t.Errorf("produce to lines: %v", err)
 				}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/test/node"
+	"chronik/test/s3"
 )
 
 // words returns the three words of a line.
@@ -17,13 +18,22 @@ func words(line int) string { return fmt.Sprintf("a%d b%d c%d", line%3, line%10,
 // Two instances of a Kafka Streams application count words while nodes and one of the instances are
 // killed. The output and the store's changelog hold every count of every word once and in order.
 func TestKafkaStreams(t *testing.T) {
-	c := start(t, "lines", "counts")
+	demanded(t)
+	c := startCluster(t, s3.NewCluster(t, 16<<20), "lines", "counts")
+	var padding int
+	var settings []string
+	if s3.Zoned() {
+		// Lines alone are too small for the bucket. Kafka Streams copies their headers to the words
+		// and the counts. With the usual 1,000 lines of a poll, a transaction could exceed
+		// its timeout.
+		padding, settings = 12<<10, []string{"batch.size", "262144", "max.poll.records", "50"}
+	}
 	classpath := jars(t, "java", "streams")
 	run := func(name string) *node.JVM {
-		return java(t, name, classpath, "WordCount", strings.Join(c.Bootstrap(), ","), t.TempDir())
+		return java(t, name, classpath, append([]string{"WordCount", strings.Join(c.Bootstrap(), ","), t.TempDir()}, settings...)...)
 	}
 	first, second := run("instance 1"), run("instance 2")
-	stop := feed(t, c, words)
+	stop := feedPadded(t, c, words, padding)
 	out := follow(t, c, "counts")
 	out.await(t, some)
 	killNodes(t, c, out, "counts", "wordcount")

@@ -28,7 +28,7 @@ var keySubjects = []keySubject{
 		broker.heartbeat.interval.ms auto.leader.rebalance.enable leader.imbalance.*`},
 	{"Creating topics", "", `auto.create.topics.enable num.partitions default.replication.factor
 		delete.topic.enable partitions.max`},
-	{"Durability", "", `sync min.insync.replicas unclean.* log.sync.interval.ms replica.lag.*`},
+	{"Durability", "", `sync min.insync.replicas unclean.* log.sync.interval.ms replica.lag.* chronik.replication.via`},
 	{"Records", "", `max.message.bytes compression.type compression.* message.timestamp.type
 		message.timestamp.* producer.id.*`},
 	{"Retention", "", `cleanup.policy retention.ms retention.bytes segment.bytes segment.ms

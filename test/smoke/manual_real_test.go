@@ -40,6 +40,7 @@ var runnable = []string{
 	"docs/features/tables.md",
 	"docs/features/http-records.md",
 	"docs/features/region.md",
+	"docs/features/zones.md",
 	"docs/features/search.md",
 	"docs/operate/troubleshooting.md",
 	"docs/operate/apply.md",

@@ -24,9 +24,10 @@ func TestKafkaStreams(t *testing.T) {
 	var settings []string
 	if s3.Zoned() {
 		// Lines alone are too small for the bucket. Kafka Streams copies their headers to the words
-		// and the counts. With the usual 1,000 lines of a poll, a transaction could exceed
-		// its timeout.
-		padding, settings = 12<<10, []string{"batch.size", "262144", "max.poll.records", "50"}
+		// and the counts. Such large lines need smaller polls, and requests to a frozen node that
+		// end before the transaction's timeout of 10 s: or else no transaction gets through the
+		// backlog between two of those requests.
+		padding, settings = 12<<10, []string{"batch.size", "262144", "max.poll.records", "50", "request.timeout.ms", "5000"}
 	}
 	classpath := jars(t, "java", "streams")
 	run := func(name string) *node.JVM {

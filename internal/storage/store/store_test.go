@@ -469,11 +469,13 @@ func TestNoSpace(t *testing.T) {
 				t.Fatal(err)
 			}
 			want = append(want, v)
+			// The reserve has to cover the groups that the WAL has not written yet, up to 8 MiB.
+			// This one is smaller, so the appends must not run ahead of the WAL's writer.
+			waitDurable(t, p)
 		}
 		if !refused {
 			t.Fatal("the disk never filled up")
 		}
-		waitDurable(t, p)
 		fs.SetCapacity(8 << 20)
 		produce(t, p, 0, 10, "healed")
 		waitDurable(t, p)

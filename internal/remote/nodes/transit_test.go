@@ -404,6 +404,7 @@ func TestTransitStopKeepsRecordsOfAcksOne(t *testing.T) {
 func TestTransitObjectsOfADeadLeader(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		z := startZones(t, 1, nil)
+		time.Sleep(time.Minute) // the sweeps of the start would find the objects, too
 		z.wantBucket("at first")
 		z.store.keepsAll.Store(true)
 		z.Stop(z.leader())

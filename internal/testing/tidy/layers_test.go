@@ -56,7 +56,7 @@ func TestLayering(t *testing.T) {
 	for _, s := range sources(t) {
 		layer, _ := layerOf(s.dir)
 		if layer < 0 && (path.Dir(s.dir) != "internal" || path.Base(s.path) != "doc.go") {
-			t.Errorf("%s: package %s is in no wing; add it to layers_test.go and docs/internals/architecture.md", s.path, s.dir)
+			t.Errorf("%s: package %s is in no wing; add it to layers_test.go and to the doc.go of its wing", s.path, s.dir)
 			continue
 		}
 		if s.test { // tests may import from any wing

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"maps"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -143,19 +144,11 @@ func (t *translator) oldAddress(hostKey, portKey string, stronger ...string) (ho
 	return strings.Trim(t.value(hostKey), "[]"), t.value(portKey), from
 }
 
-// bracketed returns a host as it is written before a port.
-func bracketed(host string) string {
-	if strings.Contains(host, ":") {
-		return "[" + host + "]"
-	}
-	return host
-}
-
 // oldListener derives the listener from the legacy keys host.name and port.
 func (t *translator) oldListener() {
 	if host, port, from := t.oldAddress(oldHost, oldPort, "kafka", "advertised.listeners", "listeners"); from != "" {
 		delete(t.own, "kafka") // drop the listener that was derived as Kafka's default
-		t.derive("kafka", bracketed(host)+":"+cmp.Or(port, "9092"), from)
+		t.derive("kafka", net.JoinHostPort(host, cmp.Or(port, "9092")), from)
 	}
 }
 
@@ -178,7 +171,7 @@ func (t *translator) oldAdvertised() {
 		t.note(oldAdvertisedPort, "there are several listeners: use advertised.listeners")
 		port = ""
 	}
-	t.derive("advertise", strings.TrimSuffix(bracketed(host)+":"+port, ":"), from)
+	t.derive("advertise", strings.TrimSuffix(net.JoinHostPort(host, port), ":"), from)
 }
 
 // unlistened warns about advertised addresses that are ignored because no listener has their name.

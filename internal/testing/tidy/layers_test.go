@@ -1,6 +1,8 @@
 package tidy
 
 import (
+	"go/ast"
+	"go/types"
 	"os"
 	"path"
 	"regexp"
@@ -116,7 +118,6 @@ func TestWingsAreDescribed(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"net":                   {"internal/base/wire", "internal/base/kerberos", "internal/cluster/peer", "internal/remote/link", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/web", "internal/node/broker", "internal/cli", "internal/testing/sim", "internal/node/http/api", "internal/coord/schemas", "internal/testing/clitest", "internal/testing/nodetest"},
 	"os":                    {"internal/testing/webtest", "internal/base/wire", "internal/base/certs", "internal/remote/bucket", "internal/base/kerberos", "internal/node/observe/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/web", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
 	"net/http":              {"internal/node/http", "internal/node/observe/metrics", "internal/testing/webtest", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
@@ -127,22 +128,53 @@ var reserved = map[string][]string{
 	"testing":               {"internal/testing/webtest", "internal/testing/testkit", "internal/testing/txntest", "internal/testing/clustertest", "internal/testing/clitest", "internal/testing/nodetest"},
 }
 
+// within reports whether a file belongs to one of the packages. Tests and the packages outside
+// internal may use anything.
+func (s source) within(packages []string) bool {
+	_, pkg := layerOf(s.dir)
+	if s.test || pkg == "chroniktest" || pkg == "cmd" || pkg == "test" {
+		return true
+	}
+	return slices.Contains(packages, pkg) || slices.Contains(packages, path.Dir(pkg))
+}
+
 func TestReservedImports(t *testing.T) {
 	for _, s := range sources(t) {
-		_, pkg := layerOf(s.dir)
-		if s.test || pkg == "chroniktest" || pkg == "cmd" || pkg == "test" {
-			continue
-		}
-		if path.Dir(pkg) == "internal/cli" { // the whole wing is an edge
-			pkg = "internal/cli"
-		}
 		for _, imported := range s.imports() {
 			for name, allowed := range reserved {
-				if imported == name || strings.HasPrefix(imported, name+"/") && strings.Contains(name, ".") {
-					if !slices.Contains(allowed, pkg) && !slices.Contains(allowed, path.Dir(pkg)) {
-						t.Errorf("%s imports %s, which is reserved for %v", s.path, imported, allowed)
-					}
+				matches := imported == name || strings.HasPrefix(imported, name+"/") && strings.Contains(name, ".")
+				if matches && !s.within(allowed) {
+					t.Errorf("%s imports %s, which is reserved for %v", s.path, imported, allowed)
 				}
+			}
+		}
+	}
+}
+
+// opensSockets matches what dials, listens or asks DNS. Types and parsers such as net.Listener and
+// net.JoinHostPort are free to use.
+var opensSockets = regexp.MustCompile(`^(net|tls)\.(Dial\w*|Listen([A-Z]\w*)?|Lookup\w+|Resolve\w+|DefaultResolver)$`)
+
+// networkEdges are the packages that may open sockets.
+var networkEdges = []string{
+	"internal/base/kerberos", "internal/cluster/peer", "internal/node/kafka/listener", "internal/node/http/web",
+	"internal/node/broker", "internal/cli", "internal/testing/clitest", "internal/testing/nodetest",
+}
+
+// All other packages get their connections from the node, so that the simulation can replace the
+// network.
+func TestOnlyEdgesOpenSockets(t *testing.T) {
+	for _, s := range sources(t) {
+		if s.within(networkEdges) {
+			continue
+		}
+		for n := range ast.Preorder(s.file) {
+			selector, ok := n.(*ast.SelectorExpr)
+			if !ok {
+				continue
+			}
+			if name := types.ExprString(selector); opensSockets.MatchString(name) {
+				t.Errorf("%s uses %s; take a function that dials or listens from the caller", s.path, name)
 			}
 		}
 	}

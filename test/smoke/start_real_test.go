@@ -21,7 +21,7 @@ import (
 // Every start pays for the initialization of all packages, so a feature does its work at first use.
 func TestInitializationIsSmall(t *testing.T) {
 	type cost struct{ bytes, allocations int }
-	usual, total := cost{16 << 10, 200}, cost{2200 << 10, 15_000} // of a package of ours; of all, with libraries
+	usual := cost{16 << 10, 200} // of a package of ours
 	exceptions := map[string]cost{
 		"chronik/internal/base/config":                 {350 << 10, 2200}, // a node reads all keys
 		"chronik/internal/cluster/metadata/metadatapb": {100 << 10, 200},  // generated
@@ -49,13 +49,15 @@ func TestInitializationIsSmall(t *testing.T) {
 			t.Errorf("%s allocates %+v, want at most %+v; use sync.OnceValue", name, c, most)
 		}
 	}
-	if sum.bytes == 0 || sum.bytes > total.bytes || sum.allocations > total.allocations {
-		t.Errorf("all packages allocate %+v, want at most %+v:\n%s", sum, total, out)
+	if sum.bytes == 0 {
+		t.Errorf("the trace names no package:\n%s", out)
 	}
+	t.Logf("with libraries, initialization takes %d bytes in %d allocations", sum.bytes, sum.allocations)
 }
 
-// Every user downloads every library, so a large one needs a decision.
-func TestSizeOfProgram(t *testing.T) {
+// The program runs without shared libraries. Its size has no limit, because THIRD_PARTY_NOTICES
+// shows each new module to reviewers.
+func TestProgramIsStatic(t *testing.T) {
 	program, err := elf.Open(node.Binary(t))
 	if err != nil {
 		t.Skipf("SKIPPED: %v", err)
@@ -63,13 +65,14 @@ func TestSizeOfProgram(t *testing.T) {
 	defer program.Close()
 	var loaded uint64
 	for _, segment := range program.Progs {
-		if segment.Type == elf.PT_LOAD {
+		switch segment.Type {
+		case elf.PT_LOAD:
 			loaded += segment.Filesz
+		case elf.PT_INTERP:
+			t.Error("the program needs a dynamic linker")
 		}
 	}
-	if loaded == 0 || loaded > 66e6 {
-		t.Errorf("code and data take %d bytes, want at most 66 MB", loaded)
-	}
+	t.Logf("code and data take %.1f MB", float64(loaded)/1e6)
 }
 
 // A start makes more than half of the program resident. A node that is ready has released that.

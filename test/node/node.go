@@ -3,6 +3,7 @@ package node
 import (
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"chronik/internal/cli/devcluster"
@@ -11,20 +12,47 @@ import (
 // Node is a single node that gets its data directory and addresses as flags of `chronik start`.
 type Node struct{ Member }
 
-// Binary returns the binary under test: $CHRONIK_BIN, or bin/chronik of this checkout, which is
-// built if missing.
+// built is set when this process has brought bin/chronik up to date.
+var built struct {
+	sync.Mutex
+	path string
+}
+
+// Binary returns the binary under test: $CHRONIK_BIN, or else the result of `make build`.
 func Binary(t testing.TB) string {
 	t.Helper()
 	if bin := os.Getenv("CHRONIK_BIN"); bin != "" {
 		return bin
 	}
-	root := Root(t)
-	bin := filepath.Join(root, "bin", "chronik")
-	if out, err := run(root, "go", "build", "-trimpath", "-o", bin, "./cmd/chronik"); err != nil {
-		t.Fatalf("build chronik: %v\n%s", err, out)
+	built.Lock()
+	defer built.Unlock()
+	if built.path == "" {
+		root := Root(t)
+		if out, err := run(root, "make", "build"); err != nil {
+			t.Fatalf("build chronik: %v\n%s", err, out)
+		}
+		built.path = filepath.Join(root, "bin", "chronik")
 	}
-	return bin
+	return built.path
 }
+
+// Self returns a link named chronik to the test binary, which saves a build. The package's TestMain
+// must run the command line in place of the tests if [IsSelf].
+func Self(t testing.TB) string {
+	t.Helper()
+	executable, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	link := filepath.Join(t.TempDir(), "chronik")
+	if err := os.Symlink(executable, link); err != nil {
+		t.Fatal(err)
+	}
+	return link
+}
+
+// IsSelf reports whether this process was started through the link of [Self].
+func IsSelf() bool { return filepath.Base(os.Args[0]) == "chronik" }
 
 // Root returns the root of this checkout.
 func Root(t testing.TB) string {

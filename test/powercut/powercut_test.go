@@ -41,17 +41,10 @@ func TestPowerCut(t *testing.T) {
 	}
 }
 
-// TestPowerCutIsNoticed runs a build that never calls fsync. If that loses nothing, TestPowerCut
+// TestPowerCutIsNoticed runs a node that never calls fsync. If that loses nothing, TestPowerCut
 // proves nothing.
 func TestPowerCutIsNoticed(t *testing.T) {
-	ext4.New(t).Unmount() // skips the test before the build if needed
-	bin := filepath.Join(t.TempDir(), "chronik")
-	build := exec.Command("go", "build", "-tags", "chronik_nofsync", "-o", bin, "./cmd/chronik")
-	build.Dir = node.Root(t)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build without fsync: %v\n%s", err, out)
-	}
-	r := newRun(t, bin)
+	r := newRun(t, node.Self(t))
 	for i := range 5 {
 		r.cut()
 		err := r.n.TryStart()

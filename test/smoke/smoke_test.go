@@ -3,19 +3,31 @@ package smoke
 import (
 	"context"
 	"fmt"
+	"os"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/cli"
 	"chronik/internal/cli/verify"
 	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 
+func TestMain(m *testing.M) {
+	if node.IsSelf() {
+		os.Exit(cli.Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	}
+	os.Exit(m.Run())
+}
+
 // Producers continue while each node is down in turn, and every acknowledged record is read back
 // once, in order.
 func TestThreeNodesSurviveKills(t *testing.T) {
+	if os.Getenv("CHRONIK_BIN") == "" { // a plain go test writes nothing into the checkout
+		t.Setenv("CHRONIK_BIN", node.Self(t))
+	}
 	c := node.NewCluster(t, 3)
 	c.Start()
 	ctx := testkit.Context(t, 5*time.Minute)

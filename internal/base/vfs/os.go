@@ -155,33 +155,11 @@ func (f osFile) Size() (int64, error) {
 
 func (f osFile) Allocate(offset, length int64) error { return allocate(f.File, offset, length) }
 
-func (f osFile) Sync() error {
-	if neverSync {
-		return nil
-	}
-	return f.File.Sync()
-}
+func (f osFile) Datasync() error { return datasyncFile(f.File) }
 
-func (f osFile) Datasync() error {
-	if neverSync {
-		return nil
-	}
-	return datasyncFile(f.File)
-}
+func (f osFile) WriteBack(offset, length int64) error { return writeBack(f.File, offset, length) }
 
-func (f osFile) WriteBack(offset, length int64) error {
-	if neverSync {
-		return nil
-	}
-	return writeBack(f.File, offset, length)
-}
-
-func (f osFile) DropCache(offset, length int64) error {
-	if neverSync {
-		return nil
-	}
-	return dropCache(f.File, offset, length)
-}
+func (f osFile) DropCache(offset, length int64) error { return dropCache(f.File, offset, length) }
 
 func (f osFile) Cached(offset, length int64) bool { return cached(f.File, offset, length) }
 

@@ -1,5 +1,0 @@
-//go:build !chronik_nofsync
-
-package vfs
-
-const neverSync = false

@@ -7,6 +7,8 @@ export CGO_ENABLED := 0
 # The same for all, so that packages are compiled once. Tests are vetted by lint, and linked without DWARF in half the time.
 export GOFLAGS := $(strip $(GOFLAGS) -trimpath -buildvcs=false -ldflags=-w -vet=off)
 GO ?= go
+# Fewer garbage collections save a fifth of the CPU time of the compiler and the linker.
+FAST_GO = GOGC=400 $(GO)
 BINARY = bin/chronik
 ARCHITECTURES ?= amd64 arm64
 
@@ -14,7 +16,7 @@ ARCHITECTURES ?= amd64 arm64
 COMMIT = $(shell git describe --always --abbrev=40 --dirty --exclude='*' 2>/dev/null)
 LDFLAGS = -X chronik/internal/cli.builtFrom=$(COMMIT)
 
-.PHONY: help run build install package image test check vulncheck integration soak bench proto docs clean
+.PHONY: help run build install package image test cover check vulncheck integration soak ci bench proto docs clean
 
 help: ## list these targets
 	@grep -hE '^[a-z]+:.* ## ' Makefile | sed -E 's/:.* ## /\t/' | expand -t 13
@@ -25,7 +27,7 @@ run: build ## build, and run a cluster of three nodes on this machine
 build: ## build bin/chronik, a static binary
 	@mkdir -p bin
 	@test -e '$(BINARY)' || echo 'The first build downloads and compiles all libraries, which takes about 3 minutes on two cores.'
-	$(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o '$(BINARY)' ./cmd/chronik
+	$(FAST_GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o '$(BINARY)' ./cmd/chronik
 
 install: ## install the binary, manual, licences, completions and systemd unit below DESTDIR and PREFIX (/usr/local)
 	@if command -v $(GO) >/dev/null; then $(MAKE) --no-print-directory build; else test -x bin/chronik; fi # go may be missing in the PATH of sudo
@@ -39,24 +41,28 @@ image: ## write the container image for ARCHITECTURES (amd64 arm64) to dist/chro
 
 include test/suites.mk
 
-# The three real nodes come first, because they mostly wait. -short runs fewer seeds of each history.
-# GOGC saves a fifth of the processor time of the linker and the tests.
-test: build ## run the tests that need only Go: computation, files, fake time, and three real nodes
-	@echo 'Compiling and running the tests. Each package is printed as it ends.'
-	@CHRONIK_BIN='$(CURDIR)/bin/chronik' GOGC=400 $(GO) test -tags synctests -short -json -p 3 -count=$(COUNT) -timeout 30m \
-	  ./test/smoke ./test/report ./test/oracle $(UNITS) $(REPORT)
+test: ## run the tests that need only Go: computation, files, fake time, and three real nodes
+
+cover: ## print the test coverage of each wing of internal/; the profile is .run/cover.out
+	@mkdir -p .run
+	@$(GO_TEST) -tags synctests -short -json -timeout 30m -coverpkg=./internal/... -coverprofile=.run/cover.out $(UNITS) $(REPORT)
+	@scripts/cover.sh .run/cover.out
 
 check: ## run gofmt, vet, staticcheck, the linters of scripts, and the race detector (needs gcc)
-	@$(TOGETHER) lint lint-scripts race-concurrent
+	@$(call suites,$(CHECKS),$(STAGES))
 
 vulncheck: build ## look for known vulnerabilities in bin/chronik (needs the network, or VULNDB)
 	@GO='$(GO)' scripts/vulncheck.sh '$(BINARY)'
 
 integration: ## test real clients, clusters, upgrades, power cuts, stores and packages; SUITE=list names the suites
-	@$(call suites,integration,$(or $(SUITE),$(INTEGRATION)))
+	@$(call suites,$(or $(SUITE),$(INTEGRATION)),$(STAGES) scheduled)
 
-soak: ## run a long SUITE: chaos, simulations, mutations, fuzzing, oracle, conformance; SUITE=list names all
-	@$(call suites,soak,$(SUITE))
+soak: export LONG = 1
+soak: ## run the long form of a SUITE, or chaos, mutations, fuzzing and others; SUITE=list names all
+	@$(call suites,$(SUITE),$(STAGES) scheduled soak)
+
+ci: # for .ci/run
+	@$(call suites,$(or $(SUITE),$(STAGES)),$(STAGES) scheduled)
 
 bench: build ## measure delay, sustained rate and disk writes, with one node and with three
 	scripts/bench.sh
@@ -68,8 +74,8 @@ docs: ## regenerate generated pages in docs/, the OpenAPI document and THIRD_PAR
 	$(GO) test -tags synctests ./internal/node/http/nodes ./internal/node/observe/metrics -run 'TestOpenAPI|TestMetricsPage' -update
 	$(GO) test -tags synctests ./internal/cli -run TestGeneratedDocs -update
 	$(GO) test ./test/oracle -run TestDocs -update
-	$(GO) test ./test/mutate -run TestPage -record
-	$(GO) test ./test/release -run TestNotices -update
+	$(GO) test -tags integration ./test/mutate -run TestPage -record
+	$(GO) test -tags integration ./test/release -run TestNotices -update
 
 clean: ## remove bin and dist
 	rm -rf bin dist

@@ -5,7 +5,7 @@
 # Confluent's serializers (PyPI, npm) and Flink's for Avro (Maven), which use the schema registry. It reports clients
 # that cannot be installed; with CHRONIK_REQUIRE_CLIENTS=1, as in CI, they are an error.
 # All clones of a user share them in ~/.cache/chronik, which can be deleted at any time; .cache/clients has links to them.
-# `clients.sh seaweedfs minio` installs other S3-compatible servers (conda-forge), for `make stores`.
+# `clients.sh seaweedfs minio` installs other S3-compatible servers (conda-forge), for `make soak SUITE=buckets`.
 # `clients.sh azurite` installs the emulator of Azure Blob Storage (npm), for `make buckets`.
 # `clients.sh prometheus` installs Prometheus (conda-forge, or else Debian), for `make monitoring`.
 # `clients.sh kerberos` installs MIT's KDC (Debian), for `make kerberos`.
@@ -48,6 +48,10 @@ apt_install() { # package
   ) 8>"$store/apt.lock"
 }
 
+# A cache that is restored on a new machine has the libraries, but not what runs them.
+jdk() { type -P javac >/dev/null || apt_install default-jdk-headless; }
+nodejs() { type -P npm >/dev/null || apt_install nodejs npm; }
+
 kcat() {
   type -P kcat >/dev/null || apt_install kcat
 }
@@ -67,9 +71,9 @@ iproute() { # connects the namespaces that stand for containers
 chromium() { # runs the console's tests
   type -P chromium >/dev/null || apt_install --no-install-recommends chromium fonts-liberation
 }
-axe() { provide axe "$(sum test/console/axe/package.json test/console/axe/package-lock.json)"; } # checks the console's accessibility
+axe() { nodejs && provide axe "$(sum test/console/axe/package.json test/console/axe/package-lock.json)"; } # checks the console's accessibility
 install_axe() { npm_ci test/console/axe "$1"; }
-oidc() { provide oidc "$(sum test/console/provider/package.json test/console/provider/package-lock.json)"; } # for single sign-on
+oidc() { nodejs && provide oidc "$(sum test/console/provider/package.json test/console/provider/package-lock.json)"; } # for single sign-on
 install_oidc() { npm_ci test/console/provider "$1"; }
 shellcheck() {
   type -P shellcheck >/dev/null || apt_install shellcheck
@@ -77,7 +81,7 @@ shellcheck() {
 ruff() { provide ruff "ruff==$ruff_version"; }
 ruff_version=0.14.0
 install_ruff() { venv "$1" && "$1/bin/python" -m pip install -q --timeout 60 --disable-pip-version-check "ruff==$ruff_version"; }
-eslint() { provide eslint "$(sum tools/js/package.json tools/js/package-lock.json)"; } # with TypeScript
+eslint() { nodejs && provide eslint "$(sum tools/js/package.json tools/js/package-lock.json)"; } # with TypeScript
 install_eslint() { npm_ci tools/js "$1"; }
 
 venv() { python3 -m venv "$1" || { apt_install python3-venv && python3 -m venv "$1"; }; }
@@ -92,31 +96,29 @@ install_tables() {
   venv "$1" && "$1/bin/python" -m pip install -q --timeout 60 --no-compile --no-cache-dir --disable-pip-version-check -r test/tables/requirements.txt
 }
 
-js() { provide js "$(sum test/clients/js/package.json test/clients/js/package-lock.json)"; }
+js() { nodejs && provide js "$(sum test/clients/js/package.json test/clients/js/package-lock.json)"; }
 install_js() { npm_ci test/clients/js "$1"; }
 npm_ci() { # directory of the package.json, destination
-  command -v npm || apt_install nodejs npm || return 1
   cp "$1/package.json" "$1/package-lock.json" "$2/" && (cd "$2" && npm ci --no-audit --no-fund)
 }
 
-iceberg() { provide iceberg "$(sum test/tables/java/pom.xml)"; }
+iceberg() { jdk && provide iceberg "$(sum test/tables/java/pom.xml)"; }
 install_iceberg() { maven test/tables/java "$1"; }
-java() { provide java "$(sum test/clients/java/pom.xml)"; }
+java() { jdk && provide java "$(sum test/clients/java/pom.xml)"; }
 install_java() { maven test/clients/java "$1"; }
-avro() { provide avro "$(sum test/clients/java/schemas/pom.xml)"; }
+avro() { jdk && provide avro "$(sum test/clients/java/schemas/pom.xml)"; }
 install_avro() { maven test/clients/java/schemas "$1"; }
-streams() { provide streams "$(sum test/streams/java/pom.xml)"; }
+streams() { jdk && provide streams "$(sum test/streams/java/pom.xml)"; }
 install_streams() { maven test/streams/java "$1"; }
-kafka2() { provide kafka2 "$(sum test/link/kafka2/pom.xml)"; }
+kafka2() { jdk && provide kafka2 "$(sum test/link/kafka2/pom.xml)"; }
 install_kafka2() { maven test/link/kafka2 "$1"; }
-flink() { provide flink "$(sum test/streams/flink/pom.xml)"; }
+flink() { jdk && provide flink "$(sum test/streams/flink/pom.xml)"; }
 install_flink() { maven test/streams/flink "$1"; }
-junit() { provide junit "$(sum test/examples/pom.xml)"; } # with Testcontainers, for the examples of the manual
+junit() { jdk && provide junit "$(sum test/examples/pom.xml)"; } # with Testcontainers, for the examples of the manual
 install_junit() { maven test/examples "$1"; }
 pytest() { provide pytest "$(sum test/examples/requirements.txt)"; }
 install_pytest() { venv "$1" && "$1/bin/python" -m pip install -q --timeout 60 --disable-pip-version-check -r test/examples/requirements.txt; }
 maven() { # directory of the pom.xml, destination
-  command -v javac || apt_install default-jdk-headless || return 1
   command -v mvn || apt_install maven || return 1
   flock "$store/maven.lock" mvn -q -B -f "$1/pom.xml" dependency:copy-dependencies -DoutputDirectory="$2"
 }
@@ -127,11 +129,11 @@ gomodules() {
 
 versitygw() { provide s3 "versitygw@v1.8.0"; } # an S3-compatible server
 install_s3() { GOBIN=$1 GOFLAGS=-trimpath CGO_ENABLED=0 ${GO:-go} install github.com/versity/versitygw/cmd/versitygw@v1.8.0; }
-seaweedfs() { provide seaweedfs "seaweedfs=4.18"; } # another one, for `make stores`
+seaweedfs() { provide seaweedfs "seaweedfs=4.18"; } # another one, for `make soak SUITE=buckets`
 install_seaweedfs() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge seaweedfs=4.18; }
 minio() { provide minio "minio-server=2025.01.20.14.49.07"; }
 install_minio() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge minio-server=2025.01.20.14.49.07; }
-azurite() { provide azurite "$(sum test/s3/azurite/package.json test/s3/azurite/package-lock.json)"; } # emulates Azure Blob Storage
+azurite() { nodejs && provide azurite "$(sum test/s3/azurite/package.json test/s3/azurite/package-lock.json)"; } # emulates Azure Blob Storage
 install_azurite() { npm_ci test/s3/azurite "$1"; }
 prometheus() { provide prometheus "prometheus=2.34.0"; } # fires the alerts of deploy/monitoring
 install_prometheus() {

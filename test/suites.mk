@@ -1,9 +1,14 @@
-# The stages of `make check`, and the suites of `make integration` and `make soak`
-# (docs/internals/testing.md). Each is also a target. A suite's comment names its kind and describes it.
+# The test suites (docs/internals/testing.md). Each is a target, whose comment names its stage:
+#
+#   NAME: build ## STAGE: description
+#
+# .ci/run runs the suites of STAGES. The stage "scheduled" runs nightly, and "soak" only on request.
+# `make soak SUITE=NAME` sets LONG, which selects the long form of a suite.
+STAGES = quick race seeds clusters ecosystem
 
 COUNT ?= 1
 JOBS ?= 4
-# The limit of a stage. Each test has its own limits, which are longer on a busy machine.
+# The limit of a suite. Each test has its own limits, which are longer on a busy machine.
 TIMEOUT ?= 180m
 FUZZTIME ?= 10s
 SEEDS ?= 1000
@@ -21,29 +26,36 @@ STORE ?= versitygw
 ZONES ?=
 STORES ?= versitygw seaweedfs minio azurite
 
-# The same random histories in each run; the other targets try new ones.
-test check integration: export RAPID_SEED ?= 1
-test check integration: export CHURN_SEED ?= 1
+# $(call members,STAGES) returns the suites of stages in the order of this file; listing describes them.
+MARK := \#\#
+alternatives = $(subst $() ,|,$(strip $(1)))
+members = $(shell sed -nE 's/^([a-z0-9-]+):.* $(MARK) ($(call alternatives,$(1))): .*/\1/p' test/suites.mk)
+listing = for stage in $(1); do echo "$$stage:"; sed -nE "s/^([a-z0-9-]+):.* $(MARK) $$stage: /  \1\t/p" test/suites.mk | expand -t 18; done
 
-# Some stages compute and others wait, so they run beside each other. Each prints its output when
-# it ends. Most wait for build: with an empty cache, each would compile the same packages.
-TOGETHER = $(MAKE) --no-print-directory --jobs=$(JOBS) --output-sync=target
+# $(call suites,NAMES,STAGES) is the command that runs the named suites and stages, which must be among STAGES.
+comma := ,
+suites = $(call checked,$(subst $(comma), ,$(1)),$(2))
+checked = $(if $(filter list,$(1)),$(call listing,$(2)),\
+  $(if $(filter-out $(2) $(call members,$(2)),$(or $(1),none)),\
+    { echo "Name one of these stages or suites:"; $(call listing,$(2)); exit 2; } >&2,\
+    $(MAKE) --no-print-directory build && ALONE='$(ALONE)' JOBS=$(JOBS) BACKGROUND='$(BACKGROUND)' \
+      scripts/suites.sh $(filter $(1) $(call members,$(1)),$(SUITES))))
 
-# $(call named,KIND) returns the suites of a kind; $(call suites,KIND,NAMES) runs or lists them.
-named = $(shell sed -nE 's/^([a-z-]+):.* \#\# $(1): .*/\1/p' test/suites.mk)
-listing = sed -nE 's/^([a-z-]+):.* \#\# $(1): /\1\t/p' test/suites.mk | expand -t 13
-commas := ,
-suites = $(call run-suites,$(1),$(subst $(commas), ,$(2)))
-run-suites = $(if $(filter list,$(2)),$(call listing,$(1)),\
-  $(if $(if $(2),$(filter-out $(call named,$(1)),$(2)),none),\
-    { echo "make $(1): set SUITE to one of these:"; $(call listing,$(1)); exit 2; } >&2,\
-    $(foreach suite,$(filter $(ALONE),$(2)),$(MAKE) --no-print-directory $(suite) &&) \
-    $(if $(filter-out $(ALONE),$(2)),$(TOGETHER) $(filter-out $(ALONE),$(2)),true)))
-INTEGRATION = $(call named,integration)
+SUITES := $(call members,$(STAGES) scheduled soak)
+CHECKS = lint lint-scripts race
+INTEGRATION = seeds clusters ecosystem
 # These suites keep all processors busy, which tests in real time beside them would notice.
-ALONE = units simulation $(call named,soak)
+ALONE = $(if $(LONG),$(SUITES),test race units simulation arm64 $(call members,soak))
+# These only compute, so they can use the CPU time that other suites leave while they wait.
+BACKGROUND = lint
 
-.PHONY: lint lint-scripts race-concurrent programs $(INTEGRATION) $(call named,soak)
+.PHONY: $(SUITES)
+
+# CI runs the same random histories each time; the long forms try new ones.
+ifndef LONG
+$(call members,$(STAGES) scheduled): export RAPID_SEED ?= 1
+$(call members,$(STAGES) scheduled): export CHURN_SEED ?= 1
+endif
 
 # The tests that stand beside the code, but for the simulation of whole clusters.
 UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... | grep -v '/testing/sim$$')
@@ -51,25 +63,31 @@ UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... | grep -v '/tes
 # tests that need the machine or real time, and the long ones.
 TAGS = -tags integration,synctests
 REPORT = | $(GO) run ./test/report
-RUN_TESTS = CHRONIK_BIN='$(CURDIR)/bin/chronik' $(GO) test -count=$(COUNT) -v
-QUIET_NET = -exec '"$(CURDIR)/scripts/quiet-net.sh"'
+# Only Go's tools get GOGC: tests and their nodes collect garbage as they do for users.
+GO_TEST = $(FAST_GO) test -exec 'env -u GOGC'
+RUN_TESTS = CHRONIK_BIN='$(CURDIR)/bin/chronik' $(GO_TEST) -tags integration -count=$(COUNT) -v
+QUIET_NET = -exec 'env -u GOGC "$(CURDIR)/scripts/quiet-net.sh"'
 QUIETLY = 2>&1 | scripts/quiet-test.sh
 INSTALL = scripts/clients.sh
 REQUIRE = CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh
 # Tests that run an earlier release, which they build from the repository's history.
 UPGRADES = Release|Upgrade
 
-# make check
+# The three real nodes come first, because they mostly wait. -short runs fewer seeds of each history.
+test: build ## quick: the tests that need only Go
+	@echo 'Compiling and running the tests. Each package is printed as it ends.'
+	@CHRONIK_BIN='$(CURDIR)/bin/chronik' $(FAST_GO) test -tags synctests -short -json -p 3 -count=$(COUNT) -timeout 30m \
+	  ./test/smoke ./test/report ./test/oracle $(UNITS) $(REPORT)
 
-lint: build
+lint: build ## quick: gofmt, vet and staticcheck; the notices, the workflow, this file and the mutations' patches
 	@test -z "$$(gofmt -l tools/image chroniktest cmd internal test | tee /dev/stderr)"
-	$(GO) vet $(TAGS) ./...
-	$(GO) tool -modfile=tools/go.mod staticcheck $(TAGS) ./...
+	$(FAST_GO) vet $(TAGS) ./...
+	GOGC=200 $(GO) tool -modfile=tools/go.mod staticcheck $(TAGS) ./...
 	$(GO) -C tools vet ./image && $(GO) -C tools tool staticcheck ./image
-	$(GO) test -count=1 ./test/mutate ./test/release
+	$(GO) test -tags integration -count=1 -timeout $(TIMEOUT) -skip Vulncheck ./test/mutate ./test/release
 
 NODE_TOOLS = $(CURDIR)/.cache/clients/eslint/node_modules
-lint-scripts:
+lint-scripts: ## quick: ShellCheck, Ruff, ESLint and TypeScript
 	$(REQUIRE) shellcheck ruff eslint
 	git ls-files -z '*.sh' .ci/run | xargs -0 shellcheck --severity=warning
 	git ls-files -z '*.py' | xargs -0 .cache/clients/ruff/bin/ruff check --quiet --no-cache
@@ -78,109 +96,131 @@ lint-scripts:
 
 # One processor for each package: in Go 1.26 the timers of a bubble share a context of the detector,
 # which crashes if two threads run timers at once. The detector compares the order of events, so it
-# needs no parallelism.
-RACE = CGO_ENABLED=1 $(GO) test $(TAGS) -race -cpu 1
+# needs no parallelism. Its reports need no DWARF either.
+RACE = CGO_ENABLED=1 $(GO_TEST) $(TAGS) -gcflags=all=-dwarf=false -race -cpu 1
 # The packages whose code starts goroutines or has locks, and the tests of whole nodes, but not the
-# simulation, which would take as long as all others. `make race` runs all packages, with all seeds.
+# simulation, which would take as long as all others.
 CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' chroniktest internal | xargs -n 1 dirname | sort -u | sed '/\/sim$$/d; s,^,./,') ./internal/.../nodes
-race-concurrent:
+race: ## race: the race detector on the packages with goroutines or locks (needs gcc). Long: all packages and seeds
+ifndef LONG
 	$(RACE) -short -p 3 -skip '^Test(S3|Azurite)' -count=$(COUNT) -timeout $(TIMEOUT) $(CONCURRENT)
+else
+	$(RACE) -timeout 60m $(UNITS) ./internal/testing/sim
+endif
 
-# make integration, the longest first
+# The integration suites start in this order, so the longest come first.
 
 # TestS3… and TestAzurite… need a server, and run in buckets.
-units: build ## integration: the tests beside the code with all seeds, and those with real sockets, processes and allocation counts
-	$(GO) test $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) -timeout $(TIMEOUT) $(UNITS) $(REPORT)
+units: build ## seeds: the tests beside the code with all seeds, and those with real sockets, processes and allocation counts
+	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) -timeout $(TIMEOUT) $(UNITS) $(REPORT)
 
-simulation: ## integration: whole clusters on fake time under faults, with fixed seeds (docs/internals/simulation.md)
-	$(GO) test $(TAGS) -count=$(COUNT) -timeout $(TIMEOUT) -v ./internal/testing/sim $(QUIETLY)
-
-cluster: build ## integration: three real nodes: replication, restarts, clients and groups under kills, power cuts
-	$(INSTALL) kcat python java gomodules
-	$(RUN_TESTS) -timeout $(TIMEOUT) -skip '$(UPGRADES)' ./test/cluster ./test/node $(QUIETLY)
-
-clients: build ## integration: franz-go, sarama, kafka-go, librdkafka, kafka-python, aiokafka, kafkajs, Java, Kafka's tools, and serializers with the schema registry
-	$(INSTALL) kcat strace python js java avro gomodules
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/clients $(QUIETLY)
-
-releases: build ## integration: upgrades from earlier releases and back; their data directories and buckets
-	$(RUN_TESTS) -timeout $(TIMEOUT) -run '$(UPGRADES)' ./test/cluster $(QUIETLY)
-
-tables: build ## integration: tables, read by pyiceberg, DuckDB and Iceberg's library after KILLS (20) of nodes
-	$(INSTALL) tables iceberg
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/tables -kills $(KILLS) $(QUIETLY)
-
-console: build ## integration: the web console in headless Chromium; SCREENSHOTS=DIR saves pictures of all pages
-	$(INSTALL) chromium axe oidc
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/console -screenshots '$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))' $(QUIETLY)
-
-examples: build ## integration: the guides' programs in Java, Python, Go and Node, their tests with Go, pytest and JUnit, a published port
-	$(INSTALL) kcat pytest junit js tables
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/examples $(QUIETLY)
-
-kerberos: build ## integration: logins of Java, librdkafka, franz-go, commands and a link with tickets of MIT's KDC
-	$(INSTALL) kerberos kcat java
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/kerberos $(QUIETLY)
-
-buckets: build ## integration: the access to object stores, with a real S3-compatible server and Azurite
-	$(INSTALL) versitygw azurite
-	$(RUN_TESTS) $(TAGS) -timeout $(TIMEOUT) -run 'S3|Azurite' ./internal/remote/bucket $(QUIETLY)
-
-memory: build ## integration: nodes with a memory limit of 256 MiB under load; CGROUP=DIR runs them in real cgroups below DIR
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/memory -cgroup '$(CGROUP)' $(QUIETLY)
-
-monitoring: build ## integration: the alerts and the dashboard, with real faults and a real Prometheus
-	$(INSTALL) prometheus
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/monitoring $(QUIETLY)
-
-installs: build ## integration: installations from a clone and from each package; equal bytes from two builds; vulncheck with a mock database
-	$(INSTALL) rpm
-	MAKEFLAGS= $(GO) test -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/install $(QUIETLY)
-	$(RUN_TESTS) $(TAGS) -timeout $(TIMEOUT) -run Vulncheck ./test/release $(QUIETLY)
-
-containers: build ## integration: the image of this machine's architecture, and compose files, in Linux namespaces (needs root)
-	$(INSTALL) iproute
-	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
-	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) ./test/containers $(QUIETLY)
-
-powercut: build ## integration: power cuts on ext4 in a loop-mounted image (needs root)
-	$(RUN_TESTS) -p 1 -timeout $(TIMEOUT) ./test/ext4 ./test/powercut $(QUIETLY)
-
-kills: build ## integration: all acknowledged records after kill -9 and power cuts under load
-	$(INSTALL) kcat
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/crash $(QUIETLY)
-
-manual: build ## integration: the commands of the README and the guides, with their output; the cost of a start
-	$(RUN_TESTS) -tags integration -timeout $(TIMEOUT) -skip ThreeNodes ./test/smoke $(QUIETLY)
-
-fake: build ## integration: responses compared with those of franz-go's kfake
-	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/oracle/fake $(QUIETLY)
-
-programs:
-	$(INSTALL)
-
-# make soak
-
-chaos: build ## soak: a cluster changes under faults and load for MINUTES (20); SEED repeats a run
-	$(RUN_TESTS) -timeout 180m ./test/chaos -minutes $(MINUTES) -seed $(SEED) $(QUIETLY)
-
-sim: ## soak: storage, streams and whole clusters on fake time, with many seeds; those of clusters are new, or begin at SEED (docs/internals/simulation.md)
+simulation: ## seeds: whole clusters on fake time under faults, with fixed seeds (docs/internals/simulation.md). Long: also storage and streams, with new seeds, or from SEED on
+ifndef LONG
+	$(FAST_GO) test $(TAGS) -count=$(COUNT) -timeout $(TIMEOUT) -v ./internal/testing/sim $(QUIETLY)
+else
 	CHRONIK_SEEDS=$(SEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
 	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/replication ./internal/cluster/replica ./internal/views/search ./internal/views/table
 	RAPID_CHECKS=$(SEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m ./internal/storage/log ./internal/coord/group ./internal/base/vfs
 	CHRONIK_SEEDS=$(SIMSEEDS) $(GO) test $(TAGS) -count=1 -timeout 120m -v ./internal/testing/sim -from $(SEED) $(QUIETLY)
+endif
+
+cluster: build ## clusters: three real nodes: replication, restarts, clients and groups under kills, power cuts. Long: groups in ROUNDS (10) of kills and pauses
+ifndef LONG
+	$(INSTALL) kcat python java gomodules
+	$(RUN_TESTS) -timeout $(TIMEOUT) -skip '$(UPGRADES)' ./test/cluster ./test/node $(QUIETLY)
+else
+	$(INSTALL) python java gomodules
+	$(RUN_TESTS) -timeout 120m ./test/cluster -run 'GroupOf' -rounds $(ROUNDS) $(QUIETLY)
+endif
+
+clients: build ## ecosystem: franz-go, sarama, kafka-go, librdkafka, kafka-python, aiokafka, kafkajs, Java, Kafka's tools, and serializers with the schema registry
+	$(INSTALL) kcat strace python js java avro gomodules
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/clients $(QUIETLY)
+
+releases: build ## clusters: live upgrades from the newest release and back; the data directories and buckets of all releases. Long: ROUNDS (10) times
+	$(RUN_TESTS) -timeout $(TIMEOUT) -run '$(UPGRADES)' -skip OlderRelease ./test/cluster $(if $(LONG),-rounds $(ROUNDS)) $(QUIETLY)
+
+tables: build ## ecosystem: tables, read by pyiceberg, DuckDB and Iceberg's library after KILLS (20) of nodes
+	$(INSTALL) tables iceberg
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/tables -kills $(KILLS) $(QUIETLY)
+
+console: build ## ecosystem: the web console in headless Chromium; SCREENSHOTS=DIR saves pictures of all pages. Long: time and weight of pages with 10,000 topics and groups
+ifndef LONG
+	$(INSTALL) chromium axe oidc
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/console -screenshots '$(if $(SCREENSHOTS),$(abspath $(SCREENSHOTS)))' $(QUIETLY)
+else
+	$(RUN_TESTS) -timeout 30m ./test/console -run TestScale -scale
+endif
+
+examples: build ## ecosystem: the guides' programs in Java, Python, Go and Node, their tests with Go, pytest and JUnit, a published port
+	$(INSTALL) kcat pytest junit js tables
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/examples $(QUIETLY)
+
+kerberos: build ## ecosystem: logins of Java, librdkafka, franz-go, commands and a link with tickets of MIT's KDC
+	$(INSTALL) kerberos kcat java
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/kerberos $(QUIETLY)
+
+buckets: build ## ecosystem: the access to object stores, with a real S3-compatible server and Azurite. Long: also tables after KILLS (20), a restore and a second region, with each of STORES (needs micromamba)
+ifndef LONG
+	$(INSTALL) versitygw azurite
+	$(RUN_TESTS) $(TAGS) -timeout $(TIMEOUT) -run 'S3|Azurite' ./internal/remote/bucket $(QUIETLY)
+else
+	$(REQUIRE) $(STORES) tables iceberg
+	for store in $(STORES); do \
+	  export CHRONIK_STORE=$$store; tests=S3; [ $$store != azurite ] || tests=Azurite; \
+	  $(RUN_TESTS) $(TAGS) -timeout 20m -run $$tests ./internal/remote/bucket $(QUIETLY) && \
+	  $(RUN_TESTS) -timeout 60m ./test/tables -run TestKills -kills $(KILLS) $(QUIETLY) && \
+	  $(RUN_TESTS) -timeout 20m ./test/cluster -run 'TestSecondRegion|TestRestoreFromStore' $(QUIETLY) || exit 1; done
+endif
+
+memory: build ## clusters: nodes with a memory limit of 256 MiB under load; CGROUP=DIR runs them in real cgroups below DIR
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/memory -cgroup '$(CGROUP)' $(QUIETLY)
+
+monitoring: build ## clusters: the alerts and the dashboard, with real faults and a real Prometheus
+	$(INSTALL) prometheus
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/monitoring $(QUIETLY)
+
+installs: build ## clusters: installations from a clone and from each package; equal bytes from two builds; vulncheck with a mock database
+	$(INSTALL) rpm
+	MAKEFLAGS= $(GO_TEST) -tags integration -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/install $(QUIETLY)
+	$(RUN_TESTS) -timeout $(TIMEOUT) -run Vulncheck ./test/release $(QUIETLY)
+
+containers: build ## clusters: the image of this machine's architecture, and compose files, in Linux namespaces (needs root). Long: an archive for amd64 and arm64
+	$(INSTALL) iproute
+	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
+	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) ./test/containers $(if $(LONG),-architectures 'amd64 arm64') $(QUIETLY)
+
+powercut: build ## clusters: power cuts on ext4 in a loop-mounted image (needs root)
+	$(RUN_TESTS) -p 1 -timeout $(TIMEOUT) ./test/ext4 ./test/powercut $(QUIETLY)
+
+kills: build ## clusters: all acknowledged records after kill -9 and power cuts under load. Long: 1 GB of text
+	$(INSTALL) kcat
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/crash $(if $(LONG),-long) $(QUIETLY)
+
+manual: build ## ecosystem: the commands of the README and the guides, with their output; the cost of a start
+	$(RUN_TESTS) -timeout $(TIMEOUT) -skip ThreeNodes ./test/smoke $(QUIETLY)
+
+fake: build ## ecosystem: responses compared with those of franz-go's kfake
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/oracle/fake $(QUIETLY)
+
+# The scheduled stage
+
+older-releases: build ## scheduled: live upgrades from all releases but the newest, and back. Long: ROUNDS (10) times
+	$(RUN_TESTS) -timeout $(TIMEOUT) -run OlderRelease ./test/cluster $(if $(LONG),-rounds $(ROUNDS)) $(QUIETLY)
+
+# Suites that have only a long form
+
+chaos: build ## soak: a cluster changes under faults and load for MINUTES (20); SEED repeats a run
+	$(RUN_TESTS) -timeout 180m ./test/chaos -minutes $(MINUTES) -seed $(SEED) $(QUIETLY)
 
 mutate: ## soak: tests must detect deliberate violations of the design (docs/internals/mutations.md)
-	$(GO) test -count=1 -timeout 300m -v ./test/mutate -mutate $(QUIETLY)
+	$(GO) test -tags integration -count=1 -timeout 300m -v ./test/mutate -mutate $(QUIETLY)
 
 fuzz: ## soak: each fuzz target for FUZZTIME (10s)
 	@for pkg in $$($(GO) list ./internal/...); do \
 	  for f in $$($(GO) test $(TAGS) -list '^Fuzz' $$pkg 2>/dev/null | grep '^Fuzz'); do \
 	    echo "== $$pkg $$f"; $(GO) test $(TAGS) -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME) $$pkg || exit 1; \
 	  done; done
-
-race: ## soak: all unit tests with the race detector (needs gcc)
-	$(RACE) -timeout 60m $(UNITS) ./internal/testing/sim
 
 oracle: build ## soak: every supported API version, compared with Apache Kafka
 	$(REQUIRE) java
@@ -211,11 +251,6 @@ queue-rate: build ## soak: rate and CPU time of share groups on three nodes, bes
 	$(REQUIRE) java
 	CHRONIK_QUEUE_RATE=1 $(RUN_TESTS) $(QUIET_NET) -timeout 30m ./test/queue -profiles '$(if $(PROFILES),$(abspath $(PROFILES)))' $(FLAGS)
 
-images: build ## soak: like containers, with an archive for amd64 and arm64
-	$(INSTALL) iproute
-	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
-	MAKEFLAGS= $(RUN_TESTS) -timeout 60m ./test/containers -architectures 'amd64 arm64' $(QUIETLY)
-
 chart: ## soak: the Helm chart: lint, rendering, and validation by a Kubernetes API server (needs micromamba)
 	$(REQUIRE) kubernetes
 	$(RUN_TESTS) -timeout 20m -skip '^TestPods' ./test/kubernetes $(QUIETLY)
@@ -223,25 +258,6 @@ chart: ## soak: the Helm chart: lint, rendering, and validation by a Kubernetes 
 pods: build ## soak: the chart's pods as processes, through install, growth, rolling upgrade, eviction and shrinking under load (needs micromamba)
 	$(REQUIRE) kubernetes
 	$(RUN_TESTS) -timeout 60m -run '^TestPods' ./test/kubernetes -long $(QUIETLY)
-
-crash: build ## soak: like kills, with 1 GB of text (power cuts need root)
-	$(INSTALL) kcat
-	$(RUN_TESTS) -timeout 60m ./test/crash -long $(QUIETLY)
-
-groups: build ## soak: groups of real clients in ROUNDS (10) of kills and pauses of members and coordinators
-	$(INSTALL) python java gomodules
-	$(RUN_TESTS) -timeout 120m ./test/cluster -run 'GroupOf' -rounds $(ROUNDS) $(QUIETLY)
-
-upgrades: build ## soak: like releases, ROUNDS (10) times
-	$(RUN_TESTS) -timeout 60m ./test/cluster -run '$(UPGRADES)' -rounds $(ROUNDS) $(QUIETLY)
-
-stores: build ## soak: buckets, tables after KILLS (20), a restore and a second region with each of STORES (versitygw seaweedfs minio azurite; needs micromamba)
-	$(REQUIRE) $(STORES) tables iceberg
-	for store in $(STORES); do \
-	  export CHRONIK_STORE=$$store; tests=S3; [ $$store != azurite ] || tests=Azurite; \
-	  $(RUN_TESTS) $(TAGS) -timeout 20m -run $$tests ./internal/remote/bucket $(QUIETLY) && \
-	  $(RUN_TESTS) -timeout 60m ./test/tables -run TestKills -kills $(KILLS) $(QUIETLY) && \
-	  $(RUN_TESTS) -timeout 20m ./test/cluster -run 'TestSecondRegion|TestRestoreFromStore' $(QUIETLY) || exit 1; done
 
 archive: build ## soak: SIZE (20) GB to a STORE (versitygw, seaweedfs, minio) in MINUTES (20) and back, while nodes and the store fail
 	$(REQUIRE) $(STORE)
@@ -252,14 +268,11 @@ producers: build ## soak: latencies with and without tiered storage in STORE, in
 	$(RUN_TESTS) -timeout 60m ./test/archive -run TestProducers -size 1 -store $(STORE) -rounds $(ROUNDS) -data '$(DATA)' $(QUIETLY)
 
 day: build ## soak: latencies under RATE (20) MB/s while nodes are upgraded, added, drained, replaced and restarted, in DAYS (3) rounds of 20 minutes (70 GB)
-	$(GO) test -count=1 ./test/chaos -run TestEarlierRelease
+	$(GO) test -tags integration -count=1 ./test/chaos -run TestEarlierRelease
 	$(RUN_TESTS) $(QUIET_NET) -timeout 180m ./test/chaos -run TestDay -day $(RATE) -rounds $(DAYS) $(QUIETLY)
 
 moves: build ## soak: latencies under RATE (20) MB/s with and without moves of replicas (15 minutes, 60 GB)
 	$(RUN_TESTS) $(QUIET_NET) -timeout 60m ./test/chaos -run TestMoves -day $(RATE) -rounds 5 -calm 30s $(QUIETLY)
-
-pages: build ## soak: time and weight of the console's pages with 10,000 topics, groups, subjects and dead letters, and 100 million offsets
-	$(RUN_TESTS) -timeout 30m ./test/console -run TestScale -scale
 
 scale: build ## soak: what many partitions, connections and consumers cost (docs/deploy/sizing.md), about 10 minutes
 	@mkdir -p .run

@@ -6,13 +6,23 @@ on:
     branches: [main]
   pull_request:
   schedule:
-    - cron: "17 4 * * 1" # vulnerabilities are found without a change here
+    - cron: "17 4 * * *" # adds the scheduled stage; vulnerabilities are found without a change here
+  workflow_dispatch:
 permissions:
   contents: read
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [quick, race, seeds, clusters, ecosystem, scheduled]
+        exclude:
+          - stage: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'scheduled' || 'none' }}
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 60
+    env:
+      XDG_CACHE_HOME: /cache # Go's build cache, staticcheck's, and the programs that suites install
+      GOMODCACHE: /cache/modules
     container:
       image: golang:1.26
       options: --init --privileged # namespaces and loop devices
@@ -22,7 +32,12 @@ jobs:
           fetch-depth: 0 # tests of upgrades build earlier releases
           persist-credentials: false
       - run: chown -R root . # git refuses the repository of another user
-      - run: .ci/run
+      - uses: actions/cache@v4
+        with:
+          path: /cache
+          key: ${{ matrix.stage }}-${{ hashFiles('**/go.sum', '**/pom.xml', '**/package-lock.json', '**/requirements.txt', 'scripts/clients.sh', 'test/node/release.go') }}
+          restore-keys: ${{ matrix.stage }}-
+      - run: .ci/run ${{ matrix.stage }}
   vulncheck:
     runs-on: ubuntu-latest
     timeout-minutes: 30

@@ -1,7 +1,8 @@
+//go:build integration
+
 package clients
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -72,20 +73,3 @@ func goSuite(t *testing.T, name string) {
 	suite(t, nil, binary, addr, prefix)
 	storedCodecs(t, addr, prefix, 900, codecs...)
 }
-
-func TestMain(m *testing.M) {
-	if os.Getenv("CHRONIK_TEST_BROKER") == "" && os.Getenv("CHRONIK_BIN") == "" {
-		// Build once, not per test.
-		_ = os.Setenv("CHRONIK_BIN", node.Binary(buildFailure{}))
-	}
-	os.Exit(m.Run())
-}
-
-// buildFailure ends the process instead of failing a test.
-type buildFailure struct{ testing.TB }
-
-func (buildFailure) Helper() {}
-
-func (buildFailure) Fatal(args ...any) { panic(args) }
-
-func (buildFailure) Fatalf(format string, args ...any) { panic(append([]any{format}, args...)) }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package cluster
 
 import (
@@ -13,7 +15,7 @@ import (
 // A new node restores a killed one from an object store, with a fork, an index and a table.
 func TestRestoreFromStore(t *testing.T) {
 	if s3.Chosen() == "" {
-		t.Skip("make stores runs this test; TestReleasedBucket restores from a directory")
+		t.Skip("make soak SUITE=buckets runs this test; TestReleasedBucket restores from a directory")
 	}
 	settings := append(s3.Settings(t), "log.retention.check.interval.ms=200", "backup.interval.ms=1000", "table.interval.ms=1000")
 	lost := &tiered{t: t, c: node.NewCluster(t, 1, settings...)}

@@ -1,3 +1,5 @@
+//go:build integration
+
 package console
 
 import (
@@ -28,7 +30,7 @@ const (
 // of all three nodes, with their background work, and the least of three requests.
 func TestScale(t *testing.T) {
 	if !*scale {
-		t.Skip("a measurement; run make soak SUITE=pages")
+		t.Skip("a measurement; run make soak SUITE=console")
 	}
 	c, began := &cluster{}, time.Now()
 	t.Cleanup(c.close)

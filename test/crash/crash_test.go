@@ -1,3 +1,5 @@
+//go:build integration
+
 package crash
 
 import (
@@ -79,7 +81,7 @@ func survive(t *testing.T, n *node.Node, interrupt func(*recorder)) {
 	if *long {
 		limit, kills = 1<<30, 40
 	}
-	t.Logf("repeat the times of the kills: go test ./test/crash -seed %d", *seed)
+	t.Logf("repeat the times of the kills: go test -tags integration ./test/crash -seed %d", *seed)
 	rng := rand.New(rand.NewPCG(*seed, 1))
 	n.Start()
 	ctx := testkit.Context(t, 50*time.Minute)

@@ -1,3 +1,5 @@
+//go:build integration
+
 package ext4_test
 
 import (

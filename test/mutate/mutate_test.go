@@ -1,3 +1,5 @@
+//go:build integration
+
 package mutate
 
 import (
@@ -119,7 +121,7 @@ func TestPage(t *testing.T) {
 		}
 	}
 	if have, err := os.ReadFile(page); err != nil || string(have) != text.String() {
-		t.Errorf("docs/internals/mutations.md is out of date (%v): run go test ./test/mutate -run Page -record", err)
+		t.Errorf("docs/internals/mutations.md is out of date (%v): run go test -tags integration ./test/mutate -run Page -record", err)
 	}
 }
 

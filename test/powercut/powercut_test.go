@@ -1,3 +1,5 @@
+//go:build integration
+
 package powercut
 
 import (
@@ -75,7 +77,7 @@ type run struct {
 func newRun(t *testing.T, bin string) *run {
 	t.Helper()
 	d := ext4.New(t)
-	t.Logf("repeat the times of the cuts: go test ./test/powercut -seed %d", *seed)
+	t.Logf("repeat the times of the cuts: go test -tags integration ./test/powercut -seed %d", *seed)
 	r := &run{t: t, rng: rand.New(rand.NewPCG(*seed, 1)), disk: d}
 	// Small limits, so that files are recycled and checkpoints written during the test.
 	r.n = node.New(t, filepath.Join(d.Mount, "data"), "--set", "wal.file.bytes=4194304", "--set", "wal.max.bytes=33554432",

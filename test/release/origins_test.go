@@ -1,3 +1,5 @@
+//go:build integration
+
 package release
 
 // An origin accounts for files that a package embeds. The licence of a module does not show where

@@ -1,3 +1,5 @@
+//go:build integration
+
 package release
 
 import (
@@ -38,6 +40,7 @@ func TestWorkflow(t *testing.T) {
 	var workflow struct {
 		Jobs map[string]struct {
 			Container struct{ Image, Options string }
+			Strategy  struct{ Matrix struct{ Stage []string } }
 			Steps     []struct {
 				Run  string
 				With map[string]string
@@ -45,6 +48,11 @@ func TestWorkflow(t *testing.T) {
 		}
 	}
 	must(t, yaml.Unmarshal([]byte(read(t, root+"/.github/workflows/ci.yml")), &workflow))
+	const runStage = ".ci/run ${{ matrix.stage }}"
+	stages := regexp.MustCompile(`(?m)^\w+`).FindAllString(string(output(t, isolated(".ci/run", "list"))), -1)
+	if jobs := workflow.Jobs["test"].Strategy.Matrix.Stage; !slices.Equal(jobs, stages) {
+		t.Errorf("the workflow runs the stages %q, want %q", jobs, stages)
+	}
 	commands := map[string]bool{}
 	for name, job := range workflow.Jobs {
 		if !strings.Contains(read(t, root+"/Dockerfile"), " "+job.Container.Image+" AS build\n") {
@@ -54,12 +62,12 @@ func TestWorkflow(t *testing.T) {
 		for _, step := range job.Steps {
 			history = history || step.With["fetch-depth"] == "0"
 			commands[step.Run] = true
-			if step.Run == ".ci/run" && (!history || !strings.Contains(job.Container.Options, "--privileged")) {
+			if step.Run == runStage && (!history || !strings.Contains(job.Container.Options, "--privileged")) {
 				t.Errorf("%s: .ci/run needs the whole history and a privileged container", name)
 			}
 		}
 	}
-	for _, want := range []string{".ci/run", "make vulncheck"} {
+	for _, want := range []string{runStage, "make vulncheck"} {
 		if !commands[want] {
 			t.Errorf("no step runs %s", want)
 		}

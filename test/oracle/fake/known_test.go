@@ -1,3 +1,5 @@
+//go:build integration
+
 package fake
 
 import "chronik/test/oracle/pair"

@@ -1,0 +1,127 @@
+//go:build integration
+
+package release
+
+import (
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// isolated returns a command that inherits no variables from the make that runs this test.
+func isolated(name string, args ...string) *exec.Cmd {
+	cmd := exec.Command(name, args...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
+	return cmd
+}
+
+// mockSuites take the place of the real ones. "left" and "right" meet at a pipe, so they end only
+// if they run together.
+const mockSuites = `
+lint: build ## quick: in the background
+	@test $$(nice) -gt 0
+units: build ## seeds: alone
+	@mkfifo pipe
+broken: build ## clusters: fails
+	@echo the cause; false | cat
+left: build ## clusters: writes
+	@test -p pipe && echo met >pipe
+right: build ## ecosystem: reads
+	@cat pipe
+nightly: ## scheduled: not by default
+	@echo "long=$(LONG) seed=$$RAPID_SEED."
+killed: ## soak: ends without a result
+	@kill -KILL $$PPID
+`
+
+// mockCheckout has the real runner with mockSuites, and a go that only prints its arguments.
+func mockCheckout(t *testing.T) string {
+	dir := t.TempDir()
+	output(t, exec.Command("cp", "--parents", ".ci/run", "Makefile", "scripts/suites.sh", "test/suites.mk", dir))
+	rules, _, found := strings.Cut(read(t, root+"/test/suites.mk"), "\ntest: ")
+	if !found {
+		t.Fatal("test/suites.mk has no suite named test")
+	}
+	must(t, os.WriteFile(dir+"/test/suites.mk", []byte(rules+"\nGO = echo compiler\n"+mockSuites), 0o644))
+	return dir
+}
+
+func TestRunner(t *testing.T) {
+	for _, tc := range []struct {
+		command string
+		passes  bool
+		want    []string
+	}{
+		{".ci/run", false, []string{"the cause", "\nFAIL  broken", "met\n== ok    right", "4 of 5 suites", "repeat it with: make broken"}},
+		{".ci/run quick seeds units", true, []string{"\nok    lint", " wall ", " CPU\n", "2 of 2 suites"}},
+		{".ci/run broken", false, []string{"the cause", "0 of 1 suites"}},
+		{".ci/run scheduled", true, []string{"long= seed=1."}},
+		{".ci/run list", true, []string{"clusters:\n  broken"}},
+		{".ci/run units typo", false, []string{"Name one of these"}},
+		{"make integration SUITE=left,right,units", true, []string{"3 of 3 suites"}},
+		{"make integration GO=false", false, []string{"build] Error"}},
+		{"make soak", false, []string{"Name one of these"}},
+		{"make soak SUITE=nightly,killed", false, []string{"long=1 seed=.", "1 of 2 suites", "make killed LONG=1"}},
+	} {
+		t.Run(tc.command, func(t *testing.T) {
+			cmd := isolated("sh", "-c", tc.command)
+			cmd.Dir = mockCheckout(t)
+			out, err := cmd.CombinedOutput()
+			lacks := func(text string) bool { return !strings.Contains(string(out), text) }
+			if (err == nil) != tc.passes || slices.ContainsFunc(tc.want, lacks) {
+				t.Errorf("%v; want success %t and %q in:\n%s", err, tc.passes, tc.want, out)
+			}
+			if n := strings.Count(string(out), "\ncompiler build"); n > 1 {
+				t.Errorf("chronik was built %d times", n)
+			}
+		})
+	}
+}
+
+// With build tags, -run and -skip, a test can drop out of all suites unnoticed.
+func TestEveryTestIsInASuite(t *testing.T) {
+	args := []string{"--dry-run"}
+	listing := output(t, isolated("make", "soak", "SUITE=list"))
+	for _, m := range regexp.MustCompile(`(?m)^  (\S+)`).FindAllSubmatch(listing, -1) {
+		args = append(args, string(m[1]))
+	}
+	short := output(t, isolated("make", args...))
+	long := output(t, isolated("make", append(args, "LONG=1")...))
+	commands := strings.Split(strings.ReplaceAll(string(short)+string(long), "\\\n", ""), "\n")
+	tests := regexp.MustCompile(`(?m)^func (Test\w*)\(\w+ \*testing\.T\)`)
+	for _, file := range tracked(t, "test/*_test.go") {
+		text := read(t, filepath.Join(root, file))
+		tagged := strings.HasPrefix(text, "//go:build integration")
+		for _, m := range tests.FindAllStringSubmatch(text, -1) {
+			runs := func(command string) bool {
+				return selects(command, path.Dir(file), m[1]) && (!tagged || strings.Contains(command, "-tags integration"))
+			}
+			if !slices.ContainsFunc(commands, runs) {
+				t.Errorf("%s: no suite of test/suites.mk runs %s", file, m[1])
+			}
+		}
+	}
+}
+
+// selects reports whether a command line of go test names a directory, and lets a test through.
+func selects(command, dir, test string) bool {
+	words := strings.Fields(command)
+	if !slices.Contains(words, "./"+dir) && !slices.Contains(words, "./"+path.Dir(dir)+"/...") {
+		return false
+	}
+	for i, flag := range words[:len(words)-1] {
+		if flag != "-run" && flag != "-skip" {
+			continue
+		}
+		matches, _ := regexp.MatchString(strings.Trim(words[i+1], "'"), test)
+		if matches != (flag == "-run") {
+			return false
+		}
+	}
+	return true
+}

@@ -372,6 +372,7 @@ func (f *fold) brokerFencing(meta EventMeta, m *pb.BrokerFencing) {
 	}
 	b := *old
 	b.Fenced, b.InControlledShutdown, b.Slow = m.GetFenced(), m.GetInControlledShutdown(), m.GetSlow()
+	b.Fault = Fault(m.GetFault())
 	if b.SameState(old) {
 		return
 	}
@@ -383,7 +384,7 @@ func (f *fold) brokerFencing(meta EventMeta, m *pb.BrokerFencing) {
 // brokerStateEvents returns the events of a change of a broker's state.
 func brokerStateEvents(meta EventMeta, old, b *Broker) []Event {
 	var events []Event
-	if b.InControlledShutdown != old.InControlledShutdown || b.Slow != old.Slow {
+	if b.InControlledShutdown != old.InControlledShutdown || b.Slow != old.Slow || b.Fault != old.Fault {
 		events = append(events, BrokerStateChanged{meta, b})
 	}
 	switch {

@@ -127,7 +127,8 @@ func (w *chunkWriter) addImage(img *Image) {
 	w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Header{Header: header}})
 	for b := range img.Brokers() {
 		broker := &pb.SnapshotBroker{Registration: BrokerMessage(b), Epoch: int64(b.Epoch), SinceMs: b.Since.UnixMilli(),
-			StateOffset: int64(b.StateOffset), Reason: b.Reason, InControlledShutdown: b.InControlledShutdown, Slow: b.Slow}
+			StateOffset: int64(b.StateOffset), Reason: b.Reason, InControlledShutdown: b.InControlledShutdown, Slow: b.Slow,
+			Fault: int32(b.Fault)}
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Broker{Broker: broker}})
 	}
 	for r, c := range img.configs.all() {

@@ -265,45 +265,6 @@ type ISRMember struct {
 // reported once earlier ones are repaired.
 const DamagedPartitionsMax = 4096
 
-// Heartbeat is sent by each broker to the controller, twice a second and when something changes.
-type Heartbeat struct {
-	Broker      kafka.BrokerID
-	Epoch       kafka.BrokerEpoch
-	Incarnation [16]byte
-	// Applied is the offset of the broker's image.
-	Applied Offset
-	// Ready means that the broker serves requests. Its fence is cleared once the broker has applied
-	// its own registration.
-	Ready bool
-	// ShuttingDown requests a controlled shutdown.
-	ShuttingDown bool
-	// SyncAge is how long the oldest sync of the disk has been running; 0 if none is.
-	SyncAge time.Duration
-	// DiskFull means that the broker's disk is nearly full. Like a slow disk, it makes other
-	// brokers lead.
-	DiskFull bool
-	// Damaged are the broker's replicas with missing or changed bytes.
-	Damaged []kafka.TopicPartition
-}
-
-// HeartbeatAnswer is the controller's answer. A quorum has confirmed that no other controller was
-// elected before the heartbeat arrived.
-type HeartbeatAnswer struct {
-	// Fenced means that the broker must not act as a leader.
-	Fenced bool
-	// MayShutDown means that the broker leads no partition that another broker could lead, and that
-	// all live brokers have applied this state.
-	MayShutDown bool
-	// Term is the controller's Raft term.
-	Term uint64
-	// Lease is how long the broker may lead the partitions that its image assigns to it, counted
-	// from when the heartbeat was sent; 0 if the broker is fenced.
-	Lease time.Duration
-	// Offset is the metadata offset that the answer depends on. The lease is valid once the broker
-	// has applied it.
-	Offset Offset
-}
-
 // ChangeVoter makes a broker a voter of the controller, or removes it from the voters for good
 // (KIP-853). Directory is the broker's registered directory or, for a removal, the voter's
 // directory.

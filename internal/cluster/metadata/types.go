@@ -122,9 +122,10 @@ type Broker struct {
 	// InControlledShutdown means that the broker leads only partitions that no other broker can
 	// lead, and enters no ISR.
 	InControlledShutdown bool
-	// Slow means that the broker's disk takes seconds for a sync or is nearly full. Until the disk
-	// recovers, the broker is restricted as in a controlled shutdown.
-	Slow bool
+	// Slow means that the broker is demoted, because it runs but cannot do a leader's work. Until
+	// it recovers, it is restricted as in a controlled shutdown. Fault says why.
+	Slow  bool
+	Fault Fault
 	// Time, offset and reason of the last change of the broker's state or registration; see
 	// crashLoopLevel for an exception.
 	Since       time.Time
@@ -134,7 +135,7 @@ type Broker struct {
 
 // SameState reports whether both brokers are in the same state: fenced, shutting down, slow.
 func (b *Broker) SameState(other *Broker) bool {
-	return b.Fenced == other.Fenced && b.InControlledShutdown == other.InControlledShutdown && b.Slow == other.Slow
+	return b.Fenced == other.Fenced && b.InControlledShutdown == other.InControlledShutdown && b.Slow == other.Slow && b.Fault == other.Fault
 }
 
 // Voter is a voter of the controller's quorum.

@@ -243,7 +243,12 @@ func (d *decoder) updateISR(m *pb.UpdateISR) metadata.UpdateISR {
 func (d *decoder) heartbeat(m *pb.Heartbeat) metadata.Heartbeat {
 	h := metadata.Heartbeat{Broker: kafka.BrokerID(m.GetBroker()), Epoch: kafka.BrokerEpoch(m.GetEpoch()),
 		Incarnation: d.id("incarnation of a broker", m.GetIncarnation()), Applied: metadata.Offset(m.GetApplied()), Ready: m.GetReady(),
-		ShuttingDown: m.GetShuttingDown(), SyncAge: time.Duration(m.GetSyncAgeNs()), DiskFull: m.GetDiskFull()}
+		ShuttingDown: m.GetShuttingDown(), SyncAge: time.Duration(m.GetSyncAgeNs()), DiskFull: m.GetDiskFull(),
+		Lease: metadata.LeaseState(m.GetLease()), DiskLatency: time.Duration(m.GetDiskLatencyNs()),
+		DiskBytesPerSecond: m.GetDiskBytesPerSecond()}
+	for _, u := range m.GetUnreachable() {
+		h.Unreachable = append(h.Unreachable, metadata.Unreachable{Broker: kafka.BrokerID(u.GetBroker()), Cause: u.GetCause()})
+	}
 	h.Damaged = lists.Map(m.GetDamaged(), func(p *pb.TopicPartition) kafka.TopicPartition { return d.partition(p) })
 	return h
 }

@@ -181,7 +181,11 @@ func updateISRMessage(c metadata.UpdateISR) *pb.UpdateISR {
 
 func heartbeatMessage(h metadata.Heartbeat) *pb.Heartbeat {
 	m := &pb.Heartbeat{Broker: int32(h.Broker), Epoch: int64(h.Epoch), Incarnation: h.Incarnation[:], Applied: int64(h.Applied),
-		Ready: h.Ready, ShuttingDown: h.ShuttingDown, SyncAgeNs: int64(h.SyncAge), DiskFull: h.DiskFull}
+		Ready: h.Ready, ShuttingDown: h.ShuttingDown, SyncAgeNs: int64(h.SyncAge), DiskFull: h.DiskFull,
+		Lease: int32(h.Lease), DiskLatencyNs: int64(h.DiskLatency), DiskBytesPerSecond: h.DiskBytesPerSecond}
+	for _, u := range h.Unreachable {
+		m.Unreachable = append(m.Unreachable, &pb.Heartbeat_Unreachable{Broker: int32(u.Broker), Cause: utf8Text(u.Cause)})
+	}
 	for _, tp := range h.Damaged {
 		m.Damaged = append(m.Damaged, &pb.TopicPartition{TopicId: tp.Topic[:], Index: tp.Partition})
 	}

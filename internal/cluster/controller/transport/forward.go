@@ -119,7 +119,7 @@ func encodeAnswer(a Answer) ([]byte, error) {
 		m.Value = &pb.Answer_PartitionEpoch{PartitionEpoch: int32(v)}
 	case metadata.HeartbeatAnswer:
 		m.Value = &pb.Answer_Heartbeat{Heartbeat: &pb.HeartbeatAnswer{Fenced: v.Fenced, MayShutDown: v.MayShutDown, Term: v.Term,
-			LeaseNs: int64(v.Lease), Offset: int64(v.Offset)}}
+			LeaseNs: int64(v.Lease), Offset: int64(v.Offset), Yield: v.Yield}}
 	case []error:
 		answer := &pb.ErrorsAnswer{}
 		for _, err := range v {
@@ -195,7 +195,7 @@ func decodeAnswer(data []byte) (Answer, error) {
 		a.Value = kafka.PartitionEpoch(v.PartitionEpoch)
 	case *pb.Answer_Heartbeat:
 		a.Value = metadata.HeartbeatAnswer{Fenced: v.Heartbeat.GetFenced(), MayShutDown: v.Heartbeat.GetMayShutDown(), Term: v.Heartbeat.GetTerm(),
-			Lease: time.Duration(v.Heartbeat.GetLeaseNs()), Offset: metadata.Offset(v.Heartbeat.GetOffset())}
+			Lease: time.Duration(v.Heartbeat.GetLeaseNs()), Offset: metadata.Offset(v.Heartbeat.GetOffset()), Yield: v.Heartbeat.GetYield()}
 	case *pb.Answer_Errors:
 		errs := lists.Map(v.Errors.GetResults(), func(r *pb.ErrorsAnswer_Result) error { return errorOf(r.GetErrorCode(), r.GetErrorText()) })
 		a.Value = errs

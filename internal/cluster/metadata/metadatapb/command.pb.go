@@ -2322,18 +2322,22 @@ func (x *TopicPartition) GetIndex() int32 {
 }
 
 type Heartbeat struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Broker        int32                  `protobuf:"varint,1,opt,name=broker,proto3" json:"broker,omitempty"`
-	Epoch         int64                  `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Incarnation   []byte                 `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Applied       int64                  `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
-	Ready         bool                   `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
-	ShuttingDown  bool                   `protobuf:"varint,6,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
-	SyncAgeNs     int64                  `protobuf:"varint,7,opt,name=sync_age_ns,json=syncAgeNs,proto3" json:"sync_age_ns,omitempty"`
-	Damaged       []*TopicPartition      `protobuf:"bytes,8,rep,name=damaged,proto3" json:"damaged,omitempty"`
-	DiskFull      bool                   `protobuf:"varint,9,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState   `protogen:"open.v1"`
+	Broker             int32                    `protobuf:"varint,1,opt,name=broker,proto3" json:"broker,omitempty"`
+	Epoch              int64                    `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Incarnation        []byte                   `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Applied            int64                    `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
+	Ready              bool                     `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
+	ShuttingDown       bool                     `protobuf:"varint,6,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
+	SyncAgeNs          int64                    `protobuf:"varint,7,opt,name=sync_age_ns,json=syncAgeNs,proto3" json:"sync_age_ns,omitempty"`
+	Damaged            []*TopicPartition        `protobuf:"bytes,8,rep,name=damaged,proto3" json:"damaged,omitempty"`
+	DiskFull           bool                     `protobuf:"varint,9,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	Lease              int32                    `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
+	DiskLatencyNs      int64                    `protobuf:"varint,11,opt,name=disk_latency_ns,json=diskLatencyNs,proto3" json:"disk_latency_ns,omitempty"`
+	DiskBytesPerSecond int64                    `protobuf:"varint,12,opt,name=disk_bytes_per_second,json=diskBytesPerSecond,proto3" json:"disk_bytes_per_second,omitempty"`
+	Unreachable        []*Heartbeat_Unreachable `protobuf:"bytes,13,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Heartbeat) Reset() {
@@ -2429,13 +2433,43 @@ func (x *Heartbeat) GetDiskFull() bool {
 	return false
 }
 
+func (x *Heartbeat) GetLease() int32 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetDiskLatencyNs() int64 {
+	if x != nil {
+		return x.DiskLatencyNs
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetDiskBytesPerSecond() int64 {
+	if x != nil {
+		return x.DiskBytesPerSecond
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetUnreachable() []*Heartbeat_Unreachable {
+	if x != nil {
+		return x.Unreachable
+	}
+	return nil
+}
+
 type HeartbeatAnswer struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Fenced        bool                   `protobuf:"varint,1,opt,name=fenced,proto3" json:"fenced,omitempty"`
-	MayShutDown   bool                   `protobuf:"varint,2,opt,name=may_shut_down,json=mayShutDown,proto3" json:"may_shut_down,omitempty"`
-	Term          uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
-	LeaseNs       int64                  `protobuf:"varint,4,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
-	Offset        int64                  `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Fenced      bool                   `protobuf:"varint,1,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	MayShutDown bool                   `protobuf:"varint,2,opt,name=may_shut_down,json=mayShutDown,proto3" json:"may_shut_down,omitempty"`
+	Term        uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
+	LeaseNs     int64                  `protobuf:"varint,4,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
+	Offset      int64                  `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
+	// Only for a broker that has reported its lease.
+	Yield         bool `protobuf:"varint,6,opt,name=yield,proto3" json:"yield,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2503,6 +2537,13 @@ func (x *HeartbeatAnswer) GetOffset() int64 {
 		return x.Offset
 	}
 	return 0
+}
+
+func (x *HeartbeatAnswer) GetYield() bool {
+	if x != nil {
+		return x.Yield
+	}
+	return false
 }
 
 // RaiseLevel raises the cluster's level; the answer is the level after it.
@@ -3302,6 +3343,59 @@ func (x *UpdateISR_Member) GetEpoch() int64 {
 	return 0
 }
 
+// The following are sent at any level: they are not stored, and older controllers ignore them.
+type Heartbeat_Unreachable struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Broker        int32                  `protobuf:"varint,1,opt,name=broker,proto3" json:"broker,omitempty"`
+	Cause         string                 `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Heartbeat_Unreachable) Reset() {
+	*x = Heartbeat_Unreachable{}
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Heartbeat_Unreachable) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Heartbeat_Unreachable) ProtoMessage() {}
+
+func (x *Heartbeat_Unreachable) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Heartbeat_Unreachable.ProtoReflect.Descriptor instead.
+func (*Heartbeat_Unreachable) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{28, 0}
+}
+
+func (x *Heartbeat_Unreachable) GetBroker() int32 {
+	if x != nil {
+		return x.Broker
+	}
+	return 0
+}
+
+func (x *Heartbeat_Unreachable) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 var File_internal_cluster_metadata_metadatapb_command_proto protoreflect.FileDescriptor
 
 const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
@@ -3525,7 +3619,7 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\"A\n" +
 	"\x0eTopicPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x05R\x05index\"\xac\x02\n" +
+	"\x05index\x18\x02 \x01(\x05R\x05index\"\xa8\x04\n" +
 	"\tHeartbeat\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12 \n" +
@@ -3535,13 +3629,22 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\rshutting_down\x18\x06 \x01(\bR\fshuttingDown\x12\x1e\n" +
 	"\vsync_age_ns\x18\a \x01(\x03R\tsyncAgeNs\x12=\n" +
 	"\adamaged\x18\b \x03(\v2#.chronik.metadata.v1.TopicPartitionR\adamaged\x12\x1b\n" +
-	"\tdisk_full\x18\t \x01(\bR\bdiskFull\"\x94\x01\n" +
+	"\tdisk_full\x18\t \x01(\bR\bdiskFull\x12\x14\n" +
+	"\x05lease\x18\n" +
+	" \x01(\x05R\x05lease\x12&\n" +
+	"\x0fdisk_latency_ns\x18\v \x01(\x03R\rdiskLatencyNs\x121\n" +
+	"\x15disk_bytes_per_second\x18\f \x01(\x03R\x12diskBytesPerSecond\x12L\n" +
+	"\vunreachable\x18\r \x03(\v2*.chronik.metadata.v1.Heartbeat.UnreachableR\vunreachable\x1a;\n" +
+	"\vUnreachable\x12\x16\n" +
+	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\"\xaa\x01\n" +
 	"\x0fHeartbeatAnswer\x12\x16\n" +
 	"\x06fenced\x18\x01 \x01(\bR\x06fenced\x12\"\n" +
 	"\rmay_shut_down\x18\x02 \x01(\bR\vmayShutDown\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x19\n" +
 	"\blease_ns\x18\x04 \x01(\x03R\aleaseNs\x12\x16\n" +
-	"\x06offset\x18\x05 \x01(\x03R\x06offset\"\"\n" +
+	"\x06offset\x18\x05 \x01(\x03R\x06offset\x12\x14\n" +
+	"\x05yield\x18\x06 \x01(\bR\x05yield\"\"\n" +
 	"\n" +
 	"RaiseLevel\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\x05R\x05level\"\x1f\n" +
@@ -3586,7 +3689,7 @@ func file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP() []byt
 }
 
 var file_internal_cluster_metadata_metadatapb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_internal_cluster_metadata_metadatapb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_internal_cluster_metadata_metadatapb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_internal_cluster_metadata_metadatapb_command_proto_goTypes = []any{
 	(HelloAnswer_State)(0),               // 0: chronik.metadata.v1.HelloAnswer.State
 	(*Command)(nil),                      // 1: chronik.metadata.v1.Command
@@ -3630,20 +3733,21 @@ var file_internal_cluster_metadata_metadatapb_command_proto_goTypes = []any{
 	(*ErrorsAnswer_Result)(nil),          // 39: chronik.metadata.v1.ErrorsAnswer.Result
 	(*DescribeQuorumAnswer_Member)(nil),  // 40: chronik.metadata.v1.DescribeQuorumAnswer.Member
 	(*UpdateISR_Member)(nil),             // 41: chronik.metadata.v1.UpdateISR.Member
-	(*BrokerList)(nil),                   // 42: chronik.metadata.v1.BrokerList
-	(*ConfigEntry)(nil),                  // 43: chronik.metadata.v1.ConfigEntry
-	(*Tier)(nil),                         // 44: chronik.metadata.v1.Tier
-	(*BrokerRegistered)(nil),             // 45: chronik.metadata.v1.BrokerRegistered
-	(*AclRule)(nil),                      // 46: chronik.metadata.v1.AclRule
-	(*ScramCredential)(nil),              // 47: chronik.metadata.v1.ScramCredential
-	(*QuotaChanged)(nil),                 // 48: chronik.metadata.v1.QuotaChanged
-	(*DroppedTier)(nil),                  // 49: chronik.metadata.v1.DroppedTier
-	(*BucketClaim)(nil),                  // 50: chronik.metadata.v1.BucketClaim
-	(*ClusterFormed)(nil),                // 51: chronik.metadata.v1.ClusterFormed
-	(*Voter)(nil),                        // 52: chronik.metadata.v1.Voter
-	(*Share)(nil),                        // 53: chronik.metadata.v1.Share
-	(*SnapshotTopic)(nil),                // 54: chronik.metadata.v1.SnapshotTopic
-	(*Partition)(nil),                    // 55: chronik.metadata.v1.Partition
+	(*Heartbeat_Unreachable)(nil),        // 42: chronik.metadata.v1.Heartbeat.Unreachable
+	(*BrokerList)(nil),                   // 43: chronik.metadata.v1.BrokerList
+	(*ConfigEntry)(nil),                  // 44: chronik.metadata.v1.ConfigEntry
+	(*Tier)(nil),                         // 45: chronik.metadata.v1.Tier
+	(*BrokerRegistered)(nil),             // 46: chronik.metadata.v1.BrokerRegistered
+	(*AclRule)(nil),                      // 47: chronik.metadata.v1.AclRule
+	(*ScramCredential)(nil),              // 48: chronik.metadata.v1.ScramCredential
+	(*QuotaChanged)(nil),                 // 49: chronik.metadata.v1.QuotaChanged
+	(*DroppedTier)(nil),                  // 50: chronik.metadata.v1.DroppedTier
+	(*BucketClaim)(nil),                  // 51: chronik.metadata.v1.BucketClaim
+	(*ClusterFormed)(nil),                // 52: chronik.metadata.v1.ClusterFormed
+	(*Voter)(nil),                        // 53: chronik.metadata.v1.Voter
+	(*Share)(nil),                        // 54: chronik.metadata.v1.Share
+	(*SnapshotTopic)(nil),                // 55: chronik.metadata.v1.SnapshotTopic
+	(*Partition)(nil),                    // 56: chronik.metadata.v1.Partition
 }
 var file_internal_cluster_metadata_metadatapb_command_proto_depIdxs = []int32{
 	3,  // 0: chronik.metadata.v1.Command.create_topics:type_name -> chronik.metadata.v1.CreateTopics
@@ -3675,40 +3779,41 @@ var file_internal_cluster_metadata_metadatapb_command_proto_depIdxs = []int32{
 	21, // 26: chronik.metadata.v1.Answer.describe_quorum:type_name -> chronik.metadata.v1.DescribeQuorumAnswer
 	36, // 27: chronik.metadata.v1.CreateTopics.topics:type_name -> chronik.metadata.v1.CreateTopics.Topic
 	37, // 28: chronik.metadata.v1.CreateTopicsAnswer.topics:type_name -> chronik.metadata.v1.CreateTopicsAnswer.Topic
-	42, // 29: chronik.metadata.v1.CreatePartitions.assignment:type_name -> chronik.metadata.v1.BrokerList
-	43, // 30: chronik.metadata.v1.SetConfig.set:type_name -> chronik.metadata.v1.ConfigEntry
+	43, // 29: chronik.metadata.v1.CreatePartitions.assignment:type_name -> chronik.metadata.v1.BrokerList
+	44, // 30: chronik.metadata.v1.SetConfig.set:type_name -> chronik.metadata.v1.ConfigEntry
 	11, // 31: chronik.metadata.v1.MirrorPartitions.partitions:type_name -> chronik.metadata.v1.MirrorPartition
-	44, // 32: chronik.metadata.v1.MirrorPartition.tier:type_name -> chronik.metadata.v1.Tier
-	45, // 33: chronik.metadata.v1.RegisterBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	45, // 32: chronik.metadata.v1.MirrorPartition.tier:type_name -> chronik.metadata.v1.Tier
+	46, // 33: chronik.metadata.v1.RegisterBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
 	38, // 34: chronik.metadata.v1.ReassignPartitions.partitions:type_name -> chronik.metadata.v1.ReassignPartitions.Partition
 	39, // 35: chronik.metadata.v1.ErrorsAnswer.results:type_name -> chronik.metadata.v1.ErrorsAnswer.Result
-	46, // 36: chronik.metadata.v1.ChangeAcls.removed:type_name -> chronik.metadata.v1.AclRule
-	46, // 37: chronik.metadata.v1.ChangeAcls.added:type_name -> chronik.metadata.v1.AclRule
-	47, // 38: chronik.metadata.v1.ChangeScramCredentials.credentials:type_name -> chronik.metadata.v1.ScramCredential
-	48, // 39: chronik.metadata.v1.ChangeQuotas.quotas:type_name -> chronik.metadata.v1.QuotaChanged
+	47, // 36: chronik.metadata.v1.ChangeAcls.removed:type_name -> chronik.metadata.v1.AclRule
+	47, // 37: chronik.metadata.v1.ChangeAcls.added:type_name -> chronik.metadata.v1.AclRule
+	48, // 38: chronik.metadata.v1.ChangeScramCredentials.credentials:type_name -> chronik.metadata.v1.ScramCredential
+	49, // 39: chronik.metadata.v1.ChangeQuotas.quotas:type_name -> chronik.metadata.v1.QuotaChanged
 	40, // 40: chronik.metadata.v1.DescribeQuorumAnswer.members:type_name -> chronik.metadata.v1.DescribeQuorumAnswer.Member
 	41, // 41: chronik.metadata.v1.UpdateISR.isr:type_name -> chronik.metadata.v1.UpdateISR.Member
-	44, // 42: chronik.metadata.v1.ChangeTier.tier:type_name -> chronik.metadata.v1.Tier
-	49, // 43: chronik.metadata.v1.KeepTopic.deleted:type_name -> chronik.metadata.v1.DroppedTier
-	50, // 44: chronik.metadata.v1.ClaimBucket.claim:type_name -> chronik.metadata.v1.BucketClaim
+	45, // 42: chronik.metadata.v1.ChangeTier.tier:type_name -> chronik.metadata.v1.Tier
+	50, // 43: chronik.metadata.v1.KeepTopic.deleted:type_name -> chronik.metadata.v1.DroppedTier
+	51, // 44: chronik.metadata.v1.ClaimBucket.claim:type_name -> chronik.metadata.v1.BucketClaim
 	28, // 45: chronik.metadata.v1.Heartbeat.damaged:type_name -> chronik.metadata.v1.TopicPartition
-	0,  // 46: chronik.metadata.v1.HelloAnswer.state:type_name -> chronik.metadata.v1.HelloAnswer.State
-	51, // 47: chronik.metadata.v1.HelloAnswer.formation:type_name -> chronik.metadata.v1.ClusterFormed
-	52, // 48: chronik.metadata.v1.HelloAnswer.members:type_name -> chronik.metadata.v1.Voter
-	52, // 49: chronik.metadata.v1.HelloAnswer.current:type_name -> chronik.metadata.v1.Voter
-	51, // 50: chronik.metadata.v1.Form.formation:type_name -> chronik.metadata.v1.ClusterFormed
-	42, // 51: chronik.metadata.v1.CreateTopics.Topic.assignment:type_name -> chronik.metadata.v1.BrokerList
-	43, // 52: chronik.metadata.v1.CreateTopics.Topic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	44, // 53: chronik.metadata.v1.CreateTopics.Topic.tiers:type_name -> chronik.metadata.v1.Tier
-	53, // 54: chronik.metadata.v1.CreateTopics.Topic.shares:type_name -> chronik.metadata.v1.Share
-	54, // 55: chronik.metadata.v1.CreateTopicsAnswer.Topic.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	55, // 56: chronik.metadata.v1.CreateTopicsAnswer.Topic.partitions:type_name -> chronik.metadata.v1.Partition
-	52, // 57: chronik.metadata.v1.DescribeQuorumAnswer.Member.member:type_name -> chronik.metadata.v1.Voter
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	42, // 46: chronik.metadata.v1.Heartbeat.unreachable:type_name -> chronik.metadata.v1.Heartbeat.Unreachable
+	0,  // 47: chronik.metadata.v1.HelloAnswer.state:type_name -> chronik.metadata.v1.HelloAnswer.State
+	52, // 48: chronik.metadata.v1.HelloAnswer.formation:type_name -> chronik.metadata.v1.ClusterFormed
+	53, // 49: chronik.metadata.v1.HelloAnswer.members:type_name -> chronik.metadata.v1.Voter
+	53, // 50: chronik.metadata.v1.HelloAnswer.current:type_name -> chronik.metadata.v1.Voter
+	52, // 51: chronik.metadata.v1.Form.formation:type_name -> chronik.metadata.v1.ClusterFormed
+	43, // 52: chronik.metadata.v1.CreateTopics.Topic.assignment:type_name -> chronik.metadata.v1.BrokerList
+	44, // 53: chronik.metadata.v1.CreateTopics.Topic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	45, // 54: chronik.metadata.v1.CreateTopics.Topic.tiers:type_name -> chronik.metadata.v1.Tier
+	54, // 55: chronik.metadata.v1.CreateTopics.Topic.shares:type_name -> chronik.metadata.v1.Share
+	55, // 56: chronik.metadata.v1.CreateTopicsAnswer.Topic.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	56, // 57: chronik.metadata.v1.CreateTopicsAnswer.Topic.partitions:type_name -> chronik.metadata.v1.Partition
+	53, // 58: chronik.metadata.v1.DescribeQuorumAnswer.Member.member:type_name -> chronik.metadata.v1.Voter
+	59, // [59:59] is the sub-list for method output_type
+	59, // [59:59] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_command_proto_init() }
@@ -3760,7 +3865,7 @@ func file_internal_cluster_metadata_metadatapb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_cluster_metadata_metadatapb_command_proto_rawDesc), len(file_internal_cluster_metadata_metadatapb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2287,8 +2287,10 @@ type BrokerFencing struct {
 	Fenced bool                   `protobuf:"varint,2,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	// It is shutting down: it leads only what no other broker can lead, and enters no ISR.
 	InControlledShutdown bool `protobuf:"varint,3,opt,name=in_controlled_shutdown,json=inControlledShutdown,proto3" json:"in_controlled_shutdown,omitempty"`
-	// Its disk takes seconds for a sync. The same applies until it has recovered.
-	Slow          bool `protobuf:"varint,4,opt,name=slow,proto3" json:"slow,omitempty"`
+	// It is demoted, because it cannot do a leader's work. The same applies until it has recovered.
+	Slow bool `protobuf:"varint,4,opt,name=slow,proto3" json:"slow,omitempty"`
+	// Why it is demoted (metadata.Fault); from level 13 on.
+	Fault         int32 `protobuf:"varint,5,opt,name=fault,proto3" json:"fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2349,6 +2351,13 @@ func (x *BrokerFencing) GetSlow() bool {
 		return x.Slow
 	}
 	return false
+}
+
+func (x *BrokerFencing) GetFault() int32 {
+	if x != nil {
+		return x.Fault
+	}
+	return 0
 }
 
 // BrokerRemoved takes a broker out of the cluster.
@@ -3849,6 +3858,7 @@ type SnapshotBroker struct {
 	Reason               string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	InControlledShutdown bool   `protobuf:"varint,6,opt,name=in_controlled_shutdown,json=inControlledShutdown,proto3" json:"in_controlled_shutdown,omitempty"`
 	Slow                 bool   `protobuf:"varint,7,opt,name=slow,proto3" json:"slow,omitempty"`
+	Fault                int32  `protobuf:"varint,8,opt,name=fault,proto3" json:"fault,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -3930,6 +3940,13 @@ func (x *SnapshotBroker) GetSlow() bool {
 		return x.Slow
 	}
 	return false
+}
+
+func (x *SnapshotBroker) GetFault() int32 {
+	if x != nil {
+		return x.Fault
+	}
+	return 0
 }
 
 // SnapshotConfig is the configuration of a broker or group.
@@ -4486,12 +4503,13 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\blistener\x18\x01 \x01(\tR\blistener\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
 	"\x04port\x18\x03 \x01(\x05R\x04port\x12\x10\n" +
-	"\x03tls\x18\x04 \x01(\bR\x03tls\"\x81\x01\n" +
+	"\x03tls\x18\x04 \x01(\bR\x03tls\"\x97\x01\n" +
 	"\rBrokerFencing\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\x12\x16\n" +
 	"\x06fenced\x18\x02 \x01(\bR\x06fenced\x124\n" +
 	"\x16in_controlled_shutdown\x18\x03 \x01(\bR\x14inControlledShutdown\x12\x12\n" +
-	"\x04slow\x18\x04 \x01(\bR\x04slow\"\x1f\n" +
+	"\x04slow\x18\x04 \x01(\bR\x04slow\x12\x14\n" +
+	"\x05fault\x18\x05 \x01(\x05R\x05fault\"\x1f\n" +
 	"\rBrokerRemoved\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x05R\x02id\"*\n" +
 	"\x14ProducerIDsAllocated\x12\x12\n" +
@@ -4631,7 +4649,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"partitions\x18\x06 \x01(\x05R\n" +
 	"partitions\x12\x17\n" +
 	"\afork_of\x18\a \x01(\fR\x06forkOf\x122\n" +
-	"\x06shares\x18\b \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\"\x91\x02\n" +
+	"\x06shares\x18\b \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\"\xa7\x02\n" +
 	"\x0eSnapshotBroker\x12I\n" +
 	"\fregistration\x18\x01 \x01(\v2%.chronik.metadata.v1.BrokerRegisteredR\fregistration\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x19\n" +
@@ -4639,7 +4657,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\fstate_offset\x18\x04 \x01(\x03R\vstateOffset\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x124\n" +
 	"\x16in_controlled_shutdown\x18\x06 \x01(\bR\x14inControlledShutdown\x12\x12\n" +
-	"\x04slow\x18\a \x01(\bR\x04slow\"\xb9\x01\n" +
+	"\x04slow\x18\a \x01(\bR\x04slow\x12\x14\n" +
+	"\x05fault\x18\b \x01(\x05R\x05fault\"\xb9\x01\n" +
 	"\x0eSnapshotConfig\x12#\n" +
 	"\rresource_type\x18\x01 \x01(\x05R\fresourceType\x12#\n" +
 	"\rresource_name\x18\x02 \x01(\tR\fresourceName\x128\n" +

@@ -50,6 +50,7 @@ type Node struct {
 	ctx    context.Context // set by start; ends after the peers have learned of the shutdown
 	cancel context.CancelFunc
 	base   time.Time
+	dialer *dialer
 	self   atomic.Pointer[Identity]
 
 	handlers  [256]atomic.Pointer[Handler]
@@ -92,6 +93,7 @@ func New(opts Options) (*Node, error) {
 			self.Broker, self.ClusterID, self.Address, stringMax)
 	}
 	n := &Node{opts: opts, base: opts.Clock.Now(), large: wire.NewBudget(opts.Limits.LargeFrames)}
+	n.dialer = newDialer(&n.opts)
 	n.self.Store(&self)
 	n.mu.peers = map[kafka.BrokerID]*outgoing{}
 	n.mu.removed = map[kafka.BrokerID]*outgoing{}
@@ -157,6 +159,7 @@ func (n *Node) stop() error {
 	for _, h := range handshakes {
 		_ = h.socket.Close()
 	}
+	n.dialer.close()
 	n.goroutines.Wait()
 	return err
 }
@@ -287,7 +290,8 @@ type Options struct {
 	Listener net.Listener
 	// Dial opens connections to peers; net.Dialer.DialContext if nil.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
-	TLS    *TLS // nil for connections without TLS
+	Lookup Lookup // resolves the names of peers; if nil, Dial gets the names
+	TLS    *TLS   // nil for connections without TLS
 	Clock  clock.Clock
 	Logger *slog.Logger
 	Limits Limits
@@ -306,7 +310,7 @@ type Limits struct {
 	DataFrame    int   // bytes of a frame of a data connection; default 128 MiB
 
 	Handshake  time.Duration // time to complete the handshake; default 5 s
-	Dial       time.Duration // time to connect; default 1 s
+	Dial       time.Duration // time to connect, without the name lookup; default 1 s
 	Ping       time.Duration // interval between pings; default 250 ms
 	Silence    time.Duration // time without data from a peer before it is disconnected; default 3 s
 	WriteStall time.Duration // time that a write may stall before the peer is disconnected; default 5 s

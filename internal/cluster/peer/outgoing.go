@@ -118,9 +118,7 @@ func (n *Node) dial(ctx context.Context, address string, expected kafka.BrokerID
 }
 
 func (n *Node) dialOnce(ctx context.Context, address string, expected kafka.BrokerID, kind Kind, secure bool) (net.Conn, Identity, string, error) {
-	dialCtx, cancel := context.WithTimeout(ctx, n.opts.Limits.Dial)
-	socket, err := n.opts.Dial(dialCtx, "tcp", address)
-	cancel()
+	socket, err := n.dialer.dial(ctx, address)
 	if err != nil {
 		return nil, Identity{}, "", err
 	}

@@ -72,6 +72,8 @@ type Deps struct {
 	// Dial connects to other nodes and checks advertised addresses; nil means
 	// net.Dialer.DialContext.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Lookup resolves the names of other nodes. If it is nil, a Dial that is set gets the names.
+	Lookup peer.Lookup
 	// Bucket replaces the bucket that the configuration names; nil opens the configured bucket.
 	Bucket bucket.Bucket
 	// MirrorPoll is the longest time between two polls of another cluster, by a standby or by a
@@ -194,6 +196,9 @@ type Broker struct {
 func New(cfg *config.Config, deps Deps) *Broker {
 	if deps.Listen == nil {
 		deps.Listen = net.Listen
+	}
+	if deps.Dial == nil && deps.Lookup == nil {
+		deps.Lookup = peer.SystemLookup
 	}
 	if deps.Dial == nil {
 		deps.Dial = new(net.Dialer).DialContext

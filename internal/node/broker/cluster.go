@@ -119,7 +119,8 @@ func (b *Broker) openPeers(ctx context.Context) (err error) {
 			Broker: b.id, Directory: identity.Directory, Incarnation: b.incarnation,
 			ClusterID: identity.ClusterID, Address: address, Release: b.deps.release(),
 		},
-		Listener: b.clusterListener, Dial: b.deps.Dial, TLS: b.clusterTLS, Clock: b.deps.Clock, Logger: b.logger("peer"),
+		Listener: b.clusterListener, Dial: b.deps.Dial, Lookup: b.deps.Lookup, TLS: b.clusterTLS,
+		Clock: b.deps.Clock, Logger: b.logger("peer"),
 		Limits: peer.Limits{Connections: b.files.peers, Handshakes: min(b.files.peers/2, 64)}, Memory: b.cfg.Memory,
 	})
 	return err

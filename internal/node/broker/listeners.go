@@ -116,8 +116,9 @@ func (b *Broker) clientHost(addr net.Addr) string {
 	return host
 }
 
-// advertisedWait is the timeout of a connection to an advertised address.
-const advertisedWait = 3 * time.Second
+// advertisedWait is the timeout of a connection to an advertised address. It includes the name
+// lookup, which takes 5 s for each name server that is down.
+const advertisedWait = 15 * time.Second
 
 // checkAdvertised connects to the configured advertised addresses and warns about addresses that
 // this node cannot reach: clients probably cannot reach them either, and would only time out.

@@ -35,19 +35,19 @@ examples:
 
 ´´´sh
 chronik topic create --help
-chronik help configuration    # all configuration keys
+chronik help configuration    # all settings
 ´´´
 
-[Clients](../start/clients.md#commands) has the commands beside those of Kafka's tools.
+[Clients](../start/clients.md#commands) maps Kafka's command-line tools to these commands.
 
-## The commands that most users need
+## Common commands
 
 | to | run |
 | --- | --- |
 | run nodes | ´chronik dev´, ´chronik start´ |
 | manage topics | ´chronik topic create/list/describe/alter/delete´, ´chronik apply´ |
 | write, read and find records | ´chronik produce´, ´chronik consume´, ´chronik search´ |
-| watch and reset groups | ´chronik group list/lag/describe/reset-offsets´ |
+| check consumer lag, reset offsets | ´chronik group list/lag/describe/reset-offsets´ |
 | find out what is wrong | ´chronik cluster status´, ´chronik explain´ |
 | restart, remove and upgrade nodes | ´chronik cluster may-stop/remove/upgrade´ |
 | give access | ´chronik user add´, ´chronik role add´, ´chronik acl allow/why´, ´chronik cert cluster´ |
@@ -61,38 +61,39 @@ chronik help configuration    # all configuration keys
 | 1 | failure |
 | 2 | invalid flags, arguments or configuration |
 | 3 | a node stopped because it could not make data durable, or found an old copy of its data |
-| 4 | a clean stop was interrupted, by a second signal or by ´shutdown.max.ms´; or a node got SIGTERM or SIGINT before it was ready |
+| 4 | a clean shutdown was interrupted, by a second signal or by ´shutdown.max.ms´; or a node got SIGTERM or SIGINT before it was ready |
 | 5 | ´chronik apply --dry-run´ found a difference |
 
-If only a part of an answer is missing, the command prints the rest, names what is missing in the
-error, and exits with 1.
+If a command gets only a partial result, it prints what it has, reports what is missing,
+and exits with 1.
 
 ## Durations, sizes and times
 
-Commands, configuration files, ´apply´, the HTTP API and the console read these in the same way.
+Commands, configuration files, ´apply´, the HTTP API and the console all accept the same formats.
 
 | kind | examples | notes |
 | --- | --- | --- |
-| duration | ´500ms´, ´90s´, ´5m´, ´1h30m´, ´7d´, ´2w´ | without a unit, the value of a key counts what its name says |
+| duration | ´500ms´, ´90s´, ´5m´, ´1h30m´, ´7d´, ´2w´ | a plain number uses the unit in the setting's name, such as ´.ms´ |
 | size | ´100MB´, ´64KiB´, ´1.5GiB´, ´512Mi´ | kB to PB are powers of 1000, KiB to PiB of 1024; ´1G´ is refused. A rate may end with ´/s´ |
-| time | ´2h´ (ago), ´2026-12-24T08:00:00Z´, ´2026-12-24 08:00:00 UTC´, ´2026-12-24´ (UTC), ´1798099200000´ | ´2026-12-24 08:00:00´ is in the zone in which it was printed: local for commands, UTC for the console and HTTP. A number is milliseconds since 1970; one that looks like seconds or microseconds is refused |
-| position | ´start´, ´end´, an offset, ´-N´ before the end, ´@TIME´ | an offset outside of a log becomes its start or its end. One that is over a million beyond every end is refused, and so is a time over a day ahead for a group |
+| time | ´2h´ (ago), ´2026-12-24T08:00:00Z´, ´2026-12-24 08:00:00 UTC´, ´2026-12-24´ (UTC), ´1798099200000´ | ´2026-12-24 08:00:00´ (no zone; seconds required) is local time for commands, and UTC for the console and HTTP. A number is milliseconds since 1970; one that looks like seconds or microseconds is rejected, except as the timestamp of a record that you produce |
+| position | ´start´, ´end´, an offset, ´-N´ before the end, ´@TIME´ | an out-of-range offset is clamped to the start or end of the log. An offset more than a million past the end of every partition is rejected, as is resetting a group to a time more than a day ahead |
 
-Keys are stored as plain numbers. Kafka's protocol, and so ´kafka-configs´, takes no units.
+Settings are stored as plain numbers. Units do not work over the Kafka protocol, so you cannot use
+them with ´kafka-configs´.
 
-A command names on standard error each flag that has no effect; ´bench´ refuses it.
+If a flag would have no effect, the command warns on standard error; ´bench´ fails instead.
 
 ## Questions
 
 ´topic alter´, ´topic delete´, ´link resume´, ´link delete´ and ´region discard´ ask before they delete
 records, if standard input and standard error are terminals. ´group delete´ and ´group config´ ask
-before they let retention delete a queue's unfinished records. ´--yes´ skips the question. ´apply´ has
+before they let retention delete a queue's unfinished records. ´--yes´ skips the prompt. ´apply´ has
 [its own rule](apply.md#deletions).
 
 ## Connection flags
 
-Commands that connect to a cluster take these flags. The other tables list one of them only if the
-command gives it another meaning.
+Commands that connect to a cluster take these flags. The tables below repeat one only if it means
+something different for that command.
 `
 
 func commandsPage(t *testing.T) string {

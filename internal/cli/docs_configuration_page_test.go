@@ -33,18 +33,18 @@ var keySubjects = []keySubject{
 		message.timestamp.* producer.id.*`},
 	{"Retention", "", `cleanup.policy retention.ms retention.bytes segment.bytes segment.ms
 		log.retention.* log.roll.* disk.*`},
-	{"Compaction", "These keys concern topics with ´cleanup.policy=compact´.",
+	{"Compaction", "These settings apply to topics with ´cleanup.policy=compact´.",
 		`min.cleanable.* *.compaction.lag.ms delete.retention.ms log.cleaner.*`},
-	{"Consumer groups", `Group keys apply to one group of the consumer protocol (KIP-848), which need not exist yet. Broker
-keys limit their values. Set them with any Kafka client:
+	{"Consumer groups", `Group settings apply to a single group that uses the consumer protocol (KIP-848). The group
+does not have to exist yet. Broker settings define the allowed ranges. Use any Kafka admin client:
 
 ´´´sh
 kafka-configs --bootstrap-server 127.0.0.1:9092 --entity-type groups --entity-name billing \
   --alter --add-config consumer.session.timeout.ms=50000
 ´´´`, `consumer.* group.* offset.* offsets.*`},
-	{"Queues", "See [Queues](../features/queues.md). Set group keys with ´chronik group config´.",
+	{"Queues", "See [Queues](../features/queues.md). Change group settings with ´chronik group config´.",
 		`share.* chronik.share.* group.share.* errors.deadletterqueue.*`},
-	{"Streams groups", "These keys concern Kafka Streams with ´group.protocol=streams´.", `streams.* group.streams.*`},
+	{"Streams groups", "These settings apply to Kafka Streams with ´group.protocol=streams´.", `streams.* group.streams.*`},
 	{"Transactions", "", `transaction.max.timeout.ms transactional.* transaction.*`},
 	{"TLS", "See [Security](../operate/security.md).", `tls.* ssl.client.auth ssl.enabled.protocols
 		ssl.principal.* cluster.tls cluster.tls.*`},
@@ -67,15 +67,16 @@ kafka-configs --bootstrap-server 127.0.0.1:9092 --entity-type groups --entity-na
 		follower.cache.* files.open.max log.scrub.* broker.audit`},
 	{"Apache Kafka's server.properties", `´chronik start --config server.properties´ reads Kafka's own configuration file, recognized by the
 extension ´.properties´ or by its content. Listeners, advertised addresses, data directory, node ID,
-voters, rack and key stores are mapped to chronik's keys. chronik's keys can be in the same
-file, and override Kafka's.
+voters, rack and keystores are mapped to chronik's settings. You can add chronik's own settings to
+the same file, where they take precedence.
 
-The node logs settings without effect once at start. ´unclean.leader.election.enable=true´ is one of
-them: request such an election with ´chronik cluster elect --unclean´.
+At startup, the node logs the settings that it ignores. In this file, they include
+´unclean.leader.election.enable=true´; run an unclean election by hand with ´chronik cluster elect --unclean´.
 
 The node does not start if the file
 
-- requests encryption between nodes, or key stores other than JKS, PKCS #12 and PEM;
+- asks for TLS or SASL between nodes without setting ´cluster.tls´;
+- uses a keystore format other than JKS, PKCS #12 or PEM;
 - does not define the nodes of the cluster. ´controller.quorum.bootstrap.servers´ lacks the IDs of
   other nodes, so set ´cluster.voters=1@a:9093,2@b:9093,3@c:9093´ as well.`,
 		`listeners advertised.listeners listener.* inter.broker.* security.inter.* controller.* broker.id
@@ -90,59 +91,60 @@ const configurationIntro = `# Configuration
 No setting is required. To change one:
 
 ´´´sh
-chronik start --set num.partitions=6                      # a broker key
-chronik topic alter orders --config retention.ms=1h       # a topic key
+chronik start --set num.partitions=6                      # a broker setting
+chronik topic alter orders --config retention.ms=1h       # a topic setting
 kafka-configs --bootstrap-server 127.0.0.1:9092 --entity-type brokers --entity-default \
-  --alter --add-config log.retention.ms=3600000           # a broker key, at run time
+  --alter --add-config log.retention.ms=3600000           # a broker setting, at run time
 ´´´
 
 Durations and sizes may have [units](commands.md#durations-sizes-and-times).
 
-## The keys that most clusters need
+## Common settings
 
 %s
-## All keys
+## All settings
 
 %s
 
 ## Sources
 
-Broker keys come from these sources, strongest first:
+Broker settings come from these sources, highest precedence first:
 
 | source | example |
 | --- | --- |
-| a Kafka client, for keys marked *at run time*; for one broker or for all | ´kafka-configs´, as above |
+| dynamic configuration, for settings marked *at run time*; for one broker or for all | ´kafka-configs´, as above |
 | flags of ´chronik start´ | ´--data /var/lib/chronik´ |
 | ´--set KEY=VALUE´ | ´--set num.partitions=6´ |
-| the environment | ´CHRONIK_NUM_PARTITIONS=6´ |
+| environment variables | ´CHRONIK_NUM_PARTITIONS=6´ |
 | the [variables of Kafka's images](containers.md#variables) | ´KAFKA_NUM_PARTITIONS=6´ |
 | the file in ´--config FILE´ or ´CHRONIK_CONFIG´: TOML, or [server.properties](#apache-kafkas-serverproperties) | ´num.partitions = 6´ |
 
-In TOML, write a key as it is or with tables. A key that is also the prefix of other keys needs
+In TOML, use dotted names or tables. A name that is also a prefix of other names needs
 quotes: ´"log.sync" = "interval"´.
 
-Set topic keys when you create a topic, or later with ´chronik topic alter´ or any Kafka client. The
-broker key in the column *default from* sets the default for all topics.
+Choose topic settings when you create a topic, or later with ´chronik topic alter´ or any Kafka client. The
+broker setting in the *default from* column provides the default for all topics.
 
-Keys marked † are chronik's own. All keys of Apache Kafka 4.3 are accepted, with their types and
-ranges. They have the same meaning as in Kafka, or [no effect](#keys-without-effect).
+Settings marked † exist only in chronik. chronik recognizes every Apache Kafka 4.3 setting, with
+the same type and range. Each one works as in Kafka or is [ignored](#keys-without-effect), unless
+its value is rejected as described below.
 
 ## Rejected settings
 
-- An unknown key or an invalid value stops the start with an error that names its place. An
+- A node refuses to start with an unknown setting or an invalid value, and says where it is set. An
   unrelated ´CHRONIK_…´ variable only causes a warning.
 - A value that requests an unsupported feature, such as ´unclean.leader.election.enable=true´, is
-  rejected with the reason.
-- If a client changes several keys at once and one is rejected, the others are set, and the error
-  names the rejected key. Nothing is changed if that key, or the key that it misspells, controls
-  which records are kept (such as ´cleanup.policy´ or ´retention.ms´).
+  rejected with the reason. (In ´server.properties´, that particular setting is ignored instead.)
+- If a client changes several settings at once and one is rejected, the others still apply, and the
+  error names the rejected one. To protect your data, nothing is applied if the rejected setting
+  affects retention (such as ´cleanup.policy´ or ´retention.ms´) or is a misspelling of one that does.
 `
 
 const withoutEffectIntro = `
 ## Keys without effect
 
-These keys of Apache Kafka are accepted, stored and described, but have no effect. A node logs those
-that it was given at start, and ´chronik topic describe´ marks those of a topic.
+These Kafka settings are accepted, stored and returned by DescribeConfigs, but have no effect. A node
+logs its ignored settings at startup, and ´chronik topic describe´ marks a topic's.
 `
 
 func configurationPage(t *testing.T) string {
@@ -169,12 +171,12 @@ func configurationPage(t *testing.T) string {
 				t.Errorf("keySubjects: no key belongs to %s", pattern)
 			}
 		}
-		writeKeyTable(&b, "topic key", patterns, topic)
-		writeKeyTable(&b, "group key", patterns, group)
-		writeKeyTable(&b, "broker key", patterns, broker)
+		writeKeyTable(&b, "topic setting", patterns, topic)
+		writeKeyTable(&b, "group setting", patterns, group)
+		writeKeyTable(&b, "broker setting", patterns, broker)
 	}
 	b.WriteString(markdown(withoutEffectIntro))
-	writeHeader(&b, "reason", "keys")
+	writeHeader(&b, "reason", "settings")
 	for _, g := range withoutEffect() {
 		writeRow(&b, g.why, "`"+strings.Join(g.names, "` `")+"`")
 	}
@@ -194,8 +196,8 @@ var commonKeys = []struct{ task, guide, keys string }{
 	{"form a cluster", "deploy/linux.md#three-machines", "node.id cluster.voters cluster.join broker.rack"},
 	{"secure it", "operate/security.md", "tls.cert tls.key cluster.tls acl first.user"},
 	{"create topics", "operate/apply.md", "num.partitions auto.create.topics.enable apply.file"},
-	{"keep a topic's records", "start/concepts.md", "retention.ms retention.bytes cleanup.policy min.insync.replicas max.message.bytes"},
-	{"use a bucket", "features/tiering.md", "bucket remote.storage.enable local.retention.bytes"},
+	{"control retention and durability", "start/concepts.md", "retention.ms retention.bytes cleanup.policy min.insync.replicas max.message.bytes"},
+	{"use tiered storage", "features/tiering.md", "bucket remote.storage.enable local.retention.bytes"},
 	{"serve schemas", "features/schemas.md", "schemas"},
 }
 
@@ -218,7 +220,7 @@ func commonKeysTable(t *testing.T) string {
 // isOnlyDefault reports whether a broker key sets the default of a topic key, in the same unit.
 // Such a key has no row of its own: the row of the topic key names it.
 func isOnlyDefault(k config.Key) bool {
-	return k.Topic != "" && k.Doc == "The default of the topic key "+k.Topic+"."
+	return k.Topic != "" && k.Doc == "The default for the topic setting "+k.Topic+"."
 }
 
 // byPattern groups the keys that have an effect by their pattern in keySubjects, and adds these
@@ -255,7 +257,7 @@ func writeKeyTable(b *strings.Builder, kind string, patterns []string, groups ma
 		return
 	}
 	columns := []string{kind, "type", "default", "description"}
-	inherits := kind != "broker key"
+	inherits := kind != "broker setting"
 	if inherits {
 		columns = append(columns, "default from")
 	}

@@ -157,24 +157,24 @@ func roff(text string) string {
 func newConfigurationHelp() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "configuration",
-		Short: "List all configuration keys of nodes and topics",
+		Short: "List all broker and topic settings",
 	}
 	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { writeKeys(cmd.OutOrStdout()) })
 	return cmd
 }
 
 func writeKeys(w io.Writer) {
-	_, _ = fmt.Fprint(w, `Broker keys. Set them with --set KEY=VALUE, in the environment (num.partitions
-is CHRONIK_NUM_PARTITIONS), or in a TOML file (num.partitions = 6). In TOML, a
-key that is also the prefix of other keys needs quotes: "log.sync" = "interval".
-Clients can change keys marked "at run time" on a running node, for one broker
-or for all (kafka-configs).
+	_, _ = fmt.Fprint(w, `Broker settings. Set them with --set KEY=VALUE, in the environment
+(num.partitions is CHRONIK_NUM_PARTITIONS), or in a TOML file (num.partitions =
+6). In TOML, a name that is also a prefix of other names needs quotes:
+"log.sync" = "interval". You can change settings marked "at run time" on a
+running node, for one broker or for all (kafka-configs).
 
 `)
 	writeEffective(w, config.BrokerKeys())
-	_, _ = fmt.Fprint(w, "Topic keys. Set them when you create a topic or later:\n\n")
+	_, _ = fmt.Fprint(w, "Topic settings. Set them when you create a topic or later:\n\n")
 	writeEffective(w, config.TopicKeys())
-	_, _ = fmt.Fprint(w, "Keys of Apache Kafka that are accepted but have no effect, by reason:\n\n")
+	_, _ = fmt.Fprint(w, "Kafka settings that are accepted but have no effect, by reason:\n\n")
 	for _, g := range withoutEffect() {
 		_, _ = fmt.Fprintf(w, "%s%s\n", wrap(g.why+":", "  "), wrap(strings.Join(g.names, " "), "      "))
 	}

@@ -108,7 +108,7 @@ Exit codes:
   1  failure
   2  invalid flags, arguments or configuration
   3  a node could not make data durable, or found an old copy of its data
-  4  a start or a clean stop was interrupted
+  4  startup or a clean shutdown was interrupted
   5  apply --dry-run found a difference`,
 		SilenceUsage:      true,
 		SilenceErrors:     true,

@@ -24,39 +24,39 @@ var notCompared = []string{
 	"**Timeouts** of less than a second count as one second, because a commit takes some time.",
 	"**Topics** beyond `partitions.max` partitions return INVALID_PARTITIONS; Apache Kafka has no such limit.",
 	"**CreatePartitions** of `__consumer_offsets` or `__transaction_state` returns POLICY_VIOLATION, because groups and transactions would lose their state; Apache Kafka accepts it.",
-	"**Tiered storage** needs no plug-ins: the broker key `bucket` enables it ([more](../features/tiering.md)). Segments are uploaded as soon as they are closed: `remote.copy.lag.ms` and `remote.copy.lag.bytes` have no effect.",
+	"**Tiered storage** needs no plug-ins: the broker setting `bucket` enables it ([more](../features/tiering.md)). Segments are uploaded as soon as they are closed: `remote.copy.lag.ms` and `remote.copy.lag.bytes` have no effect.",
 	"**Features**: `group.version` 1 is finalized, from cluster level 1 also `transaction.version` 2, and from level 11 `share.version` 2 and `streams.version` 1 (no `metadata.version`). They follow the [cluster level](../operate/upgrade.md), the feature `chronik.level`.",
 	"**UnregisterBroker** refuses a broker that is running (INVALID_REQUEST), because it would register again.",
-	"**cordoned.log.dirs** is set only while the cluster runs ([more](nodes.md#cordon-a-node)); Apache Kafka also accepts it in server.properties. Assignments and reassignments that add a replica to a cordoned broker return INVALID_REPLICA_ASSIGNMENT; Apache Kafka 4.3.1 accepts them.",
-	"**AlterPartitionReassignments** has the tagged field 10000 in a partition, which `chronik topic alter --replicas` sets: the partition epoch that the move is based on (INT32). If the partition has another one, the result is INVALID_UPDATE_VERSION. Apache Kafka ignores the field. Replicas of a move without it are [placed](nodes.md#placed-replicas). The empty tagged field 10001 releases the partition instead of moving it, and DescribeConfigs lists the placed partitions of a topic if a request names the key `chronik.placed.partitions`.",
-	"**Produce**, **InitProducerId**, **CreateAcls** and **DeleteTopics** have the tagged field 10001, with a change that `--dry-run` wants checked and not made. With the empty tagged field 10000, **ListOffsets** returns no offset above the first record that a share group [keeps](queues.md#retention). Apache Kafka ignores these fields.",
+	"**cordoned.log.dirs** can only be set dynamically ([more](nodes.md#cordon-a-node)); Apache Kafka also accepts it in server.properties. Assignments and reassignments that add a replica to a cordoned broker return INVALID_REPLICA_ASSIGNMENT; Apache Kafka 4.3.1 accepts them.",
+	"**AlterPartitionReassignments** has two extra tagged fields per partition, which Apache Kafka ignores. Tag 10000 (INT32), set by `chronik topic alter --replicas`, is the expected partition epoch; a mismatch returns INVALID_UPDATE_VERSION. A reassignment without it [pins the replicas](nodes.md#placed-replicas). The empty tag 10001 unpins the partition instead of moving it. To list a topic's pinned partitions, ask DescribeConfigs for `chronik.placed.partitions`.",
+	"**Produce**, **InitProducerId**, **CreateAcls** and **DeleteTopics** accept an extra tagged field, 10001, which `--dry-run` uses to validate a change without applying it. With the empty tagged field 10000, **ListOffsets** returns no offset above the first record that a share group [keeps](queues.md#retention). Apache Kafka ignores these fields.",
 	"**AddRaftVoter** ignores the voter's listeners: the broker has registered its address. The controller chooses the voters itself until a request names one.",
-	"**Transactions**: while the markers of a transaction are written, its next request waits for up to 100 ms; Apache Kafka returns CONCURRENT_TRANSACTIONS at once. InitProducerId with an old epoch returns PRODUCER_FENCED also while a transaction is open; Apache Kafka aborts the transaction. A commit after the transaction's timeout returns PRODUCER_FENCED; with EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE, which ends a Kafka Streams application (KAFKA-20785).",
+	"**Transactions**: while the markers of a transaction are written, its next request waits for up to 100 ms; Apache Kafka returns CONCURRENT_TRANSACTIONS at once. InitProducerId with an old epoch returns PRODUCER_FENCED even while a transaction is open; Apache Kafka aborts the transaction. A commit after the transaction's timeout returns PRODUCER_FENCED; with EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE, which stops a Kafka Streams application (KAFKA-20785).",
 	"**min.insync.replicas** is not set in the brokers' dynamic defaults; Apache Kafka sets it when it enables eligible leader replicas.",
-	"**Metadata** includes a fenced broker for 9 s more only for clients based on librdkafka, whose transactional producers need it to find a group's new coordinator; Apache Kafka does so for all clients.",
+	"**Metadata** keeps listing a fenced broker for 9 s, but only to librdkafka-based clients, whose transactional producers need that to find a group's new coordinator; Apache Kafka does so for all clients.",
 	"**Fetch** of a [backlog](sizing.md#consumers-of-a-backlog) may be delayed within `fetch.max.wait.ms` while producers write; Apache Kafka responds at once.",
 	"**Produce** drops bytes after the end of a gzip, lz4 or snappy stream; Apache Kafka ignores them, too, but stores them.",
 	"**Produce** rejects batches with gaps in their offset deltas (INVALID_RECORD) and those larger than 256 MiB after decompression, and reports at most 128 invalid records per batch; Apache Kafka renumbers the records and has no such limits.",
 	"**Produce** appends all batches for a partition that a request names twice, and answers for each; Apache Kafka appends only the last one.",
-	"**Requests that describe groups or fetch their offsets** may name one group, or one offset with metadata, 100 times (then INVALID_REQUEST); Apache Kafka has no limit.",
+	"**Requests that describe groups or fetch their offsets** may repeat the same group, or the same offset with metadata, at most 100 times (INVALID_REQUEST beyond that); Apache Kafka has no limit.",
 	"**group.initial.rebalance.delay.ms** is 100 by default ([why](../internals/decisions/group-initial-rebalance-delay.md)); in Apache Kafka 3000.",
 	"**Streams groups** keep a request to shut down through a failover, return one row of partitions for all threads with the same endpoint, and let a member of a full group join again; Apache Kafka forgets the request, returns a row for each thread, and refuses the member. A topic that two subtopologies read returns STREAMS_INVALID_TOPOLOGY.",
 	"**Regular expressions** of consumer groups (KIP-848) take effect with the first response; Apache Kafka resolves new ones asynchronously, and their topics arrive with the next heartbeat.",
 	"**Regular expressions** of consumer groups (KIP-848) match an internal topic only if they name it (`^__consumer_offsets$`); with Apache Kafka's coordinator `.*` also consumes `__consumer_offsets`.",
 	"**Partitions** that are created after a group subscribed to their topic have the committed offset 0, so that consumers with `auto.offset.reset=latest` skip no records; Apache Kafka commits none ([more](../internals/format/consumer-offsets.md#new-partitions)).",
 	"**Share groups** keep their state in `__consumer_offsets`: there is no share coordinator and no topic `__share_group_state`. An acknowledgement that is not committed within 5 seconds returns REQUEST_TIMED_OUT, and may still take effect.",
-	"**Committed offsets** expire `offsets.retention.minutes` after the records that they point to, not after the group's last use. A retention time in the commit itself (OffsetCommit 2 to 4) applies as in Kafka.",
+	"**Committed offsets** expire `offsets.retention.minutes` after the records that they point to have expired, not after the group's last use. A retention time in the commit itself (OffsetCommit 2 to 4) applies as in Kafka.",
 	"**InitProducerId** works from the start; Apache Kafka returns COORDINATOR_LOAD_IN_PROGRESS to the first requests after its start.",
 	"**Access control** applies rules for `*` also to groups and transactional IDs whose names begin with a star; Apache Kafka ignores them there. Host names in rules are rejected, because only addresses match.",
-	"**Quotas** cause pauses of at most 30 seconds, which end with the quota; Produce requests of a client that is further beyond its quota get REQUEST_TIMED_OUT. In Apache Kafka, pauses have no limit.",
-	"**Connections** end when their user is removed or the issuer withdraws the key of their token; in Apache Kafka, they stay until they authenticate again.",
+	"**Quotas** throttle a client for at most 30 seconds at a time, and removing the quota ends the throttling. A producer that is further over its quota gets REQUEST_TIMED_OUT. In Apache Kafka, throttle time has no limit.",
+	"**Connections** are closed when their user is removed or their token's signing key is revoked; in Apache Kafka, they stay open until they reauthenticate.",
 	"**Quotas** of IP addresses accept no host names, and connections above the rate are closed at once; Apache Kafka resolves names, and closes these connections when the address may connect again.",
 	"**CreateAcls** refuses the operation TWO_PHASE_COMMIT (INVALID_REQUEST), because transactions with two-phase commit are not supported.",
-	"**Delegation tokens**: a token's connections end with it, and a token ends when its owner or creator is removed. `allow.everyone.if.no.acl.found` does not apply to other users' tokens. An owner must have the type User. A new secret invalidates tokens; Apache Kafka gives them new HMACs. Their number and size are [limited](security.md#delegation-tokens).",
+	"**Delegation tokens**: a token's connections are closed when it expires, and a token is revoked when its owner or creator is removed. `allow.everyone.if.no.acl.found` does not apply to other users' tokens. An owner must have the type User. A new secret invalidates tokens; Apache Kafka gives them new HMACs. Their number and size are [limited](security.md#delegation-tokens).",
 	"**SASL**: Kerberos (GSSAPI) needs AES keys, and its settings cannot change at run time. `sasl.enabled.mechanisms` is SCRAM-SHA-256,SCRAM-SHA-512 by default; in Apache Kafka GSSAPI. Clients that do not authenticate within `connections.handshake.max.ms` are disconnected.",
 	"**PLAIN** and **SCRAM** have the same users: those of the cluster and those in `sasl.jaas.config`; in Apache Kafka, each mechanism has its own.",
 	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
-	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, of which `*` accepts all; Apache Kafka checks them only if they are set.",
+	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, where `*` accepts any value; Apache Kafka checks them only if they are set.",
 	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a [subscription](monitoring.md#metrics-of-clients). A client that is asked for nothing is not throttled. An instance outlasts its connection, belongs to one principal, and is matched anew at each request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. franz-go receives an empty prefix in place of `*`.",
 	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: they are requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
 }
@@ -83,9 +83,10 @@ func page() string {
 
 <!-- Generated by "make docs" from the tables of differences in test/oracle. -->
 
-` + "`make oracle`" + ` compares every [API key and version](kafka-api.md) with Apache Kafka 4.3.1, field by
-field, for valid and invalid input. It fails on a difference that is not listed here, and on an
-entry that does not occur, except in the last list.
+This page lists the known differences between chronik and Apache Kafka. ` + "`make oracle`" + ` compares every
+[API key and version](kafka-api.md) with Apache Kafka 4.3.1, field by field, for valid and invalid
+input. It fails if it finds an unlisted difference, or if a listed one no longer occurs. It does not
+check the last section.
 `)
 	for _, section := range []struct {
 		title string

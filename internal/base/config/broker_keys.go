@@ -30,12 +30,12 @@ var nodeKeys = []Key{
 	text("data", "./chronik-data", func(c *Config) *string { return &c.DataDir }, notEmpty,
 		"The data directory, created if missing. Only one process can use it at a time.").flag("data"),
 	listeners("kafka", "127.0.0.1:9092",
-		"The listeners for Kafka clients: host:port, separated by commas. "+
-			"The prefix tls:// enables TLS, sasl:// requires authentication, and sasl+tls:// does both. An empty "+
-			"host or 0.0.0.0 listens on every interface. NAME= before an address names the listener.").flag("kafka"),
+		"The listeners for Kafka clients: host:port, separated by commas. The prefix tls:// enables TLS, sasl:// requires authentication, "+
+			"and sasl+tls:// does both. An empty host or 0.0.0.0 listens on every interface. To name a listener, put NAME= before its "+
+			"address.").flag("kafka"),
 	httpAddress("http", "127.0.0.1:6092",
-		"The address of /metrics, /v1, /healthz, /readyz and /debug/pprof: host:port, or none to disable HTTP. "+
-			"The prefix https:// enables TLS with tls.cert and tls.key.").flag("http"),
+		"The HTTP listener for the console, /metrics, /v1, /healthz, /readyz and /debug/pprof: host:port, or none to disable HTTP. The "+
+			"prefix https:// enables TLS with tls.cert and tls.key.").flag("http"),
 	schemasAddress("schemas",
 		"The address of the schema registry: host[:port], true for 127.0.0.1:8081, or none. The default port is 8081. "+
 			"The prefix https:// enables TLS with tls.cert and tls.key. See docs/features/schemas.md.").flag("schemas"),
@@ -43,58 +43,56 @@ var nodeKeys = []Key{
 		"Whether the schema registry refuses a permanent deletion without force=true while retained records "+
 			"may use the schema.").own().dynamic().level(9),
 	text("apply.file", "", func(c *Config) *string { return &c.ApplyFile }, nil,
-		"A YAML file with topics, configurations, ACLs, quotas and schemas, which the node applies after its start "+
-			"and when the file changes. It deletes nothing. See docs/operate/apply.md.").own(),
+		"A YAML file of topics, settings, ACLs, quotas and schemas, applied at startup and whenever it changes. Nothing is deleted. See "+
+			"docs/operate/apply.md.").own(),
 	httpChanges(),
 	publicURL(),
 	text("http.admin.tokens", "", func(c *Config) *string { return &c.HTTPTokens }, nil,
-		"The file with the tokens that allow changes of the cluster through /v1; "+
-			"see docs/reference/http.md. If this key or http.admin.ca is set, changes need a login unless http.changes is on.").own(),
+		"The file of bearer tokens that may change the cluster through the HTTP API; see docs/reference/http.md. If this setting or "+
+			"http.admin.ca is set, changes require authentication unless http.changes is on.").own(),
 	text("http.admin.ca", "", func(c *Config) *string { return &c.HTTPClientCA }, nil,
-		"The PEM file with the authorities whose client certificates allow changes of the cluster through /v1. It requires https:// in http.").own(),
+		"The PEM file of CAs whose client certificates may change the cluster through the HTTP API. The http listener must use https://.").own(),
 	boolean(AuthorizeReadsKey, false, func(c *Config) *bool { return &c.HTTPAuthorizeReads },
-		"Whether clients need a login and permissions to read over HTTP; /healthz and /readyz need none. By default, "+
-			"HTTP requires the same as the Kafka listeners, except that /metrics needs a login only with acl=true, and "+
-			"only from other hosts. true: always, also on the node's host. false: all metadata are open to everyone.").own().unset(),
+		"Whether reading over HTTP requires authentication and permissions; /healthz and /readyz never do. By default, HTTP follows the "+
+			"Kafka listeners, except that /metrics is protected only with acl=true, and only against other hosts. true: always required, even "+
+			"from the node's own host. false: anyone can read all metadata.").own().unset(),
 	number(LoginFailuresKey, Int, 10, 0, 1_000_000, func(c *Config) *int { return &c.HTTPLoginFailures },
-		"The failed logins that one address may have in a minute, over HTTP and at the schema registry; further logins get "+
-			"status 429. Users and tokens that have logged in from the address are counted separately. 0 for no limit.").own(),
+		"The maximum number of failed logins per minute from one address, over HTTP and at the schema registry; 0 for no limit. Further "+
+			"attempts get status 429. Users and tokens that have logged in from that address before are counted separately.").own(),
 	advertise("advertise",
-		"The address that clients connect to: host or host:port, one for all listeners or one for each. "+
-			"{id} stands for node.id and {id+N} for node.id plus N, as in kafka-{id}.example.com:{id+30090}. "+
-			"By default it is the name in the listener's address or, if that is an IP address, the address that "+
-			"the client connected to (with TLS, the name). Set a name if the address can change, as in containers. "+
-			"Behind address translation, such as a published container port, set the address that clients use.").
+		"The address that clients connect to: host or host:port, one for all listeners or one for each. This is Kafka's "+
+			"advertised.listeners. {id} expands to node.id and {id+N} to node.id plus N, as in kafka-{id}.example.com:{id+30090}. The default "+
+			"is the listener's host name. If the listener has an IP address instead, the default is the address (with TLS, the name) that "+
+			"the client connected to. Set a host name if the IP address can change, as in containers. Behind NAT or a published container "+
+			"port, set the external address.").
 		flag("advertise"),
 	words(VariablesKey, []string{variablesAuto, "on", variablesOff}, discard[string],
-		"Whether the node reads the variables KAFKA_* and KAFKA_CFG_* of Kafka's container images. With auto it does, unless "+
-			"an earlier release has created the data directory, or all variables that are set could be settings of Kafka clients.").own(),
+		"Whether the node reads the KAFKA_* and KAFKA_CFG_* environment variables used by Kafka's container images. With auto it does, "+
+			"unless an earlier release created the data directory, or all the variables that are set could be meant for Kafka clients.").own(),
 	words("log.level", []string{"warn", "debug", "info", "error"}, func(c *Config) *string { return &c.LogLevel },
-		"The lowest level that is logged to standard error. "+
-			"Clients can change it on a running node, also for single components: "+
+		"The lowest level that is logged to standard error. You can change it on a running node, globally or per component: "+
 			"`kafka-configs --entity-type broker-loggers --entity-name 1 --alter --add-config root=INFO,group=DEBUG`.").
 		flag("log-level"),
 	words("log.format", []string{"text", "json"}, func(c *Config) *string { return &c.LogFormat },
 		"The format of the log.").flag("log-format"),
 	duration(ShutdownLimitKey, Long, 10_000, 1, func(c *Config) *time.Duration { return &c.ShutdownLimit },
-		"The maximum duration of a clean stop, in milliseconds. After it the process exits; no "+
-			"acknowledged record is lost, but the next start replays more. If the stop would leave partitions "+
-			"with too few in-sync replicas, the node first waits up to 30 s for other replicas to catch up. "+
-			"If this key is set explicitly, that wait is part of the limit, and takes at most half of it.").own(),
+		"The timeout for a clean shutdown, in milliseconds. When it expires the process exits; no acknowledged record is lost, but the "+
+			"next start takes longer. If stopping would leave partitions with too few in-sync replicas, the node first waits up to 30 s for "+
+			"other replicas to catch up. If you set the timeout explicitly, that wait counts toward it and takes at most half of it.").own(),
 	number("node.id", Int, 1, 0, math.MaxInt32, func(c *Config) *int32 { return &c.NodeID },
 		"The node's ID in its cluster. A data directory keeps the ID that it was created with."),
 	reported(text("broker.rack", "", func(c *Config) *string { return &c.Rack }, nil,
-		"The node's location, for example an availability zone. The replicas of a partition are spread over racks. "+
-			"A consumer that sets client.rack reads from an in-sync replica in that rack if the replica has "+
-			"the offset (KIP-392); Kafka does so only if replica.selector.class names its rack-aware selector.")),
+		"The node's rack, such as its availability zone. A partition's replicas are spread across racks. A consumer that sets client.rack "+
+			"fetches from an in-sync replica in that rack if the replica has the offset (follower fetching, KIP-392). Unlike in Kafka, this "+
+			"needs no replica.selector.class.")),
 }
 
 // topicDefaultKeys are defaults and limits of topics.
 var topicDefaultKeys = []Key{
 	boolean("auto.create.topics.enable", true, func(c *Config) *bool { return &c.AutoCreateTopics },
-		"Whether a client's Metadata request creates the topics that it names, if the client allows it."),
+		"Whether a missing topic is created automatically when a client requests its metadata and allows auto-creation."),
 	number("default.replication.factor", Short, -1, -1, math.MaxInt16, func(c *Config) *int16 { return &c.DefaultReplicationFactor },
-		"The default replication factor of new topics; -1 for 3 if at least three brokers are registered, else 1.").valid("-1, or at least 1"),
+		"The default replication factor for new topics. -1 means 3 if the cluster has at least three brokers, and 1 otherwise.").valid("-1, or at least 1"),
 	boolean("delete.topic.enable", true, func(c *Config) *bool { return &c.DeleteTopics },
 		"Whether clients may delete topics."),
 	number("num.partitions", Int, 1, 1, 100_000, func(c *Config) *int32 { return &c.NumPartitions },
@@ -141,8 +139,8 @@ var topicDefaultKeys = []Key{
 	number("max.request.partition.size.limit", Int, 2000, 1, math.MaxInt32, func(c *Config) *int32 { return &c.MaxPartitionsPerDescription },
 		"The maximum number of partitions in a DescribeTopicPartitions response."),
 	number("offsets.topic.num.partitions", Int, -1, -1, 100_000, func(c *Config) *int32 { return &c.OffsetsTopicPartitions },
-		"The number of partitions of __consumer_offsets, fixed when the first group is created; "+
-			"-1 for 4 on one or two nodes, 16 on more.").valid("-1, or 1 to 100000"),
+		"The number of partitions of __consumer_offsets, fixed when the first group is created. -1 means 4 with one or two nodes, and 16 "+
+			"with more.").valid("-1, or 1 to 100000"),
 	number("offsets.topic.replication.factor", Short, -1, -1, math.MaxInt16, func(c *Config) *int16 { return &c.OffsetsTopicReplicationFactor },
 		"The replication factor of __consumer_offsets; -1 for the cluster's default.").valid("-1, or at least 1"),
 	number("offsets.topic.segment.bytes", Int, 100*mib, mib, math.MaxInt32, func(c *Config) *int32 { return &c.OffsetsTopicSegmentBytes },
@@ -156,17 +154,17 @@ var serverKeys = []Key{
 	number("max.connections.per.ip", Int, math.MaxInt32, 0, math.MaxInt32, func(c *Config) *int { return &c.MaxConnectionsPerIP },
 		"The maximum number of Kafka connections from one IP address. Further ones are closed at once. 0 requires max.connections.per.ip.overrides.").dynamic(),
 	connectionsPerIP("max.connections.per.ip.overrides",
-		"The maximum number of Kafka connections from single IP addresses. It overrides max.connections.per.ip.").dynamic(),
+		"Connection limits for individual IP addresses, which override max.connections.per.ip.").dynamic(),
 	number("max.connection.creation.rate", Int, math.MaxInt32, 0, math.MaxInt32, func(c *Config) *int { return &c.ConnectionRateMax },
 		"The maximum number of new Kafka connections per second. Further ones wait.").dynamic(),
 	duration("connections.max.idle.ms", Long, 600_000, -1, func(c *Config) *time.Duration { return &c.ConnectionIdleMax },
 		"The time after which an idle connection is closed, in milliseconds; -1 for never. "+
 			"It also applies to a client that does not read its responses.").valid("-1, or at least 1"),
 	duration("connections.handshake.max.ms", Long, 10_000, 1, func(c *Config) *time.Duration { return &c.HandshakeMax },
-		"The time limit for the TLS handshake and for authentication, in milliseconds.").own(),
+		"The timeout for the TLS handshake and for authentication, in milliseconds.").own(),
 	memoryKey,
 	number("telemetry.max.bytes", Int, mib, 1, math.MaxInt32, func(c *Config) *int32 { return &c.TelemetryMaxBytes },
-		"The maximum size of the metrics that a client sends at once, in bytes, before and after decompression."),
+		"The maximum size of one client telemetry push, in bytes, both before and after decompression."),
 	number("socket.request.max.bytes", Int, 100*mib, 1024, math.MaxInt32, func(c *Config) *int32 { return &c.RequestMaxBytes },
 		"The maximum size of a request, in bytes. A larger one closes the connection."),
 	number("socket.request.unauthenticated.max.bytes", Int, 64<<10, 1024, math.MaxInt32, func(c *Config) *int32 { return &c.UnauthenticatedMaxBytes },
@@ -182,7 +180,7 @@ var serverKeys = []Key{
 		"The time after which a client that does not read its response is disconnected, in milliseconds; by default "+
 			"connections.max.idle.ms. The limit drops to a few seconds while other clients wait for the memory that the response occupies.").own(),
 	number("replies.queued.max", Int, 64, 1, 65536, func(c *Config) *int { return &c.RepliesQueuedMax },
-		"The maximum number of requests in progress on one connection. When it is reached, the connection is not read.").own(),
+		"The maximum number of in-flight requests per connection. At the limit, the node stops reading from the connection.").own(),
 	number("fetch.max.bytes", Int, 55*mib, 1024, math.MaxInt32, func(c *Config) *int32 { return &c.FetchMaxBytes },
 		"The maximum size of a Fetch response, in bytes. The first batch is returned even if it is larger."),
 	number("max.incremental.fetch.session.cache.slots", Int, 1000, 0, math.MaxInt32, func(c *Config) *int { return &c.FetchSessionsMax },
@@ -193,8 +191,8 @@ var serverKeys = []Key{
 		"The maximum time that a Fetch waits for data, in milliseconds, even if the client requests more.").own(),
 	scaled("fetch.backlog.delay.max.ms", Int, 500, 0, 500, int64(time.Millisecond),
 		func(c *Config) *time.Duration { return &c.FetchBacklogDelayMax },
-		"How long a Fetch response with old records may be delayed to give producers priority, in milliseconds. "+
-			"With 0, consumers read old records at their full rate, and producers may wait longer.").own().dynamic().level(8),
+		"How long a Fetch of old records may be delayed to give producers priority, in milliseconds. With 0, consumers catch up at full "+
+			"speed, which can raise produce latency.").own().dynamic().level(8),
 	duration("group.min.session.timeout.ms", Int, 6_000, 1, func(c *Config) *time.Duration { return &c.GroupMinSessionTimeout },
 		"The minimum session timeout of a group member, in milliseconds."),
 	duration("group.max.session.timeout.ms", Int, 1_800_000, 1, func(c *Config) *time.Duration { return &c.GroupMaxSessionTimeout },
@@ -206,12 +204,11 @@ var serverKeys = []Key{
 	number("offset.metadata.max.bytes", Int, 4096, 0, math.MaxInt32, func(c *Config) *int { return &c.OffsetMetadataMaxBytes },
 		"The maximum size of the metadata of a committed offset, in bytes."),
 	duration("offsets.commit.timeout.ms", Int, 5_000, 1, func(c *Config) *time.Duration { return &c.OffsetsCommitTimeout },
-		"The time limit for replicating an offset commit, in milliseconds."),
+		"The timeout for replicating an offset commit, in milliseconds."),
 	scaled("offsets.retention.minutes", Int, 7*24*60, -1, math.MaxInt32, int64(time.Minute), func(c *Config) *time.Duration { return &c.OffsetsRetention },
-		"How long unused committed offsets are kept after their records have expired, in minutes; -1 for "+
-			"ever. Offsets expire this time plus the topic's retention.ms after the group became empty. For "+
-			"topics that the group does not subscribe to, and for consumers that are not members, the time "+
-			"counts from the commit instead (KIP-211). Offsets of topics with unlimited retention do not expire."),
+		"How long unused committed offsets outlive their records, in minutes; -1 keeps them forever. Once a group is empty, its offsets "+
+			"expire after the topic's retention.ms plus this time. For unsubscribed topics and standalone consumers, the time counts from the "+
+			"commit instead (KIP-211). Offsets never expire for topics with unlimited retention."),
 	duration("offsets.retention.check.interval.ms", Long, 600_000, 1, func(c *Config) *time.Duration { return &c.OffsetsRetentionCheck },
 		"The interval between checks for expired offsets and for groups without members and offsets, in milliseconds."),
 }
@@ -219,38 +216,36 @@ var serverKeys = []Key{
 // storageKeys configure write-ahead logs, checkpoints, the scrub, open files and disk space.
 var storageKeys = []Key{
 	duration("log.sync.interval.ms", Int, 50, 1, func(c *Config) *time.Duration { return &c.SyncInterval },
-		"The maximum time until records of topics with sync=interval are on disk, in milliseconds. A power loss, "+
-			"or a kill of all replicas of a replicated partition, can lose the records of that time.").own(),
+		"The maximum delay before records of topics with sync=interval are fsynced, in milliseconds. Records written within this window "+
+			"can be lost in a power failure, or if all replicas of a replicated partition are killed.").own(),
 	number("wal.file.bytes", Long, 64*mib, mib, 1<<40, func(c *Config) *int64 { return &c.WALFileBytes },
-		"The size of each file of the write-ahead log, in bytes. Files are filled with zeros when they are created, and reused.").own(),
+		"The size of each write-ahead log (WAL) file, in bytes. Files are zero-filled when they are created, and reused.").own(),
 	number("wal.max.bytes", Long, 1<<30, 4*mib, 1<<50, func(c *Config) *int64 { return &c.WALMaxBytes },
-		"The maximum size of the write-ahead log, in bytes. When it is full, producers wait until segments are synced.").own(),
+		"The maximum size of the write-ahead log, in bytes. When it is full, producers wait until segments are fsynced.").own(),
 	number("wal.reference.min.bytes", Long, 256<<10, 4096, 1<<40, func(c *Config) *int64 { return &c.WALReferenceMinBytes },
-		"The minimum size of a write to one partition for which the write-ahead log stores only a reference to the segment file, in bytes. Large writes thus reach the disk only once.").own(),
+		"The size from which a write to one partition goes to disk only once, in bytes. The write-ahead log then stores a reference to the segment file instead of a copy of the data.").own(),
 	number("wal.reference.sync.rate", Int, 0, 0, 1_000_000, func(c *Config) *int { return &c.WALReferenceSyncs },
-		"How many syncs of segments per second the node may spend so that batches of 32 KiB or more (an eighth of "+
-			"wal.reference.min.bytes) are written once, and not to the write-ahead log too. A sync takes about three of the "+
-			"disk's writes, and a start after a crash takes longer. With 0, only wal.reference.min.bytes applies.").own(),
+		"The number of segment fsyncs per second that the node may spend to keep batches of 32 KiB or more (an eighth of "+
+			"wal.reference.min.bytes) out of the write-ahead log. This saves disk bandwidth, but each fsync costs about three disk writes, "+
+			"and crash recovery takes longer. With 0, only wal.reference.min.bytes applies.").own(),
 	number("metadata.wal.file.bytes", Long, 4*mib, mib, 1<<40, func(c *Config) *int64 { return &c.MetadataWALFileBytes },
 		"The size of each file of the metadata's write-ahead log, in bytes.").own(),
 	number("checkpoint.bytes", Long, 512*mib, mib, 1<<50, func(c *Config) *int64 { return &c.CheckpointBytes },
-		"The number of bytes written between two checkpoints of the write-ahead log, including large writes that go directly to segment files. A start after a crash reads about that much.").own(),
+		"The number of bytes written between two checkpoints of the write-ahead log, including large writes that go directly to segment files. Crash recovery reads about that much.").own(),
 	number("segment.sync.rate.bytes", Long, 0, 0, math.MaxInt64, func(c *Config) *int64 { return &c.SegmentSyncRateBytes },
-		"The rate of the background sync of segments, in bytes per second; 0 for no limit.").own(),
+		"The rate at which segments are flushed to disk in the background, in bytes per second; 0 for no limit.").own(),
 	number("follower.cache.bytes", Long, 16*mib, -1, math.MaxInt64, func(c *Config) *int64 { return &c.FollowerCacheBytes },
-		"The number of bytes at the end of each follower's log that stay in the page cache if no client reads them; "+
-			"-1 for no limit. This leaves the cache to data that is read.").own(),
+		"How many bytes at the end of each follower's log stay in the page cache if no client reads them; -1 for no limit. Evicting the "+
+			"rest leaves more cache for consumers.").own(),
 	duration("log.scrub.interval.ms", Long, 7*24*hour, 1, func(c *Config) *time.Duration { return &c.ScrubInterval },
-		"The time in which the background scrub reads all segments once and verifies their checksums, "+
-			"in milliseconds. Its reads are spread over that time.").own(),
+		"How often the background scrub verifies the checksums of all segments, in milliseconds. Its reads are spread over the interval.").own(),
 	number("log.scrub.bytes.per.second", Long, 32*mib, 0, math.MaxInt64, func(c *Config) *int64 { return &c.ScrubBytesPerSecond },
 		"The maximum read rate of the scrub, in bytes per second, even if a pass then takes longer; 0 disables the scrub.").own(),
 	number("files.open.max", Int, 4096, 16, math.MaxInt32, func(c *Config) *int { return &c.OpenFilesMax },
 		"The maximum number of open segment and index files. It is lower if the process's limit of open files (ulimit -n) requires it.").own(),
 	number("disk.free.min.bytes", Long, 128*mib, 0, math.MaxInt64, func(c *Config) *int64 { return &c.FreeSpaceReserveBytes },
-		"The space that appends leave free on the file system of the data directory, in "+
-			"bytes. If free space falls to this value, producers get KAFKA_STORAGE_ERROR "+
-			"until space is freed. Below twice this value, other brokers take over as leaders.").own(),
+		"The disk space to keep free in the data directory's file system, in bytes. At this level, producers get KAFKA_STORAGE_ERROR "+
+			"until space is freed. Below twice this value, leadership moves to other brokers.").own(),
 	number("disk.full.retention.ms", Long, -1, -1, math.MaxInt64, func(c *Config) *int64 { return &c.DiskFullRetentionMillis },
 		"The minimum age of records that may be deleted early when the disk is nearly full, in milliseconds; "+
 			"-1 disables this. Once free space is below four times disk.free.min.bytes, the broker deletes the oldest "+
@@ -281,7 +276,7 @@ var transactionKeys = []Key{
 		"Whether a partition verifies a transaction with its coordinator before it appends the first batch (KIP-890). "+
 			"If false, a delayed batch can start a transaction that never ends."),
 	number("transaction.state.log.num.partitions", Int, -1, -1, 100_000, func(c *Config) *int32 { return &c.Transactions.Partitions },
-		"The number of partitions of __transaction_state when it is created; -1 for 4 on one or two nodes, 16 on more."),
+		"The number of partitions that __transaction_state is created with. -1 means 4 with one or two nodes, and 16 with more."),
 	number("transaction.state.log.replication.factor", Short, -1, -1, math.MaxInt16, func(c *Config) *int16 { return &c.Transactions.ReplicationFactor },
 		"The replication factor of __transaction_state; -1 for the cluster's default."),
 	number("transaction.state.log.segment.bytes", Int, 100*mib, mib, math.MaxInt32, func(c *Config) *int32 { return &c.Transactions.SegmentBytes },
@@ -291,9 +286,8 @@ var transactionKeys = []Key{
 // searchKeys configure the search index on this node.
 var searchKeys = []Key{
 	number("search.index.cpu.percent", Int, 5, 1, 100, func(c *Config) *int { return &c.SearchIndexPercent },
-		"The share of the processors that building search indexes may take, in percent. While the "+
-			"node writes fewer than 5,000 records per second, indexing may use half of the processors. "+
-			"The newest records are indexed first; searches scan the records that are not indexed yet.").own().dynamic(),
+		"The percentage of CPU time that search indexing may use. While the node writes fewer than 5,000 records per second, indexing may "+
+			"use half of the CPUs. The newest records are indexed first; searches scan any that are not indexed yet.").own().dynamic(),
 	forTopic("search.index.enable", "chronik.search", 1).dynamic().level(4),
 }
 
@@ -353,8 +347,8 @@ func fraction(name string, def, lowest, highest float64, field func(*Config) *fl
 const MemoryLimitKey = "memory.limit.bytes"
 
 var memoryKey = number(MemoryLimitKey, Long, none, -1, math.MaxInt64, func(c *Config) *memory.Limit { return &c.Memory },
-	"The memory that the node may use, including its page cache, in bytes; by default the limit of its cgroup, and -1 for no limit. "+
-		"Below 2 GiB, the defaults of the keys that limit memory are lower in proportion.").own()
+	"The memory that the node may use, including its page cache, in bytes; -1 for no limit. The default is its cgroup's limit. Below "+
+		"2 GiB, the default buffer and cache sizes shrink in proportion.").own()
 
 // fittedKeys are the keys whose defaults shrink under a small memory limit. The value that is
 // scaled down is full, or the key's usual default if full is 0. The result stays between least and

@@ -27,23 +27,23 @@ type Store struct {
 // bucketKeys configure access to the object store that the setting "bucket" names.
 var bucketKeys = []Key{
 	text("bucket.endpoint", "", func(c *Config) *string { return &c.Store.Endpoint }, checkEndpoint,
-		"The address of an S3-compatible store that is not AWS. The bucket's name is then part of the path, "+
-			"not of the host. For Azure, an address to use instead of the account's; that of an emulator ends with /ACCOUNT.").valid("https://host or http://host:port").own(),
+		"The endpoint of an S3-compatible store other than AWS, such as MinIO. Requests then use path-style addressing. For Azure, it "+
+			"replaces the account's endpoint; an emulator's endpoint ends with /ACCOUNT.").valid("https://host or http://host:port").own(),
 	text("bucket.region", "", func(c *Config) *string { return &c.Store.Region }, nil,
 		"The region of the bucket. By default the node asks the store for the region, which needs the permission s3:GetBucketLocation.").own(),
 	oneOf("bucket.credentials", []string{"file", "instance"}, []bool{false, true}, func(c *Config) *bool { return &c.Store.Instance },
-		"file uses the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or, if they are not set, "+
-			"the profile AWS_PROFILE in ~/.aws/credentials. instance uses the role of the machine, "+
-			"container or Kubernetes service account, and asks its metadata service. For [Azure](azure.md#credentials), "+
-			"file uses AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, and instance a workload identity or a managed identity.").own(),
+		"Where the bucket's credentials come from. file uses the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or, if they are "+
+			"not set, the profile AWS_PROFILE in ~/.aws/credentials. instance uses the IAM role of the machine, container or Kubernetes "+
+			"service account, from its metadata service. For [Azure](azure.md#credentials), file uses AZURE_STORAGE_KEY or "+
+			"AZURE_STORAGE_SAS_TOKEN, and instance a workload identity or a managed identity.").own(),
 	text("bucket.ca", "", func(c *Config) *string { return &c.Store.CA }, nil,
 		"The PEM file with the CA certificates that verify the store's certificate. By default, the system's CA certificates are used.").own(),
 	boolean("bucket.conditional.writes", true, func(c *Config) *bool { return &c.Store.Conditional },
-		"Whether the store can refuse to overwrite an object (If-None-Match). "+
-			"With true, chronik refuses a store that ignores this header. With false, it accepts such a store and does not send the header.").own(),
+		"Whether the object store supports conditional writes (If-None-Match). If true, chronik rejects a store that ignores the header. "+
+			"If false, it accepts such a store and does not send the header.").own(),
 	text("bucket.encryption.key", "", func(c *Config) *string { return &c.Store.EncryptionKey }, checkEncryptionKey,
-		"The name of [your own key](../features/own-keys.md), with which the store encrypts every new object: in S3 the ID, ARN or "+
-			"alias of a KMS key, in Azure an encryption scope. By default, the bucket's own settings apply.").own(),
+		"The [customer-managed key](../features/own-keys.md) for server-side encryption of new objects: a KMS key's ID, ARN or alias in "+
+			"S3, or an encryption scope in Azure. By default, the bucket's own encryption settings apply.").own(),
 }
 
 var bucketName = lazyRegexp(`^[A-Za-z0-9][A-Za-z0-9._-]{1,61}[A-Za-z0-9]$`)
@@ -161,29 +161,27 @@ const systemEnable = "remote.log.storage.system.enable"
 // tierKeys configure tiered storage. They have the names of Kafka's keys where these exist.
 var tierKeys = []Key{
 	text("bucket", "", func(c *Config) *string { return &c.Bucket }, checkBucket,
-		"The bucket or directory for old segments of topics with remote.storage.enable: "+
-			"s3://NAME/PREFIX, `"+azureForm+"` or file:///DIRECTORY. Set the same value on all nodes of a cluster.").
+		"The object storage location for tiered storage, backups and tables: s3://NAME/PREFIX, `"+azureForm+"` or file:///DIRECTORY. Set the same value on all nodes of a cluster.").
 		valid("a URL with s3://, abfss:// or file://").own(),
 	boolean(systemEnable, false, func(c *Config) *bool { return &c.RemoteStorage },
-		"Whether topics may move old segments to remote storage. By default, they may if bucket is set."),
+		"Whether topics may use tiered storage. By default, they may if bucket is set."),
 	number("remote.log.manager.copy.max.bytes.per.second", Long, math.MaxInt64, 1, math.MaxInt64, func(c *Config) *int64 { return &c.RemoteCopyBytesPerSecond },
 		"The maximum rate at which this node uploads segments, in bytes per second.").dynamic(),
 	number("remote.log.manager.fetch.max.bytes.per.second", Long, math.MaxInt64, 1,
 		math.MaxInt64, func(c *Config) *int64 { return &c.RemoteFetchBytesPerSecond },
 		"The maximum rate at which this node downloads records for consumers, in bytes per second.").dynamic(),
 	number("remote.log.manager.copier.thread.pool.size", Int, 10, 1, math.MaxInt32, func(c *Config) *int { return &c.RemoteCopiers },
-		"The maximum number of segments that are uploaded at the same time.").dynamic(),
+		"The maximum number of concurrent segment uploads.").dynamic(),
 	number("remote.log.reader.threads", Int, 10, 1, math.MaxInt32, func(c *Config) *int { return &c.RemoteReaders },
-		"The maximum number of downloads at the same time. Each takes 1 MiB of memory.").dynamic(),
+		"The maximum number of concurrent downloads. Each takes 1 MiB of memory.").dynamic(),
 	number("bucket.cache.bytes", Long, 1024*mib, 64*mib, math.MaxInt64, func(c *Config) *int64 { return &c.BucketCacheBytes },
-		"The size of the cache for records from the bucket, in bytes. It is in the data directory and empty "+
-			"at each start. It is smaller if the disk has little space. A consumer needs 8 MiB for each "+
-			"partition that it reads from the bucket, and up to 40 MiB to read at full speed.").own().dynamic(),
+		"The size of the disk cache for tiered records, in bytes. The cache is in the data directory, is cleared at startup, and shrinks "+
+			"if disk space is low. A consumer needs 8 MiB per partition that it reads from the bucket, and up to 40 MiB for full throughput.").own().dynamic(),
 	duration("remote.fetch.max.wait.ms", Int, 500, 1, func(c *Config) *time.Duration { return &c.RemoteFetchMaxWait },
 		"The maximum time that a Fetch waits for records from the bucket, in milliseconds. "+
 			"After that it returns none; the download continues, and the client asks again.").dynamic(),
 	duration("remote.list.offsets.request.timeout.ms", Long, 30_000, 1, func(c *Config) *time.Duration { return &c.RemoteListOffsetsTimeout },
-		"The maximum time to find an offset by time in the bucket, in milliseconds.").dynamic(),
+		"The timeout for looking up an offset by timestamp in tiered storage, in milliseconds.").dynamic(),
 	duration("remote.log.manager.task.interval.ms", Long, 30_000, 1, func(c *Config) *time.Duration { return &c.RemoteTaskInterval },
 		"The interval between checks for segments to upload and for expired ones in the bucket, in milliseconds."),
 }
@@ -296,16 +294,17 @@ func (c *Config) CheckTieringOff(before, after map[string]string) error {
 // backupKeys are the keys of package backup.
 var backupKeys = []Key{
 	boolean("backup.enable", false, func(c *Config) *bool { return &c.Backup },
-		"Whether the records of all topics are [saved in the bucket](../operate/recovery.md#back-up-all-topics). `chronik backup "+
-			"on` sets it for all brokers. `true` in a node's file does the same, unless the key is already set for the whole cluster.").
+		"Whether the records of all topics are [backed up to the bucket](../operate/recovery.md#back-up-all-topics). `chronik backup on` "+
+			"sets it for all brokers. `true` in a node's configuration file does the same, unless it is already set for the whole cluster.").
 		dynamic().level(12, "false").own(),
 	duration("backup.interval.ms", Long, minute, 1000, func(c *Config) *time.Duration { return &c.BackupInterval },
-		"The interval at which the cluster's metadata and the offsets of groups are saved in "+
-			"the bucket if they have changed, in milliseconds. `chronik restore` reads them.").
+		"How often changed cluster metadata and consumer offsets are backed up to the bucket, in milliseconds. `chronik restore` reads "+
+			"these backups.").
 		dynamic().level(4).own(),
 	duration("backup.keep.ms", Long, 0, 0, func(c *Config) *time.Duration { return &c.BackupKeep },
 		"How long deleted records and topics [can be restored](../operate/recovery.md#undo-a-deletion), in milliseconds. `chronik backup "+
-			"on` sets it to one day for all brokers. A value in a node's file applies unless the key is already set for the whole cluster.").
+			"on` sets it to one day for all brokers. A value in a node's configuration file applies unless one is already set for the whole "+
+			"cluster.").
 		dynamic().level(12, "0").own(),
 	regionInterval(),
 	text("bucket.directory", "", func(c *Config) *string { return &c.BucketDirectory }, directoryName,
@@ -319,7 +318,7 @@ var backupKeys = []Key{
 	text("region.restores", "", discard[string], onlyTrue,
 		"`true` while the cluster is restored from `region.follows`. `chronik restore` sets it.").valid("true").dynamic().level(6).own(),
 	text("region.discards", "", discard[string], onlyTrue,
-		"`true` while the cluster removes records that the followed one has lost. `chronik region discard` sets it.").valid("true").dynamic().level(6).own(),
+		"`true` while a standby cluster removes records that the primary has lost. `chronik region discard` sets it.").valid("true").dynamic().level(6).own(),
 }
 
 func onlyTrue(value string) error {

@@ -19,46 +19,42 @@ var clusterKeys = []Key{
 	text("rack", "", func(c *Config) *string { return &c.Rack }, nil,
 		"A short name for broker.rack, which it overrides.").own(),
 	text("cluster.listen", "", func(c *Config) *string { return &c.ClusterListen }, hostPortOrNone,
-		"The listener for other nodes: host:port, or none. The default is the node's own address in cluster.voters; "+
-			"with cluster.join it is port 9291 on every interface. "+
-			"Without any of these keys the node is a cluster of one.").own().valid("host:port or none"),
+		"The inter-broker listener: host:port, or none. The default is the node's own address in cluster.voters; with cluster.join it is "+
+			"port 9291 on every interface. Without any of these settings, the node runs as a single-node cluster.").own().valid("host:port or none"),
 	text("cluster.advertise", "", func(c *Config) *string { return &c.ClusterAdvertise }, advertisedOne,
 		"The address at which other nodes reach cluster.listen: host or host:port. "+
 			"The default is this node's address in cluster.voters, else the host of cluster.listen, "+
 			"else the source address of its connections to other nodes. {id} stands for node.id, as in advertise.").own().valid("host[:port]"),
 	voters("cluster.voters",
-		"The nodes that form the cluster and elect its controller: ID@host:port, separated by commas. "+
-			"The list is the same on each of them. Empty nodes form the cluster when all of them are "+
-			"running; a node that finds an existing cluster joins it. A node that is not listed joins "+
-			"through these nodes, if there are at least two and it has cluster.listen or cluster.advertise.").own(),
+		"The nodes of the metadata quorum, which elect the controller: ID@host:port, separated by commas. Use the same list on each of "+
+			"them. New nodes form the cluster once all of them are running; a node that finds an existing cluster joins it. An unlisted node "+
+			"joins through these nodes, if there are at least two and it sets cluster.listen or cluster.advertise.").own(),
 	text("cluster.join", "", func(c *Config) *string { return &c.ClusterJoin }, hostPortOrEmpty,
-		"The cluster.listen address of any member, host:port, for a node that is added to a cluster. "+
-			"It is needed until the node has joined. Later it helps the nodes to find "+
-			"each other if the addresses of all have changed.").own().valid("host:port"),
+		"The cluster.listen address (host:port) of any member of the cluster to join. It is required until the node has joined. "+
+			"Afterwards, it helps the nodes find each other if all their addresses change.").own().valid("host:port"),
 	words("cluster.tls", []string{TLSOff, TLSPrefer, TLSRequired}, func(c *Config) *string { return &c.ClusterTLS.Mode },
-		"TLS between nodes. With required, nodes connect only with TLS, and their certificates identify them. To "+
-			"enable it in a running cluster, restart all nodes with prefer, then all with required: with prefer, a "+
-			"node uses TLS where the other node supports it, and logs what required would refuse. A new node with "+
-			"authentication or access control refuses to start without this key if other hosts can reach its cluster port.").own(),
+		"Mutual TLS between nodes. required: nodes connect only over TLS, and authenticate with their certificates. prefer: a node uses "+
+			"TLS if its peer supports it, and logs what required would reject. To enable TLS in a running cluster, do a rolling restart with "+
+			"prefer, then another with required. A new node with authentication or ACLs must set this explicitly if other hosts can reach its "+
+			"cluster port.").own(),
 	text("cluster.tls.ca", "", func(c *Config) *string { return &c.ClusterTLS.CA }, notEmpty,
-		"The PEM file with the authorities that issue the certificates of the cluster's nodes. "+
-			"It is reloaded when it changes, as are cluster.tls.cert and cluster.tls.key.").own(),
+		"The PEM file with the CAs that issue the certificates of the cluster's nodes. It is reloaded when it changes, as are "+
+			"cluster.tls.cert and cluster.tls.key.").own(),
 	text("cluster.tls.cert", "", func(c *Config) *string { return &c.ClusterTLS.Cert }, notEmpty,
 		"The PEM file with this node's certificate chain. The certificate must be valid for servers and clients, and have the name in cluster.tls.name.").own(),
 	text("cluster.tls.key", "", func(c *Config) *string { return &c.ClusterTLS.Key }, notEmpty,
 		"The PEM file with the private key of cluster.tls.cert.").own(),
 	text("cluster.tls.name", string(certs.DefaultNodeName), func(c *Config) *string { return &c.ClusterTLS.Name },
 		func(name string) error { return certs.NodeName(name).Check() },
-		"The name of each node in its certificate, with {id} for node.id: "+
-			"a DNS name or a URI among the subject alternative names. It is the same on all nodes, "+
-			"and differs between clusters that use the same authority.").own().valid("a DNS name or URI with {id}"),
+		"The subject alternative name (a DNS name or URI) that identifies each node in its certificate, with {id} for node.id. Use the "+
+			"same value on all nodes, and different values for clusters that share a CA.").own().valid("a DNS name or URI with {id}"),
 	duration("broker.lease.ms", Int, defaultLeaseMillis, 100, func(c *Config) *time.Duration { return &c.BrokerLease },
-		"How long a node that does not respond keeps its leaderships, in milliseconds. A crash is detected at once because "+
-			"its connections close. A controller that does not respond for about half of this time is replaced.").own(),
+		"How long an unresponsive node stays the leader of its partitions, in milliseconds. A crash is detected immediately, because the "+
+			"node's connections close. An unresponsive controller is replaced after about half this time.").own(),
 	duration("broker.heartbeat.interval.ms", Int, 500, 10, func(c *Config) *time.Duration { return &c.HeartbeatInterval },
 		"The interval at which a node renews its lease, in milliseconds; at most half of broker.lease.ms."),
 	duration("replica.lag.time.max.ms", Long, 10_000, 100, func(c *Config) *time.Duration { return &c.ReplicaLagMax },
-		"How long a replica may lag before it is removed from the in-sync set, in milliseconds."),
+		"How long a replica may lag before it is removed from the ISR, in milliseconds."),
 	boolean("auto.leader.rebalance.enable", true, func(c *Config) *bool { return &c.LeaderRebalance },
 		"Whether the controller returns leadership to the preferred leader once that is in sync again."),
 	number("leader.imbalance.check.interval.seconds", Long, 30, 1, math.MaxInt32, func(c *Config) *int64 { return &c.LeaderRebalanceSeconds },
@@ -68,7 +64,7 @@ var clusterKeys = []Key{
 // rebalanceKeys are the keys of package rebalance.
 var rebalanceKeys = []Key{
 	boolean("broker.drain", false, func(c *Config) *bool { return &c.Drain },
-		"Whether the replicas of this broker move to other brokers. It gets no new ones. `chronik cluster drain` sets it.").own().member().level(2, "false"),
+		"Whether this broker is draining: its replicas move to other brokers, and it gets no new ones. `chronik cluster drain` sets it.").own().member().level(2, "false"),
 	number("broker.drain.to", Int, -1, -1, math.MaxInt32, func(c *Config) *int32 { return &c.DrainTo },
 		"The broker that takes the replicas of this one while it drains, where possible; "+
 			"-1 for any. `chronik cluster replace` sets it.").own().member().level(2, "-1"),
@@ -76,8 +72,8 @@ var rebalanceKeys = []Key{
 		"Whether this broker gets replicas only if no other one can take them. The controller sets it when an "+
 			"operator moves the last replica away, and `chronik cluster release` removes it.").own().member().level(8),
 	words("broker.voter", []string{"auto", "always", "never"}, func(c *Config) *string { return &c.Voter },
-		"Whether this broker votes on metadata. With auto, the controller chooses the voters. "+
-			"`kafka-metadata-quorum.sh` sets it when it adds or removes a controller.").own().member().level(2, "auto"),
+		"Whether this broker is a voter in the metadata quorum. With auto, the controller chooses the voters. `kafka-metadata-quorum.sh` "+
+			"sets it when it adds or removes a controller.").own().member().level(2, "auto"),
 	cordonedDirs(cordonKey,
 		"Stops new replicas from being placed on this broker; it keeps and leads its current ones "+
 			"(KIP-1066). Set it to *, or to the path of the data directory that `kafka-log-dirs.sh` prints.").member().level(7),
@@ -89,15 +85,15 @@ var rebalanceKeys = []Key{
 		"Whether the controller moves replicas to spread them evenly and to replace those of lost brokers. "+
 			"Draining a broker also works if this is false.").own().dynamic().level(2),
 	number("rebalance.moves.max", Int, 10, 1, 10_000, func(c *Config) *int32 { return &c.RebalanceMoves },
-		"The number of partitions whose replicas the controller moves at "+
-			"the same time. As many again may move to replace lost replicas.").own().dynamic().level(2),
+		"The maximum number of partitions that the controller reassigns at a time. Replacements for lost replicas have a separate limit "+
+			"of the same size.").own().dynamic().level(2),
 	duration("rebalance.delay.ms", Long, 60_000, 0, func(c *Config) *time.Duration { return &c.RebalanceDelay },
-		"How long all brokers must have been live before replicas move to spread them evenly, in milliseconds.").own().dynamic().level(2),
+		"How long all brokers must have been up before automatic balancing starts, in milliseconds.").own().dynamic().level(2),
 	duration("rebalance.lost.ms", Long, 900_000, 1000, func(c *Config) *time.Duration { return &c.RebalanceLost },
 		"How long a broker may be down before its replicas are replaced on other brokers, in milliseconds.").own().dynamic().level(2),
 	rate("rebalance.bytes.per.second", -1, -1,
-		"The rate at which a broker sends data to replicas that are being added, in bytes per second; -1 for an automatic "+
-			"rate, which leaves room for producers. A move never ends if its rate is below that of the producers.").
+		"The throttle for data that a broker sends to new replicas, in bytes per second. -1 adapts it to leave room for producers. A "+
+			"reassignment never finishes if the throttle is below the produce throughput.").
 		valid("-1, or at least 1024").own().dynamic().level(2),
 	rate("leader.replication.throttled.rate", math.MaxInt64, 0,
 		"The rate at which a broker sends data to out-of-sync replicas of the partitions "+

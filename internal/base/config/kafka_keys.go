@@ -14,33 +14,34 @@ import (
 // kafkaKeys are Kafka's keys that [translate] maps to chronik's own, and keys of unsupported
 // features, which accept only values that disable the feature.
 var kafkaKeys = []Key{
-	endpoints(AdvertisedKey, "The addresses that clients connect to, one for each listener. Sets advertise. "+
-		"If it is set on a running broker, for example by `chronik cluster advertise`, it overrides advertise until it is deleted.").member().level(9),
-	endpoints("listeners", "The listeners for Kafka clients. Sets kafka; a listener in controller.listener.names sets cluster.listen."),
+	endpoints(AdvertisedKey, "The addresses that clients connect to, one for each listener. Maps to advertise. If it is set on a running "+
+		"broker, for example by `chronik cluster advertise`, it overrides advertise until it is deleted.").member().level(9),
+	endpoints("listeners", "The listeners for Kafka clients. Maps to the kafka setting; a listener in controller.listener.names maps to "+
+		"cluster.listen."),
 	inert("listener.security.protocol.map", String, "", "").
 		doc("The protocol of each listener: NAME:PROTOCOL, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
 	inert("controller.listener.names", List, "", "").doc("The listeners for other nodes. See listeners. If they have TLS or SASL, cluster.tls must be set."),
 	inert("inter.broker.listener.name", String, "", "").
-		doc("The listener whose protocol is used between brokers. " +
-			"With TLS or SASL, cluster.tls must be set: only that key protects connections between nodes."),
+		doc("The listener whose protocol is used between brokers. With TLS or SASL, cluster.tls must be set: only that setting protects " +
+			"connections between nodes."),
 	inert("security.inter.broker.protocol", String, "PLAINTEXT", "PLAINTEXT|SSL|SASL_PLAINTEXT|SASL_SSL").
-		doc("The protocol between brokers. With TLS or SASL, cluster.tls must be set: only that key protects connections between nodes."),
-	reported(inert("broker.id", Int, "-1", "-1..")).doc("The node's ID in its cluster. Sets node.id."),
-	reported(inert("log.dirs", List, "", "")).doc("The data directory; only one is supported. Sets data."),
-	inert("log.dir", List, "", "").doc("The data directory, if log.dirs is not set. Sets data."),
+		doc("The protocol between brokers. With TLS or SASL, cluster.tls must be set: only that setting protects connections between nodes."),
+	reported(inert("broker.id", Int, "-1", "-1..")).doc("The node's ID in its cluster. Maps to node.id."),
+	reported(inert("log.dirs", List, "", "")).doc("The data directory; only one is supported (no JBOD). Maps to the data setting."),
+	inert("log.dir", List, "", "").doc("The data directory, if log.dirs is not set. Maps to the data setting."),
 	reported(processRoles("process.roles")),
 	inert("broker.session.timeout.ms", Int, "", "100..").
-		doc("How long a node that does not respond keeps its leaderships, in milliseconds. Sets broker.lease.ms."),
-	reported(voters("controller.quorum.voters", "The nodes that form the cluster: ID@host:port. Sets cluster.voters.")),
+		doc("How long an unresponsive node stays the leader of its partitions, in milliseconds. Maps to broker.lease.ms."),
+	reported(voters("controller.quorum.voters", "The nodes that form the cluster: ID@host:port. Maps to cluster.voters.")),
 	inert("controller.quorum.bootstrap.servers", List, "", "").
 		doc("The controllers' addresses. Because this list has no node IDs, a cluster of more than one node also needs cluster.voters or cluster.join."),
 
-	inert("ssl.keystore.location", String, "", "").doc("The JKS, PKCS #12 or PEM file with certificate chain and private key of the TLS listeners. Sets tls.cert and tls.key."),
-	inert("ssl.keystore.type", String, "", "").doc("The format of ssl.keystore.location: JKS, PKCS12 or PEM. Among these, the content of the file decides."),
+	inert("ssl.keystore.location", String, "", "").doc("The JKS, PKCS #12 or PEM file with the certificate chain and private key of the TLS listeners. Maps to tls.cert and tls.key."),
+	inert("ssl.keystore.type", String, "", "").doc("The format of ssl.keystore.location: JKS, PKCS12 or PEM. The actual format is detected from the file."),
 	only("ssl.keystore.certificate.chain", Password, "certificates are read from files; use tls.cert"),
 	only("ssl.keystore.key", Password, "keys are read from files; use tls.key"),
-	inert("ssl.truststore.location", String, "", "").doc("The JKS, PKCS #12 or PEM file with the authorities that sign client certificates. Sets tls.client.ca."),
-	inert("ssl.truststore.type", String, "JKS", "").doc("The format of ssl.truststore.location: JKS, PKCS12 or PEM. Among these, the content of the file decides."),
+	inert("ssl.truststore.location", String, "", "").doc("The JKS, PKCS #12 or PEM file with the CAs that sign client certificates. Maps to tls.client.ca."),
+	inert("ssl.truststore.type", String, "JKS", "").doc("The format of ssl.truststore.location: JKS, PKCS12 or PEM. The actual format is detected from the file."),
 
 	only("alter.config.policy.class.name", Class, "there are no plug-ins, so the policy would not be enforced"),
 	only("create.topic.policy.class.name", Class, "there are no plug-ins, so the policy would not be enforced"),

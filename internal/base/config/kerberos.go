@@ -33,12 +33,13 @@ var kerberosKeys = []Key{
 	text(KerberosPrincipalKey, "", func(c *Config) *string { return &c.Kerberos.Principal }, nil,
 		"The only principal of the keytab for which tickets are accepted. The option principal of a Krb5LoginModule sets it, too.").own(),
 	text(KerberosServiceKey, "", func(c *Config) *string { return &c.Kerberos.Service }, nil,
-		"Without sasl.kerberos.principal, tickets are accepted for all principals NAME/HOST of the keytab with this name; by default kafka."),
+		"The Kerberos service name, kafka by default. Unless sasl.kerberos.principal is set, tickets are accepted for every NAME/HOST "+
+			"principal in the keytab with this name."),
 	text(KerberosProfileKey, "", func(c *Config) *string { return &c.Kerberos.Profile }, nil,
-		"The krb5.conf with default_realm and clockskew; by default that of KRB5_CONFIG, or /etc/krb5.conf, if it exists.").own(),
+		"The krb5.conf file to read default_realm and clockskew from. The default is KRB5_CONFIG, or /etc/krb5.conf if it exists.").own(),
 	{Name: KerberosRulesKey, Type: List, Default: "DEFAULT",
-		Doc: "How a Kerberos principal becomes a user's name: `RULE:[PARTS:FORMAT](MATCH)s/FROM/TO/` or DEFAULT " +
-			"(the first part of a principal of the default realm), separated by commas. The first rule that applies is used.",
+		Doc: "Rules that map Kerberos principals to user names: `RULE:[PARTS:FORMAT](MATCH)s/FROM/TO/` or DEFAULT (the first part of a " +
+			"principal of the default realm), separated by commas. The first rule that applies is used.",
 		set: func(c *Config, value string) error {
 			c.Kerberos.Rules = value
 			return nil

@@ -192,17 +192,16 @@ func httpChanges() Key {
 	return oneOf(ChangesKey, []string{"auto", "on", "tokens", "off"},
 		[]HTTPChanges{ChangesAuto, ChangesOn, ChangesTokens, ChangesOff},
 		func(c *Config) *HTTPChanges { return &c.HTTPChanges },
-		"Who may change the cluster and produce through /v1 and the console, as far as ACLs allow. auto: users "+
-			"who log in over TLS or from the node's host; on a node without security, local clients if HTTP listens "+
-			"on a loopback address. on: also users who log in without TLS; on a node without security, everyone. "+
-			"tokens: only clients with a token of http.admin.tokens or a certificate of http.admin.ca; auto and on admit "+
-			"these too. off: nobody. The default is tokens if a release before 0.9.0 has created the data directory.").own()
+		"Who may change the cluster and produce through the HTTP API and the console, subject to ACLs. auto: users who log in over TLS or "+
+			"from the node's host; on an unsecured node, local clients if HTTP listens on a loopback address. on: also users who log in "+
+			"without TLS; on an unsecured node, everyone. tokens: only clients authenticated by http.admin.tokens or http.admin.ca, which "+
+			"auto and on also accept. off: nobody. The default is tokens if the data directory was created before release 0.9.0.").own()
 }
 
 func publicURL() Key {
 	return text(PublicURLKey, "", func(c *Config) *string { return &c.HTTPPublicURL }, checkPublicURL,
-		"The URL at which a proxy serves the HTTP listener, such as https://example.com/chronik. The node then "+
-			"accepts that host name, and no longer trusts clients just because they connect from its own host.").own()
+		"The external URL of the HTTP listener behind a reverse proxy, such as https://example.com/chronik. The node then accepts that "+
+			"host name, and no longer trusts clients just because they connect from its own host.").own()
 }
 
 func checkPublicURL(value string) error {

@@ -46,14 +46,14 @@ func BrokerKey(name string) *Key { return brokerIndex[name] }
 func forTopic(name, topicKey string, unit int64) Key {
 	t := named(topicKeys, topicKey)
 	k := Key{Name: name, Type: t.Type, Default: t.Default, Valid: t.Valid, Topic: topicKey, Own: t.Own, NoEffect: t.NoEffect,
-		Doc: "The default of the topic key " + topicKey + "."}
+		Doc: "The default for the topic setting " + topicKey + "."}
 	k.set = t.set
 	if unit != 1 {
 		k.Type, k.Valid = Int, "at least -1"
 		if n, err := strconv.ParseInt(t.Default, 10, 64); err == nil {
 			k.Default = strconv.FormatInt(n/unit, 10)
 		}
-		k.Doc = fmt.Sprintf("The default of the topic key %s, in %s.", topicKey, map[int64]string{hour: "hours", minute: "minutes"}[unit])
+		k.Doc = fmt.Sprintf("The default for the topic setting %s, in %s.", topicKey, map[int64]string{hour: "hours", minute: "minutes"}[unit])
 		k.set = func(c *Config, value string) error {
 			n, err := strconv.ParseInt(value, 10, 32)
 			if err != nil {

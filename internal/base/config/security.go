@@ -106,50 +106,50 @@ const IssuerCAKey = "sasl.oauthbearer.jwks.endpoint.ca"
 // securityKeys can be set for all listeners, and for a single listener as listener.name.NAME.KEY.
 var securityKeys = append([]Key{
 	text("tls.cert", "", func(c *Config) *string { return &c.TLSCert }, notEmpty,
-		"The PEM file or key store with the certificate chain of the TLS listeners. It is reloaded when it changes.").flag("tls-cert"),
+		"The PEM file or keystore with the certificate chain of the TLS listeners. It is reloaded when it changes.").flag("tls-cert"),
 	text("tls.key", "", func(c *Config) *string { return &c.TLSKey }, notEmpty,
-		"The PEM file or key store with the private key of the TLS listeners.").flag("tls-key"),
+		"The PEM file or keystore with the private key of the TLS listeners.").flag("tls-key"),
 	text("tls.client.ca", "", func(c *Config) *string { return &c.TLSClientCA }, notEmpty,
-		"The PEM file or trust store with the authorities that sign client certificates. It is reloaded when it changes. "+
-			"Clients of tls:// listeners need a certificate, unless ssl.client.auth is set.").flag("tls-client-ca"),
+		"The PEM file or truststore with the CAs that sign client certificates. It is reloaded when it changes. Clients of tls:// "+
+			"listeners need a certificate, unless ssl.client.auth is set.").flag("tls-client-ca"),
 	oneOf("ssl.client.auth", []string{"none", "requested", "required"}, []ClientAuth{CertificateIgnored, CertificateRequested, CertificateRequired},
 		func(c *Config) *ClientAuth { return &c.TLSClientAuth },
-		"Whether clients of tls:// listeners need a certificate, which also names their principal. For a "+
-			"sasl+tls:// listener, set it as listener.name.NAME.ssl.client.auth; the principal is then the SASL user."),
+		"Whether clients of tls:// listeners need a certificate (mTLS), which also determines their principal. For a sasl+tls:// "+
+			"listener, set it as listener.name.NAME.ssl.client.auth; the principal is then the SASL user."),
 	storePassword, keyPassword, trustPassword,
 	tlsVersions("ssl.enabled.protocols"),
 	principalRules("ssl.principal.mapping.rules",
-		"How the name in a client certificate becomes that of the principal: RULE:PATTERN/REPLACEMENT/[L|U] or "+
-			"DEFAULT (the whole name), separated by commas. The first pattern that matches the whole name applies."),
+		"Rules that map a client certificate's subject to a principal: RULE:PATTERN/REPLACEMENT/[L|U] or DEFAULT (the whole name), "+
+			"separated by commas. The first pattern that matches the whole name applies."),
 	mechanismList("sasl.enabled.mechanisms", []string{ScramSHA256, ScramSHA512},
 		"The SASL mechanisms that clients can use: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER, GSSAPI (Kerberos)."),
 	jaas("sasl.jaas.config",
-		"Users in addition to those of the cluster, in Kafka's form: "+
-			"org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\"; "+
-			"They can use PLAIN and SCRAM. Set it in a file or the environment, not with --set."),
+		"Static users, in addition to those stored in the cluster, in JAAS format: "+
+			"org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\"; They can use PLAIN and SCRAM. Set it in "+
+			"a file or the environment, not with --set."),
 	duration("connections.max.reauth.ms", Long, 0, math.MinInt64, func(c *Config) *time.Duration { return &c.SessionMax },
 		"The time after which clients must authenticate again (KIP-368), in milliseconds; 0 or less for no limit. A token's expiry always limits it."),
 	duration("connection.failed.authentication.delay.ms", Int, 100, 0, func(c *Config) *time.Duration { return &c.FailureDelay },
 		"The delay before a failed authentication is answered and the connection closed, in milliseconds."),
 	text("sasl.oauthbearer.jwks.endpoint.url", "", func(c *Config) *string { return &c.OAuth.KeysURL }, keysAddress,
-		"The address of the issuer's keys (JWKS), which verify the tokens of OAUTHBEARER clients.").valid("https://..., file:/..."),
+		"The URL of the issuer's signing keys (JWKS), used to verify OAUTHBEARER tokens.").valid("https://..., file:/..."),
 	text(IssuerCAKey, "", func(c *Config) *string { return &c.OAuth.CA }, notEmpty,
-		"The PEM file with the authorities that sign the certificate of sasl.oauthbearer.jwks.endpoint.url; by default "+
-			"those of the system. Kafka's option ssl.truststore.location in sasl.jaas.config sets it, too.").own(),
+		"The PEM file with the CAs that sign the certificate of sasl.oauthbearer.jwks.endpoint.url; by default the system's CAs. Kafka's "+
+			"option ssl.truststore.location in sasl.jaas.config sets it, too.").own(),
 	text("sasl.oauthbearer.expected.issuer", "", func(c *Config) *string { return &c.OAuth.Issuer }, nil,
-		"The issuer of valid tokens (claim iss). OAUTHBEARER requires it; * accepts any issuer if the token's signature is valid."),
+		"The required token issuer (iss claim). OAUTHBEARER requires it; * accepts any issuer if the token's signature is valid."),
 	list("sasl.oauthbearer.expected.audience", func(c *Config) *[]string { return &c.OAuth.Audience },
-		"The audiences of valid tokens (claim aud), of which a token needs one. OAUTHBEARER requires it; * accepts tokens for other services, too."),
+		"The accepted audiences (aud claim); a token must have one of them. OAUTHBEARER requires it; * accepts tokens for other services, too."),
 	text("sasl.oauthbearer.sub.claim.name", "sub", func(c *Config) *string { return &c.OAuth.SubjectClaim }, notEmpty,
 		"The claim of a token that names the principal."),
 	text(RolesClaimKey, "", func(c *Config) *string { return &c.OAuth.RolesClaim }, nil,
 		"The claim of a token that lists the client's roles, such as groups or realm_access.roles. "+
 			"If it is set, a token without the claim is refused.").own(),
 	scaled("sasl.oauthbearer.clock.skew.seconds", Int, 30, 0, math.MaxInt32, int64(time.Second), func(c *Config) *time.Duration { return &c.OAuth.Skew },
-		"The accepted difference between the clocks of issuer and broker, in seconds."),
+		"The allowed clock skew between the token issuer and the broker, in seconds."),
 	duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, hour, 1000, func(c *Config) *time.Duration { return &c.OAuth.Refresh },
-		"The interval at which the issuer's keys are fetched again, in milliseconds. An unknown key is "+
-			"fetched at once. A withdrawn key is refused after this time, and the connections that used it end."),
+		"How often the issuer's signing keys are refreshed, in milliseconds. An unknown key triggers a refresh at once. A revoked key is "+
+			"rejected after this time, and connections that used it are closed."),
 	pluginOf("sasl.server.callback.handler.class", "OAuthBearerValidatorCallbackHandler"),
 }, kerberosKeys...)
 
@@ -306,11 +306,11 @@ var tokenKeys = []Key{
 			return nil
 		}},
 	duration("delegation.token.max.lifetime.ms", Long, 7*24*hour, 1, func(c *Config) *time.Duration { return &c.Delegation.MaxLifetime },
-		"The time after its creation beyond which a delegation token cannot be renewed, in milliseconds."),
+		"The maximum lifetime of a delegation token, including renewals, in milliseconds."),
 	duration("delegation.token.expiry.time.ms", Long, 24*hour, 1, func(c *Config) *time.Duration { return &c.Delegation.RenewPeriod },
-		"The time after its creation or renewal at which a delegation token expires, in milliseconds."),
+		"How long a delegation token stays valid after it is created or renewed, in milliseconds."),
 	duration("delegation.token.expiry.check.interval.ms", Long, hour, 1, func(c *Config) *time.Duration { return &c.Delegation.SweepInterval },
-		"The interval at which expired delegation tokens are removed, in milliseconds. Logins fail from the expiry on."),
+		"The interval at which expired delegation tokens are removed, in milliseconds. Logins fail as soon as a token expires."),
 }
 
 // Access configures access control.
@@ -351,9 +351,9 @@ var formerAuthorizers = []string{"kafka.security.authorizer.AclAuthorizer", "kaf
 // accessKeys configure access control.
 var accessKeys = []Key{
 	boolean("acl", false, func(c *Config) *bool { return &c.Access.Control },
-		"Whether clients need permissions, which chronik acl and kafka-acls grant. If false, every client has full access. "+
-			"A node that ran with access control, or whose cluster has ACLs, starts only if this key is set.").own(),
-	{Name: "authorizer.class.name", Type: String, Valid: standardAuthorizer, Doc: "Apache Kafka's key for acl=true.", set: func(c *Config, value string) error {
+		"Whether ACLs are enforced. Manage them with chronik acl or kafka-acls. If false, every client has full access. You must set this "+
+			"explicitly if the node has run with access control before, or the cluster has ACLs.").own(),
+	{Name: "authorizer.class.name", Type: String, Valid: standardAuthorizer, Doc: "Apache Kafka's equivalent of acl=true.", set: func(c *Config, value string) error {
 		if value != "" && value != standardAuthorizer && !slices.Contains(formerAuthorizers, value) {
 			return fmt.Errorf("%s is not supported: there are no plug-ins; use acl=true or %s", value, standardAuthorizer)
 		}
@@ -379,9 +379,8 @@ var accessKeys = []Key{
 			return nil
 		}},
 	text("first.user", "", func(c *Config) *string { return &c.Access.FirstUser }, userName,
-		"The first user of a new cluster. It is a super user, and can log in "+
-			"with a password as soon as the cluster is formed. Later starts ignore "+
-			"this key, unless a single node has no super user. Set it on all voters.").flag("first-user"),
+		"The first user of a new cluster. It is a super user, and can log in with a password as soon as the cluster is formed. Later "+
+			"starts ignore this setting, unless a single node has no super user. Set it on all voters.").flag("first-user"),
 	text("first.user.password.file", "", func(c *Config) *string { return &c.Access.FirstPassword }, nil,
 		"The file whose first line is the password of first.user. "+
 			"Without it, the password is the value of CHRONIK_NEW_PASSWORD, or the first line of standard input. "+

@@ -65,7 +65,7 @@ var shareKeys = []Key{
 	groupLimit("group.share.min.record.lock.duration.ms", 15_000, 1000, 30_000),
 	groupLimit("group.share.max.record.lock.duration.ms", 60_000, 30_000, hour),
 	number("group.share.delivery.count.limit", Int, 5, 2, 10, func(c *Config) *int { return &c.ShareGroups.DeliveryLimit },
-		"How often a record is delivered before a share group gives up on it."),
+		"The maximum number of delivery attempts for a record in a share group."),
 	groupLimit("group.share.min.delivery.count.limit", 2, 2, 5),
 	groupLimit("group.share.max.delivery.count.limit", 10, 5, 25),
 	number("group.share.partition.max.record.locks", Int, 2000, 100, 10_000, func(c *Config) *int { return &c.ShareGroups.MaxLocks },
@@ -85,9 +85,9 @@ var shareKeys = []Key{
 	number("group.share.max.share.sessions", Int, 2000, 1, math.MaxInt32, func(c *Config) *int { return &c.ShareGroups.MaxSessions },
 		"The maximum number of share sessions on a node. A member has one on each node that it reads from."),
 	text(DeadLetterPrefixKey, "dlq.", func(c *Config) *string { return &c.DeadLetters.Prefix }, nil,
-		"The prefix that the names of dead-letter topics must have; empty for any name.").dynamic().hidden().level(11),
+		"The required prefix for dead-letter topic names; empty allows any name.").dynamic().hidden().level(11),
 	boolean(DeadLetterAutoCreateKey, false, func(c *Config) *bool { return &c.DeadLetters.AutoCreate },
-		"Whether a missing dead-letter topic is created for its first dead letter.").dynamic().hidden().level(11),
+		"Whether a missing dead-letter topic is created automatically on first use.").dynamic().hidden().level(11),
 }
 
 const defaultBackoffMax = 15 * time.Minute
@@ -115,18 +115,18 @@ var shareGroupKeys = []Key{
 	text(DeadLetterTopicKey, "", func(c *Config) *string { return &c.ShareGroups.DeadLetterTopic }, checkDeadLetterTopic,
 		"A share group's dead-letter topic, for records that are rejected or reach the delivery limit; empty for none.").level(11),
 	boolean(DeadLetterCopyKey, false, func(c *Config) *bool { return &c.ShareGroups.CopyRecord },
-		"Whether a dead letter has the key, value and headers of its record, and not only its position.").level(11),
+		"Whether a dead letter includes the original record's key, value and headers, rather than only its position.").level(11),
 
 	milliseconds("chronik.share.backoff.ms", 0, 0, week, func(c *Config) *time.Duration { return &c.ShareGroups.Backoff },
 		"The delay before a record's first redelivery, in milliseconds; 0 for none. It doubles with each further one.").own().level(11),
 	milliseconds("chronik.share.backoff.max.ms", defaultBackoffMax.Milliseconds(), 0, week, func(c *Config) *time.Duration { return &c.ShareGroups.BackoffMax },
 		"The delay at which chronik.share.backoff.ms stops doubling, in milliseconds.").own().level(11),
 	text("chronik.share.not.before.header", "", func(c *Config) *string { return &c.ShareGroups.NotBeforeHeader }, nil,
-		"The name of a header with the time before which its record is not delivered, "+
-			"in decimal milliseconds since 1970 or as RFC 3339; empty for none.").own().level(11),
+		"The record header for delayed delivery; empty for none. It holds the earliest delivery time, as decimal Unix milliseconds or in "+
+			"RFC 3339 format.").own().level(11),
 	oneOf("chronik.share.order", []string{"none", "key"}, []bool{false, true}, func(c *Config) *bool { return &c.ShareGroups.OrderByKey },
-		"With key, a record is delivered only once the earlier records of its key in its partition are finished. "+
-			"Records without a key are not ordered.").own().level(11),
+		"The delivery order. With key, a record is delivered only after all earlier records with the same key in its partition are "+
+			"finished. Records without a key are not ordered.").own().level(11),
 	number(MaxRecordsKey, Int, 0, 0, math.MaxInt32, func(c *Config) *int { return &c.ShareGroups.MaxRecords },
 		"The maximum number of records that a member gets with one fetch; 0 for no limit. "+
 			"If a limit is set, the maximum that the member requests is also enforced strictly, even within a batch.").own().level(12),

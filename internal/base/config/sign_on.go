@@ -33,7 +33,7 @@ var signOnKeys = []Key{
 	password(SignOnSecretKey, func(c *Config) *string { return (*string)(&c.SignOn.ClientSecret) },
 		"The secret of http.oidc.client.id; empty for a public client. Set it in a file or the environment.").own(),
 	text(SignOnIssuerKey, "", func(c *Config) *string { return &c.SignOn.Issuer }, checkPublicURL,
-		"The URL of the OpenID Connect provider, exactly as in the claim iss. The default is sasl.oauthbearer.expected.issuer.").own(),
+		"The URL of the OpenID Connect provider, exactly as in the iss claim. The default is sasl.oauthbearer.expected.issuer.").own(),
 	Key{Name: SignOnScopesKey, Type: List, Default: "profile,email",
 		Doc: "The scopes that single sign-on requests in addition to openid.",
 		set: func(c *Config, value string) error {
@@ -41,8 +41,8 @@ var signOnKeys = []Key{
 			return nil
 		}}.own(),
 	oneOf(SignOnTokenKey, []string{"id", "access"}, []bool{false, true}, func(c *Config) *bool { return &c.SignOn.AccessToken },
-		"The token whose claims name the principal and the roles after single sign-on. "+
-			"An access token must be valid for a listener with OAUTHBEARER.").own(),
+		"Which token supplies the principal and roles after single sign-on. An access token must be one that an OAUTHBEARER listener "+
+			"would accept.").own(),
 }
 
 // SignOnTokens returns how single sign-on reads tokens: like the listener with OAUTHBEARER that

@@ -161,11 +161,11 @@ const (
 // topicKeys are all topic keys, sorted by name.
 var topicKeys = []Key{
 	boolean("chronik.backup", true, discard[bool],
-		"Whether the topic's records are saved in the bucket if the cluster has backup.enable. "+
-			"false deletes what was saved. It has no effect on a topic with remote.storage.enable.").own().level(12),
+		"Whether the topic is included in backups (see backup.enable). Setting it to false deletes the topic's backup. It has no effect "+
+			"on a topic with remote.storage.enable.").own().level(12),
 	oneOf(viaKey, []string{"network", viaBucket}, []bool{false, true}, func(c *Config) *bool { return &c.Topic.ViaBucket },
-		"How followers in other racks get the records. bucket: the leader uploads them and the followers download them, which "+
-			"[saves the traffic between zones](zones.md), and delays them by about half a second.").own().level(12),
+		"How records reach followers in other racks. With bucket, they pass through object storage, which [avoids cross-zone "+
+			"traffic](zones.md) but adds about half a second of latency.").own().level(12),
 	boolean("chronik.schemas", false, discard[bool],
 		"Whether the topic _schemas belongs to the built-in schema registry, which is then its only writer. "+
 			"Set it to true to take over the topic of another registry, and to false to hand the topic to one.").own().level(9),
@@ -176,14 +176,13 @@ var topicKeys = []Key{
 		"Whether the topic's committed records are also written as an Apache Iceberg table into the bucket, "+
 			"where DuckDB, Spark, Trino and pyiceberg read them.").own().level(4),
 	number("chronik.table.interval.ms", Long, 60_000, 1000, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.TableIntervalMillis },
-		"The time between two commits of the topic's table, in milliseconds. "+
-			"A shorter time makes more and smaller files, which are merged later.").own().level(4),
+		"The commit interval of the topic's Iceberg table, in milliseconds. A shorter interval produces more and smaller files, which are "+
+			"merged later.").own().level(4),
 	text("chronik.table.message", "", func(c *Config) *string { return &c.Topic.TableMessage }, nil,
 		"With chronik.table.value=protobuf, the message type of the record values. By default it is the first message in chronik.table.schema.").own().level(5),
 	text("chronik.table.schema", "", func(c *Config) *string { return &c.Topic.TableSchema }, nil,
-		"The schema of the values. With chronik.table.value=avro the JSON of an Avro schema; "+
-			"with protobuf a .proto file, or a descriptor set in base64; "+
-			"with json the types of some columns, such as `price decimal(12,2), created timestamptz`.").own().level(5),
+		"The schema of the record values, depending on chronik.table.value. avro: an Avro schema in JSON. protobuf: a .proto file or a "+
+			"base64 descriptor set. json: the types of selected columns, such as `price decimal(12,2), created timestamptz`.").own().level(5),
 	words("chronik.table.value", []string{TableJSON, TableBytes, TableAvro, TableProtobuf, TableRegistry},
 		func(c *Config) *string { return &c.Topic.TableValue },
 		"How the topic's table stores values. json: the fields of JSON objects become columns; other values are "+
@@ -221,9 +220,9 @@ var topicKeys = []Key{
 		"The subject against which values are validated: TOPIC-value, the record's name, or TOPIC-NAME. "+
 			"The prefix io.confluent.kafka.serializers.subject. is allowed."),
 	number("delete.retention.ms", Long, 24*hour, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.DeleteRetentionMillis },
-		"How long a compacted topic keeps a tombstone (a record without a value) after older records "+
-			"of its key are gone, in milliseconds. The same applies to a transaction marker whose records "+
-			"are gone. A consumer that reads the topic from the start within this time sees every deletion."),
+		"How long a compacted topic keeps a tombstone (a record with a null value) after older records of its key are gone, in "+
+			"milliseconds. The same applies to a transaction marker whose records are gone. A consumer that reads the topic from the start "+
+			"within this time sees every deletion."),
 	boolean(DeadLetterEnableKey, false, func(c *Config) *bool { return &c.Topic.DeadLetters },
 		"Whether share groups may write their dead letters to the topic.").hidden().level(11),
 	inert("file.delete.delay.ms", Long, "60000", "0..").because("the files of a segment are deleted as soon as no request reads them").level(1),
@@ -257,14 +256,14 @@ var topicKeys = []Key{
 			"with message.timestamp.type=CreateTime. Other records are rejected with INVALID_TIMESTAMP."),
 	number("message.timestamp.before.max.ms", Long, math.MaxInt64, 0, math.MaxInt64,
 		func(c *Config) *int64 { return &c.Topic.TimestampBeforeMaxMillis },
-		"How far a record's timestamp may be before the broker's clock, in milliseconds, "+
-			"with message.timestamp.type=CreateTime. Other records are rejected with INVALID_TIMESTAMP."),
+		"How far a record's timestamp may be behind the broker's clock, in milliseconds, with message.timestamp.type=CreateTime. Other "+
+			"records are rejected with INVALID_TIMESTAMP."),
 	oneOf("message.timestamp.type", []string{"CreateTime", "LogAppendTime"}, []TimestampType{CreateTime, LogAppendTime},
 		func(c *Config) *TimestampType { return &c.Topic.TimestampType },
 		"Whether a record keeps the producer's timestamp (CreateTime) or gets the broker's time (LogAppendTime)."),
 	fraction("min.cleanable.dirty.ratio", 0.5, 0, 1, func(c *Config) *float64 { return &c.Topic.MinCleanableDirtyRatio },
-		"The share of a log that must have been written since its last compaction before it is compacted again. "+
-			"A lower value saves space but causes more I/O."),
+		"The fraction of a log that must have been written since its last compaction before it is compacted again. A lower value saves "+
+			"space but causes more I/O."),
 	number("min.compaction.lag.ms", Long, 0, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.MinCompactionLagMillis },
 		"The minimum time that a record of a compacted topic stays uncompacted, in milliseconds."),
 	number("min.insync.replicas", Int, 1, 1, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.MinInsyncReplicas },
@@ -275,22 +274,21 @@ var topicKeys = []Key{
 	inert("remote.copy.lag.bytes", Long, "0", "-1..").because(uploadedAtOnce).level(1).hidden(),
 	inert("remote.copy.lag.ms", Long, "0", "-1..").because(uploadedAtOnce).level(1).hidden(),
 	boolean("remote.log.copy.disable", false, func(c *Config) *bool { return &c.Topic.RemoteCopyDisabled },
-		"Whether uploads to the bucket stop. What is there stays readable until it expires.").level(1),
+		"Whether to stop uploading to the bucket. Records already there stay readable until they expire.").level(1),
 	boolean("remote.log.delete.on.disable", false, func(c *Config) *bool { return &c.Topic.RemoteDeleteOnDisable },
 		"Whether the topic's records in the bucket are deleted when remote.storage.enable becomes false.").level(1),
 	boolean(remoteStorageKey, false, func(c *Config) *bool { return &c.Topic.RemoteStorage },
-		"Whether sealed segments are uploaded to the bucket. "+
-			"retention.ms and retention.bytes then apply to the whole log, local.retention.ms and "+
-			"local.retention.bytes to the nodes' disks. Compacted topics cannot have remote storage.").
+		"Whether the topic uses tiered storage, which uploads closed segments to the bucket. retention.ms and retention.bytes then apply "+
+			"to the whole log, and local.retention.ms and local.retention.bytes to local disk. Compacted topics cannot use tiered storage.").
 		level(4, "false").knownFrom(1),
 	number("retention.bytes", Long, -1, math.MinInt64, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionBytes },
-		"The size of a partition beyond which its oldest segments are deleted, in bytes; -1 for no limit. A segment "+
-			"has at most an eighth of this size, but at least 1 MiB, so that a log is hardly larger than the limit."),
+		"The size of a partition beyond which its oldest segments are deleted, in bytes; -1 for no limit. Segments roll at an eighth of "+
+			"this size (1 MiB at the least), so a partition stays close to the limit."),
 	number("retention.ms", Long, week, -1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionMillis },
-		"How long records are kept, by their timestamps, in milliseconds; -1 for ever. Whole segments are deleted. "+
-			"A segment spans at most an eighth of this time (but at least log.retention.check.interval.ms), so a record "+
-			"outlives its retention by at most that span plus one check interval, unless another record in its segment "+
-			"has a timestamp in the future. Records without a timestamp are as old as the last write to their segment."),
+		"How long records are kept, based on their timestamps, in milliseconds; -1 keeps them forever. Retention deletes whole segments, "+
+			"which roll after an eighth of this time (log.retention.check.interval.ms at the least). A record can therefore stay for one "+
+			"extra roll period plus one check interval, or longer if its segment has a timestamp in the future. Records without a timestamp "+
+			"use the time of the segment's last write."),
 	number("segment.bytes", Int, 1<<30, mib, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.SegmentBytes },
 		"The size at which a partition starts a new segment file, in bytes. Retention deletes whole segments."),
 	inert("segment.index.bytes", Int, "10485760", "4..").because("an index grows with its segment; see index.interval.bytes").level(1),
@@ -299,10 +297,9 @@ var topicKeys = []Key{
 		"The age at which a partition starts a new segment file even if the current one is not full, in milliseconds."),
 	oneOf("sync", []string{"commit", "interval"}, []SyncMode{SyncCommit, SyncInterval},
 		func(c *Config) *SyncMode { return &c.Topic.Sync },
-		"When a record is acknowledged. commit: after an fsync, so that it survives a power "+
-			"loss. interval: at once, as in Kafka; the record survives a kill of one node, even "+
-			"without other replicas, and is synced within the broker's log.sync.interval.ms.").own(),
-	never(uncleanElection, "Whether a replica outside the in-sync set can be elected leader, which loses acknowledged records.",
+		"Whether records are fsynced before they are acknowledged. commit: yes, so they survive a power loss. interval: no, as in Kafka; "+
+			"they are fsynced within log.sync.interval.ms, and survive the kill of one node even without other replicas.").own(),
+	never(uncleanElection, "Whether a replica outside the ISR can be elected leader, which loses acknowledged records.",
 		"request such an election with chronik cluster elect --unclean"),
 }
 

@@ -30,14 +30,14 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "acl",
-		Short: "Manage ACLs, which decide what users may do",
-		Long: `ACLs decide what users may do. They take effect only if the nodes run with
+		Short: "Manage access control lists (ACLs)",
+		Long: `ACLs control what users may do. They are enforced only if the nodes run with
 acl=true.
 
 Operations are read, write, create, delete, alter, describe, describe-configs,
 alter-configs, idempotent-write, cluster-action, create-tokens, describe-tokens
-and all. A consumer needs read on its topics and its group, a producer write on
-its topics and, for transactions, on its transactional ID.`,
+and all. A consumer needs read on its topics and its group. A producer needs
+write on its topics and, for transactions, on its transactional ID.`,
 		Example: `  chronik acl allow alice read orders --group billing
   chronik acl allow bob write,create 'orders-*'
   chronik acl why alice write orders`,
@@ -99,8 +99,8 @@ func newChange(c *connect.Flags, permission acl.Permission) *cobra.Command {
 		Use:   verb + " USER OPERATION,... [TOPIC...]",
 		Short: "Allow a user to run operations",
 		Long: `Allow a user to run operations on topics, groups, transactional IDs or the
-cluster. USER * is everyone, and Role:NAME a role. A name that ends in * stands
-for all names that begin with the rest; * alone for all.`,
+cluster. For USER, * means everyone and Role:NAME means a role. A resource name
+that ends in * is a prefix; * alone matches all names.`,
 		Example: `  chronik acl allow alice read orders --group billing
   chronik acl allow bob write,create 'orders-*'
   chronik acl allow monitor describe --cluster`,
@@ -262,10 +262,9 @@ func newList(c *connect.Flags) *cobra.Command {
 func newSuper(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "super",
-		Short: "List and change the super users, who may do everything",
-		Long: `List the super users, who may do everything, whatever the ACLs. 'add' and
-'remove' change the cluster's super users; super.users in a node's configuration
-names more.`,
+		Short: "Manage super users, who bypass ACLs",
+		Long: `List the super users, who bypass all ACLs. 'add' and 'remove' change the
+cluster-wide list. Each node can add more with its super.users setting.`,
 		Example: `  chronik acl super
   chronik acl super add alice
   chronik acl super remove admin`,
@@ -291,7 +290,7 @@ names more.`,
 func newSuperChange(c *connect.Flags, add bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "add USER...",
-		Short:   "Add super users, who may do everything",
+		Short:   "Add super users",
 		Example: "  chronik acl super add alice",
 		Args:    cobra.MinimumNArgs(1),
 	}

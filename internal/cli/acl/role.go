@@ -23,8 +23,8 @@ func RoleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "role",
 		Short: "Manage roles, which give several users the same ACLs",
-		Long: `The ACLs for Role:NAME apply to the members of that role, and to clients whose
-OAuth token names it. A role exists while it has members or ACLs.`,
+		Long: `ACLs for Role:NAME apply to the role's members, and to clients whose OAuth token
+lists the role. A role exists as long as it has members or ACLs.`,
 		Example: `  chronik role add billing alice bob
   chronik acl allow Role:billing read orders --group billing
   chronik role list`,
@@ -56,9 +56,9 @@ func newRoleRemove(c *connect.Flags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "remove ROLE USER...",
 		Short: "Remove users from a role",
-		Long: `Remove users from a role. They lose its permissions and its denials, unless
-their OAuth tokens name the role. 'chronik acl remove Role:NAME' removes the
-role's ACLs.`,
+		Long: `Remove users from a role. Its allow and deny rules no longer apply to them,
+unless their OAuth tokens list the role. 'chronik acl remove Role:NAME' removes
+the role's ACLs.`,
 		Example: "  chronik role remove billing bob",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: changeMembers(c, "removed:", func(ctx context.Context, _ *cobra.Command, a admin.Client, members []acl.Member) error {

@@ -82,7 +82,7 @@ func Command() *cobra.Command {
 		Use:   "apply FILE",
 		Short: "Make topics, settings, ACLs, quotas and schemas match a file",
 		Long: `Apply checks a YAML file, prints how the cluster differs from it, and makes
-those changes. The file - is standard input. 'chronik export' prints such a
+those changes. Use - to read standard input. 'chronik export' prints such a
 file:
 
   topics:
@@ -94,9 +94,9 @@ file:
     - {user: alice, allow: [read], topics: [orders], groups: [billing]}
 
 Topics and other objects that the file omits are kept. --prune deletes them, but
-only in the sections that the file has. Apply asks before it deletes anything,
-including records that a shorter retention removes. After a failure, repeat the
-command.
+only in the sections present in the file. Apply asks before it deletes anything,
+including records that a shorter retention removes. After a failure, run it
+again.
 
 With --dry-run, the exit code is 0 if nothing differs, 5 if something does, and
 1 if the cluster would refuse a change.`,
@@ -267,9 +267,9 @@ func ExportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Print the cluster's state as a file for apply",
-		Long: `Export prints the topics, configurations, roles, ACLs, quotas and schemas as
-YAML, for 'chronik apply'. It prints no records, offsets, users or secrets. With
-access control, it has only the topics and subjects that the user may describe.`,
+		Long: `Export prints the topics, settings, roles, ACLs, quotas and schemas as YAML, for
+'chronik apply'. It prints no records, offsets, users or secrets. With access
+control, it includes only the topics and subjects that the user may describe.`,
 		Example: `  chronik export > cluster.yaml
   chronik export --only topics,acls`,
 		Args: cobra.NoArgs,

@@ -28,16 +28,16 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "audit [TOPIC]",
-		Short: "Check replicas for damage and differences, and show repairs",
-		Long: `Audit shows for each replica when its checksums were last verified, which
-records are damaged, and when it was repaired. For each leader it shows up to
-which offset the records of the other replicas are equal, how they differ, or
-why they were not compared.
+		Short: "Check replicas for corruption and divergence; show repairs",
+		Long: `For each replica, audit shows when its checksums were last verified, which
+records are corrupt, and when it was repaired. For each leader, it shows up to
+which offset the followers match it, how they differ, or why they were not
+compared.
 
 Each node verifies its replicas once every log.scrub.interval.ms. With --now,
-all running nodes verify and compare them immediately, at
-log.scrub.bytes.per.second; the command prints the progress and waits for the
-end. A restart clears the times of a node's last checks and repairs.
+all running nodes start immediately, throttled by log.scrub.bytes.per.second,
+and the command shows their progress until they finish. A restart clears a
+node's history of checks and repairs.
 
 The exit code is 1 if a replica is damaged or differs, or a node does not
 respond.`,

@@ -23,9 +23,9 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Back up all topics to the bucket, and show the backup's lag",
-		Long: `Back up topics to the bucket. After the loss of the cluster, 'chronik restore'
-brings back all but the last seconds.`,
+		Short: "Back up topics to object storage, and show backup lag",
+		Long: `Back up topics continuously to object storage (the bucket). If the cluster is
+lost, 'chronik restore' recovers all but the last few seconds of records.`,
 		Example: `  chronik backup on
   chronik backup status`,
 	}
@@ -38,13 +38,13 @@ func newOn(c *connect.ClusterFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "on",
 		Short: "Back up all current and future topics to the bucket",
-		Long: `Back up all current and future topics. First give all nodes the same broker key
-'bucket'. New records are then saved within seconds, also those of compacted
-topics. Retention on the nodes' disks does not change.
-A topic opts out with ` + metadata.TopicBackupKey + `=false.
+		Long: `Back up all current and future topics. All nodes must have the same 'bucket'
+setting. New records are backed up within seconds, including those in compacted
+topics. Local retention does not change.
+To exclude a topic, set ` + metadata.TopicBackupKey + `=false.
 
 The command sets ` + metadata.BackupKey + ` for all brokers. It also sets ` + metadata.KeepKey + `
-to one day, unless that key is set: deletions can be undone for that long.`,
+to one day, unless it is already set. Deletions can be undone for that long.`,
 		Example: "  chronik backup on",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -108,8 +108,8 @@ func newOff(c *connect.ClusterFlags) *cobra.Command {
 		Use:   "off",
 		Short: "Stop and delete the backups of topics without tiered storage",
 		Long: `Stop backing up topics without tiered storage, and delete their backups from the
-bucket. The disks keep all records. Tiered topics, the metadata and the offsets
-of groups stay in the bucket.`,
+bucket. Local records are not affected. Tiered topics, cluster metadata and
+consumer offsets stay in the bucket.`,
 		Example: "  chronik backup off",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -129,8 +129,8 @@ func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show which topics would survive the loss of the cluster",
-		Long: `Show which topics would survive the loss of the cluster. The column AGE is the
-lag of a topic's backup: all older committed records are in the bucket.`,
+		Long: `Show which topics would survive the loss of the cluster. AGE is the backup lag:
+every committed record older than that is in the bucket.`,
 		Example: `  chronik backup status
   chronik backup status --check`,
 		Args: cobra.NoArgs,

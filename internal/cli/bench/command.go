@@ -28,11 +28,11 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure the throughput and latency of a Kafka-compatible broker",
-		Long: `Bench loads any Kafka-compatible broker and prints throughput and latency. It
-reads back all acknowledged records.
+		Long: `Bench generates load on any Kafka-compatible broker and prints throughput and
+latency. It reads back all acknowledged records.
 
-The driver "client" uses franz-go and measures what applications see. The driver
-"raw" sends prebuilt requests, so that the broker is the bottleneck.
+The "client" driver uses franz-go and measures what applications see. The "raw"
+driver sends prebuilt requests, so that the broker is the bottleneck.
 
 docs/internals/performance.md lists further measurements, for developers.`,
 		Example: `  chronik bench produce --driver raw --connections 128
@@ -182,13 +182,13 @@ func WorkloadCommand(w Workload) *cobra.Command {
 	f.StringVar(&o.Topic, "topic", "", "topic, created if missing (default a temporary topic)")
 	f.Int32Var(&o.Partitions, "partitions", cmp.Or(o.Partitions, 1), "partitions of a new topic")
 	f.Int16Var(&o.Replicas, "replicas", -1, "replication factor of a new topic")
-	f.StringArrayVar(&config, "topic-config", nil, "set a configuration `KEY=VALUE` of a new topic; repeatable")
+	f.StringArrayVar(&config, "topic-config", nil, "setting for a new topic, as `KEY=VALUE`; repeatable")
 	f.BoolVar(&o.KeepTopic, "keep", false, "keep the temporary topic")
 	f.StringVar(&o.Driver, "driver", DriverClient, "client (franz-go) or raw (prebuilt requests)")
 	f.IntVar(&o.RecordBytes, "record-size", DefaultRecordBytes, "size of a record's value in bytes")
 	f.IntVar(&o.BatchSize, "batch", cmp.Or(o.BatchSize, 1),
 		"records per batch (in bench metadata, topics per request; in bench commit, partitions per request; in bench transactions, records per transaction)")
-	f.DurationVar(&o.Linger, "linger", 0, "time that the client waits for more records for a batch")
+	f.DurationVar(&o.Linger, "linger", 0, "how long the client waits to fill a batch")
 	f.StringVar(&acks, "acks", "all", "required acknowledgements: 0, 1 or all")
 	f.IntVar(&o.Connections, "connections", 1, "number of connections, or of clients")
 	f.IntVar(&o.Groups, "groups", 0, "for bench commit, the number of groups (default the number of connections)")
@@ -284,7 +284,7 @@ func Workloads() []Workload {
 		Defaults: Options{Acks: -1}, Run: Single(Consume),
 		Lacks: "acks groups in-flight linger rate verify",
 	}, {
-		Use: "latency", Short: "Measure the latency from a producer to a consumer",
+		Use: "latency", Short: "Measure end-to-end latency",
 		Example:  "  chronik bench latency --rate 200",
 		Defaults: Options{Acks: -1}, Run: Single(Latency),
 		Lacks: "fetch-bytes groups records",

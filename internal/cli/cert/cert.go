@@ -37,13 +37,13 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert",
 		Short: "Create and show certificates",
-		Long: `Cert is a small certificate authority for the nodes and clients of a cluster.
-All keys are ECDSA keys on P-256 and readable only by their owner. Existing
-files are replaced only with --renew.
+		Long: `Cert is a small certificate authority (CA) for the nodes and clients of a
+cluster. All keys are ECDSA keys on P-256 and readable only by their owner.
+Existing files are replaced only with --renew.
 
-The directory has the authority (ca.crt, ca.key) and a directory for each node
-and client, to copy there. The key ca.key can issue certificates for any node:
-keep it away from the nodes.`,
+The directory holds the CA (ca.crt, ca.key) and a subdirectory to copy to each
+node and client. Anyone with ca.key can impersonate a node, so keep it off the
+nodes.`,
 		Example: `  chronik cert cluster --nodes 3 --host 10.0.0.1,10.0.0.2,10.0.0.3
   chronik cert client alice
   chronik cert show chronik-certs/node-1/node.crt`,
@@ -107,17 +107,17 @@ func newAuthority() *cobra.Command {
 	f := &certFlags{}
 	cmd := &cobra.Command{
 		Use:   "authority",
-		Short: "Create or renew the authority",
-		Long: `Authority creates the certificate and the key that sign all other certificates.
+		Short: "Create or renew the certificate authority (CA)",
+		Long: `Authority creates the CA certificate and key, which sign all other certificates.
 
-With --renew, it replaces them without an interruption of the cluster. All
-ca.crt files then have the new and the old authority:
+With --renew, it rotates the CA without downtime. Every ca.crt file then
+contains both the new and the old CA:
 
   1. chronik cert authority --renew, and copy ca.crt to all nodes and clients
   2. chronik cert cluster --nodes N --renew, and copy each certificate and key
   3. at any later time, delete the old certificate, the second one in ca.crt
 
-Nodes read changed files without a restart.`,
+Nodes reload changed files without a restart.`,
 		Example: `  chronik cert authority
   chronik cert authority --renew`,
 		Args: cobra.NoArgs,
@@ -140,10 +140,9 @@ func newNode() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node ID",
 		Short: "Create or renew the certificate of a node",
-		Long: `Node creates a certificate for the connections between nodes (cluster.tls) and
-for listeners of Kafka clients (tls.cert). Clients check that it has the host to
-which they connect. A renewed certificate has the hosts of the previous one
-unless --host is given.`,
+		Long: `Node creates a certificate for inter-broker connections (cluster.tls) and client
+listeners (tls.cert). It must list the host names that clients connect to. A
+renewed certificate keeps its host names unless you pass --host.`,
 		Example: `  chronik cert node 4 --host kafka4.example.com --host 10.0.0.4
   chronik cert node 4 --renew`,
 		Args: cobra.ExactArgs(1),
@@ -182,11 +181,11 @@ func newCluster() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Create or renew the certificates of all nodes",
-		Long: `Cluster creates the certificates of the nodes 1 to N, as 'chronik cert node'
-does, and the authority if there is none.
+		Long: `Cluster creates certificates for nodes 1 to N, like 'chronik cert node'. It also
+creates the CA if there is none.
 
-Either --host has one host for each node, or hosts that contain {id}, which
-stands for the ID of the node.`,
+Pass --host either one host per node, or hosts containing {id}, which expands to
+the node ID.`,
 		Example: `  chronik cert cluster --nodes 3 --host 10.0.0.1,10.0.0.2,10.0.0.3
   chronik cert cluster --nodes 3 --host kafka{id}.example.com
   chronik cert cluster --nodes 3 --renew`,
@@ -267,8 +266,8 @@ func newClient() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "client NAME",
 		Short: "Create or renew the certificate of a client",
-		Long: `Client creates a certificate with the subject CN=NAME, with which a Kafka client
-identifies itself. It is not valid for nodes.`,
+		Long: `Client creates a certificate with the subject CN=NAME, for a Kafka client that
+authenticates with mutual TLS. Nodes cannot use it.`,
 		Example: `  chronik cert client alice
   chronik cert client alice --days 30 --renew`,
 		Args: cobra.ExactArgs(1),

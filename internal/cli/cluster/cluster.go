@@ -55,15 +55,15 @@ func newAdvertise(c *connect.ClusterFlags) *cobra.Command {
 	var reset bool
 	cmd := &cobra.Command{
 		Use:   "advertise NODE [[LISTENER://]HOST:PORT...]",
-		Short: "Change the address that clients get for a running node",
+		Short: "Change a running node's advertised address",
 		Long: `Advertise sets the address at which clients reach a node, for example after a
-container's port was published under a random number. LISTENER is a listener's
+container's port was published on a random host port. LISTENER is a listener's
 name, as given in the node's --kafka. A listener without a name is identified by
 its protocol: PLAINTEXT (the default), SSL, SASL_PLAINTEXT or SASL_SSL. Other
 listeners keep the address with which the node was started.
 
-The cluster stores the addresses in the node's setting advertised.listeners.
-They override --advertise, also after a restart, until --reset.
+The cluster stores the addresses in the node's advertised.listeners setting.
+They override --advertise, even after a restart, until --reset.
 
 The command connects only to the bootstrap address, so it also works while the
 advertised addresses are unreachable.`,
@@ -120,15 +120,15 @@ func newElect(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "elect TOPIC/PARTITION...",
 		Short: "Elect preferred leaders, or force an unclean election",
-		Long: `Elect makes the preferred leader of each partition, its first replica, the
-leader if it is in sync. The cluster also does this automatically, every
+		Long: `Elect moves each partition's leadership to its preferred (first) replica, if
+that replica is in sync. The cluster also does this automatically, every
 leader.imbalance.check.interval.seconds.
 
-With --unclean, a partition without a leader gets any live replica as its
-leader, even if that replica lacks acknowledged records. THESE RECORDS ARE LOST,
-also on the other replicas when they return. This never happens automatically,
-and each partition must be named. For _schemas/0, first stop the clients that
-register schemas, or they can get the IDs of lost ones.`,
+With --unclean, an offline partition gets any live replica as its leader, even
+one that is missing acknowledged records. THESE RECORDS ARE LOST: the other
+replicas discard them when they return. This never happens automatically, and
+you must name each partition. For _schemas/0, first stop all clients that
+register schemas, or the IDs of lost schemas may be reused.`,
 		Example: `  chronik cluster elect orders/0 orders/1
   chronik cluster elect --all
   chronik cluster elect --unclean orders/3`,
@@ -212,12 +212,13 @@ func newUpgrade(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade",
 		Short: "Raise the cluster level after all nodes are upgraded",
-		Long: `Upgrade raises the cluster level to that of this release. This cannot be undone:
-the nodes then write new formats, so none can return to its previous release.
-All registered nodes must run a release that supports the level.
+		Long: `Upgrade finalizes a rolling upgrade by raising the cluster level, chronik's
+counterpart of Kafka's metadata.version. This cannot be undone: the nodes start
+writing new formats, so you can no longer downgrade. All registered nodes must
+run a release that supports the new level.
 
-If the level cannot be raised, the exit code is 1 and the error names the
-reason, also with --dry-run.`,
+If the level cannot be raised, the command prints the reason and exits with 1.
+--dry-run does the same.`,
 		Example: `  chronik cluster upgrade --dry-run
   chronik cluster upgrade`,
 		Args: cobra.NoArgs,
@@ -317,9 +318,9 @@ func newUnregister(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unregister NODE",
 		Short: "Remove a permanently failed node from the cluster",
-		Long: `Unregister removes a stopped node from the cluster's metadata and voters. A live
+		Long: `Unregister removes a stopped node from the cluster's metadata and quorum. A live
 node must be stopped first. From cluster level 2 on, other nodes take over its
-replicas at once, also if rebalance.enable is false. Replicas that no node can
+replicas at once, even if rebalance.enable is false. Replicas that no node can
 take stay assigned to its ID: a new node with this ID copies them from the other
 nodes.
 

@@ -23,9 +23,9 @@ func newConfig(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config [NODE]",
 		Short: "Show or change the configuration of running nodes",
-		Long: `Config shows the keys of a node, or changes them. Without NODE, it shows or
-changes the keys that are set for all nodes. The cluster stores a change, which
-then overrides the node's file and flags, also after a restart.
+		Long: `Config shows or changes a node's settings. Without NODE, it works on the
+cluster-wide defaults. Changes are stored in the cluster, survive restarts, and
+override the node's configuration file and flags.
 
 If a change shortens retention, the command prints how many records it will
 delete, and on a terminal asks for confirmation.`,
@@ -38,8 +38,8 @@ delete, and on a terminal asks for confirmation.`,
 	question := input.AddQuestion(cmd)
 	f := cmd.Flags()
 	f.StringArrayVarP(&set, "config", "c", nil, "set `KEY=VALUE`; repeatable")
-	f.StringArrayVar(&unset, "delete-config", nil, "undo the setting of `KEY`; repeatable")
-	f.BoolVar(&dryRun, "dry-run", false, "check the change, and change nothing")
+	f.StringArrayVar(&unset, "delete-config", nil, "remove the override for `KEY`; repeatable")
+	f.BoolVar(&dryRun, "dry-run", false, "validate the change without applying it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		node := admin.Routed
 		if len(args) > 0 {

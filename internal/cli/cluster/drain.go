@@ -22,9 +22,9 @@ func newDrain(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all replicas of a node to other nodes",
-		Long: `Drain moves all replicas of a node to other nodes, and gives it no new ones. The
-node keeps working meanwhile. Once it is empty, it can be stopped and removed
-with 'chronik cluster remove'.
+		Long: `Drain moves all replicas of a node to other nodes, and stops assigning new ones
+to it. The node keeps serving clients while it drains. Once it is empty, it can
+be stopped and removed with 'chronik cluster remove'.
 
 The command refuses to drain a node if the other nodes cannot take all replicas.
 If a node that must take replicas is down, these replicas move once it returns.`,

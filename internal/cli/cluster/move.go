@@ -30,10 +30,10 @@ func newMove(c *connect.ClusterFlags) *cobra.Command {
 	var cancel, dryRun, wait bool
 	cmd := &cobra.Command{
 		Use:   "move TOPIC/PARTITION",
-		Short: "Move the replicas of a partition to the given nodes",
-		Long: `Move makes the given nodes the replicas of a partition. The current replicas
+		Short: "Reassign a partition to the given nodes",
+		Long: `Move reassigns a partition to the given nodes. The current replicas
 stay until the new ones are in sync. A move that would fill a disk to more than
-95 % is refused. To change the number of replicas of a whole topic, use 'chronik
+95% is refused. To change the replication factor of a whole topic, use 'chronik
 topic alter --replicas'.
 
 The replicas and their order are pinned until 'chronik cluster release', or

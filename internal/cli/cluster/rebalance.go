@@ -37,15 +37,14 @@ func newRebalance(c *connect.ClusterFlags) *cobra.Command {
 	var dryRun, wait, stop, start bool
 	cmd := &cobra.Command{
 		Use:   "rebalance",
-		Short: "Show the moves of replicas between nodes, or stop them",
-		Long: `Rebalance shows the moves of replicas that are in progress and those that the
-cluster plans. The cluster moves replicas automatically after a node has joined,
-is drained or has been down for rebalance.lost.ms, unless rebalance.enable is
-false.
+		Short: "Show or stop partition reassignments",
+		Long: `Rebalance shows running and planned partition reassignments (moves). The cluster
+moves replicas automatically after a node has joined, is drained or has been
+down for rebalance.lost.ms, unless rebalance.enable is false.
 
-With --wait, it returns once nothing is left to move, and prints the goals that
-are not met. It exits with 1 if replicas remain on a node that is lost, removed
-or draining.
+With --wait, it returns once nothing is left to move, and prints any balancing
+goals that are not met. It exits with 1 if replicas remain on a node that is
+lost, removed or draining.
 
 With --stop, the moves in progress are cancelled, and rebalance.enable becomes
 false. Drains continue; 'chronik cluster undrain' ends them. --start sets
@@ -100,10 +99,10 @@ rebalance.enable to true again.`,
 func newMayStop(c *connect.ClusterFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "may-stop NODE",
-		Short: "Check whether a node can be stopped without an interruption",
-		Long: `May-stop succeeds if the cluster keeps a majority of its voters, a leader of
-each partition, and enough in-sync replicas for acks=all while the node is
-stopped, and if the nodes that were stopped before have recovered. Otherwise it
+		Short: "Check whether a node can be stopped safely",
+		Long: `May-stop succeeds if, without this node, the cluster would still have its
+metadata quorum, a leader for every partition, and enough in-sync replicas for
+acks=all. Nodes that were stopped earlier must have recovered. Otherwise it
 prints the reasons and exits with 1.`,
 		Example: "  chronik cluster may-stop 2 && ssh node2 systemctl restart chronik",
 		Args:    cobra.ExactArgs(1),
@@ -223,9 +222,9 @@ func newRelease(c *connect.ClusterFlags) *cobra.Command {
 	var all, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "release [TOPIC | TOPIC/PARTITION]...",
-		Short: "Let the cluster rebalance replicas that you have placed",
-		Long: `Release lets the cluster rebalance replicas that you have placed. Until then
-they stay where you put them with 'chronik cluster move', with
+		Short: "Return manually assigned replicas to automatic balancing",
+		Long: `Release returns manually assigned (placed) replicas to automatic balancing.
+Until then they stay where you put them with 'chronik cluster move', with
 kafka-reassign-partitions.sh or when you created the topic, and a node that you
 emptied in this way stays empty.
 

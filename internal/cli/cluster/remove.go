@@ -37,7 +37,7 @@ func newRemove(c *connect.ClusterFlags) *cobra.Command {
 	r := removal{c: c, to: -1}
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Remove a node from the cluster, without loss of data",
+		Short: "Decommission a node without losing data",
 		Long: `Remove takes a stopped node without replicas out of the cluster. With --wait it
 first moves the node's replicas to other nodes, then waits until the node is
 stopped. You can interrupt the command at any time, and run it again to
@@ -62,7 +62,7 @@ removed node joins the cluster again if it is started.`,
 			return r.run(cmd)
 		},
 	}
-	cmd.Flags().BoolVar(&r.lost, "lost", false, "the node has failed permanently: remove it although it has replicas")
+	cmd.Flags().BoolVar(&r.lost, "lost", false, "the node has failed permanently: remove it even if it has replicas")
 	cmd.Flags().BoolVar(&r.wait, "wait", false, "drain the node, wait until it is stopped, and remove it")
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "print what would happen and change nothing")
 	return cmd
@@ -72,11 +72,11 @@ func newReplace(c *connect.ClusterFlags) *cobra.Command {
 	r := removal{c: c, wait: true}
 	cmd := &cobra.Command{
 		Use:   "replace NODE --with NODE2",
-		Short: "Move a node's replicas and vote to another node, and remove it",
-		Long: `Replace moves the replicas and the vote of a node to another one, and then
-removes the first node from the cluster. The replaced node may be running or
-have failed. If it is running, the command waits until you stop it. You can
-interrupt the command at any time, and run it again to continue.
+		Short: "Replace a node with another one",
+		Long: `Replace moves a node's replicas and its place in the metadata quorum to another
+node, and then removes the old node from the cluster. The replaced node may be
+running or have failed. If it is running, the command waits until you stop it.
+You can interrupt the command at any time, and run it again to continue.
 
 Start the new node first, with cluster.join and its own node.id. If the new node
 already has a replica of a partition, that partition moves to another node.`,
@@ -321,9 +321,9 @@ func newMayShrink(c *connect.ClusterFlags) *cobra.Command {
 		Short: "Check whether the cluster can shrink to a number of nodes",
 		Long: `May-shrink checks whether a cluster can shrink to SIZE nodes. It is for clusters
 whose nodes are numbered from 0, like the pods of a StatefulSet. It succeeds if
-the nodes with IDs of SIZE and above have no replicas and get none, and if the
-others have a majority of the votes. Otherwise it prints the reasons and exits
-with 1.`,
+the nodes with IDs of SIZE and above have no replicas and will not be assigned
+any, and the others form a majority of the metadata quorum. Otherwise it prints
+the reasons and exits with 1.`,
 		Example: "  chronik cluster may-shrink 3",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -44,10 +44,10 @@ With --check, the exit code is 1 unless all of these hold:
   - every partition has a leader, and all its replicas are in sync
   - no node has a wrong bucket or is fenced from it
   - records are published, if region.publish.interval.ms is set
-  - the nodes have equal keys for logins, access control, groups, transactions,
-    durability and retention, and the same content of apply.file
+  - the nodes agree on the settings for logins, ACLs, groups, transactions,
+    durability and retention, and on the content of apply.file
 
-While a rolling restart changes such a key, add --ignore-differences.`,
+While a rolling restart changes such a setting, add --ignore-differences.`,
 		Example: `  chronik cluster status
   chronik cluster status --json
   until chronik cluster status --check >/dev/null; do sleep 1; done`,
@@ -287,12 +287,12 @@ func newWatch(c *connect.ClusterFlags) *cobra.Command {
 	var types []string
 	cmd := &cobra.Command{
 		Use:   "watch",
-		Short: "Print changes of the cluster's metadata as they are committed",
+		Short: "Stream cluster metadata changes as they are committed",
 		Long: `Watch prints one line for each metadata event: its offset, type, subject and
-cause. It starts with new events, or after the offset --after. If its node
-fails, it continues at another node without missing an event, because offsets
-are the same on all nodes. If events after --after have been discarded, it
-prints SnapshotInstalled and then the difference to the current state.`,
+cause. It starts with new events, or after the offset given by --after. If its
+node fails, it switches to another node without missing an event, because
+offsets are the same on all nodes. If events after --after have been discarded,
+it prints SnapshotInstalled and then the difference to the current state.`,
 		Example: `  chronik cluster watch
   chronik cluster watch --after 0 --type ISRUpdated,PartitionLeaderChanged
   chronik cluster watch --json | jq -c 'select(.topic == "orders")'`,

@@ -70,12 +70,12 @@ func AddFlags(cmd *cobra.Command) *Flags {
 	f := cmd.PersistentFlags()
 	c.flags = f
 	f.StringSliceVarP(&c.Bootstrap, "bootstrap", "b", strings.Split(bootstrap, ","),
-		"connect to these brokers first, `HOST:PORT,...` (environment: "+EnvBootstrap+"); by default, the first open port of 9092 to 9094")
+		"bootstrap servers, `HOST:PORT,...` (environment: "+EnvBootstrap+"); by default, the first open port of 9092 to 9094")
 	c.addFlags(f)
 	// With --http or --registry, a command may need no broker, and no login either.
 	c.dialed = watch(f, "bootstrap", "tls")
 	c.loginUsed = watch(f, "user", "password-file", "token-file", "keytab", "sasl-mechanism")
-	f.DurationVar(&c.Timeout, "timeout", 30*time.Second, "time limit for responses of the brokers")
+	f.DurationVar(&c.Timeout, "timeout", 30*time.Second, "timeout for broker responses")
 	return c
 }
 

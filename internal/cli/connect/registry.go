@@ -40,8 +40,8 @@ type RegistryFlags struct {
 // AddRegistryFlag adds --registry to a command and its subcommands.
 func (c *Flags) AddRegistryFlag(cmd *cobra.Command) *RegistryFlags {
 	r := &RegistryFlags{Flags: c}
-	cmd.PersistentFlags().StringVar(&r.url, "registry", "", "use the schema registry at this `URL` instead of the "+
-		"cluster's (environment, with USER:PASSWORD or a token for it: "+EnvRegistryAuth+")")
+	cmd.PersistentFlags().StringVar(&r.url, "registry", "", "use the schema registry at this `URL` instead of the cluster's (credentials, as "+
+		"USER:PASSWORD or a token: "+EnvRegistryAuth+")")
 	r.used = input.Watch(cmd.PersistentFlags().Lookup("registry"))
 	return r
 }

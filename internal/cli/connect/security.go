@@ -64,10 +64,10 @@ func (s *security) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&s.key, "tls-key", "", "private key of --tls-cert, a PEM `FILE`; by default in the same file")
 	f.StringVar(&s.User, "user", "", "authenticate as this user (environment: "+EnvUser+")")
 	f.StringVar(&s.passwordFile, "password-file", "",
-		"read the password from the first line of this `FILE`, - for standard input (environment, with the password itself: "+EnvPassword+")")
+		"read the password from the first line of this `FILE`, - for standard input (or put the password in "+EnvPassword+")")
 	f.StringVar(&s.tokenFile, "token-file", "", "authenticate with the OAUTHBEARER token in this `FILE`")
 	f.StringVar(&s.kerberos.Keytab, "keytab", "", "authenticate with Kerberos and this keytab `FILE`; --user selects one of several principals")
-	f.StringVar(&s.Mechanism, "sasl-mechanism", "", "PLAIN, SCRAM-SHA-256 (default), SCRAM-SHA-512, OAUTHBEARER, or GSSAPI for the tickets of kinit")
+	f.StringVar(&s.Mechanism, "sasl-mechanism", "", "PLAIN, SCRAM-SHA-256 (default), SCRAM-SHA-512, OAUTHBEARER, or GSSAPI to use a ticket from kinit")
 	f.StringVar(&s.CommandConfig, "command-config", "",
 		"read the connection settings from a properties `FILE`, as Kafka's tools do; flags override it (environment: "+EnvCommandConfig+")")
 }

@@ -51,9 +51,9 @@ func Command() *cobra.Command {
 	p := &consumeFlags{}
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC...",
-		Short: "Print records of topics",
+		Short: "Consume and print records",
 		Long: `Consume prints records, starting at --from. By default it waits for new records.
-With a start other than the end, it exits at the current end of the topic,
+If you start anywhere but the end, it exits at the current end of the topic,
 unless --follow is set. With --group, it starts at the group's committed
 offsets, commits the offsets of printed records, and waits for new records.
 
@@ -68,7 +68,7 @@ no record arrives within --timeout. If a group's committed offsets were deleted,
 it continues at the first record that still exists.
 
 While producers write, a node delays its responses to a consumer that reads old
-records. fetch.max.wait.ms in the file of --command-config limits each delay;
+records. fetch.max.wait.ms in the --command-config file limits each delay;
 values below 10 count as 10.
 
 Formats: value, key-value and json (one record per line), or a pattern with
@@ -80,8 +80,8 @@ Formats: value, key-value and json (one record per line), or a pattern with
 
 and the escapes \n and \t.
 
-Keys and values with a schema in the cluster's registry, or in that of
---registry, are printed as JSON by the formats value and key-value; json adds
+Keys and values with a schema in the cluster's registry, or in the one given by
+--registry, are printed as JSON by the value and key-value formats; json adds
 the fields key_json and value_json. %k and %s always print the bytes, and so do
 all formats with --raw.
 
@@ -110,7 +110,7 @@ all formats with --raw.
 	f.BoolVar(&p.share, "share", false, "with --group, consume as a member of a share group")
 	f.StringVar(&p.format, "format", "value", "output format: value, key-value, json or a pattern")
 	f.StringVar(&p.isolation, "isolation", "committed", "committed, or uncommitted to include records of open and aborted transactions")
-	f.BoolVar(&p.raw, "raw", false, "print the bytes of keys and values that have a schema, not JSON")
+	f.BoolVar(&p.raw, "raw", false, "print raw bytes instead of decoding with the schema")
 	p.decoders.Add(cmd)
 	return cmd
 }

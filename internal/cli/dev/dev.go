@@ -60,11 +60,11 @@ restarted. To run a single node yourself:
 
   chronik start --config DIR/node-1/node.toml
 
-With --demo, the services of a small shop write and read a few records per
-second: topics shop.* with JSON, Avro and Protobuf, transactions, a group that
-lags, and a queue with delays and dead letters in dlq.shop.emails. Its groups
-and its transactional ID begin with shop., too; it uses nothing else. A later
-run with the same DIR continues where the last one has stopped.`,
+With --demo, a simulated shop produces and consumes a few records per second. It
+has shop.* topics with JSON, Avro and Protobuf, transactions, a group that lags,
+and a queue with delays and dead letters in dlq.shop.emails. Its group and
+transactional IDs also begin with "shop.", and it touches nothing else. A later
+run with the same DIR continues where the last one stopped.`,
 		Example: `  chronik dev
   chronik dev --nodes 5 --data /tmp/five --set num.partitions=6
   chronik dev --demo
@@ -82,8 +82,8 @@ run with the same DIR continues where the last one has stopped.`,
 	f.StringVar(&d.remove, removerFlag, "", "remove the `DIR` of an ephemeral cluster when standard input is closed")
 	_ = f.MarkHidden(removerFlag) // the flag exists
 	f.BoolVar(&d.demo, "demo", false, "run example producers and consumers that keep the cluster busy")
-	f.StringArrayVar(&d.plan.Set, "set", nil, "set a configuration `KEY=VALUE` on all nodes; repeatable")
-	f.BoolVar(&d.secure, "secure", false, "set up authentication, TLS and access control, also between the nodes; DIR stays secure until --secure=false")
+	f.StringArrayVar(&d.plan.Set, "set", nil, "setting for all nodes, as `KEY=VALUE`; repeatable")
+	f.BoolVar(&d.secure, "secure", false, "set up authentication, TLS and access control, including between nodes; DIR stays secure until --secure=false")
 	f.BoolVar(&d.plan.Racks, "racks", false, "put the nodes into the racks a, b and c")
 	f.BoolVar(&d.noRestart, "no-restart", false, "do not restart nodes that exit")
 	f.IntVar(&d.plan.KafkaPort, "kafka-port", 9092, "Kafka port of node 1; other nodes use the next ports; 0 selects free ports")

@@ -29,7 +29,7 @@ func Command() *cobra.Command {
 	var isGroup, isTransaction, racks bool
 	cmd := &cobra.Command{
 		Use:   "explain TOPIC/PARTITION[@OFFSET] | GROUP | --transaction ID",
-		Short: "Explain what a partition, group or transaction waits for",
+		Short: "Explain the state of a partition, group or transaction",
 		Long: `Explain shows a partition's leader and in-sync replicas, when and why they last
 changed, and what the partition waits for. The progress of the followers comes
 from the leader, and is missing if the leader does not respond.
@@ -39,16 +39,15 @@ how many records the others have left before it, and the record's state and
 deliveries in each share group.
 
 For a consumer group, it shows the cause and duration of the last rebalances,
-and which members the group waits for. The group's coordinator records
-rebalances from the time when it became the coordinator. For a share group, it
-also shows the records of each partition by their state, and the record and the
-member that block the queue.
+and which members the group waits for. The history goes back to the last
+coordinator change. For a share group, it also shows the records of each
+partition by their state, and the record and the member that block the queue.
 
 For a transactional ID, it shows what the open transaction waits for, and where
 read_committed consumers wait for the transaction.
 
-With --racks, it shows the traffic between racks in the last minute, of all
-topics or of one, and what would reduce it.`,
+With --racks, it shows the last minute's cross-rack traffic, for all topics or
+for one, and how to reduce it.`,
 		Example: `  chronik explain orders/0
   chronik explain orders/0 --json
   chronik explain orders/0@1500
@@ -62,7 +61,7 @@ topics or of one, and what would reduce it.`,
 	c.AddJSON(cmd)
 	cmd.Flags().BoolVarP(&isGroup, "group", "g", false, "the argument is a group, even if it looks like TOPIC/PARTITION")
 	cmd.Flags().BoolVar(&isTransaction, "transaction", false, "the argument is a transactional ID")
-	cmd.Flags().BoolVar(&racks, "racks", false, "show the traffic between racks; the argument is a topic, if there is one")
+	cmd.Flags().BoolVar(&racks, "racks", false, "show cross-rack traffic; the optional argument is a topic")
 	cmd.ValidArgsFunction = c.CompletePartitions()
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {

@@ -25,8 +25,8 @@ func newConfig(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config GROUP",
 		Short: "Show or change a group's configuration",
-		Long: `Config shows the keys of a group with their values, or changes them. The group
-need not exist yet. If a key is refused, nothing is changed.
+		Long: `Config shows or changes a group's settings. The group does not have to exist
+yet. If any setting is rejected, nothing is changed.
 
 A change can let retention delete records that a share group has not finished.
 The command then prints their number, and on a terminal asks for confirmation.`,
@@ -60,7 +60,7 @@ The command then prints their number, and on a terminal asks for confirmation.`,
 	f := cmd.Flags()
 	f.StringArrayVarP(&set, "config", "c", nil, "set `KEY=VALUE`; repeatable")
 	f.StringArrayVar(&unset, "delete-config", nil, "reset `KEY` to its default; repeatable")
-	f.BoolVar(&dryRun, "dry-run", false, "check the change, and change nothing")
+	f.BoolVar(&dryRun, "dry-run", false, "validate the change without applying it")
 	return cmd
 }
 

@@ -90,16 +90,16 @@ func newLag(c *connect.Flags) *cobra.Command {
 	var queues queueSource
 	cmd := &cobra.Command{
 		Use:   "lag [GROUP...]",
-		Short: "Show the lag of groups in records and seconds",
-		Long: `Lag shows the number of records after the committed offsets of a group (LAG) and
-the age of the first of them (BEHIND). A partition without a committed offset
-has no lag ("-"). The consumer may have read none or all of that partition, so
-the lag of the group is then a range such as 0..777. Unknown values are shown as
-"?". By default, all groups with offsets or partitions are shown.
+		Short: "Show consumer lag in records and seconds",
+		Long: `Lag shows how many records a group has yet to consume (LAG), and the age of the
+oldest one (BEHIND). A partition without a committed offset shows "-". The group
+may have read none or all of it, so the total is then a range such as 0..777.
+Unknown values are shown as "?". By default, all groups with offsets or assigned
+partitions are listed.
 
-Transaction markers and aborted records are not lag. To recognize them, the
-command reads the first unconsumed records, which needs READ permission on the
-topic. It reads at most 4 MiB past a record; all later offsets count as lag.
+Transaction markers and aborted records do not count as lag. To recognize them,
+the command reads the first unconsumed records, which requires READ permission
+on the topic. It reads at most 4 MiB past a record; all later offsets count.
 
 The lag of a share group is its unfinished records: WAITING for a member, LOCKED
 by one, DELAYED, or ARCHIVING until their dead letters are written. DEAD records

@@ -125,8 +125,8 @@ func newDelete(c *connect.Flags) *cobra.Command {
 		Short: "Delete empty groups, with their committed offsets",
 		Long: `Delete empty groups, with their committed offsets.
 
-Retention no longer waits for the records that a deleted share group has not
-finished. The command says how many there are, and on a terminal asks first.`,
+Once a share group is deleted, retention can remove its unfinished records. The
+command shows how many there are, and on a terminal asks for confirmation.`,
 		Example: "  chronik group delete billing --dry-run\n  chronik group delete billing",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, groups []string) error {

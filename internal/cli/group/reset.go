@@ -27,11 +27,11 @@ func newReset(c *connect.Flags) *cobra.Command {
 	var dryRun, share bool
 	cmd := &cobra.Command{
 		Use:   "reset-offsets GROUP",
-		Short: "Change the committed offsets of a group without members",
-		Long: `Reset-offsets changes the committed offsets of a group without members.
+		Short: "Reset the committed offsets of an inactive group",
+		Long: `Reset-offsets changes the committed offsets of a group with no active members.
 
-A share group then delivers every record from the new offset on, also those that
-it had finished, and forgets their delivery counts and backoffs.`,
+A share group then delivers every record from the new offset on, including those
+that it had finished, and forgets their delivery counts and backoffs.`,
 		Example: `  chronik group reset-offsets billing --topic orders --to start --dry-run
   chronik group reset-offsets billing --topic orders/0 --topic orders/3 \
     --to 1500

@@ -31,13 +31,13 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health [ADDRESS]",
 		Short: "Check whether a node is alive or ready",
-		Long: `Ask one node whether it is alive, print its answer, and exit with 0 if it is and
-with 1 otherwise. A node is alive from its start, also while it replays its log.
+		Long: `Run a liveness or readiness check against one node, print the result, and exit
+with 0 if it passes or 1 if not. A node counts as alive as soon as it starts,
+even during log recovery.
 
-ADDRESS is the node's HTTP address: [https://]host[:port]. The default is the
-value of the key http, read from the environment or from the configuration
-file. The command sends no credentials, and does not verify the node's
-certificate.`,
+ADDRESS is the node's HTTP address: [https://]host[:port]. It defaults to the
+http setting from the environment or the configuration file. The command sends
+no credentials and does not verify the node's certificate.`,
 		Example: `  chronik health
   chronik health --ready https://10.0.0.1:6092
   chronik health --in-sync --config /etc/chronik/chronik.toml`,
@@ -77,7 +77,7 @@ certificate.`,
 	cmd.Flags().BoolVar(&ready, "ready", false, "require that the node serves Kafka clients")
 	cmd.Flags().BoolVar(&inSync, "in-sync", false, "like --ready, and the node's replicas must have caught up since it started")
 	cmd.Flags().BoolVar(&applied, "applied", false, "like --ready, and the node must have applied apply.file since it started")
-	cmd.Flags().DurationVar(&timeout, "timeout", 4*time.Second, "time limit for the answer")
+	cmd.Flags().DurationVar(&timeout, "timeout", 4*time.Second, "timeout for the response")
 	cmd.Flags().String("config", "", "read the address from configuration `FILE` (environment: "+config.EnvConfig+")")
 	return cmd
 }

@@ -109,14 +109,14 @@ func noteFindings(cmd *cobra.Command, r *api.LinkResult) {
 func newCreate(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create HOST:PORT[,HOST:PORT...]",
-		Short: "Begin to copy topics from another Kafka cluster",
-		Long: `Begin to copy topics from another Kafka cluster, without changing it. The link
-needs READ and DESCRIBE_CONFIGS permission on the topics there. If a topic of
-the same name exists here and has never had a record, the link replaces it. If
-it has had one, the command is refused.
+		Short: "Start mirroring topics from another Kafka cluster",
+		Long: `Start mirroring topics from another Kafka cluster. The source is not modified.
+The link needs READ and DESCRIBE_CONFIGS permission on the source topics. A
+local topic with the same name is replaced if it has never held a record;
+otherwise the command fails.
 
-The link also copies offsets of groups, ACLs, quotas and schemas, and names
-those that it has to leave out.`,
+The link also copies consumer offsets, ACLs, quotas and schemas, and reports any
+that it has to skip.`,
 		Example: `  chronik link create kafka:9092
   chronik link create kafka:9093 --source-config client.properties \
     --topics 'orders,payments.*' --rate 100MB`,
@@ -150,9 +150,9 @@ those that it has to leave out.`,
 func newUpdate(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "update [LINK]",
-		Short: "Change what a link copies, its rate or its login, or pause it",
-		Long: `Change a link. Excluding a topic that is already linked does not stop its copy,
-but allows you to delete the topic here.`,
+		Short: "Change a link's topics, throttle or credentials, or pause it",
+		Long: `Change a link. Excluding a topic that is already linked does not stop it from
+being copied, but allows you to delete the topic here.`,
 		Example: `  chronik link update --rate 500MB
   chronik link update kafka --source-config client.properties`,
 		Args: cobra.MaximumNArgs(1),
@@ -223,11 +223,11 @@ func did(dryRun bool, past, verb string) string {
 func newDelete(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete LINK",
-		Short: "Delete a link and its login",
-		Long: `Delete a link and its login. Topics that are open for writing stay. The source
-does not change. The command lists each topic, group and schema of the source as
-copied, left out or failed. If one has failed, the link is deleted only with
---delete-topics.`,
+		Short: "Delete a link and its credentials",
+		Long: `Delete a link and its credentials. Topics that are open for writing stay. The
+source does not change. The command lists each topic, group and schema of the
+source as copied, left out or failed. If any has failed, deleting the link
+requires --delete-topics.`,
 		Example: `  chronik link delete kafka`,
 		Args:    cobra.ExactArgs(1),
 	}
@@ -359,9 +359,9 @@ func newCheck(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check HOST:PORT[,HOST:PORT...]",
 		Short: "Check whether another Kafka cluster can be migrated here",
-		Long: `Say what a link with these flags would copy, how much disk and time it needs,
+		Long: `Show what a link with these flags would copy, how much disk and time it needs,
 and what it would leave out. A node reads the source's metadata and a sample of
-up to 128 MiB. Neither cluster changes. The exit code is 1 if a finding is an
+up to 128 MiB. Neither cluster changes. The exit code is 1 if the check finds an
 error.`,
 		Example: `  chronik link check kafka:9092
   chronik link check kafka:9093 --source-config client.properties \

@@ -19,16 +19,16 @@ func newCutover(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cutover TOPIC...",
 		Short: "Stop following the source, and open topics for writing",
-		Long: `Move topics to this cluster. Stop their producers and consumers first, and name
-topics that share transactions in one command.
+		Long: `Move topics to this cluster. Stop their producers and consumers first, and cut
+over topics that share transactions in the same command.
 
 The command blocks writes at the source, waits for its last records, verifies
-them, copies the offsets of groups, and then opens all these topics for writing
-at once. After any failure, repeat it to continue.
+them, copies consumer offsets, and then opens all these topics for writing
+at once. After any failure, run it again to continue.
 
 The command lists each topic, group and schema of the source as copied, left out
-or failed. It does not begin if a group or a schema has failed. With --all, a
-failed topic also stops it.`,
+or failed. It refuses to start if a group or schema failed to copy. With --all,
+a failed topic also stops it.`,
 		Example: `  chronik link cutover orders payments --dry-run
   chronik link cutover --all`,
 	}
@@ -39,7 +39,7 @@ failed topic also stops it.`,
 	f.BoolVar(&body.NoVerify, "no-verify", false, "do not compare the records")
 	f.BoolVar(&body.Force, "force", false, "if the source is lost: allow writes to the topics with the records copied so far, and abort their open transactions")
 	f.BoolVar(&body.Cancel, "cancel", false, "cancel an incomplete cutover: allow writes at the source, and follow the source again")
-	f.BoolVar(&s.dryRun, "dry-run", false, "verify the records, say what would be done, and change nothing")
+	f.BoolVar(&s.dryRun, "dry-run", false, "verify the records, show what would be done, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "force", "fence")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "no-verify")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -117,12 +117,12 @@ func newBack(c *connect.ClusterFlags) *cobra.Command {
 		Long: `Move topics back to the source. Stop their producers and consumers first.
 
 The command blocks writes here, and allows them at the source again. It then
-copies the records committed since the cutover, and the offsets of groups.
-Records can get other offsets at the source; the command says where. After any
-failure, repeat it to continue.
+copies the records committed since the cutover, and consumer offsets. Records
+can get different offsets at the source; the command says where. After any
+failure, run it again to continue.
 
 The command lists each topic, group and schema as returned, left out or failed.
-Without --force, it does not begin if the offsets of a group cannot be returned.`,
+Without --force, it refuses to start if a group's offsets cannot be copied back.`,
 		Example: `  chronik link back orders payments`,
 	}
 	var body api.LinkReturn
@@ -130,7 +130,7 @@ Without --force, it does not begin if the offsets of a group cannot be returned.
 	all, name := f.Bool("all", false, "all topics of the link that were opened"), f.String("link", "", linkHelp)
 	f.BoolVar(&body.Cancel, "cancel", false, "cancel an incomplete 'link back': allow writes here, and block them at the source again")
 	f.BoolVar(&body.Force, "force", false, "move the topics back even if the source has new records, has active groups, may keep deleted keys, cannot take some offsets, or has no ACL that lets the link write")
-	f.BoolVar(&s.dryRun, "dry-run", false, "say what would be done, and change nothing")
+	f.BoolVar(&s.dryRun, "dry-run", false, "show what would be done, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("cancel", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		link, err := linkOf(cmd, c, args, *all, *name)

@@ -232,7 +232,7 @@ func secondsOr(seconds *float64, unknown string) string {
 func newResume(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "resume TOPIC[/PARTITION]",
-		Short: "Let stopped partitions follow their source again",
+		Short: "Resume copying stopped partitions",
 		Long: `Continue to copy partitions that have stopped. Each of --skip, --discard and
 --recopy can delete records here; 'chronik link status' says which one helps.
 Without a flag, the partitions stop again if the cause remains.`,

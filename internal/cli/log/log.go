@@ -64,8 +64,8 @@ func newVerify() *cobra.Command {
 		Use:   "verify DIR",
 		Short: "Verify all files of a data directory",
 		Long: `Verify reads every file in the data directory of a stopped node: metadata, WAL,
-checkpoint, segments, indexes and snapshots. It reports damage with file and
-position, and changes nothing. The exit code is 1 if there is damage.`,
+checkpoint, segments, indexes and snapshots. It reports corruption by file and
+position, and changes nothing. The exit code is 1 if it finds any.`,
 		Example: "  chronik log verify ./chronik-data",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

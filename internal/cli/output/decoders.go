@@ -12,11 +12,11 @@ import (
 )
 
 // DecodersHelp explains the flags of [Decoders].
-const DecodersHelp = `--key-decoder and --value-decoder print keys and values in another way, in the
-places where JSON of a schema would be: text (the bytes), hex, uuid (16 bytes),
-or the big-endian numbers int16, int32, int64, uint32, uint64, float32 and
-float64. auto guesses, as the console does, for what has no schema and is not
-text.`
+const DecodersHelp = `--key-decoder and --value-decoder override how keys and values are decoded: text
+(raw bytes), hex, uuid (16 bytes), or the big-endian numbers int16, int32,
+int64, uint32, uint64, float32 and float64. The result appears wherever decoded
+JSON would. auto guesses the type of binary data that has no schema, as the
+console does.`
 
 // Decoders are the flags --key-decoder and --value-decoder.
 type Decoders struct {

@@ -59,8 +59,8 @@ func Command() *cobra.Command {
 		Use:   "produce TOPIC [FILE...]",
 		Short: "Produce records from standard input or files",
 		Long: `Produce sends each line of standard input, or of the given files, as a record.
-With --whole, each file is one record. The file - is standard input. It exits
-when all records are acknowledged, and fails if one is not.
+With --whole, each file is one record. Use - to read standard input. The command
+exits when all records are acknowledged, and fails if any is not.
 
 UTF-16 with a byte-order mark is converted to UTF-8; for other encodings, set
 --encoding. Byte-order marks, the CR of CR LF, and blank lines at the end are

@@ -74,9 +74,9 @@ func newDead(f *flags) *cobra.Command {
 		Use:   "dead GROUP",
 		Short: "List a group's dead letters with their causes",
 		Long: `Dead lists a share group's dead letters that 'chronik queue retry' has not yet
-sent or skipped. LETTER is the partition and offset in the dead-letter topic.
-COPY is "full" if the letter has the record's key, value and headers. Any other
-value is the reason why they are missing.`,
+sent or skipped. LETTER is the partition and offset in the dead-letter topic
+(DLQ). COPY is "full" if the dead letter includes the record's key, value and
+headers. Any other value is the reason why they are missing.`,
 		Example: `  chronik queue dead workers
   chronik queue dead workers --all -n 0 --json`,
 		Args: cobra.ExactArgs(1),

@@ -23,20 +23,22 @@ func newRetry(f *flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "retry GROUP",
 		Short: "Send a group's dead letters back to their partitions",
-		Long: `Retry sends dead letters again. Every reader of the topic gets these records
-again, not only this group.
+		Long: `Retry produces dead letters back to their original topic. Every consumer of the
+topic gets these records again, not only this group.
 
 Each record is appended to the partition that it came from, with its key, value
-and headers and a new timestamp. If a letter has no copy, the record is read
-from its topic. Letters that arrive meanwhile are left for the next run.
+and headers and a new timestamp. If a dead letter has no copy of the record, the
+original is read from the topic. Dead letters that arrive meanwhile are left for
+the next run.
 
 Each record is committed once, even if retry is repeated, is killed, or runs
 twice at the same time. A killed or failed retry can leave an aborted
 transaction. A group also gets those aborted records, unless it has
 share.isolation.level=read_committed.
 
-Retry stops at a letter that it cannot send, and names it. The position is kept
-in the consumer group GROUP.chronik-retry, which is also the transactional ID.`,
+Retry stops at the first dead letter that it cannot send, and reports it. Its
+position is kept in the consumer group GROUP.chronik-retry, which is also the
+transactional ID.`,
 		Example: `  chronik queue retry workers --dry-run
   chronik queue retry workers
   chronik queue retry workers --only 0@17,0@20

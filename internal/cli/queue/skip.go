@@ -21,13 +21,14 @@ func newSkip(f *flags) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "skip GROUP TOPIC/PARTITION@OFFSET",
-		Short: "Make a share group give up one record",
-		Long: `Skip makes a share group give up a record that waits, is delayed, or is held by
-a member. The members keep running, and no other record is affected.
+		Short: "Skip one record in a share group",
+		Long: `Skip makes a share group give up on a record, such as a poison message. The
+record may be waiting, delayed or held by a member. The members keep running,
+and no other record is affected.
 
-The record counts as dead. If the group has a dead-letter topic, the record gets
-a letter, from which 'chronik queue retry' can send it again. A member that
-holds the record is not interrupted, and its acknowledgement is ignored.
+The record counts as dead. If the group has a dead-letter topic, the record goes
+there, and 'chronik queue retry' can send it again. A member that holds the
+record is not interrupted, and its acknowledgement is ignored.
 
 'chronik explain GROUP' shows the oldest record of each partition.`,
 		Example: `  chronik queue skip workers jobs/0@17 --dry-run

@@ -22,7 +22,7 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quota",
 		Short: "Show and change client quotas",
-		Long: `Quotas limit what clients use of each node:
+		Long: `Quotas throttle clients, per node:
 
   producer_byte_rate        bytes per second of Produce requests
   consumer_byte_rate        bytes per second of Fetch responses
@@ -30,11 +30,10 @@ func Command() *cobra.Command {
   controller_mutation_rate  created and deleted partitions per second
   connection_creation_rate  new connections per second of an IP address
 
-The most specific quota applies: that of a user with a client ID, then of the
-user, then of the client ID.
+The most specific quota applies: user and client ID, then user, then client ID.
 
-In set and delete, --user names whom a quota limits. To log in, set
-CHRONIK_USER or use --command-config.`,
+In set and delete, --user is the user that the quota applies to. To
+authenticate, set CHRONIK_USER or use --command-config.`,
 		Example: `  chronik quota list
   chronik quota set producer_byte_rate=1048576 --user alice
   chronik quota set request_percentage=50 --client '*'

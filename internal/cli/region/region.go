@@ -29,8 +29,8 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "region",
 		Short: "Keep a standby cluster in another region, and promote it",
-		Long: `A standby cluster follows the primary through the bucket. It has the same
-topics, offsets and groups, some seconds behind, and can be read. If the
+		Long: `A standby cluster follows the primary through object storage. It has the same
+topics, offsets and groups, a few seconds behind, and is read-only. If the
 primary's region fails, 'chronik region promote' makes the standby the primary.`,
 		Example: `  chronik region publish
   chronik region follow
@@ -48,9 +48,9 @@ func newFollow(c *connect.ClusterFlags) *cobra.Command {
 		Use:   "follow [CLUSTER]",
 		Short: "Make this new, empty cluster the standby of another one",
 		Long: `Make this new, empty cluster the standby of another one. Its nodes need the same
-broker key 'bucket' as the primary's, or a replicated copy of that bucket.
+'bucket' setting as the primary, or a replicated copy of that bucket.
 
-The standby takes the primary's topics, configuration, users, ACLs and quotas,
+The standby copies the primary's topics, configuration, users, ACLs and quotas,
 and accepts no writes until it is promoted. Only its super users
 ('chronik acl super') keep their own passwords.`,
 		Example: `  chronik region follow --dry-run
@@ -184,8 +184,8 @@ configuration fences it. Records that it has not published are lost.
 
 This cluster takes over the directory in the bucket, appends all published
 records, ends open transactions, and then accepts writes. The old primary
-refuses records as soon as it can reach the bucket, if it has
-region.publish.interval.ms. Nothing fences it without that key, between two
+refuses records as soon as it can reach the bucket, if it sets
+region.publish.interval.ms. Nothing fences it without that setting, between two
 replicated buckets, or with bucket.conditional.writes=false.
 
 The command prints what is missing as soon as this cluster accepts writes. It
@@ -323,7 +323,7 @@ const (
 func newPublish(c *connect.ClusterFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "publish [INTERVAL | off]",
-		Short: "Let this cluster publish its new records in the bucket",
+		Short: "Upload new records continuously, for a standby or a restore",
 		Long: `Publish new records for a standby or a restore. Each node writes the new records
 of topics with remote storage to the bucket at an interval, by default 5s, and
 at least 1s. A cluster that follows this one, or is restored from its bucket,

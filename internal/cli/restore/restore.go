@@ -27,16 +27,16 @@ func Command() *cobra.Command {
 still runs, stop it first: after the restore it can no longer use the bucket.
 Then connect its clients to this cluster.
 
-The nodes need the same broker key 'bucket' as the lost cluster, and no topics
+The nodes need the same 'bucket' setting as the lost cluster, and no topics
 that use the bucket. Restore creates the topics with the records that are in the
 bucket, at their offsets. It also restores configuration, users, ACLs, quotas
-and the committed offsets of groups. The records are not copied: this cluster
+and consumer offsets. The records are not copied: this cluster
 continues with the same objects.
 
-If BUCKET is given, it must be that of the nodes. Without CLUSTER, the command
-lists the clusters in the bucket if there is more than one. It prints what is
-lost, and returns once this cluster's backups and tiered storage contain the
-restored records.`,
+If BUCKET is given, it must match the nodes' setting. Without CLUSTER, the
+command lists the clusters in the bucket if there is more than one. It prints
+what is lost, and returns once this cluster's backups and tiered storage contain
+the restored records.`,
 		Example: `  chronik restore --dry-run
   chronik restore s3://history/chronik
   chronik restore mdvjMtjSNFR77lPfMIsvjw -b new-1:9092`,

@@ -18,9 +18,9 @@ func newDiff(c flags) *cobra.Command {
 	var exitCode bool
 	cmd := &cobra.Command{
 		Use:   "diff SCHEMA [SCHEMA|FILE]",
-		Short: "Print the differences of two schemas",
+		Short: "Show the differences between two schemas",
 		Long: `Diff compares a schema with another one, or with a file (.avsc, .proto or
-.json). Given one version, it compares that with the version before. Layout is
+.json). Given one version, it compares it with the previous one. Formatting is
 ignored.`,
 		Example: `  chronik schema diff orders-value
   chronik schema diff orders-value@1 orders-value@3

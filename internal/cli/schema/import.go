@@ -39,9 +39,9 @@ func newExport(c flags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "export",
 		Short: "Print all schemas and settings as JSON, for import",
-		Long: `Export prints the versions of all subjects and contexts with their IDs, also
-deleted ones, and the compatibility levels and modes. With access control, it
-has only the subjects that the user may describe.`,
+		Long: `Export prints the versions of all subjects and contexts with their IDs,
+including deleted ones, and the compatibility levels and modes. With access
+control, it includes only the subjects that the user may describe.`,
 		Example: `  chronik schema export > schemas.json`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -69,10 +69,10 @@ func newImport(c flags) *cobra.Command {
 	f := &importFlags{flags: c}
 	cmd := &cobra.Command{
 		Use:   "import URL|FILE",
-		Short: "Copy another registry, or the file of an export, with the same IDs",
-		Long: `Import copies the versions of all subjects and contexts with their IDs, also
-deleted ones, and the compatibility levels and modes. The file - is standard
-input.
+		Short: "Import another registry or an export, keeping schema IDs",
+		Long: `Import copies the versions of all subjects and contexts with their IDs,
+including deleted ones, and the compatibility levels and modes. Use - to read
+standard input.
 
 It writes nothing if this registry uses one of the IDs or versions for another
 schema, or would refuse a change. It lists the schemas that chronik stores but
@@ -89,7 +89,7 @@ token, or in the URL.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd, args[0]) },
 	}
 	cmd.Flags().StringVar(&f.ca, "source-ca", "", "verify the source with the CA certificates in this PEM `FILE`")
-	cmd.Flags().BoolVar(&f.schemasOnly, "schemas-only", false, "copy no compatibility levels and modes")
+	cmd.Flags().BoolVar(&f.schemasOnly, "schemas-only", false, "do not copy compatibility levels or modes")
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "print what would be copied and change nothing")
 	c.AddJSON(cmd)
 	return cmd

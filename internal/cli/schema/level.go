@@ -27,7 +27,7 @@ all earlier versions. INHERIT resets the subject to the registry's level.`,
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the change, and change nothing")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "validate the change without applying it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case args[0] == "": // with an empty subject, the path would address the whole registry
@@ -70,7 +70,7 @@ all earlier versions. INHERIT resets the subject to the registry's level.`,
 func newExample(c flags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "example SCHEMA",
-		Short: "Print a value of a schema as JSON, for produce",
+		Short: "Print an example value for a schema, as JSON",
 		Example: `  chronik schema example orders-value |
     chronik produce orders --schema orders-value`,
 		Args:              cobra.ExactArgs(1),

@@ -23,9 +23,9 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-const fileHelp = `The name of a file says the type: .avsc is Avro, .proto Protobuf, and .json JSON
-Schema, or Avro if it defines a record, enum or fixed. The file - is standard
-input.
+const fileHelp = `The file extension determines the type: .avsc is Avro, .proto Protobuf, and
+.json JSON Schema, or Avro if it defines a record, enum or fixed. Use - to read
+standard input.
 
 A reference gives the name by which the schema refers to another one: the full
 name of an Avro type, the path of a Protobuf import, or the URL of a $ref.`

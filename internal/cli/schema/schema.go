@@ -25,7 +25,7 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "schema",
 		Short: "Manage the schemas of Avro, Protobuf and JSON records",
-		Long: `Manage the schemas in the cluster's registry, or in that of --registry.
+		Long: `Manage the schemas in the cluster's registry, or in the one given by --registry.
 
 A SCHEMA is a subject, which stands for its latest version, SUBJECT@VERSION, or
 an ID. The values of a topic usually have the subject TOPIC-value.`,
@@ -167,11 +167,12 @@ func newDelete(c flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete SUBJECT[@VERSION]",
 		Short: "Delete a subject or one of its versions",
-		Long: `Delete hides a subject or a version. Records with its schemas remain readable.
+		Long: `Delete soft-deletes a subject or a version. Records that use its schemas remain
+readable.
 
---permanent then removes what is hidden, so that such records cannot be decoded.
-The cluster's registry refuses that while records may use the schema, unless
---force is set.`,
+--permanent hard-deletes what was soft-deleted, after which those records cannot
+be decoded. The built-in registry refuses this while retained records may use
+the schema, unless you add --force.`,
 		Example: `  chronik schema delete orders-value@3
   chronik schema delete orders-value
   chronik schema delete orders-value --permanent`,

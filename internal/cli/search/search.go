@@ -46,7 +46,7 @@ const queryHelp = `
   key:4711  header.NAME:x    the key, a header; also value: and partition:
   key=4711                   exactly this text
 
-Letters match in any case. Put the query in single quotes, so that the shell
+Matching ignores case. Put the query in single quotes, so that the shell
 does not change it.`
 
 // quotedQuery adds a hint to the error for too many arguments.
@@ -69,7 +69,7 @@ func Command() *cobra.Command {
 		Long: `Search prints the newest matching records. Without a query, all records match.
 ` + queryHelp + `
 
-With the topic configuration chronik.search=true, an index makes searches fast.
+With the topic setting chronik.search=true, an index makes searches fast.
 Without it, all records are read. The exit code is 1 if something could not be
 searched.`,
 		Example: `  chronik search orders 'timeout AND customer:42' --since 2h
@@ -129,7 +129,7 @@ func (s *searchFlags) add(cmd *cobra.Command, limit int) {
 	f.StringVar(&s.until, "until", "", "only records before this `TIME`")
 	f.IntVarP(&s.limit, "limit", "n", limit, "the maximum number of records, up to 10000")
 	f.StringVar(&s.format, "format", "line", "line, or a format of consume: value, key-value, json or a pattern")
-	f.BoolVar(&s.raw, "raw", false, "print the bytes of keys and values that have a schema, not JSON")
+	f.BoolVar(&s.raw, "raw", false, "print raw bytes instead of decoding with the schema")
 	s.decoders.Add(cmd)
 }
 

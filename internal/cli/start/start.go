@@ -51,17 +51,17 @@ func Command(version, release string) *cobra.Command {
 When the node is ready, it prints one line with its addresses to standard
 output.
 
-Each configuration key can be set with --set, in the environment (num.partitions
+Any setting can be given with --set, in the environment (num.partitions
 is CHRONIK_NUM_PARTITIONS), or in a file: TOML, or Kafka's server.properties.
 Flags take precedence over --set, then the environment, then the file. The
 variables of Kafka's images, such as KAFKA_LISTENERS, rank just above the file.
-'chronik help configuration' lists all keys.
+'chronik help configuration' lists all settings.
 
 With --secure, listeners without a protocol use TLS, clients authenticate, and
-access control is on. The first start creates an authority, a certificate and
+access control is on. The first start creates a CA, a certificate and
 the super user admin, and prints the settings for clients, which are in
 DATA/secure. The directory then stays secure without the flag; --secure=false
-opens it.
+turns security off.
 
 A new cluster gets its first super user with --first-user on all voters. The
 password is the first line of --first-user-password-file or of standard input,
@@ -372,7 +372,7 @@ func addConfigFlags(cmd *cobra.Command) {
 		}
 	}
 	flags.String("config", "", "read configuration `FILE`: TOML, or Kafka's server.properties (environment: "+config.EnvConfig+")")
-	flags.StringArray("set", nil, "set any configuration `KEY=VALUE`; repeatable")
+	flags.StringArray("set", nil, "any setting, as `KEY=VALUE`; repeatable")
 }
 
 // flagUsage returns the first sentence of a key's documentation as the description of a flag.

@@ -25,7 +25,7 @@ const resourceType = kmsg.ConfigResourceTypeClientMetrics
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "telemetry",
-		Short: "Ask clients for their own metrics",
+		Short: "Collect client metrics (KIP-714)",
 		Long: `A subscription asks clients to send the metrics that they measure themselves.
 The nodes show them in /metrics, in /v1/client-metrics and in the console.`,
 		Example: `  chronik telemetry subscribe all

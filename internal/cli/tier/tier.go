@@ -29,7 +29,7 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tier",
-		Short: "Check the bucket; upload and verify the records of topics",
+		Short: "Check, flush and verify tiered storage",
 		Example: `  chronik tier check s3://history/chronik
   chronik tier verify
   chronik tier flush orders`,
@@ -77,13 +77,12 @@ func newVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify [TOPIC]",
 		Short: "Compare the objects in the bucket with the metadata",
-		Long: `Verify checks that each object of the topics in the bucket exists and has the
-right size, and names the objects that nothing refers to. With --read it also
-reads all objects and compares their checksums, which takes as long as a
-download of all records.
+		Long: `Verify checks that all of the topics' objects exist in the bucket with the right
+size, and lists orphaned objects. With --read it also downloads every object and
+verifies its checksums.
 
-The exit code is 1 if an object is missing or damaged. Objects to which nothing
-refers are deleted after a day.`,
+The exit code is 1 if an object is missing or corrupt. Orphaned objects are
+deleted after a day.`,
 		Example: `  chronik tier verify
   chronik tier verify orders --read`,
 		Args: cobra.MaximumNArgs(1),
@@ -234,15 +233,16 @@ func newCheck() *cobra.Command {
 	var megabytes int64
 	cmd := &cobra.Command{
 		Use:   "check [BUCKET]",
-		Short: "Check the access to the bucket, and measure its rate",
+		Short: "Check access to the bucket, and measure its throughput",
 		Long: `Write, read, list and delete test objects in the configured bucket. The command
 checks every permission that tiered storage needs, and that the store refuses to
 overwrite objects. It explains what is wrong, for example the region or the
 clock. With bucket.encryption.key, it checks that the store encrypts every kind
 of object with that key.
 
-It uses the configuration of 'chronik start', but no node: run it before you set
-the bucket. It reads the credentials from the environment, as a node does.`,
+It takes the same settings as 'chronik start' but needs no running node, so you
+can run it before you configure the bucket. It reads the credentials from the
+environment, as a node does.`,
 		Example: `  chronik tier check --config /etc/chronik/chronik.toml
   chronik tier check s3://history/chronik
   chronik tier check abfss://history@acme.dfs.core.windows.net/chronik
@@ -276,8 +276,8 @@ the bucket. It reads the credentials from the environment, as a node does.`,
 		},
 	}
 	cmd.Flags().String("config", "", "read the node's configuration `FILE` (environment: "+config.EnvConfig+")")
-	cmd.Flags().StringArray("set", nil, "set any configuration `KEY=VALUE`; repeatable")
-	cmd.Flags().Int64Var(&megabytes, "size", 64, "size of the transfer that measures the rate, in `MiB`")
+	cmd.Flags().StringArray("set", nil, "any setting, as `KEY=VALUE`; repeatable")
+	cmd.Flags().Int64Var(&megabytes, "size", 64, "size of the throughput test, in `MiB`")
 	input.WithUnit(cmd.Flags(), units.Mebibytes, "size")
 	return cmd
 }

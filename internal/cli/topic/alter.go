@@ -34,9 +34,9 @@ import (
 
 const alterableText = "%s can be altered; nothing was changed\n"
 
-const alterHelp = `Alter changes a topic's configuration, partitions or replicas. Durations and
-sizes may have units, such as 7d or 1GiB. If the change deletes records, alter
-says how many, and on a terminal asks first.`
+const alterHelp = `Alter changes a topic's settings, partition count or replication factor.
+Durations and sizes may have units, such as 7d or 1GiB. If the change deletes
+records, alter says how many, and on a terminal asks for confirmation.`
 
 const alterExample = `  chronik topic alter orders --config retention.ms=7d \
     --config max.message.bytes=2MB
@@ -110,11 +110,11 @@ func newAlter(c *connect.Flags) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.IntVarP(&partitions, "partitions", "p", 0, "new number of partitions, higher than before")
-	f.IntVar(&replicas, "replicas", 0, "new number of replicas of each partition; 'chronik cluster rebalance' shows the progress")
+	f.IntVar(&replicas, "replicas", 0, "new replication factor; 'chronik cluster rebalance' shows the progress")
 	f.BoolVar(&dryRun, "dry-run", false, "check the change, print what it deletes and moves, and change nothing")
 	question = input.AddQuestion(cmd)
 	f.BoolVar(&wait, "wait", false, "with --replicas, print the progress and return once all replicas are in sync")
-	f.StringArrayVarP(&set, "config", "c", nil, "set a topic configuration `KEY=VALUE`, or KEY=@FILE; repeatable")
+	f.StringArrayVarP(&set, "config", "c", nil, "topic setting, as `KEY=VALUE` or KEY=@FILE; repeatable")
 	f.StringArrayVar(&unset, "delete-config", nil, "reset `KEY` to its default; repeatable")
 	return cmd
 }

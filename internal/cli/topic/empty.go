@@ -21,11 +21,11 @@ func newEmpty(c *connect.Flags) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "empty NAME",
-		Short: "Delete all records of a topic, and keep the topic",
+		Short: "Purge all records from a topic, but keep the topic",
 		Long: `Empty deletes all records of a topic, including those that groups have not read.
-The topic keeps its partitions and configuration, and new records continue its
-offsets. The command says whether the records can be restored, and on a terminal
-it asks first.`,
+The topic keeps its partitions and configuration, and offsets do not restart at
+0. The command says whether the records can be restored, and on a terminal it
+asks first.`,
 		Example: "  chronik topic empty orders --dry-run\n  chronik topic empty orders",
 		Args:    cobra.ExactArgs(1),
 	}

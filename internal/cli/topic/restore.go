@@ -45,13 +45,13 @@ func newRestore(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore NAME",
 		Short: "Bring back a deleted topic, or deleted records",
-		Long: `Restore creates a topic from what the bucket keeps for backup.keep.ms. It never
-changes an existing topic. Records have their former offsets.
+		Long: `Restore creates a topic from the backup, which keeps deleted data for
+backup.keep.ms. It never changes an existing topic. Records keep their offsets.
 
-A deleted topic comes back with its configuration and the offsets of its groups.
-For a topic that exists, --as names the topic that gets all its records, also
-those that retention or a client has deleted. With --at, the new topic is the
-old one as it was at that time. In these two cases, its records do not expire.
+A deleted topic comes back with its settings and consumer offsets. If the topic
+still exists, use --as to restore all its records into a new topic, including
+those deleted by retention or by a client. Use --at for a point-in-time restore.
+In these two cases, the new topic has unlimited retention.
 
 NAME may be the ID of a topic. You need permission to read the old topic and to
 create the new one.`,
@@ -65,7 +65,7 @@ create the new one.`,
 	flags.StringVar(&f.as, "as", "", "create the topic under this `NAME`")
 	flags.StringVar(&f.at, "at", "", "restore the topic as it was at this `TIME`: 2h or 7d ago, 2026-12-01T08:00Z, or ms since 1970")
 	flags.Int16VarP(&f.replicas, "replicas", "r", -1, "replication factor; -1 for that of the old topic")
-	flags.StringArrayVarP(&f.config, "config", "c", nil, "set a topic configuration `KEY=VALUE`, or KEY=@FILE; repeatable")
+	flags.StringArrayVarP(&f.config, "config", "c", nil, "topic setting, as `KEY=VALUE` or KEY=@FILE; repeatable")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only check the request, and show which records would come back")
 	flags.BoolVar(&f.noWait, "no-wait", false, "do not wait until the nodes have downloaded the records")
 	c.AddJSON(cmd)
@@ -242,7 +242,7 @@ retention.ms if they should. You need permission to read the source.`,
 	flags := cmd.Flags()
 	flags.StringVar(&f.at, "at", "", "only the records before this `TIME`: 2h or 7d ago, 2026-12-01T08:00Z, or ms since 1970")
 	flags.Int16VarP(&f.replicas, "replicas", "r", -1, "replication factor; -1 for the cluster's default")
-	flags.StringArrayVarP(&f.config, "config", "c", nil, "set a topic configuration `KEY=VALUE`, or KEY=@FILE; repeatable")
+	flags.StringArrayVarP(&f.config, "config", "c", nil, "topic setting, as `KEY=VALUE` or KEY=@FILE; repeatable")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only check the request, and estimate which offsets the fork would have")
 	c.AddJSON(cmd)
 	return cmd

@@ -91,7 +91,7 @@ func newCreate(c *connect.Flags) *cobra.Command {
 	f := cmd.Flags()
 	f.Int32VarP(&partitions, "partitions", "p", -1, "number of partitions; -1 for the cluster's default")
 	f.Int16VarP(&replicas, "replicas", "r", -1, "replication factor; -1 for the cluster's default")
-	f.StringArrayVarP(&config, "config", "c", nil, "set a topic configuration `KEY=VALUE`, or KEY=@FILE; repeatable")
+	f.StringArrayVarP(&config, "config", "c", nil, "topic setting, as `KEY=VALUE` or KEY=@FILE; repeatable")
 	f.BoolVar(&ifMissing, "if-missing", false, "succeed if the topic already exists")
 	c.AddJSON(cmd)
 	return cmd
@@ -117,12 +117,12 @@ func newDelete(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete NAME...",
 		Short: "Delete topics and their records",
-		Long: `Delete topics and their records. This is final, unless backup.keep.ms is set: a
-topic is then uploaded completely first, and the command says until when
+		Long: `Delete topics and their records. This is permanent unless backup.keep.ms is set.
+In that case the topic is fully backed up first, and the command shows how long
 'chronik topic restore' can bring it back. On a terminal, it asks first.
 
-With --purge, the deletion is always final. --purge also erases a topic that is
-already deleted; if several topics have had its name, give the ID of one.`,
+With --purge, the deletion is always permanent. --purge also erases a topic that
+is already deleted; if several topics have had its name, give the ID of one.`,
 		Example: `  chronik topic delete orders payments
   chronik topic delete customers --purge`,
 		Args: cobra.MinimumNArgs(1),

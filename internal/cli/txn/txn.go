@@ -225,7 +225,7 @@ func newFindHanging(c *connect.Flags) *cobra.Command {
 	age := 15 * time.Minute
 	cmd := &cobra.Command{
 		Use:   "find-hanging [TOPIC...]",
-		Short: "Find open transactions that no coordinator ends",
+		Short: "Find hanging transactions",
 		Long: `Find-hanging lists transactions that are open in a partition but unknown to
 every coordinator. Such a transaction blocks read_committed consumers until you
 end it with chronik txn abort.`,

@@ -29,7 +29,7 @@ import (
 func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "user",
-		Short: "Manage the users that authenticate with a password",
+		Short: "Manage SASL users and their passwords",
 		Long: `Manage the users that authenticate with a password.
 
 The cluster stores salted keys for SCRAM-SHA-256 and SCRAM-SHA-512, not the

@@ -23,7 +23,7 @@ import (
 	"chronik/internal/cli/input"
 )
 
-const verifyHelp = `Verify tests whether a cluster keeps its promises while nodes fail. It writes
+const verifyHelp = `Verify tests whether a cluster loses data when nodes fail. It writes
 numbered records with acks=all at a fixed rate, runs your fault command
 repeatedly, reads the topic back, and accounts for each acknowledged record. It
 works with any Kafka-compatible cluster.
@@ -33,10 +33,10 @@ order or changed, each record has a known result, and all fault commands
 succeeded.
 
 The fault command runs in a shell, with the number of the run in $ROUND. It
-should restart any node that it stops. It has no terminal, and fails if it
-outlasts the writing by more than --recovery. If --duration is too short for
---every, the command runs once, halfway through. Ctrl-C ends the writing early,
-and starts the check.
+should restart any node that it stops. It has no terminal, and fails if it is
+still running when the --recovery timeout expires. If --duration is too short
+for --every, the command runs once, halfway through. Ctrl-C stops producing
+early, and starts the check.
 
 A journal contains all acknowledgements. With --check, the command only reads
 the topic of a journal again, for example after a long outage.`
@@ -80,14 +80,14 @@ func Command() *cobra.Command {
 	f.StringVar(&v.Topic, "topic", "", "topic, created if missing (default a temporary topic, which is kept if something is wrong)")
 	f.Int32Var(&v.Partitions, "partitions", 6, "partitions of a new topic")
 	f.Int16Var(&v.Replicas, "replicas", -1, "replication factor of a new topic; -1 for the cluster's default")
-	f.StringArrayVar(&v.config, "topic-config", nil, "set a configuration `KEY=VALUE` of a new topic; repeatable")
+	f.StringArrayVar(&v.config, "topic-config", nil, "setting for a new topic, as `KEY=VALUE`; repeatable")
 	f.IntVar(&v.Rate, "rate", 500, "records per second")
 	f.IntVar(&v.ValueBytes, "record-size", 256, "size of a record's value in bytes")
 	input.WithUnit(f, units.Bytes, "record-size")
 	f.DurationVar(&v.duration, "duration", time.Minute, "how long to write; 0 to write until Ctrl-C")
 	f.StringVar(&v.faults.Command, "fault", "", "shell `COMMAND` that injects a fault")
 	f.DurationVar(&v.faults.Every, "every", 30*time.Second, "time between the starts of fault commands")
-	f.DurationVar(&v.Recovery, "recovery", 2*time.Minute, "time limit for the cluster to recover after the last fault")
+	f.DurationVar(&v.Recovery, "recovery", 2*time.Minute, "timeout for the cluster to recover after the last fault")
 	f.StringVar(&v.journal, "journal", "", "write the acknowledgements to this `FILE`, and keep the topic")
 	f.StringVar(&v.check, "check", "", "produce nothing; check the topic against this `FILE` from an earlier run with --journal")
 	f.BoolVar(&v.keep, "keep", false, "keep the temporary topic")

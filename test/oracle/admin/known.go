@@ -18,14 +18,14 @@ var Known = []pair.Difference{
 		Why: "**CreatePartitions** of more than 10,000 partitions in one request returns POLICY_VIOLATION, " +
 			"as CreateTopics does; Apache Kafka returns UNKNOWN_SERVER_ERROR."},
 	{Asked: `^IncrementalAlterConfigs .*"no.such.broker.key"`, Field: `Resources.ErrorCode: 0, not 40`,
-		Why: "**Configuration**: unknown broker keys return INVALID_CONFIG; Apache Kafka stores them for plugins."},
+		Why: "**Configuration**: unknown broker settings return INVALID_CONFIG; Apache Kafka stores them for plugins."},
 	{Asked: `^DescribeConfigs .*"ResourceName":"compacted-not".*"retention.ms".*"IncludeSynonyms":true`, Field: `Resources.Configs.ConfigSynonyms: .*`,
-		Why: "**DescribeConfigs** includes broker keys of lower precedence in a topic " +
-			"key's synonyms (log.retention.hours for retention.ms); Apache Kafka omits them."},
+		Why: "**DescribeConfigs** includes broker settings of lower precedence in a topic setting's synonyms (log.retention.hours for " +
+			"retention.ms); Apache Kafka omits them."},
 	{Asked: `^DescribeConfigs .*"ConfigNames":\["advertised.listeners"`, Field: `Resources.Configs.ReadOnly: (false, not true|true, not false)`,
-		Why: "**DescribeConfigs** returns a broker's `listeners`, `log.dirs` and `broker.id`, " +
-			"derived from chronik's own keys, as read-only; Apache Kafka lets clients change the listeners. " +
-			"Changing `advertised.listeners`, which is read-only in Apache Kafka, needs the permissions ALTER and ALTER_CONFIGS on the cluster."},
+		Why: "**DescribeConfigs** returns a broker's `listeners`, `log.dirs` and `broker.id`, derived from chronik's own settings, as " +
+			"read-only; Apache Kafka lets clients change the listeners. Changing `advertised.listeners`, which is read-only in Apache Kafka, " +
+			"needs the permissions ALTER and ALTER_CONFIGS on the cluster."},
 }
 
 // Different sends the requests with intended differences.

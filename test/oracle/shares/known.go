@@ -20,8 +20,8 @@ var Known = []pair.Difference{
 	{Asked: `^Share(Fetch|Acknowledge) .*"unsubscribed"`, Field: `Topics.Partitions.ErrorCode: (-1, not 0|3, not 121)`,
 		Why: "**ShareFetch** also serves a topic to which no member of the group has subscribed; Apache Kafka returns UNKNOWN_SERVER_ERROR."},
 	{Asked: `^Share(Fetch|Acknowledge) `, Field: `Topics.Partitions.CurrentLeader.Leader(ID|Epoch): 0, not -1`,
-		Why: "**ShareFetch** and **ShareAcknowledge** return -1 as the leader beside an error that names none; " +
-			"Apache Kafka returns 0, which franz-go takes for a move to broker 0."},
+		Why: "**ShareFetch** and **ShareAcknowledge** return -1 as the leader if an error has no leader hint; Apache Kafka returns 0, which " +
+			"franz-go mistakes for a move to broker 0."},
 
 	{Asked: `^DescribeShareGroupOffsets `, Field: `Groups.Topics.Partitions.StartOffset: (0, not [18]|5, not 6|2, not 10|(2|6|7|10), not 15)`,
 		Why: "**DescribeShareGroupOffsets** returns the start offset after the last acknowledgement; Apache Kafka returns the one before it, with the same lag."},

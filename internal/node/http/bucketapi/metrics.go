@@ -43,14 +43,14 @@ func (a *API) tierSamples(out metrics.Samples) {
 	out.Counter("chronik_tier_deleted_objects_total", "Objects that this node has deleted from the bucket.", s.Deleted)
 	out.Gauge("chronik_tier_copy_lag_bytes", "Bytes of partitions led by this node that are not in the bucket yet, active segments included.", s.Pending)
 	out.Gauge("chronik_tier_partitions_failing", "Partitions led by this node whose last attempt to use the bucket failed.", int64(s.Failing))
-	out.Fraction("chronik_tier_failing_seconds", "The longest time for which such a partition has been failing, in seconds.", s.Behind.Seconds())
+	out.Fraction("chronik_tier_failing_seconds", "How long the longest-failing partition has been unable to use the bucket, in seconds.", s.Behind.Seconds())
 }
 
 func (a *API) readerSamples(out metrics.Samples) {
 	s := a.TierReader.Stats()
 	out.Counter("chronik_tier_fetch_bytes_total", "Bytes that this node has downloaded for consumers.", s.Bytes)
 	out.Counter("chronik_tier_fetch_errors_total", "Failed downloads for consumers.", s.Failures)
-	out.Gauge("chronik_tier_fetch_downloads", "Downloads for consumers that wait or run.", int64(s.Waiting))
+	out.Gauge("chronik_tier_fetch_downloads", "Downloads for consumers that are queued or running.", int64(s.Waiting))
 	out.Gauge("chronik_tier_cache_bytes", "Bytes in the cache for records from the bucket.", s.CacheBytes)
 }
 
@@ -67,10 +67,10 @@ func (a *API) publisherSamples(out metrics.Samples) {
 		return
 	}
 	out.Fraction("chronik_region_publish_lag_seconds",
-		"The age of the oldest records of partitions led by this node that may not be published for a second region yet, in seconds.", s.Lag.Seconds())
+		"Age of the oldest record that may not be uploaded for the standby yet, over partitions led by this node, in seconds.", s.Lag.Seconds())
 	out.Gauge("chronik_region_publish_lag_bytes", "Bytes of partitions led by this node that are not published for a second region.", s.Bytes)
 	out.Counter("chronik_region_packs_total", "Objects with new records that this node has published for a second region.", s.Packs)
-	out.Counter("chronik_region_published_bytes_total", "Bytes of record batches in them.", s.Packed)
+	out.Counter("chronik_region_published_bytes_total", "Bytes of record batches published for a second region.", s.Packed)
 	img := a.Metadata.Image()
 	if !img.BacksUp() {
 		return
@@ -82,7 +82,7 @@ func (a *API) publisherSamples(out metrics.Samples) {
 		}
 		if topic := img.TopicByID(id); topic != nil {
 			out.Fraction("chronik_backup_age_seconds",
-				"The age of the oldest records of the topic's partitions led by this node that may not be in the bucket yet, in seconds.", seconds, "topic", topic.Name)
+				"Backup lag: age of the topic's oldest record that may not be in the bucket yet, over partitions led by this node, in seconds.", seconds, "topic", topic.Name)
 		}
 	}
 }
@@ -93,13 +93,12 @@ func (a *API) regionSamples(out metrics.Samples) {
 		return
 	}
 	s := a.Standby.Local()
-	out.Gauge("chronik_region_lag_bytes", "Bytes that the followed cluster has published and that the partitions led by this node lack.", s.Behind)
+	out.Gauge("chronik_region_lag_bytes", "Bytes published by the primary that partitions led by this node have not yet copied.", s.Behind)
 	if at, published := s.AppliedUntil(); published {
 		out.Fraction("chronik_region_lag_seconds",
-			"The age of the newest records of the followed cluster that the partitions "+
-				"led by this node have completely, in seconds; +Inf while there are none.",
+			"How far the partitions led by this node are behind the primary, in seconds; +Inf until they have a complete copy of any records.",
 			api.LagSeconds(a.Now(), at))
 	}
 	failing := metrics.Truth(s.Error != "")
-	out.Gauge("chronik_region_failing", "1 if this node cannot read what the followed cluster publishes, else 0.", failing)
+	out.Gauge("chronik_region_failing", "1 if this node cannot read what the primary publishes, else 0.", failing)
 }

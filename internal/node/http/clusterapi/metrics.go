@@ -44,17 +44,17 @@ func (a *API) collect(out metrics.Samples) {
 	out.Gauge("chronik_replicas_under_replicated", "Partitions led by this node with replicas that are not in sync.", int64(led.UnderReplicated))
 	out.Gauge("chronik_replicas_under_min_insync", "Partitions led by this node with fewer in-sync replicas than min.insync.replicas.", int64(led.UnderMinISR))
 	out.Counter("chronik_replica_differences_total",
-		"Ranges in which other replicas have other committed records than those that this node leads.", replicas.Differences)
+		"Offset ranges in which a follower's committed records differed from this leader's.", replicas.Differences)
 	out.Counter("chronik_produce_expired_records_total",
 		"Records produced to this node that were already older than their topic's retention.", replicas.Expired)
 	out.Gauge("chronik_appends_waiting", "Appends that wait for acknowledgement.", int64(replicas.Waiting))
 	out.Seconds("chronik_fetch_backlog_delay_seconds_total",
-		"Time for which responses to consumers of a backlog were delayed, so that producers wait less.", a.Kafka.BacklogDelay())
+		"Time that catch-up fetches were delayed to keep produce latency low.", a.Kafka.BacklogDelay())
 	a.followerSamples(out)
 	a.events.samples(out)
 	if a.BucketProblems != nil {
 		out.Gauge("chronik_bucket_problems",
-			"The reasons that this node knows why nodes cannot use the bucket until an operator acts.",
+			"Bucket problems known to this node that need an operator's action.",
 			int64(len(a.BucketProblems())))
 	}
 }
@@ -125,8 +125,8 @@ func (c *eventCounts) count(event metadata.Event) {
 }
 
 func (c *eventCounts) samples(out metrics.Samples) {
-	out.Counter("chronik_isr_shrinks_total", "Removals from in-sync sets in the cluster since this node's start.", c.shrinks.Load())
-	out.Counter("chronik_isr_expands_total", "Additions to in-sync sets in the cluster since this node's start.", c.expands.Load())
+	out.Counter("chronik_isr_shrinks_total", "ISR shrinks in the cluster since this node started.", c.shrinks.Load())
+	out.Counter("chronik_isr_expands_total", "ISR expansions in the cluster since this node started.", c.expands.Load())
 	out.Counter("chronik_leader_changes_total", "Changes of a partition's leader or leader epoch in the cluster since this node's start.", c.leaders.Load())
 	out.Counter("chronik_broker_fencings_total", "Brokers fenced in the cluster since this node's start.", c.fences.Load())
 }

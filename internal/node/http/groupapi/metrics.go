@@ -44,7 +44,7 @@ func (a *API) groupSamples(ctx context.Context, out metrics.Samples) {
 		if len(v.Members) > 0 {
 			out.Gauge("chronik_group_members", "Members of a group, for groups with members.", int64(len(v.Members)), "group", v.Group, "type", v.Type)
 			out.Gauge("chronik_group_uncommitted_records",
-				"Offsets in the assigned partitions for which a group has committed nothing, and which chronik_group_lag lacks.",
+				"Offsets in assigned partitions that have no committed offset; not included in chronik_group_lag.",
 				logs.Uncommitted(&v), "group", v.Group)
 		}
 		weight := len(v.Offsets)
@@ -62,9 +62,8 @@ func (a *API) groupSamples(ctx context.Context, out metrics.Samples) {
 			out.Gauge("chronik_group_committed_offset", "Committed offset of a group, by partition.", int64(o.Offset), labels...)
 			if o.Lag >= 0 {
 				out.Gauge("chronik_group_lag",
-					"Offsets from a group's committed offset, or the log start offset if that is higher, "+
-						"to the high watermark, without markers and aborted records, by partition; "+
-						"absent while its leader does not respond.",
+					"Consumer lag by partition: offsets from the committed offset (or the log start offset, if higher) to the high watermark, "+
+						"excluding markers and aborted records. Absent while the leader does not respond.",
 					o.Lag, labels...)
 			}
 			if o.Queue != nil {

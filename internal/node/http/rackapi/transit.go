@@ -32,8 +32,8 @@ func (a *API) collect(out metrics.Samples) {
 		return
 	}
 	s := a.Relay.Stats()
-	const sent, sentHelp = "chronik_transit_sent_bytes_total", "Bytes of record batches of topics with chronik.replication.via=bucket that " +
-		"this node has sent to followers in other racks: through the bucket, or over the network because they were few or the bucket failed."
+	const sent, sentHelp = "chronik_transit_sent_bytes_total", "Record bytes sent to followers in other racks for topics with " +
+		"chronik.replication.via=bucket: through the bucket, or over the network if traffic was low or the bucket failed."
 	out.Counter(sent, sentHelp, s.RelayedBytes, "way", "bucket")
 	out.Counter(sent, sentHelp, s.SmallBytes, "way", "small")
 	out.Counter(sent, sentHelp, s.DivertedBytes, "way", "fallback")

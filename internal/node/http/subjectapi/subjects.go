@@ -243,9 +243,9 @@ func (a *API) collect(out metrics.Samples) {
 	if !used {
 		return
 	}
-	out.Gauge("chronik_schemas_subjects", "Subjects of the schema registry, with those that are deleted softly.", s.Subjects)
+	out.Gauge("chronik_schemas_subjects", "Subjects in the schema registry, including soft-deleted ones.", s.Subjects)
 	out.Gauge("chronik_schemas_versions", "Versions of all subjects.", s.Versions)
-	out.Gauge("chronik_schemas_ids", "IDs of schemas that resolve.", s.Schemas)
+	out.Gauge("chronik_schemas_ids", "Schema IDs that can be looked up.", s.Schemas)
 	out.Gauge("chronik_schemas_offset", "The offset up to which this node has read _schemas.", int64(s.Offset))
 	out.Counter("chronik_schemas_registered_total", "Versions that this node added as the leader of _schemas.", s.Registered)
 	out.Counter("chronik_schemas_incompatible_total", "Registrations that this node refused as incompatible.", s.Incompatible)

@@ -135,7 +135,7 @@ func (a *API) collect(out metrics.Samples) {
 		out.Gauge("chronik_table_records", "Rows of the topic's table.", s.Rows, "topic", s.Topic)
 		if s.LagRecords >= 0 {
 			out.Gauge("chronik_table_lag_records",
-				"Committed offsets that were not in the topic's table after the last attempt to continue it.",
+				"Committed offsets that were not in the topic's table after the last attempt to update it.",
 				s.LagRecords, "topic", s.Topic)
 		}
 		out.Gauge("chronik_table_lag_seconds", "Time since the topic's table had all committed records; 0 while it has them.",
@@ -143,7 +143,7 @@ func (a *API) collect(out metrics.Samples) {
 		out.Gauge("chronik_table_skipped_records", "Offsets that retention deleted before they were in the topic's table.", s.Skipped, "topic", s.Topic)
 		out.Gauge("chronik_table_unmatched_records",
 			"Records of the topic's table whose value has no schema or does not match it.", s.Unmatched, "topic", s.Topic)
-		out.Gauge("chronik_table_failing", "1 if the last attempt to continue the topic's table failed.", metrics.Truth(s.Error != ""), "topic", s.Topic)
+		out.Gauge("chronik_table_failing", "1 if the last attempt to update the topic's table failed.", metrics.Truth(s.Error != ""), "topic", s.Topic)
 	}
 }
 

@@ -333,8 +333,8 @@ func (s *Server) collectAll(out metrics.Samples) {
 	if !serves {
 		return
 	}
-	out.Gauge("chronik_memory_limit_bytes", "The memory limit by which the node has sized its budgets: "+
-		"that of its cgroup, or memory.limit.bytes; 0 without one.", int64(max(s.opts.Memory, 0)))
+	out.Gauge("chronik_memory_limit_bytes", "The memory limit that buffers and caches are sized for: the cgroup's, or memory.limit.bytes; 0 "+
+		"without one.", int64(max(s.opts.Memory, 0)))
 	s.CollectLogins(out)
 	s.refusals.samples(out)
 	for _, f := range n.features {

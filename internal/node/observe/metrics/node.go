@@ -66,7 +66,7 @@ func serverSamples(out Samples, s listener.Stats) {
 	for _, l := range s.Logins {
 		Logins(out, l.Listener, l.Mechanism, l.Succeeded, l.Failed)
 	}
-	const throttled, throttledHelp = "chronik_requests_throttled_total", "Requests after which the client had to pause because of a quota, by quota."
+	const throttled, throttledHelp = "chronik_requests_throttled_total", "Requests throttled by a quota, by quota."
 	for r, quota := range [...]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"} {
 		out.Counter(throttled, throttledHelp, s.Throttled[r], "quota", quota)
 	}
@@ -74,7 +74,7 @@ func serverSamples(out Samples, s listener.Stats) {
 		labels := []string{"api", a.Name, "key", strconv.Itoa(int(a.Key))}
 		out.Counter("chronik_requests_total", "Kafka requests, by API.", a.Requests, labels...)
 		out.Counter("chronik_requests_unsupported_total", "Kafka requests with an unsupported API key or version, by API.", a.Unsupported, labels...)
-		out.Histogram("chronik_request_seconds", "Time from the last byte of a request to the last byte of its response, by API.",
+		out.Histogram("chronik_request_seconds", "Request latency, from the last byte received to the last byte sent, by API.",
 			listener.LatencyBounds[:], a.Latency[:], a.LatencySum, labels...)
 	}
 }
@@ -90,7 +90,7 @@ func storeSamples(out Samples, s store.Stats) {
 	out.Gauge("chronik_store_partitions", "Partitions with a replica on this node.", int64(s.Partitions))
 	out.Gauge("chronik_store_dirty_partitions", "Partitions with records that are in the write-ahead log but not synced to their segments.", int64(s.Dirty))
 	out.Counter("chronik_store_checkpoints_total", "Checkpoints written.", s.Checkpoints)
-	out.Gauge("chronik_store_replay_bytes", "Bytes that a start after a crash would replay.", s.SinceCheckpoint)
+	out.Gauge("chronik_store_replay_bytes", "Bytes that crash recovery would replay.", s.SinceCheckpoint)
 	out.Counter("chronik_store_space_refusals_total", "Appends refused because the disk was full.", s.SpaceRefusals)
 	out.Gauge("chronik_store_disk_full", "1 while the disk is nearly full, so that other brokers lead the partitions.", Truth(s.DiskFull))
 	out.Counter("chronik_store_shortened_retention_bytes_total", "Bytes deleted before their retention time because the disk was nearly full.", s.Shortened)
@@ -105,7 +105,7 @@ func storeSamples(out Samples, s store.Stats) {
 	out.Counter("chronik_log_cleaner_written_bytes_total", "Bytes written by compaction.", c.BytesWritten)
 	out.Counter("chronik_log_cleaner_freed_bytes_total", "Bytes freed by compaction.", c.BytesFreed)
 	out.Counter("chronik_log_cleaner_removed_records_total", "Records removed by compaction.", c.RecordsRemoved)
-	out.Fraction("chronik_log_cleaner_dirty_ratio_max", "The largest uncompacted share of a compacted topic's log on this node.", c.DirtyRatioMax)
+	out.Fraction("chronik_log_cleaner_dirty_ratio_max", "The highest dirty ratio among the compacted logs on this node.", c.DirtyRatioMax)
 	out.Fraction("chronik_log_cleaner_overdue_seconds_max",
 		"The longest time by which compaction of a record exceeds max.compaction.lag.ms.", c.Overdue.Seconds())
 	out.Gauge("chronik_log_cleaner_uncleanable_partitions",
@@ -117,7 +117,7 @@ func storeSamples(out Samples, s store.Stats) {
 	out.Counter("chronik_wal_reference_syncs_total", "Syncs of segments whose data the write-ahead log references instead of copying.", w.ReferenceSyncs)
 	out.Counter("chronik_wal_full_waits_total", "Appends that waited because the write-ahead log was full.", w.FullWaits)
 	out.Counter("chronik_wal_files_total", "Files created by the write-ahead log.", w.Files)
-	out.Histogram("chronik_wal_sync_seconds", "Duration of the write-ahead log's fdatasync.", syncBounds[:], w.SyncHistogram[:], w.SyncSeconds)
+	out.Histogram("chronik_wal_sync_seconds", "Fsync latency of the write-ahead log.", syncBounds[:], w.SyncHistogram[:], w.SyncSeconds)
 	out.Fraction("chronik_wal_sync_running_seconds", "Age of the fdatasync in progress; 0 without one.", w.SyncRunning.Seconds())
 }
 
@@ -137,10 +137,10 @@ func streamSamples(out Samples, s replication.Stats) {
 	const feeds, feedsHelp = "chronik_stream_feeds", "Partitions replicated from this node to followers, by connection."
 	out.Gauge(feeds, feedsHelp, int64(s.HotFeeds), "connection", "hot")
 	out.Gauge(feeds, feedsHelp, int64(s.CatchUpFeeds), "connection", "catch-up")
-	out.Gauge("chronik_stream_feeds_throttled", "Partitions of which a follower that is not in sync waits for a limit.", int64(s.ThrottledFeeds))
+	out.Gauge("chronik_stream_feeds_throttled", "Partitions with an out-of-sync follower that is being throttled.", int64(s.ThrottledFeeds))
 	out.Counter("chronik_stream_limited_bytes_total", "Bytes of record batches sent to followers that are not in sync.", s.LimitedBytes)
 	const pace, paceHelp = "chronik_stream_copy_pace",
-		"Share of the normal rate at which replicas that are not in sync are copied while producers write; it falls while copies delay syncs."
+		"Catch-up replication throttle, as a fraction of the normal rate; it falls when catch-up traffic slows down fsyncs."
 	out.Fraction(pace, paceHelp, s.LaggingPace, "replicas", "lagging")
 	out.Fraction(pace, paceHelp, s.AddedPace, "replicas", "added")
 	out.Gauge("chronik_stream_unacknowledged_bytes", "Bytes sent to followers and not acknowledged.", s.InFlightBytes)

@@ -24,26 +24,26 @@ const moduleRoot = "../../../../"
 // are in the order of the rows. A metric belongs to the longest prefix of its name, in any subject.
 var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Node", "", "info serving memory_limit lease_ metadata_"},
-	{"Cluster", "Every node reports the whole cluster: aggregate numbers of brokers, partitions and changes with\n`max`, not with `sum`.",
+	{"Cluster", "Every node reports these metrics for the whole cluster, so aggregate them with `max`, not `sum`.",
 		"cluster_level controller_ broker topics partitions isr_ leader_"},
 	{"Partitions that the node leads", "These metrics can be summed over all nodes, except for maxima.",
 		"replica follower_ appends_ produce_"},
 	{"Connections and requests", "", "connections_ request fetch_ received_ sent_ sendfile_ memory_"},
-	{"Consumer groups", "The coordinator of a group reports it.", "group"},
-	{"Queues", "The coordinator of a [share group](../features/queues.md) reports `chronik_queue_*`, and the metrics of\n" +
-		"consumer groups with the first unfinished offset as the committed one. Leaders report `chronik_share_*`.", "queue_ share_"},
+	{"Consumer groups", "Each group's metrics come from its coordinator.", "group"},
+	{"Queues", "A [share group's](../features/queues.md) coordinator reports `chronik_queue_*`. It also reports the consumer\ngroup metrics, " +
+		"treating the first unfinished offset as committed. Partition leaders report `chronik_share_*`.", "queue_ share_"},
 	{"Transactions", "", "transaction"},
 	{"Security", "", "authentications_ http_ tls_ certificate_ cluster_connections audit_"},
 	{"Storage", "", "store_ wal_"},
 	{"Compaction", "", "log_cleaner_"},
-	{"Replication", "Only a node with a listener for other nodes has these metrics.", "stream_ transit_"},
+	{"Replication", "These metrics exist only on nodes with an inter-broker listener.", "stream_ transit_"},
 	{"Tiered storage", "Most of these metrics exist only with a [bucket](../features/tiering.md).", "bucket_ tier_"},
 	{"Backups", "These metrics exist after [`chronik backup on`](../operate/recovery.md#back-up-all-topics).", "backup_"},
-	{"Second region", "A cluster that follows another one has `chronik_region_lag_*` and `chronik_region_failing`. Every\n" +
-		"node with a bucket has `chronik_region_refusing`. The others exist while the cluster publishes. See\n" +
-		"[Second region](region.md#the-lag) for normal values.", "region_"},
+	{"Second region", "A standby reports `chronik_region_lag_*` and `chronik_region_failing`. Every node with a bucket " +
+		"reports\n`chronik_region_refusing`. The other metrics exist on a primary that publishes its records. See\n[Second " +
+		"region](region.md#the-lag) for normal values.", "region_"},
 	{"Links", "Each node reports the partitions that it leads, for each link. See\n[Links](migration.md#the-status).", "link_"},
-	{"Tables", "The node that commits a [table](../features/tables.md) reports it.", "table_"},
+	{"Tables", "A [table's](../features/tables.md) metrics come from the node that commits it.", "table_"},
 	{"Schema registry", "Only a node that uses the [registry](../features/schemas.md) has these metrics.", "schemas_"},
 	{"Search", "See [Search](search.md#the-index).", "search"},
 	{"Metrics of clients", "These metrics exist while the cluster has a\n[subscription](monitoring.md#metrics-of-clients). The clients' own are `kafka_client_*`.", "telemetry_"},
@@ -51,39 +51,41 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 
 // metricNotes follow the help text of a metric.
 var metricNotes = map[string]string{
-	"chronik_metadata_offset":               "It should be almost equal on all nodes.",
-	"chronik_lease_held":                    "At 0, the node delays these requests because no controller responds.",
-	"chronik_controller_is_self":            "The sum over all nodes should be 1.",
-	"chronik_replica_differences_total":     "The log has the offsets, and names the replica that is repaired.",
-	"chronik_produce_expired_records_total": "They will be deleted soon. The log has topic and client, and `chronik explain TOPIC/PARTITION` the last ones.",
-	"chronik_group_lag":                     "A coordinator without a replica of the partition asks the leader. See [Lag](troubleshooting.md#lag).",
-	"chronik_group_lag_omitted":             "The limit is 20,000; a partition of a share group counts as four.",
-	"chronik_authentications_failed_total":  "The HTTP port is the listener `http`.",
-	"chronik_stream_copy_pace":              "See [the rate of moves](nodes.md#the-rate-of-moves).",
-	"chronik_bucket_problems":               "They are a wrong bucket, a rollback, or records that are not published. Disks fill up while it is above 0.",
-	"chronik_tier_size_bytes":               "Kafka: RemoteLogSizeBytes.",
-	"chronik_tier_copy_lag_bytes":           "Kafka: RemoteCopyLagBytes.",
-	"chronik_tier_copy_bytes_total":         "Kafka: RemoteCopyBytesPerSec.",
-	"chronik_tier_copy_segments_total":      "Kafka: RemoteCopyRequestsPerSec.",
-	"chronik_tier_errors_total":             "Kafka: RemoteCopyErrorsPerSec.",
-	"chronik_tier_fetch_bytes_total":        "Kafka: RemoteFetchBytesPerSec.",
-	"chronik_tier_fetch_errors_total":       "Kafka: RemoteFetchErrorsPerSec.",
+	"chronik_metadata_offset":           "It should be almost equal on all nodes.",
+	"chronik_lease_held":                "At 0, the node delays these requests because no controller responds.",
+	"chronik_controller_is_self":        "The sum over all nodes should be 1.",
+	"chronik_replica_differences_total": "The log has the offsets, and names the replica that is repaired.",
+	"chronik_produce_expired_records_total": "Retention will delete them soon. The log shows the topic and client, and `chronik explain " +
+		"TOPIC/PARTITION` the latest cases.",
+	"chronik_group_lag":                    "A coordinator without a replica of the partition asks the leader. See [Lag](troubleshooting.md#lag).",
+	"chronik_group_lag_omitted":            "The limit is 20,000; a partition of a share group counts as four.",
+	"chronik_authentications_failed_total": "The HTTP port is the listener `http`.",
+	"chronik_stream_copy_pace":             "See [the rate of moves](nodes.md#the-rate-of-moves).",
+	"chronik_bucket_problems": "Possible causes are a wrong bucket, a rollback, or records that are not published. Disks fill " +
+		"up while it is above 0.",
+	"chronik_tier_size_bytes":          "Kafka: RemoteLogSizeBytes.",
+	"chronik_tier_copy_lag_bytes":      "Kafka: RemoteCopyLagBytes.",
+	"chronik_tier_copy_bytes_total":    "Kafka: RemoteCopyBytesPerSec.",
+	"chronik_tier_copy_segments_total": "Kafka: RemoteCopyRequestsPerSec.",
+	"chronik_tier_errors_total":        "Kafka: RemoteCopyErrorsPerSec.",
+	"chronik_tier_fetch_bytes_total":   "Kafka: RemoteFetchBytesPerSec.",
+	"chronik_tier_fetch_errors_total":  "Kafka: RemoteFetchErrorsPerSec.",
 }
 
 const metricsIntro = `# Metrics
 
 <!-- Generated by "make docs" from the code in internal/node. -->
 
-Each node serves these metrics in the format of Prometheus. [Monitoring](../operate/monitoring.md)
-shows how to scrape them, and what to alert on.
+Each node serves these metrics in Prometheus format; there is no JMX.
+[Monitoring](../operate/monitoring.md) shows how to scrape them, and what to alert on.
 
 ´´´sh
 curl 127.0.0.1:6092/metrics
 ´´´
 
-Counters start at 0 with the process. Until a node serves, it has only ´chronik_info´ and
-´chronik_serving´ of the metrics below. There are also the usual metrics of the Go runtime (´go_*´)
-and of the process (´process_*´). An invalid sample is left out, logged and counted in
+Counters reset when the node restarts. During startup, the only chronik metrics are ´chronik_info´
+and ´chronik_serving´. Nodes also export the usual metrics of the Go runtime (´go_*´) and of the
+process (´process_*´). An invalid sample is left out, logged and counted in
 ´promhttp_metric_handler_errors_total´.
 
 ## The metrics to watch first
@@ -92,11 +94,11 @@ The [alerts and the dashboard](../operate/monitoring.md#alerts) use these, and m
 
 | question | metrics |
 | --- | --- |
-| does the cluster serve? | ´chronik_serving´, ´chronik_controller_is_self´, ´chronik_partitions_offline´, ´chronik_partitions_under_min_insync´ |
-| has it lost a reserve? | ´chronik_brokers_fenced´, ´chronik_partitions_under_replicated´ |
-| how busy is it? | ´chronik_received_bytes_total´, ´chronik_sent_bytes_total´, ´chronik_request_seconds´ |
+| is the cluster available? | ´chronik_serving´, ´chronik_controller_is_self´, ´chronik_partitions_offline´, ´chronik_partitions_under_min_insync´ |
+| has it lost redundancy? | ´chronik_brokers_fenced´, ´chronik_partitions_under_replicated´ |
+| what are its throughput and latency? | ´chronik_received_bytes_total´, ´chronik_sent_bytes_total´, ´chronik_request_seconds´ |
 | do consumers keep up? | ´chronik_group_lag´, ´chronik_transaction_oldest_seconds´ |
-| are the disks well? | ´chronik_wal_sync_seconds´, ´chronik_store_disk_full´ |
+| are the disks healthy? | ´chronik_wal_sync_seconds´, ´chronik_store_disk_full´ |
 | is the bucket usable? | ´chronik_bucket_problems´ |
 
 ## Labels

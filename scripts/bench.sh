@@ -46,7 +46,7 @@ kafka() {
     peer+=(--peer-name "Apache Kafka" --peer-tls "${secure[*]}" --certs "$certs" --kafka-jars .cache/clients/java)
   else
     local jar=(.cache/clients/java/kafka-server-[0-9]*.jar)
-    peer+=(--peer-name "Apache Kafka $(basename "${jar[0]##*/kafka-server-}" .jar)" --plot docs/reference/benchmarks.svg)
+    peer+=(--peer-name "Apache Kafka $(basename "${jar[0]##*/kafka-server-}" .jar)" --plot .run/benchmarks.svg)
   fi
 }
 inner() {

@@ -186,7 +186,7 @@ func checkOnly(cmd *cobra.Command, only []string, hasRow func(string) bool) erro
 		return nil
 	}
 	const format = "--only %q matches no row; the rows depend on --workloads, --nodes, --peer and --brief, " +
-		"and docs/reference/benchmarks.md has their names"
+		"and docs/internals/performance.md describes them"
 	if len(unmatched) == len(only) {
 		return exit.Usagef(format, strings.Join(unmatched, ", "))
 	}

@@ -3,11 +3,14 @@ package peer
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -34,29 +37,29 @@ func SystemLookup(ctx context.Context, host string) ([]string, error) {
 	return ips, err
 }
 
-// dialer opens the sockets to other nodes, and keeps DNS faults from separating them.
+// Dialer opens the sockets to other nodes, and keeps DNS faults from separating them.
 //
 // Every dial looks the name up, so a node with a new IP address is found as soon as DNS has it. But
 // the lookup runs on its own, and outlives the dial that began it. If the first of two name servers
 // is down, for example, each lookup takes 5 s. The first dial waits that long, or leaves the result
 // for its retry. Later dials use the last result after lookupGrace, as they do if the lookup fails.
-type dialer struct {
+type Dialer struct {
 	opts    *Options
 	ctx     context.Context // of the lookups
 	cancel  context.CancelFunc
 	lookups sync.WaitGroup
 	mu      struct {
 		sync.Mutex
-		names map[string]*name // by host:port
+		names map[string]*name // by host
 	}
 }
 
-// name is what is known about one host:port. Its fields are guarded by dialer.mu.
+// name is what is known about one host. Its fields are guarded by Dialer.mu.
 type name struct {
 	latest   *lookup
-	resolved *lookup // the latest lookup that has succeeded; nil if none has
-	err      error   // of the lookup that ended last
-	accepted string  // the IP address that last accepted a connection
+	resolved *lookup           // the latest lookup that has succeeded; nil if none has
+	err      error             // of the lookup that ended last
+	accepted map[string]string // by port, the IP address that last accepted a connection
 }
 
 type lookup struct {
@@ -73,33 +76,34 @@ type candidates struct {
 	doubt string
 }
 
-func newDialer(opts *Options) *dialer {
-	d := &dialer{opts: opts}
+// NewDialer returns a dialer that uses Dial, Lookup, Clock and Limits.Dial of the options.
+func NewDialer(opts *Options) *Dialer {
+	d := &Dialer{opts: opts}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.mu.names = map[string]*name{}
 	return d
 }
 
 // close ends the lookups and waits for them.
-func (d *dialer) close() {
+func (d *Dialer) close() {
 	d.mu.Lock()
 	d.cancel()
 	d.mu.Unlock()
 	d.lookups.Wait()
 }
 
-// dial connects to host:port. For a name, the error wraps ECONNREFUSED only if the refusal came
+// Dial connects to host:port. For a name, the error wraps ECONNREFUSED only if the refusal came
 // from the address at which the node was last reached, and DNS has just confirmed that address.
 // Any other machine's refusal says nothing about the node.
-func (d *dialer) dial(ctx context.Context, address string) (net.Conn, error) {
+func (d *Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || d.opts.Lookup == nil || !isName(host) {
 		return d.connect(ctx, address, d.opts.Limits.Dial)
 	}
-	n := d.name(address)
-	found, err := d.resolve(ctx, n, host)
+	n := d.name(host)
+	found, err := d.resolve(ctx, n, host, port)
 	if err != nil {
-		return nil, err
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
 	// A silent address, such as one of IPv6 without a route, must leave time for the next.
 	timeout := d.opts.Limits.Dial / time.Duration(min(len(found.ips), 3))
@@ -108,16 +112,28 @@ func (d *dialer) dial(ctx context.Context, address string) (net.Conn, error) {
 		conn, err := d.connect(ctx, net.JoinHostPort(ip, port), timeout)
 		if err == nil {
 			d.mu.Lock()
-			n.accepted = ip
+			n.accepted[port] = ip
 			d.mu.Unlock()
 			return conn, nil
 		}
 		first = cmp.Or(first, err)
 	}
-	if found.doubt != "" && ctx.Err() == nil {
-		return nil, fmt.Errorf("%v (%s)", first, found.doubt)
+	if found.doubt != "" && errors.Is(first, syscall.ECONNREFUSED) {
+		text := strings.TrimPrefix(first.Error(), "dial tcp ")
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s (%s)", text, found.doubt)}
 	}
 	return nil, first
+}
+
+// Prepare waits for the first lookup of host or host:port, so that later dials are quick.
+func (d *Dialer) Prepare(ctx context.Context, address string) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		host = address
+	}
+	if isName(host) {
+		_, _ = d.resolve(ctx, d.name(host), host, port) // Dial reports the error
+	}
 }
 
 func isName(host string) bool {
@@ -125,26 +141,26 @@ func isName(host string) bool {
 	return err != nil && host != ""
 }
 
-func (d *dialer) connect(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
+func (d *Dialer) connect(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return d.opts.Dial(ctx, "tcp", address)
 }
 
-func (d *dialer) name(address string) *name {
+func (d *Dialer) name(host string) *name {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.mu.names[address] == nil {
+	if d.mu.names[host] == nil {
 		if len(d.mu.names) >= maxTracked {
 			clear(d.mu.names)
 		}
-		d.mu.names[address] = new(name)
+		d.mu.names[host] = &name{accepted: map[string]string{}}
 	}
-	return d.mu.names[address]
+	return d.mu.names[host]
 }
 
 // resolve returns at least one address, or an error.
-func (d *dialer) resolve(ctx context.Context, n *name, host string) (candidates, error) {
+func (d *Dialer) resolve(ctx context.Context, n *name, host, port string) (candidates, error) {
 	for {
 		l, err := d.begin(n, host)
 		if err != nil {
@@ -160,14 +176,14 @@ func (d *dialer) resolve(ctx context.Context, n *name, host string) (candidates,
 		if ctx.Err() != nil {
 			return candidates{}, fmt.Errorf("look up %s: %w", host, ctx.Err())
 		}
-		if found, err := d.candidates(n, l); err != nil || len(found.ips) > 0 {
+		if found, err := d.candidates(n, l, port); err != nil || len(found.ips) > 0 {
 			return found, err
 		}
 	}
 }
 
 // begin starts a lookup, or returns a pending one that is recent.
-func (d *dialer) begin(n *name, host string) (*lookup, error) {
+func (d *Dialer) begin(n *name, host string) (*lookup, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.ctx.Err() != nil {
@@ -182,7 +198,7 @@ func (d *dialer) begin(n *name, host string) (*lookup, error) {
 	return n.latest, nil
 }
 
-func (d *dialer) run(n *name, l *lookup, host string) {
+func (d *Dialer) run(n *name, l *lookup, host string) {
 	defer close(l.done)
 	ctx, cancel := context.WithTimeout(d.ctx, lookupTimeout)
 	defer cancel()
@@ -202,14 +218,14 @@ func (d *dialer) run(n *name, l *lookup, host string) {
 
 // candidates returns the addresses for a dial that has waited for the lookup l; none if no lookup
 // of the name has ended yet.
-func (d *dialer) candidates(n *name, l *lookup) (candidates, error) {
+func (d *Dialer) candidates(n *name, l *lookup, port string) (candidates, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if n.resolved == nil {
 		return candidates{}, n.err
 	}
 	found := candidates{ips: n.resolved.ips}
-	at := slices.Index(found.ips, n.accepted)
+	at := slices.Index(found.ips, n.accepted[port])
 	if at > 0 {
 		found.ips = slices.Concat(found.ips[at:], found.ips[:at])
 	}
@@ -218,8 +234,8 @@ func (d *dialer) candidates(n *name, l *lookup) (candidates, error) {
 		found.doubt = "the last known address; " + n.err.Error()
 	case n.resolved != l:
 		found.doubt = "the last known address; the name lookup is slow"
-	case at < 0 && n.accepted != "":
-		found.doubt = "the node was last reached at " + n.accepted
+	case at < 0 && n.accepted[port] != "":
+		found.doubt = "the node was last reached at " + n.accepted[port]
 	}
 	return found, nil
 }

@@ -17,7 +17,7 @@ import (
 
 // dnsLab has a dialer, and a name server that gives the same answer for every name.
 type dnsLab struct {
-	*dialer
+	*Dialer
 	t      *testing.T
 	net    *simnet.Network
 	answer atomic.Pointer[dnsAnswer]
@@ -36,7 +36,7 @@ func inDNSLab(t *testing.T, test func(*testing.T, *dnsLab)) {
 			t.Fatal(err)
 		}
 		defer func() { _ = n.stop() }()
-		l.dialer = n.dialer
+		l.Dialer = n.dialer
 		test(t, l)
 	})
 }
@@ -63,7 +63,7 @@ func (l *dnsLab) listen(ip string) *simnet.Process {
 func (l *dnsLab) try(limit time.Duration) (string, error) {
 	ctx, cancel := context.WithTimeout(l.t.Context(), limit)
 	defer cancel()
-	conn, err := l.dial(ctx, "node.test:9291")
+	conn, err := l.Dial(ctx, "node.test:9291")
 	if err != nil {
 		return "", err
 	}

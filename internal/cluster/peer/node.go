@@ -50,7 +50,7 @@ type Node struct {
 	ctx    context.Context // set by start; ends after the peers have learned of the shutdown
 	cancel context.CancelFunc
 	base   time.Time
-	dialer *dialer
+	dialer *Dialer
 	self   atomic.Pointer[Identity]
 
 	handlers  [256]atomic.Pointer[Handler]
@@ -93,7 +93,7 @@ func New(opts Options) (*Node, error) {
 			self.Broker, self.ClusterID, self.Address, stringMax)
 	}
 	n := &Node{opts: opts, base: opts.Clock.Now(), large: wire.NewBudget(opts.Limits.LargeFrames)}
-	n.dialer = newDialer(&n.opts)
+	n.dialer = NewDialer(&n.opts)
 	n.self.Store(&self)
 	n.mu.peers = map[kafka.BrokerID]*outgoing{}
 	n.mu.removed = map[kafka.BrokerID]*outgoing{}

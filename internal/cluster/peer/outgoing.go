@@ -118,7 +118,7 @@ func (n *Node) dial(ctx context.Context, address string, expected kafka.BrokerID
 }
 
 func (n *Node) dialOnce(ctx context.Context, address string, expected kafka.BrokerID, kind Kind, secure bool) (net.Conn, Identity, string, error) {
-	socket, err := n.dialer.dial(ctx, address)
+	socket, err := n.dialer.Dial(ctx, address)
 	if err != nil {
 		return nil, Identity{}, "", err
 	}

@@ -97,6 +97,11 @@ func (n *Node) serve(socket net.Conn) {
 		}
 		return
 	}
+	if h.kind == Lifeline {
+		err := n.serveLifeline(n.ctx, in.conn, h.identity)
+		n.opts.Logger.Debug("lifeline of a peer ended", "peer", h.identity.Broker, "reason", err)
+		return
+	}
 	c := newConn(n, in.conn, h.kind, h.identity)
 	if n.register(&c.link, nil) == nil {
 		n.release(socket)

@@ -28,6 +28,7 @@ type Conn struct {
 
 	out    []byte // the completed frames, followed by the frame being built
 	begun  int    // position in out of the frame being built; -1 if there is none
+	ended  uint64 // number of frames ended since the connection began
 	failed error  // the error of EndFrame, which the next Flush returns
 
 	section   Section // a range of a file that Flush sends after out[:sectionAt]; may be empty
@@ -51,11 +52,14 @@ func (c *Conn) Kind() Kind { return c.kind }
 // ReadFrame returns the next frame. Any error ends the connection; io.EOF means that the peer
 // closed it between two frames.
 func (c *Conn) ReadFrame() (Frame, error) {
+	c.delivery.reading.Store(true)
 	typ, body, err := c.reader.next()
+	c.delivery.reading.Store(false)
 	if err != nil {
 		c.close(err)
 		return Frame{}, c.reason()
 	}
+	c.delivery.read.Add(1)
 	return Frame{Type: typ, Body: body}, nil
 }
 
@@ -97,6 +101,7 @@ func (c *Conn) end(b []byte, more int64) bool {
 		b = b[:c.begun]
 	}
 	c.out, c.begun = b, -1
+	c.ended++
 	return size <= limit
 }
 
@@ -117,6 +122,7 @@ func (c *Conn) Flush() error {
 	if c.begun >= 0 {
 		panic("peer: Flush while a frame is begun")
 	}
+	c.delivery.written.Store(c.ended)
 	rest := c.out
 	if c.failed == nil && c.section.Length > 0 {
 		c.failed, rest = c.writeSection(c.out[:c.sectionAt], c.section), c.out[c.sectionAt:]

@@ -34,7 +34,6 @@ const (
 type control struct {
 	link
 	reader      *frameReader
-	dialled     bool
 	ctx         context.Context // the context of handlers; it ends with the connection
 	cancel      context.CancelFunc
 	sentCluster string        // the cluster ID that the handshake sent
@@ -66,7 +65,8 @@ type waiter struct {
 
 // newControl returns a connection that lasts until it is closed, even if ctx ends earlier.
 func newControl(ctx context.Context, n *Node, conn net.Conn, dialled bool, peer Identity, sentCluster string) *control {
-	c := &control{dialled: dialled, sentCluster: sentCluster}
+	c := &control{sentCluster: sentCluster}
+	c.dialled = dialled
 	c.node, c.conn, c.kind = n, conn, Control
 	c.peer.Store(&peer)
 	c.reader = newFrameReader(conn, n.opts.Limits.ControlFrame, c.received)
@@ -259,6 +259,7 @@ func (c *control) receive(typ byte, body []byte, release func()) (done bool, err
 		if !c.send(framePong, true) {
 			return true, errNotReading
 		}
+		c.node.checkDelivery(c.peer.Load(), body)
 	case typ == framePong && c.dialled:
 	case typ == frameCall && !c.dialled:
 		id, method, millis := f.Uint64(), Method(f.Uint8()), f.Uint32()

@@ -10,9 +10,11 @@
 // Invariants: a connection begins with a handshake that identifies both nodes and their processes.
 // A node of another cluster, or another node than the intended one, is refused with the reason.
 // Every frame has a CRC, and a mismatch ends the connection. Silence for longer than Limits.Silence
-// ends the connections with a peer but does not prove that it died; a refused redial or another
-// incarnation does prove it ([Event]). Memory and queues are bounded. After [Node.Run] has
-// returned, no goroutine is left.
+// ends the connections with a peer but does not prove that it died; a closed lifeline with a
+// refused redial, or another incarnation, does prove it ([Event], lifeline.go). A data connection
+// whose frames do not arrive is closed (delivery.go), and probes then find out whether the peer is
+// reachable at all (reach.go). Memory and queues are bounded. After [Node.Run] has returned, no
+// goroutine is left.
 //
 // State: [Node] owns the set of connections, and one goroutine per peer owns the peer's control
 // connection. The wire format is in docs/internals/format/peer.md. Start reading at node.go, then

@@ -200,7 +200,7 @@ func (h hello) objection(self Identity, servesData bool) string {
 		return otherCluster(self, from)
 	case levels(self, from) != "":
 		return levels(self, from)
-	case h.kind == Control:
+	case h.kind == Control || h.kind == Lifeline:
 		return ""
 	case !h.kind.data():
 		return fmt.Sprintf("unknown connection type %s", h.kind)
@@ -328,6 +328,8 @@ const (
 	// The same for partitions whose records take another way than the network; from level 12 on.
 	RelayedHot     Kind = 4
 	RelayedCatchUp Kind = 5
+
+	Lifeline Kind = 6 // carries nothing; its end shows that the process has ended
 )
 
 // DataKind returns the kind of a connection for replication.
@@ -360,6 +362,8 @@ func (k Kind) String() string {
 		return "relayed hot"
 	case RelayedCatchUp:
 		return "relayed catch-up"
+	case Lifeline:
+		return "lifeline"
 	}
 	return fmt.Sprintf("kind %d", byte(k))
 }

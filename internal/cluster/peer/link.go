@@ -14,15 +14,17 @@ import (
 // link is the common part of all connections: the socket, and the state by which Node.sweep detects
 // a silent or stalled peer.
 type link struct {
-	node *Node
-	conn net.Conn // the socket, or a *tls.Conn on it
-	kind Kind
-	seq  uint64 // numbers the connections in the order in which they were made
-	peer atomic.Pointer[Identity]
+	node    *Node
+	conn    net.Conn // the socket, or a *tls.Conn on it
+	kind    Kind
+	dialled bool   // this node has dialled the connection
+	seq     uint64 // numbers the connections in the order in which they were made
+	peer    atomic.Pointer[Identity]
 
 	receivedAt     atomic.Int64  // time of the last data on this connection (Node.sinceBase)
 	peerReceivedAt *atomic.Int64 // time of the last data on any connection with this broker
 	writes         atomic.Uint64 // counts starts and ends of writes: odd during a write
+	delivery       delivery      // used only by data connections
 
 	sweep struct { // used only by Node.sweep
 		writes   uint64

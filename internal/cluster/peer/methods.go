@@ -41,6 +41,9 @@ const (
 
 	Hurry Method = 36 // notification: the sender waits for replicas that lag; any level, because older nodes drop it
 
+	Probe      Method = 37 // call: returns its body; any level, to releases that support level 13
+	ProbePeers Method = 38 // notification: the receiver probes all its peers; any level, like Probe
+
 	ReadSchemas  Method = 40 // call: to the leader of _schemas, for its committed records; from level 9 on
 	WriteSchemas Method = 41 // call: to the leader of _schemas, to change the registry; from level 9 on
 	LogBounds    Method = 42 // call: to a partition leader, before a schema is deleted; from level 9 on
@@ -99,6 +102,8 @@ var methods = map[Method]string{
 	OpenTransactions:   "OpenTransactions",
 	FirstTimes:         "FirstTimes",
 	ProbeBucket:        "ProbeBucket",
+	Probe:              "Probe",
+	ProbePeers:         "ProbePeers",
 	Hurry:              "Hurry",
 	ReadSchemas:        "ReadSchemas",
 	WriteSchemas:       "WriteSchemas",

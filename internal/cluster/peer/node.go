@@ -101,6 +101,7 @@ func New(opts Options) (*Node, error) {
 	n.mu.leaving = map[kafka.BrokerID][16]byte{}
 	n.mu.links = map[uint64]*link{}
 	n.mu.controls = map[uint64]*control{}
+	n.serveProbes()
 	return n, nil
 }
 
@@ -313,6 +314,7 @@ type Limits struct {
 	Dial       time.Duration // time to connect, without the name lookup; default 1 s
 	Ping       time.Duration // interval between pings; default 250 ms
 	Silence    time.Duration // time without data from a peer before it is disconnected; default 3 s
+	Lost       time.Duration // time for which frames may be missing, or probes fail; default 2 s
 	WriteStall time.Duration // time that a write may stall before the peer is disconnected; default 5 s
 	RedialMin  time.Duration // delay before the second redial (the first is immediate); default 10 ms
 	RedialMax  time.Duration // largest delay between redials; default 500 ms
@@ -330,6 +332,7 @@ func (l Limits) withDefaults(limit memory.Limit) Limits {
 	l.Dial = cmp.Or(l.Dial, time.Second)
 	l.Ping = cmp.Or(l.Ping, 250*time.Millisecond)
 	l.Silence = cmp.Or(l.Silence, 3*time.Second)
+	l.Lost = cmp.Or(l.Lost, 2*time.Second)
 	l.WriteStall = cmp.Or(l.WriteStall, 5*time.Second)
 	l.RedialMin = cmp.Or(l.RedialMin, 10*time.Millisecond)
 	l.RedialMax = cmp.Or(l.RedialMax, 500*time.Millisecond)
@@ -344,6 +347,7 @@ func (n *Node) sweep() {
 	ticker := n.opts.Clock.NewTicker(interval)
 	defer ticker.Stop()
 	last, patientUntil := n.sinceBase(), time.Duration(0)
+	var ping []byte
 	for {
 		select {
 		case <-ticker.C():
@@ -361,7 +365,14 @@ func (n *Node) sweep() {
 		links, controls := oldestFirst(n.mu.links), maps.Clone(n.mu.controls)
 		n.mu.Unlock()
 		for _, l := range links {
-			n.sweepOne(l, controls[l.seq], now, now >= patientUntil)
+			if c := controls[l.seq]; c != nil && c.dialled && now-l.sweep.pingedAt >= limits.Ping {
+				l.sweep.pingedAt = now
+				ping = appendPing(ping[:0], links, l.peer.Load())
+				c.send(framePing, false, ping)
+			}
+			if l.kind != Lifeline {
+				n.sweepOne(l, now, now >= patientUntil)
+			}
 		}
 	}
 }
@@ -374,20 +385,16 @@ func (n *Node) Resuming() bool {
 	return now-time.Duration(n.sweptAt.Load()) > n.opts.Limits.Silence/2 || now < time.Duration(n.caughtUpAt.Load())
 }
 
-// sweepOne checks one connection; c is nil for a data connection.
-func (n *Node) sweepOne(l *link, c *control, now time.Duration, judge bool) {
+// sweepOne checks one connection. It closes none unless judge is set.
+func (n *Node) sweepOne(l *link, now time.Duration, judge bool) {
 	limits := n.opts.Limits
-	if c != nil && c.dialled && now-l.sweep.pingedAt >= limits.Ping {
-		l.sweep.pingedAt = now
-		c.send(framePing, false)
-	}
 	// A data connection may be idle, so data on any connection with the broker counts.
 	received := &l.receivedAt
-	if c == nil {
+	if l.kind.data() {
 		received = l.peerReceivedAt
 	}
 	if judge && now-time.Duration(received.Load()) > limits.Silence {
-		l.close(errSilent)
+		l.fail(errSilent)
 		return
 	}
 	writes := l.writes.Load()

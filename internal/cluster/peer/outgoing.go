@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
@@ -30,6 +31,10 @@ type outgoing struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	ended   chan struct{}
+
+	suspected   chan struct{} // wakes probeSuspect
+	reconnected chan struct{} // wakes keepLifeline
+
 	// before is the same broker's outgoing for its previous address. Dialling starts only after the
 	// goroutine of before has ended.
 	before  *outgoing
@@ -45,6 +50,8 @@ type outgoing struct {
 		ended    time.Time // when the last connection ended; see Status.Ended
 		err      error
 		logged   bool // the outage was logged
+		reach    reach
+		exited   [16]byte // the incarnation whose machine has closed the lifeline
 	}
 }
 
@@ -56,6 +63,8 @@ func (o *outgoing) startLocked() {
 	o.running = true
 	o.ctx, o.cancel = context.WithCancel(o.node.ctx)
 	o.node.goroutines.Go(o.run)
+	o.node.goroutines.Go(o.keepLifeline)
+	o.node.goroutines.Go(o.probeSuspect)
 }
 
 func (o *outgoing) run() {
@@ -184,7 +193,12 @@ func (o *outgoing) up(c *control) {
 	replaced := known && !last.SameProcess(now)
 	o.mu.identity, o.mu.known, o.mu.here = now, true, true
 	o.mu.refused, o.mu.err, o.mu.control, o.mu.logged = false, nil, c, false
+	if replaced || o.mu.reach.suspect == nil {
+		o.mu.reach = reach{}
+	}
 	o.mu.Unlock()
+	chans.Signal(o.reconnected)
+	chans.Signal(o.suspected)
 	o.node.opts.Logger.Info("connected to a peer", "peer", o.id, "address", o.address)
 	if replaced {
 		o.node.closeReplaced(now)
@@ -202,6 +216,7 @@ func (o *outgoing) down(reason error) {
 	o.mu.identity = o.mu.control.identity() // the peer may have joined a cluster meanwhile
 	last := o.mu.identity
 	o.mu.control, o.mu.err, o.mu.ended = nil, reason, ended
+	o.mu.reach.doubt(o.node.opts.Clock.Now())
 	o.mu.Unlock()
 	if o.ctx.Err() == nil {
 		o.node.opts.Logger.Info("disconnected from a peer", "peer", o.id, "address", o.address, "reason", reason)
@@ -209,11 +224,11 @@ func (o *outgoing) down(reason error) {
 	o.node.emit(Event{Kind: Down, Broker: o.id, Identity: last})
 }
 
-// failed records why the peer cannot be connected. If the peer was connected at this address and
-// now refuses connections, its process is dead.
+// failed records why the peer cannot be connected. If the peer was connected at this address, has
+// closed its lifeline and now refuses connections, its process is dead.
 func (o *outgoing) failed(err error) {
 	o.mu.Lock()
-	dead := o.mu.here && !o.mu.refused && errors.Is(err, syscall.ECONNREFUSED)
+	dead := o.mu.here && !o.mu.refused && o.exitedLocked() && errors.Is(err, syscall.ECONNREFUSED)
 	if dead {
 		o.mu.refused = true
 	}
@@ -222,6 +237,7 @@ func (o *outgoing) failed(err error) {
 	news := !o.mu.logged || explained && o.mu.err.Error() != err.Error()
 	o.mu.logged = true
 	o.mu.err = err
+	o.mu.reach.doubt(o.node.opts.Clock.Now())
 	last, known := o.mu.identity, o.mu.known
 	o.mu.Unlock()
 	if o.ctx.Err() != nil || o.node.closing() {

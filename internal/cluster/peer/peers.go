@@ -23,7 +23,8 @@ func (n *Node) SetPeer(id kafka.BrokerID, address string) {
 		before = n.mu.removed[id]
 		delete(n.mu.removed, id)
 	}
-	o := &outgoing{node: n, id: id, address: address, before: before, ended: make(chan struct{})}
+	o := &outgoing{node: n, id: id, address: address, before: before, ended: make(chan struct{}),
+		suspected: make(chan struct{}, 1), reconnected: make(chan struct{}, 1)}
 	if before != nil {
 		before.stop()
 	}
@@ -154,10 +155,14 @@ func (n *Node) DialData(ctx context.Context, to kafka.BrokerID, kind Kind) (*Con
 	}
 	conn, peer, _, err := n.dial(ctx, o.address, to, kind)
 	if err != nil {
+		if ctx.Err() == nil && !errors.As(err, new(*RefusedError)) {
+			n.connectionFailed(to, err)
+		}
 		return nil, notSent(o.address, err)
 	}
 	defer n.release(conn)
 	c := newConn(n, conn, kind, peer)
+	c.dialled = true
 	if err := n.register(&c.link, nil); err != nil {
 		_ = conn.Close()
 		return nil, notSent(o.address, err)
@@ -188,14 +193,14 @@ const (
 //
 // The proof makes failover fast. A lost connection alone means little: the peer may be alive behind
 // a broken network, so the controller must wait 2 s for its lease to end. But after a crash, the
-// peer's machine refuses the redial within a round trip, or a new process answers. Then the old
-// process can no longer serve, and is fenced at once.
+// peer's machine closes the lifeline and refuses the redial within a round trip, or a new process
+// answers. Then the old process can no longer serve, and is fenced at once.
 type Event struct {
 	Kind   EventKind
 	Broker kafka.BrokerID
 	// Identity is the connected process (Up), or the last one (Down).
 	Identity Identity
-	// Refused means that the redial was refused, so nothing listens there. This proves that the
+	// Refused means that the lifeline was closed and the redial refused. This proves that the
 	// process of Identity died.
 	Refused bool
 	// Replaced is set if another process responded to the redial. This proves that the process of

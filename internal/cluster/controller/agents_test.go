@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
+	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/membership"
 	"chronik/internal/cluster/metadata"
 )
@@ -72,7 +73,7 @@ func (l *agentFleet) serve(p *process, c *Controller, directory [16]byte) error 
 	id := p.m.id
 	o := membership.Options{Controller: c, Lease: l.lease, Interval: l.interval,
 		Registration: metadata.RegisterBroker{ID: id, Incarnation: p.incarnate, Directory: directory, ClusterAddress: p.m.address},
-		SyncAge:      func() time.Duration { l.mu.Lock(); defer l.mu.Unlock(); return l.syncAge[id] },
+		Disk:         func() vfs.Progress { l.mu.Lock(); defer l.mu.Unlock(); return vfs.Progress{Stall: l.syncAge[id]} },
 		Damaged:      func() []kafka.TopicPartition { l.mu.Lock(); defer l.mu.Unlock(); return l.damaged[id] },
 		Fatal:        func(err error) { l.mu.Lock(); defer l.mu.Unlock(); l.fatal[id] = err },
 	}

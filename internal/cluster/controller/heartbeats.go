@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -206,7 +205,7 @@ func (l *loop) logState(c decide.BrokerState) {
 		message = "broker reported damaged replicas; others take their place where possible"
 		attributes = append(attributes, "replicas", len(c.Damaged))
 	case c.Slow == decide.Set:
-		message = "broker has a slow or full disk; other brokers lead its partitions where possible"
+		message = "broker demoted; other brokers lead its partitions where possible"
 	default:
 		level = slog.LevelInfo
 	}
@@ -315,8 +314,8 @@ func (l *loop) requeueUnconfirmed() {
 }
 
 // checkBrokers runs with each tick, and lets decide.Liveness check the brokers. late is how long
-// the tick was delayed. If this node's own disk is slow, it first hands over the leadership,
-// because every decision would wait for that disk.
+// the tick was delayed. If this node is sick itself, it first hands over the leadership, because
+// every decision needs its disk and its network.
 //
 // A node whose disk hangs or is full can even be elected, by the votes of the others. It can decide
 // nothing until its first entry is on its disk, so it hands over to a voter that has stored that
@@ -334,8 +333,8 @@ func (l *loop) checkBrokers(late time.Duration) {
 	default: // keep the leadership: the other voters' disks may be just as slow
 		age = 0
 	}
-	if l.liveness.ShouldHandOver(now, l.newest(), l.o.NodeID, age) && l.mayGrant() {
-		l.relinquish(fmt.Sprintf("a write to this node's disk has been running for %v", age.Round(time.Millisecond)))
+	if why := l.liveness.HandOver(now, l.newest(), l.o.NodeID, age); why != "" && l.mayGrant() {
+		l.relinquish(why)
 	}
 	if l.monitors() {
 		l.enqueueOwn(l.liveness.Tick(now, l.newest(), late))

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -25,6 +26,9 @@ const (
 	urgent = 50 * time.Millisecond
 	// outstandingMax bounds the heartbeats without a response.
 	outstandingMax = 4
+	// staleGrace is how long after the end of its lease a node still expects the next one. The
+	// election of a controller can take that much longer than a lease.
+	staleGrace = time.Second
 )
 
 // Agent manages the broker's membership. It is safe for concurrent use.
@@ -34,6 +38,7 @@ type Agent struct {
 
 	base     time.Time    // the time from which leaseEnd is measured
 	leaseEnd atomic.Int64 // nanoseconds since base
+	staleAt  atomic.Int64 // nanoseconds since base; see Stale
 	epoch    atomic.Int64
 
 	wake    chan struct{}  // a signal on it makes Run send a heartbeat at once
@@ -70,8 +75,11 @@ func New(o Options) *Agent {
 	if o.Interval <= 0 {
 		o.Interval = defaultInterval
 	}
-	if o.SyncAge == nil {
-		o.SyncAge = func() time.Duration { return 0 }
+	if o.Disk == nil {
+		o.Disk = func() vfs.Progress { return vfs.Progress{} }
+	}
+	if o.Unreachable == nil {
+		o.Unreachable = func() []metadata.Unreachable { return nil }
 	}
 	if o.Damaged == nil {
 		o.Damaged = func() []kafka.TopicPartition { return nil }
@@ -108,6 +116,16 @@ func (a *Agent) LeaseValid() bool {
 	return a.alone() || a.o.Clock.Now().Sub(a.base) < time.Duration(a.leaseEnd.Load())
 }
 
+// Stale reports whether this node has been without an answer from the controller for so long that
+// other brokers have probably taken over its partitions. It would not know, so it has to send its
+// clients elsewhere.
+func (a *Agent) Stale() bool {
+	return a.o.Clock.Now().Sub(a.base) >= time.Duration(a.staleAt.Load()) && !a.alone()
+}
+
+// current records that this node's metadata count as current until the given time.
+func (a *Agent) current(until time.Time) { a.staleAt.Store(int64(until.Sub(a.base) + staleGrace)) }
+
 // alone reports whether this is the only broker and the only voter, so that no other broker can
 // lead or register without it. The voters matter because a removed broker may still be a voter.
 func (a *Agent) alone() bool {
@@ -120,8 +138,8 @@ func (a *Agent) alone() bool {
 // BrokerEpoch returns the epoch of the registration; -1 before the broker has registered.
 func (a *Agent) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(a.epoch.Load()) }
 
-// Changed tells the agent that the result of Options.Damaged or Options.SyncAge has changed, so
-// that it sends a heartbeat at once. It does not block.
+// Changed tells the agent that the result of Options.Damaged has changed, so that it sends a
+// heartbeat at once. It does not block.
 func (a *Agent) Changed() {
 	chans.Signal(a.wake)
 }
@@ -191,7 +209,12 @@ func (a *Agent) update(change func(*state)) {
 
 // beatOf returns the current heartbeat.
 func (a *Agent) beatOf(s *state) metadata.Heartbeat {
+	lease := metadata.LeaseMissing
+	if a.LeaseValid() {
+		lease = metadata.LeaseHeld
+	}
 	return metadata.Heartbeat{
+		Lease:        lease,
 		Broker:       a.id,
 		Epoch:        a.BrokerEpoch(),
 		Incarnation:  a.o.Registration.Incarnation,
@@ -222,9 +245,10 @@ type Options struct {
 	Lease    time.Duration
 	Interval time.Duration
 
-	// SyncAge returns how long the oldest running sync on this node's disk has taken; nil for
-	// always 0. It must not block.
-	SyncAge func() time.Duration
+	// Disk returns how well this node's disk works; nil for an idle disk. It must not block.
+	Disk func() vfs.Progress
+	// Unreachable returns the brokers that this node cannot reach; nil for none. It must not block.
+	Unreachable func() []metadata.Unreachable
 	// DiskFull reports whether this node's disk is nearly full; nil for never. It must not
 	// block.
 	DiskFull func() bool
@@ -249,6 +273,7 @@ func (a *Agent) Register(ctx context.Context) error {
 		if err == nil {
 			a.epoch.Store(int64(epoch))
 			if err = a.o.Controller.WaitApplied(ctx, metadata.Offset(epoch)); err == nil {
+				a.current(a.o.Clock.Now().Add(a.o.Lease))
 				a.o.Logger.Info("registered", "broker", a.id, "epoch", epoch)
 				return nil
 			}

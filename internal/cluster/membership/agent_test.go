@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/testing/testkit"
@@ -377,7 +378,7 @@ func TestHeartbeatContent(t *testing.T) {
 		f := newFake(1, 2)
 		var many []kafka.TopicPartition
 		a, stop := agent(t, f, func(o *Options) {
-			o.SyncAge = func() time.Duration { return 3 * time.Second }
+			o.Disk = func() vfs.Progress { return vfs.Progress{Stall: 3 * time.Second} }
 			o.Damaged = func() []kafka.TopicPartition { return many }
 		})
 		defer stop()

@@ -46,7 +46,7 @@ func (a *Agent) interval() time.Duration {
 // send sends a heartbeat in a goroutine of its own, so that a missing response does not delay the
 // next heartbeat.
 func (a *Agent) send(ctx context.Context) {
-	syncAge, damaged := a.o.SyncAge(), a.o.Damaged()
+	damaged := a.o.Damaged()
 	damaged = damaged[:min(len(damaged), metadata.DamagedPartitionsMax)]
 	a.mu.Lock()
 	if a.mu.outstanding >= outstandingMax || a.mu.over != nil {
@@ -58,7 +58,13 @@ func (a *Agent) send(ctx context.Context) {
 	number := a.mu.sent
 	hb := a.beatOf(&a.mu.state)
 	a.mu.Unlock()
-	hb.SyncAge, hb.Damaged, hb.DiskFull = syncAge, damaged, a.o.DiskFull != nil && a.o.DiskFull()
+	disk := a.o.Disk()
+	hb.SyncAge = disk.Stall
+	hb.DiskLatency = disk.Latency
+	hb.DiskBytesPerSecond = disk.BytesPerSecond
+	hb.Unreachable = a.o.Unreachable()
+	hb.Damaged = damaged
+	hb.DiskFull = a.o.DiskFull != nil && a.o.DiskFull()
 	sent := a.o.Clock.Now() // the lease counts from before the send, so that it never outlasts the controller's
 	a.sending.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, a.o.Lease)
@@ -100,13 +106,22 @@ func (a *Agent) answered(number uint64, sent time.Time, hb metadata.Heartbeat, a
 	}
 }
 
-// take applies a response: it extends the lease, or ends it if the broker is fenced.
+// take applies a response: it extends the lease, or ends it if the broker is fenced or about to
+// be demoted.
 func (a *Agent) take(s *state, sent time.Time, hb metadata.Heartbeat, answer metadata.HeartbeatAnswer) {
 	if answer.Fenced != s.fenced {
 		a.logFence(answer)
 	}
 	s.fenced = answer.Fenced
 	s.mayShutDown = s.mayShutDown || hb.ShuttingDown && answer.MayShutDown
+	if answer.Yield {
+		a.leaseEnd.Store(0)
+		a.current(a.o.Clock.Now())
+		s.leased = false // no warning: the lease has not expired
+		a.Changed()
+		return
+	}
+	a.current(sent.Add(a.o.Lease))
 	if answer.Fenced {
 		a.leaseEnd.Store(0)
 		return

@@ -40,6 +40,9 @@ type Options struct {
 	// Lease reports whether this node may serve as a leader without a quorum: fetches and acks=1.
 	// If nil, the lease is always valid.
 	Lease func() bool
+	// Stale reports whether this node has lost touch with the controller. It then serves no
+	// clients at all, so that they look for the new leaders. If nil, it never has.
+	Stale func() bool
 	// BrokerEpoch returns the epoch of this process's registration; if nil, the epoch is taken from
 	// the image.
 	BrokerEpoch func() kafka.BrokerEpoch
@@ -122,8 +125,8 @@ func newManager(o Options, s storage) *Manager {
 	m.stopped = make(chan struct{})
 	m.node = &node{
 		broker: o.Broker, codecs: o.Codecs, clock: o.Clock, log: o.Logger, metadata: o.Metadata, streams: noStreams{},
-		keeper: o.Keeper,
-		lease:  o.Lease, brokerEpoch: o.BrokerEpoch, lagMax: o.LagMax, onDamage: o.DamageChanged, peers: o.Peers,
+		keeper: o.Keeper, isStale: o.Stale,
+		lease: o.Lease, brokerEpoch: o.BrokerEpoch, lagMax: o.LagMax, onDamage: o.DamageChanged, peers: o.Peers,
 		background: &background{workers: o.Concurrency, done: &m.done}, refusal: o.Refusal, applied: m.WaitApplied, again: m.applyAgain,
 	}
 	m.SetStreams(o.Streams)
@@ -172,7 +175,8 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
-// reviewLoop checks several times per LagMax which replicas are in sync.
+// reviewLoop checks several times per LagMax which replicas are in sync, and whether this node
+// has lost touch with the controller.
 func (m *Manager) reviewLoop() {
 	t := m.o.Clock.NewTicker(min(max(m.o.LagMax/10, 10*time.Millisecond), time.Second))
 	defer t.Stop()
@@ -183,6 +187,11 @@ func (m *Manager) reviewLoop() {
 			return
 		}
 		m.review(false)
+		if m.node.stale() {
+			for _, p := range m.all() {
+				p.failWaiting()
+			}
+		}
 	}
 }
 
@@ -306,6 +315,7 @@ type node struct {
 	log         *slog.Logger
 	streams     Streams                  // never nil
 	lease       func() bool              // if nil, the lease is always valid
+	isStale     func() bool              // see Options.Stale
 	brokerEpoch func() kafka.BrokerEpoch // if nil, the epoch is taken from the image
 	metadata    metadata.Store
 	remote      Remote                                       // may be nil
@@ -328,6 +338,15 @@ const defaultLagMax = 10 * time.Second
 
 // leased reports whether the lease is valid; see Options.Lease.
 func (n *node) leased() bool { return n.lease == nil || n.lease() }
+
+// stale reports whether this node has lost touch with the controller; see Options.Stale.
+func (n *node) stale() bool { return n.isStale != nil && n.isStale() }
+
+// demoted reports whether the controller keeps this broker out of in-sync sets.
+func (n *node) demoted() bool {
+	b := n.registered(n.broker)
+	return b != nil && b.Slow
+}
 
 // damageChanged reports that the set of damaged replicas changed.
 func (n *node) damageChanged() {

@@ -230,6 +230,14 @@ func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	return p.offsetsLocked(), nil
 }
 
+// CheckCurrent returns NOT_LEADER_OR_FOLLOWER if this node has lost touch with the controller.
+func (p *Partition) CheckCurrent() error {
+	if p.node.stale() {
+		return errStale
+	}
+	return nil
+}
+
 // offsetsLocked does not set LastStable, which may need the disk.
 func (p *Partition) offsetsLocked() Snapshot {
 	local := p.disk.LogStart() // read this before the range in the bucket; LogStart explains why

@@ -24,7 +24,7 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	defer p.appending.Add(-1)
 	epoch, err := p.admit(r)
 	if err != nil {
-		if r.Origin == record.FromClient && errors.Is(err, kafka.ErrNotEnoughReplicas) {
+		if r.Origin == record.FromClient && (errors.Is(err, kafka.ErrNotEnoughReplicas) || err == errStale) {
 			p.NoteRefused(r.Batches)
 		}
 		return Appended{}, err
@@ -85,6 +85,10 @@ func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
 		return 0, p.mu.gone
 	case !p.mu.leader, p.mu.resigning, r.LeaderEpoch != kafka.NoLeaderEpoch && r.LeaderEpoch != p.mu.leaderEpoch:
 		return 0, kafka.ErrNotLeaderOrFollower
+	case p.node.stale():
+		return 0, errStale
+	case r.Acks == AcksLeader && !p.node.leased(): // Confirm would refuse, and each retry be stored
+		return 0, p.leaseError()
 	case p.mu.source != nil:
 		return 0, p.mu.source.Refusal(p.node.metadata.Image(), p.topic)
 	case p.mu.barred != nil && r.Origin == record.FromClient:
@@ -282,6 +286,18 @@ func (p *Partition) Confirm(acks Acks, err error) error {
 		return p.leaseError()
 	}
 	return err
+}
+
+var errStale error = kafka.ErrNotLeaderOrFollower.With("this broker has no contact with the controller")
+
+// failWaiting answers the requests that wait at a node that has lost touch with the controller.
+// Their clients would otherwise wait for a timeout before they look for another leader.
+func (p *Partition) failWaiting() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.committed.fail(errStale)
+	p.mu.durable.fail(errStale)
+	p.signalLocked()
 }
 
 // failUnderMinInsyncLocked ends the waits for acks=all if the in-sync set is too small. The records

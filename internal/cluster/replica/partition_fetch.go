@@ -119,7 +119,7 @@ func (p *Partition) fetchSlice(r FetchRequest, res FetchResult, limit kafka.Offs
 // readable returns the offsets that the request may see: those of a leader or of a follower.
 func (p *Partition) readable(r FetchRequest) (s Snapshot, led bool, err error) {
 	p.mu.Lock()
-	follows := p.mu.follower && r.AnyReplica
+	follows := p.mu.follower && r.AnyReplica && !p.leftBehindLocked()
 	if !follows {
 		if err = p.checkLeaderLocked(r.LeaderEpoch); err == nil && r.Isolation != ReadToEnd && !p.node.leased() {
 			err = p.leaseError()
@@ -135,6 +135,12 @@ func (p *Partition) readable(r FetchRequest) (s Snapshot, led bool, err error) {
 		s.LastStable = p.lastStable(s.HighWatermark)
 	}
 	return s, !follows, err
+}
+
+// leftBehindLocked reports whether this follower may get no more records for a long time. A
+// consumer that reads from it would see an idle partition, and never return to the leader.
+func (p *Partition) leftBehindLocked() bool {
+	return p.node.stale() || p.node.demoted()
 }
 
 // fetchCopy copies the records, because those above the high watermark may be truncated while a

@@ -113,6 +113,9 @@ func (l replicaLog) Append(batches []byte) (kafka.Offset, error) {
 }
 
 func (l replicaLog) Offsets() (Offsets, error) {
+	if err := l.partition.CheckCurrent(); err != nil {
+		return Offsets{}, err
+	}
 	s, err := l.partition.Bounds(l.epoch)
 	return Offsets{Start: s.LogStart, HighWatermark: s.HighWatermark, End: s.LogEnd}, err
 }

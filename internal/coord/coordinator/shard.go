@@ -33,6 +33,7 @@ type shard[M Machine] struct {
 
 	mu struct {
 		sync.Mutex
+		deposed bool // the last attempt to load has found that this node cannot lead the partition
 		state   shardState
 		changed chan struct{} // closed and replaced when state changes
 		queue   []operation[M]
@@ -116,6 +117,9 @@ func (s *shard[M]) stop() {
 func (s *shard[M]) submit(op operation[M]) {
 	s.mu.Lock()
 	switch {
+	case s.mu.state == loading && s.mu.deposed: // clients would wait here for a shard that is loading
+		s.mu.Unlock()
+		op.fail(s.resigned())
 	case s.mu.state == loading:
 		s.mu.Unlock()
 		op.fail(kafka.ErrCoordinatorLoadInProgress.With("partition %d of %s is loading", s.partition, s.rt.opts.Topic))
@@ -224,6 +228,9 @@ func (s *shard[M]) load() (m M, err error) {
 	unwatch := s.log.Watch(s.wake)
 	defer unwatch()
 	offsets, err := s.log.Offsets()
+	s.mu.Lock()
+	s.mu.deposed = errors.Is(err, kafka.ErrNotLeaderOrFollower)
+	s.mu.Unlock()
 	if err != nil {
 		return m, err
 	}

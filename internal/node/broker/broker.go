@@ -117,6 +117,7 @@ type Broker struct {
 	live *config.Live
 	deps Deps
 	log  *slog.Logger
+	disk *vfs.Watch // times the calls of deps.FS
 
 	protection protection.Node
 	recorded   bool // Start has recorded the security settings in the data directory
@@ -203,8 +204,10 @@ func New(cfg *config.Config, deps Deps) *Broker {
 	if deps.Dial == nil {
 		deps.Dial = new(net.Dialer).DialContext
 	}
-	deps.FS = vfs.Patient(deps.FS, deps.Clock, deps.Logger)
+	disk := vfs.NewWatch(deps.Clock)
+	deps.FS = vfs.Patient(disk.Wrap(deps.FS), deps.Clock, deps.Logger)
 	b := &Broker{id: kafka.BrokerID(cfg.NodeID), cfg: cfg, live: config.NewLive(cfg), deps: deps, log: deps.Logger, codecs: record.NewCodecs(cfg.Memory)}
+	b.disk = disk
 	b.cpu = pace.NewCPU(deps.Clock)
 	b.protection = protection.Node{Config: cfg, FS: deps.FS, Logger: deps.Logger}
 	_, _ = rand.Read(b.incarnation[:]) // never fails

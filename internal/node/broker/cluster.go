@@ -142,7 +142,8 @@ func (b *Broker) register(ctx context.Context) error {
 	cmd.ClusterAddress = b.peers.Self().Address
 	b.agent = membership.New(membership.Options{
 		Controller: b.controller, Registration: cmd, Lease: b.cfg.BrokerLease, Interval: b.cfg.HeartbeatInterval,
-		SyncAge: b.syncAge, DiskFull: b.store.DiskFull, Damaged: b.damaged, Clock: b.deps.Clock, Logger: b.logger("lifecycle"), Fatal: b.fatal,
+		Disk: b.diskProgress, DiskFull: b.store.DiskFull, Unreachable: b.unreachable, Damaged: b.damaged,
+		Clock: b.deps.Clock, Logger: b.logger("lifecycle"), Fatal: b.fatal,
 	})
 	if err := b.agent.Register(ctx); err != nil {
 		return fmt.Errorf("register broker %d: %w", cmd.ID, err)
@@ -188,10 +189,6 @@ func (b *Broker) ready(ctx context.Context) error {
 	return nil
 }
 
-// syncAge returns the age of the oldest fdatasync in progress on the write-ahead logs of data and
-// metadata.
-func (b *Broker) syncAge() time.Duration { return max(b.store.SyncAge(), b.controller.SyncAge()) }
-
 // damaged returns the partitions whose local replica is known to be corrupt.
 func (b *Broker) damaged() []kafka.TopicPartition {
 	if replicas := b.opened.Load(); replicas != nil {
@@ -206,10 +203,6 @@ func (b *Broker) damageChanged() {
 		b.agent.Changed()
 	}
 }
-
-// leaseValid reports whether this node may serve reads and acks=1 as a leader. A single node always
-// may.
-func (b *Broker) leaseValid() bool { return b.agent == nil || b.agent.LeaseValid() }
 
 const (
 	// silentAfter is the time without a message after which a connected broker counts as failed:
@@ -239,7 +232,7 @@ func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	if s.Connected {
 		return silence > silentAfter || b.peers.Resuming()
 	}
-	return min(silence, now.Sub(s.Ended)) < b.cfg.BrokerLease+electionTime
+	return now.Sub(s.Ended) < b.cfg.BrokerLease+electionTime
 }
 
 // brokerEpoch returns the epoch of this process's registration.

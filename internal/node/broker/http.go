@@ -33,7 +33,7 @@ func (b *Broker) startHTTP(ctx context.Context, listeners []listener.ListenerOpt
 	_, given := b.cfg.Given()[config.AuthorizeReadsKey]
 	o := web.Options{
 		Addr: b.cfg.HTTP, Version: b.deps.Version, Logger: b.logger("http"), Listen: b.deps.Listen, Memory: b.cfg.Memory,
-		Ready: b.Ready, InSync: b.InSync, Applied: b.Applied, Healthy: b.healthy, Connections: b.files.http,
+		Ready: b.Ready, Serving: b.Serving, InSync: b.InSync, Applied: b.Applied, Healthy: b.healthy, Connections: b.files.http,
 		Tokens: b.cfg.HTTPTokens, ClientCertificates: b.cfg.HTTPClientCA != "",
 		PrincipalRules: b.cfg.PrincipalRules, AuthorizeReads: b.cfg.HTTPAuthorizeReads, AuthorizeLoopback: b.cfg.HTTPAuthorizeReads && given,
 		ReadsAnonymously: b.readsAnonymously, Passwords: b.passwords(), Names: b.ownNames(), Audit: b.handlers.Audit,

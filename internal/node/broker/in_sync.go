@@ -29,11 +29,11 @@ type recovery struct {
 	connected atomic.Bool // every live node has been connected at least once
 }
 
-// InSync is like Ready, but also requires that each of the node's replicas has been in sync once,
+// InSync is like Serving, but also requires that each of the node's replicas has been in sync once,
 // and that the other nodes have connected. A replica that falls behind later does not count: a
 // burst of writes must not take all nodes out of a load balancer.
 func (b *Broker) InSync() error {
-	if err := b.Ready(); err != nil {
+	if err := b.Serving(); err != nil {
 		return err
 	}
 	img := b.controller.Image()

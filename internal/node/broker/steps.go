@@ -52,7 +52,7 @@ func (b *Broker) openListeners(ctx context.Context) (err error) {
 	b.newHandlers(audit)
 	opts := listener.Options{
 		Listeners: b.listeners(acceptors), Handlers: b.handlers, Clock: b.deps.Clock, Logger: b.logger("server"), Listen: b.deps.Listen,
-		ConnectionLimits: b.connectionLimits, Quotas: b.quotas, Audit: audit,
+		ConnectionLimits: b.connectionLimits, Quotas: b.quotas, Audit: audit, Stuck: b.stuck,
 		Limits: listener.Limits{
 			RequestBytes: b.cfg.RequestMaxBytes, PreAuthRequestBytes: b.cfg.UnauthenticatedMaxBytes,
 			RequestsInFlightBytes: b.cfg.RequestsInFlightMaxBytes, QueuedReplies: b.cfg.RepliesQueuedMax,
@@ -183,7 +183,7 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 	keeper := &tier.Keeper{Broker: b.id, Metadata: b.controller}
 	b.replicas = replica.NewManager(replica.Options{
 		Metadata: b.controller, Store: b.store, Broker: b.id, Config: b.cfg, Codecs: b.codecs,
-		Clock: b.deps.Clock, Logger: b.logger("replica"), Lease: b.leaseValid, BrokerEpoch: b.brokerEpoch,
+		Clock: b.deps.Clock, Logger: b.logger("replica"), Lease: b.leaseValid, Stale: b.stale, BrokerEpoch: b.brokerEpoch,
 		LagMax: b.cfg.ReplicaLagMax, DamageChanged: b.damageChanged,
 		Peers:   b.endpointFrom(compareLevel, "replicas are compared from cluster level %d on, it is %d"),
 		Sources: []replica.Source{standby.Source, undo.Source, link.Feeder}, Barred: (*metadata.Image).LinkRefusal, Keeper: keeper, Refusal: b.refusals.For,

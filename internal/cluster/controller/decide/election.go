@@ -12,7 +12,7 @@ type fitness int
 
 const (
 	fit           fitness = iota
-	slow                  // the disk takes seconds for a sync or is nearly full
+	slow                  // demoted; see demotion.go
 	shuttingDown          // leads only partitions that no other broker can lead
 	damagedLeader         // leads with a damaged replica; stays until another can lead, but is never elected
 	unfit                 // fenced, not registered, or its replica is damaged
@@ -188,7 +188,7 @@ func (s State) electNamed(ch *partitionChange, leader kafka.BrokerID, unclean bo
 	case f == shuttingDown:
 		return refuse(unavailable, "broker %d shuts down", leader)
 	case f == slow:
-		return refuse(unavailable, "broker %d has a slow or full disk", leader)
+		return refuse(unavailable, "broker %d is demoted", leader)
 	case slices.Contains(p.ISR, leader):
 	case slices.Contains(p.ELR, leader) && !s.anyLive(p.ISR):
 		ch.next.ISR = []kafka.BrokerID{leader}

@@ -22,20 +22,23 @@ func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Hea
 		v.damages = nil
 	}
 	p.heardAt, p.heard, p.last = now, true, hb
-	switch {
-	case strain(&hb) != "":
-		p.fastSince = time.Time{}
-	case p.fastSince.IsZero():
-		p.fastSince = now
-	}
+	p.noteStall(now, hb.SyncAge)
+	s := v.diagnose(now, img, b)
+	p.note(now, s)
 	if p.pending > 0 {
 		return nil, nil // the heartbeat may be older than the change under way
 	}
 	c := BrokerState{ID: b.ID, Epoch: b.Epoch}
-	if b.Fenced {
-		v.unfence(&c, b, hb)
-	} else {
-		v.change(&c, now, img, b, p)
+	switch {
+	case !b.Fenced:
+		v.change(&c, img, b, hb)
+		v.judge(&c, now, img, b, s)
+	// The broker must first have applied the metadata that fenced it, so that it no longer acts on
+	// its old leaderships.
+	case hb.Ready && !hb.ShuttingDown && hb.Applied >= b.StateOffset:
+		c.Fenced = Clear
+		c.Reason = fmt.Sprintf("broker %d is ready", b.ID)
+		v.judgeReturn(&c, now, img, b, s)
 	}
 	if c.Fenced == Keep && c.ShuttingDown == Keep && c.Slow == Keep && len(c.Damaged) == 0 {
 		return nil, nil
@@ -44,37 +47,10 @@ func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Hea
 	return []any{c}, nil
 }
 
-// strain returns why the sender of a heartbeat should not lead partitions: its disk is slow or
-// nearly full. It returns "" if the disk is fine.
-func strain(hb *metadata.Heartbeat) string {
-	switch {
-	case hb.SyncAge > slowSync:
-		return fmt.Sprintf("a sync of its disk takes %v already", hb.SyncAge.Round(time.Millisecond))
-	case hb.DiskFull:
-		return "its disk is nearly full"
-	}
-	return ""
-}
-
-// unfence unfences a broker that is ready. The broker must first have applied the metadata that
-// fenced it, so that it no longer acts on its old leaderships.
-func (v *Liveness) unfence(c *BrokerState, b *metadata.Broker, hb metadata.Heartbeat) {
-	if !hb.Ready || hb.ShuttingDown || hb.Applied < b.StateOffset {
-		return
-	}
-	c.Fenced = Clear
-	c.Reason = fmt.Sprintf("broker %d is ready", b.ID)
-	if why := strain(&hb); why != "" {
-		c.Slow = Set
-		c.Reason += ", but " + why
-	}
-}
-
 // change fills c with the changes that follow from a live broker's heartbeat. A controlled shutdown
 // is repeated with each heartbeat, because partitions that only this broker could lead may have
 // gained other in-sync replicas.
-func (v *Liveness) change(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, p *process) {
-	hb := p.last
+func (v *Liveness) change(c *BrokerState, img *metadata.Image, b *metadata.Broker, hb metadata.Heartbeat) {
 	switch {
 	case hb.ShuttingDown:
 		c.ShuttingDown = Set
@@ -82,14 +58,6 @@ func (v *Liveness) change(c *BrokerState, now time.Time, img *metadata.Image, b 
 	case b.InControlledShutdown:
 		c.ShuttingDown = Clear
 		c.Reason = fmt.Sprintf("broker %d no longer shuts down", b.ID)
-	}
-	switch {
-	case strain(&hb) != "" && !b.Slow:
-		c.Slow = Set
-		c.Reason = fmt.Sprintf("broker %d: %s", b.ID, strain(&hb))
-	case b.Slow && !p.fastSince.IsZero() && now.Sub(p.fastSince) >= slowRecovery:
-		c.Slow = Clear
-		c.Reason = fmt.Sprintf("broker %d: its disk has been fast and not full for %v", b.ID, slowRecovery)
 	}
 	s := State{Image: img}
 	for _, tp := range hb.Damaged {
@@ -134,7 +102,8 @@ func (v *Liveness) Answer(applied, newest *metadata.Image, hb metadata.Heartbeat
 		return metadata.HeartbeatAnswer{}, kafka.ErrNotController.With("a heartbeat of broker %d arrived before its registration was applied", hb.Broker)
 	}
 	a := metadata.HeartbeatAnswer{Offset: applied.Offset(), Fenced: p.fencing || now.Fenced || then.Fenced}
-	if !a.Fenced {
+	a.Yield = p.yield && !a.Fenced
+	if !a.Fenced && !a.Yield {
 		a.Lease = v.o.Lease
 	}
 	if hb.ShuttingDown {

@@ -53,7 +53,7 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 		case b.InControlledShutdown:
 			return refuse(kafka.ErrIneligibleReplica, "broker %d shuts down", m.Broker)
 		case b.Slow && !s.Image.UnderMinInsync(topic, p): // admit a slow broker only while the ISR is below min.insync.replicas
-			return refuse(kafka.ErrIneligibleReplica, "broker %d has a slow or full disk", m.Broker)
+			return refuse(kafka.ErrIneligibleReplica, "broker %d is demoted", m.Broker)
 		case s.Damaged.has(m.Broker, c.Partition):
 			return refuse(kafka.ErrIneligibleReplica, "the replica on broker %d is damaged", m.Broker)
 		}
@@ -82,8 +82,7 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 	return d, nil
 }
 
-// relieveSlow removes replicas with slow or full disks from the ISR if the others suffice for
-// acks=all again.
+// relieveSlow removes demoted replicas from the ISR if the others suffice for acks=all again.
 func (s State) relieveSlow(ch *partitionChange) {
 	fast := *ch
 	fast.next.ISR = slices.DeleteFunc(slices.Clone(ch.next.ISR), func(id kafka.BrokerID) bool { return s.fitness(id) == slow })

@@ -12,8 +12,6 @@ import (
 )
 
 const (
-	slowSync            = 2 * time.Second  // a broker whose disk takes longer than this for a sync is slow
-	slowRecovery        = 10 * time.Second // a slow broker recovers once all its syncs have been fast for this long
 	settledAfter        = 10 * time.Second // a live broker gets leaders and replicas back after this time
 	addReplicasInterval = 5 * time.Second  // time between two searches for internal topics that lack replicas
 )
@@ -53,6 +51,7 @@ type Liveness struct {
 	damages Damages                  // cache of Damaged; nil if outdated
 
 	handOver  time.Time // time of the last attempt to hand over the leadership
+	demotedAt time.Time // time of the last demotion
 	balancing round
 	adding    round // the periodic task that adds replicas to internal topics
 }
@@ -73,13 +72,16 @@ type process struct {
 	heardAt   time.Time // when the lease began; at first, when this leader began to count
 	heard     bool      // a heartbeat of this process has arrived
 	last      metadata.Heartbeat
-	fastSince time.Time // syncs have been fast since then; zero if the last one was slow
 	liveSince time.Time // the broker has not been fenced since then
 	pending   int       // number of commands about this broker that are under way
 	fencing   bool      // a pending command fences the broker
 	// relieved is the metadata offset at which a broker that is shutting down finished handing over
 	// its leaderships, as far as possible; 0 if it has not asked to shut down.
 	relieved metadata.Offset
+
+	stall   time.Duration // the longest disk operation within stallMemory before stallAt
+	stallAt time.Time
+	history
 }
 
 // proof is the evidence that a process is dead.
@@ -233,32 +235,6 @@ func (v *Liveness) ProcessAlive(id kafka.BrokerID, incarnation [16]byte) {
 	if p, ok := v.proofs[id]; ok && p.incarnation == incarnation {
 		delete(v.proofs, id)
 	}
-}
-
-// ShouldHandOver reports whether this node, self, should hand over the controller's leadership: its
-// disk is slow or nearly full, and another live voter's is not. Without the second condition, slow
-// voters would pass the leadership around forever. It is waived for a leader that does not monitor
-// the brokers yet, and so knows nothing of their disks. The result is true at most once a second.
-func (v *Liveness) ShouldHandOver(now time.Time, img *metadata.Image, self kafka.BrokerID, syncAge time.Duration) bool {
-	own := metadata.Heartbeat{SyncAge: syncAge}
-	if p := v.brokers[self]; p != nil {
-		own.SyncAge, own.DiskFull = max(syncAge, p.last.SyncAge), p.last.DiskFull
-	}
-	if strain(&own) == "" || now.Sub(v.handOver) < time.Second {
-		return false
-	}
-	if v.began.IsZero() {
-		v.handOver = now
-		return true
-	}
-	for _, voter := range img.Voters() {
-		b, p := img.Broker(voter.ID), v.brokers[voter.ID]
-		if b != nil && b.ID != self && b.Directory == voter.Directory && !b.Fenced && !b.Slow && p != nil && p.heard && strain(&p.last) == "" {
-			v.handOver = now
-			return true
-		}
-	}
-	return false
 }
 
 func (v *Liveness) balance(commands []any, now time.Time, img *metadata.Image) []any {

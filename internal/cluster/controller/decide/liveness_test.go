@@ -227,14 +227,15 @@ func TestHandOverNeedsAVoter(t *testing.T) {
 		}
 	}
 	for id := range kafka.BrokerID(3) {
-		beat(id+1, 2*slowSync)
+		beat(id+1, 2*metadata.StallMax)
 	}
 	beat(4, 0)
-	if v.ShouldHandOver(now, s.Image, 1, 2*slowSync) {
+	if v.HandOver(now, s.Image, 1, 2*metadata.StallMax) != "" {
 		t.Error("handed over to a slow voter")
 	}
+	now = now.Add(stallMemory + time.Second)
 	beat(3, 0)
-	if !v.ShouldHandOver(now, s.Image, 1, 2*slowSync) {
+	if v.HandOver(now, s.Image, 1, 2*metadata.StallMax) == "" {
 		t.Error("not handed over to a fast voter")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -19,6 +20,8 @@ type BrokerState struct {
 	Fenced       Flag
 	ShuttingDown Flag
 	Slow         Flag
+	// Fault is the reason for setting Slow.
+	Fault metadata.Fault
 	// Damaged are replicas of the broker that leave ISR and ELR.
 	Damaged []kafka.TopicPartition
 	Reason  string
@@ -61,18 +64,26 @@ func (s State) brokerState(c BrokerState) (Decision, error) {
 	if next.Fenced { // a fenced broker reports a slow disk or a shutdown again when it returns
 		next.InControlledShutdown, next.Slow = false, false
 	}
+	switch {
+	case !next.Slow:
+		next.Fault = metadata.NoFault
+	case !b.Slow && s.Image.Level() >= metadata.FaultLevel:
+		next.Fault = c.Fault
+	}
+	c.Reason = reasonOr(c.Reason, fmt.Sprintf("broker %d %s", c.ID, stateName(&next)))
 	record := &pb.Record{
-		Reason: reasonOr(c.Reason, fmt.Sprintf("broker %d %s", c.ID, stateName(&next))),
+		Reason: c.Reason,
 		Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{
-			Id: int32(c.ID), Fenced: next.Fenced, InControlledShutdown: next.InControlledShutdown, Slow: next.Slow}},
+			Id: int32(c.ID), Fenced: next.Fenced, InControlledShutdown: next.InControlledShutdown, Slow: next.Slow,
+			Fault: int32(next.Fault)}},
 	}
 	different := !next.SameState(b)
 	if different {
 		s.Image = s.imageAfter(record)
 	}
 	var d Decision
-	if different || next.InControlledShutdown {
-		d.Records = s.moved(&next, b.Fenced && !next.Fenced, record.GetReason())
+	if different || next.InControlledShutdown || c.Slow == Set {
+		d.Records = s.moved(&next, c)
 	}
 	d.Records = append(d.Records, s.dropDamaged(c.ID, c.Damaged, d.Records)...)
 	if different {
@@ -90,7 +101,7 @@ func stateName(b *metadata.Broker) string {
 	case b.InControlledShutdown:
 		return "shuts down"
 	case b.Slow:
-		return "has a slow or full disk"
+		return "is demoted"
 	}
 	return "unfenced"
 }
@@ -98,7 +109,9 @@ func stateName(b *metadata.Broker) string {
 // moved returns the partition changes that follow from a broker's new state. A broker that is
 // fenced, slow or shutting down leaves the in-sync sets. One that returns may be elected for
 // partitions without a leader.
-func (s State) moved(b *metadata.Broker, returns bool, reason string) []*pb.Record {
+func (s State) moved(b *metadata.Broker, c BrokerState) []*pb.Record {
+	returns := c.Fenced == Clear
+	stuck := c.Fault == metadata.FaultNetwork || c.Fault == metadata.FaultDiskHung || c.Fault == metadata.FaultNoLease
 	leaves := b.Fenced || b.InControlledShutdown || b.Slow
 	var records []*pb.Record
 	for topic, p := range s.Image.Partitions() {
@@ -107,16 +120,33 @@ func (s State) moved(b *metadata.Broker, returns bool, reason string) []*pb.Reco
 		if !inSync && !leaderless {
 			continue
 		}
-		ch := change(topic, p, reason)
+		ch := change(topic, p, c.Reason)
 		if inSync {
 			s.leaves(ch, b)
 		}
 		if p.Leader == b.ID || p.Leader == kafka.NoLeader {
 			ch.elect(s)
 		}
+		if stuck && ch.next.Leader == b.ID {
+			s.replaceStuck(ch)
+		}
 		records = ch.appendRecord(records, s.Image)
 	}
 	return records
+}
+
+// replaceStuck elects an eligible replica in place of a leader that cannot replicate, and has
+// therefore lost its followers from the ISR. That replica has all committed records (KIP-966), and
+// the others can catch up from it. It must have enough healthy followers to commit again.
+func (s State) replaceStuck(ch *partitionChange) {
+	healthy := ch.next
+	healthy.ISR = lists.Filter(ch.next.Replicas, func(id kafka.BrokerID) bool { return ch.fitnessFor(s, id) == fit })
+	successor := ch.fittest(s, ch.old.ELR)
+	if !slices.Contains(healthy.ISR, successor) || s.Image.UnderMinInsync(ch.topic, &healthy) {
+		return
+	}
+	ch.next.ISR = []kafka.BrokerID{successor}
+	ch.elect(s)
 }
 
 // leaves removes the broker from the ISR. A slow broker stays if acks=all would fail without it.

@@ -102,6 +102,9 @@ type Options struct {
 	// Ready returns nil while the node serves Kafka clients, and otherwise an error that says why
 	// it does not.
 	Ready func() error
+	// Serving is a further check of /readyz. Unlike Ready, it does not close the other routes, which
+	// explain what is wrong. It may be nil.
+	Serving func() error
 	// InSync is like Ready, but also requires that the node's replicas have caught up since its
 	// start.
 	InSync func() error
@@ -362,7 +365,7 @@ func (s *Server) getIndex(w http.ResponseWriter, r *http.Request) {
 // getReady refuses unknown parameter values: a misspelled one would let a rolling restart go on too
 // early.
 func (s *Server) getReady(w http.ResponseWriter, r *http.Request) {
-	checks := []func() error{s.opts.Ready}
+	checks := []func() error{s.opts.Ready, s.opts.Serving}
 	for _, also := range []struct {
 		name, value string
 		check       func() error

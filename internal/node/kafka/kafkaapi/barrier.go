@@ -48,9 +48,12 @@ func (h *Handlers) barrier(ctx context.Context) error {
 	return h.waitApplied(ctx)
 }
 
-// noController returns an error if no controller is known and a recent wait for current metadata
-// has failed.
+// noController returns an error if this node is stale, or if no controller is known and a recent
+// wait for current metadata has failed.
 func (h *Handlers) noController() error {
+	if h.stale() {
+		return kafka.ErrRequestTimedOut.With("metadata may be stale: this broker has no contact with the controller")
+	}
 	if h.Store.Controller() != kafka.NoLeader {
 		return nil
 	}

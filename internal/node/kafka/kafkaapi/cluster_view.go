@@ -24,10 +24,7 @@ type view struct {
 	listener string
 	local    Address // the address that the client dialled
 
-	// self is this node's ID, and lost is the result of lostFollowers. Both are set only for
-	// Metadata responses.
-	self kafka.BrokerID
-	lost map[kafka.BrokerID]bool
+	stale bool // the result of Handlers.stale; set only for Metadata responses
 }
 
 func (h *Handlers) view(conn *Conn) view {
@@ -126,7 +123,7 @@ func (h *Handlers) leaderHint(conn *Conn, topic string, partition int32) (leader
 		return leaderHint{}, false
 	}
 	p := t.Partitions.At(partition)
-	if p == nil || p.Leader == kafka.NoLeader || h.unreachable(p.Leader) {
+	if p == nil || p.Leader == kafka.NoLeader || h.unreachable(p.Leader) || h.stale() {
 		return leaderHint{}, false
 	}
 	if p.Leader == h.NodeID {
@@ -134,7 +131,7 @@ func (h *Handlers) leaderHint(conn *Conn, topic string, partition int32) (leader
 		if err != nil {
 			return leaderHint{}, false
 		}
-		if _, epoch, led := local.Leader(); !led || epoch != p.LeaderEpoch {
+		if _, epoch, led := local.Leader(); !led || epoch != p.LeaderEpoch || !h.Replicas.LeaseValid() {
 			return leaderHint{}, false
 		}
 	}

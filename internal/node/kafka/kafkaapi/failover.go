@@ -54,15 +54,27 @@ func (h *Handlers) cutOff(img *metadata.Image) bool {
 	return lost > 0 && 2*lost >= len(img.Voters())
 }
 
-// lostFollowers returns the unreachable brokers if this node is cut off and its lease has ended;
-// otherwise nil. This node cannot serve a partition that has one of them in its ISR, and the
-// majority has probably elected another leader. A client that was directed here would lose a
-// request timeout before it asked another node.
-func (h *Handlers) lostFollowers(img *metadata.Image) map[kafka.BrokerID]bool {
-	if h.LeaseValid == nil || h.LeaseValid() || !h.cutOff(img) {
-		return nil
+// stale reports whether this node has lost touch with the controller, so that the leaders in its
+// metadata may have been replaced. A node that is cut off knows that as soon as its lease ends.
+func (h *Handlers) stale() bool {
+	if h.Stale != nil && h.Stale() {
+		return true
 	}
-	return h.unreachableBrokers(img)
+	return h.LeaseValid != nil && !h.LeaseValid() && h.cutOff(h.Store.Image())
+}
+
+// locating wraps the handler of a request with which clients look for a leader or a coordinator.
+// A stale node names none, and closes the connection after its response. Clients would otherwise
+// keep asking it: they prefer a broker to which they are already connected.
+func locating(handle handler) handler {
+	return func(h *Handlers, ctx context.Context, r *Request) Reply {
+		reply := handle(h, ctx, r)
+		return func(ctx context.Context) Response {
+			response := reply(ctx)
+			response.Close = response.Close || h.stale()
+			return response
+		}
+	}
 }
 
 // awaitElection blocks for up to electionMillis while the response would name an unreachable
@@ -70,12 +82,12 @@ func (h *Handlers) lostFollowers(img *metadata.Image) map[kafka.BrokerID]bool {
 func (h *Handlers) awaitElection(ctx context.Context, names func(img *metadata.Image, unreachable map[kafka.BrokerID]bool) bool) {
 	img := h.Store.Image()
 	unreachable := h.unreachableBrokers(img)
-	if unreachable == nil || h.cutOff(img) || !names(img, unreachable) {
+	if unreachable == nil || h.cutOff(img) || h.stale() || !names(img, unreachable) {
 		return
 	}
 	ctx, cancel := h.within(ctx, electionMillis)
 	defer cancel()
-	for h.awaitImage(ctx, img.Offset()+1, electionPoll) {
+	for h.awaitImage(ctx, img.Offset()+1, electionPoll) && !h.stale() {
 		next := h.Store.Image()
 		still := h.unreachableBrokers(next)
 		if next == img && maps.Equal(still, unreachable) {

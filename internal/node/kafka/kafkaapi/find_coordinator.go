@@ -69,6 +69,9 @@ func (h *Handlers) coordinator(ctx context.Context, barrier *barrierOnce, r *Req
 	if at.err != nil {
 		return fail(at.err)
 	}
+	if h.stale() {
+		return fail(kafka.ErrCoordinatorNotAvailable.With("broker %d has no contact with the controller: ask another broker", h.NodeID))
+	}
 	// Do not name an unreachable coordinator: connecting to it could take the client a long time.
 	if id := at.leaderOf(key); h.unreachableBrokers(h.Store.Image())[id] {
 		return fail(kafka.ErrCoordinatorNotAvailable.With("coordinator of %[2]s (broker %[1]d) is disconnected, no other elected yet", id, key))

@@ -49,6 +49,8 @@ type Handlers struct {
 	Unreachable func(id kafka.BrokerID) bool
 	// LeaseValid reports whether this node may serve without a quorum. nil means always.
 	LeaseValid func() bool
+	// Stale reports whether this node has lost touch with the controller. nil means never.
+	Stale func() bool
 	// Bounds returns the log start and end offsets of the partitions whose leaders respond.
 	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	// APIs is Table(). It is a field because the table itself refers to the handlers.

@@ -3,7 +3,6 @@ package kafkaapi
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
@@ -43,7 +42,7 @@ func (h *Handlers) metadata(ctx context.Context, r *Request, req *kmsg.MetadataR
 		return anyLedBy(img, all, requested.names, unreachable)
 	})
 	v := h.view(r.Conn)
-	v.self, v.lost = h.NodeID, h.lostFollowers(v.img)
+	v.stale = h.stale()
 	for b := range v.img.Brokers() {
 		// This node lists itself even while fenced. After all nodes have failed, the only other
 		// broker that it knows may stay down, and a client that is given only that broker never
@@ -329,7 +328,7 @@ func (v *view) metadataPartition(p *metadata.Partition, version int16) kmsg.Meta
 		}
 		return mp
 	}
-	if v.lost != nil && p.Leader == v.self && slices.ContainsFunc(p.ISR, func(id kafka.BrokerID) bool { return v.lost[id] }) {
+	if v.stale {
 		mp.Leader, mp.ErrorCode = int32(kafka.NoLeader), kafka.ErrLeaderNotAvailable.Code
 		return mp
 	}

@@ -210,6 +210,8 @@ type Options struct {
 	ConnectionLimits func() ConnectionLimits
 	// Quotas returns the current client quotas; may be nil.
 	Quotas func() *metadata.Quotas
+	// Stuck reports whether the disk hangs and other nodes have taken over; may be nil.
+	Stuck func() bool
 	// Audit gets failed authentications; nil for none.
 	Audit *auditlog.Log
 }

@@ -34,6 +34,7 @@ type sweepState struct {
 	request     int64 // the sequence number on this connection of the partially received request
 	requestAt   time.Time
 	requestBase int64 // bytes of that request that had arrived at requestAt
+	pending     int64 // the number of the oldest unfinished request at the previous sweep; 0 for none
 	closed      bool  // the sweeper has closed the connection
 	revoked     bool  // the credential was revoked at the previous sweep
 }
@@ -66,7 +67,12 @@ func (s *Server) sweep() {
 		open := s.open()
 		limits := s.opts.ConnectionLimits()
 		full := len(open) >= limits.total()
+		stuck := s.opts.Stuck != nil && s.opts.Stuck()
 		for _, c := range open {
+			if c.waiting() && stuck {
+				s.disconnect(c, "its request may be waiting for a disk that hangs", &s.counters.stalled)
+				continue
+			}
 			if full && c.silent(now) {
 				s.disconnect(c, "no request received, and the limit of connections is reached", &s.counters.idle)
 				continue
@@ -114,6 +120,18 @@ func (s *Server) disconnect(c *connection, why string, counter *atomic.Int64) {
 	s.opts.Logger.Log(s.ctx, level, "connection closed: "+why, "remote", c.api.Remote, "listener", c.api.Listener)
 	// Closing waits for a sendfile call in progress, which may wait for a slow disk.
 	s.goroutines.Go(c.abort)
+}
+
+// waiting reports whether the oldest unfinished request is the same as at the previous sweep. A
+// call of the disk cannot be interrupted, so only closing the connection tells its client to look
+// for another leader.
+func (c *connection) waiting() bool {
+	before := c.sweep.pending
+	c.sweep.pending = 0
+	if done := c.done.Load(); done < c.read.Load() {
+		c.sweep.pending = done + 1
+	}
+	return before != 0 && before == c.sweep.pending
 }
 
 // silent reports whether a client has sent no request within the handshake timeout.

@@ -1,0 +1,217 @@
+package decide
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
+	"chronik/internal/cluster/metadata"
+)
+
+const (
+	// demotionGap is the least time between two demotions. The first may cure the second symptom.
+	demotionGap = 3 * time.Second
+	// A demoted broker returns after probationMin without a symptom. The time doubles with each
+	// relapse up to probationMax, and starts over once the broker has served for relapseMemory.
+	probationMin  = 10 * time.Second
+	probationMax  = 10 * time.Minute
+	relapseMemory = 15 * time.Minute
+	// A process that returns from being fenced flapsMax times within flapWindow is demoted.
+	flapsMax   = 3
+	flapWindow = time.Minute
+)
+
+// history is what the controller remembers of the symptoms of one process.
+type history struct {
+	fault     metadata.Fault // of the broker's own symptom in its last heartbeat
+	sickSince time.Time      // it has had that symptom since then
+	wellSince time.Time      // it has had no symptom since then; zero if it has one
+	yield     bool           // it must end its lease, so that it can be demoted
+
+	demoted    symptom // why this controller has demoted it; zero after its probation
+	demotions  int     // the number of demotions in a row
+	restoredAt time.Time
+	relievedAt metadata.Offset // the image in which its partitions were last checked
+
+	returnedAt time.Time   // when it was last unfenced
+	flaps      []time.Time // its returns within flapWindow, without the start of the process
+}
+
+func (h *history) note(now time.Time, s symptom) {
+	fault := s.fault
+	if !s.own {
+		fault = metadata.NoFault
+	}
+	if fault != h.fault {
+		h.fault = fault
+		h.sickSince = now
+	}
+	switch {
+	case s.fault != metadata.NoFault:
+		h.wellSince = time.Time{}
+	case h.wellSince.IsZero():
+		h.wellSince = now
+	}
+}
+
+func (h *history) probation() time.Duration {
+	return pace.Backoff(probationMin, probationMax, max(0, h.demotions-1))
+}
+
+// judge fills c with the demotion or the return of a live broker.
+//
+// A sick broker may never learn of its demotion, and would acknowledge acks=1 beside its successor
+// until its lease ends. So it is first asked to yield the lease, and demoted when a heartbeat says
+// that it has none. That takes one round trip, or the rest of the lease if the answer is lost.
+func (v *Liveness) judge(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, s symptom) {
+	p := v.brokers[b.ID]
+	p.yield = false
+	switch {
+	case b.Slow:
+		v.review(c, now, img, b, s)
+	case !s.own || now.Sub(p.sickSince) < s.patience:
+	case s.fault == metadata.FaultDiskFull: // the broker follows the metadata, and is no false alarm
+		v.demote(c, now, b, s)
+	case now.Sub(v.demotedAt) < demotionGap:
+	case p.last.Lease == metadata.LeaseHeld:
+		p.yield = true
+	default:
+		v.demote(c, now, b, s)
+	}
+}
+
+func (v *Liveness) demote(c *BrokerState, now time.Time, b *metadata.Broker, s symptom) {
+	p := v.brokers[b.ID]
+	if p.demoted.fault == metadata.NoFault {
+		if now.Sub(p.restoredAt) >= relapseMemory || s.fault == metadata.FaultDiskFull {
+			p.demotions = 0
+		}
+		p.demotions++
+		v.demotedAt = now
+	}
+	p.demoted = s
+	c.Slow = Set
+	c.Fault = s.fault
+	c.Reason = fmt.Sprintf("broker %d: %s", b.ID, s.text)
+}
+
+// review ends a demotion after the probation, or earlier if the broker is needed in place of one
+// that has fallen sick since. Otherwise it takes partitions off the broker that others can lead by
+// now, or that were created with it in their ISR.
+func (v *Liveness) review(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, s symptom) {
+	p := v.brokers[b.ID]
+	if s.fault == metadata.NoFault && (now.Sub(p.wellSince) >= p.probation() || demotedSince(img, b)) {
+		p.demoted = symptom{}
+		p.restoredAt = now
+		c.Slow = Clear
+		c.Reason = fmt.Sprintf("broker %d has been healthy for %v", b.ID, now.Sub(p.wellSince).Round(time.Second))
+		return
+	}
+	if s.fault != metadata.NoFault && p.demoted.fault == metadata.NoFault { // an earlier controller has demoted it
+		p.demoted = s
+	}
+	if p.relievedAt == img.Offset() {
+		return
+	}
+	p.relievedAt = img.Offset()
+	again := BrokerState{Fault: p.demoted.fault, Reason: b.Reason}
+	if len(State{Image: img, Damaged: v.Damaged()}.moved(b, again)) > 0 {
+		c.Slow = Set
+		c.Fault = again.Fault
+		c.Reason = again.Reason
+	}
+}
+
+// demotedSince reports whether another broker was demoted after b, and still is.
+func demotedSince(img *metadata.Image, b *metadata.Broker) bool {
+	for other := range img.Brokers() {
+		if other.Slow && other.StateOffset > b.StateOffset {
+			return true
+		}
+	}
+	return false
+}
+
+// judgeReturn demotes a broker that is being unfenced if it is sick, has not finished its
+// probation, or keeps failing: each failure of a member of the ISR stops commits for a lease.
+func (v *Liveness) judgeReturn(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, s symptom) {
+	p := v.brokers[b.ID]
+	p.yield = false
+	p.returnedAt = now
+	p.wellSince = time.Time{}
+	p.flaps = slices.DeleteFunc(p.flaps, func(at time.Time) bool { return now.Sub(at) > flapWindow })
+	if b.StateOffset > metadata.Offset(b.Epoch) {
+		p.flaps = append(p.flaps, now)
+	}
+	steady := func(other *process) bool { return len(other.flaps) == 0 || now.Sub(other.returnedAt) > flapWindow }
+	switch {
+	case s.own && s.patience == 0:
+	case p.demoted.fault != metadata.NoFault:
+		s = p.demoted
+	case len(p.flaps) >= flapsMax && most(v.witnesses(now, img, b.ID), steady):
+		s = symptom{fault: metadata.FaultFlapping, text: fmt.Sprintf("it was fenced %d times within %v", len(p.flaps), flapWindow)}
+	default:
+		return
+	}
+	v.demote(c, now, b, s)
+	c.Reason = fmt.Sprintf("broker %d is ready, but %s", b.ID, s.text)
+}
+
+// HandOver returns why this node, self, should hand over the controller's leadership, or "". It
+// should if it is sick and another live voter is not. Without the second condition, sick voters
+// would pass the leadership around forever. It is waived for a leader that does not monitor the
+// brokers yet, and so knows nothing of them. There is a result at most once a second.
+func (v *Liveness) HandOver(now time.Time, img *metadata.Image, self kafka.BrokerID, syncAge time.Duration) string {
+	if now.Sub(v.handOver) < time.Second {
+		return ""
+	}
+	why := hungDisk(now, syncAge, nil).text
+	if !v.began.IsZero() {
+		why = v.betterVoter(now, img, self, syncAge)
+	}
+	if why != "" {
+		v.handOver = now
+	}
+	return why
+}
+
+// betterVoter returns why another voter would be a better controller than self, or "".
+func (v *Liveness) betterVoter(now time.Time, img *metadata.Image, self kafka.BrokerID, syncAge time.Duration) string {
+	b, p := img.Broker(self), v.brokers[self]
+	if p == nil {
+		p = &process{}
+	}
+	for _, voter := range img.Voters() {
+		broker, other := img.Broker(voter.ID), v.brokers[voter.ID]
+		if voter.ID == self || broker == nil || broker.Directory != voter.Directory || broker.Fenced || broker.Slow ||
+			other == nil || !other.heard || other.fault != metadata.NoFault {
+			continue
+		}
+		hung := hungDisk(now, max(syncAge, p.last.SyncAge), []*process{other})
+		switch {
+		case hung.own:
+			return hung.text
+		case b != nil && b.Slow:
+			return b.Reason
+		case p.last.DiskFull:
+			return fullDisk(p).text
+		// A controller fences the brokers that it cannot reach, and then gets no reports from them.
+		case p.fault == metadata.FaultNetwork || missedOnlyBy(p, other) > 1:
+			return "it reaches fewer brokers than another voter"
+		}
+	}
+	return ""
+}
+
+// missedOnlyBy returns how many more brokers p cannot reach than other, which need not reach p.
+func missedOnlyBy(p, other *process) int {
+	more := len(p.last.Unreachable)
+	for _, u := range other.last.Unreachable {
+		if u.Broker != p.last.Broker {
+			more--
+		}
+	}
+	return more
+}

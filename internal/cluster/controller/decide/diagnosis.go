@@ -1,0 +1,213 @@
+package decide
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+// This file finds the brokers that cannot do a leader's work, from the heartbeats of all of them.
+// demotion.go acts on the result. docs/internals/decisions/sick-nodes.md has the reasons.
+
+const (
+	// A disk is slow if its latency is above slowLatency and slowFactor times that of other disks,
+	// for slowPatience. That is longer than one slow call shows in heartbeats.
+	slowLatency  = 20 * time.Millisecond
+	slowFactor   = 5
+	slowPatience = 6 * time.Second
+	// lightLoad is the throughput, in bytes per second, below which load does not explain latency.
+	lightLoad = 2 << 20
+
+	// stallMemory is how long a disk does not count as healthy after a long operation. A heartbeat
+	// shows only one moment, at which a slow disk may just have begun its next operation.
+	stallMemory = 3 * time.Second
+
+	// linkPatience lets the other brokers report their broken links before one end is blamed.
+	linkPatience = 900 * time.Millisecond
+	// reconnectTime is how long the others may take to connect to a broker that has returned.
+	reconnectTime = 3 * time.Second
+	// leasePatience is how long a broker may lack a lease although its heartbeats are answered.
+	leasePatience = 3 * time.Second
+)
+
+// symptom is evidence that a broker cannot lead. The zero value means that there is none.
+type symptom struct {
+	fault metadata.Fault
+	text  string
+	// own means that most other brokers do not have the problem, so that they would lead better.
+	own bool
+	// patience is how long the symptom must last before the broker is demoted.
+	patience time.Duration
+}
+
+// diagnose returns the most urgent symptom of a broker, preferring one that is its own.
+func (v *Liveness) diagnose(now time.Time, img *metadata.Image, b *metadata.Broker) symptom {
+	p := v.brokers[b.ID]
+	others := v.witnesses(now, img, b.ID)
+	var shared symptom
+	for _, s := range [...]symptom{
+		hungDisk(now, p.last.SyncAge, others), fullDisk(p), brokenLinks(now, img, b, p, others),
+		missingLease(b, p, others), slowDisk(p, others),
+	} {
+		if s.own {
+			return s
+		}
+		if shared.fault == metadata.NoFault {
+			shared = s
+		}
+	}
+	return shared
+}
+
+// witnesses returns the other live brokers whose heartbeats are recent, in the order of their IDs.
+func (v *Liveness) witnesses(now time.Time, img *metadata.Image, except kafka.BrokerID) []*process {
+	var others []*process
+	for b := range img.Brokers() {
+		p := v.brokers[b.ID]
+		if b.ID != except && !b.Fenced && p != nil && p.epoch == b.Epoch && p.heard && now.Sub(p.heardAt) < v.o.Lease {
+			others = append(others, p)
+		}
+	}
+	return others
+}
+
+// most reports whether more than half of the brokers are healthy.
+func most(brokers []*process, healthy func(*process) bool) bool {
+	count := 0
+	for _, p := range brokers {
+		if healthy(p) {
+			count++
+		}
+	}
+	return 2*count > len(brokers)
+}
+
+func hungDisk(now time.Time, age time.Duration, others []*process) symptom {
+	if age <= metadata.StallMax {
+		return symptom{}
+	}
+	return symptom{
+		fault: metadata.FaultDiskHung,
+		text:  fmt.Sprintf("its disk has not finished an operation for %v", age.Round(time.Millisecond)),
+		own:   most(others, func(other *process) bool { return other.longestStall(now) < age/4 }),
+	}
+}
+
+// noteStall remembers the longest recent disk operation.
+func (p *process) noteStall(now time.Time, age time.Duration) {
+	if age >= p.longestStall(now) {
+		p.stall = age
+		p.stallAt = now
+	}
+}
+
+func (p *process) longestStall(now time.Time) time.Duration {
+	if now.Sub(p.stallAt) > stallMemory {
+		return 0
+	}
+	return p.stall
+}
+
+// fullDisk needs no comparison: it is certain that the broker will refuse records.
+func fullDisk(p *process) symptom {
+	if !p.last.DiskFull {
+		return symptom{}
+	}
+	return symptom{fault: metadata.FaultDiskFull, text: "its disk is nearly full", own: true}
+}
+
+// slowDisk compares a disk with those that have about as much to do. If it is slow because of its
+// load, the next leader's would be, too.
+func slowDisk(p *process, others []*process) symptom {
+	latency := p.last.DiskLatency
+	if latency < slowLatency {
+		return symptom{}
+	}
+	busy := slices.DeleteFunc(slices.Clone(others), func(other *process) bool {
+		return other.last.DiskLatency == 0 || 2*other.last.DiskBytesPerSecond+lightLoad < p.last.DiskBytesPerSecond
+	})
+	if !most(busy, func(other *process) bool { return other.last.DiskLatency*slowFactor <= latency }) {
+		return symptom{}
+	}
+	return symptom{
+		fault: metadata.FaultDiskSlow, own: true, patience: slowPatience,
+		text: fmt.Sprintf("its disk is slow: an operation takes %v, over %d times as long as on other nodes",
+			latency.Round(time.Millisecond), slowFactor),
+	}
+}
+
+func missingLease(b *metadata.Broker, p *process, others []*process) symptom {
+	if p.last.Lease != metadata.LeaseMissing || b.Fenced {
+		return symptom{}
+	}
+	return symptom{
+		fault: metadata.FaultNoLease, patience: leasePatience,
+		text: fmt.Sprintf("it has no lease, because it does not get or apply the metadata after offset %d", p.last.Applied),
+		own:  most(others, func(other *process) bool { return other.last.Lease != metadata.LeaseMissing }),
+	}
+}
+
+// links has, for each broker, the brokers that it cannot exchange records with, and the cause.
+type links map[kafka.BrokerID]map[kafka.BrokerID]string
+
+// linksOf returns the broken links between the brokers. One end's report suffices.
+func linksOf(brokers []*process) links {
+	broken := links{}
+	add := func(a, b kafka.BrokerID, cause string) {
+		if broken[a] == nil {
+			broken[a] = map[kafka.BrokerID]string{}
+		}
+		broken[a][b] = cmp.Or(broken[a][b], cause)
+	}
+	for _, p := range brokers {
+		for _, u := range p.last.Unreachable {
+			if slices.ContainsFunc(brokers, func(other *process) bool { return other.last.Broker == u.Broker }) {
+				cause := ""
+				if u.Cause != "" { // a heartbeat has room for only a few causes
+					cause = fmt.Sprintf(" (from %d to %d: %s)", p.last.Broker, u.Broker, u.Cause)
+				}
+				add(p.last.Broker, u.Broker, cause)
+				add(u.Broker, p.last.Broker, cause)
+			}
+		}
+	}
+	return broken
+}
+
+// brokenLinks blames the end of a broken link that has more broken links. If broker 1 reaches
+// neither 2 nor 3, it has two and they have one each. A single link has no sick end, and demoting
+// either one cures it: the choice is the broker whose state has changed last. Links to demoted
+// brokers are no symptom, because commits do not wait for those.
+func brokenLinks(now time.Time, img *metadata.Image, b *metadata.Broker, p *process, others []*process) symptom {
+	broken := linksOf(append(slices.Clip(others), p))
+	if len(broken[b.ID]) == 0 {
+		return symptom{}
+	}
+	ends := slices.Sorted(maps.Keys(broken[b.ID]))
+	ends = slices.DeleteFunc(ends, func(id kafka.BrokerID) bool { return img.Broker(id).Slow })
+	if len(ends) == 0 {
+		return symptom{}
+	}
+	worse := func(id kafka.BrokerID) bool {
+		other := img.Broker(id)
+		return cmp.Or(cmp.Compare(len(broken[id]), len(broken[b.ID])), cmp.Compare(other.StateOffset, b.StateOffset), cmp.Compare(id, b.ID)) > 0
+	}
+	reachesTheRest := func(other *process) bool {
+		lost := len(broken[other.last.Broker])
+		if _, cut := broken[other.last.Broker][b.ID]; cut {
+			lost--
+		}
+		return 2*lost < len(others)
+	}
+	returning := b.Fenced || now.Sub(p.returnedAt) < reconnectTime
+	return symptom{
+		fault: metadata.FaultNetwork, patience: linkPatience,
+		text: fmt.Sprintf("it cannot exchange records with brokers %v%s", ends, broken[b.ID][ends[0]]),
+		own:  !returning && !slices.ContainsFunc(ends, worse) && most(others, reachesTheRest),
+	}
+}

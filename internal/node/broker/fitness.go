@@ -1,0 +1,71 @@
+package broker
+
+import (
+	"fmt"
+	"time"
+
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/metadata"
+)
+
+// This file collects the evidence of whether this node can do its work, for the controller and for
+// the node itself. None of it calls the disk. See docs/internals/decisions/sick-nodes.md.
+
+// diskProgress returns the state of the disk. Producers wait for the syncs of the write-ahead logs,
+// so these get no extra time for their size.
+func (b *Broker) diskProgress() vfs.Progress {
+	p := b.disk.Progress()
+	p.Stall = max(p.Stall, b.store.SyncAge(), b.controller.SyncAge())
+	return p
+}
+
+// causeMax limits the text about one unreachable broker in a heartbeat, which has to stay small
+// enough to pass where large packets are lost.
+const causeMax = 100
+
+// unreachable returns the brokers with which this node cannot exchange records.
+func (b *Broker) unreachable() []metadata.Unreachable {
+	var list []metadata.Unreachable
+	img := b.controller.Image()
+	explained := false
+	for _, u := range b.peers.Unreachable() {
+		entry := metadata.Unreachable{Broker: u.Broker}
+		if other := img.Broker(u.Broker); other != nil && !other.Fenced && !explained {
+			entry.Cause = fmt.Sprintf("%.*s", causeMax, u.Cause)
+			explained = !other.Slow
+		}
+		list = append(list, entry)
+	}
+	return list
+}
+
+// leaseValid reports whether this node may serve reads and acks=1 as a leader. A single node always
+// may.
+func (b *Broker) leaseValid() bool { return b.agent == nil || b.agent.LeaseValid() }
+
+// stale reports whether this node has lost touch with the controller; see membership.Agent.Stale.
+func (b *Broker) stale() bool { return b.agent != nil && b.agent.Stale() }
+
+// stuck reports whether requests may wait for a hanging disk, while other nodes could serve them.
+func (b *Broker) stuck() bool {
+	if b.agent == nil || b.diskProgress().Stall <= metadata.StallMax {
+		return false
+	}
+	own := b.controller.Image().Broker(b.id)
+	return b.stale() || own == nil || own.Slow || own.Fenced
+}
+
+// Serving is like Ready, but also fails while this node sends its clients to other nodes.
+func (b *Broker) Serving() error {
+	if err := b.Ready(); err != nil {
+		return err
+	}
+	switch {
+	case b.stuck():
+		return fmt.Errorf("not ready: the disk of node %d has not finished an operation for %v",
+			b.id, b.diskProgress().Stall.Round(time.Second))
+	case b.stale():
+		return fmt.Errorf("not ready: node %d has no contact with the controller, so its view of the cluster is stale", b.id)
+	}
+	return nil
+}

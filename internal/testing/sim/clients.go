@@ -41,6 +41,7 @@ const (
 // expected lists, for each scenario's test, the behaviours that must occur in a run of many seeds.
 var expected = map[string][]behaviour{
 	"TestSimulation": {newEpochs, oneEpoch, newProducer, oldProducer, newConsumer, oldConsumer, acksAll, acksOne, classicCommit, consumerCommit, startInBatch},
+	"TestLiveness":   {newEpochs, oneEpoch},
 	"TestRegion":     {newEpochs, oneEpoch},
 	"TestBackups":    {newEpochs, oneEpoch},
 	"TestUndo":       {newEpochs, oneEpoch},
@@ -82,10 +83,14 @@ func (c *cluster) draw(client int, from ...behaviour) behaviour {
 
 // producer returns the options of a transactional producer with newEpochs or oneEpoch.
 func (b behaviour) producer(id string, opts ...kgo.Opt) []kgo.Opt {
+	return b.transactions().Producer(id, opts...)
+}
+
+func (b behaviour) transactions() txntest.Kind {
 	if b == oneEpoch {
-		return txntest.OneEpoch.Producer(id, opts...)
+		return txntest.OneEpoch
 	}
-	return txntest.NewEpochs.Producer(id, opts...)
+	return txntest.NewEpochs
 }
 
 // versions returns the option for the API versions of a behaviour.

@@ -77,11 +77,21 @@ func (c *cluster) another(p *plan, site, clients int) *cluster {
 	return other
 }
 
+// hurried are settings that make sessions expire, and logs be compacted and scrubbed, within a run.
+var hurried = []string{
+	"group.min.session.timeout.ms=1000",
+	"group.consumer.min.session.timeout.ms=1000", "group.consumer.session.timeout.ms=3000",
+	"group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=400",
+	"log.cleaner.backoff.ms=200", "log.cleaner.min.cleanable.ratio=0.01",
+	"log.cleaner.min.compaction.lag.ms=2000", "log.cleaner.max.compaction.lag.ms=3000",
+	"log.cleaner.delete.retention.ms=5000", "log.scrub.interval.ms=1000",
+}
+
 func (c *cluster) addNodes() {
 	p := c.plan
 	var voters []string
 	for id := 1; id <= p.nodes-p.joiners; id++ {
-		voters = append(voters, fmt.Sprintf("%d@%s:%d", id, c.nodeIP(id), clusterPort))
+		voters = append(voters, fmt.Sprintf("%d@%s:%d", id, c.nodeHost(id), clusterPort))
 	}
 	for id := 1; id <= p.nodes; id++ {
 		member := []string{"cluster.voters=" + strings.Join(voters, ",")}
@@ -90,6 +100,9 @@ func (c *cluster) addNodes() {
 				fmt.Sprintf("cluster.join=%s:%d", c.nodeIP(id-len(voters)), clusterPort),
 				fmt.Sprintf("cluster.listen=%s:%d", c.nodeIP(id), clusterPort),
 			}
+		}
+		if !p.unhurried {
+			member = append(member, hurried...)
 		}
 		if p.schemas {
 			member = append(member, fmt.Sprintf("schemas=%s:%d", c.nodeIP(id), schemasPort))
@@ -103,12 +116,7 @@ func (c *cluster) addNodes() {
 		cfg, err := config.Load(config.Sources{Set: slices.Concat([]string{
 			"data=" + dataDir, "http=", fmt.Sprintf("kafka=%s:%d", c.nodeIP(id), kafkaPort), fmt.Sprintf("node.id=%d", id),
 			"wal.file.bytes=1048576", "wal.max.bytes=8388608", "metadata.wal.file.bytes=1048576", "checkpoint.bytes=1048576",
-			"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=2", "group.min.session.timeout.ms=1000",
-			"group.consumer.min.session.timeout.ms=1000", "group.consumer.session.timeout.ms=3000",
-			"group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=400",
-			"log.cleaner.backoff.ms=200", "log.cleaner.min.cleanable.ratio=0.01",
-			"log.cleaner.min.compaction.lag.ms=2000", "log.cleaner.max.compaction.lag.ms=3000",
-			"log.cleaner.delete.retention.ms=5000", "log.scrub.interval.ms=1000", "disk.free.min.bytes=1048576",
+			"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=2", "disk.free.min.bytes=1048576",
 		}, member, p.set)})
 		if err != nil { // no fault can cause it
 			panic(fmt.Sprintf("configuration of node %d: %v", id, err))

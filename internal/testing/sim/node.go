@@ -42,6 +42,7 @@ type node struct {
 	old     atomic.Bool // the node runs an older release
 	// unresolved is a host that the node cannot connect to, as with an old address in DNS.
 	unresolved atomic.Pointer[string]
+	lookups    atomic.Pointer[lookupFault] // nil while DNS works
 
 	turn   chan struct{}               // holds one token, which is needed to start or end processes; a mutex would stop fake time
 	disk   *vfstest.Mem                // of the running process, or else of the next one; guarded by turn
@@ -87,7 +88,7 @@ func (n *node) start() {
 	gated.Add(vfstest.Rule{Hook: func(vfstest.Operation, string) { n.gate.wait() }})
 	s := sockets{n.gate, inc.process, &n.unresolved}
 	deps := broker.Deps{
-		FS: gated, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial,
+		FS: gated, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial, Lookup: n.lookup,
 		Logger: slog.New(n.cluster.trace.handler(inc.String())), Fatal: inc.fatal,
 		RecoverySyncs: -(inc.number % 2), // every other process leaves the logs that it recovers closed
 		RelayMinBytes: 200,               // the workloads are small
@@ -182,11 +183,8 @@ func (n *node) replaceDisk() {
 	n.disk = vfstest.NewMem(0)
 }
 
-// corrupt flips a bit in a random segment.
-func (n *node) corrupt(rng *rand.Rand) {
-	defer n.lock()()
-	disk := n.disk
-	var segments []string
+// segmentsOn returns the segment files that are not empty.
+func segmentsOn(disk *vfstest.Mem) (segments []string) {
 	dirs, _ := disk.ReadDir(path.Join(dataDir, "partitions"))
 	for _, dir := range dirs {
 		names, _ := disk.ReadDir(path.Join(dataDir, "partitions", dir))
@@ -197,6 +195,14 @@ func (n *node) corrupt(rng *rand.Rand) {
 			}
 		}
 	}
+	return segments
+}
+
+// corrupt flips a bit in a random segment.
+func (n *node) corrupt(rng *rand.Rand) {
+	defer n.lock()()
+	disk := n.disk
+	segments := segmentsOn(disk)
 	if len(segments) == 0 {
 		return
 	}

@@ -430,16 +430,14 @@ func (g *queue) handOver(rng *rand.Rand) {
 // bystander returns a node that is neither the controller nor a replica of the group's coordinator
 // partition; 0 if there is none.
 func (g *queue) bystander() int32 {
-	req := kmsg.NewPtrDescribeQuorumRequest()
-	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}
-	quorum, err := req.RequestWith(context.Background(), g.admin)
-	if err != nil || quorum.ErrorCode != 0 {
+	controller, err := controllerOf(g.admin)
+	if err != nil {
 		return 0
 	}
 	offsets := g.newest().Topic(kafka.OffsetsTopic).Partitions
 	needed := offsets.At(coordinator.PartitionFor(g.name, offsets.Len())).Replicas
 	for _, n := range g.nodes {
-		if id := int32(n.id); !slices.Contains(needed, kafka.BrokerID(id)) && id != quorum.Topics[0].Partitions[0].LeaderID {
+		if id := int32(n.id); !slices.Contains(needed, kafka.BrokerID(id)) && id != controller {
 			return id
 		}
 	}

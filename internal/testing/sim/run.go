@@ -213,6 +213,9 @@ type plan struct {
 	tables     bool // the topics of producers and of transactions are also tables in the bucket
 	schemas    bool // all nodes serve the schema registry
 	changes    bool // all nodes accept changes over HTTP
+	unhurried  bool // the nodes have the product's default timings
+	named      bool // the voters know each other by host names
+	direct     bool // replication uses the network, whatever the seed
 	followed   bool // another cluster follows: transactions write to a tiered topic, too
 }
 

@@ -114,7 +114,10 @@ func (s scenario) repeated() []uint64 {
 
 // runSeeds runs the scenario of a test, each seed in a process of its own.
 func runSeeds(t *testing.T) {
-	s := scenarios[slices.IndexFunc(scenarios, func(s scenario) bool { return s.test == t.Name() })]
+	scenarios[slices.IndexFunc(scenarios, func(s scenario) bool { return s.test == t.Name() })].runSeeds(t)
+}
+
+func (s scenario) runSeeds(t *testing.T) {
 	if *reportFlag != "" {
 		s.runHere(t)
 		return
@@ -181,6 +184,7 @@ func (s scenario) check(ctx context.Context, t *testing.T, seed uint64) Report {
 		t.Errorf("seed %d: %s", seed, f)
 	}
 	if len(r.Failures) > 0 {
+		t.Errorf("the logs of all nodes: %s", filepath.Join(r.files, "trace"))
 		t.Errorf("replay: %s", replayCommand(s.test, seed))
 	}
 	return r.Report
@@ -238,7 +242,7 @@ func (s scenario) spawn(ctx context.Context, seed uint64) result {
 	processes <- struct{}{}
 	defer func() { <-processes }()
 	r := result{Report: Report{Seed: seed}}
-	dir, err := os.MkdirTemp("", fmt.Sprintf("chronik-%s-%d-", s.test, seed))
+	dir, err := os.MkdirTemp("", fmt.Sprintf("chronik-%s-%d-", filepath.Base(s.test), seed))
 	if err == nil {
 		err = s.spawnIn(ctx, dir, &r)
 	}

@@ -22,6 +22,7 @@ type scenario struct {
 
 var scenarios = []scenario{
 	{"TestSimulation", Run, 1, 1},
+	{"TestLiveness", RunLiveness, 1, 24},
 	{"TestPlaced", RunPlaced, 6, 1},
 	{"TestRolling", RunRolling, 4, 1},
 	{"TestStop", RunStop, 1, 12},
@@ -39,6 +40,7 @@ var scenarios = []scenario{
 }
 
 func TestSimulation(t *testing.T)    { runSeeds(t) }
+func TestLiveness(t *testing.T)      { runSeeds(t) }
 func TestPlaced(t *testing.T)        { runSeeds(t) }
 func TestRolling(t *testing.T)       { runSeeds(t) }
 func TestStop(t *testing.T)          { runSeeds(t) }
@@ -53,6 +55,20 @@ func TestSchemas(t *testing.T)       { runSeeds(t) }
 func TestQueues(t *testing.T)        { runSeeds(t) }
 func TestQueueHandover(t *testing.T) { runSeeds(t) }
 func TestFailoverTimes(t *testing.T) { runSeeds(t) }
+
+func TestSickNode(t *testing.T)     { runCases(t, sickCases) }
+func TestNoFalseAlarm(t *testing.T) { runCases(t, healthyCases) }
+
+// runCases runs each case of the liveness mode as a subtest.
+func runCases(t *testing.T, cases []livenessCase) {
+	if *reportFlag == "" {
+		t.Parallel()
+	}
+	for _, c := range cases {
+		run := func(seed uint64) Report { return RunLivenessCase(c.name, seed) }
+		t.Run(c.name, scenario{t.Name() + "/" + c.name, run, 12, 2}.runSeeds)
+	}
+}
 
 // TestSeed runs one seed of TestSimulation.
 func TestSeed(t *testing.T) {

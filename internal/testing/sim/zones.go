@@ -13,7 +13,7 @@ import (
 // zones reports whether the nodes are in three racks, and replicate all topics through the bucket.
 // That is so for a fifth of the seeds of every scenario, which choose their own variants by other
 // remainders.
-func (p *plan) zones() bool { return p.seed%5 == 2 }
+func (p *plan) zones() bool { return p.seed%5 == 2 && !p.direct }
 
 // bucketTime returns what the bucket may add in scenarios that otherwise have none: to a record
 // whose upload or download fails, and to a stop, which waits for such records and saves a backup.

@@ -53,6 +53,8 @@ type Rule struct {
 
 	// Delay is the time to wait, on the clock, before the call.
 	Delay time.Duration
+	// Hang makes the call wait until the rule is removed.
+	Hang bool
 	// Hook runs before the call, without a lock.
 	Hook func(op Operation, name string)
 	// Err is returned instead of making the call. A failed sync of a Mem's file also marks its
@@ -79,7 +81,15 @@ var _ vfs.FS = (*Fault)(nil)
 
 type armedRule struct {
 	Rule
-	picked int
+	picked  int
+	removed chan struct{} // nil without Hang
+}
+
+// release lets the calls continue that hang.
+func (r *armedRule) release() {
+	if r.Hang {
+		close(r.removed)
+	}
 }
 
 // NewFault wraps under, without rules.
@@ -89,13 +99,19 @@ func NewFault(under vfs.FS, c clock.Clock) *Fault { return &Fault{under: under, 
 func (f *Fault) Add(r Rule) (remove func()) {
 	r.Op = cmp.Or(r.Op, OpAny)
 	armed := &armedRule{Rule: r}
+	if r.Hang {
+		armed.removed = make(chan struct{})
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.rules = append(f.mu.rules, armed)
 	return func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		f.mu.rules = slices.DeleteFunc(f.mu.rules, func(other *armedRule) bool { return other == armed })
+		if i := slices.Index(f.mu.rules, armed); i >= 0 {
+			f.mu.rules = slices.Delete(f.mu.rules, i, i+1)
+			armed.release()
+		}
 	}
 }
 
@@ -103,6 +119,9 @@ func (f *Fault) Add(r Rule) (remove func()) {
 func (f *Fault) Clear() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	for _, r := range f.mu.rules {
+		r.release()
+	}
 	f.mu.rules = nil
 }
 
@@ -141,6 +160,9 @@ func (f *Fault) before(op Operation, names ...string) (short int, err error) {
 	if r.Delay > 0 {
 		<-f.clock.NewTimer(r.Delay).C()
 	}
+	if r.Hang {
+		<-r.removed
+	}
 	if r.Hook != nil {
 		r.Hook(op, names[0])
 	}
@@ -151,7 +173,7 @@ func (f *Fault) before(op Operation, names ...string) (short int, err error) {
 }
 
 // rule counts a call and returns its rule; the zero value if none applies.
-func (f *Fault) rule(op Operation, names []string) Rule {
+func (f *Fault) rule(op Operation, names []string) armedRule {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.calls[bits.TrailingZeros32(uint32(op))]++
@@ -161,10 +183,10 @@ func (f *Fault) rule(op Operation, names []string) Rule {
 		}
 		r.picked++
 		if r.picked > r.After && (r.Times == 0 || r.picked <= r.After+r.Times) {
-			return r.Rule
+			return *r
 		}
 	}
-	return Rule{}
+	return armedRule{}
 }
 
 // armed reports whether any rule matches a call.

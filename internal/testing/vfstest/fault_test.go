@@ -175,3 +175,20 @@ func TestFailedWriteback(t *testing.T) {
 		t.Error("FailWriteback found dirty pages after the syncs")
 	}
 }
+
+func TestHangEndsWithItsRule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := NewFault(NewMem(0), clock.System{})
+		remove := f.Add(Rule{Path: "/a", Hang: true})
+		f.Add(Rule{Path: "/b", Hang: true})
+		time.AfterFunc(time.Hour, remove)
+		time.AfterFunc(2*time.Hour, f.Clear)
+		for _, name := range []string{"/a", "/b"} {
+			began := time.Now()
+			if err := f.Mkdir(name); err != nil || time.Since(began) != time.Hour {
+				t.Errorf("mkdir %s: %v after %v, want success after an hour", name, err, time.Since(began))
+			}
+		}
+		remove() // a second call has no effect
+	})
+}

@@ -94,7 +94,7 @@ func (c *conn) Close() error {
 		return c.fail("close", net.ErrClosed)
 	}
 	c.closed = true
-	if len(c.in.segments) > 0 {
+	if c.in.delivers() {
 		c.out.resetLocked(false)
 	} else {
 		c.out.endLocked()
@@ -184,6 +184,8 @@ type pipe struct {
 	id       uint64
 	label    uint64 // hash of the link and the connection's number on it; part of every draw
 	messages uint64
+	port     int    // of the receiver
+	head     []byte // the first bytes that were sent
 
 	segments []segment
 	queued   int // bytes in segments
@@ -197,6 +199,10 @@ type pipe struct {
 	lost    bool // a host lost power: nothing arrives
 	timer   *time.Timer
 	timerAt time.Time
+
+	killed   bool // the sender's kernel has sent FIN for it: a later reset fails only writes
+	silenced bool // see Network.Silence
+	broken   bool // a firewall has rejected data, so nothing after it can arrive
 
 	readable, writable sync.Cond
 }
@@ -223,12 +229,14 @@ func (n *Network) delay(l link, label, message uint64) time.Duration {
 }
 
 // due returns the arrival time of data sent now, which is never before the arrival of earlier data.
-func (p *pipe) due() time.Time {
+func (p *pipe) due(size int) time.Time {
 	p.messages++
 	at := time.Now().Add(p.net.delay(link{p.from.ip, p.to.ip}, p.label, p.messages))
+	at = at.Add(p.net.lossDelay(p.link(), p.label, p.messages, dataRetries))
 	if at.Before(p.lastAt) {
 		at = p.lastAt
 	}
+	at = at.Add(p.sendTime(size))
 	p.lastAt = at
 	return at
 }
@@ -237,7 +245,15 @@ func (p *pipe) due() time.Time {
 func (p *pipe) room() int { return p.net.opts.Window - p.queued - p.unacked }
 
 func (p *pipe) pushLocked(data []byte) {
-	at := p.due()
+	if p.broken || p.rejected() {
+		p.broken = true
+		if !p.back.reset {
+			p.back.sendResetLocked(true)
+		}
+		return
+	}
+	p.head = append(p.head, data[:min(len(data), headSize-len(p.head))]...)
+	at := p.due(len(data))
 	if p.deaf && (!p.lost || p.to.on) { // the receiver's kernel does not know the connection
 		p.segments, p.queued = nil, 0
 		p.back.lost = false
@@ -249,8 +265,14 @@ func (p *pipe) pushLocked(data []byte) {
 	p.readable.Broadcast()
 }
 
-func (p *pipe) cut() bool     { return p.net.cuts[link{p.from.ip, p.to.ip}] }
+func (p *pipe) cut() bool     { return p.silenced || p.net.cuts[p.link()] }
 func (p *pipe) backCut() bool { return p.net.cuts[link{p.to.ip, p.from.ip}] }
+
+// delivers reports whether data has arrived or is about to.
+func (p *pipe) delivers() bool { return len(p.segments) > 0 && !p.cut() && !p.tooLarge(p.segments[0]) }
+
+// unread reports whether data waits in the receiver's kernel.
+func (p *pipe) unread() bool { return p.delivers() && !p.segments[0].at.After(time.Now()) }
 
 // readLocked returns arrived bytes or the end of the stream. If there is nothing yet, ok is false,
 // and a timer wakes the reader.
@@ -259,7 +281,7 @@ func (p *pipe) readLocked(b []byte) (count int, err error, ok bool) {
 		return 0, nil, false
 	}
 	now := time.Now()
-	for count < len(b) && len(p.segments) > 0 && !p.segments[0].at.After(now) {
+	for count < len(b) && p.unread() {
 		s := &p.segments[0]
 		n := copy(b[count:], s.data)
 		if !s.counted {
@@ -280,7 +302,9 @@ func (p *pipe) readLocked(b []byte) (count int, err error, ok bool) {
 		return count, nil, true
 	}
 	if len(p.segments) > 0 {
-		p.armLocked(p.segments[0].at)
+		if p.delivers() {
+			p.armLocked(p.segments[0].at)
+		}
 		return 0, nil, false
 	}
 	if !p.ended {
@@ -290,7 +314,7 @@ func (p *pipe) readLocked(b []byte) (count int, err error, ok bool) {
 		p.armLocked(p.endAt)
 		return 0, nil, false
 	}
-	if p.reset {
+	if p.reset && !p.killed {
 		return 0, syscall.ECONNRESET, true
 	}
 	return 0, io.EOF, true
@@ -339,20 +363,24 @@ func (p *pipe) postponeLocked(at time.Time) {
 
 // endLocked sends EOF after the data in flight.
 func (p *pipe) endLocked() {
-	if !p.ended {
-		p.ended, p.endAt = true, p.due()
+	if !p.ended && !p.broken && !p.rejected() {
+		p.ended, p.endAt = true, p.due(0)
 		p.readable.Broadcast()
 	}
 }
 
 // resetLocked sends a reset. With drop, data in flight is lost, otherwise it arrives first.
 func (p *pipe) resetLocked(drop bool) {
-	if p.reset || p.lost {
-		return
+	if !p.reset && !p.lost && !p.rejected() {
+		p.sendResetLocked(drop)
 	}
+}
+
+// sendResetLocked is resetLocked for a reset that no firewall stops.
+func (p *pipe) sendResetLocked(drop bool) {
 	now := time.Now()
 	for i, s := range p.segments {
-		if drop && s.at.After(now) {
+		if drop && s.at.After(now) || p.tooLarge(s) {
 			p.segments = p.segments[:i]
 			break
 		}
@@ -361,7 +389,7 @@ func (p *pipe) resetLocked(drop bool) {
 	for _, s := range p.segments {
 		p.queued += len(s.data)
 	}
-	p.ended, p.reset, p.endAt = true, true, p.due()
+	p.ended, p.reset, p.endAt = true, true, p.due(0)
 	p.back.writable.Broadcast() // the receiver of this direction is the sender of the other, which now fails
 	p.readable.Broadcast()
 	p.armLocked(p.endAt)

@@ -9,7 +9,8 @@
 // Failures: a killed process (its kernel lives: connections end with EOF or reset, dials are
 // refused), a host without power (silent; old connections are reset once it is back), cuts in one
 // or both directions (data waits and is not lost), live hosts that refuse dials, resets, slow
-// links.
+// links, single connections that fall silent, and each [Defect]: a firewall that rejects packets, a
+// wrong MTU, packet loss and little bandwidth.
 //
 // The mutex of [Network] guards all state. Start reading at network.go, then conn.go.
 package simnet

@@ -35,6 +35,7 @@ type Network struct {
 
 	hosts   map[string]*Host
 	cuts    map[link]bool
+	defects map[link][]*Defect
 	slow    map[link]time.Duration // additional delay of each segment
 	dials   map[link]uint64        // number of dials
 	pipes   map[uint64]*pipe       // open pipes by number
@@ -53,7 +54,7 @@ func New(opts Options) *Network {
 	}
 	opts.Window = cmp.Or(opts.Window, 256<<10)
 	n := &Network{opts: opts, hosts: map[string]*Host{}, cuts: map[link]bool{}, slow: map[link]time.Duration{},
-		dials: map[link]uint64{}, pipes: map[uint64]*pipe{}}
+		dials: map[link]uint64{}, pipes: map[uint64]*pipe{}, defects: map[link][]*Defect{}}
 	n.changed.L = &n.mu
 	return n
 }
@@ -149,7 +150,7 @@ func (n *Network) healLocked(l link) {
 	n.changed.Broadcast()
 }
 
-// HealAll ends all cuts, delays and refusals.
+// HealAll ends all cuts, defects, delays and refusals.
 func (n *Network) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -157,6 +158,7 @@ func (n *Network) HealAll() {
 		n.healLocked(l)
 	}
 	clear(n.slow)
+	n.repairAllLocked()
 	for _, h := range n.hosts {
 		h.refuses = false
 	}
@@ -238,8 +240,8 @@ type Process struct {
 	listeners map[*listener]struct{}
 }
 
-// Kill ends the process. The host's kernel closes its sockets: peers see EOF or a reset, and later
-// dials are refused.
+// Kill ends the process. The host's kernel closes its sockets: peers see EOF, or a reset if the
+// process had left data unread. Later dials are refused.
 func (p *Process) Kill() {
 	n := p.host.net
 	n.mu.Lock()
@@ -250,10 +252,11 @@ func (p *Process) Kill() {
 	p.over = true
 	for _, c := range p.sortedConns() {
 		c.dead = true
-		if hash(n.opts.Seed, c.out.label, c.out.messages, 7)%2 == 0 || len(c.in.segments) > 0 {
+		if c.in.unread() {
 			c.out.resetLocked(true)
 		} else {
 			c.out.endLocked()
+			c.out.killed = c.out.ended && !c.out.reset
 		}
 		c.endLocked()
 	}
@@ -422,13 +425,16 @@ func (p *Process) dialLocked(ctx context.Context, target *Host, remote *net.TCPA
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		}
-		if !target.on || n.cuts[there] || n.cuts[back] {
+		rejected := n.rejects(there, remote.Port)
+		unanswered := !rejected && n.rejects(back, 0)
+		if !target.on || n.cuts[there] || n.cuts[back] || unanswered {
 			arrival = time.Time{}
 			n.changed.Wait()
 			continue
 		}
 		if arrival.IsZero() {
 			arrival = time.Now().Add(n.delay(there, label, 0) + n.delay(back, label, 1))
+			arrival = arrival.Add(n.lossDelay(there, label, 0, dialRetries) + n.lossDelay(back, label, 1, dialRetries))
 			timer := time.AfterFunc(time.Until(arrival), n.locked(n.changed.Broadcast))
 			defer timer.Stop()
 		}
@@ -437,7 +443,7 @@ func (p *Process) dialLocked(ctx context.Context, target *Host, remote *net.TCPA
 			continue
 		}
 		l := target.ports[remote.Port]
-		if l == nil || target.refuses || len(l.pending) >= backlog {
+		if l == nil || rejected || target.refuses || len(l.pending) >= backlog {
 			return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 		}
 		return p.connectLocked(l, remote, label), nil
@@ -450,6 +456,7 @@ func (p *Process) connectLocked(l *listener, remote *net.TCPAddr, label uint64) 
 	local := &net.TCPAddr{IP: net.ParseIP(p.host.ip), Port: p.host.nextOut}
 	out, in := n.newPipe(p.host, l.process.host, hash(label, 1)), n.newPipe(l.process.host, p.host, hash(label, 2))
 	out.back, in.back = in, out
+	out.port, in.port = remote.Port, local.Port
 	near := &conn{process: p, local: local, remote: remote, in: in, out: out}
 	far := &conn{process: l.process, local: remote, remote: local, in: out, out: in}
 	near.peer, far.peer = far, near

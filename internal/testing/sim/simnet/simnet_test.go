@@ -156,7 +156,7 @@ func TestKill(t *testing.T) {
 		go func() { _, err := w.x.Read(make([]byte, 1)); waiting <- err }()
 		synctest.Wait()
 		w.b.Kill()
-		if err := <-waiting; err != io.EOF && !errors.Is(err, syscall.ECONNRESET) {
+		if err := <-waiting; err != io.EOF {
 			t.Errorf("peer of a killed process: read %v", err)
 		}
 		if err := dial(w.a, ipB+":9092", time.Second); !errors.Is(err, syscall.ECONNREFUSED) {

@@ -26,7 +26,7 @@ const (
 // history is what the controller remembers of the symptoms of one process.
 type history struct {
 	fault     metadata.Fault // of the broker's own symptom in its last heartbeat
-	sickSince time.Time      // it has had that symptom since then
+	sickSince time.Time      // it has had one or another symptom of its own since then
 	wellSince time.Time      // it has had no symptom since then; zero if it has one
 	yield     bool           // it must end its lease, so that it can be demoted
 
@@ -40,13 +40,12 @@ type history struct {
 }
 
 func (h *history) note(now time.Time, s symptom) {
-	fault := s.fault
-	if !s.own {
-		fault = metadata.NoFault
-	}
-	if fault != h.fault {
-		h.fault = fault
+	if h.fault == metadata.NoFault {
 		h.sickSince = now
+	}
+	h.fault = metadata.NoFault
+	if s.own {
+		h.fault = s.fault
 	}
 	switch {
 	case s.fault != metadata.NoFault:
@@ -106,7 +105,7 @@ func (v *Liveness) review(c *BrokerState, now time.Time, img *metadata.Image, b 
 		p.demoted = symptom{}
 		p.restoredAt = now
 		c.Slow = Clear
-		c.Reason = fmt.Sprintf("broker %d has been healthy for %v", b.ID, now.Sub(p.wellSince).Round(time.Second))
+		c.Reason = fmt.Sprintf("broker %d is healthy again", b.ID)
 		return
 	}
 	if s.fault != metadata.NoFault && p.demoted.fault == metadata.NoFault { // an earlier controller has demoted it

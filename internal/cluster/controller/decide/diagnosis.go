@@ -52,7 +52,7 @@ func (v *Liveness) diagnose(now time.Time, img *metadata.Image, b *metadata.Brok
 	var shared symptom
 	for _, s := range [...]symptom{
 		hungDisk(now, p.last.SyncAge, others), fullDisk(p), brokenLinks(now, img, b, p, others),
-		missingLease(b, p, others), slowDisk(p, others),
+		slowDisk(p, others), missingLease(b, p, others),
 	} {
 		if s.own {
 			return s

@@ -25,6 +25,7 @@ type fake struct {
 	lost       bool
 	err        error
 	fenced     bool
+	yield      bool
 	mayGo      bool
 	lease      time.Duration
 	beats      []metadata.Heartbeat
@@ -82,6 +83,7 @@ func (f *fake) Heartbeat(ctx context.Context, hb metadata.Heartbeat) (metadata.H
 	f.mu.Lock()
 	f.beats = append(f.beats, hb)
 	a := metadata.HeartbeatAnswer{Fenced: f.fenced, MayShutDown: f.mayGo && hb.ShuttingDown, Lease: f.lease, Term: 1}
+	a.Yield = f.yield && hb.Lease == metadata.LeaseHeld
 	err, lost, back := f.err, f.lost, f.back
 	f.mu.Unlock()
 	if lost {

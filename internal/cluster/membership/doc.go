@@ -13,6 +13,7 @@
 //   - A process registers as one incarnation. If another process has taken over its broker ID, the
 //     process stops and never registers again.
 //   - The lease bounds stale reads and acks=1 only. Safety depends on epochs.
+//   - Heartbeats and [Agent.Stale] never wait for the disk, because they report its faults.
 //
 // Start reading at agent.go.
 package membership

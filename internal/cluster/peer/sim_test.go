@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/certs"
+	"chronik/internal/base/compat"
 	"chronik/internal/testing/sim/simnet"
 )
 
@@ -23,6 +24,8 @@ type lab struct {
 	log *bytes.Buffer // log of the nodes booted from here on; may be nil
 	// certs has the certificates of the nodes; empty without TLS.
 	certs certs.Directory
+	// release is that of the nodes booted from here on; by default one without probes.
+	release compat.Release
 }
 
 // member is one process of a node.
@@ -62,6 +65,7 @@ func (l *lab) boot(broker int, incarnation byte, peers ...int) *member {
 	}
 	self := identity(1, incarnation, "c", ips[broker]+":9291")
 	self.Broker, self.Directory, self.Incarnation[1] = toID(broker), [16]byte{byte(broker)}, byte(broker)
+	self.Release = l.release
 	opts := Options{Self: self, Listener: listener, Dial: m.process.Dial}
 	if l.log != nil && broker == 1 {
 		opts.Logger = slog.New(slog.NewTextHandler(l.log, nil))

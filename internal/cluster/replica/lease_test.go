@@ -66,3 +66,24 @@ func TestNoSequenceErrorWithoutLease(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusedRecordsAreNotStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newCompared(t, config.Default().Topic, nil).parts[0]
+		refuse := func(acks Acks) {
+			t.Helper()
+			b := record.NewBuilder()
+			b.Add(time.Now().UnixMilli(), nil, []byte("v"))
+			end := p.disk.LogEnd()
+			_, err := p.Append(AppendRequest{Batches: b.Build(), Acks: acks, Origin: record.FromClient, LeaderEpoch: kafka.NoLeaderEpoch})
+			if !errors.Is(err, kafka.ErrNotLeaderOrFollower) || p.disk.LogEnd() != end {
+				t.Errorf("acks=%d: %v, and the log has grown from %d to %d", acks, err, end, p.disk.LogEnd())
+			}
+		}
+		p.node.lease = func() bool { return false }
+		refuse(AcksLeader)
+		p.node.isStale = func() bool { return true }
+		refuse(AcksAll)
+		refuse(AcksNone)
+	})
+}

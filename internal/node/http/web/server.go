@@ -102,8 +102,8 @@ type Options struct {
 	// Ready returns nil while the node serves Kafka clients, and otherwise an error that says why
 	// it does not.
 	Ready func() error
-	// Serving is a further check of /readyz. Unlike Ready, it does not close the other routes, which
-	// explain what is wrong. It may be nil.
+	// Serving is a further check of /readyz. Unlike Ready, it does not close the other routes,
+	// which explain what is wrong. It may be nil.
 	Serving func() error
 	// InSync is like Ready, but also requires that the node's replicas have caught up since its
 	// start.

@@ -1,0 +1,128 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/testing/sim/simnet"
+)
+
+// three boots three connected nodes of this release.
+func (l *lab) three() (a, b, c *member) {
+	l.release = compat.This("")
+	a = l.boot(1, 1, 2, 3)
+	b = l.boot(2, 1, 1, 3)
+	c = l.boot(3, 1, 1, 2)
+	time.Sleep(time.Second)
+	return a, b, c
+}
+
+// stream dials a data connection to node 2 and reads it. The context ends with the connection.
+func (m *member) stream(t *testing.T) (*Conn, context.Context) {
+	c, err := m.DialData(t.Context(), 2, Hot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	go func() {
+		_, err := c.ReadFrame()
+		cancel(errors.Join(err, c.Close()))
+	}()
+	time.Sleep(time.Second)
+	return c, ctx
+}
+
+func sendBytes(t *testing.T, c *Conn, size int) {
+	c.EndFrame(append(c.BeginFrame(1), make([]byte, size)...))
+	if err := c.Flush(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (m *member) wantUnreachable(t *testing.T, cause error, want ...int) {
+	t.Helper()
+	var got []int
+	for _, u := range m.Unreachable() {
+		got = append(got, int(u.Broker))
+		if !errors.Is(u.Cause, cause) {
+			t.Errorf("node %d is unreachable because %v", u.Broker, u.Cause)
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("node %d cannot reach %v, want %v", m.Self().Broker, got, want)
+	}
+}
+
+func TestDeadConnectionIsClosed(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		a, b, _ := l.three()
+		older := 0
+		l.net.Silence(func(simnet.Connection) bool { older++; return false })
+		c, open := a.stream(t)
+		l.net.Silence(func(simnet.Connection) bool { older--; return older < 0 })
+		sendBytes(t, c, 10)
+		time.Sleep(3500 * time.Millisecond)
+		if !errors.Is(context.Cause(open), errLost) {
+			t.Errorf("the connection has ended with %v", context.Cause(open))
+		}
+		time.Sleep(2 * time.Second)
+		a.wantUnreachable(t, nil)
+		b.wantUnreachable(t, nil)
+	})
+}
+
+func TestBusyReaderKeepsItsConnection(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		a, b, _ := l.three()
+		b.OnData(func(c *Conn) {
+			time.Sleep(20 * time.Second) // as if it waited for its disk
+			for err := error(nil); err == nil; {
+				_, err = c.ReadFrame()
+			}
+		})
+		c, open := a.stream(t)
+		sendBytes(t, c, 10)
+		time.Sleep(time.Minute)
+		if open.Err() != nil {
+			t.Error(context.Cause(open))
+		}
+	})
+}
+
+func TestWrongMTUShowsOnAllLinks(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		a, b, _ := l.three()
+		c, _ := a.stream(t)
+		l.net.Impair(ips[1], ips[2], simnet.Defect{MTU: 4000})
+		l.net.Impair(ips[1], ips[3], simnet.Defect{MTU: 4000})
+		sendBytes(t, c, 20000)
+		for _, wait := range []time.Duration{5 * time.Second, time.Minute} {
+			time.Sleep(wait)
+			a.wantUnreachable(t, errLargeLost, 2, 3)
+			b.wantUnreachable(t, errLargeLost, 1)
+		}
+		l.net.HealAll()
+		time.Sleep(2 * time.Second)
+		a.wantUnreachable(t, nil)
+		b.wantUnreachable(t, nil)
+	})
+}
+
+func TestOnlyDeathEndsTheLifeline(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		a, _, c := l.three()
+		began := time.Now()
+		l.net.Impair(ips[1], ips[2], simnet.Defect{Reject: true})
+		time.Sleep(time.Minute)
+		a.expect(t, began, time.Second, "down")
+
+		began = time.Now()
+		c.kill()
+		time.Sleep(time.Second)
+		a.expect(t, began, 50*time.Millisecond, "down", "refused")
+	})
+}

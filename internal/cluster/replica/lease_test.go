@@ -69,7 +69,7 @@ func TestNoSequenceErrorWithoutLease(t *testing.T) {
 
 func TestRefusedRecordsAreNotStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newCompared(t, config.Default().Topic, nil).parts[0]
+		p := newCompared(t, config.Default().Topic, nil, nil).parts[0]
 		refuse := func(acks Acks) {
 			t.Helper()
 			b := record.NewBuilder()

@@ -40,8 +40,8 @@ type Options struct {
 	// Lease reports whether this node may serve as a leader without a quorum: fetches and acks=1.
 	// If nil, the lease is always valid.
 	Lease func() bool
-	// Stale reports whether this node has lost touch with the controller. It then serves no
-	// clients at all, so that they look for the new leaders. If nil, it never has.
+	// Stale reports whether this node has lost touch with the controller. It then also refuses
+	// acks=all, so that clients look for the new leaders. If nil, it never has.
 	Stale func() bool
 	// BrokerEpoch returns the epoch of this process's registration; if nil, the epoch is taken from
 	// the image.

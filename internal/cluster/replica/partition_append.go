@@ -85,7 +85,7 @@ func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
 		return 0, p.mu.gone
 	case !p.mu.leader, p.mu.resigning, r.LeaderEpoch != kafka.NoLeaderEpoch && r.LeaderEpoch != p.mu.leaderEpoch:
 		return 0, kafka.ErrNotLeaderOrFollower
-	case p.node.stale():
+	case p.replaceableLocked() && p.node.stale():
 		return 0, errStale
 	case r.Acks == AcksLeader && !p.node.leased(): // Confirm would refuse, and each retry be stored
 		return 0, p.leaseError()
@@ -290,13 +290,18 @@ func (p *Partition) Confirm(acks Acks, err error) error {
 
 var errStale error = kafka.ErrNotLeaderOrFollower.With("this broker has no contact with the controller")
 
+// replaceableLocked reports whether another broker could have become the leader.
+func (p *Partition) replaceableLocked() bool { return len(p.mu.progress.replicas) > 1 }
+
 // failWaiting answers the requests that wait at a node that has lost touch with the controller.
 // Their clients would otherwise wait for a timeout before they look for another leader.
 func (p *Partition) failWaiting() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.committed.fail(errStale)
-	p.mu.durable.fail(errStale)
+	if p.replaceableLocked() {
+		p.mu.committed.fail(errStale)
+		p.mu.durable.fail(errStale)
+	}
 	p.signalLocked()
 }
 

@@ -328,7 +328,7 @@ func (v *view) metadataPartition(p *metadata.Partition, version int16) kmsg.Meta
 		}
 		return mp
 	}
-	if v.stale {
+	if v.stale && len(p.Replicas) > 1 { // an only replica cannot have been replaced
 		mp.Leader, mp.ErrorCode = int32(kafka.NoLeader), kafka.ErrLeaderNotAvailable.Code
 		return mp
 	}

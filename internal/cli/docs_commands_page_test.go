@@ -90,6 +90,16 @@ records, if standard input and standard error are terminals. ´group delete´ an
 before they let retention delete a queue's unfinished records. ´--yes´ skips the prompt. ´apply´ has
 [its own rule](apply.md#deletions).
 
+## Waiting in scripts
+
+With ´--wait´, the commands ´cluster status´, ´health´, ´backup status´, ´table describe´,
+´region follow´, ´region status´ and ´queue dead´ check once a second until their condition holds, and
+print only the final result. Every 10 s they report on standard error what they are waiting for.
+
+They keep trying while nodes are unreachable, but fail at once on errors such as a wrong password.
+There is no time limit unless you set ´--wait-timeout´, after which they exit with 1. ´--timeout´
+applies to each check.
+
 ## Connection flags
 
 Commands that connect to a cluster take these flags. The tables below repeat one only if it means

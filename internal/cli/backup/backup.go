@@ -126,6 +126,7 @@ consumer offsets stay in the bucket.`,
 
 func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	var check bool
+	var wait connect.Wait
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show which topics would survive the loss of the cluster",
@@ -151,11 +152,12 @@ every committed record older than that is in the bucket.`,
 				exposed = append(exposed, t.Topic)
 			}
 		}
-		if check && len(exposed) > 0 {
+		if (check || wait.On) && len(exposed) > 0 {
 			return fmt.Errorf("not protected: %s", human.List(exposed, 5))
 		}
 		return nil
 	}
+	wait.Wrap(cmd, "--check passes")
 	return cmd
 }
 

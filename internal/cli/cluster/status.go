@@ -30,6 +30,7 @@ import (
 
 func newStatus(c *connect.ClusterFlags) *cobra.Command {
 	var check, rolling bool
+	var wait connect.Wait
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the nodes and the controller, and count unhealthy partitions",
@@ -50,11 +51,12 @@ With --check, the exit code is 1 unless all of these hold:
 While a rolling restart changes such a setting, add --ignore-differences.`,
 		Example: `  chronik cluster status
   chronik cluster status --json
-  until chronik cluster status --check >/dev/null; do sleep 1; done`,
+  chronik cluster status --wait --wait-timeout 10m`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			check = check || wait.On
 			if rolling && !check {
-				return exit.Usagef("--ignore-differences needs --check")
+				return exit.Usagef("--ignore-differences needs --check or --wait")
 			}
 			return c.WithNodes(cmd, func(ctx context.Context, found []connect.Node) error {
 				v, errs := clusterStatus(ctx, found)
@@ -75,6 +77,7 @@ While a rolling restart changes such a setting, add --ignore-differences.`,
 	c.AddJSON(cmd)
 	cmd.Flags().BoolVar(&check, "check", false, "exit with 1 if the cluster has a problem")
 	cmd.Flags().BoolVar(&rolling, "ignore-differences", false, "let --check pass even if settings that must be equal differ between nodes")
+	wait.Wrap(cmd, "the cluster passes --check")
 	return cmd
 }
 

@@ -1,7 +1,7 @@
 // Package connect has the flags with which commands reach a cluster, and connects. [Flags] opens
 // Kafka clients, with TLS and authentication, and adds the next step to their errors.
 // [ClusterFlags] also finds the nodes' HTTP addresses, and reads /v1 with the client of package
-// api.
+// api. [Wait] repeats a check for --wait.
 //
 // Each command owns its flags. Start reading at flags.go, then cluster.go.
 package connect

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/config"
+	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/process"
@@ -28,6 +29,7 @@ const defaultPort = "6092"
 func Command() *cobra.Command {
 	var ready, inSync, applied bool
 	var timeout time.Duration
+	var wait connect.Wait
 	cmd := &cobra.Command{
 		Use:   "health [ADDRESS]",
 		Short: "Check whether a node is alive or ready",
@@ -65,15 +67,18 @@ no credentials and does not verify the node's certificate.`,
 			} else if ready {
 				route = "/readyz"
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
-			defer cancel()
-			answer, err := ask(ctx, base+route)
-			if err == nil {
-				_, err = fmt.Fprintln(cmd.OutOrStdout(), answer)
-			}
-			return err
+			return wait.Until(cmd, func() error {
+				ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+				defer cancel()
+				answer, err := ask(ctx, base+route)
+				if err == nil {
+					_, err = fmt.Fprintln(cmd.OutOrStdout(), answer)
+				}
+				return err
+			})
 		},
 	}
+	wait.AddFlags(cmd, "the check passes")
 	cmd.Flags().BoolVar(&ready, "ready", false, "require that the node serves Kafka clients")
 	cmd.Flags().BoolVar(&inSync, "in-sync", false, "like --ready, and the node's replicas must have caught up since it started")
 	cmd.Flags().BoolVar(&applied, "applied", false, "like --ready, and the node must have applied apply.file since it started")

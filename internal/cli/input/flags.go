@@ -140,9 +140,9 @@ func checkArguments(cmd *cobra.Command) {
 			if err = cmp.Or(err, cmd.ValidateRequiredFlags(), cmd.ValidateFlagGroups()); err != nil {
 				return exit.Usagef("%w (see '%s --help')", err, cmd.CommandPath())
 			}
-			// `cluster remove` is exempt: --wait changes its plan, and so has an effect in a dry
-			// run.
-			if dryRun, _ := cmd.Flags().GetBool("dry-run"); dryRun && cmd.Name() != "remove" {
+			// `cluster remove` and `region follow` are exempt: --wait changes their plans, and so
+			// has an effect in a dry run.
+			if dryRun, _ := cmd.Flags().GetBool("dry-run"); dryRun && cmd.Name() != "remove" && cmd.Name() != "follow" {
 				NoEffect(cmd, "with --dry-run", "wait", "no-wait")
 			}
 			return nil

@@ -21,6 +21,7 @@ import (
 type flags struct {
 	*connect.Flags
 	topic string
+	wait  connect.Wait
 }
 
 // Command returns `chronik queue`.
@@ -87,6 +88,7 @@ headers. Any other value is the reason why they are missing.`,
 			return f.withLetters(cmd, names[0], func(ctx context.Context, q *retry.Letters) error { return f.printDead(ctx, cmd, q, all, count) })
 		},
 	}
+	f.wait.Wrap(cmd, "there is a dead letter to list")
 	f.AddJSON(cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "include the dead letters that were retried or skipped")
 	cmd.Flags().IntVarP(&count, "count", "n", 1000, "list at most this number of dead letters; 0 for all")
@@ -125,6 +127,9 @@ func (f *flags) printDead(ctx context.Context, cmd *cobra.Command, q *retry.Lett
 		defer output.Note(cmd, "there are more dead letters; --count 0 lists all")
 	} else if err != nil {
 		return err
+	}
+	if f.wait.On && len(list) == 0 {
+		return errors.New("the group has no dead letters")
 	}
 	return f.PrintList(cmd, list, header, rows)
 }

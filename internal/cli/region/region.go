@@ -44,6 +44,7 @@ primary's region fails, 'chronik region promote' makes the standby the primary.`
 
 func newFollow(c *connect.ClusterFlags) *cobra.Command {
 	var dryRun bool
+	var wait connect.Wait
 	cmd := &cobra.Command{
 		Use:   "follow [CLUSTER]",
 		Short: "Make this new, empty cluster the standby of another one",
@@ -58,16 +59,21 @@ and accepts no writes until it is promoted. Only its super users
 		Args: cobra.MaximumNArgs(1),
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print what this cluster would copy from the primary, and change nothing")
+	wait.AddFlags(cmd, "the primary's first backup is in the bucket")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var now api.RegionView
 		if err := c.Get(cmd.Context(), "/v1/region", &now); err == nil && now.Follows != "" {
 			return fmt.Errorf("this cluster follows %s already; see 'chronik region status'", now.Follows)
 		}
-		var all api.BackupsView
-		if err := c.Get(cmd.Context(), "/v1/backups", &all); err != nil {
+		var chosen *api.BackupView
+		err := wait.Until(cmd, func() (err error) {
+			var all api.BackupsView
+			if err := c.Get(cmd.Context(), "/v1/backups", &all); err != nil {
+				return err
+			}
+			chosen, err = takeover.Choose(&all, args)
 			return err
-		}
-		chosen, err := takeover.Choose(&all, args)
+		})
 		if err != nil {
 			return err
 		}
@@ -92,6 +98,7 @@ and accepts no writes until it is promoted. Only its super users
 }
 
 func newStatus(c *connect.ClusterFlags) *cobra.Command {
+	var wait connect.Wait
 	cmd := &cobra.Command{
 		Use:     "status",
 		Short:   "Show how far this standby is behind the primary",
@@ -102,11 +109,28 @@ func newStatus(c *connect.ClusterFlags) *cobra.Command {
 			if err := c.Get(cmd.Context(), "/v1/region", &v); err != nil {
 				return err
 			}
-			return c.Print(cmd, &v, func(w io.Writer) error { return printRegion(w, &v) })
+			err := c.Print(cmd, &v, func(w io.Writer) error { return printRegion(w, &v) })
+			if err != nil || !wait.On || wait.CaughtUp(v.LagSeconds) {
+				return err
+			}
+			return whyBehind(&v)
 		},
 	}
+	wait.Wrap(cmd, "this standby has the records that the primary had before this command")
 	c.AddJSON(cmd)
 	return cmd
+}
+
+func whyBehind(v *api.RegionView) error {
+	switch {
+	case v.Follows == "":
+		return errors.New("this cluster is not a standby; see 'chronik region follow'")
+	case len(v.Problems) > 0:
+		return errors.New(strings.Join(v.Problems, "; "))
+	case !v.Published && !v.Unread:
+		return errors.New("the lag is unknown until you run 'chronik region publish' on the primary")
+	}
+	return errors.New("the standby has not caught up yet")
 }
 
 func printRegion(w io.Writer, v *api.RegionView) error {

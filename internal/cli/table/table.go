@@ -2,6 +2,7 @@ package table
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -12,6 +13,7 @@ import (
 
 	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/http/api"
 )
@@ -56,6 +58,7 @@ func newList(c *connect.ClusterFlags) *cobra.Command {
 }
 
 func newDescribe(c *connect.ClusterFlags) *cobra.Command {
+	var wait connect.Wait
 	cmd := &cobra.Command{
 		Use:               "describe TOPIC",
 		Short:             "Show a table's columns, location and lag",
@@ -67,11 +70,28 @@ func newDescribe(c *connect.ClusterFlags) *cobra.Command {
 			if err := c.Get(cmd.Context(), "/v1/tables/"+url.PathEscape(args[0]), &v); err != nil {
 				return err
 			}
-			return c.Print(cmd, v, func(w io.Writer) error { return printTableDetail(w, &v) })
+			err := c.Print(cmd, v, func(w io.Writer) error { return printTableDetail(w, &v) })
+			if err != nil || !wait.On || wait.CaughtUp(v.AgeSeconds) {
+				return err
+			}
+			return whyBehind(&v.TableView)
 		},
 	}
+	wait.Wrap(cmd, "the table has all records that were committed before this command")
 	c.AddJSON(cmd)
 	return cmd
+}
+
+func whyBehind(t *api.TableView) error {
+	switch {
+	case t.Followed:
+		return exit.With(exit.Failure, fmt.Errorf("cannot wait for the table: %s", t.Error))
+	case t.Error != "":
+		return fmt.Errorf("the table is stuck: %s", t.Error)
+	case t.AgeSeconds == nil:
+		return errors.New("the table has not caught up yet, or a node runs a release before 0.13.0, which does not report that")
+	}
+	return errors.New("the table has not caught up yet; it commits every chronik.table.interval.ms")
 }
 
 func tableLag(t *api.TableView) string {

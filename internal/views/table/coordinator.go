@@ -105,6 +105,8 @@ type Status struct {
 	Whole     int64     `json:"whole"`
 	Unmatched int64     `json:"unmatched"`
 	Error     string    `json:"error,omitempty"` // the error of the last attempt
+	// Confirmed is false while Complete is only the time at which the coordinator started.
+	Confirmed bool `json:"confirmed,omitempty"`
 }
 
 // Lag returns how long the table has been behind the topic.
@@ -460,6 +462,7 @@ func (c *coordinator) update(lag int64, began time.Time, complete bool) {
 	s.Rows, s.Files, s.Bytes = m.Total("total-records"), m.Total("total-data-files"), m.Total("total-files-size")
 	if lag == 0 && complete {
 		s.Complete = began
+		s.Confirmed = true
 	}
 }
 

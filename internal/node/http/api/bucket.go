@@ -194,6 +194,9 @@ type TableView struct {
 	// LagSeconds is the time since the table had all committed records; 0 while the table is up to
 	// date.
 	LagSeconds float64 `json:"lag_seconds"`
+	// AgeSeconds is the age beyond which all committed records are known to be in the table; absent
+	// until the node that writes the table has caught up once.
+	AgeSeconds *float64 `json:"age_seconds,omitempty"`
 	// Skipped is the number of offsets that retention deleted before they were in the table.
 	Skipped int64 `json:"skipped"`
 	// KeptWhole is the number of record values that are stored whole in the column kafka.value,

@@ -119,11 +119,15 @@ func (a *API) tableStatus(ctx context.Context, t *metadata.Topic) api.TableView 
 	if err != nil {
 		return api.TableView{Topic: t.Name, LagRecords: -1, Error: fmt.Sprintf("the node that writes the table does not respond: %v", err)}
 	}
-	return api.TableView{
+	view := api.TableView{
 		Topic: t.Name, Records: s.Rows, Files: s.Files, Bytes: s.Bytes, LagRecords: s.LagRecords, LagSeconds: s.Lag(a.Now()).Seconds(),
 		Skipped: s.Skipped, KeptWhole: s.Whole, Unmatched: s.Unmatched, Error: s.Error,
 		Followed: a.Metadata.Image().Follows() != "",
 	}
+	if s.Confirmed {
+		view.AgeSeconds = new(api.LagSeconds(a.Now(), s.Complete.UnixMilli()))
+	}
+	return view
 }
 
 // collect collects the metrics of the tables that this node writes.

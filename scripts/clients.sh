@@ -11,6 +11,7 @@
 # `clients.sh kerberos` installs MIT's KDC (Debian), for `make kerberos`.
 # `clients.sh iproute` installs ip (Debian), for `make containers`.
 # `clients.sh streams flink` installs Kafka Streams with Kafka Connect, and Flink, for `make streams`.
+# `clients.sh debezium postgres` installs Debezium's connector (Maven) and PostgreSQL (conda-forge), for `make debezium`.
 # `clients.sh kafka2` installs Apache Kafka 2.8 with ZooKeeper, for `make links`.
 # `clients.sh kubernetes` installs Helm, kubectl, the servers of Kubernetes and etcd (conda-forge), for `make chart`.
 # `clients.sh chromium axe oidc` installs the browser, axe-core and oidc-provider (npm), for `make console`.
@@ -110,6 +111,8 @@ avro() { jdk && provide avro "$(sum test/clients/java/schemas/pom.xml)"; }
 install_avro() { maven test/clients/java/schemas "$1"; }
 streams() { jdk && provide streams "$(sum test/streams/java/pom.xml)"; }
 install_streams() { maven test/streams/java "$1"; }
+debezium() { jdk && provide debezium "$(sum test/smoke/debezium/pom.xml)"; }
+install_debezium() { maven test/smoke/debezium "$1"; }
 kafka2() { jdk && provide kafka2 "$(sum test/link/kafka2/pom.xml)"; }
 install_kafka2() { maven test/link/kafka2 "$1"; }
 flink() { jdk && provide flink "$(sum test/streams/flink/pom.xml)"; }
@@ -133,6 +136,8 @@ seaweedfs() { provide seaweedfs "seaweedfs=4.18"; } # another one, for `make soa
 install_seaweedfs() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge seaweedfs=4.18; }
 minio() { provide minio "minio-server=2025.01.20.14.49.07"; }
 install_minio() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge minio-server=2025.01.20.14.49.07; }
+postgres() { provide postgres "postgresql=18.6"; } # Debezium's source
+install_postgres() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge postgresql=18.6; }
 azurite() { nodejs && provide azurite "$(sum test/s3/azurite/package.json test/s3/azurite/package-lock.json)"; } # emulates Azure Blob Storage
 install_azurite() { npm_ci test/s3/azurite "$1"; }
 prometheus() { provide prometheus "prometheus=2.34.0"; } # fires the alerts of deploy/monitoring

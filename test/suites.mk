@@ -234,6 +234,10 @@ streams: build ## soak: exactly-once processing with Kafka Streams, Kafka Connec
 	$(REQUIRE) java streams flink python $(if $(ZONES),versitygw)
 	CHRONIK_ZONES=$(ZONES) CHRONIK_STREAMS=1 $(RUN_TESTS) -timeout 60m ./test/streams $(QUIETLY)
 
+debezium: build ## soak: the guide to Kafka Connect, with Debezium and a real PostgreSQL (needs micromamba)
+	$(REQUIRE) streams debezium postgres
+	$(RUN_TESTS) -timeout 30m ./test/smoke -run Debezium -debezium $(QUIETLY)
+
 zones: build ## soak: replication through the bucket: bytes between network namespaces, a store that is down, kills, transactions (needs root, and an idle machine)
 	$(REQUIRE) iproute versitygw python
 	$(RUN_TESTS) -timeout 30m ./test/zones $(QUIETLY)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,7 +49,8 @@ func (d *desk) shell(want, commands string) {
 	run(d.t, d.dir, want, "env", "CHRONIK_BOOTSTRAP="+d.node.Kafka, "bash", "-euo", "pipefail", "-c", commands)
 }
 
-// start runs a program until the test ends. Its output must begin with the lines of want.
+// start runs a program until the test ends. Its output must begin with the lines of want, in
+// any order.
 func (d *desk) start(want string, command ...string) {
 	t := d.t
 	t.Helper()
@@ -70,13 +72,16 @@ func (d *desk) start(want string, command ...string) {
 		}
 	})
 	lines := bufio.NewScanner(stdout)
-	for line := range strings.Lines(want) {
+	missing := slices.Collect(strings.Lines(want))
+	for len(missing) > 0 {
 		// kafkajs logs the errors that it retries, such as that of a topic which is being created.
 		for lines.Scan() && strings.HasPrefix(lines.Text(), `{"level":`) {
 		}
-		if lines.Text()+"\n" != line {
-			t.Fatalf("the program printed %q, but the page shows %q", lines.Text(), line)
+		i := slices.Index(missing, lines.Text()+"\n")
+		if i < 0 {
+			t.Fatalf("the program printed %q, want one of %q", lines.Text(), missing)
 		}
+		missing = slices.Delete(missing, i, i+1)
 	}
 }
 
@@ -84,26 +89,34 @@ func (d *desk) java(name string) []string {
 	return []string{"java", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(installed(d.t, "junit"), "*"), d.save("//", name)}
 }
 
+// greeted returns a desk whose topic has several partitions and, as after the README, a record
+// without a key.
+func greeted(t *testing.T) *desk {
+	d := newDesk(t, "--set", "num.partitions=3")
+	d.shell("", "echo hello | chronik produce greetings")
+	return d
+}
+
 func TestHelloInJava(t *testing.T) {
-	d := newDesk(t)
-	d.start(d.block("en hello"), d.java("Hello.java")...)
+	d := greeted(t)
+	d.start("null hello\n"+d.block("en hello"), d.java("Hello.java")...)
 }
 
 func TestHelloInPython(t *testing.T) {
-	d := newDesk(t)
-	d.start(d.block("en hello"), filepath.Join(installed(t, "pytest"), "bin/python"), d.save("#", "hello.py"))
+	d := greeted(t)
+	d.start(" hello\n"+d.block("en hello"), filepath.Join(installed(t, "pytest"), "bin/python"), d.save("#", "hello.py"))
 }
 
 func TestHelloInGo(t *testing.T) {
-	d := newDesk(t)
+	d := greeted(t)
 	program := filepath.Join(d.dir, "hello")
 	run(t, node.Root(t), "", "go", "build", "-o", program, d.save("//", "hello.go")) // with chronik's franz-go
-	d.start(d.block("en hello"), program)
+	d.start(" hello\n"+d.block("en hello"), program)
 }
 
 func TestHelloInNode(t *testing.T) {
-	d := newDesk(t)
-	d.start(d.block("en hello"), "env", "NODE_PATH="+filepath.Join(installed(t, "js"), "node_modules"), "node", d.save("//", "hello.js"))
+	d := greeted(t)
+	d.start("null hello\n"+d.block("en hello"), "env", "NODE_PATH="+filepath.Join(installed(t, "js"), "node_modules"), "node", d.save("//", "hello.js"))
 }
 
 func TestQueueWorker(t *testing.T) {
@@ -114,8 +127,13 @@ func TestQueueWorker(t *testing.T) {
 	d.shell("", `until chronik group lag workers --partitions | grep -E '^workers +jobs +0 +3 +3 +0 .* 0 +0 +0 +0 +1\b'; do sleep 1; done`)
 }
 
-func TestKcat(t *testing.T) {
+func TestTombstone(t *testing.T) {
 	d := newDesk(t)
+	d.shell(`"key":"alice","value":null`, d.block("chronik topic create users")+"chronik consume users --from start --format json")
+}
+
+func TestKcat(t *testing.T) {
+	d := newDesk(t, "--set", "num.partitions=3")
 	if _, err := exec.LookPath("kcat"); err != nil && os.Getenv("CHRONIK_REQUIRE_CLIENTS") != "1" {
 		t.Skip("kcat is not installed; run scripts/clients.sh kcat")
 	}
@@ -125,6 +143,6 @@ func TestKcat(t *testing.T) {
 func TestQueryATable(t *testing.T) {
 	d := newDesk(t, "--set", "bucket=file://"+t.TempDir())
 	python := filepath.Join(installed(t, "tables"), "bin/python")
-	d.shell(d.block("[{'id'"), d.block("chronik topic create orders --config chronik.table")+
-		d.block("until chronik table describe")+fmt.Sprintf("%q %q", python, d.save("#", "query.py")))
+	d.shell(d.block("[{'id'"), d.block("chronik topic create orders --partitions 3 \\\n  --config chronik.table")+
+		d.block("chronik table describe")+fmt.Sprintf("%q %q", python, d.save("#", "query.py")))
 }

@@ -81,7 +81,7 @@ func (s Step) shows(printed string) bool {
 		return slices.Equal(lines(printed), lines(s.output))
 	}
 	// A number also decides whether the next word is a plural, and a list where a comma follows.
-	stem := func(word string) string { return strings.TrimRight(word, "s,;") }
+	stem := func(word string) string { return strings.TrimRight(word, "s,;:") }
 	stems := map[string]bool{}
 	for word := range strings.FieldsSeq(printed) {
 		stems[stem(word)] = true

@@ -26,8 +26,6 @@ import (
 
 // runnable are the pages that work on one machine, from top to bottom.
 var runnable = []string{
-	"README.md",
-	"docs/start/tutorial.md",
 	"docs/operate/security.md",
 	"docs/operate/tls.md",
 	"docs/operate/roles.md",
@@ -74,6 +72,22 @@ func TestManual(t *testing.T) {
 			r.run(steps)
 		})
 	}
+}
+
+// A new reader keeps the README's cluster, with its topics and its killed node, for the next pages.
+func TestFirstPagesInOrder(t *testing.T) {
+	if !*guide.Record {
+		t.Parallel()
+	}
+	r := newReader(t, node.Binary(t))
+	readme := guide.Steps(t, "README.md")
+	r.serve(readme[0])
+	r.run(readme[1:])
+	// The node restarts while the reader turns the page. The write waits for the failover.
+	r.run([]guide.Step{{Commands: "echo again | chronik produce greetings\nchronik cluster status --wait\n"}})
+	r.run(guide.Steps(t, "docs/start/tutorial.md")[1:])
+	r.run(guide.Steps(t, "docs/start/programs.md"))
+	r.run(guide.Steps(t, "docs/start/concepts.md"))
 }
 
 var (

@@ -34,7 +34,7 @@ var notCompared = []string{
 	"**Transactions**: while the markers of a transaction are written, its next request waits for up to 100 ms; Apache Kafka returns CONCURRENT_TRANSACTIONS at once. InitProducerId with an old epoch returns PRODUCER_FENCED even while a transaction is open; Apache Kafka aborts the transaction. A commit after the transaction's timeout returns PRODUCER_FENCED; with EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE, which stops a Kafka Streams application (KAFKA-20785).",
 	"**min.insync.replicas** is not set in the brokers' dynamic defaults; Apache Kafka sets it when it enables eligible leader replicas.",
 	"**Metadata** keeps listing a fenced broker for 9 s, but only to librdkafka-based clients, whose transactional producers need that to find a group's new coordinator; Apache Kafka does so for all clients.",
-	"**Fetch** of a [backlog](sizing.md#consumers-of-a-backlog) may be delayed within `fetch.max.wait.ms` while producers write; Apache Kafka responds at once.",
+	"**Fetch** of a [backlog](sizing.md#catch-up-reads) may be delayed within `fetch.max.wait.ms` while producers write; Apache Kafka responds at once.",
 	"**Produce** drops bytes after the end of a gzip, lz4 or snappy stream; Apache Kafka ignores them, too, but stores them.",
 	"**Produce** rejects batches with gaps in their offset deltas (INVALID_RECORD) and those larger than 256 MiB after decompression, and reports at most 128 invalid records per batch; Apache Kafka renumbers the records and has no such limits.",
 	"**Produce** appends all batches for a partition that a request names twice, and answers for each; Apache Kafka appends only the last one.",
@@ -57,7 +57,7 @@ var notCompared = []string{
 	"**PLAIN** and **SCRAM** have the same users: those of the cluster and those in `sasl.jaas.config`; in Apache Kafka, each mechanism has its own.",
 	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
 	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, where `*` accepts any value; Apache Kafka checks them only if they are set.",
-	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a [subscription](monitoring.md#metrics-of-clients). A client that is asked for nothing is not throttled. An instance outlasts its connection, belongs to one principal, and is matched anew at each request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. franz-go receives an empty prefix in place of `*`.",
+	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a [subscription](monitoring.md#client-metrics). A client that is asked for nothing is not throttled. An instance outlasts its connection, belongs to one principal, and is matched anew at each request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. franz-go receives an empty prefix in place of `*`.",
 	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: they are requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
 }
 

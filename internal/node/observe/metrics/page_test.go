@@ -41,12 +41,12 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Backups", "These metrics exist after [`chronik backup on`](../operate/recovery.md#back-up-all-topics).", "backup_"},
 	{"Second region", "A standby reports `chronik_region_lag_*` and `chronik_region_failing`. Every node with a bucket " +
 		"reports\n`chronik_region_refusing`. The other metrics exist on a primary that publishes its records. See\n[Second " +
-		"region](region.md#the-lag) for normal values.", "region_"},
-	{"Links", "Each node reports the partitions that it leads, for each link. See\n[Links](migration.md#the-status).", "link_"},
+		"region](region.md#replication-lag) for normal values.", "region_"},
+	{"Links", "Each node reports the partitions that it leads, for each link. See\n[Links](migration.md#link-status).", "link_"},
 	{"Tables", "A [table's](../features/tables.md) metrics come from the node that commits it.", "table_"},
 	{"Schema registry", "Only a node that uses the [registry](../features/schemas.md) has these metrics.", "schemas_"},
 	{"Search", "See [Search](search.md#the-index).", "search"},
-	{"Metrics of clients", "These metrics exist while the cluster has a\n[subscription](monitoring.md#metrics-of-clients). The clients' own are `kafka_client_*`.", "telemetry_"},
+	{"Metrics of clients", "These metrics exist while the cluster has a\n[subscription](monitoring.md#client-metrics). The clients' own are `kafka_client_*`.", "telemetry_"},
 }
 
 // metricNotes follow the help text of a metric.
@@ -60,7 +60,7 @@ var metricNotes = map[string]string{
 	"chronik_group_lag":                    "A coordinator without a replica of the partition asks the leader. See [Lag](troubleshooting.md#lag).",
 	"chronik_group_lag_omitted":            "The limit is 20,000; a partition of a share group counts as four.",
 	"chronik_authentications_failed_total": "The HTTP port is the listener `http`.",
-	"chronik_stream_copy_pace":             "See [the rate of moves](nodes.md#the-rate-of-moves).",
+	"chronik_stream_copy_pace":             "See [the rate of moves](nodes.md#replication-throttling).",
 	"chronik_bucket_problems": "Possible causes are a wrong bucket, a rollback, or records that are not published. Disks fill " +
 		"up while it is above 0.",
 	"chronik_tier_size_bytes":          "Kafka: RemoteLogSizeBytes.",

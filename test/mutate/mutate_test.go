@@ -130,7 +130,8 @@ func hunt(t *testing.T, m mutation, tree string) (string, time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 	defer cancel()
-	cmd := goTest(ctx, t, append([]string{"-count=1"}, strings.Fields(m.run)...))
+	// Without any tag, tests run fewer seeds. The tags of a mutation replace this one.
+	cmd := goTest(ctx, t, append([]string{"-count=1", "-tags=synctests"}, strings.Fields(m.run)...))
 	cmd.Dir = tree
 	cmd.Env = append(cmd.Environ(), strings.Fields(m.env)...)
 	started := time.Now()

@@ -2,6 +2,7 @@ package testkit
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -9,6 +10,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"testing"
 )
 
 // fakeTimeTag makes franz-go use channels in place of mutexes.
@@ -29,6 +31,19 @@ func ForFakeTime() {
 	if tagged {
 		return
 	}
+	flag.Parse()
+	if coversOtherPackages() {
+		fmt.Fprintln(os.Stderr, "with -coverpkg, these tests need -tags", fakeTimeTag)
+		os.Exit(2)
+	}
+	if mode := testing.CoverMode(); mode != "" {
+		flags = append(flags, "-covermode="+mode)
+	}
+	if slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "-gcflags" }) {
+		fmt.Fprintln(os.Stderr, "these tests run in a child process; for breakpoints, build them with -tags", fakeTimeTag)
+	} else {
+		flags = append(flags, "-ldflags=-s -w") // as go test links a binary that it does not keep
+	}
 	var exit *exec.ExitError
 	switch err := rebuildAndRun(flags); {
 	case err == nil:
@@ -41,6 +56,20 @@ func ForFakeTime() {
 	}
 }
 
+// coversOtherPackages reports whether go test got -coverpkg. Go records its patterns nowhere, so a
+// second build would report the coverage of the wrong packages.
+func coversOtherPackages() bool {
+	dir := flag.Lookup("test.gocoverdir").Value.String()
+	_, err := os.Stat(filepath.Join(dir, "metafiles.txt"))
+	return dir != "" && err == nil
+}
+
+// untagged reports whether the tests were built without any tag, as by a plain `go test`.
+func untagged() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && !slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool { return s.Key == "-tags" })
+}
+
 // withTag returns the flags of `go test` that repeat a build with one more tag, and whether the
 // build has that tag already.
 func withTag(build []debug.BuildSetting, tag string) (flags []string, tagged bool) {
@@ -49,7 +78,7 @@ func withTag(build []debug.BuildSetting, tag string) (flags []string, tagged boo
 		switch s.Key {
 		case "-tags":
 			tags = strings.Split(s.Value, ",")
-		case "-race", "-trimpath":
+		case "-race", "-asan", "-msan", "-trimpath", "-gcflags", "-asmflags":
 			flags = append(flags, s.Key+"="+s.Value)
 		}
 	}
@@ -64,13 +93,14 @@ func rebuildAndRun(flags []string) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	binary := filepath.Join(dir, filepath.Base(os.Args[0]))
-	run := func(name string, args ...string) error {
-		cmd := exec.Command(name, args...)
+	// The first build was vetted. GOGC saves a fifth of the CPU time of the compiler and the linker.
+	build := exec.Command("go", append([]string{"test", "-c", "-vet=off", "-o", binary}, flags...)...)
+	build.Env = append([]string{"GOGC=400"}, os.Environ()...)
+	for _, cmd := range []*exec.Cmd{build, exec.Command(binary, os.Args[1:]...)} {
 		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-		return cmd.Run()
+		if err := cmd.Run(); err != nil {
+			return err
+		}
 	}
-	if err := run("go", append([]string{"test", "-c", "-o", binary}, flags...)...); err != nil {
-		return err
-	}
-	return run(binary, os.Args[1:]...)
+	return nil
 }

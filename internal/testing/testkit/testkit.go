@@ -15,13 +15,13 @@ import (
 	"chronik/internal/base/service"
 )
 
-// Seeds yields the seeds that a test of random histories runs: 1 to n, or 1 to short with -short.
-// CHRONIK_SEEDS=m replaces n and short; CHRONIK_SEED=s runs only s. It stops after a seed with
-// which the test failed.
+// Seeds yields the seeds that a test of random histories runs: 1 to n, or 1 to short with -short
+// and in a plain `go test` without build tags. CHRONIK_SEEDS=m replaces n and short; CHRONIK_SEED=s
+// runs only s. It stops after a seed with which the test failed.
 func Seeds(t testing.TB, n, short uint64) iter.Seq[uint64] {
 	t.Helper()
 	first, last := uint64(1), n
-	if testing.Short() {
+	if testing.Short() || untagged() {
 		last = short
 	}
 	if v, ok := environment(t, "CHRONIK_SEEDS"); ok {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Reads the output of `go test -v` and prints failures with their output, skipped tests, and totals. The exit code is 1 if a test failed.
+# Reads the output of `go test -v` and prints failures with their output, skipped tests, and totals. The exit code is 1 if a test failed, or if there was none.
 set -u
 awk '
   /^=== (RUN|PAUSE|CONT|NAME)/ { next }
@@ -11,6 +11,6 @@ awk '
   END {
     printf "%d passed, %d failed, %d skipped\n", pass, fail, skip
     if (skip) printf "SKIPPED:%s\n", skipped
-    exit (fail || bad) ? 1 : 0
+    exit (fail || bad || !(pass + skip)) ? 1 : 0
   }
 '

@@ -23,7 +23,12 @@ import (
 // (docs/operate/upgrade.md).
 func TestLastReleaseAndBack(t *testing.T) {
 	t.Parallel()
-	node.EachRelease(t, upgradeAndReturn)
+	upgradeAndReturn(t, node.Release(t, node.Last))
+}
+
+func TestOlderReleasesAndBack(t *testing.T) {
+	t.Parallel()
+	node.EachOlderRelease(t, upgradeAndReturn)
 }
 
 func upgradeAndReturn(t *testing.T, last string) {
@@ -52,7 +57,7 @@ func upgradeAndReturn(t *testing.T, last string) {
 }
 
 // Share groups write records that older releases cannot read, so they wait for their level.
-func TestShareGroupsAfterUpgrade(t *testing.T) {
+func TestShareGroupsAfterOlderRelease(t *testing.T) {
 	t.Parallel()
 	last, today := node.Release(t, node.BeforeRegistry), node.Binary(t)
 	c := node.NewCluster(t, 3)

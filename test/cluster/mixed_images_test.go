@@ -12,12 +12,19 @@ import (
 // in one cluster.
 func TestMixedReleasesHaveEqualImages(t *testing.T) {
 	t.Parallel()
-	node.EachRelease(t, func(t *testing.T, last string) {
-		c := node.NewCluster(t, 3)
-		explain(t, c)
-		c.Member(2).Bin = last
-		c.Start()
-		changeMetadata(t, c)
-		imagesEqual(t, c)
-	})
+	foldsEqualImages(t, node.Release(t, node.Last))
+}
+
+func TestOlderReleasesHaveEqualImages(t *testing.T) {
+	t.Parallel()
+	node.EachOlderRelease(t, foldsEqualImages)
+}
+
+func foldsEqualImages(t *testing.T, released string) {
+	c := node.NewCluster(t, 3)
+	explain(t, c)
+	c.Member(2).Bin = released
+	c.Start()
+	changeMetadata(t, c)
+	imagesEqual(t, c)
 }

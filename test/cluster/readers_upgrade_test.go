@@ -15,13 +15,13 @@ import (
 	"chronik/test/node"
 )
 
-// Coordinators of the last release lack GET /v1/readers.
-func TestReadersDuringUpgrade(t *testing.T) {
+// Coordinators before 0.12.0 lack GET /v1/readers.
+func TestReadersBesideOlderRelease(t *testing.T) {
 	t.Parallel()
 	c := node.NewCluster(t, 3, "offsets.topic.num.partitions=3", "rebalance.enable=false", "auto.leader.rebalance.enable=false")
 	explain(t, c)
 	for _, m := range c.Members {
-		m.Bin = node.Release(t, node.Last)
+		m.Bin = node.Release(t, node.BeforeReaders)
 	}
 	c.Start()
 	create(t, c, 3, "jobs")

@@ -23,9 +23,8 @@ import (
 // contents.
 func TestReleasedDirectories(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{node.Released, node.BeforeRegistry, node.Last} {
-		t.Run(commit, func(t *testing.T) { openDirectoriesOf(t, node.Release(t, commit)) })
-	}
+	t.Run(node.Released, func(t *testing.T) { openDirectoriesOf(t, node.Release(t, node.Released)) })
+	node.EachRelease(t, openDirectoriesOf)
 }
 
 func openDirectoriesOf(t *testing.T, released string) {

@@ -22,9 +22,9 @@ import (
 )
 
 // The registry begins to work when the level is raised, without a restart.
-func TestUpgradeStartsTheRegistry(t *testing.T) {
+func TestUpgradeOfOlderReleaseStartsTheRegistry(t *testing.T) {
 	t.Parallel()
-	c, ctx := lastRelease(t), testkit.Context(t, 5*time.Minute)
+	c, ctx := beforeRegistry(t), testkit.Context(t, 5*time.Minute)
 	l := upgradeWithRegistry(t, c, func() {
 		if meta, err := c.Member(1).Metadata(ctx); err != nil || meta.Topics.Has(metadata.SchemasTopic) {
 			t.Errorf("topics before the first registration: %v, %v", meta.Topics.Names(), err)
@@ -39,10 +39,10 @@ func TestUpgradeStartsTheRegistry(t *testing.T) {
 
 // Another registry keeps its _schemas through an upgrade, and can write to it at any time. The
 // built-in one serves those schemas, and writes nothing until it is given the topic.
-func TestUpgradeLeavesAnotherRegistryAlone(t *testing.T) {
+func TestUpgradeOfOlderReleaseLeavesAnotherRegistryAlone(t *testing.T) {
 	t.Parallel()
 	const topic = metadata.SchemasTopic
-	c, ctx := lastRelease(t), testkit.Context(t, 5*time.Minute)
+	c, ctx := beforeRegistry(t), testkit.Context(t, 5*time.Minute)
 	other, config := client(t, c.Bootstrap()), map[string]string{"cleanup.policy": "compact"}
 	if _, err := kadm.NewClient(other).CreateTopic(ctx, 1, 3, map[string]*string{"cleanup.policy": new("compact")}, topic); err != nil {
 		t.Fatal(err)
@@ -89,8 +89,8 @@ func TestUpgradeLeavesAnotherRegistryAlone(t *testing.T) {
 	l.verify(ctx)
 }
 
-// lastRelease returns a running cluster of the release before this one.
-func lastRelease(t *testing.T) *node.Cluster {
+// beforeRegistry returns a running cluster of the last release without a schema registry.
+func beforeRegistry(t *testing.T) *node.Cluster {
 	t.Helper()
 	last, c := node.Release(t, node.BeforeRegistry), node.NewCluster(t, 3)
 	explain(t, c)

@@ -29,7 +29,16 @@ import (
 // committed offsets. All nodes have the same metadata and the same data.
 func TestRollingUpgradeAndBack(t *testing.T) {
 	t.Parallel()
-	released, today := node.Release(t, node.Released), node.Binary(t)
+	rollAndReturn(t, node.Release(t, node.Last), node.LastLevel)
+}
+
+func TestRollingUpgradeOfOlderRelease(t *testing.T) {
+	t.Parallel()
+	rollAndReturn(t, node.Release(t, node.Released), 0)
+}
+
+func rollAndReturn(t *testing.T, released string, level int) {
+	today := node.Binary(t)
 	c := node.NewCluster(t, 3, "log.cleaner.backoff.ms=100", "log.retention.check.interval.ms=200")
 	explain(t, c)
 	for _, m := range c.Members {
@@ -55,12 +64,12 @@ func TestRollingUpgradeAndBack(t *testing.T) {
 			inSync(t, c, u.topics...)
 			u.load.await(t, 20)
 			if i == 0 && m.ID == 1 {
-				u.createMixed(t, m)
+				u.createMixed(t, m, level)
 			}
 		}
 		u.check(t, c)
 	}
-	u.raise(t, c, released)
+	u.raise(t, c, released, level)
 	u.end(t, c)
 }
 
@@ -145,10 +154,10 @@ func beginUpgrade(t *testing.T, c *node.Cluster) *upgrade {
 	return u
 }
 
-// createMixed creates a topic through the only node of this build, with keys that the other nodes
+// createMixed creates a topic through the only node of this build, with keys that nodes of level 0
 // do not know, as tools do that copy all keys. The known keys must apply on all nodes. The others
 // must not reach old nodes, which would use the defaults for the whole topic.
-func (u *upgrade) createMixed(t *testing.T, m *node.Member) {
+func (u *upgrade) createMixed(t *testing.T, m *node.Member, level int) {
 	t.Helper()
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "mixed", 1, 3
@@ -167,7 +176,12 @@ func (u *upgrade) createMixed(t *testing.T, m *node.Member) {
 	if r := resp.(*kmsg.CreateTopicsResponse).Topics[0]; r.ErrorCode != 0 {
 		t.Fatalf("create a topic in a mixed cluster: %v %s", kerr.ErrorForCode(r.ErrorCode), *r.ErrorMessage)
 	}
-	if got := ask[api.TopicDetail](t, m, "topics/mixed").Config; !maps.Equal(got, map[string]string{"retention.ms": "-1"}) {
+	want := map[string]string{"retention.ms": "-1"}
+	if level > 0 {
+		want["file.delete.delay.ms"] = "1000"
+		want["segment.jitter.ms"] = "5"
+	}
+	if got := ask[api.TopicDetail](t, m, "topics/mixed").Config; !maps.Equal(got, want) {
 		t.Errorf("stored configuration: %v", got)
 	}
 	for i := range u.kept {
@@ -181,7 +195,7 @@ func (u *upgrade) createMixed(t *testing.T, m *node.Member) {
 
 // raise raises the cluster level under load. The released build then refuses to start on data that
 // it could misread, and the attempt causes no loss.
-func (u *upgrade) raise(t *testing.T, c *node.Cluster, released string) {
+func (u *upgrade) raise(t *testing.T, c *node.Cluster, released string, level int) {
 	t.Helper()
 	m := c.Member(3)
 	if err := m.Stop(); err != nil {
@@ -201,7 +215,7 @@ func (u *upgrade) raise(t *testing.T, c *node.Cluster, released string) {
 	m.Bin = c.Member(1).Bin
 	m.Start()
 	inSync(t, c, u.topics...)
-	if out, err := command("--dry-run"); err != nil || !strings.Contains(out, fmt.Sprintf("can be raised to level %d", compat.Newest)) || !strings.Contains(out, "level 0") {
+	if out, err := command("--dry-run"); err != nil || !strings.Contains(out, fmt.Sprintf("can be raised to level %d", compat.Newest)) || !strings.Contains(out, fmt.Sprint("level ", level)) {
 		t.Errorf("dry run: %v\n%s", err, out)
 	}
 	if out, err := command(); err != nil || !strings.Contains(out, fmt.Sprintf("the cluster is at level %d", compat.Newest)) {
@@ -243,11 +257,20 @@ func clusterCommand(t *testing.T, c *node.Cluster, args ...string) (string, erro
 // returns it can be unregistered.
 func TestReleasedNodeIsRefused(t *testing.T) {
 	t.Parallel()
-	released, today := node.Release(t, node.Released), node.Binary(t)
+	refusesNodeOf(t, node.Release(t, node.Last), node.LastLevel)
+}
+
+func TestOlderReleaseIsRefused(t *testing.T) {
+	t.Parallel()
+	refusesNodeOf(t, node.Release(t, node.Released), 0)
+}
+
+func refusesNodeOf(t *testing.T, released string, level int) {
+	today := node.Binary(t)
 	c := node.NewCluster(t, 3, "log.level=info")
 	explain(t, c)
 	m := c.Member(3)
-	m.Bin = released // so the cluster is formed at level 0
+	m.Bin = released // so the cluster is formed at its level
 	c.Start()
 	create(t, c, 1, "t")
 	writer := client(t, c.Bootstrap())
@@ -266,9 +289,13 @@ func TestReleasedNodeIsRefused(t *testing.T) {
 	}
 	m.Bin = released
 	m.Launch()
+	name := "runs an older release (level 0)"
+	if level > 0 {
+		name = fmt.Sprintf(" to %d)", level)
+	}
 	for _, who := range []*node.Member{m, c.Member(1)} {
 		c.Eventually(fmt.Sprintf("node %d logs why node 3 is refused", who.ID), func(context.Context) error {
-			if !strings.Contains(who.Log(), fmt.Sprintf("runs an older release (level 0), which cannot be part of a cluster at level %d", compat.Newest)) {
+			if !strings.Contains(who.Log(), fmt.Sprintf("%s, which cannot be part of a cluster at level %d", name, compat.Newest)) {
 				return errors.New("not logged")
 			}
 			return nil

@@ -1,46 +1,51 @@
 package node
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"sync"
+	"syscall"
 	"testing"
 )
 
-// Released is the release from which upgrades start: the last commit without levels (package
-// compat).
-const Released = "d7faeae"
+// The commits of the releases, with the highest cluster level of each (package compat).
+const (
+	Released       = "d7faeae"  // level 0: it knows no levels
+	BeforeRegistry = "ce8a998d" // level 7: without the schema registry and queues
+	BeforeReaders  = "c4a305c2" // level 11: without GET /v1/readers
+	Last           = "b1dddd87" // 0.12.0, the newest release
+	LastLevel      = 12
+)
 
-// BeforeRegistry is the release with the levels up to 7: without the schema registry and queues.
-const BeforeRegistry = "ce8a998d"
-
-// Last is the release before this one, with the levels up to 11.
-const Last = "c4a305c2"
+// Older are the releases with levels before [Last]. A test of a live upgrade from these or from
+// [Released] has OlderRelease in its name, which puts it in the scheduled stage of CI.
+var Older = []string{BeforeRegistry, BeforeReaders}
 
 // EachRelease runs a subtest with the binary of each release that has levels.
 func EachRelease(t *testing.T, test func(t *testing.T, binary string)) {
-	for _, commit := range []string{BeforeRegistry, Last} {
+	EachOlderRelease(t, test)
+	t.Run(Last, func(t *testing.T) { test(t, Release(t, Last)) })
+}
+
+// EachOlderRelease runs a subtest with the binary of each of [Older].
+func EachOlderRelease(t *testing.T, test func(t *testing.T, binary string)) {
+	for _, commit := range Older {
 		t.Run(commit, func(t *testing.T) { test(t, Release(t, commit)) })
 	}
 }
-
-var building sync.Mutex
 
 // Release returns the binary of an earlier commit, built once and kept in ~/.cache/chronik for all
 // clones. Without the commit (a shallow clone) the test is skipped.
 func Release(t testing.TB, commit string) string {
 	t.Helper()
-	building.Lock()
-	defer building.Unlock()
 	root := Root(t)
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		cache = filepath.Join(root, ".cache")
 	}
 	bin := filepath.Join(cache, "chronik", "releases", commit+"-"+runtime.GOARCH, "chronik")
+	defer lock(t, filepath.Dir(bin)).Close() // several suites need the same release at once
 	if _, err := os.Stat(bin); err == nil {
 		return bin
 	}
@@ -57,8 +62,7 @@ func Release(t testing.TB, commit string) string {
 			t.Fatalf("%v: %v\n%s", step, err, out)
 		}
 	}
-	// Built under another name and renamed, because other tests may look for it.
-	fresh := fmt.Sprintf("%s.%d", bin, os.Getpid())
+	fresh := bin + ".new" // an interrupted build must not count
 	if out, err := run(source, "go", "build", "-trimpath", "-buildvcs=false", "-o", fresh, "./cmd/chronik"); err != nil {
 		t.Fatalf("build commit %s: %v\n%s", commit, err, out)
 	}
@@ -68,10 +72,25 @@ func Release(t testing.TB, commit string) string {
 	return bin
 }
 
+// lock creates a directory, and holds its lock until the result is closed.
+func lock(t testing.TB, dir string) *os.File {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	f, err := os.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
 func run(dir, name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOGC=400")
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }

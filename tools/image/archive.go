@@ -28,6 +28,14 @@ const (
 	tag        = "latest"
 )
 
+// The images have Docker's media types, because Podman ignores the health check of an image with
+// those of OCI.
+const (
+	manifestType = "application/vnd.docker.distribution.manifest.v2+json"
+	configType   = "application/vnd.docker.container.image.v1+json"
+	layerType    = "application/vnd.docker.image.rootfs.diff.tar.gzip"
+)
+
 // archive is an OCI image layout with one image for each architecture.
 type archive struct {
 	created time.Time
@@ -63,7 +71,7 @@ func asJSON(v any) []byte {
 func (a *archive) addImage(s *stage, arch, root string) error {
 	platform := oci.Platform{OS: "linux", Architecture: arch}
 	img := image{Image: oci.Image{Created: &a.created, Platform: platform, RootFS: oci.RootFS{Type: "layers"}}, Config: s.config}
-	manifest := oci.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: oci.MediaTypeImageManifest}
+	manifest := oci.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: manifestType}
 	var layers []string
 	for _, c := range s.copies {
 		var packed bytes.Buffer
@@ -71,12 +79,12 @@ func (a *archive) addImage(s *stage, arch, root string) error {
 		if err := errors.Join(a.writeLayer(io.MultiWriter(zip, plain.Hash()), filepath.Join(root, c.from), c), zip.Close()); err != nil {
 			return err
 		}
-		layer := a.addBlob(oci.MediaTypeImageLayerGzip, packed.Bytes())
+		layer := a.addBlob(layerType, packed.Bytes())
 		img.RootFS.DiffIDs = append(img.RootFS.DiffIDs, plain.Digest())
 		manifest.Layers, layers = append(manifest.Layers, layer), append(layers, blobName(layer))
 	}
-	manifest.Config = a.addBlob(oci.MediaTypeImageConfig, asJSON(img))
-	d := a.addBlob(oci.MediaTypeImageManifest, asJSON(manifest))
+	manifest.Config = a.addBlob(configType, asJSON(img))
+	d := a.addBlob(manifestType, asJSON(manifest))
 	d.Platform = &platform
 	// Docker's classic image store reads only this file, and holds one architecture for each name.
 	if len(a.images) == 0 || arch == runtime.GOARCH {

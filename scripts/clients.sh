@@ -9,7 +9,8 @@
 # `clients.sh azurite` installs the emulator of Azure Blob Storage (npm), for `make buckets`.
 # `clients.sh prometheus` installs Prometheus (conda-forge, or else Debian), for `make monitoring`.
 # `clients.sh kerberos` installs MIT's KDC (Debian), for `make kerberos`.
-# `clients.sh iproute` installs ip (Debian), for `make containers`.
+# `clients.sh iproute podman compose` installs ip, Podman (Debian) and Docker Compose (conda-forge, or else Go module), for `make containers`.
+# `clients.sh qemu` installs the emulator of arm64 programs (Debian), for `make arm64`.
 # `clients.sh streams flink` installs Kafka Streams with Kafka Connect, and Flink, for `make streams`.
 # `clients.sh debezium postgres` installs Debezium's connector (Maven) and PostgreSQL (conda-forge), for `make debezium`.
 # `clients.sh kafka2` installs Apache Kafka 2.8 with ZooKeeper, for `make links`.
@@ -66,8 +67,24 @@ kerberos() { # MIT's KDC and tools, and the GSSAPI plug-in of librdkafka. Withou
   { [ -x /usr/sbin/krb5kdc ] && [ -x /usr/sbin/kadmin.local ] && compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null; } ||
     apt_install --no-install-recommends krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit
 }
-iproute() { # connects the namespaces that stand for containers
+iproute() { # connects network namespaces
   type -P ip >/dev/null || apt_install iproute2
+}
+podman() {
+  { type -P podman && type -P crun && [ -x /usr/lib/podman/aardvark-dns ] && [ -x /usr/sbin/iptables ]; } >/dev/null ||
+    apt_install --no-install-recommends podman crun netavark aardvark-dns iptables nftables
+}
+compose_version=2.40.1
+compose() { provide compose "docker-compose=$compose_version"; }
+install_compose() {
+  command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge "docker-compose=$compose_version" && return
+  mkdir -p "$1" && (
+    cd "$1" && ${GO:-go} mod init compose && ${GO:-go} get "github.com/docker/compose/v2/cmd@v$compose_version" &&
+      ${GO:-go} build -o bin/docker-compose github.com/docker/compose/v2/cmd
+  )
+}
+qemu() {
+  type -P qemu-aarch64 >/dev/null || apt_install --no-install-recommends qemu-user
 }
 chromium() { # runs the console's tests
   type -P chromium >/dev/null || apt_install --no-install-recommends chromium fonts-liberation

@@ -127,7 +127,7 @@ endif
 cluster: build ## clusters: three real nodes: replication, restarts, clients and groups under kills, power cuts. Long: groups in ROUNDS (10) of kills and pauses
 ifndef LONG
 	$(INSTALL) kcat python java gomodules
-	$(RUN_TESTS) -timeout $(TIMEOUT) -skip '$(UPGRADES)' ./test/cluster ./test/node $(QUIETLY)
+	$(RUN_TESTS) -timeout $(TIMEOUT) -skip '$(UPGRADES)|Arm64' ./test/cluster ./test/node $(QUIETLY)
 else
 	$(INSTALL) python java gomodules
 	$(RUN_TESTS) -timeout 120m ./test/cluster -run 'GroupOf' -rounds $(ROUNDS) $(QUIETLY)
@@ -185,8 +185,8 @@ installs: build ## clusters: installations from a clone and from each package; e
 	MAKEFLAGS= $(GO_TEST) -tags integration -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/install $(QUIETLY)
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run Vulncheck ./test/release $(QUIETLY)
 
-containers: build ## clusters: the image of this machine's architecture, and compose files, in Linux namespaces (needs root). Long: an archive for amd64 and arm64
-	$(INSTALL) iproute
+containers: build ## clusters: the image on Podman: the guides, compose files, Testcontainers and an upgrade (needs root). Long: an archive for amd64 and arm64
+	$(INSTALL) iproute podman compose junit
 	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
 	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) ./test/containers $(if $(LONG),-architectures 'amd64 arm64') $(QUIETLY)
 
@@ -207,6 +207,15 @@ fake: build ## ecosystem: responses compared with those of franz-go's kfake
 
 older-releases: build ## scheduled: live upgrades from all releases but the newest, and back. Long: ROUNDS (10) times
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run OlderRelease ./test/cluster $(if $(LONG),-rounds $(ROUNDS)) $(QUIETLY)
+
+ARM64_TEST = GOARCH=arm64 $(FAST_GO) test -exec qemu-aarch64 -tags synctests -short -json -count=$(COUNT) -timeout $(TIMEOUT)
+WITH_FORMATS = $$(grep -rl --include='*_test.go' '"chronik/test/golden"' ./internal | xargs -n 1 dirname | sort -u)
+arm64: build ## scheduled: under QEMU, the tests of formats and storage, and a node that opens data written on amd64
+	$(REQUIRE) qemu
+	GOARCH=arm64 $(FAST_GO) build -o .run/chronik-arm64 ./cmd/chronik
+	$(RUN_TESTS) -timeout $(TIMEOUT) -run Arm64 ./test/cluster -arm64 '$(CURDIR)/.run/chronik-arm64' $(QUIETLY)
+	$(ARM64_TEST) ./internal/storage/... ./internal/base/crc32c ./internal/base/record ./internal/base/vfs ./internal/remote/format ./internal/views/search/query $(REPORT)
+	$(ARM64_TEST) -run Format $(WITH_FORMATS) $(REPORT)
 
 # Suites that have only a long form
 

@@ -26,13 +26,7 @@ var architectures = flag.String("architectures", runtime.GOARCH, "the architectu
 type image struct {
 	root         string
 	Architecture string
-	Config       struct {
-		User                 string
-		Env, Entrypoint, Cmd []string
-		Volumes              map[string]struct{}
-		Healthcheck          struct{ Test []string }
-	}
-	RootFS struct {
+	RootFS       struct {
 		DiffIDs []string `json:"diff_ids"`
 	}
 }
@@ -58,11 +52,10 @@ func command(t *testing.T, args ...string) {
 
 // buildImages builds and unpacks the archive, and returns its images by architecture, and the files
 // of a certificate that is their only authority.
-func buildImages(t *testing.T) (images map[string]*image, certFile, keyFile string) {
+func buildImages(t *testing.T, archive string) (images map[string]*image, certFile, keyFile string) {
 	dir := t.TempDir()
 	certFile, keyFile, _ = cert.Write(t, dir, "x", 1)
 	t.Setenv("CERTIFICATES", certFile)
-	archive := filepath.Join(dir, "image.tar")
 	command(t, append([]string{filepath.Join(node.Root(t), "scripts", "image.sh"), archive}, strings.Fields(*architectures)...)...)
 	command(t, "tar", "-xf", archive, "-C", dir)
 	blob := func(d descriptor) string {

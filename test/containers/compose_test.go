@@ -4,7 +4,6 @@ package containers
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,64 +13,42 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"chronik/internal/testing/testkit"
 	"chronik/test/node"
 )
 
-// service has the parts of a compose service that matter to the broker.
-type service struct {
-	Image          string
-	Environment    yaml.Node // a map or a list
-	Ports, Volumes []string
-}
-
-// readCompose returns the services of a file that have chronik's image.
-func readCompose(t *testing.T, file string) map[string]service {
+// brokers returns the services of a compose file that have chronik's image.
+func brokers(t *testing.T, file string) (names []string) {
 	text, err := os.ReadFile(file)
 	must(t, err)
-	var compose struct{ Services map[string]service }
+	var compose struct {
+		Services map[string]struct{ Image string }
+	}
 	must(t, yaml.Unmarshal(text, &compose))
-	maps.DeleteFunc(compose.Services, func(_ string, s service) bool { return s.Image != "chronik" })
-	return compose.Services
+	for name, service := range compose.Services {
+		if service.Image == "chronik" {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
-func (s service) spec(t *testing.T, name string) spec {
-	c := spec{name: name, volumes: map[string]string{}}
-	if s.Environment.Kind == yaml.SequenceNode {
-		must(t, s.Environment.Decode(&c.env))
-	} else {
-		var values map[string]string
-		must(t, s.Environment.Decode(&values))
-		for name, value := range values {
-			c.env = append(c.env, name+"="+value)
+// up starts services of $COMPOSE_FILE, and waits until they are healthy.
+func up(t *testing.T, services ...string) {
+	t.Helper()
+	stop := testkit.Run(t, checkHealth)
+	defer stop()
+	docker(t, append([]string{"compose", "up", "--wait", "--no-deps", "--pull=never"}, services...)...)
+	for _, name := range services {
+		if status := serviceOf(t, name).inspect("{{.State.Health.Status}}"); status != "healthy" {
+			t.Fatalf("Compose has not waited for %s, whose health is %q", name, status)
 		}
 	}
-	for _, volume := range s.Volumes {
-		source, point, _ := strings.Cut(volume, ":")
-		c.volumes[point] = source
-	}
-	return c
 }
 
-// compose creates the network and ports of services. up starts their containers in the order of
-// their names, and waits until they are healthy.
-func compose(t *testing.T, img *image, services map[string]service) (p *project, up func() []*container) {
-	names := slices.Sorted(maps.Keys(services))
-	p = newProject(t, img, names...)
-	for name, s := range services {
-		for _, port := range s.Ports {
-			from, to, _ := strings.Cut(strings.TrimPrefix(port, "127.0.0.1:"), ":")
-			p.publish(from, name, to)
-		}
-	}
-	return p, func() (all []*container) {
-		for _, name := range names {
-			all = append(all, p.start(services[name].spec(t, name)))
-		}
-		for _, c := range all {
-			p.awaitHealthy(c)
-		}
-		return all
-	}
+func serviceOf(t *testing.T, name string) container {
+	return container{t, docker(t, "ps", "--quiet", "--filter=label=com.docker.compose.service="+name)}
 }
 
 // composeFiles are the files, with the bootstrap addresses of clients on the host and in another
@@ -95,29 +72,30 @@ var composeFiles = []struct {
 
 // testCompose writes on the host, replaces all containers, and reads on the host and in a
 // container.
-func testCompose(t *testing.T, img *image) {
+func testCompose(t *testing.T) {
 	for _, row := range composeFiles {
 		t.Run(strings.TrimSuffix(filepath.Base(row.file), ".yaml"), func(t *testing.T) {
-			p, up := compose(t, img, readCompose(t, row.file))
-			all := up()
+			defer removeAll(t)
+			t.Setenv("COMPOSE_FILE", filepath.Join("test/containers", row.file))
+			all := brokers(t, row.file)
+			up(t, all...)
 			onHost(t, row.login, "", "topic", "create", "orders", "--partitions", "3", "--replicas", fmt.Sprint(len(all)), "-b", row.host)
 			onHost(t, row.login, "first\n", "produce", "orders", "-b", row.host)
+			log := serviceOf(t, all[0]).output()
 			for name := range strings.FieldsSeq(row.ignored) {
-				if n := strings.Count(all[0].output(), name); n != 1 {
+				if n := strings.Count(log, name); n != 1 {
 					t.Errorf("the log names %s %d times", name, n)
 				}
 			}
-			if strings.Contains(all[0].output(), "-secret") {
+			if strings.Contains(log, "-secret") {
 				t.Error("the log has a password")
 			}
 			if row.login != nil {
 				refusesStrangers(t, row.host)
 			}
 			if !row.anonymous {
-				for _, c := range all {
-					c.kill()
-				}
-				up()
+				docker(t, "rm", "--all", "--force", "--time=0")
+				up(t, all...)
 			}
 			read := []string{"consume", "orders", "--from", "start", "--count", "1", "-b"}
 			if out := onHost(t, row.login, "", append(read, row.host)...); !strings.Contains(out, "first\n") {
@@ -126,8 +104,9 @@ func testCompose(t *testing.T, img *image) {
 			if row.inside == "" {
 				return
 			}
-			client := p.start(spec{name: "client", command: append(read, row.inside)})
-			if client.wait() != 0 || !strings.Contains(client.output(), "first\n") {
+			network := docker(t, "network", "ls", "--quiet", "--filter=label=com.docker.compose.project")
+			client := start(t, fmt.Sprintf("--network %s chronik %s %s", network, strings.Join(read, " "), row.inside))
+			if client.fails() || !strings.Contains(client.output(), "first\n") {
 				t.Error("the client in a container has not read the record")
 			}
 			if strings.Contains(row.file, "deploy") {

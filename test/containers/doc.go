@@ -1,7 +1,8 @@
-// Package containers runs the archive of `make image`, and compose files, without a container
-// engine. A container is a process in its own Linux namespaces, with the image's files as a
-// read-only root and the image's user. The tests need root, ip and nsenter.
+// Package containers runs the archive of `make image` on Podman, with Docker Compose and
+// Testcontainers. The tests need root. They start their own Podman in private network, mount and
+// process namespaces, so they cannot pull an image or touch the machine's containers, and leave
+// nothing running.
 //
-// engine_test.go plays the engine, compose_test.go reads the files, and guide_test.go follows the
-// manual.
+// podman_test.go sets up the engine, compose_test.go runs the compose files, and guide_test.go
+// follows the manual.
 package containers

@@ -3,80 +3,62 @@
 package containers
 
 import (
-	"maps"
-	"path/filepath"
-	"slices"
+	"os"
 	"strings"
 	"testing"
 
-	"github.com/spf13/pflag"
-
+	"chronik/internal/testing/testkit"
 	"chronik/test/guide"
-	"chronik/test/node"
 )
 
-// testGuide plays docker for the commands of "Run in containers". Its last step is docker run.
-func testGuide(t *testing.T, img *image) {
-	steps := guide.Steps(t, "docs/deploy/containers.md")
-	t.Run("compose", func(t *testing.T) {
-		var services map[string]service
-		var running []*container
-		for _, step := range steps[:len(steps)-1] {
-			step.Run(t, func(line string) string {
-				if file, ok := strings.CutPrefix(line, "export COMPOSE_FILE="); ok {
-					services = readCompose(t, filepath.Join(node.Root(t), file))
-					return ""
-				}
-				if line == "docker compose up --wait" {
-					_, up := compose(t, img, services)
-					running = up()
-					return ""
-				}
-				args := arguments(t, line, "docker compose exec ")
-				i := slices.Index(slices.Sorted(maps.Keys(services)), args[0])
-				if i < 0 {
-					t.Fatalf("no such service: %s", line)
-				}
-				return running[i].mustExec("", args[1:]...)
-			})
-		}
-	})
-	t.Run("run", func(t *testing.T) {
-		steps[len(steps)-1].Run(t, func(line string) string {
-			var s service
-			flags := pflag.NewFlagSet("docker run", pflag.ContinueOnError)
-			flags.StringArrayVarP(&s.Ports, "publish", "p", nil, "")
-			flags.StringArrayVarP(&s.Volumes, "volume", "v", nil, "")
-			env := flags.StringArrayP("env", "e", nil, "")
-			must(t, flags.Parse(arguments(t, line, "docker run ")))
-			must(t, s.Environment.Encode(*env))
-			_, up := compose(t, img, map[string]service{flags.Arg(0): s})
-			c := up()[0]
-			onHost(t, nil, "first\n", "produce", "orders")
-			return c.output()
+const containersPage = "docs/deploy/containers.md"
+
+// testGuide follows "Run in containers" up to its last step.
+func testGuide(t *testing.T) {
+	testkit.Run(t, checkHealth)
+	steps := guide.Steps(t, containersPage)
+	for _, step := range steps[:len(steps)-1] {
+		step.Run(t, func(line string) string {
+			if file, ok := strings.CutPrefix(line, "export COMPOSE_FILE="); ok {
+				t.Setenv("COMPOSE_FILE", file)
+			}
+			return shell(t, line)
 		})
+	}
+}
+
+// testGuideWithoutCompose runs the last step, which would stay in the foreground.
+func testGuideWithoutCompose(t *testing.T) {
+	steps := guide.Steps(t, containersPage)
+	steps[len(steps)-1].Run(t, func(line string) string {
+		id := shell(t, strings.Replace(line, "docker run", "docker run --detach", 1))
+		c := container{t, strings.TrimSpace(id)}.awaitHealthy()
+		onHost(t, nil, "first\n", "produce", "orders")
+		return c.output()
 	})
 }
 
-// testRandomPort follows "Tests with containers".
-func testRandomPort(t *testing.T, img *image) {
-	p := newProject(t, img, "kafka")
-	p.publish("32768", "kafka", "9092")
-	c := p.awaitHealthy(p.start(spec{name: "kafka"}))
-	guide.Steps(t, "docs/start/testcontainers.md")[0].Run(t, func(line string) string {
-		if strings.HasPrefix(line, "docker") {
-			return c.mustExec("", arguments(t, line, "docker exec NAME ")...)
-		}
-		return onHost(t, nil, "", arguments(t, line, "chronik ")...)
-	})
+const testcontainersPage = "docs/start/testcontainers.md"
+
+func testRandomPort(t *testing.T) {
+	start(t, "--name NAME -p 32768:9092 chronik").awaitHealthy()
+	guide.Steps(t, testcontainersPage)[0].Run(t, func(line string) string { return shell(t, line) })
 	onHost(t, nil, "first\n", "produce", "orders", "-b", "localhost:32768")
 }
 
-// arguments returns the words of a line that follow a command.
-func arguments(t *testing.T, line, command string) []string {
-	rest, ok := strings.CutPrefix(line, command)
-	if !ok {
-		t.Fatalf("the test cannot play this command: %s", line)
+// testTestcontainers starts the page's class, and uses it with Kafka's Java client.
+func testTestcontainers(t *testing.T) {
+	dir := t.TempDir()
+	_, class, _ := strings.Cut(guide.Read(t, testcontainersPage), "```java\n")
+	class, _, _ = strings.Cut(class, "```")
+	must(t, os.WriteFile(dir+"/ChronikContainer.java", []byte(class), 0o644))
+	t.Setenv("CLASSPATH", installed(t, "junit")+"/*:"+dir)
+	// Each of these would otherwise pull a helper image.
+	t.Setenv("TESTCONTAINERS_RYUK_DISABLED", "true")
+	t.Setenv("TESTCONTAINERS_CHECKS_DISABLE", "true")
+	t.Setenv("TESTCONTAINERS_HOST_OVERRIDE", "localhost")
+	shell(t, `javac -J-XX:TieredStopAtLevel=1 -d "$1" "$1/ChronikContainer.java" test/containers/testdata/RoundTrip.java`, dir)
+	if out := shell(t, `java -XX:TieredStopAtLevel=1 -Duser.home="$1" RoundTrip`, dir); !strings.Contains(out, "read first\n") {
+		t.Errorf("printed %q", out)
 	}
-	return strings.Fields(rest)
 }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,21 +33,16 @@ func onHost(t *testing.T, env []string, stdin string, args ...string) string {
 	return out
 }
 
-func (c *container) mustExec(stdin string, args ...string) string {
-	c.t.Helper()
-	out, err := c.exec(stdin, args...)
-	if err != nil {
-		c.t.Fatalf("%v: %v\n%s", args, err, out)
-	}
-	return out
-}
+// imageName is the full name of the loaded image.
+const imageName = "docker.io/library/chronik:latest"
 
 // The tests share one archive, and run in turn because they share the published ports.
 func TestImage(t *testing.T) {
 	if os.Getenv(envInside) == "" {
 		t.Skip("SKIPPED: namespaces need root, unshare and ip")
 	}
-	images, certFile, keyFile := buildImages(t)
+	archive := filepath.Join(t.TempDir(), "image.tar")
+	images, certFile, keyFile := buildImages(t, archive)
 	for arch := range strings.FieldsSeq(*architectures) {
 		f, err := elf.Open(filepath.Join(images[arch].root, "chronik"))
 		must(t, err)
@@ -58,32 +52,44 @@ func TestImage(t *testing.T) {
 		must(t, f.Close())
 		node.HasDocuments(t, filepath.Join(images[arch].root, "chronik"), filepath.Join(images[arch].root, "usr"))
 	}
-	img := images[runtime.GOARCH]
-	t.Run("RandomPort", func(t *testing.T) { testRandomPort(t, img) }) // first: see publish
-	t.Run("Guide", func(t *testing.T) { testGuide(t, img) })
-	t.Run("Defaults", func(t *testing.T) { testDefaults(t, img) })
-	t.Run("UsersSettingsWin", func(t *testing.T) { testUsersSettingsWin(t, img) })
-	t.Run("VolumeOfRoot", func(t *testing.T) { testVolumeOfRoot(t, img) })
-	t.Run("ScratchVolume", func(t *testing.T) { testScratchVolume(t, img) })
-	t.Run("MountedFiles", func(t *testing.T) { testMountedFiles(t, img) })
-	t.Run("Authorities", func(t *testing.T) { testAuthorities(t, img, certFile, keyFile) })
-	t.Run("Compose", func(t *testing.T) { testCompose(t, img) })
+	startPodman(t)
+	t.Log(docker(t, "load", "-i", archive))
+	subtest := func(name string, test func(*testing.T)) {
+		t.Run(name, func(t *testing.T) {
+			t.Cleanup(func() { removeAll(t) })
+			test(t)
+		})
+	}
+	subtest("Guide", testGuide)
+	subtest("WithoutCompose", testGuideWithoutCompose)
+	subtest("RandomPort", testRandomPort)
+	subtest("Testcontainers", testTestcontainers)
+	subtest("Defaults", testDefaults)
+	subtest("UsersSettingsWin", testUsersSettingsWin)
+	subtest("VolumeOfRoot", testVolumeOfRoot)
+	subtest("ScratchVolume", testScratchVolume)
+	subtest("MountedFiles", testMountedFiles)
+	subtest("Authorities", func(t *testing.T) { testAuthorities(t, certFile, keyFile) })
+	subtest("Files", testCompose)
+	subtest("Upgrade", testUpgrade)
 }
 
-var dataVolume = map[string]string{"/data": "data"}
-
 // A node starts beside a Kubernetes service named kafka, on a volume with lost+found.
-func testDefaults(t *testing.T, img *image) {
-	p := newProject(t, img, "kafka")
-	must(t, os.Mkdir(filepath.Join(p.mount(img.root, "/data", "data"), "lost+found"), 0o700))
-	links := []string{"KAFKA_PORT=tcp://10.89.0.2:9092", "KAFKA_SERVICE_HOST=10.89.0.2", "KAFKA_PORT_9092_TCP_PORT=9092"}
-	c := p.awaitHealthy(p.start(spec{name: "kafka", env: links, volumes: dataVolume}))
-	onHost(t, nil, "first\n", "produce", "orders", "-b", p.address["kafka"]+":9092")
-	if out := c.mustExec("", "chronik", "topic", "list"); !strings.Contains(out, "orders") {
+func testDefaults(t *testing.T) {
+	data := t.TempDir()
+	must(t, os.Chown(data, 65532, 65532))
+	must(t, os.Mkdir(filepath.Join(data, "lost+found"), 0o700))
+	const links = "-e KAFKA_PORT=tcp://10.89.0.2:9092 -e KAFKA_SERVICE_HOST=10.89.0.2 -e KAFKA_PORT_9092_TCP_PORT=9092"
+	c := start(t, links+" -v "+data+":/data chronik").awaitHealthy()
+	onHost(t, nil, "first\n", "produce", "orders", "-b", c.ip()+":9092")
+	if out := c.exec("chronik topic list"); !strings.Contains(out, "orders") {
 		t.Errorf("topics: %s", out)
 	}
-	c.stop()
-	info, err := os.Stat(filepath.Join(p.volume("data"), "node"))
+	docker(t, "stop", "--time=120", c.id)
+	if c.fails() {
+		t.Error("the node has not stopped cleanly")
+	}
+	info, err := os.Stat(filepath.Join(data, "node"))
 	must(t, err)
 	if uid := info.Sys().(*syscall.Stat_t).Uid; uid != 65532 {
 		t.Errorf("the node has run as user %d", uid)
@@ -93,41 +99,37 @@ func testDefaults(t *testing.T, img *image) {
 	}
 }
 
-func testUsersSettingsWin(t *testing.T, img *image) {
-	p := newProject(t, img, "kafka", "secure")
-	p.awaitHealthy(p.start(spec{name: "kafka", env: []string{"CHRONIK_KAFKA=sasl://0.0.0.0:9092", "CHRONIK_HTTP=:7000"}}))
-	refusesStrangers(t, p.address["kafka"]+":9092")
-	p.awaitHealthy(p.start(spec{name: "secure", command: strings.Fields("start --secure --kafka 0.0.0.0:9092"), volumes: dataVolume}))
+func testUsersSettingsWin(t *testing.T) {
+	c := start(t, "-e CHRONIK_KAFKA=sasl://0.0.0.0:9092 -e CHRONIK_HTTP=:7000 chronik").awaitHealthy()
+	refusesStrangers(t, c.ip()+":9092")
+	start(t, "-v data:/data chronik start --secure --kafka 0.0.0.0:9092").awaitHealthy()
 	for _, name := range []string{"node", "secure"} {
-		_, err := os.Stat(filepath.Join(p.volume("data"), name))
+		_, err := os.Stat(filepath.Join(volume(t, "data"), name))
 		must(t, err)
 	}
 }
 
 // The earlier image ran as root, and ignored the variables that were left in compose files.
-func testVolumeOfRoot(t *testing.T, img *image) {
-	p := newProject(t, img, "kafka")
-	must(t, os.Mkdir(p.volume("data"), 0o755))
-	c := p.awaitHealthy(p.start(spec{name: "kafka", user: "0:0", volumes: dataVolume}))
-	c.mustExec("first\n", "chronik", "produce", "orders")
-	c.kill()
-	must(t, os.Remove(filepath.Join(p.volume("data"), "kafka.variables")))
-	upgraded := spec{name: "kafka", env: []string{"KAFKA_NODE_ID=0", "KAFKA_LOG_RETENTION_MS=1"}, volumes: dataVolume}
-	for _, owned := range []string{"", p.volume("data")} { // the second time after chown without -R
-		if owned != "" {
-			must(t, os.Chown(owned, 65532, 65532))
-		}
-		if c = p.start(upgraded); c.wait() == 0 || !strings.Contains(c.output(), "chown -R 65532:65532 /data") {
+func testVolumeOfRoot(t *testing.T) {
+	data := t.TempDir()
+	image := " -v " + data + ":/data chronik"
+	c := start(t, "--user 0:0"+image).awaitHealthy()
+	onHost(t, nil, "first\n", "produce", "orders", "-b", c.ip()+":9092")
+	docker(t, "stop", "--time=0", c.id)
+	must(t, os.Remove(filepath.Join(data, "kafka.variables")))
+	upgraded := "-e KAFKA_NODE_ID=0 -e KAFKA_LOG_RETENTION_MS=1" + image
+	for _, owner := range []int{0, 65532} { // the second time after chown without -R
+		must(t, os.Chown(data, owner, owner))
+		if c = start(t, upgraded); !c.fails() || !strings.Contains(c.output(), "chown -R 65532:65532 /data") {
 			t.Fatal("the node has not said what to do")
 		}
 	}
-	command(t, "chown", "-R", "65532:65532", p.volume("data"))
-	elsewhere := spec{name: "kafka", env: []string{"CHRONIK_DATA=/data/new"}, volumes: dataVolume}
-	if c = p.start(elsewhere); c.wait() == 0 || !strings.Contains(c.output(), "remove the key") {
+	command(t, "chown", "-R", "65532:65532", data)
+	if c = start(t, "-e CHRONIK_DATA=/data/new"+image); !c.fails() || !strings.Contains(c.output(), "remove the key") {
 		t.Fatal("the node has not noticed the earlier data")
 	}
-	c = p.awaitHealthy(p.start(upgraded))
-	if out := c.mustExec("", "chronik", "consume", "orders", "--from", "start", "--count", "1"); !strings.Contains(out, "first\n") {
+	c = start(t, upgraded).awaitHealthy()
+	if out := c.exec("chronik consume orders --from start --count 1"); out != "first\n" {
 		t.Errorf("read %q", out)
 	}
 	if !strings.Contains(c.output(), "KAFKA_LOG_RETENTION_MS, KAFKA_NODE_ID") {
@@ -136,32 +138,29 @@ func testVolumeOfRoot(t *testing.T, img *image) {
 }
 
 // Pods with a read-only root often have a volume on /tmp, which ends with the pod.
-func testScratchVolume(t *testing.T, img *image) {
-	p := newProject(t, img, "kafka")
-	p.awaitHealthy(p.start(spec{name: "kafka", volumes: map[string]string{"/data": "data", "/tmp": "scratch"}}))
-	_, err := os.Stat(filepath.Join(p.volume("data"), "node"))
+func testScratchVolume(t *testing.T) {
+	start(t, "-v data:/data -v scratch:/tmp chronik").awaitHealthy()
+	_, err := os.Stat(filepath.Join(volume(t, "data"), "node"))
 	must(t, err)
 }
 
-func testMountedFiles(t *testing.T, img *image) {
-	p, dir := newProject(t, img, "kafka"), t.TempDir()
+func testMountedFiles(t *testing.T) {
+	dir := t.TempDir()
 	must(t, os.WriteFile(dir+"/server.properties", []byte("listeners=SASL_PLAINTEXT://:9092\n"), 0o644))
 	must(t, os.WriteFile(dir+"/kafka_jaas.conf", []byte(`KafkaServer { PlainLoginModule required user_shop="secret"; };`), 0o644))
 	command(t, "chmod", "-R", "a+rX", dir)
-	p.awaitHealthy(p.start(spec{name: "kafka", volumes: map[string]string{"/mnt/shared/config": dir}}))
-	addr := p.address["kafka"] + ":9092"
+	addr := start(t, "-v "+dir+":/mnt/shared/config chronik").awaitHealthy().ip() + ":9092"
 	refusesStrangers(t, addr)
 	onHost(t, []string{"CHRONIK_USER=shop", "CHRONIK_PASSWORD=secret"}, "first\n", "produce", "orders", "-b", addr)
 }
 
 // Without the image's authorities, no public bucket, schema registry or OAuth issuer can be
 // used.
-func testAuthorities(t *testing.T, img *image, certFile, keyFile string) {
-	p, secrets := newProject(t, img, "kafka"), t.TempDir()
+func testAuthorities(t *testing.T, certFile, keyFile string) {
+	secrets := t.TempDir()
 	command(t, "sh", "-ec", `cat "$1" "$2" >"$0/node.pem"; chmod -R a+rX "$0"`, secrets, certFile, keyFile)
-	env := strings.Fields("KAFKA_ADVERTISED_LISTENERS=SSL://127.0.0.1:9092 KAFKA_SSL_KEYSTORE_FILENAME=node.pem KAFKA_SSL_KEYSTORE_TYPE=PEM")
-	c := p.awaitHealthy(p.start(spec{name: "kafka", env: env, volumes: map[string]string{"/etc/kafka/secrets": secrets}}))
-	c.mustExec("", "chronik", "topic", "list", "--tls")
+	const env = "-e KAFKA_ADVERTISED_LISTENERS=SSL://127.0.0.1:9092 -e KAFKA_SSL_KEYSTORE_FILENAME=node.pem -e KAFKA_SSL_KEYSTORE_TYPE=PEM"
+	start(t, env+" -v "+secrets+":/etc/kafka/secrets chronik").awaitHealthy().exec("chronik topic list --tls")
 }
 
 // Outside the image too, the variables take effect.

@@ -5,250 +5,214 @@ package containers
 import (
 	"context"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"chronik/internal/testing/testkit"
+	"chronik/test/node"
 )
 
-// envInside marks the test process that has its own network, in which the bridge and the published
-// ports disturb nobody.
+// envInside marks the test process that has its own namespaces.
 const envInside = "CHRONIK_TEST_OWN_NETWORK"
 
-// TestMain repeats the command in a new network, if it may.
+// isolate prepares new namespaces, and runs its arguments. The empty /run hides the sockets of the
+// machine's engines. The shell stays as process 1, to reap the monitors of containers.
+const isolate = `ip link set lo up
+echo 40000 60999 >/proc/sys/net/ipv4/ip_local_port_range # clients must not take published ports
+mount -t tmpfs -o mode=755 tmpfs /run
+mount -t tmpfs tmpfs /dev/shm
+if mountpoint -q /sys/fs/cgroup/unified; then umount /sys/fs/cgroup/unified; fi # crun refuses hybrid cgroups
+"$@"
+exit`
+
+// TestMain repeats the command in new namespaces, if it may.
 func TestMain(m *testing.M) {
-	probe := exec.Command("unshare", "--net", "--uts", "--pid", "--fork", "--mount-proc", "sh", "-ec", "ip link add type veth; ip link add type bridge")
+	flags := []string{"--net", "--mount", "--pid", "--kill-child", "--mount-proc", "sh", "-ec", isolate, "sh"}
+	probe := exec.Command("unshare", append(flags, "ip", "link", "add", "type", "bridge")...)
 	if os.Getenv(envInside) == "" && probe.Run() == nil {
-		unshare, _ := exec.LookPath("unshare")
-		again := []string{unshare, "--net", "sh", "-ec", `ip link set lo up; exec "$@"`, "sh"}
-		panic(syscall.Exec(unshare, append(again, os.Args...), append(os.Environ(), envInside+"=1")))
+		again := exec.Command("unshare", append(flags, os.Args...)...)
+		panic(syscall.Exec(again.Path, again.Args, append(os.Environ(), envInside+"=1")))
 	}
 	os.Exit(m.Run())
 }
 
-// project is a network of containers, with their named volumes.
-type project struct {
-	t       *testing.T
-	image   *image
-	dir     string
-	address map[string]string // by the name of the service
-}
+const socket = "/run/podman.sock"
 
-const bridge = "containers"
+// Volumes are on disk, because a node does not choose a tmpfs for its data.
+const containersConf = `[containers]
+cgroups = "disabled"
+default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
+log_driver = "k8s-file"
+http_proxy = false
+[engine]
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+runtime = "crun"
+pull_policy = "never"
+volume_path = %q
+[network]
+network_backend = "netavark"
+network_config_dir = "/run/networks"
+`
 
-// links counts the network interfaces. The kernel removes those of ended containers later.
-var links int
+const storageConf = `[storage]
+driver = "overlay"
+graphroot = "/run/images"
+runroot = "/run/containers/storage"
+`
 
-func newProject(t *testing.T, img *image, services ...string) *project {
-	p := &project{t: t, image: img, dir: t.TempDir(), address: map[string]string{}}
-	command(t, "sh", "-ec", `ip link add $0 type bridge; ip address add 10.89.0.1/24 dev $0; ip link set $0 up`, bridge)
-	t.Cleanup(func() { command(t, "ip", "link", "delete", bridge) })
-	hosts := "127.0.0.1 localhost\n"
-	for i, name := range append(services, "client") {
-		p.address[name] = fmt.Sprintf("10.89.0.%d", i+2)
-		hosts += p.address[name] + " " + name + "\n"
+// dockerScript is the command docker of the guides.
+const dockerScript = `#!/bin/sh
+if [ "$1" = compose ]; then shift; exec '%s' "$@"; fi
+exec podman "$@"
+`
+
+// installed returns the path of a program or directory. Without it the test is skipped, or fails
+// in CI.
+func installed(t *testing.T, path string) string {
+	t.Helper()
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(node.Root(t), ".cache/clients", path)
 	}
-	must(t, os.WriteFile(filepath.Join(p.dir, "hosts"), []byte(hosts), 0o644))
-	return p
+	_, err := os.Stat(path)
+	if err != nil && os.Getenv("CHRONIK_REQUIRE_CLIENTS") != "1" {
+		t.Skipf("SKIPPED: %v; run make containers", err)
+	}
+	must(t, err)
+	return path
 }
 
-// spec is what a user says about a container.
-type spec struct {
-	name         string
-	env, command []string
-	volumes      map[string]string // by mount point: the name of a volume, or an absolute path
-	user         string
+// startPodman serves Docker's API from an empty store, and points all clients to it.
+func startPodman(t *testing.T) {
+	installed(t, "/usr/bin/podman")
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"containers.conf": fmt.Sprintf(containersConf, dir+"/volumes"),
+		"config.json":     "{}",
+		"storage.conf":    storageConf,
+		"docker":          fmt.Sprintf(dockerScript, installed(t, "compose/bin/docker-compose")),
+	} {
+		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755))
+	}
+	must(t, os.Symlink(node.Binary(t), dir+"/chronik"))
+	for _, variable := range os.Environ() { // these could name another engine
+		name, _, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, "DOCKER_") || strings.HasPrefix(name, "CONTAINER") {
+			must(t, os.Unsetenv(name))
+		}
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH")+":/usr/sbin")
+	t.Setenv("CONTAINERS_CONF", dir+"/containers.conf")
+	t.Setenv("CONTAINERS_STORAGE_CONF", dir+"/storage.conf")
+	t.Setenv("DOCKER_CONFIG", dir)
+	t.Setenv("DOCKER_HOST", "unix://"+socket)
+	t.Log(docker(t, "--version"), "with", docker(t, "compose", "version"))
+	docker(t, "ps") // creates the store
+	service := exec.Command("podman", "system", "service", "--time=0", "unix://"+socket)
+	must(t, service.Start())
+	t.Cleanup(func() {
+		_ = service.Process.Kill()
+		_ = service.Wait()
+	})
+	testkit.Eventually(t, "Podman listens", func() bool {
+		_, err := os.Stat(socket)
+		return err == nil
+	})
+}
+
+// checkHealth triggers the health checks of starting containers until ctx ends. Podman leaves that
+// to timers of systemd, which the namespaces lack.
+func checkHealth(ctx context.Context) {
+	for ctx.Err() == nil {
+		starting, _ := exec.Command("podman", "ps", "--quiet", "--filter=health=starting").Output()
+		for id := range strings.FieldsSeq(string(starting)) {
+			_ = exec.Command("podman", "healthcheck", "run", id).Run() // Podman records the result
+		}
+		time.Sleep(500 * time.Millisecond)
+	}
+}
+
+// shell runs a command line in the root of the checkout, and returns its standard output.
+func shell(t *testing.T, line string, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(testkit.Context(t, 3*time.Minute), "sh", append([]string{"-ec", line, "sh"}, args...)...)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	cmd.Dir = node.Root(t)
+	cmd.WaitDelay = time.Minute
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s %q: %v\n%s%s", line, args, err, out, &stderr)
+	}
+	return string(out)
+}
+
+func docker(t *testing.T, args ...string) string {
+	t.Helper()
+	return strings.TrimSpace(shell(t, `exec docker "$@"`, args...))
+}
+
+// removeAll removes the containers, volumes and networks of a test.
+func removeAll(t *testing.T) {
+	if t.Failed() {
+		for name := range strings.FieldsSeq(docker(t, "ps", "--all", "--format={{.Names}}")) {
+			t.Logf("log of %s:\n%s", name, container{t, name}.output())
+		}
+	}
+	docker(t, "rm", "--all", "--force", "--time=0")
+	docker(t, "volume", "rm", "--all")
+	docker(t, "network", "prune", "--force")
+}
+
+// volume returns the directory of a named volume.
+func volume(t *testing.T, name string) string {
+	return docker(t, "volume", "inspect", "--format={{.Mountpoint}}", name)
 }
 
 type container struct {
-	t    *testing.T
-	cmd  *exec.Cmd
-	root string
-	user string
-	env  []string
-	log  string
-	done chan struct{}
+	t  *testing.T
+	id string
 }
 
-// enter prepares the namespaces once the network interface exists, and runs the container's
-// command. Its arguments are the root, the host name, the address, the user, pairs of source and
-// mount point, "--", and the command.
-const enter = `read -r _
-root=$1 user=$4; echo "$2" >/proc/sys/kernel/hostname
-ip link set lo up; ip address add "$3/24" dev eth0; ip link set eth0 up; shift 4
-mount --bind "$root" "$root"; mount -t proc proc "$root/proc"
-while [ "$1" != -- ]; do mount --bind "$1" "$root$2"; shift 2; done; shift
-mount -o remount,bind,ro "$root"
-unshare=$(command -v unshare)
-exec env -i "$@" "$unshare" --root "$root" --wd / --setuid "${user%:*}" --setgid "${user#*:}" `
-
-func quoted(words []string) (line string) {
-	for _, w := range words {
-		line += " '" + strings.ReplaceAll(w, "'", `'\''`) + "'"
-	}
-	return line
+// start is docker run with a read-only root.
+func start(t *testing.T, args string) container {
+	t.Helper()
+	const flags = "run --detach --read-only --read-only-tmpfs=false "
+	return container{t, docker(t, testkit.Words(flags+args)...)}
 }
 
-// mount returns the source of a mount point. As with Docker, a new volume is a copy of the image's
-// directory, or belongs to root if the image has none.
-func (p *project) mount(root, point, source string) string {
-	must(p.t, os.MkdirAll(root+point, 0o755))
-	if filepath.IsAbs(source) {
-		return source
-	}
-	source = p.volume(source)
-	if _, err := os.Stat(source); err != nil {
-		command(p.t, "cp", "-a", root+point, source)
-	}
-	return source
+func (c container) inspect(format string) string {
+	return docker(c.t, "inspect", "--format="+format, c.id)
 }
 
-func (p *project) volume(name string) string { return filepath.Join(p.dir, "volume-"+name) }
-
-func (p *project) start(s spec) *container {
-	t, config := p.t, p.image.Config
-	links++
-	link := "veth" + strconv.Itoa(links)
-	c := &container{t: t, root: filepath.Join(p.dir, link), user: config.User, env: slices.Concat(config.Env, s.env), done: make(chan struct{})}
-	if s.user != "" {
-		c.user = s.user
-	}
-	command(t, "cp", "-al", p.image.root, c.root)
-	command(t, "cp", filepath.Join(p.dir, "hosts"), c.root+"/etc/hosts")
-	must(t, os.Chmod(c.root, 0o755))
-	must(t, os.Mkdir(c.root+"/proc", 0o755))
-	args := []string{c.root, s.name, p.address[s.name], c.user}
-	for point := range config.Volumes {
-		if s.volumes[point] == "" { // anonymous: it goes with the container
-			args = append(args, p.mount(c.root, point, link), point)
-		}
-	}
-	for point, source := range s.volumes {
-		args = append(args, p.mount(c.root, point, source), point)
-	}
-	if s.command == nil {
-		s.command = config.Cmd
-	}
-	script := enter + quoted(slices.Concat(config.Entrypoint, s.command))
-	c.cmd = exec.Command("sh", slices.Concat([]string{"-ec", script, "sh"}, args, []string{"--"}, c.env)...)
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWUTS | syscall.CLONE_NEWPID, Unshareflags: syscall.CLONE_NEWNS}
-	c.log = c.root + ".log"
-	log, err := os.Create(c.log)
-	must(t, err)
-	defer log.Close()
-	c.cmd.Stdout, c.cmd.Stderr = log, log
-	stdin, err := c.cmd.StdinPipe()
-	must(t, err)
-	must(t, c.cmd.Start())
-	go func() { _ = c.cmd.Wait(); close(c.done) }()
-	t.Cleanup(func() {
-		c.kill()
-		if t.Failed() {
-			t.Logf("log of %s:\n%s", s.name, c.output())
-		}
-	})
-	// A service keeps its hardware address, so that the others' caches stay valid.
-	mac := fmt.Sprintf("02:00:00:00:00:%02x", net.ParseIP(p.address[s.name]).To4()[3])
-	command(t, "ip", "link", "add", link, "up", "master", bridge, "type", "veth", "peer", "name", "eth0", "address", mac, "netns", c.pid())
-	_, err = io.WriteString(stdin, "\n")
-	must(t, err)
-	must(t, stdin.Close())
-	return c
+func (c container) ip() string {
+	return c.inspect("{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}")
 }
 
-func (c *container) pid() string { return strconv.Itoa(c.cmd.Process.Pid) }
+func (c container) output() string { return shell(c.t, `docker logs "$1" 2>&1`, c.id) }
 
-func (c *container) output() string {
-	text, _ := os.ReadFile(c.log)
-	return string(text)
-}
+// fails waits for the end of the container, and reports whether its exit code is an error.
+func (c container) fails() bool { return docker(c.t, "wait", c.id) != "0" }
 
-func (c *container) kill() {
-	_ = c.cmd.Process.Kill() // it may have ended
-	<-c.done
-}
-
-func (c *container) ended() bool {
-	select {
-	case <-c.done:
-		return true
-	default:
-		return false
-	}
-}
-
-// wait returns the exit code.
-func (c *container) wait() int {
+func (c container) exec(command string) string {
 	c.t.Helper()
-	testkit.Eventually(c.t, "the container ends", c.ended)
-	return c.cmd.ProcessState.ExitCode()
-}
-
-func (c *container) stop() {
-	c.t.Helper()
-	must(c.t, c.cmd.Process.Signal(syscall.SIGTERM))
-	if code := c.wait(); code != 0 {
-		c.t.Fatalf("exit code %d after SIGTERM", code)
-	}
-}
-
-// exec is docker exec.
-func (c *container) exec(stdin string, args ...string) (string, error) {
-	uid, gid, _ := strings.Cut(c.user, ":")
-	ctx, cancel := context.WithTimeout(context.Background(), testkit.Stretch(2*time.Minute))
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--target", c.pid(), "--all", "--root", "--wd", "--setuid", uid, "--setgid", gid}, args...)...)
-	cmd.Env, cmd.Stdin, cmd.WaitDelay = c.env, strings.NewReader(stdin), time.Second
-	out, err := cmd.CombinedOutput()
-	return string(out), err
+	return shell(c.t, `docker exec "$1" `+command, c.id)
 }
 
 // awaitHealthy runs the image's health check until it passes.
-func (p *project) awaitHealthy(c *container) *container {
-	p.t.Helper()
-	testkit.Eventually(p.t, "the container is healthy", func() bool {
-		if c.ended() {
-			p.t.Fatalf("the container has ended with %v", c.cmd.ProcessState)
+func (c container) awaitHealthy() container {
+	c.t.Helper()
+	testkit.Eventually(c.t, "the container is healthy", func() bool {
+		err := exec.Command("podman", "healthcheck", "run", c.id).Run()
+		if err != nil && c.inspect("{{.State.Running}}") != "true" {
+			c.t.Fatal("the container has ended")
 		}
-		if name, _ := os.ReadFile("/proc/" + c.pid() + "/comm"); string(name) != "chronik\n" {
-			return false // not yet in its root
-		}
-		_, err := c.exec("", p.image.Config.Healthcheck.Test[1:]...)
 		return err == nil
 	})
 	return c
-}
-
-// publish forwards a port of this network's loopback interface to a service. An earlier client may
-// still have a port from 32768 on, so only the first test can publish one.
-func (p *project) publish(port, service, target string) {
-	l, err := net.Listen("tcp", "127.0.0.1:"+port)
-	must(p.t, err)
-	p.t.Cleanup(func() { _ = l.Close() })
-	forward := func(from, to net.Conn) {
-		_, _ = io.Copy(to, from)
-		_, _ = from.Close(), to.Close()
-	}
-	go func() {
-		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
-			go func() {
-				server, err := net.Dial("tcp", p.address[service]+":"+target)
-				if err != nil {
-					_ = client.Close()
-					return
-				}
-				go forward(client, server)
-				forward(server, client)
-			}()
-		}
-	}()
 }

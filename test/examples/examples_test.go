@@ -105,7 +105,7 @@ func TestPublishedPort(t *testing.T) {
 	run(t, ".", "1 passed", "env", "NODE="+n.Kafka, python, "-m", "pytest", "-p", "no:cacheprovider", "test_published_port.py")
 }
 
-// The example for Testcontainers needs a container engine, so it is only compiled.
+// The example for Testcontainers is only compiled here; test/containers runs it.
 func TestJUnit(t *testing.T) {
 	t.Parallel()
 	dir, classes := t.TempDir(), filepath.Join(installed(t, "junit"), "*")+":."

@@ -140,6 +140,11 @@ clients: build ## ecosystem: franz-go, sarama, kafka-go, librdkafka, kafka-pytho
 releases: build ## clusters: live upgrades from the newest release and back; the data directories and buckets of all releases. Long: ROUNDS (10) times
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run '$(UPGRADES)' -skip OlderRelease ./test/cluster $(if $(LONG),-rounds $(ROUNDS)) $(QUIETLY)
 
+containers: build ## clusters: the image on Podman: the guides, compose files, Testcontainers and an upgrade (needs root). Long: an archive for amd64 and arm64
+	$(INSTALL) iproute podman compose junit
+	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
+	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) ./test/containers $(if $(LONG),-architectures 'amd64 arm64') $(QUIETLY)
+
 tables: build ## ecosystem: tables, read by pyiceberg, DuckDB and Iceberg's library after KILLS (20) of nodes
 	$(INSTALL) tables iceberg
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/tables -kills $(KILLS) $(QUIETLY)
@@ -184,11 +189,6 @@ installs: build ## clusters: installations from a clone and from each package; e
 	$(INSTALL) rpm
 	MAKEFLAGS= $(GO_TEST) -tags integration -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/install $(QUIETLY)
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run Vulncheck ./test/release $(QUIETLY)
-
-containers: build ## clusters: the image on Podman: the guides, compose files, Testcontainers and an upgrade (needs root). Long: an archive for amd64 and arm64
-	$(INSTALL) iproute podman compose junit
-	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
-	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) ./test/containers $(if $(LONG),-architectures 'amd64 arm64') $(QUIETLY)
 
 powercut: build ## clusters: power cuts on ext4 in a loop-mounted image (needs root)
 	$(RUN_TESTS) -p 1 -timeout $(TIMEOUT) ./test/ext4 ./test/powercut $(QUIETLY)

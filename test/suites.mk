@@ -143,6 +143,7 @@ releases: build ## clusters: live upgrades from the newest release and back; the
 containers: build ## clusters: the image on Podman: the guides, compose files, Testcontainers and an upgrade (needs root). Long: an archive for amd64 and arm64
 	$(INSTALL) iproute podman compose junit
 	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
+	$(RUN_TESTS) -timeout $(TIMEOUT) -run LastRelease ./test/node $(QUIETLY)
 	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) ./test/containers $(if $(LONG),-architectures 'amd64 arm64') $(QUIETLY)
 
 tables: build ## ecosystem: tables, read by pyiceberg, DuckDB and Iceberg's library after KILLS (20) of nodes

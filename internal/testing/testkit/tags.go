@@ -93,7 +93,7 @@ func rebuildAndRun(flags []string) error {
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	binary := filepath.Join(dir, filepath.Base(os.Args[0]))
-	// The first build was vetted. GOGC saves a fifth of the CPU time of the compiler and the linker.
+	// The first build was vetted. GOGC saves a fifth of the CPU time of this one.
 	build := exec.Command("go", append([]string{"test", "-c", "-vet=off", "-o", binary}, flags...)...)
 	build.Env = append([]string{"GOGC=400"}, os.Environ()...)
 	for _, cmd := range []*exec.Cmd{build, exec.Command(binary, os.Args[1:]...)} {

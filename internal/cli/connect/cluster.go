@@ -56,7 +56,8 @@ func (c *Flags) AddHTTP(cmd *cobra.Command) *ClusterFlags {
 	return cluster
 }
 
-// Find returns the HTTP addresses given by --http, or those in the brokers' configuration.
+// Find returns the HTTP addresses given by --http, or those in the brokers' configuration. Nodes
+// that are ready come first.
 func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 	// HTTP requests also need the CA and the user from the file.
 	if err := c.readCommandConfig(c.flags); err != nil {
@@ -72,9 +73,9 @@ func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 		found = append(found, c.node(-1, addr, conf))
 	}
 	if len(found) > 0 {
-		return c.loggedIn(found, nil), nil
+		return c.loggedIn(c.bestFirst(ctx, found), nil), nil
 	}
-	client, err := c.Open()
+	client, err := c.open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -103,13 +104,18 @@ func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 		return nil, fmt.Errorf("none of the %d brokers has an HTTP address (http=none, or another Kafka broker); "+
 			"give one with --http HOST:PORT", len(meta.Brokers))
 	}
-	return c.loggedIn(found, meta.Brokers), nil
+	return c.loggedIn(c.bestFirst(ctx, found), meta.Brokers), nil
 }
 
 // addressesOf reads an address, such as the key http, from each broker's configuration. It returns
 // "" for brokers that do not respond within NodeTimeout. Pending requests then end when the client
 // is closed, because the client does not cancel a connection that is being opened.
 func (c *Flags) addressesOf(ctx context.Context, client *kgo.Client, brokers []kadm.BrokerDetail, key string) []string {
+	var advertised []string
+	for _, b := range brokers {
+		advertised = append(advertised, hostPort(b.Host, b.Port))
+	}
+	c.lookUp(ctx, advertised...)
 	ctx, cancel := context.WithTimeout(ctx, NodeTimeout)
 	defer cancel()
 	type answer struct {
@@ -118,7 +124,7 @@ func (c *Flags) addressesOf(ctx context.Context, client *kgo.Client, brokers []k
 	}
 	answers, addrs := make(chan answer, len(brokers)), make([]string, len(brokers))
 	for i, b := range brokers {
-		go func() { answers <- answer{i, addressOf(ctx, client, b, key, c.own.is(hostPort(b.Host, b.Port)))} }()
+		go func() { answers <- answer{i, addressOf(ctx, client, b, key, c.own.is(advertised[i]))} }()
 	}
 	for range brokers {
 		select {
@@ -444,6 +450,7 @@ func (o *ownNode) is(addr string) bool {
 }
 
 // dial returns a function that connects to the node's listener in place of its advertised address.
+// o may be nil.
 func (o *ownNode) dial(next dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if o.is(addr) {

@@ -22,7 +22,7 @@ func (c *Flags) completeFrom(list func(context.Context, *kadm.Client) []string) 
 	return func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
 		ctx, cancel := context.WithTimeout(context.Background(), completionPatience)
 		defer cancel()
-		client, err := c.Open()
+		client, err := c.open(ctx)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}

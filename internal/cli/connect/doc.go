@@ -3,5 +3,7 @@
 // [ClusterFlags] also finds the nodes' HTTP addresses, and reads /v1 with the client of package
 // api. [Wait] repeats a check for --wait.
 //
+// Of several addresses, commands use those whose nodes have a current view (choose.go).
+//
 // Each command owns its flags. Start reading at flags.go, then cluster.go.
 package connect

@@ -125,6 +125,13 @@ func (c *Flags) seeds() []string {
 
 // Open returns a client that retries for up to --timeout.
 func (c *Flags) Open(opts ...kgo.Opt) (*kgo.Client, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), c.Timeout)
+	defer cancel()
+	return c.open(ctx, opts...)
+}
+
+// open is like Open. ctx limits the choice among the bootstrap addresses.
+func (c *Flags) open(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) {
 	if c.Timeout < timeoutMin {
 		return nil, exit.Usagef("--timeout %v: want at least %v", c.Timeout, timeoutMin)
 	}
@@ -144,8 +151,9 @@ func (c *Flags) Open(opts ...kgo.Opt) (*kgo.Client, error) {
 		}
 	}
 	all := append(QuickFailover(), kgo.RequestTimeoutOverhead(min(c.Timeout, 10*time.Second)),
-		kgo.SeedBrokers(c.seeds()...), kgo.ClientID("chronik-cli"), kgo.RetryTimeout(c.Timeout), kgo.DisableClientMetrics())
+		kgo.ClientID("chronik-cli"), kgo.RetryTimeout(c.Timeout), kgo.DisableClientMetrics())
 	all = append(all, secured...)
+	all = append(all, kgo.SeedBrokers(c.bestSeeds(ctx, c.seeds(), all)...))
 	if c.own != nil {
 		c.own.learn(all)
 	}
@@ -252,7 +260,7 @@ func (c *Flags) ExplainIn(partition string, err error) error {
 func (c *Flags) WithClient(cmd *cobra.Command, f func(context.Context, *kgo.Client) error) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.Timeout)
 	defer cancel()
-	client, err := c.Open()
+	client, err := c.open(ctx)
 	if err != nil {
 		return err
 	}
@@ -268,7 +276,11 @@ func (c *Flags) WithAdmin(cmd *cobra.Command, f func(context.Context, *kadm.Clie
 	return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error { return f(ctx, kadm.NewClient(client)) })
 }
 
-const dialTimeout = 2 * time.Second
+const (
+	dialTimeout = 2 * time.Second
+	// handshakeTimeout limits the name lookup, the dial and the TLS handshake together.
+	handshakeTimeout = 10 * time.Second
+)
 
 // QuickFailover returns options with which franz-go looks for a new leader after 100 ms instead of
 // 5 s.
@@ -300,29 +312,25 @@ func (c *Flags) sandbox() process.Sandbox {
 }
 
 // dialOptions returns the options with which a Kafka client connects; conf is nil without TLS.
-func (c *Flags) dialOptions(conf *tls.Config) []kgo.Opt {
+// Unless quick is set, the client keeps its own dial timeout.
+func (c *Flags) dialOptions(conf *tls.Config, quick bool) []kgo.Opt {
 	s := c.sandbox()
-	if c.own != nil {
+	if quick || c.own != nil {
 		s.Dial = c.own.dial(c.dial())
 	}
 	switch {
 	case s.Dial != nil && conf != nil:
-		return []kgo.Opt{kgo.Dialer(s.DialTLS(conf))}
+		return []kgo.Opt{kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+			defer cancel()
+			return s.DialTLS(conf)(ctx, network, address)
+		})}
 	case s.Dial != nil:
 		return []kgo.Opt{kgo.Dialer(s.Dial)}
 	case conf != nil:
 		return []kgo.Opt{kgo.DialTLSConfig(conf)}
 	}
 	return nil
-}
-
-type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
-
-func (c *Flags) dial() dialFunc {
-	if dial := c.sandbox().Dial; dial != nil {
-		return dial
-	}
-	return (&net.Dialer{Timeout: dialTimeout}).DialContext
 }
 
 // accepts reports whether a connection to the address opens within a second.
@@ -339,7 +347,7 @@ func (c *Flags) accepts(addr string) bool {
 // node returns a client of a node's HTTP address.
 func (c *Flags) node(id int32, addr string, conf *tls.Config) Node {
 	n := Node{ID: id, Client: HTTPClient(addr, conf)}
-	n.Dial = c.sandbox().Dial
+	n.Dial = c.dial()
 	return n
 }
 

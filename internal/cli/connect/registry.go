@@ -172,7 +172,7 @@ func (r *RegistryFlags) find(ctx context.Context) (*serde.Client, error) {
 
 // registryNodes returns the nodes that serve the registry.
 func (r *RegistryFlags) registryNodes(ctx context.Context) (nodes []Node, clusterID string, err error) {
-	client, err := r.Open()
+	client, err := r.open(ctx)
 	if err != nil {
 		return nil, "", err
 	}
@@ -209,7 +209,7 @@ func (r *RegistryFlags) registryNodes(ctx context.Context) (nodes []Node, cluste
 // schema IDs would garble the records.
 func (r *RegistryFlags) reach(ctx context.Context, n Node, clusterID string) (*serde.Client, error) {
 	o := serde.ClientOptions{
-		URLs: []string{n.URL()}, TLS: n.TLS, Dial: n.Dial, Timeout: r.Timeout, Patience: r.Timeout, Authorize: n.Authorize,
+		URLs: []string{n.URL()}, TLS: n.TLS, Dial: r.sandbox().Dial, Timeout: r.Timeout, Patience: r.Timeout, Authorize: n.Authorize,
 	}
 	if n.Unauthorized != "" {
 		o.Unauthorized = "the password or token is not sent unencrypted: " +

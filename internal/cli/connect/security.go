@@ -100,7 +100,7 @@ func (c *Flags) options(flags *pflag.FlagSet, withOwn bool) ([]kgo.Opt, error) {
 			c.Bootstrap = []string{c.own.seed}
 		}
 	}
-	opts := c.dialOptions(conf)
+	opts := c.dialOptions(conf, withOwn)
 	if mechanism != nil {
 		opts = append(opts, kgo.SASL(mechanism))
 	}

@@ -1,0 +1,174 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A command that has several addresses probes all of them at once, and uses the best. Trying them
+// in turn would not do: a node that is starting accepts connections and never responds, and one
+// that has lost its peers responds with outdated metadata.
+
+// condition is the result of a probe. Greater is better.
+type condition int
+
+const (
+	silent    condition = iota
+	down                // connections fail at once
+	rejecting           // it refuses the client, for example its password
+	stale               // it responds, but has not shown that its view is current
+	current
+)
+
+const (
+	// currentWait is how long a node gets to show that its view is current.
+	currentWait = 500 * time.Millisecond
+	// stragglerWait is how long the other nodes get once a current one is found.
+	stragglerWait = 100 * time.Millisecond
+)
+
+// probeAll returns the condition of each target. It takes at most half of the time that ctx has.
+func probeAll[T any](ctx context.Context, targets []T, probe func(context.Context, T) condition) []condition {
+	ctx, cancel := halfOf(ctx)
+	defer cancel()
+	type result struct {
+		at    int
+		found condition
+	}
+	results := make(chan result, len(targets))
+	for i, target := range targets {
+		go func() { results <- result{i, probe(ctx, target)} }()
+	}
+	conditions := make([]condition, len(targets))
+	for range targets {
+		select {
+		case r := <-results:
+			conditions[r.at] = r.found
+			switch r.found {
+			case current:
+				defer time.AfterFunc(stragglerWait, cancel).Stop()
+			case stale:
+				defer time.AfterFunc(currentWait, cancel).Stop()
+			}
+		case <-ctx.Done():
+			return conditions
+		}
+	}
+	return conditions
+}
+
+// halfOf returns a context that leaves half of the time of ctx to the command's own work.
+func halfOf(ctx context.Context) (context.Context, context.CancelFunc) {
+	if deadline, ok := ctx.Deadline(); ok {
+		return context.WithTimeout(ctx, time.Until(deadline)/2)
+	}
+	return context.WithCancel(ctx)
+}
+
+// having returns the targets in a condition.
+func having[T any](wanted condition, targets []T, conditions []condition) (found []T) {
+	for i, target := range targets {
+		if conditions[i] == wanted {
+			found = append(found, target)
+		}
+	}
+	return found
+}
+
+// bestSeeds returns the seeds in the best condition. Ordering them is not enough, because a client
+// uses all its seeds in turn. Those that are down stay: they cost no time, and may come back.
+func (c *Flags) bestSeeds(ctx context.Context, seeds []string, opts []kgo.Opt) []string {
+	if len(seeds) == 1 {
+		c.lookUp(ctx, seeds...)
+		return seeds
+	}
+	conditions := probeAll(ctx, seeds, func(ctx context.Context, seed string) condition {
+		c.lookUp(ctx, seed)
+		return probeBroker(ctx, seed, opts)
+	})
+	best := slices.Max(conditions)
+	if best <= down {
+		return seeds
+	}
+	return append(having(best, seeds, conditions), having(down, seeds, conditions)...)
+}
+
+func probeBroker(ctx context.Context, seed string, opts []kgo.Opt) condition {
+	ctx, cancel := context.WithTimeout(ctx, NodeTimeout)
+	defer cancel()
+	client, err := kgo.NewClient(append(slices.Clip(opts), kgo.SeedBrokers(seed), kgo.WithContext(ctx))...)
+	if err != nil {
+		return down // the command's own client reports the invalid address
+	}
+	defer client.Close()
+	broker := client.SeedBrokers()[0]
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	resp, err := req.RequestWith(ctx, broker)
+	switch {
+	case ctx.Err() != nil || os.IsTimeout(err) || errors.Is(err, context.DeadlineExceeded):
+		return silent
+	case unreachable(err):
+		return down
+	case err != nil:
+		return rejecting
+	case resp.Version < 12: // an old Apache Kafka, which finds no topic by ID
+		return current
+	}
+	// A node says that a topic does not exist only after the controller has confirmed its view.
+	// Asking by ID needs no permission, and creates nothing.
+	defer time.AfterFunc(currentWait, cancel).Stop()
+	req.Topics = []kmsg.MetadataRequestTopic{{TopicID: [16]byte([]byte("no topic has it."))}}
+	resp, err = req.RequestWith(ctx, broker)
+	if err != nil || len(resp.Topics) != 1 || resp.Topics[0].ErrorCode != kerr.UnknownTopicID.Code {
+		return stale
+	}
+	return current
+}
+
+// bestFirst orders the nodes by their condition, for commands that need only one of them.
+func (c *Flags) bestFirst(ctx context.Context, nodes []Node) (ordered []Node) {
+	if len(nodes) == 1 {
+		c.lookUp(ctx, nodes[0].Addr)
+		return nodes
+	}
+	conditions := probeAll(ctx, nodes, func(ctx context.Context, n Node) condition {
+		c.lookUp(ctx, n.Addr)
+		return probeNode(ctx, n)
+	})
+	for wanted := current; wanted >= silent; wanted-- {
+		ordered = append(ordered, having(wanted, nodes, conditions)...)
+	}
+	return ordered
+}
+
+func probeNode(ctx context.Context, n Node) condition {
+	ctx, cancel := context.WithTimeout(ctx, NodeTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL()+"/readyz", nil)
+	if err != nil {
+		return down
+	}
+	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: n.TLS, DialContext: n.Dial}
+	defer transport.CloseIdleConnections() // also ends a pending dial
+	resp, err := transport.RoundTrip(req)
+	switch {
+	case os.IsTimeout(err):
+		return silent
+	case err != nil:
+		return down
+	}
+	_ = resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return stale
+	}
+	return current
+}

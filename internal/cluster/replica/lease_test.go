@@ -85,5 +85,9 @@ func TestRefusedRecordsAreNotStored(t *testing.T) {
 		p.node.isStale = func() bool { return true }
 		refuse(AcksAll)
 		refuse(AcksNone)
+		pipelined := Appended{EndOffset: p.disk.LogEnd() + 1, LeaderEpoch: p.mu.leaderEpoch}
+		if waits, err := p.Await(AcksAll, pipelined, time.Time{}, nil); waits || err != errStale {
+			t.Errorf("an earlier append waits (%v) at a stale node: %v", waits, err)
+		}
 	})
 }

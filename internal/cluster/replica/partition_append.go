@@ -253,6 +253,8 @@ func (p *Partition) awaitLocked(acks Acks, a Appended, deadline time.Time, to Ac
 		return nil, kafka.ErrNotLeaderOrFollower
 	case reached >= a.EndOffset:
 		return nil, nil
+	case p.replaceableLocked() && p.node.stale(): // failWaiting misses pipelined requests
+		return nil, errStale
 	case acks == AcksAll && p.mu.progress.underMinInsync():
 		return nil, p.notEnoughLocked()
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/chans"
@@ -28,12 +29,12 @@ type shard[M Machine] struct {
 	rt        *Runtime[M]
 	partition int32
 	epoch     kafka.LeaderEpoch
-	wake      chan struct{} // signalled by submit, the log's watch, the clock and stop; has room for one signal
-	gone      chan struct{} // closed when the goroutine has ended
+	wake      chan struct{}       // signalled by submit, the log's watch, the clock and stop; has room for one signal
+	gone      chan struct{}       // closed when the goroutine has ended
+	opened    atomic.Pointer[Log] // the last value of log, for other goroutines
 
 	mu struct {
 		sync.Mutex
-		deposed bool // the last attempt to load has found that this node cannot lead the partition
 		state   shardState
 		changed chan struct{} // closed and replaced when state changes
 		queue   []operation[M]
@@ -114,12 +115,25 @@ func (s *shard[M]) stop() {
 	}
 }
 
+// deposed reports whether this node has lost its lease and cannot lead the partition. Callers find
+// that out themselves, because the shard's goroutine may be waiting for a hung disk. They must
+// get NOT_COORDINATOR: after a timeout or a closed connection, franz-go asks the same node again.
+func (s *shard[M]) deposed() bool {
+	log := s.opened.Load()
+	if log == nil || (*log).LeaseValid() {
+		return false
+	}
+	_, err := (*log).Offsets()
+	return errors.Is(err, kafka.ErrNotLeaderOrFollower)
+}
+
 func (s *shard[M]) submit(op operation[M]) {
+	if !op.notification && s.deposed() {
+		op.fail(s.resigned())
+		return
+	}
 	s.mu.Lock()
 	switch {
-	case s.mu.state == loading && s.mu.deposed: // clients would wait here for a shard that is loading
-		s.mu.Unlock()
-		op.fail(s.resigned())
 	case s.mu.state == loading:
 		s.mu.Unlock()
 		op.fail(kafka.ErrCoordinatorLoadInProgress.With("partition %d of %s is loading", s.partition, s.rt.opts.Topic))
@@ -225,12 +239,10 @@ func (s *shard[M]) load() (m M, err error) {
 	if err != nil {
 		return m, fmt.Errorf("open partition %d of %s: %w", s.partition, s.rt.opts.Topic, err)
 	}
+	s.opened.Store(new(s.log))
 	unwatch := s.log.Watch(s.wake)
 	defer unwatch()
 	offsets, err := s.log.Offsets()
-	s.mu.Lock()
-	s.mu.deposed = errors.Is(err, kafka.ErrNotLeaderOrFollower)
-	s.mu.Unlock()
 	if err != nil {
 		return m, err
 	}

@@ -178,3 +178,20 @@ type suspendedClock struct {
 func (c *suspendedClock) Now() time.Time {
 	return c.System.Now().Add(time.Duration(c.suspended.Load()))
 }
+
+// A shard whose disk hangs cannot notice that its node no longer leads.
+func TestHungShardSendsClientsAway(t *testing.T) {
+	withRig(t, false, nil, func(t *testing.T, r *rig) {
+		disk := make(chan struct{})
+		defer close(disk)
+		Do(r.Runtime, 0, func(*counters, *Tx, *Promise[int]) { <-disk })
+		synctest.Wait()
+		r.log.SetLease(false)
+		r.log.SetLeader(false)
+		read := r.get("a")
+		if !read.Done() {
+			t.Fatal("an operation waits for the disk")
+		}
+		r.wantError(read, kafka.ErrNotCoordinator)
+	})
+}

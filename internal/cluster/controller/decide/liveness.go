@@ -146,7 +146,11 @@ func (v *Liveness) Tick(now time.Time, img *metadata.Image, late time.Duration) 
 		if proof, ok := v.proofs[b.ID]; ok && proof.incarnation == b.Incarnation {
 			commands = v.fence(commands, img, b, proof.reason(b))
 		} else if silence := now.Sub(p.heardAt); silence >= v.o.Lease {
-			commands = v.fence(commands, img, b, fmt.Sprintf("nothing was heard of broker %d for %v", b.ID, silence.Round(time.Millisecond)))
+			reason := fmt.Sprintf("nothing was heard of broker %d for %v", b.ID, silence.Round(time.Millisecond))
+			if b.Slow { // the fault for which it was demoted has probably silenced it, too
+				reason += "; before that, " + b.Reason
+			}
+			commands = v.fence(commands, img, b, reason)
 		}
 	}
 	for id := range v.brokers {

@@ -10,6 +10,7 @@
 //   - user, acl, quota, cert: security
 //   - cluster, health, explain, audit, log, telemetry: operation and diagnosis
 //   - tier, backup, restore, region: the bucket
+//   - recovery: `chronik recover`, after the loss of a majority
 //   - link: migration from another Kafka cluster
 //   - bench, verify: measurements, and tests of a running cluster
 //

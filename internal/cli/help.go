@@ -25,7 +25,7 @@ var tasks = []struct{ title, commands string }{
 	{"Schemas", "schema"},
 	{"Cluster state as a file", "apply export"},
 	{"Groups and transactions", "group queue txn"},
-	{"The cluster", "cluster"},
+	{"The cluster", "cluster recover"},
 	{"Diagnosis", "health explain audit log telemetry"},
 	{"Security", "user acl role cert quota"},
 	{"The bucket", "tier backup restore region table"},

@@ -29,6 +29,7 @@ import (
 	"chronik/internal/cli/produce"
 	"chronik/internal/cli/queue"
 	"chronik/internal/cli/quota"
+	"chronik/internal/cli/recovery"
 	"chronik/internal/cli/region"
 	"chronik/internal/cli/restore"
 	"chronik/internal/cli/schema"
@@ -151,6 +152,7 @@ func commands() []*cobra.Command {
 		verify.Command(),
 		backup.Command(),
 		restore.Command(),
+		recovery.Command(release()),
 		region.Command(),
 		link.Command(),
 		lab.AddTo(bench.Command()),

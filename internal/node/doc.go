@@ -37,5 +37,6 @@
 //   - admin: changes topics, groups, users, ACLs and quotas, for commands and routes
 //   - retention: computes which records a change of configuration deletes
 //   - protection: refuses a start that would leave a secured node open
+//   - survivors: recovers stopped nodes from the loss of a majority
 //   - broker: assembles a node from all wings
 package node

@@ -36,6 +36,7 @@ import (
 	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/controller/formation"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/broker"
 	"chronik/internal/node/protection"
@@ -89,7 +90,7 @@ or the value of ` + input.EnvNewPassword + `.`,
 			return withOwner(err, os.Geteuid())
 		},
 	}
-	addConfigFlags(cmd)
+	AddConfigFlags(cmd)
 	cmd.Flags().Bool("secure", false, "set up authentication, TLS and access control of a single node")
 	cmd.Flags().Bool("supervised", false, "ignore a second SIGTERM; for chronik dev")
 	_ = cmd.Flags().MarkHidden("supervised") // the flag exists
@@ -256,7 +257,7 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 
 // fatalExit returns the error of a node that had to stop.
 func fatalExit(err error) error {
-	if !errors.Is(err, controller.ErrOldCopy) && !errors.Is(err, kafka.ErrStaleBrokerEpoch) {
+	if !errors.Is(err, controller.ErrOldCopy) && !errors.Is(err, peer.ErrLeftBehind) && !errors.Is(err, kafka.ErrStaleBrokerEpoch) {
 		err = fmt.Errorf("stopped: cannot make data durable: %w", err)
 	}
 	return exit.With(exit.Fatal, err)
@@ -358,8 +359,8 @@ func userName(id int) string {
 	return strconv.Itoa(id)
 }
 
-// addConfigFlags adds --config, --set and the flags of configuration keys.
-func addConfigFlags(cmd *cobra.Command) {
+// AddConfigFlags adds --config, --set and the flags of configuration keys.
+func AddConfigFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	for _, k := range config.BrokerKeys() {

@@ -130,7 +130,10 @@ func (c *Controller) restore(j *journal, r *recovered) error {
 
 // mine checks that the recovered metadata belong to this node's cluster and data directory.
 func (c *Controller) mine(r *recovered) error {
-	if id := r.image.ClusterID(); c.o.ClusterID != "" && id != c.o.ClusterID {
+	if metadata.Lineage(c.o.ClusterID).Replaces(r.image.Lineage()) {
+		return errors.New("`chronik recover` was interrupted on this node: run it again")
+	}
+	if id := string(r.image.Lineage()); c.o.ClusterID != "" && id != c.o.ClusterID {
 		return fmt.Errorf("the metadata in %s belong to cluster %s, the data directory to cluster %s", c.o.Dir, id, c.o.ClusterID)
 	}
 	cs := r.meta.GetConfState()

@@ -79,23 +79,30 @@ func (l formationLog) Write(formed *pb.ClusterFormed) error {
 	if r.image != nil {
 		return errors.Join(fmt.Errorf("the metadata WAL in %s is not empty", l.o.Dir), j.close())
 	}
-	var last wal.LSN
-	err = appendFormation(firstState(formed), func(payload []byte) (err error) {
-		last, err = j.write(payload)
-		return err
-	})
-	if err == nil { // wait for the sync here: close does not wait for space on the disk
-		err = j.log.WaitDurable(context.Background(), last)
-	}
+	err = j.store(0, firstState(formed))
 	if err = errors.Join(err, j.close()); err != nil {
 		return fmt.Errorf("write the new cluster's first state to the metadata WAL: %w", err)
 	}
 	return nil
 }
 
-// appendFormation writes the payloads of the first snapshot.
-func appendFormation(r *recovered, write func(payload []byte) error) error {
-	payload, err := appendSnapshotBegin(nil, 0, r.meta, r.hardState)
+// store writes a snapshot while no loop runs. It waits for the sync, because close does not wait
+// for space on the disk.
+func (j *journal) store(flags uint64, r *recovered) error {
+	var last wal.LSN
+	err := appendSnapshot(flags, r, func(payload []byte) (err error) {
+		last, err = j.write(payload)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return j.log.WaitDurable(context.Background(), last)
+}
+
+// appendSnapshot writes the payloads of a whole snapshot.
+func appendSnapshot(flags uint64, r *recovered, write func(payload []byte) error) error {
+	payload, err := appendSnapshotBegin(nil, flags, r.meta, r.hardState)
 	if err != nil {
 		return err
 	}

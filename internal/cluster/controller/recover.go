@@ -198,9 +198,12 @@ type Inspection struct {
 	Image *metadata.Image
 	// Committed is the commit index known to the node; on a single node all entries are committed.
 	Committed      metadata.Offset
+	CommittedImage *metadata.Image // the image at Committed
 	SnapshotOffset metadata.Offset
 	Term           uint64   // the newest Raft term
 	Voters         []uint64 // the voters' Raft IDs, as of the snapshot
+	LastTerm       uint64   // the term of the last entry
+	Quorums        Quorums
 	Entries        []InspectedEntry
 }
 
@@ -234,6 +237,9 @@ func Inspect(fsys vfs.FS, dir string) (*Inspection, error) {
 		SnapshotOffset: r.image.Offset(),
 		Term:           r.hardState.GetTerm(),
 		Voters:         r.meta.GetConfState().GetVoters(),
+		CommittedImage: r.image,
+		LastTerm:       r.meta.GetTerm(),
+		Quorums:        quorumsOf(r.meta.GetConfState()),
 	}
 	for _, e := range r.entries {
 		if err := in.add(e); err != nil {
@@ -250,7 +256,10 @@ func (in *Inspection) add(e *raftpb.Entry) error {
 	switch {
 	case e.GetType() != raftpb.EntryNormal:
 		out.Kind = "membership"
-		_, entry, err = decodeConfChange(e)
+		var change raftpb.ConfChangeI
+		if change, entry, err = decodeConfChange(e); err == nil {
+			in.Quorums = in.Quorums.reconfigured(change.AsV2().GetChanges(), out.Offset <= in.Committed)
+		}
 	case len(e.GetData()) > 0:
 		out.Kind = "records"
 		entry, err = metadata.DecodeEntry(e.GetData())
@@ -264,6 +273,10 @@ func (in *Inspection) add(e *raftpb.Entry) error {
 		entry = nil
 	}
 	in.Image, _ = in.Image.Apply(out.Offset, entry)
+	if out.Offset <= in.Committed {
+		in.CommittedImage = in.Image
+	}
+	in.LastTerm = out.Term
 	in.Entries = append(in.Entries, out)
 	return nil
 }

@@ -131,7 +131,7 @@ func (l *loop) installSnapshot(snap *raftpb.Snapshot) {
 		l.fail(err)
 		return
 	}
-	if id := img.ClusterID(); l.o.Start.ClusterID != "" && id != l.o.Start.ClusterID {
+	if id := string(img.Lineage()); l.o.Start.ClusterID != "" && id != l.o.Start.ClusterID {
 		l.fail(fmt.Errorf("received metadata of cluster %s while joining cluster %s", id, l.o.Start.ClusterID))
 		return
 	}

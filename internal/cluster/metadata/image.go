@@ -257,7 +257,7 @@ func (img *Image) ConfigChangedAt(r Resource) Offset {
 func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 	return func(yield func(Resource) bool) {
 		for r := range img.configs.all() {
-			if r.Type != QueuesResource && !yield(r) {
+			if r.Type != QueuesResource && r != recoveryResource && !yield(r) {
 				return
 			}
 		}

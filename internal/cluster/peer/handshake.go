@@ -228,11 +228,6 @@ func levels(a, b Identity) string {
 		other.Broker, other.Address, other.Release, member.Level, member.Broker, member.Release)
 }
 
-func otherCluster(self, from Identity) string {
-	return fmt.Sprintf("broker %d belongs to cluster %s, but broker %d at %s to cluster %s",
-		self.Broker, self.ClusterID, from.Broker, from.Address, from.ClusterID)
-}
-
 // introduce performs the dialling side of the handshake. The error is a *RefusedError if a chronik
 // node responded.
 func introduce(conn net.Conn, self Identity, kind Kind, expected kafka.BrokerID) (Identity, error) {
@@ -297,7 +292,8 @@ type Identity struct {
 	Directory [16]byte
 	// Incarnation is a random ID of the process.
 	Incarnation [16]byte
-	// ClusterID is empty until the node has formed or joined a cluster.
+	// ClusterID is the cluster's metadata.Lineage. It is empty until the node has formed or joined
+	// a cluster.
 	ClusterID string
 	// Address is the host:port of the node's cluster port for its peers.
 	Address string

@@ -70,6 +70,10 @@ const (
 	CloseTier   Method = 81 // call: to a partition leader, to upload its log before the topic is deleted; from level 12 on
 	TopicGroups Method = 82 // call: for the offsets of a node's groups in a topic that is being deleted; from level 12 on
 	UndoGroup   Method = 83 // call: to a group coordinator, to set a group's offsets in a restored topic; from level 12 on
+
+	RecoverySurvey  Method = 90 // call: what a stopped survivor has; only `chronik recover` handles this and the next two
+	RecoveryInstall Method = 91 // call: a survivor stores the recovered metadata
+	RecoveryEnd     Method = 92 // call: the result of the recovery
 )
 
 // methods has the names of all methods.
@@ -127,6 +131,9 @@ var methods = map[Method]string{
 	CloseTier:          "CloseTier",
 	TopicGroups:        "TopicGroups",
 	UndoGroup:          "UndoGroup",
+	RecoverySurvey:     "RecoverySurvey",
+	RecoveryInstall:    "RecoveryInstall",
+	RecoveryEnd:        "RecoveryEnd",
 }
 
 func (m Method) String() string {

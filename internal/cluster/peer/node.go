@@ -297,6 +297,8 @@ type Options struct {
 	Logger *slog.Logger
 	Limits Limits
 	Memory memory.Limit // lowers the default of Limits.LargeFrames
+	// LeftBehind is called with an ErrLeftBehind, after which the node must stop. It may be nil.
+	LeftBehind func(error)
 }
 
 // Limits bounds the resources that peers, and others that reach the cluster port, can use. Zero

@@ -243,6 +243,7 @@ func (o *outgoing) failed(err error) {
 	if o.ctx.Err() != nil || o.node.closing() {
 		return
 	}
+	o.node.noteRecovery(err)
 	if news {
 		level := slog.LevelWarn
 		if !explained && !errors.Is(err, errNoTLS) && (!known || o.node.hasLeft(last)) {

@@ -49,7 +49,13 @@ var errInheriting = errors.New("the schemas of the replaced cluster have not bee
 // schemas from the bucket.
 func inherits(img *metadata.Image, m mark) bool {
 	standby := img.Follows() != "" && !img.Restores()
-	return !standby && img.BucketDirectory() != img.ClusterID() && m.Heir != img.ClusterID()
+	return !standby && succeeds(img) && m.Heir != string(img.Lineage())
+}
+
+// succeeds reports whether other nodes may have assigned IDs that this cluster's log lacks: those
+// of the cluster that it follows or was restored from, or the majority that it has lost.
+func succeeds(img *metadata.Image) bool {
+	return img.BucketDirectory() != img.ClusterID() || img.Lineage().Recoveries() > 0
 }
 
 // mark returns the registry's own state that is stored under the key NOOP (see the type mark), as
@@ -110,7 +116,7 @@ func (s *Service) keep(ctx context.Context) {
 
 func (k *keeper) step(ctx context.Context) error {
 	img := k.opts.Store.Image()
-	foreign := img.BucketDirectory() != img.ClusterID()
+	foreign := succeeds(img)
 	if at := placeOf(img); at != k.at {
 		k.at, k.saved, k.copied = at, 0, ""
 	}
@@ -227,6 +233,11 @@ func (k *keeper) load(ctx context.Context, img *metadata.Image) error {
 	}
 	s := View{k.Service}.lock()
 	ours, last := s.entries(), s.mark
+	highest := theirs.highestID()
+	if n := img.Lineage().Recoveries(); n > 0 {
+		// This log is the lost majority's, too. It may even lack the jumps of earlier recoveries.
+		highest = max(highest, s.highestID(), int32(min(2*(n-1)*idRoom, math.MaxInt32)))
+	}
 	View{k.Service}.unlock()
 	next := mark{Highest: last.Highest, Floor: last.Floor, Copies: true}
 	entries, conflicts := difference(ours, theirs, follows || last.Copies && name != "")
@@ -234,13 +245,13 @@ func (k *keeper) load(ctx context.Context, img *metadata.Image) error {
 		entries = slices.Insert(entries, 0, markEntry(next))
 	}
 	if !follows {
-		next.Copies, next.Heir = false, img.ClusterID()
-		next.Floor = max(next.Floor, min(theirs.highestID(), math.MaxInt32-idRoom)+idRoom, theirs.highestID())
+		next.Copies, next.Heir = false, string(img.Lineage())
+		next.Floor = max(next.Floor, min(highest, math.MaxInt32-idRoom)+idRoom, highest)
 		entries = append(entries, markEntry(next))
 	}
 	for part := range slices.Chunk(entries, 256) {
 		if err := k.submit(ctx, func(m *machine, tx *coordinator.Tx, _ *outcome) error {
-			return m.inherit(tx, img.ClusterID(), part)
+			return m.inherit(tx, string(img.Lineage()), part)
 		}).err(); err != nil {
 			return err
 		}

@@ -62,7 +62,7 @@ type mark struct {
 	// Copies means that this cluster is a standby, and the schemas are copies of the active
 	// cluster's.
 	Copies bool `json:"copies,omitempty"`
-	// Heir is the ID of the cluster that has taken over the schemas in the bucket.
+	// Heir is the lineage of the cluster that has taken over the schemas in the bucket.
 	Heir string `json:"heir,omitempty"`
 }
 

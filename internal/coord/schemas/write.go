@@ -220,7 +220,7 @@ func (s *Service) writable(ctx context.Context, dryRun bool) (place, error) {
 	case img.Follows() != "":
 		return place{}, NotPermitted.With("This cluster only follows another one: change the schemas there, " +
 			"or promote this cluster with `chronik region promote`.")
-	case placeOf(img).topic.IsZero() && img.BucketDirectory() != img.ClusterID():
+	case placeOf(img).topic.IsZero() && succeeds(img):
 		return place{}, errInheriting // keeper.load will create the topic, unless the restore brings one
 	case placeOf(img).topic.IsZero():
 		if err := s.createTopic(ctx, dryRun); err != nil || dryRun {

@@ -32,14 +32,9 @@ func (b *Broker) openBucket(ctx context.Context) (err error) {
 	if b.cfg.Bucket == "" {
 		return nil
 	}
-	c := bucket.ConfigFrom(b.cfg)
-	c.FS, c.Clock = b.deps.FS, b.deps.Clock
-	if b.bucket = b.deps.Bucket; b.bucket == nil {
-		if b.bucket, err = bucket.Open(c); err != nil {
-			return err
-		}
+	if err := b.connectBucket(); err != nil {
+		return err
 	}
-	b.onStop(func(context.Context) error { return b.bucket.Close() })
 	if b.deps.Bucket == nil {
 		b.run(ctx, b.checkBucket)
 	}
@@ -53,6 +48,19 @@ func (b *Broker) openBucket(ctx context.Context) (err error) {
 	}
 	b.run(ctx, b.remote.Run)
 	b.replicas.SetRemote(b.remote)
+	return nil
+}
+
+// connectBucket sets b.bucket.
+func (b *Broker) connectBucket() (err error) {
+	c := bucket.ConfigFrom(b.cfg)
+	c.FS, c.Clock = b.deps.FS, b.deps.Clock
+	if b.bucket = b.deps.Bucket; b.bucket == nil {
+		if b.bucket, err = bucket.Open(c); err != nil {
+			return err
+		}
+	}
+	b.onStop(func(context.Context) error { return b.bucket.Close() })
 	return nil
 }
 

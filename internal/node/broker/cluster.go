@@ -122,6 +122,7 @@ func (b *Broker) openPeers(ctx context.Context) (err error) {
 		Listener: b.clusterListener, Dial: b.deps.Dial, Lookup: b.deps.Lookup, TLS: b.clusterTLS,
 		Clock: b.deps.Clock, Logger: b.logger("peer"),
 		Limits: peer.Limits{Connections: b.files.peers, Handshakes: min(b.files.peers/2, 64)}, Memory: b.cfg.Memory,
+		LeftBehind: b.fatal,
 	})
 	return err
 }
@@ -170,7 +171,8 @@ func (b *Broker) warnWaiting() {
 	switch {
 	case b.peers != nil:
 		b.log.Warn("the start waits for the controller: start a majority of the voters; if they run, check that "+
-			"they are reachable, and that no other process has this node.id or a copy of this data directory",
+			"they are reachable, and that no other process has this node.id or a copy of this data directory; "+
+			"if the majority is lost for good, see `chronik recover --help`",
 			"voters", voters, "connected", connected)
 	case slices.ContainsFunc(voters, func(id kafka.BrokerID) bool { return id != b.id }):
 		b.log.Warn("the start waits for the controller, but this member of a cluster has no cluster port: "+

@@ -94,6 +94,11 @@ func (b *Broker) Close(ctx context.Context) error {
 		b.drainRelay(ctx)
 		b.handOver(ctx)
 	}
+	return b.closeParts(ctx)
+}
+
+// closeParts runs the steps that onStop has added.
+func (b *Broker) closeParts(ctx context.Context) error {
 	var errs []error
 	for _, stop := range slices.Backward(b.stops) {
 		errs = append(errs, stop(ctx))

@@ -78,11 +78,7 @@ func (b *Broker) openStorage(ctx context.Context) (err error) {
 	if err := b.checkMounted(); err != nil {
 		return err
 	}
-	b.store, err = store.Open(ctx, store.Options{
-		FS: b.deps.FS, Dir: b.cfg.DataDir, NodeID: b.cfg.NodeID, Config: b.cfg, Live: b.live, Clock: b.deps.Clock,
-		Logger: b.logger("store"), Codecs: b.codecs, Fatal: b.fatal, Name: b.topicName, OpenFiles: b.files.store,
-		RecoverySyncs: b.deps.RecoverySyncs, Held: b.held, LastCut: b.lastCut,
-	})
+	b.store, err = store.Open(ctx, b.storeOptions())
 	if err != nil {
 		return b.locked(err)
 	}
@@ -95,6 +91,14 @@ func (b *Broker) openStorage(ctx context.Context) (err error) {
 	})
 	b.run(ctx, b.store.Run)
 	return nil
+}
+
+func (b *Broker) storeOptions() store.Options {
+	return store.Options{
+		FS: b.deps.FS, Dir: b.cfg.DataDir, NodeID: b.cfg.NodeID, Config: b.cfg, Live: b.live, Clock: b.deps.Clock,
+		Logger: b.logger("store"), Codecs: b.codecs, Fatal: b.fatal, Name: b.topicName, OpenFiles: b.files.store,
+		RecoverySyncs: b.deps.RecoverySyncs, Held: b.held, LastCut: b.lastCut,
+	}
 }
 
 func (b *Broker) openMetadata(ctx context.Context) (err error) {
@@ -119,7 +123,7 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 	if err := b.controller.Barrier(ctx); err != nil {
 		return fmt.Errorf("replay the metadata: %w", err)
 	}
-	if err := b.store.SetClusterID(b.controller.Image().ClusterID()); err != nil {
+	if err := b.store.SetClusterID(string(b.controller.Image().Lineage())); err != nil {
 		return err
 	}
 	if err := b.protection.CheckACLs(b.controller.Image()); err != nil {

@@ -53,8 +53,22 @@ type claim struct {
 	// unclean shutdown, so it may be running on a snapshot, and the original cluster may still take
 	// the directory back.
 	Settled bool `json:"settled"`
+	// Probation replaces Settled=false in the claims of a recovered cluster: the claim is
+	// provisional only for clusters of this lineage. Otherwise a lost majority that still runs, on
+	// whatever release, would consider itself the original and take the directory back.
+	Probation metadata.Lineage `json:"probation,omitempty"`
 
 	damaged error // why the object cannot be decoded; then only Number is set
+}
+
+// seenBy returns the claim, which may be nil, with the value that Settled has for a cluster.
+func (c *claim) seenBy(reader metadata.Lineage) *claim {
+	if c == nil || c.Probation == "" || c.Probation != reader {
+		return c
+	}
+	provisional := *c
+	provisional.Settled = false
+	return &provisional
 }
 
 // claims is the sequence of a cluster's claims in a directory.
@@ -148,6 +162,15 @@ func recordOf(img *metadata.Image, id string) (metadata.Claim, bool) {
 	return metadata.Claim{}, false
 }
 
+// write stores a claim, unless its number is taken.
+func (c claims) write(ctx context.Context, next claim) error {
+	content, err := json.Marshal(&next)
+	if err != nil {
+		return err
+	}
+	return bucket.Ensure(ctx, c.bucket, c.key(next.Number), content)
+}
+
 // prune deletes old claims.
 func (c claims) prune(ctx context.Context, newest int64) error {
 	all, err := c.numbers(ctx)
@@ -195,17 +218,17 @@ func (s *Service) claim(ctx context.Context, c *chain, settled, forced bool) err
 	if last := s.known(c.directory); last != nil {
 		next.Backup = last.Number
 	}
+	if own := s.o.Store.Image().Lineage(); !settled && own.Recoveries() > 0 {
+		next.Settled = true
+		next.Probation = own
+	}
 	s.unclaimed.Store(false)
 	var err error
 	if next.ID, err = s.commit(ctx, metadata.ClaimBucket{Claim: metadata.Claim{Number: next.Number}, Forced: forced}); err != nil {
 		return err
 	}
-	content, err := json.Marshal(&next)
-	if err != nil {
-		return err
-	}
 	all := c.claims(s.o.Store.Image().ClusterID())
-	if err := bucket.Ensure(ctx, c.bucket, all.key(next.Number), content); err != nil {
+	if err := all.write(ctx, next); err != nil {
 		return err
 	}
 	// A successful write proves nothing by itself: during a long pause, another writer may have

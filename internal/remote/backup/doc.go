@@ -22,5 +22,8 @@
 // (found.go), and accounts for everything else in its result (result.go). The new cluster then
 // saves the records that it took over (save.go).
 //
+// The survivors of a lost majority read the bucket and claim it while they are stopped
+// (survivors.go).
+//
 // The formats are in docs/internals/format/backup.md.
 package backup

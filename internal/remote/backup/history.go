@@ -162,7 +162,7 @@ func (s *Service) judge(ctx context.Context, c *chain, h *history, last *Entry) 
 		h.complete = false // objects are gone: a mount has vanished, or the bucket was rolled back
 	}
 	h.emptied = last == nil && (h.emptied || h.backup != nil)
-	if err := s.judgeClaim(ctx, h, newest); err != nil {
+	if err := s.judgeClaim(ctx, h, newest.seenBy(s.o.Store.Image().Lineage())); err != nil {
 		return err
 	}
 	if h.err != nil {

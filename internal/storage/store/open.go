@@ -216,7 +216,7 @@ func (s *Store) shutdown() error {
 	if err != nil && s.wal.Durable() < s.wal.Next() {
 		s.wal.Abort(err) // the WAL may be full, and no checkpoint will make room
 	}
-	c := checkpoint{clean: true}
+	c := checkpoint{clean: !s.unclean || !s.o.KeepUnclean}
 	for _, p := range s.Partitions() {
 		p.checkpointInto(&c, s.wal.Next())
 	}
@@ -325,8 +325,7 @@ func openIdentity(fsys vfs.FS, dir string, nodeID int32) (Identity, error) {
 	return id, nil
 }
 
-// SetClusterID durably sets the cluster that the directory belongs to. It cannot be changed
-// afterwards.
+// SetClusterID durably sets the cluster that the directory belongs to. It refuses to change it.
 func (s *Store) SetClusterID(id string) error {
 	s.mu.Lock()
 	now := s.identity
@@ -337,6 +336,13 @@ func (s *Store) SetClusterID(id string) error {
 	if now.ClusterID != "" {
 		return s.errorf("belongs to cluster %s, not to %s", now.ClusterID, id)
 	}
+	return s.ReplaceClusterID(id)
+}
+
+// ReplaceClusterID durably moves the directory to another cluster, for a recovery from a lost
+// majority.
+func (s *Store) ReplaceClusterID(id string) error {
+	now := s.Identity()
 	if len(id) > clusterIDMax {
 		return s.errorf("cluster ID has %d bytes, at most %d are allowed", len(id), clusterIDMax)
 	}

@@ -97,7 +97,7 @@ func Bootstrap(ctx context.Context, o Options) (Start, error) {
 	case err != nil:
 		return Start{}, err
 	case img != nil: // an earlier process ended before it stored the cluster ID
-		return Start{}, b.belong(img.ClusterID())
+		return Start{}, b.belong(string(img.Lineage()))
 	}
 	b.mustJoin = joining
 	if len(b.targets) == 0 {

@@ -180,7 +180,7 @@ func memberAnswer(img *metadata.Image, to peer.Identity) *pb.HelloAnswer {
 	}
 	answer := &pb.HelloAnswer{
 		State:     pb.HelloAnswer_MEMBER,
-		ClusterId: img.ClusterID(),
+		ClusterId: string(img.Lineage()),
 		Formation: &pb.ClusterFormed{ClusterId: img.ClusterID(), Voters: metadata.VoterMessages(img.Formation()), Level: int32(img.FormationLevel())},
 		Members:   metadata.VoterMessages(members),
 		Current:   metadata.VoterMessages(img.Voters()),

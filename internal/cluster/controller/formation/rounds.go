@@ -64,6 +64,12 @@ type round struct {
 	open    int
 }
 
+// replaced reports whether an answer is from a node that a recovery has left behind, according to
+// another answer.
+func (r *round) replaced(s helloResult) bool {
+	return slices.ContainsFunc(r.answers, func(other helloResult) bool { return other.from.Lineage().Replaces(s.from.Lineage()) })
+}
+
 type helloResult struct {
 	from   peer.Identity
 	answer *pb.HelloAnswer
@@ -176,7 +182,7 @@ func (b *bootstrap) conclude(ctx context.Context) {
 	}
 	var member *pb.HelloAnswer
 	for _, s := range b.round.answers {
-		if s.answer.GetState() != pb.HelloAnswer_MEMBER {
+		if s.answer.GetState() != pb.HelloAnswer_MEMBER || b.round.replaced(s) {
 			continue
 		}
 		if member != nil && member.GetClusterId() != s.answer.GetClusterId() {

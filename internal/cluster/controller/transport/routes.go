@@ -75,10 +75,28 @@ func (t *Transport) Follow(img *metadata.Image) {
 		}
 		broker[RaftID(b.Directory)] = b.ID
 	}
+	if img.Lineage().Recoveries() > 0 {
+		t.forgetLost(img)
+	}
 	t.route(members, broker)
 	t.o.Peers.SetLevel(img.Level())
-	if id := img.ClusterID(); id != "" {
+	if id := string(img.Lineage()); id != "" {
 		t.o.Peers.SetClusterID(id)
+	}
+}
+
+// forgetLost drops the configured addresses of founding voters that are gone. After a recovery,
+// cluster.voters still names their machines, while new nodes may have their IDs at other addresses.
+func (t *Transport) forgetLost(img *metadata.Image) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := &t.mu.routes
+	for _, v := range img.Formation() {
+		b := img.Broker(v.ID)
+		if b != nil && b.Directory != v.Directory && v.Address != "" && r.override[v.ID] == v.Address {
+			delete(r.override, v.ID)
+			delete(r.member, v.ID)
+		}
 	}
 }
 

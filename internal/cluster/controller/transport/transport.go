@@ -120,7 +120,7 @@ func (t *Transport) Attach(c Receiver) {
 	if join != "" {
 		t.work.Go(func(ctx context.Context) { t.seek(ctx, c, join) })
 	}
-	if id := c.Image().ClusterID(); id != "" {
+	if id := string(c.Image().Lineage()); id != "" {
 		t.o.Peers.SetClusterID(id)
 	}
 }

@@ -145,7 +145,7 @@ func survey(img *metadata.Image) (api.Health, map[kafka.BrokerID]brokerCounts) {
 // AddHealth counts a partition in h.
 func AddHealth(h *api.Health, img *metadata.Image, t *metadata.Topic, p *metadata.Partition) {
 	h.Partitions++
-	if len(p.Settled(p.ISR)) < len(p.Settled(p.Replicas)) {
+	if img.UnderReplicated(p) {
 		h.UnderReplicated++
 	}
 	if img.UnderMinInsync(t, p) {

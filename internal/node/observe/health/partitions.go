@@ -28,11 +28,11 @@ var (
 func partitionProblems(img *metadata.Image, visible func(topic string) bool) []api.HealthProblem {
 	b := NewBuilder(kafka.NoLeader, visible)
 	for t, p := range img.Partitions() {
-		replicas, isr := p.Settled(p.Replicas), p.Settled(p.ISR)
-		if p.Leader != kafka.NoLeader && len(isr) == len(replicas) {
+		if p.Leader != kafka.NoLeader && !img.UnderReplicated(p) {
 			continue
 		}
-		missing := slices.DeleteFunc(slices.Clone(replicas), func(id kafka.BrokerID) bool { return slices.Contains(isr, id) })
+		replicas := img.Expected(p)
+		missing := slices.DeleteFunc(slices.Clone(replicas), func(id kafka.BrokerID) bool { return slices.Contains(p.ISR, id) })
 		f := Finding{Topic: t.Name, Partition: p.Index}
 		var first, before *metadata.Change
 		switch {

@@ -1,0 +1,10 @@
+package recovery_test
+
+import (
+	"testing"
+
+	"chronik/internal/cli"
+	"chronik/internal/testing/clitest/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m, cli.Execute) }

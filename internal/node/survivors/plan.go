@@ -1,0 +1,129 @@
+package survivors
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/human"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
+	"chronik/internal/cluster/controller/decide"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/standby"
+)
+
+// verifyTimeout limits the test of the bucket, whose requests are repeated while it is unreachable.
+const verifyTimeout = 30 * time.Second
+
+var errNoBucket = errors.New("the cluster uses a bucket, but this node's settings name none")
+
+// plan makes all checks, and decides on the recovered cluster. Only a final decision can be stored:
+// for that, plan writes the manifests of uploads that no metadata name.
+func (r *recovery) plan(ctx context.Context, all surveys, final bool) (*decision, error) {
+	newest := all.newest()
+	report := &Report{
+		State: Planned, Cluster: newest.Identity.Cluster(), Survivors: r.ids,
+		Metadata: fmt.Sprintf("node %d", newest.Node), Level: newest.Release.Highest,
+	}
+	began := r.Clock.Now()
+	remains, err := r.readBucket(ctx, all, final)
+	if err != nil {
+		return nil, fmt.Errorf("%w (--without-bucket recovers without the bucket, and does not fence the lost nodes from it)", err)
+	}
+	if remains.Backup != 0 {
+		report.Metadata = fmt.Sprintf("backup %d in the bucket", remains.Backup)
+	}
+	if report.Lost, err = r.probe(ctx, newest.Identity, append(all.images(), remains.Image)); err != nil {
+		return nil, err
+	}
+	settings, _ := r.Config.WithDynamic(remains.Image.Config(metadata.Resource{Type: metadata.BrokerResource}), nil) // without invalid ones
+	// The bucket also shows a majority that is only cut off from the survivors.
+	if left := remains.Reported.Add(2 * settings.BackupInterval).Sub(began); left > 0 {
+		return nil, fmt.Errorf("other nodes wrote to the bucket at %s, and may still be running: if they are gone, try again in %v",
+			remains.Reported.UTC().Format(time.RFC3339), left.Truncate(time.Second)+time.Second)
+	}
+	d := &decision{Version: decisionVersion, Parent: newest.Identity, Report: report, Offsets: map[kafka.BrokerID]metadata.Offset{}}
+	cmd := decide.Recovery{Lineage: d.Parent.Next(kafka.NewUUID()), Level: report.Level, Time: r.Clock.Now()}
+	for _, s := range all {
+		d.Term = max(d.Term, s.Term+1)
+		d.Offsets[s.Node] = s.Image.Offset()
+		cmd.Survivors = append(cmd.Survivors, &metadata.Broker{
+			ID: s.Node, Directory: s.Directory, Rack: s.Rack, ClusterAddress: s.Address, Release: s.Release, Fenced: true,
+		})
+	}
+	d.Seize = remains.Claim != 0
+	if d.Seize {
+		cmd.Claim = &metadata.Claim{ID: kafka.NewUUID(), Number: remains.Claim}
+	}
+	cmd.Holders = chooser{all: all, remains: remains, settings: settings}.choose(d)
+	report.Notes = slices.Concat(remains.Notes, r.notes(remains.Image, report))
+	d.Image.Image, err = decide.Recover(remains.Image, cmd)
+	return d, err
+}
+
+// readBucket returns what the bucket adds to the surveys. Remains.Claim is 0 if the recovery leaves
+// the bucket alone.
+func (r *recovery) readBucket(ctx context.Context, all surveys, final bool) (*backup.Remains, error) {
+	img := all.newest().Image.Image
+	unused := r.Bucket == nil && len(img.Claims()) == 0 && backup.UsesBucket(img) == ""
+	if unused || r.WithoutBucket || img.Follows() != "" { // a standby does not own its directory
+		return &backup.Remains{Image: img}, nil
+	}
+	if r.Bucket == nil {
+		return nil, errNoBucket
+	}
+	limited, cancel := context.WithTimeout(ctx, verifyTimeout)
+	defer cancel()
+	if err := bucket.Verify(limited, r.Bucket); err != nil {
+		return nil, fmt.Errorf("the bucket cannot be used: %w", err)
+	}
+	return backup.Survivors{
+		Bucket: r.Bucket, Nodes: r.ids, Newest: img, Committed: all[0].committed,
+		Find: func(ctx context.Context, q backup.Search) (*backup.Found, error) {
+			return standby.Find(ctx, r.Bucket, q)
+		},
+		Published: func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]backup.Packed, error) {
+			return standby.Published(ctx, r.Bucket, directory, cluster, img.Level())
+		},
+	}.Read(ctx, final)
+}
+
+// checkBackup refuses a plan that destroys the last copy of records: the recovered cluster replaces
+// the backup by its own logs.
+func (r *recovery) checkBackup(report *Report) error {
+	ahead := lists.Filter(report.Partitions, func(p Partition) bool { return p.BackupEnd > p.End })
+	if len(ahead) == 0 || r.DiscardBackup {
+		return nil
+	}
+	names := lists.Map(ahead, func(p Partition) string { return fmt.Sprintf("%s/%d", p.Topic, p.Partition) })
+	return fmt.Errorf("the backup in the bucket has records of %s that no survivor has, and a recovery would delete them: "+
+		"run `chronik restore` on empty nodes instead, or give them up with --discard-backup", human.List(names, 5))
+}
+
+// notes returns the consequences of a plan that the list of partitions does not show.
+func (r *recovery) notes(img *metadata.Image, report *Report) (notes []string) {
+	loses := map[string]bool{}
+	open := false
+	for _, p := range report.Partitions {
+		loses[p.Topic] = loses[p.Topic] || !p.Whole()
+		open = open || p.OpenTransactions
+	}
+	note := func(due bool, text string) {
+		if due {
+			notes = append(notes, text)
+		}
+	}
+	note(img.Level() < report.Level, fmt.Sprintf("the cluster level rises from %d to %d, so all nodes need this release", img.Level(), report.Level))
+	note(r.WithoutBucket, "the lost nodes can write to the bucket until this cluster has claimed it; "+
+		"if `chronik cluster status` reports that it is fenced, run `chronik tier claim`")
+	note(loses[kafka.OffsetsTopic], "groups may lose committed offsets")
+	note(loses[metadata.SchemasTopic], "schemas may be lost unless the bucket has them")
+	note(loses[kafka.TransactionStateTopic], "transactions may be committed in only some of their partitions")
+	note(open, "transactions are open; after their timeout, run `chronik txn find-hanging`")
+	return notes
+}

@@ -100,6 +100,14 @@ func (l *liveness) limit() time.Duration {
 	return resumeLimit
 }
 
+// judged returns the probes to which the limit applies.
+func (l *liveness) judged() []*probe {
+	if l.expectation().timesOut {
+		return l.producers
+	}
+	return l.probes
+}
+
 // observe watches the cluster under its faults. It returns when all operations have ended that
 // began in the time of the setting, or when one is overdue by half of its limit: the trace then
 // shows whether it was late or stuck.
@@ -115,7 +123,7 @@ func (l *liveness) observe(before *metadata.Image) {
 			}
 		}
 		var oldest time.Duration
-		for _, p := range l.probes {
+		for _, p := range l.judged() {
 			oldest = max(oldest, p.waiting())
 		}
 		if oldest < time.Since(end) || oldest > l.limit()*3/2 {
@@ -153,7 +161,7 @@ func (l *liveness) falseAlarm(before *metadata.Image) string {
 
 // checkProbes gives the verdict on liveness, while the faults still last.
 func (l *liveness) checkProbes() {
-	for _, p := range l.probes {
+	for _, p := range l.judged() {
 		l.checkResumed(p)
 	}
 	if l.expectation().slowDisk && len(l.failures()) == 0 {

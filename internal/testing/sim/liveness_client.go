@@ -29,7 +29,7 @@ type loyalClient struct {
 	run    *liveness
 	name   string
 	rng    *rand.Rand
-	home   int // the node that answered last; 0 after its connection has ended
+	home   int // the node that answered last, or any other after its connection has ended
 	routes map[destination]int
 
 	// For the report of a stall.
@@ -95,7 +95,7 @@ func (c *loyalClient) ask(node int, req kmsg.Request) (kmsg.Response, error) {
 	if err == nil {
 		c.home = node
 	} else if c.home == node {
-		c.home = 0
+		c.home = oneOf(c.rng, except(c.nodes, c.nodes[node-1])...).id // as after reconnect.backoff.ms
 	}
 	return resp, err
 }

@@ -26,6 +26,7 @@ type ailment struct {
 	slowDisk bool // latency must return to normal
 	recurs   bool // it may interrupt clients again and again
 	crawls   bool // all nodes are so slow that operations may take longer than resumeLimit
+	timesOut bool // all commits can exceed the coordinators' timeout, so only producers must succeed
 }
 
 // together returns a function that calls all cures.
@@ -210,7 +211,7 @@ func (l *liveness) drawAilment() ailment {
 	ways := l.drawDirections()
 	calls := oneOf(rng, allCalls, allCalls, syncCalls, syncCalls, writeCalls, writeCalls, readCalls, otherCalls)
 	dir := dataDir + oneOf(rng, "", "", "/wal", "/partitions", "/metadata")
-	control := []peer.Kind{peer.Control}
+	control := []peer.Kind{peer.Control, peer.Lifeline}
 	switch rng.IntN(16) {
 	case 0, 1, 2:
 		return l.drop(ways)
@@ -295,7 +296,8 @@ var healthyCases = []livenessCase{
 // slowDownAll slows all disks down, though not by exactly the same time.
 func (l *liveness) slowDownAll(delay time.Duration) ailment {
 	text := fmt.Sprintf("fsyncs of all nodes take about %v", delay)
-	return ailment{text: text, harmless: true, crawls: delay > time.Second, begin: func() func() {
+	extreme := delay > 2*time.Second
+	return ailment{text: text, harmless: true, crawls: extreme, timesOut: extreme, begin: func() func() {
 		return together(lists.Map(l.nodes, func(n *node) func() {
 			return addRule(vfstest.Rule{Op: syncCalls.ops, Delay: between(l.rng, delay*4/5, delay*6/5)}, n)
 		}))

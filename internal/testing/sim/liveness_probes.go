@@ -242,6 +242,9 @@ func (l *liveness) probeQueue(group string, from partition) {
 			if err != nil {
 				q.sessionEpoch = 0
 			}
+			if errors.Is(err, kerr.ShareSessionNotFound) {
+				return errors.New("the session has ended with its connection")
+			}
 			return err
 		})
 	})

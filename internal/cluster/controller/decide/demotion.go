@@ -197,11 +197,18 @@ func (v *Liveness) betterVoter(now time.Time, img *metadata.Image, self kafka.Br
 		case p.last.DiskFull:
 			return fullDisk(p).text
 		// A controller fences the brokers that it cannot reach, and then gets no reports from them.
-		case p.fault == metadata.FaultNetwork || missedOnlyBy(p, other) > 1:
+		case worseConnected(now, p, other) || missedOnlyBy(p, other) > 1:
 			return "it reaches fewer brokers than another voter"
 		}
 	}
 	return ""
+}
+
+// worseConnected reports whether the broken links of p are certain to be its own. One link may be
+// only the first report about a sick node, to which p would then pass the leadership.
+func worseConnected(now time.Time, p, other *process) bool {
+	several := len(p.last.Unreachable) > max(1, len(other.last.Unreachable))
+	return p.fault == metadata.FaultNetwork && (several || now.Sub(p.sickSince) >= linkPatience)
 }
 
 // missedOnlyBy returns how many more brokers p cannot reach than other, which need not reach p.

@@ -27,6 +27,11 @@ const (
 	// shows only one moment, at which a slow disk may just have begun its next operation.
 	stallMemory = 3 * time.Second
 
+	// A request that needs many calls of crawlLatency takes as long as an outage. If the disk is in
+	// such a call after crawlPatience, its latency is not the echo of a single one.
+	crawlLatency  = 250 * time.Millisecond
+	crawlPatience = 3 * time.Second
+
 	// linkPatience lets the other brokers report their broken links before one end is blamed.
 	linkPatience = 900 * time.Millisecond
 	// reconnectTime is how long the others may take to connect to a broker that has returned.
@@ -98,19 +103,25 @@ func hungDisk(now time.Time, age time.Duration, others []*process) symptom {
 	}
 }
 
-// noteStall remembers the longest recent disk operation.
+// stall is the age of a broker's oldest disk operation in one heartbeat.
+type stall struct {
+	at  time.Time
+	age time.Duration
+}
+
+// noteStall remembers a disk operation. A shorter one must outlast the memory of a longer one.
 func (p *process) noteStall(now time.Time, age time.Duration) {
-	if age >= p.longestStall(now) {
-		p.stall = age
-		p.stallAt = now
-	}
+	p.stalls = slices.DeleteFunc(p.stalls, func(s stall) bool { return s.age <= age || now.Sub(s.at) > stallMemory })
+	p.stalls = append(p.stalls, stall{now, age})
 }
 
 func (p *process) longestStall(now time.Time) time.Duration {
-	if now.Sub(p.stallAt) > stallMemory {
-		return 0
+	for _, s := range p.stalls {
+		if now.Sub(s.at) <= stallMemory {
+			return s.age
+		}
 	}
-	return p.stall
+	return 0
 }
 
 // fullDisk needs no comparison: it is certain that the broker will refuse records.
@@ -134,8 +145,12 @@ func slowDisk(p *process, others []*process) symptom {
 	if !most(busy, func(other *process) bool { return other.last.DiskLatency*slowFactor <= latency }) {
 		return symptom{}
 	}
+	patience := slowPatience
+	if min(latency, p.last.SyncAge) >= crawlLatency {
+		patience = crawlPatience
+	}
 	return symptom{
-		fault: metadata.FaultDiskSlow, own: true, patience: slowPatience,
+		fault: metadata.FaultDiskSlow, own: true, patience: patience,
 		text: fmt.Sprintf("its disk is slow: an operation takes %v, over %d times as long as on other nodes",
 			latency.Round(time.Millisecond), slowFactor),
 	}

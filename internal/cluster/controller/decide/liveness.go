@@ -79,8 +79,7 @@ type process struct {
 	// its leaderships, as far as possible; 0 if it has not asked to shut down.
 	relieved metadata.Offset
 
-	stall   time.Duration // the longest disk operation within stallMemory before stallAt
-	stallAt time.Time
+	stalls []stall // within stallMemory; the oldest is the longest
 	history
 }
 

@@ -175,18 +175,24 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
+// staleInterval is how long requests may still wait after this node has become stale.
+const staleInterval = 250 * time.Millisecond
+
 // reviewLoop checks several times per LagMax which replicas are in sync, and whether this node
 // has lost touch with the controller.
 func (m *Manager) reviewLoop() {
 	t := m.o.Clock.NewTicker(min(max(m.o.LagMax/10, 10*time.Millisecond), time.Second))
 	defer t.Stop()
+	staleCheck := m.o.Clock.NewTicker(staleInterval)
+	defer staleCheck.Stop()
 	for {
 		select {
 		case <-t.C():
+			m.review(false)
+		case <-staleCheck.C():
 		case <-m.ctx.Done():
 			return
 		}
-		m.review(false)
 		if m.node.stale() {
 			for _, p := range m.all() {
 				p.failWaiting()

@@ -163,6 +163,9 @@ func (f *fetch) each(visit func(*partition) error) {
 		if ready && f.records < int64(f.request.Fetch.MaxRecords) {
 			err = visit(e.partition)
 		}
+		if !ready && err == nil { // without a lease, the state may never load
+			_, _, err = f.service.leaderLog(e.id)
+		}
 		if e.partition != nil {
 			opened = append(opened, e.partition)
 		}

@@ -93,6 +93,17 @@ func call[Req, Resp any](
 	return rpc.Call(ctx, s.o.Peers, to, req)
 }
 
+// callGroup calls the coordinator of a group, and gives up when that is replaced.
+func callGroup[Req, Resp any](
+	ctx context.Context, s *Store, group string, rpc peer.RPC[Req, Resp], req Req,
+	here func(context.Context, peer.Identity, Req) (Resp, error),
+) (Resp, error) {
+	to := s.o.Local.LeaderOf(group)
+	ctx, cancel := coordinator.While(ctx, s.o.Clock, func() bool { return s.o.Local.LeaderOf(group) == to })
+	defer cancel()
+	return call(ctx, s, to, rpc, req, here)
+}
+
 // Load implements share.Store.
 func (s *Store) Load(ctx context.Context, l share.Load) (share.Loaded, error) {
 	noGroups := func() bool { return s.o.Metadata.Image().Topic(kafka.OffsetsTopic) == nil }
@@ -104,7 +115,7 @@ func (s *Store) Load(ctx context.Context, l share.Load) (share.Loaded, error) {
 	if noGroups() || len(l.Group) > coordinator.NameMax {
 		return share.Loaded{}, kafka.ErrGroupIDNotFound.With("Group %s not found.", l.Group)
 	}
-	return call(ctx, s, s.o.Local.LeaderOf(l.Group), loadRPC, l, s.loadHere)
+	return callGroup(ctx, s, l.Group, loadRPC, l, s.loadHere)
 }
 
 func (s *Store) loadHere(ctx context.Context, _ peer.Identity, l share.Load) (share.Loaded, error) {
@@ -121,7 +132,7 @@ func (s *Store) loadHere(ctx context.Context, _ peer.Identity, l share.Load) (sh
 // Write implements share.Store. It encodes the writes even for a local shard, which may still read
 // them after ctx has ended.
 func (s *Store) Write(ctx context.Context, group string, writes []share.Write) []error {
-	codes, err := call(ctx, s, s.o.Local.LeaderOf(group), writeRPC, encodeWrites(group, writes), s.writeHere)
+	codes, err := callGroup(ctx, s, group, writeRPC, encodeWrites(group, writes), s.writeHere)
 	if err == nil && len(codes) != len(writes) {
 		err = fmt.Errorf("the coordinator of group %s returned %d results for %d states", group, len(codes), len(writes))
 	}

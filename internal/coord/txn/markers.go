@@ -227,7 +227,7 @@ func (s *sender) deliver(ctx context.Context, to kafka.BrokerID, batch []*delive
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Version = markersVersion
 	req.Markers = lists.Map(batch, (*delivery).message)
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := coordinator.While(ctx, s.clock, func() bool { return s.leadsAny(to, req) })
 	timer := s.clock.AfterFunc(writeTimeout, cancel)
 	resp, err := s.write(ctx, to, req)
 	timer.Stop()
@@ -243,6 +243,24 @@ func (s *sender) deliver(ctx context.Context, to kafka.BrokerID, batch []*delive
 		}
 		s.answered(d, resp.Markers[i].Topics)
 	}
+}
+
+// leadsAny reports whether a broker still leads one of the partitions of a request.
+func (s *sender) leadsAny(broker kafka.BrokerID, req *kmsg.WriteTxnMarkersRequest) bool {
+	image := s.store.Image()
+	for _, m := range req.Markers {
+		for _, t := range m.Topics {
+			topic := image.Topic(t.Topic)
+			leads := func(index int32) bool {
+				p := topic.Partitions.At(index)
+				return p != nil && p.Leader == broker
+			}
+			if topic != nil && slices.ContainsFunc(t.Partitions, leads) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // answered handles a broker's response to the markers of a delivery, partition by partition.

@@ -155,6 +155,8 @@ func (s *Service) AddAnywhere(ctx context.Context, r *Add) error {
 		_, err := s.Add(r).Wait(ctx)
 		return err
 	}
+	ctx, cancel := coordinator.While(ctx, s.opts.Clock, func() bool { return s.placement.Leader(r.ID) == to })
+	defer cancel()
 	resp, err := addRPC.Call(ctx, s.opts.Peers, to, r.message())
 	if err != nil {
 		return kafka.ErrCoordinatorNotAvailable.With("coordinator of transactional ID %s (broker %d) did not respond: %v", r.ID, to, err)

@@ -85,6 +85,9 @@ func (p *produce) beginTransaction(ctx context.Context) {
 		for _, c := range checks {
 			c.partition.NoteRefused(c.batch)
 		}
+		if p.h.stale() { // after the other errors, the producer would retry at this node
+			refused = kafka.ErrNotLeaderOrFollower.With("this broker has no contact with the controller: %v", err)
+		}
 	}
 	defer p.hold.Release()
 	for _, l := range begins {

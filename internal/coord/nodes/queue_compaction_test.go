@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/nodetest"
@@ -48,7 +49,7 @@ func testOldGroup(t *testing.T, key, value string, raised bool) {
 	defer c.Close()
 	startQueueAt(t, c, "old", 10) // the coordinator has loaded
 	if raised {
-		if _, err := n.Controller.RaiseLevel(t.Context(), metadata.QueuesLevel, false); err != nil {
+		if _, err := n.Controller.RaiseLevel(t.Context(), compat.Newest, false); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -214,7 +215,7 @@ func TestRetentionWaitsForOldGroupsByKey(t *testing.T) {
 		c = n.Client(t)
 		defer c.Close()
 		startQueueAt(t, c, "old", 0) // the coordinator has loaded
-		if _, err := n.Controller.RaiseLevel(t.Context(), metadata.QueuesLevel, false); err != nil {
+		if _, err := n.Controller.RaiseLevel(t.Context(), compat.Newest, false); err != nil {
 			t.Fatal(err)
 		}
 		nodetest.SetQueueKeys(t, c, "careful", config.HoldKey+"=true")

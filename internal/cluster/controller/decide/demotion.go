@@ -13,6 +13,8 @@ import (
 const (
 	// demotionGap is the least time between two demotions. The first may cure the second symptom.
 	demotionGap = 3 * time.Second
+	// stuckPatience is how long a symptom lasts before acks=1 records may be given up.
+	stuckPatience = 5 * time.Second
 	// A demoted broker returns after probationMin without a symptom. The time doubles with each
 	// relapse up to probationMax, and starts over once the broker has served for relapseMemory.
 	probationMin  = 10 * time.Second
@@ -33,7 +35,7 @@ type history struct {
 	demoted    symptom // why this controller has demoted it; zero after its probation
 	demotions  int     // the number of demotions in a row
 	restoredAt time.Time
-	relievedAt metadata.Offset // the image in which its partitions were last checked
+	checked    checked
 
 	returnedAt time.Time   // when it was last unfenced
 	flaps      []time.Time // its returns within flapWindow, without the start of the process
@@ -93,6 +95,7 @@ func (v *Liveness) demote(c *BrokerState, now time.Time, b *metadata.Broker, s s
 	p.demoted = s
 	c.Slow = Set
 	c.Fault = s.fault
+	c.Stuck = p.stuck(now, s)
 	c.Reason = fmt.Sprintf("broker %d: %s", b.ID, s.text)
 }
 
@@ -108,19 +111,56 @@ func (v *Liveness) review(c *BrokerState, now time.Time, img *metadata.Image, b 
 		c.Reason = fmt.Sprintf("broker %d is healthy again", b.ID)
 		return
 	}
-	if s.fault != metadata.NoFault && p.demoted.fault == metadata.NoFault { // an earlier controller has demoted it
+	again := BrokerState{Fault: b.Fault, Reason: b.Reason, Stuck: p.stuck(now, s)}
+	worse := again.Stuck && !stops(b.Fault)
+	if worse || p.demoted.fault == metadata.NoFault { // an earlier controller may have demoted it
 		p.demoted = s
 	}
-	if p.relievedAt == img.Offset() {
+	if worse {
+		again.Fault = s.fault
+		again.Reason = fmt.Sprintf("broker %d: %s", b.ID, s.text)
+	}
+	check := checked{img.Offset(), again.Stuck}
+	if p.checked == check {
 		return
 	}
-	p.relievedAt = img.Offset()
-	again := BrokerState{Fault: p.demoted.fault, Reason: b.Reason}
-	if len(State{Image: img, Damaged: v.Damaged()}.moved(b, again)) > 0 {
+	moves := len(State{Image: img, Damaged: v.Damaged()}.moved(b, again)) > 0
+	if moves && again.Stuck && p.last.Lease == metadata.LeaseHeld {
+		p.yield = true
+		return
+	}
+	p.checked = check
+	if moves || again.Fault != b.Fault {
 		c.Slow = Set
 		c.Fault = again.Fault
 		c.Reason = again.Reason
+		c.Stuck = again.Stuck
 	}
+}
+
+// checked is the state in which the partitions of a demoted broker were last checked.
+type checked struct {
+	offset metadata.Offset
+	stuck  bool
+}
+
+// stops reports whether a fault stops replication, and does not only slow it down.
+func stops(f metadata.Fault) bool {
+	return f == metadata.FaultNetwork || f == metadata.FaultDiskHung || f == metadata.FaultNoLease
+}
+
+// stuck reports whether the broker should hand over even to replicas outside the ISR. That loses
+// the acks=1 records which only it has, so a disk gets stuckPatience to come back. A broken link
+// has lasted that long when it is reported.
+func (h *history) stuck(now time.Time, s symptom) bool {
+	if !s.own || !stops(s.fault) {
+		return false
+	}
+	patience := stuckPatience
+	if s.fault == metadata.FaultNetwork {
+		patience = linkPatience
+	}
+	return now.Sub(h.sickSince) >= patience
 }
 
 // demotedSince reports whether another broker was demoted after b, and still is.
@@ -197,7 +237,7 @@ func (v *Liveness) betterVoter(now time.Time, img *metadata.Image, self kafka.Br
 		case p.last.DiskFull:
 			return fullDisk(p).text
 		// A controller fences the brokers that it cannot reach, and then gets no reports from them.
-		case worseConnected(now, p, other) || missedOnlyBy(p, other) > 1:
+		case worseConnected(now, p, other) || missedOnlyBy(now, p, other) > 1:
 			return "it reaches fewer brokers than another voter"
 		}
 	}
@@ -212,7 +252,11 @@ func worseConnected(now time.Time, p, other *process) bool {
 }
 
 // missedOnlyBy returns how many more brokers p cannot reach than other, which need not reach p.
-func missedOnlyBy(p, other *process) int {
+// It is 0 if other has just started or runs an older release, and so reports nobody.
+func missedOnlyBy(now time.Time, p, other *process) int {
+	if other.last.Lease == metadata.LeaseUnknown || now.Sub(other.returnedAt) < 2*reconnectTime {
+		return 0
+	}
 	more := len(p.last.Unreachable)
 	for _, u := range other.last.Unreachable {
 		if u.Broker != p.last.Broker {

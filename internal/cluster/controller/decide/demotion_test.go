@@ -246,6 +246,39 @@ func TestDemotionReplacesALeaderWithoutFollowers(t *testing.T) {
 	}
 }
 
+// A replica outside the ISR lacks acks=1 records, which a short stall must not cost.
+func TestDemotionWaitsBeforeItGivesUpRecords(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	partition := w.create()
+	w.do(BrokerState{ID: 2, Epoch: AnyEpoch, Fenced: Set})
+	w.do(BrokerState{ID: 3, Epoch: AnyEpoch, Fenced: Set})
+	w.run(4*time.Second, reports{1: hangs})
+	w.run(8*time.Second, nil)
+	if leader := partition().Leader; leader != 1 {
+		t.Errorf("broker %d leads after a short stall", leader)
+	}
+	w.run(6*time.Second, reports{1: hangs})
+	if leader := partition().Leader; leader != 3 {
+		t.Errorf("broker %d leads after a long stall", leader)
+	}
+}
+
+func TestDemotionNamesAWorseFault(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	w.run(7*time.Second, reports{2: crawls})
+	w.run(2*time.Second, reports{2: misses(1, 3)})
+	w.want("slow, then cut off", faults{2: metadata.FaultNetwork})
+}
+
+func TestDemotionDistrustsAVoterThatHasJustStarted(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	w.do(BrokerState{ID: 2, Epoch: AnyEpoch, Fenced: Set})
+	w.run(3*time.Second, reports{1: misses(8, 9), 3: misses(8, 9)})
+	if why := w.v.HandOver(w.now, w.s.Image, 1, 0); why != "" {
+		t.Error(why)
+	}
+}
+
 func TestDemotionCoversNewPartitions(t *testing.T) {
 	w := newWard(t, 3, compat.Newest)
 	w.run(time.Second, reports{1: hangs})

@@ -22,6 +22,8 @@ type BrokerState struct {
 	Slow         Flag
 	// Fault is the reason for setting Slow.
 	Fault metadata.Fault
+	// Stuck means that the demoted broker cannot replicate; see replaceStuck.
+	Stuck bool
 	// Damaged are replicas of the broker that leave ISR and ELR.
 	Damaged []kafka.TopicPartition
 	Reason  string
@@ -67,7 +69,7 @@ func (s State) brokerState(c BrokerState) (Decision, error) {
 	switch {
 	case !next.Slow:
 		next.Fault = metadata.NoFault
-	case !b.Slow && s.Image.Level() >= metadata.FaultLevel:
+	case c.Slow == Set && s.Image.Level() >= metadata.FaultLevel:
 		next.Fault = c.Fault
 	}
 	c.Reason = reasonOr(c.Reason, fmt.Sprintf("broker %d %s", c.ID, stateName(&next)))
@@ -111,7 +113,6 @@ func stateName(b *metadata.Broker) string {
 // partitions without a leader.
 func (s State) moved(b *metadata.Broker, c BrokerState) []*pb.Record {
 	returns := c.Fenced == Clear
-	stuck := c.Fault == metadata.FaultNetwork || c.Fault == metadata.FaultDiskHung || c.Fault == metadata.FaultNoLease
 	leaves := b.Fenced || b.InControlledShutdown || b.Slow
 	var records []*pb.Record
 	for topic, p := range s.Image.Partitions() {
@@ -127,7 +128,7 @@ func (s State) moved(b *metadata.Broker, c BrokerState) []*pb.Record {
 		if p.Leader == b.ID || p.Leader == kafka.NoLeader {
 			ch.elect(s)
 		}
-		if stuck && ch.next.Leader == b.ID {
+		if c.Stuck && ch.next.Leader == b.ID {
 			s.replaceStuck(ch)
 		}
 		records = ch.appendRecord(records, s.Image)

@@ -9,6 +9,8 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
 // Without a valid lease another leader may exist: reads and acks=1 are rejected, but not committed
@@ -90,4 +92,21 @@ func TestRefusedRecordsAreNotStored(t *testing.T) {
 			t.Errorf("an earlier append waits (%v) at a stale node: %v", waits, err)
 		}
 	})
+}
+
+// The leader refers consumers to the followers in the ISR, so these must not send them back.
+func TestDemotedFollowerServesWhileInSync(t *testing.T) {
+	c := newTestCluster(t, 2)
+	c.settle()
+	demoted := &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{Id: 2, Slow: true}}}
+	c.image, _ = c.image.Apply(c.image.Offset()+1, &pb.Entry{Records: []*pb.Record{demoted}})
+	fetch := FetchRequest{LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch, AnyReplica: true}
+	if _, _, err := c.node(2).p.readable(fetch); err != nil {
+		t.Errorf("in the ISR: %v", err)
+	}
+	c.change("broker 2 is demoted", func(p *metadata.Partition) { p.ISR = []kafka.BrokerID{1, 3} })
+	c.settle()
+	if _, _, err := c.node(2).p.readable(fetch); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
+		t.Errorf("out of the ISR: %v", err)
+	}
 }

@@ -234,7 +234,7 @@ func (r *reader) start(s guide.Step, script string) {
 // Jobs in the background end with the shell.
 const prelude = `exec 2>&1
 PATH=$PWD/bin:$PATH
-chronik() { case "$*" in cert*|start*|"tier check"*) command chronik "$@";; *) command chronik "$@" --timeout %v;; esac; }
+chronik() { case "$*" in cert*|start*|recover*|"tier check"*) command chronik "$@";; *) command chronik "$@" --timeout %v;; esac; }
 trap 'trap "" TERM; kill 0; wait' EXIT
 `
 

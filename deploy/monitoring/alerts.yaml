@@ -31,7 +31,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has no lease, and delays reads and acks=1."
+          summary: "{{ $labels.instance }} has lost contact with the controller; its /readyz has the cause."
       - alert: ChronikNodeDown
         expr: >-
           up{job=~".*chronik.*"} == 0
@@ -54,9 +54,24 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full."
+      - alert: ChronikDiskHung
+        expr: chronik_disk_stall_seconds > 30
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has not finished an operation for {{ $value | humanize }} s."
   # The cluster serves, but has lost a reserve.
   - name: chronik-reserves
     rules:
+      - alert: ChronikBrokerDemoted
+        expr: >-
+          max by (job, namespace, broker, fault)
+          (chronik_broker_demoted and on (job, namespace, instance) chronik_metadata_stale == 0) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Broker {{ $labels.broker }} of {{ $labels.job }} is demoted: {{ $labels.fault }}."
       - alert: ChronikBrokersFenced
         expr: max by (job, namespace) (chronik_brokers_fenced) > 0
         for: 10m

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/compat"
@@ -141,8 +142,8 @@ register schemas, or the IDs of lost schemas may be reused.`,
 			if unclean {
 				how = kadm.ElectLiveReplica
 			}
-			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
-				results, err := adm.ElectLeaders(ctx, how, set)
+			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+				results, err := electLeaders(ctx, client, how, set)
 				if err != nil {
 					return fmt.Errorf("elect leaders: %w", err)
 				}
@@ -153,6 +154,34 @@ register schemas, or the IDs of lost schemas may be reused.`,
 	cmd.Flags().BoolVar(&all, "all", false, "elect the preferred leaders of all partitions")
 	cmd.Flags().BoolVar(&unclean, "unclean", false, "elect any live replica of partitions without a leader; loses records")
 	return cmd
+}
+
+// electLeaders is like kadm's ElectLeaders, which takes a refusal to elect all leaders for success.
+func electLeaders(ctx context.Context, client *kgo.Client, how kadm.ElectLeadersHow, set kadm.TopicsSet) (kadm.ElectLeadersResults, error) {
+	if set != nil {
+		return kadm.NewClient(client).ElectLeaders(ctx, how, set)
+	}
+	req := kmsg.NewPtrElectLeadersRequest()
+	req.ElectionType = int8(how)
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	if resp.ErrorCode == kerr.RequestTimedOut.Code {
+		return nil, errors.New("the node reaches no controller; see 'chronik cluster status'")
+	}
+	results := kadm.ElectLeadersResults{}
+	for _, t := range resp.Topics {
+		results[t.Topic] = map[int32]kadm.ElectLeadersResult{}
+		for _, p := range t.Partitions {
+			one := kadm.ElectLeadersResult{Topic: t.Topic, Partition: p.Partition, Err: kerr.ErrorForCode(p.ErrorCode)}
+			if p.ErrorMessage != nil {
+				one.ErrMessage = *p.ErrorMessage
+			}
+			results[t.Topic][p.Partition] = one
+		}
+	}
+	return results, kerr.ErrorForCode(resp.ErrorCode)
 }
 
 // electionOf returns the partitions to elect leaders for, or nil for all.

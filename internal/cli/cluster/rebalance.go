@@ -103,7 +103,8 @@ func newMayStop(c *connect.ClusterFlags) *cobra.Command {
 		Long: `May-stop succeeds if, without this node, the cluster would still have its
 metadata quorum, a leader for every partition, and enough in-sync replicas for
 acks=all. Nodes that were stopped earlier must have recovered. Otherwise it
-prints the reasons and exits with 1.`,
+prints the reasons and exits with 1. A demoted node may also stop if the
+partitions that depend on it are failing already.`,
 		Example: "  chronik cluster may-stop 2 && ssh node2 systemctl restart chronik",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

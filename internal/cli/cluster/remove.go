@@ -23,6 +23,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/observe/health"
 )
 
 // removal removes a node from the cluster, after its replicas have moved to other nodes.
@@ -181,6 +182,9 @@ func (r *removal) look(cmd *cobra.Command) (*observed, error) {
 	if err != nil {
 		return nil, err
 	}
+	if v.Outdated() {
+		return &observed{ClusterView: v}, nil
+	}
 	alone, err := partitionsWith(cmd, r.c, func(p kadm.PartitionDetail) bool { return slices.Equal(p.ISR, []int32{r.node}) })
 	return &observed{v, alone}, err
 }
@@ -206,14 +210,14 @@ func partitionsWith(cmd *cobra.Command, c *connect.ClusterFlags, match func(kadm
 
 // refusals returns why the node cannot be removed, or why its removal cannot begin.
 func (r *removal) refusals(now *observed) (reasons []string) {
+	if now.Outdated() {
+		return []string{health.StaleText(now.ClusterView)}
+	}
 	node := now.Broker(kafka.BrokerID(r.node))
 	if node == nil {
 		return []string{"it is not in the cluster"}
 	}
 	live := node.State == api.StateLive
-	if now.Controller < 0 {
-		reasons = append(reasons, "no controller is elected; start more voters first")
-	}
 	if live && !r.wait {
 		reasons = append(reasons, "it is running: stop it, or use --wait to move its replicas first")
 	}
@@ -352,8 +356,8 @@ the reasons and exits with 1.`,
 
 // mayNotShrink returns the reasons against stopping all nodes whose ID is at least first.
 func mayNotShrink(v *api.ClusterView, first kafka.BrokerID) (reasons []string) {
-	if v.Controller < 0 {
-		return []string{"no controller is elected, so the state of the cluster is unknown"}
+	if v.Outdated() {
+		return []string{health.StaleText(v)}
 	}
 	votes := 0
 	for _, b := range v.Brokers {

@@ -40,8 +40,8 @@ offset of each node.
 
 With --check, the exit code is 1 unless all of these hold:
 
-  - there is a controller
-  - every broker is live, and responds over HTTP or to Kafka clients
+  - there is a controller, and the view is not stale
+  - every broker is live, not demoted, and responds over HTTP or Kafka
   - every partition has a leader, and all its replicas are in sync
   - no node has a wrong bucket or is fenced from it
   - records are published, if region.publish.interval.ms is set
@@ -133,6 +133,9 @@ func clusterStatus(ctx context.Context, found []connect.Node) (*api.ClusterView,
 		if v := own[b.ID]; v != nil {
 			b.Offset, b.Level = new(v.Offset), new(v.Level)
 			b.IgnoresRules = slices.ContainsFunc(v.Brokers, func(self api.BrokerView) bool { return self.IgnoresRules })
+			if self := v.Broker(b.ID); self != nil {
+				b.Symptoms = cmp.Or(self.Symptoms, b.Symptoms)
+			}
 		}
 	}
 	return best, slices.DeleteFunc(errs, func(err error) bool { return err == nil })
@@ -143,6 +146,9 @@ func printStatus(cmd *cobra.Command, v *api.ClusterView, errs []error) error {
 	controller := "no controller"
 	if v.Controller >= 0 {
 		controller = fmt.Sprintf("controller %d in term %d", v.Controller, v.Term)
+	}
+	if v.Outdated() {
+		controller += " (stale view)"
 	}
 	learners := ""
 	if len(v.Learners) > 0 {
@@ -161,16 +167,14 @@ func printStatus(cmd *cobra.Command, v *api.ClusterView, errs []error) error {
 		if b.Offset != nil {
 			offset = strconv.FormatInt(*b.Offset, 10)
 		}
-		rows = append(rows, output.Row(b.ID, stateOf(&b, b.ID == v.Controller), output.Duration(time.Since(b.Since)),
-			b.Leads, fmt.Sprintf("%d of %d", b.InSync, b.Replicas), offset, endpointsOf(b), b.Rack, releaseOf(&b), b.Why))
+		rows = append(rows, output.Row(b.ID, stateOf(v, &b), output.Duration(time.Since(b.Since)),
+			b.Leads, fmt.Sprintf("%d of %d", b.InSync, b.Replicas), offset, endpointsOf(b), b.Rack, releaseOf(&b), whyOf(v, &b)))
 	}
 	if err := output.Table(w, []string{"NODE", "STATE", "FOR", "LEADS", "IN SYNC", "METADATA", "KAFKA", "RACK", "RELEASE", "WHY"}, rows); err != nil {
 		return err
 	}
-	if v.Controller < 0 {
-		if _, err := fmt.Fprintf(w, "\nWithout a controller, metadata cannot change and no leader is elected: "+
-			"%d of the voters %s must be running and connected.\n",
-			len(v.Voters)/2+1, output.IDs(v.Voters)); err != nil {
+	if v.Outdated() {
+		if _, err := fmt.Fprintf(w, "\n%s\n", health.StaleText(v)); err != nil {
 			return err
 		}
 	}
@@ -197,10 +201,26 @@ func printStatus(cmd *cobra.Command, v *api.ClusterView, errs []error) error {
 	return nil
 }
 
+// whyOf returns the causes of a broker's state.
+func whyOf(v *api.ClusterView, b *api.BrokerView) string {
+	if v.Unconfirmed(b) || b.State == api.StateLive && b.Fault == "" && b.Symptoms != "" {
+		return b.Symptoms // Why says that the broker is ready
+	}
+	if b.Symptoms != "" {
+		return b.Why + "; now " + b.Symptoms
+	}
+	return b.Why
+}
+
 // stateOf returns the state of a broker with its roles.
-func stateOf(b *api.BrokerView, controls bool) string {
+func stateOf(v *api.ClusterView, b *api.BrokerView) string {
 	state := b.State
-	if controls {
+	if v.Unconfirmed(b) {
+		state = "unknown"
+	} else if b.Fault != "" {
+		state = "demoted"
+	}
+	if b.ID == v.Controller {
 		state += ", controller"
 	} else if !b.Voter {
 		state += ", learner"

@@ -106,7 +106,7 @@ func askExplanation(ctx context.Context, found []connect.Node, topic string, par
 	answers, errs := connect.GetEach(ctx, found, path, func(e *api.Explanation) kafka.BrokerID { return e.Node })
 	var best *api.Explanation
 	for _, e := range answers {
-		if e != nil && (best == nil || leads(e) && (!leads(best) || e.LeaderEpoch > best.LeaderEpoch) || !leads(best) && e.Offset > best.Offset) {
+		if e != nil && (best == nil || better(e, best)) {
 			best = e
 		}
 	}
@@ -120,6 +120,20 @@ func askExplanation(ctx context.Context, found []connect.Node, topic string, par
 		}
 	}
 	return nil, errors.Join(errs...)
+}
+
+// better reports whether a is more current than b. A leader that is cut off does not know that it
+// has been replaced.
+func better(a, b *api.Explanation) bool {
+	switch {
+	case a.Stale != b.Stale:
+		return b.Stale
+	case a.LeaderEpoch != b.LeaderEpoch:
+		return a.LeaderEpoch > b.LeaderEpoch
+	case leads(a) != leads(b):
+		return leads(a)
+	}
+	return a.Offset > b.Offset
 }
 
 func leads(e *api.Explanation) bool { return e.Live != nil && e.Live.Role == "leader" }

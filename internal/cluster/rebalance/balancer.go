@@ -318,9 +318,9 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 }
 
 // copies reports whether a reassignment can make progress: the partition has a leader, and no new
-// replica is held back by a slow disk.
+// replica is on a demoted broker.
 func copies(img *metadata.Image, p *metadata.Partition) bool {
-	still := func(id kafka.BrokerID) bool { // a slow broker stalls the move; one that is gone does not, as it will be replaced
+	still := func(id kafka.BrokerID) bool { // a demoted broker stalls the move; one that is gone does not, as it will be replaced
 		broker := img.Broker(id)
 		return broker != nil && !broker.Fenced && broker.Slow && !slices.Contains(p.ISR, id)
 	}

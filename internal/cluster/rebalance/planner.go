@@ -27,7 +27,7 @@ type broker struct {
 	rack   string
 	leaves bool // no replica may stay on the broker
 	gone   bool // the broker is lost or not registered; this implies leaves
-	serves bool // the broker is not leaving, fenced, slow or shutting down
+	serves bool // the broker is not leaving, fenced, demoted or shutting down
 	takes  bool // the broker accepts new replicas: it serves, and is neither cordoned nor emptied by an operator
 
 	cordoned bool
@@ -280,7 +280,7 @@ func (p *planner) evacuate(empties func(*broker) bool) {
 				continue
 			}
 			if later := p.later(part, from); len(later) > 0 {
-				p.stay(part, from, later, "the replica of broker %d waits for one of the brokers %v, which are fenced, slow or shutting down", id, later)
+				p.stay(part, from, later, "the replica of broker %d waits for one of the brokers %v, which are fenced, demoted or shutting down", id, later)
 				continue
 			}
 			p.stay(part, from, nil, "no broker can take the replica of broker %d: %s", id, p.why(part))
@@ -315,7 +315,7 @@ func complete(m *metadata.Partition) []kafka.BrokerID {
 }
 
 // later returns the brokers that could take a replica of the partition if they were not fenced,
-// slow or shutting down.
+// demoted or shutting down.
 func (p *planner) later(part *partition, from *broker) []kafka.BrokerID {
 	return p.staying(part.to, func(b *broker) bool {
 		wanted := !b.emptied || from.gone || from.successor == b.id // a broker that an operator has emptied qualifies only in the cases of planner.reserve
@@ -356,7 +356,7 @@ func (p *planner) why(part *partition) string {
 			full++
 		}
 	}
-	return fmt.Sprintf("of the brokers that stay, %d have one already, %d have too little disk space, %d are fenced, slow or shutting down%s",
+	return fmt.Sprintf("of the brokers that stay, %d have one already, %d have too little disk space, %d are fenced, demoted or shutting down%s",
 		has, full, closed, p.closedAdvice(part.to...))
 }
 

@@ -30,7 +30,7 @@ func (b *Balancer) Postponed(c Cluster) func(Move) string {
 	cfg := b.o.Config.Load()
 	p := postponed{c: c, disabled: !cfg.Rebalance}
 	if p.drains = fragile(c); p.drains == "" {
-		p.drains = slowDisk(c)
+		p.drains = demotedBroker(c)
 	}
 	if p.relief = p.drains; p.relief == "" {
 		p.relief = b.unsettled(c, cfg)
@@ -123,10 +123,10 @@ func (c *Cluster) full(id kafka.BrokerID) bool {
 	return b != nil && b.Slow && disk.Used > disk.Capacity/100*diskTargetPercent
 }
 
-func slowDisk(c Cluster) string {
+func demotedBroker(c Cluster) string {
 	for b := range c.Image.Brokers() {
 		if b.Slow && !c.leaves(b.ID) && !c.full(b.ID) {
-			return fmt.Sprintf("the disk of broker %d is slow", b.ID)
+			return fmt.Sprintf("broker %d is demoted (%s)", b.ID, b.Reason)
 		}
 	}
 	return ""

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"fmt"
-	"time"
 
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
@@ -60,12 +59,8 @@ func (b *Broker) Serving() error {
 	if err := b.Ready(); err != nil {
 		return err
 	}
-	switch {
-	case b.stuck():
-		return fmt.Errorf("not ready: the disk of node %d has not finished an operation for %v",
-			b.id, b.diskProgress().Stall.Round(time.Second))
-	case b.stale():
-		return fmt.Errorf("not ready: node %d has no contact with the controller, so its view of the cluster is stale", b.id)
+	if b.stuck() || b.stale() {
+		return fmt.Errorf("not ready: node %d: %s", b.id, b.vitals().Symptoms(b.controller.Image()))
 	}
 	return nil
 }

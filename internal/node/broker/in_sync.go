@@ -32,6 +32,9 @@ type recovery struct {
 // InSync is like Serving, but also requires that each of the node's replicas has been in sync once,
 // and that the other nodes have connected. A replica that falls behind later does not count: a
 // burst of writes must not take all nodes out of a load balancer.
+//
+// A later demotion does not count either, so that a rolling restart can go on to the sick node. A
+// node that is demoted before it has caught up holds up the restart, since the next node is needed.
 func (b *Broker) InSync() error {
 	if err := b.Serving(); err != nil {
 		return err
@@ -46,12 +49,13 @@ func (b *Broker) InSync() error {
 // checkConnected returns an error until each live node has connected to this one. Being in sync
 // does not prove that they can, because a follower opens its own connections. If DNS still has this
 // node's old address, the other nodes can neither elect a controller with it nor replicate from it.
+// Demoted nodes are not awaited: their network may be what is broken.
 func (b *Broker) checkConnected(img *metadata.Image) error {
 	if b.peers == nil || b.recovery.connected.Load() {
 		return nil
 	}
 	for other := range img.Brokers() {
-		if other.ID != b.id && !other.Fenced && !b.peers.Mutual(other.ID) {
+		if other.ID != b.id && !other.Fenced && !other.Slow && !b.peers.Mutual(other.ID) {
 			return fmt.Errorf("not ready: this node and node %d are not connected in both directions", other.ID)
 		}
 	}
@@ -80,10 +84,14 @@ func (r *recovery) check(img *metadata.Image, id kafka.BrokerID) error {
 			count++
 		}
 	}
+	own := img.Broker(id)
+	if count > 0 && own != nil && own.Slow {
+		return fmt.Errorf("not ready: %d of this node's replicas stay out of sync while it is demoted (%s)", count, own.Reason)
+	}
 	if count > 0 { // the error names no topics, because the client has not logged in
 		return fmt.Errorf("not ready: %d of this node's replicas are catching up", count)
 	}
-	if own := img.Broker(id); own != nil && img.LostVote(own) {
+	if own != nil && img.LostVote(own) {
 		return errors.New("not ready: this voter has a new disk, and does not vote yet")
 	}
 	return nil
@@ -138,7 +146,7 @@ func (b *Broker) BeginStop(ctx context.Context) {
 	}
 }
 
-// running returns the other brokers that are connected and not shutting down. Fenced and slow
+// running returns the other brokers that are connected and not shutting down. Fenced and demoted
 // brokers are included: on a busy machine these states pass quickly, and this node's metadata may
 // be out of date.
 func (b *Broker) running() (ids []kafka.BrokerID) {

@@ -2,8 +2,12 @@ package broker
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"chronik/internal/base/certs"
+	"chronik/internal/base/lists"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/node/http/accessapi"
 	"chronik/internal/node/http/bucketapi"
@@ -20,6 +24,7 @@ import (
 	"chronik/internal/node/http/tableapi"
 	"chronik/internal/node/http/topicapi"
 	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/health"
 	"chronik/internal/node/observe/metrics"
 	"chronik/internal/node/observe/traffic"
 	"chronik/internal/node/records"
@@ -55,11 +60,40 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 		ClusterProblems: groups.DeadLetterProblems,
 		Explainers:      []diagnosis.Explainer{bucket.Explain, racks.Explain, links.Explain},
 	}
-	return []web.Feature{
-		cluster.Feature(), moves.Feature(), topics.Feature(), access.Feature(), groups.Feature(), clients.Feature(),
+	others := []web.Feature{
+		moves.Feature(), topics.Feature(), access.Feature(), groups.Feature(), clients.Feature(),
 		subjects.Feature(), content.Feature(), links.Feature(), bucket.Feature(), tables.Feature(), problems.Feature(),
 		racks.Feature(), openapi.Feature(),
 	}
+	return append([]web.Feature{cluster.Feature()}, lists.Map(others, b.sparingHungDisk)...)
+}
+
+// scrapeStallMax is the disk stall from which a scrape leaves out the metrics that may need the
+// disk, such as consumer lag. Shorter stalls only delay a scrape.
+const scrapeStallMax = 5 * time.Second
+
+// sparingHungDisk returns the feature, without its metrics while the disk hangs.
+func (b *Broker) sparingHungDisk(f web.Feature) web.Feature {
+	if collect := f.Metrics; collect != nil {
+		f.Metrics = func(out metrics.Samples) {
+			if b.diskProgress().Stall < scrapeStallMax {
+				collect(out)
+			}
+		}
+	}
+	return f
+}
+
+// vitals returns this node's vitals. A peer that has shut down is no symptom.
+func (b *Broker) vitals() health.Vitals {
+	v := health.Vitals{Stale: b.stale(), Disk: b.diskProgress()}
+	if b.peers != nil {
+		v.Unreachable = slices.DeleteFunc(b.peers.Unreachable(), func(u peer.Unreachable) bool {
+			s, _ := b.peers.Status(u.Broker)
+			return s.Left
+		})
+	}
+	return v
 }
 
 // attachEarly lets the HTTP port respond while the node starts. m is nil until the metadata are
@@ -78,11 +112,17 @@ func (b *Broker) attachComplete(ctx context.Context) {
 		NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Kafka: b.handlers, Listener: b.server, Calls: b.calls,
 		Now: b.deps.Clock.Now,
 	}
+	if b.peers != nil {
+		n.Unreachable = b.peers.Unreachable
+	}
 	cluster := &clusterapi.API{
-		Node: n, Store: b.store, Replicas: b.replicas, Timeline: b.timeline,
+		Node: n, Store: b.store, Replicas: b.replicas, Timeline: b.timeline, ReadVitals: b.vitals,
 		LeaseValid: b.leaseValid, BucketProblems: b.bucketAndRegionProblems, ApplyFile: b.applying.status,
 	}
-	n.PeerOnly = map[string]func() any{clusterapi.SettingsPath: func() any { return cluster.Settings() }}
+	n.PeerOnly = map[string]func() any{
+		clusterapi.SettingsPath: func() any { return cluster.Settings() },
+		clusterapi.SymptomsPath: func() any { return cluster.OwnSymptoms() },
+	}
 	if b.admin != nil {
 		reader := records.New(records.Options{
 			Codecs: b.codecs, Memory: b.cfg.Memory, Clock: b.deps.Clock, Registry: b.schemas,

@@ -27,6 +27,9 @@ type ClusterView struct {
 	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as the
 	// responding node knows.
 	BucketProblems []string `json:"bucket_problems,omitempty"`
+	// Stale is true if the responding node has no contact with a controller. The view is then the
+	// last that it knew, and brokers in the state live may be down.
+	Stale bool `json:"stale,omitempty"`
 	Health
 }
 
@@ -42,7 +45,7 @@ type Health struct {
 type BrokerView struct {
 	ID        kafka.BrokerID    `json:"id"`
 	State     string            `json:"state"` // live or fenced
-	Why       string            `json:"why"`   // the cause of the last change of State
+	Why       string            `json:"why"`   // the cause of the last change of State or Fault
 	Since     time.Time         `json:"since"`
 	Epoch     kafka.BrokerEpoch `json:"epoch"`
 	Rack      string            `json:"rack,omitempty"`
@@ -66,6 +69,11 @@ type BrokerView struct {
 	// OnlyCopies is the number of partitions whose acknowledged records are known to be complete
 	// only on this broker.
 	OnlyCopies int `json:"only_copies"`
+	// Fault is present while a live broker is demoted: disk_full, disk_hung, disk_slow, network,
+	// no_lease or flapping; unknown below cluster level 13.
+	Fault string `json:"fault,omitempty"`
+	// Symptoms says why the broker cannot serve now, or why the responding node cannot reach it.
+	Symptoms string `json:"symptoms,omitempty"`
 }
 
 // The states of a BrokerView.
@@ -97,22 +105,31 @@ type MayStopView struct {
 	Reasons []string `json:"reasons"` // why the node may not stop
 }
 
-// Newest returns the view with the highest metadata offset, or nil if no node responded.
+// Newest returns the view with the highest metadata offset, or nil if no node responded. Among
+// equals, it prefers a view that is not outdated.
 func Newest(views []*ClusterView) *ClusterView {
 	var best *ClusterView
 	for _, v := range views {
-		if v != nil && (best == nil || v.Offset > best.Offset) {
+		if v != nil && (best == nil || v.Offset > best.Offset || v.Offset == best.Offset && best.Outdated() && !v.Outdated()) {
 			best = v
 		}
 	}
 	return best
 }
 
-// Live returns the number of live brokers.
+// Outdated is like Stale, but also covers the views of releases that lack that field.
+func (v *ClusterView) Outdated() bool { return v.Stale || v.Controller < 0 }
+
+// Unconfirmed reports whether only an outdated view says that a broker is live.
+func (v *ClusterView) Unconfirmed(b *BrokerView) bool {
+	return v.Outdated() && b.State == StateLive && b.Offset == nil
+}
+
+// Live returns the number of brokers that are known to be live.
 func (v *ClusterView) Live() int {
 	live := 0
 	for _, b := range v.Brokers {
-		if b.State == StateLive {
+		if b.State == StateLive && !v.Unconfirmed(&b) {
 			live++
 		}
 	}

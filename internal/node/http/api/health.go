@@ -79,6 +79,8 @@ type Explanation struct {
 	Notes       []string     `json:"notes"`     // sentences about anything else that is unusual
 	History     []ChangeView `json:"history"`   // oldest first
 	Live        *LiveView    `json:"live"`      // null if the responding node has no replica
+	// Stale is true if the responding node has no contact with a controller.
+	Stale bool `json:"stale,omitempty"`
 }
 
 // ChangeView is one change of a partition.

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -35,6 +33,8 @@ type API struct {
 	Replicas   *replica.Manager
 	Timeline   *timeline.Timeline
 	LeaseValid func() bool // whether the node may serve reads and acks=1 as a leader
+	// ReadVitals must not block. It is nil while the node starts.
+	ReadVitals func() health.Vitals
 	// BucketProblems returns why nodes cannot use the bucket, as far as this node knows.
 	BucketProblems func() []string
 	// ApplyFile returns the digest of apply.file, and a finding that says why the file is not
@@ -47,7 +47,7 @@ type API struct {
 // Feature returns the routes and the metrics.
 func (a *API) Feature() web.Feature {
 	return web.Feature{Metrics: a.collect, Routes: append([]web.Route{
-		web.Read("GET /v1/cluster", func(*web.Request) (any, error) { return a.View(), nil }).Early(),
+		web.Read("GET /v1/cluster", func(r *web.Request) (any, error) { return a.View(a.Symptoms(r)), nil }).Early(),
 		web.Change("PATCH /v1/cluster", a.changeCluster).Needing(web.OnCluster(acl.Alter).Later()),
 		web.Read("GET /v1/differences", func(r *web.Request) (any, error) { return a.Differences(r), nil }),
 		web.Read("GET /v1/timeline", a.getTimeline),
@@ -59,14 +59,15 @@ func (a *API) Feature() web.Feature {
 	}, a.configRoutes()...)}
 }
 
-// View returns the state of the cluster as this node knows it.
-func (a *API) View() api.ClusterView {
+// View returns the state of the cluster as this node knows it, with the result of [API.Symptoms].
+func (a *API) View(symptoms map[kafka.BrokerID]string) api.ClusterView {
 	img, status, releases := a.Metadata.Image(), a.Metadata.Status(), a.Metadata.Releases()
 	voters, learners := web.Quorum(img, a.NodeID)
-	health, counts := survey(img)
+	partitions, counts := survey(img)
 	v := api.ClusterView{
 		ClusterID: img.ClusterID(), Node: a.NodeID, Controller: status.Leader, Term: status.Term, Offset: int64(img.Offset()), Level: img.Level(),
-		Voters: voters, Learners: api.OrEmpty(learners), Brokers: []api.BrokerView{}, Topics: img.TopicCount(), Health: health,
+		Voters: voters, Learners: api.OrEmpty(learners), Brokers: []api.BrokerView{}, Topics: img.TopicCount(), Health: partitions,
+		Stale: a.Stale(),
 	}
 	for t := range img.Topics() {
 		if t.Internal {
@@ -83,6 +84,7 @@ func (a *API) View() api.ClusterView {
 			Cluster: b.ClusterAddress, Voter: slices.Contains(voters, b.ID),
 			Draining: img.Draining(b.ID), Cordoned: img.Cordoned(b.ID), Emptied: img.Emptied(b.ID),
 			Leads: n.led.Partitions, Replicas: n.replicas, InSync: n.inSync, OnlyCopies: n.alone,
+			Fault: health.FaultName(b), Symptoms: symptoms[b.ID],
 		}
 		if b.Fenced {
 			view.State = api.StateFenced
@@ -233,71 +235,6 @@ func checkRemoval(img *metadata.Image, id kafka.BrokerID, lost bool) error {
 		return fmt.Errorf("it has %d replicas: drain it first, or set lost=true if it has failed permanently", replicas)
 	}
 	return nil
-}
-
-// mayStopBarrier limits how long a node waits for a controller before the node refuses to answer.
-const mayStopBarrier = 3 * time.Second
-
-// getMayStop reports whether a node can be stopped safely. It needs a controller, because an
-// isolated node does not know which other nodes are running.
-func (a *API) getMayStop(r *web.Request) (any, error) {
-	if a.Kafka != nil {
-		ctx, cancel := context.WithTimeout(r.Context(), mayStopBarrier)
-		defer cancel()
-		if err := a.Kafka.Store.Barrier(ctx); err != nil {
-			return nil, web.Errorf(http.StatusServiceUnavailable,
-				"node %d does not know the state of the cluster, because it reaches no controller: %w", a.NodeID, err)
-		}
-	}
-	img := a.Metadata.Image()
-	id, err := web.FindNode(img, r.PathValue("node"))
-	if err != nil {
-		return nil, web.WithoutCode(err)
-	}
-	voters, _ := web.Quorum(img, a.NodeID)
-	reasons := mayNotStop(img, voters, id)
-	return api.MayStopView{MayStop: len(reasons) == 0, Reasons: api.OrEmpty(reasons)}, nil
-}
-
-// mayNotStop returns the reasons against stopping a broker: the cluster would lose its quorum, a
-// leader, or in-sync replicas for acks=all. A broker that was stopped before must have recovered.
-func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) (reasons []string) {
-	left := 0
-	for _, v := range voters {
-		if b := img.Broker(v); v != id && b != nil && !b.Fenced && !b.InControlledShutdown && !img.LostVote(b) {
-			left++
-		}
-	}
-	if slices.Contains(voters, id) && left <= len(voters)/2 {
-		reasons = append(reasons, fmt.Sprintf("%d of %d voters would be left, which is no majority", left, len(voters)))
-	}
-	unavailable, examples := 0, []string{}
-	recovering := map[kafka.BrokerID]int{}
-	for topic := range img.Topics() {
-		for p := range topic.Partitions.All() {
-			if !slices.Contains(p.ISR, id) {
-				continue
-			}
-			for _, other := range p.Settled(p.Replicas) {
-				if b := img.Broker(other); b != nil && (b.Fenced || !b.Slow) && !slices.Contains(p.ISR, other) {
-					recovering[other]++
-				}
-			}
-			if !img.Needs(topic, p, id) {
-				continue
-			}
-			if unavailable++; len(examples) < 3 {
-				examples = append(examples, fmt.Sprintf("%s/%d (in sync: %v)", topic.Name, p.Index, p.ISR))
-			}
-		}
-	}
-	if unavailable > 0 {
-		reasons = append(reasons, fmt.Sprintf("%d partitions would have too few in-sync replicas, for example %s", unavailable, strings.Join(examples, ", ")))
-	}
-	for _, other := range slices.Sorted(maps.Keys(recovering)) {
-		reasons = append(reasons, fmt.Sprintf("node %d has not recovered: %d of its replicas are not in sync yet", other, recovering[other]))
-	}
-	return reasons
 }
 
 // getAudit returns the audit state of the replicas of all topics, or of the topic that the

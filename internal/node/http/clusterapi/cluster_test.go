@@ -181,3 +181,28 @@ func TestEventCounts(t *testing.T) {
 		t.Errorf("%d shrinks, %d expands, %d leaders, %d fences", c.shrinks.Load(), c.expands.Load(), c.leaders.Load(), c.fences.Load())
 	}
 }
+
+// A leader that cannot replicate has lost its followers. Stopping it lets them take over.
+func TestSickLeaderMayStop(t *testing.T) {
+	f := webtest.NewMetadata(0)
+	voters := []kafka.BrokerID{1, 2, 3}
+	f.Apply("", webtest.Registered(1), webtest.Registered(2), webtest.Registered(3), webtest.Created("orders", 1))
+	alone := f.Changed("orders", 0, 1, 1)
+	alone.GetPartitionChanged().Elr = &pb.BrokerList{Ids: []int32{2}}
+	f.Apply("", alone)
+	if len(mayNotStop(f.Image(), voters, 1)) == 0 {
+		t.Error("a healthy leader may stop while its followers catch up")
+	}
+	demotion := &pb.BrokerFencing{Id: 1, Slow: true, Fault: int32(metadata.FaultNetwork)}
+	f.Apply("", &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: demotion}})
+	if got := mayNotStop(f.Image(), voters, 1); len(got) > 0 {
+		t.Errorf("the sick leader may not stop: %q", got)
+	}
+	if len(mayNotStop(f.Image(), voters, 3)) == 0 {
+		t.Error("a healthy voter may stop, although the quorum would depend on the sick one")
+	}
+	f.Apply("", &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{Id: 2, Fenced: true}}})
+	if len(mayNotStop(f.Image(), nil, 1)) == 0 {
+		t.Error("the sick leader may stop without a successor")
+	}
+}

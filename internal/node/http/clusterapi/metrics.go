@@ -51,6 +51,7 @@ func (a *API) collect(out metrics.Samples) {
 	out.Seconds("chronik_fetch_backlog_delay_seconds_total",
 		"Time that catch-up fetches were delayed to keep produce latency low.", a.Kafka.BacklogDelay())
 	a.followerSamples(out)
+	a.symptomSamples(out, img)
 	a.events.samples(out)
 	if a.BucketProblems != nil {
 		out.Gauge("chronik_bucket_problems",

@@ -48,6 +48,8 @@ func nodeRows(c *api.ClusterView, h *api.HealthView, rates *api.RatesView) (rows
 		switch problems := problemsOf(h, b.ID); {
 		case b.State != api.StateLive:
 			row.Status = badge{"bad", "down"}
+		case b.Fault != "":
+			row.Status = badge{"warn", "demoted"}
 		case row.Health == nil:
 			row.Status = badge{"warn", "no answer"}
 		case len(problems) > 0:
@@ -59,7 +61,7 @@ func nodeRows(c *api.ClusterView, h *api.HealthView, rates *api.RatesView) (rows
 		}{
 			{b.ID == c.Controller, badge{"", "controller"}}, {b.Draining && b.Replicas > 0, badge{"info", "draining"}},
 			{b.Draining && b.Replicas == 0, badge{"info", "drained"}}, {b.Cordoned, badge{"info", "cordoned"}},
-			{b.Emptied, badge{"info", "emptied"}},
+			{b.Emptied, badge{"info", "emptied"}}, {c.Stale && b.ID == c.Node, badge{"bad", "stale view"}},
 		} {
 			if role.is {
 				row.Roles = append(row.Roles, role.badge)

@@ -18,6 +18,7 @@ import (
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/clusterapi"
 	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/health"
 )
 
 // leaderWait is how long a request waits for the explanation of a partition's leader.
@@ -60,7 +61,17 @@ func (a *API) explainHere(r *web.Request) (*api.Explanation, error) {
 	}
 	local, transaction := a.replica(t.TopicPartition(p.Index))
 	e := a.explain(img, t, p, local, transaction)
+	symptoms := a.Symptoms(r)
+	for _, id := range p.Replicas {
+		if symptoms[id] != "" {
+			e.Notes = append(e.Notes, fmt.Sprintf("broker %d: %s", id, r.ShownFailure(symptoms[id])))
+		}
+	}
 	explainContinuation(r, &e, local)
+	if a.Vitals().Hung() { // the rest could wait for the disk
+		e.WaitsFor = append(e.WaitsFor, fmt.Sprintf("the disk of node %d hangs, so this explanation is incomplete", a.NodeID))
+		return &e, nil
+	}
 	for _, add := range a.Explainers {
 		add(r, &e, img, t, p)
 	}
@@ -81,7 +92,11 @@ func (a *API) replica(tp kafka.TopicPartition) (s *replica.Status, transaction s
 		return nil, ""
 	}
 	status := p.Status()
-	return &status, p.OpenTransaction()
+	transaction, err = fromDisk(a.Vitals(), func() (string, error) { return p.OpenTransaction(), nil })
+	if err != nil {
+		transaction = "open transactions are unknown: " + err.Error()
+	}
+	return &status, transaction
 }
 
 // explainContinuation adds why the local replica cannot take new records yet, if it must first
@@ -103,7 +118,7 @@ func (a *API) explain(img *metadata.Image, t *metadata.Topic, p *metadata.Partit
 	e := api.Explanation{
 		Topic: t.Name, TopicID: t.ID.String(), Node: a.NodeID, Offset: int64(img.Offset()), PartitionView: clusterapi.PartitionView(p),
 		MinInsync: img.MinInsyncReplicas(t, len(p.Settled(p.Replicas))), OutOfSync: []api.Absent{},
-		WaitsFor: []string{}, Notes: []string{}, History: []api.ChangeView{},
+		WaitsFor: []string{}, Notes: []string{}, History: []api.ChangeView{}, Stale: a.Stale(),
 	}
 	for _, h := range p.History {
 		e.History = append(e.History, api.ChangeView{
@@ -114,7 +129,7 @@ func (a *API) explain(img *metadata.Image, t *metadata.Topic, p *metadata.Partit
 	complete := p.Creation() != nil
 	e.LeaderSince = since(e.History, complete, func(a, b api.ChangeView) bool { return a.Leader == b.Leader && a.LeaderEpoch == b.LeaderEpoch })
 	e.ISRSince = since(e.History, complete, func(a, b api.ChangeView) bool { return slices.Equal(a.ISR, b.ISR) })
-	x := explainer{img: img, p: p, minInsync: e.MinInsync}
+	x := explainer{img: img, p: p, minInsync: e.MinInsync, stale: e.Stale}
 	if local != nil {
 		e.Live = liveView(local)
 		e.Notes = append(e.Notes, notes(a.NodeID, t, local, transaction)...)
@@ -145,11 +160,9 @@ func (a *API) explain(img *metadata.Image, t *metadata.Topic, p *metadata.Partit
 			fmt.Sprintf("its records come from cluster %s, which this cluster follows: "+
 				"clients cannot write them here; see chronik region status", img.Follows()))
 	}
-	if a.Metadata.Status().Leader == kafka.NoLeader {
+	if e.Stale {
 		voters, _ := web.Quorum(img, a.NodeID)
-		e.WaitsFor = append(e.WaitsFor,
-			fmt.Sprintf("no controller is known to node %d, so leaders and in-sync sets cannot change: %d of the voters %s must be running and connected",
-				a.NodeID, len(voters)/2+1, brokers(voters)))
+		e.WaitsFor = slices.Insert(e.WaitsFor, 0, health.StaleText(&api.ClusterView{Node: a.NodeID, Voters: voters}))
 	}
 	return e
 }
@@ -211,24 +224,32 @@ type explainer struct {
 	img       *metadata.Image
 	p         *metadata.Partition
 	minInsync int
+	stale     bool
 	leader    *replica.Status // nil unless the local replica leads
 }
 
 // broker describes a broker: "broker 2 is fenced since 2026-12-21T12:00:01Z (its lease has
-// expired)".
+// expired)". live is false for a demoted broker, too.
 func (x *explainer) broker(id kafka.BrokerID) (sentence string, live bool) {
 	b := x.img.Broker(id)
 	if b == nil {
 		return fmt.Sprintf("broker %d is not registered", id), false
 	}
-	if !b.Fenced {
+	state := "fenced"
+	switch {
+	case b.Fenced:
+	case b.Slow:
+		state = "demoted"
+	case x.stale:
+		return fmt.Sprintf("broker %d was last known as live", id), true
+	default:
 		return fmt.Sprintf("broker %d is live", id), true
 	}
 	why := ""
 	if b.Reason != "" {
 		why = " (" + b.Reason + ")"
 	}
-	return fmt.Sprintf("broker %d is fenced since %s%s", id, b.Since.UTC().Format(time.RFC3339), why), false
+	return fmt.Sprintf("broker %d is %s since %s%s", id, state, b.Since.UTC().Format(time.RFC3339), why), false
 }
 
 func (x *explainer) brokers(ids []kafka.BrokerID) string {
@@ -287,6 +308,12 @@ func (x *explainer) waits() []string {
 			len(p.Settled(p.ISR)), x.minInsync, x.brokers(outOfSync))
 	} else if len(outOfSync) > 0 {
 		add("not all replicas are in sync: %s", x.brokers(outOfSync))
+	}
+	for _, id := range p.ISR {
+		if b := x.img.Broker(id); b != nil && b.Slow {
+			sentence, _ := x.broker(id)
+			add("%s, but the in-sync set still needs it", sentence)
+		}
 	}
 	if len(p.Replicas) == 0 || p.Leader == kafka.NoLeader || p.Leader == p.Replicas[0] {
 		return w

@@ -129,7 +129,7 @@ func TestExplainLive(t *testing.T) {
 func TestExplainWithoutController(t *testing.T) {
 	f := webtest.Three()
 	f.Controller.Leader = kafka.NoLeader
-	wantWaits(t, explained(f, 0, nil, ""), "not all replicas are in sync", "2 of the voters 1, 2 and 3 must be running")
+	wantWaits(t, explained(f, 0, nil, ""), "is stale: ask another node, or start and connect 2 of the voters 1, 2, 3", "not all replicas are in sync")
 }
 
 // After old changes were dropped, the oldest one left may not be the first with the same leader.

@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/certs"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
 	"chronik/internal/cluster/replica"
@@ -49,15 +50,8 @@ type Check func(*web.Request, *health.Builder)
 // Explainer adds to the explanation of a partition. It is also called while the node starts.
 type Explainer func(*web.Request, *api.Explanation, *metadata.Image, *metadata.Topic, *metadata.Partition)
 
-const (
-	// A disk counts as low on space if less than 1/diskLowShare of it is free.
-	diskLowShare = 20
-	// syncSlow is how long a sync may take before the controller moves leaderships away from the
-	// node.
-	syncSlow = 2 * time.Second
-	// transactionStuck is the age at which an open transaction is a problem.
-	transactionStuck = 5 * time.Minute
-)
+// transactionStuck is the age at which an open transaction is a problem.
+const transactionStuck = 5 * time.Minute
 
 func (a *API) getHealth(r *web.Request) (any, error) {
 	var visible func(topic string) bool
@@ -71,9 +65,11 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 		return local(r.Context()), nil
 	}
 	var differences api.DifferencesView
+	var symptoms map[kafka.BrokerID]string
 	var comparing sync.WaitGroup
 	if visible == nil {
 		comparing.Go(func() { differences = a.Differences(r) })
+		comparing.Go(func() { symptoms = a.Symptoms(r) })
 	}
 	reports, silent := web.AskLive(r, "/v1/health", local)
 	comparing.Wait()
@@ -88,7 +84,7 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 		}
 	}
 	return a.checker.Check(health.Facts{
-		Now: a.Now(), Cluster: a.View(), Image: a.Metadata.Image(), ControllerSince: a.Metadata.Status().Since,
+		Now: a.Now(), Cluster: a.View(symptoms), Image: a.Metadata.Image(), ControllerSince: a.Metadata.Status().Since,
 		Reports: reports, Silent: silent, Differences: differences.Differences, Visible: visible,
 	}), nil
 }
@@ -99,18 +95,19 @@ func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(top
 	report, b := health.Report{OwnTopics: visible != nil}, health.NewBuilder(a.NodeID, visible)
 	report.ID, report.Connections = a.NodeID, a.Listener.Stats().ConnectionsOpen
 	img := a.Metadata.Image()
-	if self := img.Broker(a.NodeID); self != nil && !self.Fenced && !a.LeaseValid() {
-		b.Add(health.Finding{Kind: &health.NoLease, Why: "its lease has ended, so it serves no reads"})
-	}
+	vitals := a.Vitals()
+	vitals.Check(b, a.Now(), img, a.LeaseValid())
 	if a.Kafka.Authorizer == nil && img.ACLs().Len() > 0 {
 		b.Add(health.Finding{Kind: &health.IgnoresRules, Why: "it runs without access control, so its clients have full access to all data"})
 	}
 	report.DiskBytes, report.FreeBytes = a.checkDisk(b)
-	for _, p := range a.Replicas.Partitions() {
-		a.checkReplica(b, p)
-	}
-	for _, check := range a.Checks {
-		check(r, b)
+	if !vitals.Hung() { // these checks could wait for the disk
+		for _, p := range a.Replicas.Partitions() {
+			a.checkReplica(b, p)
+		}
+		for _, check := range a.Checks {
+			check(r, b)
+		}
 	}
 	a.checkCertificates(b)
 	if a.ApplyFile != nil {
@@ -126,35 +123,14 @@ func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(top
 			report.ApplyDigest = digest
 		}
 	}
-	a.checkTransactions(ctx, b, r.Describable(acl.TransactionalID))
+	if !vitals.Hung() && !vitals.Stale {
+		a.checkTransactions(ctx, b, r.Describable(acl.TransactionalID))
+	}
 	if a.BucketProblems != nil {
 		report.BucketProblems = a.BucketProblems()
 	}
 	report.Problems = b.Problems()
 	return report
-}
-
-func (a *API) checkDisk(b *health.Builder) (total, free int64) {
-	total, free, err := a.Store.Volume()
-	why := fmt.Sprintf("%.1f of %.1f GiB are free", float64(free)/(1<<30), float64(total)/(1<<30))
-	if err != nil {
-		total, free, why = 0, 0, "its free space is unknown: "+err.Error()
-	}
-	stats := a.Store.Stats()
-	switch {
-	case stats.DiskFull:
-		b.Add(health.Finding{Kind: &health.DiskFull, Why: why + "; appends are refused below disk.free.min.bytes"})
-	case free < total/diskLowShare:
-		b.Add(health.Finding{Kind: &health.DiskLow, Why: why})
-	}
-	if age := stats.WAL.SyncRunning; age > syncSlow {
-		b.Add(health.Finding{Kind: &health.DiskSlow, Since: a.Now().Add(-age), AtLeast: true,
-			Why: fmt.Sprintf("a sync has taken %v so far", age.Round(time.Second))})
-	}
-	if n := stats.Cleaner.Uncleanable; n > 0 {
-		b.Add(health.Finding{Kind: &health.Uncleanable, Why: fmt.Sprintf("partitions that are damaged, or whose last compaction failed: %d", n)})
-	}
-	return total, free
 }
 
 func (a *API) checkReplica(b *health.Builder, p *replica.Partition) {

@@ -212,10 +212,19 @@ func AskLive[T any](r *Request, path string, local func(context.Context) T) (
 	brokers := slices.DeleteFunc(slices.Collect(n.Metadata.Image().Brokers()),
 		func(b *metadata.Broker) bool { return b.ID == n.NodeID })
 	answers, errs := make([]T, len(brokers)), make([]error, len(brokers))
+	var lost []peer.Unreachable
+	if n.Unreachable != nil {
+		lost = n.Unreachable()
+	}
 	var calls sync.WaitGroup
 	for i, b := range brokers {
 		if b.Fenced {
 			errs[i] = errors.New("it is down")
+			continue
+		}
+		// Where large packets are lost, a report would also block the heartbeats behind it.
+		if slices.ContainsFunc(lost, func(u peer.Unreachable) bool { return u.Broker == b.ID }) {
+			errs[i] = fmt.Errorf("node %d cannot reach it", n.NodeID)
 			continue
 		}
 		calls.Go(func() { errs[i] = r.Client.Get(ctx, b.ID, path, &answers[i]) })

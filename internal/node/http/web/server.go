@@ -33,6 +33,7 @@ import (
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/http/signon"
 	"chronik/internal/node/inproc"
@@ -240,6 +241,8 @@ type Node struct {
 	Listener *listener.Server
 	Calls    *inproc.Node
 	Now      func() time.Time
+	// Unreachable returns the peers with which this node cannot exchange records; may be nil.
+	Unreachable func() []peer.Unreachable
 	// PeerOnly maps the paths that only other nodes can request to the functions that compute their
 	// responses.
 	PeerOnly map[string]func() any

@@ -61,9 +61,18 @@ func (h *Handlers) unregisterBroker(ctx context.Context, r *Request, req *kmsg.U
 	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
 }
 
+// staleView refuses an operator's request whose answer depends on which brokers are live.
+func (h *Handlers) staleView() error {
+	return kafka.ErrRequestTimedOut.With("node %d reaches no controller, so its view of the cluster is stale: "+
+		"ask another node, or start more voters; if a majority is lost for good, see 'chronik recover --help'", h.NodeID)
+}
+
 // CheckStopped returns an error if the broker is live. A live broker cannot be unregistered,
 // because it would register again.
 func (h *Handlers) CheckStopped(id kafka.BrokerID) error {
+	if h.stale() {
+		return h.staleView()
+	}
 	if b := h.Store.Image().Broker(id); b != nil && !b.Fenced {
 		return kafka.ErrInvalidRequest.With("broker %d is live: stop it first", id)
 	}

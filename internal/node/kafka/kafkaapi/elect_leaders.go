@@ -33,6 +33,11 @@ func (h *Handlers) electLeaders(ctx context.Context, r *Request, req *kmsg.Elect
 	} else if r.Version >= 1 && req.ElectionType != preferredElection && req.ElectionType != uncleanElection {
 		refused = kafka.ErrInvalidRequest.With("unknown election type %d", req.ElectionType)
 		resp.ErrorCode = kafka.CodeOf(refused)
+	} else if h.stale() {
+		refused = h.staleView()
+		if req.Topics == nil { // otherwise the partitions have the error, with its message
+			resp.ErrorCode = kafka.CodeOf(refused)
+		}
 	}
 	if req.Topics == nil {
 		if refused == nil {

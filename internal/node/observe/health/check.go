@@ -71,7 +71,7 @@ func (c *Checker) Check(f Facts) api.HealthView {
 		v.Problems = append(v.Problems, f.explain(fault)...)
 	}
 	if !v.OwnTopics {
-		reported = append(f.withSlowNodes(reported), f.differentSettings()...)
+		reported = append(f.withDemoted(reported), f.differentSettings()...)
 	}
 	v.Problems = append(v.Problems, reported...)
 	c.date(v.Problems, f.Now, v.OwnTopics)
@@ -94,7 +94,7 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 		problems := partitionProblems(f.Image, f.Visible)
 		for i := range problems {
 			// Without a controller, leaders cannot renew their leases.
-			if p := &problems[i]; p.Kind == underReplicated.name && f.Cluster.Controller >= 0 {
+			if p := &problems[i]; p.Kind == underReplicated.name && !f.Cluster.Outdated() {
 				p.Next = "Clients can read and write. " + p.Next
 			}
 		}
@@ -103,9 +103,16 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 		p.Severity, p.Summary, p.Since = api.HealthCritical, "There is no controller", f.ControllerSince
 		p.AtLeast = true // the node notices the loss only after a timeout
 		p.Why = fmt.Sprintf("Node %d reaches no majority of the voters %s. Without a controller, no leader is elected "+
-			"and metadata cannot change; the other facts here may be out of date.", f.Cluster.Node, list(f.Cluster.Voters))
-		p.Next = fmt.Sprintf("Start or reconnect voters until %d of them reach each other.", len(f.Cluster.Voters)/2+1)
+			"and metadata cannot change; this node's view of the cluster is stale.", f.Cluster.Node, list(f.Cluster.Voters))
+		p.Next = fmt.Sprintf("Start or reconnect voters until %d of them reach each other; %s.", len(f.Cluster.Voters)/2+1, recoverAdvice)
 		p.Command = "chronik cluster status"
+	case kindStale:
+		p.Node = &fault.node
+		p.Summary = fmt.Sprintf("The view of node %d is stale", fault.node)
+		p.Why = "It does not get or apply the controller's updates, so the other facts here may be out of date."
+		p.Next = "Ask another node."
+	case kindDemoted: // see withDemoted
+		return nil
 	case kindSilent:
 		p.Node, p.Summary = &fault.node, fmt.Sprintf("Node %d could not be checked", fault.node)
 		p.Why = fmt.Sprint(cmp.Or(f.Silent[fault.node], errUnasked))
@@ -118,6 +125,10 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 			return nil
 		}
 		p.Node, p.Summary, p.Why = &fault.node, fmt.Sprintf("Node %d is down", b.ID), b.Reason
+		if symptoms := f.Cluster.Broker(b.ID).Symptoms; symptoms != "" {
+			p.Summary += " or cut off"
+			p.Why = Join(p.Why, symptoms)
+		}
 		// If the broker has registered again since it was fenced, Since is the time of the
 		// registration, and the outage may be older.
 		if p.Since, p.AtLeast = b.Since, int64(b.StateOffset) == int64(b.Epoch); p.AtLeast {
@@ -135,28 +146,6 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 }
 
 var errUnasked = errors.New("the node came up after the check had begun; repeat the check")
-
-// withSlowNodes adds a problem for each node that the controller gives no leaderships because its
-// disk is slow. If the node has reported that itself, only the start time is taken from the
-// metadata.
-func (f *Facts) withSlowNodes(reported []api.HealthProblem) []api.HealthProblem {
-	for b := range f.Image.Brokers() {
-		if !b.Slow {
-			continue
-		}
-		i := slices.IndexFunc(reported, func(p api.HealthProblem) bool {
-			return (p.Kind == DiskFull.name || p.Kind == DiskSlow.name) && p.Node != nil && *p.Node == b.ID
-		})
-		if i < 0 {
-			i, reported = len(reported), append(reported, api.HealthProblem{
-				Kind: DiskSlow.name, Severity: api.HealthWarning, Node: new(b.ID), Why: b.Reason, Next: DiskSlow.next,
-				Summary: fmt.Sprintf("Node %d has handed over its partitions because of its disk", b.ID),
-			})
-		}
-		reported[i].Since, reported[i].AtLeast = b.Since, true
-	}
-	return reported
-}
 
 // differentFiles returns a problem if the nodes that have an apply.file disagree about its content.
 func (f *Facts) differentFiles() []api.HealthProblem {
@@ -218,10 +207,12 @@ func restrict(problems []api.HealthProblem) {
 	}
 }
 
-// The kinds of faults. They are also kinds of problems, except that faults of partitions are split
-// into several kinds of problems.
+// The kinds of faults. They are also kinds of problems, except that faults of partitions and
+// demoted nodes are split into several kinds of problems.
 const (
 	kindNoController = "no_controller"
+	kindStale        = "stale_view"
+	kindDemoted      = "demoted"
 	kindFenced       = "node_fenced"
 	kindSilent       = "node_silent"
 	kindPartitions   = "partitions"
@@ -241,8 +232,13 @@ type Fault struct {
 func Faults(v *api.ClusterView, responds func(*api.BrokerView) bool) (all []Fault) {
 	if v.Controller < 0 {
 		all = append(all, Fault{Text: "no controller", kind: kindNoController})
+	} else if v.Stale {
+		all = append(all, Fault{fmt.Sprintf("the view of node %d is stale", v.Node), kindStale, v.Node})
 	}
 	for _, b := range v.Brokers {
+		if b.Fault != "" {
+			all = append(all, Fault{fmt.Sprintf("broker %d is demoted (%s)", b.ID, b.Why), kindDemoted, b.ID})
+		}
 		switch {
 		case b.State != api.StateLive:
 			all = append(all, Fault{fmt.Sprintf("broker %d is %s", b.ID, b.State), kindFenced, b.ID})
@@ -294,11 +290,7 @@ func Differences(nodes map[kafka.BrokerID]Settings) []api.Difference {
 func DifferenceText(d api.Difference) string {
 	var groups []string
 	for _, ids := range d.Nodes {
-		noun := "nodes "
-		if len(ids) == 1 {
-			noun = "node "
-		}
-		groups = append(groups, noun+list(ids))
+		groups = append(groups, nodeList(ids))
 	}
 	return d.Key + " differs between " + strings.Join(groups, " and ")
 }

@@ -133,8 +133,8 @@ func TestSilenceIsNoHealth(t *testing.T) {
 func TestProblemsOfNodes(t *testing.T) {
 	c := newCluster(t)
 	c.state("3 is dead", &pb.BrokerFencing{Id: 3, Fenced: true})
-	c.state("disk of 2", &pb.BrokerFencing{Id: 2, Slow: true})
-	c.state("disk of 1", &pb.BrokerFencing{Id: 1, Slow: true})
+	c.state("its disk hangs", &pb.BrokerFencing{Id: 2, Slow: true})
+	c.state("disk of 1", &pb.BrokerFencing{Id: 1, Slow: true, Fault: int32(metadata.FaultDiskFull)})
 	b := NewBuilder(1, nil)
 	b.Add(Finding{Kind: &DiskFull, Why: "0 free"})
 	b.Add(Finding{Kind: &Uploads, Topic: "orders", Since: time.Unix(50, 0), Why: "later"})
@@ -147,7 +147,7 @@ func TestProblemsOfNodes(t *testing.T) {
 		"Node 3 is down, since 2: 3 is dead",
 		"The bucket cannot be used, at least since 100: wrong",
 		"Node 1 cannot upload 2 partitions, since 40: denied",
-		"Node 2 has handed over its partitions because of its disk, at least since 3: disk of 2")
+		"Node 2 is demoted because of its disk, at least since 3: its disk hangs")
 }
 
 func TestOwnTopics(t *testing.T) {
@@ -203,4 +203,15 @@ func TestDifferentApplyFiles(t *testing.T) {
 	c.want("warning", "The nodes have different files in apply.file, at least since 100: Nodes with equal files: (1, 3), (2). Whe")
 	c.Visible = func(string) bool { return true }
 	c.want("ok")
+}
+
+func TestNetworkFaultDoesNotBlameTheDisk(t *testing.T) {
+	for _, fault := range []metadata.Fault{metadata.NoFault, metadata.FaultNetwork} {
+		c := newCluster(t)
+		c.state("check the MTU", &pb.BrokerFencing{Id: 2, Slow: true, Fault: int32(fault)})
+		v := c.want("warning", "Node 2 is demoted, at least since 2: check the MTU")
+		if p := v.Problems[0]; p.Kind != "node_demoted" || p.Command != "chronik cluster may-stop 2" {
+			t.Errorf("%+v", p)
+		}
+	}
 }

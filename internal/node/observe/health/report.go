@@ -41,7 +41,7 @@ var (
 	DiskFull = Kind{"disk_full", api.HealthCritical, "The disk of node {node} is full", false,
 		"Enlarge the disk, shorten the retention of large topics, or add a node.", ""}
 	DiskLow  = Kind{"disk_low", api.HealthWarning, "The disk of node {node} is filling up", false, DiskFull.next, ""}
-	DiskSlow = Kind{"disk_slow", api.HealthWarning, "The disk of node {node} is slow", false,
+	DiskSlow = Kind{"disk_slow", api.HealthWarning, "The disk of node {node} is slow or hangs", false,
 		"Check the disk and what else uses it. The node leads again once its disk is fast and has space.", ""}
 	Damaged = Kind{"damage", api.HealthWarning, "{partitions} on node {node} {is} damaged", true,
 		"The node repairs them from other replicas. Follow the repair, and check the disk.", "chronik audit"}
@@ -90,6 +90,15 @@ var (
 		"Start a member, delete the group, or set its chronik.share.hold.retention=false; until then, the topic grows.", "chronik group lag"}
 	Unchecked = Kind{"unchecked", api.HealthWarning, "Node {node} could not check its transactions", false,
 		"Look again in a moment: the coordinator may be loading them.", "chronik txn list"}
+)
+
+// The kinds of problems of nodes that run, but cannot do all their work.
+var (
+	demoted = Kind{"node_demoted", api.HealthWarning, "Node {node} is demoted", false,
+		"Repair the node or its network, or stop it. It leads again once it has been healthy for a while.", "chronik cluster may-stop {node}"}
+	demotedForDisk = Kind{DiskSlow.name, api.HealthWarning, "Node {node} is demoted because of its disk", false, DiskSlow.next, demoted.command}
+	brokenLink     = Kind{"peer_unreachable", api.HealthWarning, "Node {node} cannot reach all live nodes", false,
+		"Check the firewall, the MTU and DNS between the nodes.", "chronik cluster status"}
 )
 
 // Finding is one occurrence of a problem.

@@ -23,7 +23,7 @@ const moduleRoot = "../../../../"
 // metricSubjects are the sections of docs/reference/metrics.md. The prefixes follow "chronik_", and
 // are in the order of the rows. A metric belongs to the longest prefix of its name, in any subject.
 var metricSubjects = []struct{ title, intro, prefixes string }{
-	{"Node", "", "info serving memory_limit lease_ metadata_"},
+	{"Node", "", "info serving memory_limit lease_ metadata_ peer_"},
 	{"Cluster", "Every node reports these metrics for the whole cluster, so aggregate them with `max`, not `sum`.",
 		"cluster_level controller_ broker topics partitions isr_ leader_"},
 	{"Partitions that the node leads", "These metrics can be summed over all nodes, except for maxima.",
@@ -34,7 +34,7 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 		"treating the first unfinished offset as committed. Partition leaders report `chronik_share_*`.", "queue_ share_"},
 	{"Transactions", "", "transaction"},
 	{"Security", "", "authentications_ http_ tls_ certificate_ cluster_connections audit_"},
-	{"Storage", "", "store_ wal_"},
+	{"Storage", "", "disk_ store_ wal_"},
 	{"Compaction", "", "log_cleaner_"},
 	{"Replication", "These metrics exist only on nodes with an inter-broker listener.", "stream_ transit_"},
 	{"Tiered storage", "Most of these metrics exist only with a [bucket](../features/tiering.md).", "bucket_ tier_"},
@@ -52,7 +52,8 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 // metricNotes follow the help text of a metric.
 var metricNotes = map[string]string{
 	"chronik_metadata_offset":           "It should be almost equal on all nodes.",
-	"chronik_lease_held":                "At 0, the node delays these requests because no controller responds.",
+	"chronik_lease_held":                "At 0, the node first delays these requests, and then sends its clients elsewhere.",
+	"chronik_broker_demoted":            "See [the faults](monitoring.md#sick-nodes).",
 	"chronik_controller_is_self":        "The sum over all nodes should be 1.",
 	"chronik_replica_differences_total": "The log has the offsets, and names the replica that is repaired.",
 	"chronik_produce_expired_records_total": "Retention will delete them soon. The log shows the topic and client, and `chronik explain " +

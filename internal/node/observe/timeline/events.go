@@ -36,7 +36,7 @@ var (
 	nodeFenced        = kind{"node_fenced", nodes, warning, "", "Node {node} was fenced"}
 	nodeLive          = kind{"node_live", nodes, ok, "", "Node {node} is live"}
 	nodeStopping      = kind{"node_stopping", nodes, ok, "", "Node {node} began to shut down"}
-	nodeSlow          = kind{"node_slow", nodes, warning, "", "The disk of node {node} is slow or nearly full"}
+	nodeSlow          = kind{"node_slow", nodes, warning, "", "Node {node} was demoted"}
 	nodeRecovered     = kind{"node_live", nodes, ok, "", "Node {node} may lead partitions again"}
 	nodeRemoved       = kind{"node_removed", nodes, ok, "", "Node {node} was removed"}
 	votersChanged     = kind{"voters", nodes, ok, "", "The voters are now {detail}"}

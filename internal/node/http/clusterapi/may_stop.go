@@ -1,0 +1,135 @@
+package clusterapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/http/web"
+)
+
+// mayStopBarrier limits how long a node waits for a controller before the node refuses to answer.
+const mayStopBarrier = 3 * time.Second
+
+// getMayStop reports whether a node can be stopped safely. It needs a controller, because an
+// isolated node does not know which other nodes are running.
+func (a *API) getMayStop(r *web.Request) (any, error) {
+	if err := a.checkCurrent(r.Context()); err != nil {
+		return nil, web.Errorf(http.StatusServiceUnavailable, "%w", err)
+	}
+	img := a.Metadata.Image()
+	id, err := web.FindNode(img, r.PathValue("node"))
+	if err != nil {
+		return nil, web.WithoutCode(err)
+	}
+	voters, _ := web.Quorum(img, a.NodeID)
+	reasons := mayNotStop(img, voters, id)
+	// A demoted node that still cannot serve interrupts no partition by stopping. Only the node
+	// knows that: it stays demoted for a while after it has recovered.
+	if b := img.Broker(id); len(reasons) > 0 && b != nil && b.Slow && a.askSymptoms(r, id) != "" {
+		reasons = quorumNeeds(img, voters, id)
+	}
+	if len(reasons) > 0 {
+		reasons = append(reasons, otherSickNodes(img, id)...)
+	}
+	return api.MayStopView{MayStop: len(reasons) == 0, Reasons: api.OrEmpty(reasons)}, nil
+}
+
+// mayNotStop returns the reasons against stopping a broker: the cluster would lose its quorum, a
+// leader, or in-sync replicas for acks=all. A broker that was stopped before must have recovered.
+func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) (reasons []string) {
+	reasons = quorumNeeds(img, voters, id)
+	demoted := img.Broker(id) != nil && img.Broker(id).Slow
+	unavailable, examples := 0, []string{}
+	recovering := map[kafka.BrokerID]int{}
+	for topic := range img.Topics() {
+		for p := range topic.Partitions.All() {
+			if !slices.Contains(p.ISR, id) || demoted && replaceable(img, topic, p) {
+				continue
+			}
+			for _, other := range p.Settled(p.Replicas) {
+				if b := img.Broker(other); b != nil && (b.Fenced || !b.Slow) && !slices.Contains(p.ISR, other) {
+					recovering[other]++
+				}
+			}
+			if !img.Needs(topic, p, id) {
+				continue
+			}
+			if unavailable++; len(examples) < 3 {
+				examples = append(examples, fmt.Sprintf("%s/%d (in sync: %v)", topic.Name, p.Index, p.ISR))
+			}
+		}
+	}
+	if unavailable > 0 {
+		reasons = append(reasons, fmt.Sprintf("%d partitions would have too few in-sync replicas, for example %s", unavailable, strings.Join(examples, ", ")))
+	}
+	for _, other := range slices.Sorted(maps.Keys(recovering)) {
+		reasons = append(reasons, fmt.Sprintf("node %d has not recovered: %d of its replicas are not in sync yet", other, recovering[other]))
+	}
+	return reasons
+}
+
+// checkCurrent returns an error unless the controller confirms this node's metadata.
+func (a *API) checkCurrent(ctx context.Context) error {
+	switch {
+	case a.Kafka == nil:
+		return fmt.Errorf("node %d is starting, so its view of the cluster may be stale", a.NodeID)
+	case a.Vitals().Stale:
+		return fmt.Errorf("node %d cannot tell: %s", a.NodeID, a.OwnSymptoms())
+	}
+	ctx, cancel := context.WithTimeout(ctx, mayStopBarrier)
+	defer cancel()
+	if err := a.Kafka.Store.Barrier(ctx); err != nil {
+		return fmt.Errorf("node %d reaches no controller, so its view of the cluster may be stale: %w", a.NodeID, err)
+	}
+	return nil
+}
+
+// quorumNeeds returns a reason if there would be no majority without the broker.
+func quorumNeeds(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) (reasons []string) {
+	left := 0
+	for _, v := range voters {
+		if v != id && votes(img, img.Broker(v)) {
+			left++
+		}
+	}
+	if slices.Contains(voters, id) && left <= len(voters)/2 {
+		reasons = append(reasons, fmt.Sprintf("%d of %d voters would be left, which is no majority", left, len(voters)))
+	}
+	return reasons
+}
+
+// votes reports whether the quorum can rely on a voter. A slow or nearly full disk still stores
+// metadata.
+func votes(img *metadata.Image, b *metadata.Broker) bool {
+	if b == nil || b.Fenced || b.InControlledShutdown || img.LostVote(b) {
+		return false
+	}
+	return b.Fault == metadata.NoFault || b.Fault == metadata.FaultDiskSlow || b.Fault == metadata.FaultDiskFull
+}
+
+// replaceable reports whether a partition refuses acks=all already, and a healthy replica outside
+// its ISR can take over with all committed records.
+func replaceable(img *metadata.Image, topic *metadata.Topic, p *metadata.Partition) bool {
+	return img.UnderMinInsync(topic, p) && slices.ContainsFunc(p.ELR, func(id kafka.BrokerID) bool {
+		b := img.Broker(id)
+		return b != nil && !b.Fenced && !b.InControlledShutdown && !b.Slow
+	})
+}
+
+// otherSickNodes names the other demoted brokers, which are often why a healthy one cannot stop.
+func otherSickNodes(img *metadata.Image, except kafka.BrokerID) (texts []string) {
+	for b := range img.Brokers() {
+		if b.Slow && b.ID != except {
+			texts = append(texts, fmt.Sprintf("node %d is demoted (%s)", b.ID, b.Reason))
+		}
+	}
+	return texts
+}

@@ -1,0 +1,93 @@
+package clusterapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/health"
+	"chronik/internal/node/observe/metrics"
+)
+
+// SymptomsPath is where other nodes get [API.OwnSymptoms]. Unlike a health report, the response is
+// small enough to pass where large packets are lost.
+const SymptomsPath = "/node/symptoms"
+
+// symptomsWait is short, because the nodes that are asked are the least likely to respond.
+const symptomsWait = 500 * time.Millisecond
+
+// Vitals returns this node's vitals, which are zero while it starts.
+func (a *API) Vitals() health.Vitals {
+	if a.ReadVitals == nil {
+		return health.Vitals{}
+	}
+	return a.ReadVitals()
+}
+
+// Stale reports whether this node's metadata may be out of date.
+func (a *API) Stale() bool { return a.Metadata.Status().Leader == kafka.NoLeader || a.Vitals().Stale }
+
+// OwnSymptoms says why this node cannot serve; "" if it can.
+func (a *API) OwnSymptoms() string { return a.Vitals().Symptoms(a.Metadata.Image()) }
+
+// askSymptoms returns a node's OwnSymptoms; "" if it does not respond.
+func (a *API) askSymptoms(r *web.Request, id kafka.BrokerID) (text string) {
+	if id == a.NodeID {
+		return a.OwnSymptoms()
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), symptomsWait)
+	defer cancel()
+	if r.Client.Get(ctx, id, SymptomsPath, &text) != nil {
+		return ""
+	}
+	return text
+}
+
+// Symptoms returns what is wrong with each broker now, beyond the reason in the metadata: what a
+// fenced broker says about itself, or else why this node cannot reach it.
+func (a *API) Symptoms(r *web.Request) map[kafka.BrokerID]string {
+	brokers := slices.Collect(a.Metadata.Image().Brokers())
+	told := make([]string, len(brokers))
+	var asking sync.WaitGroup
+	for i, b := range brokers {
+		if b.Fenced || b.ID == a.NodeID {
+			asking.Go(func() { told[i] = a.askSymptoms(r, b.ID) })
+		}
+	}
+	asking.Wait()
+	symptoms := map[kafka.BrokerID]string{}
+	for _, u := range a.Vitals().Unreachable {
+		symptoms[u.Broker] = fmt.Sprintf("node %d cannot reach it: %v", a.NodeID, u.Cause)
+	}
+	for i, b := range brokers {
+		symptoms[b.ID] = cmp.Or(told[i], symptoms[b.ID])
+	}
+	return symptoms
+}
+
+func (a *API) symptomSamples(out metrics.Samples, img *metadata.Image) {
+	vitals := a.Vitals()
+	out.Gauge("chronik_metadata_stale",
+		"1 while this node has no contact with a controller, so that its cluster metrics may be out of date.", metrics.Truth(a.Stale()))
+	out.Fraction("chronik_disk_stall_seconds", "How long the oldest unfinished disk operation is overdue.", vitals.Disk.Stall.Seconds())
+	out.Fraction("chronik_disk_latency_seconds",
+		"Mean latency of the slowest kind of disk operation in the last few seconds.", vitals.Disk.Latency.Seconds())
+	for b := range img.Brokers() {
+		label := strconv.Itoa(int(b.ID))
+		out.Gauge("chronik_broker_demoted", "1 while a broker is demoted, so that other brokers lead its partitions where possible.",
+			metrics.Truth(b.Slow), "broker", label, "fault", cmp.Or(health.FaultName(b), "none"))
+		if b.ID != a.NodeID {
+			lost := slices.ContainsFunc(vitals.Unreachable, func(u peer.Unreachable) bool { return u.Broker == b.ID })
+			out.Gauge("chronik_peer_unreachable", "1 while this node cannot exchange records with a peer that has not shut down.",
+				metrics.Truth(lost), "peer", label)
+		}
+	}
+}

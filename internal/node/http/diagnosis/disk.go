@@ -1,0 +1,64 @@
+package diagnosis
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"chronik/internal/node/observe/health"
+)
+
+const (
+	// A disk counts as low on space if less than 1/diskLowShare of it is free.
+	diskLowShare = 20
+	// diskWait is less than the time for which other nodes wait for a report.
+	diskWait = 1500 * time.Millisecond
+)
+
+var errDiskSilent = errors.New("the disk does not respond")
+
+// fromDisk returns the result of read, unless the disk hangs. A call of the disk cannot be
+// cancelled, so it is left behind. Few of them pile up, because each soon shows in the vitals.
+func fromDisk[T any](vitals health.Vitals, read func() (T, error)) (T, error) {
+	var value, none T
+	if vitals.Hung() {
+		return none, errDiskSilent
+	}
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		value, err = read()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return value, err
+	case <-time.After(diskWait):
+		return none, errDiskSilent
+	}
+}
+
+func (a *API) checkDisk(b *health.Builder) (total, free int64) {
+	type volume struct{ total, free int64 }
+	v, err := fromDisk(a.Vitals(), func() (v volume, err error) {
+		v.total, v.free, err = a.Store.Volume()
+		return v, err
+	})
+	why := fmt.Sprintf("%.1f of %.1f GiB are free", float64(v.free)/(1<<30), float64(v.total)/(1<<30))
+	if err != nil {
+		why = "its free space is unknown: " + err.Error()
+	}
+	stats := a.Store.Stats()
+	switch {
+	case stats.DiskFull:
+		b.Add(health.Finding{Kind: &health.DiskFull, Why: why + "; appends are refused below disk.free.min.bytes"})
+	case errors.Is(err, errDiskSilent):
+		b.Add(health.Finding{Kind: &health.DiskSlow, Why: why})
+	case v.free < v.total/diskLowShare:
+		b.Add(health.Finding{Kind: &health.DiskLow, Why: why})
+	}
+	if n := stats.Cleaner.Uncleanable; n > 0 {
+		b.Add(health.Finding{Kind: &health.Uncleanable, Why: fmt.Sprintf("partitions that are damaged, or whose last compaction failed: %d", n)})
+	}
+	return v.total, v.free
+}

@@ -1,0 +1,156 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/node/http/api"
+)
+
+// Vitals are what a node knows about itself without its disk and without the controller.
+//
+// The metadata often lack the cause of a fault. A node that cannot look up its peers' names, for
+// example, is fenced because "nothing was heard" of it. Only its vitals have the failed lookup.
+type Vitals struct {
+	Stale       bool // it has lost contact with the controller
+	Disk        vfs.Progress
+	Unreachable []peer.Unreachable
+}
+
+// Hung reports whether a call of the disk may never return.
+func (v Vitals) Hung() bool { return v.Disk.Stall > metadata.StallMax }
+
+func (v Vitals) stall() string {
+	return fmt.Sprintf("its disk has not finished an operation for %v", v.Disk.Stall.Round(time.Second))
+}
+
+// brokenLinks describes the broken links to healthy brokers; "" if there are none.
+func (v Vitals) brokenLinks(img *metadata.Image) string {
+	var ids []kafka.BrokerID
+	var cause error
+	for _, u := range v.Unreachable {
+		if b := img.Broker(u.Broker); b != nil && !b.Fenced && !b.Slow {
+			ids = append(ids, u.Broker)
+			cause = u.Cause
+		}
+	}
+	if len(ids) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("it cannot reach %s: %v", nodeList(ids), cause)
+}
+
+// Symptoms says why the node cannot serve; "" if it can.
+func (v Vitals) Symptoms(img *metadata.Image) string {
+	switch {
+	case v.Hung() && v.Stale:
+		return v.stall() + ", so its view of the cluster is stale"
+	case v.Hung():
+		return v.stall()
+	case v.Stale:
+		return Join("it has no contact with the controller, so its view of the cluster is stale", v.brokenLinks(img))
+	}
+	return ""
+}
+
+// Check adds the problems that the vitals of the builder's node show.
+func (v Vitals) Check(b *Builder, now time.Time, img *metadata.Image, leased bool) {
+	if v.Hung() {
+		b.Add(Finding{Kind: &DiskSlow, Since: now.Add(-v.Disk.Stall), AtLeast: true, Why: v.Symptoms(img)})
+		return // it loses its lease, too, but not because of the network
+	}
+	self := img.Broker(b.node)
+	links := v.brokenLinks(img)
+	switch {
+	case v.Stale || self != nil && !self.Fenced && !leased:
+		b.Add(Finding{Kind: &NoLease, Why: Join("its lease has ended, so it serves no reads", links)})
+	case links != "":
+		b.Add(Finding{Kind: &brokenLink, Why: links})
+	}
+}
+
+// Join joins the clauses that are not empty.
+func Join(clauses ...string) string {
+	return strings.Join(slices.DeleteFunc(clauses, func(c string) bool { return c == "" }), "; ")
+}
+
+// FaultName returns the name of a broker's fault in the API and the metrics; "" unless the broker
+// is demoted.
+func FaultName(b *metadata.Broker) string {
+	if !b.Slow {
+		return ""
+	}
+	if name, ok := faultNames[b.Fault]; ok {
+		return name
+	}
+	return "unknown"
+}
+
+var faultNames = map[metadata.Fault]string{
+	metadata.FaultDiskFull: "disk_full",
+	metadata.FaultDiskHung: "disk_hung",
+	metadata.FaultDiskSlow: "disk_slow",
+	metadata.FaultNetwork:  "network",
+	metadata.FaultNoLease:  "no_lease",
+	metadata.FaultFlapping: "flapping",
+}
+
+// diskFault reports whether a broker was demoted because of its disk.
+func diskFault(b *metadata.Broker) bool {
+	switch b.Fault {
+	case metadata.FaultDiskFull, metadata.FaultDiskHung, metadata.FaultDiskSlow:
+		return true
+	case metadata.NoFault: // below metadata.FaultLevel, only the reason is recorded
+		return strings.Contains(b.Reason, "its disk")
+	}
+	return false
+}
+
+// withDemoted adds a problem for each demoted node. If the node has reported its disk itself, only
+// the start time is taken from the metadata.
+func (f *Facts) withDemoted(reported []api.HealthProblem) []api.HealthProblem {
+	for b := range f.Image.Brokers() {
+		if !b.Slow {
+			continue
+		}
+		finding := Finding{Kind: &demoted, Since: b.Since, AtLeast: true, Why: b.Reason}
+		if diskFault(b) {
+			finding.Kind = &demotedForDisk
+			i := slices.IndexFunc(reported, func(p api.HealthProblem) bool {
+				return (p.Kind == DiskFull.name || p.Kind == DiskSlow.name) && p.Node != nil && *p.Node == b.ID
+			})
+			if i >= 0 {
+				reported[i].Since = b.Since
+				reported[i].AtLeast = true
+				continue
+			}
+		}
+		problems := NewBuilder(b.ID, nil)
+		problems.Add(finding)
+		reported = append(reported, problems.Problems()...)
+	}
+	return reported
+}
+
+// StaleText says that a view is stale, and what to do.
+func StaleText(v *api.ClusterView) string {
+	return fmt.Sprintf("node %d reaches no controller, so its view of the cluster is stale: "+
+		"ask another node, or start and connect %d of the voters %s; %s",
+		v.Node, len(v.Voters)/2+1, list(v.Voters), recoverAdvice)
+}
+
+const recoverAdvice = "if a majority is lost for good, see 'chronik recover --help'"
+
+// nodeList returns "node 3" or "nodes 1, 2".
+func nodeList(ids []kafka.BrokerID) string {
+	if len(ids) == 1 {
+		return "node " + list(ids)
+	}
+	return "nodes " + list(ids)
+}

@@ -47,7 +47,7 @@ func (l Lineage) Replaces(other Lineage) bool {
 
 // recoveryResource holds the lineage, from level 13 on. Only a recovery writes it, and other
 // clusters do not copy it.
-var recoveryResource = Resource{Type: 101}
+var recoveryResource = Resource{Type: 102}
 
 const lineageKey = "lineage"
 

@@ -1,0 +1,13 @@
+package metadata
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestLineageHasAResourceTypeOfItsOwn(t *testing.T) {
+	others := []ResourceType{TopicResource, BrokerResource, ClientMetricsResource, GroupResource, QueuesResource, RoleResource, LogoutResource}
+	if slices.Contains(others, recoveryResource.Type) {
+		t.Errorf("type %d is in use", recoveryResource.Type)
+	}
+}

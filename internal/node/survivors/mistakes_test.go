@@ -1,7 +1,9 @@
 package survivors_test
 
 import (
+	"context"
 	"errors"
+	"net"
 	"sync"
 	"testing"
 	"time"
@@ -56,6 +58,28 @@ func TestRefusals(t *testing.T) {
 		}
 		c.awaitWhole(1)
 		c.wantRecords(1, "orders", 10)
+	})
+}
+
+func TestOnlyAnEmptyAddressIsALostNode(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.crash(1, 2, 3)
+		paused, err := nodetest.Listen(t)("tcp", c.Configs[1].ClusterAddr())
+		c.must(err)
+		c.wantRefused(1, naming(), "may be a node that is paused")
+		c.must(paused.Close())
+
+		lookup := &net.DNSError{Err: "server misbehaving"}
+		c.adjust = func(n *nodetest.Node) {
+			n.Deps.Dial = func(context.Context, string, string) (net.Conn, error) {
+				return nil, &net.OpError{Op: "dial", Err: lookup}
+			}
+		}
+		c.wantRefused(1, naming(), "repair DNS")
+		lookup.IsNotFound = true
+		_, err = c.command(1, naming())
+		c.must(err)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -83,7 +84,7 @@ func (r *recovery) knock(ctx context.Context, own metadata.Lineage, address stri
 	case refusal(err):
 		return "", fmt.Errorf("a node answers at %s, and may belong to the cluster: %s; stop it, or correct this node's settings", address, cause(err))
 	case !identified(from):
-		return cause(err), nil
+		return cause(err), checkAbsent(address, err)
 	case theirs.Cluster() != own.Cluster() || own.Replaces(theirs):
 		return "the node there is not a member", nil
 	case err == nil && slices.Contains(r.ids, from.Broker):
@@ -96,6 +97,19 @@ func (r *recovery) knock(ctx context.Context, own metadata.Lineage, address stri
 	}
 	return "", fmt.Errorf("node %d still answers at %s. If a majority of the voters is left, start this node instead. "+
 		"Otherwise stop node %[1]d, and name it in --survivors if it has data", from.Broker, address)
+}
+
+// checkAbsent returns an error unless a call has failed because nothing is at the address. A DNS
+// server that is down, or a process that is paused, says nothing about the loss of a node.
+func checkAbsent(address string, err error) error {
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok && !lookup.IsNotFound {
+		return fmt.Errorf("cannot tell whether a node runs at %s: %s; repair DNS, or add the name to /etc/hosts", address, cause(err))
+	}
+	if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" {
+		return fmt.Errorf("something accepts connections at %s, and may be a node that is paused: %s; "+
+			"stop it, or block the address in this machine's firewall", address, cause(err))
+	}
+	return nil
 }
 
 // identified reports whether a call has reached a node.

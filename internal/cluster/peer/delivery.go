@@ -80,6 +80,7 @@ const pingEntriesMax = 32
 
 // checkDelivery closes the data connections with the sender of a ping whose frames do not arrive.
 func (n *Node) checkDelivery(from *Identity, ping []byte) {
+	n.notePing(from.Broker)
 	sent, ok := decodePing(make([]sentFrames, 0, pingEntriesMax), ping)
 	if !ok || n.Resuming() {
 		return

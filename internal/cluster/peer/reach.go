@@ -50,6 +50,7 @@ func (n *Node) outgoings() []*outgoing {
 type reach struct {
 	since   time.Time // zero while the peer is connected and no suspect
 	suspect error     // why the peer is a suspect; nil if it is none
+	pinged  time.Time // when the peer's last ping arrived; zero if none has since it was connected
 }
 
 // doubt notes a failure at the given time, unless an earlier one is still unresolved.
@@ -62,11 +63,32 @@ func (r *reach) doubt(at time.Time) {
 func (o *outgoing) unreachable(now time.Time) (Unreachable, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.oneWayLocked(now) {
+		return Unreachable{Broker: o.id, Since: o.mu.reach.pinged, Cause: errOneWay}, true
+	}
 	u := Unreachable{Broker: o.id, Since: o.mu.reach.since, Cause: o.mu.err}
 	if u.Cause == nil || errors.Is(o.mu.reach.suspect, errLargeLost) && errors.Is(u.Cause, errSilent) {
 		u.Cause = o.mu.reach.suspect
 	}
 	return u, u.Cause != nil && !u.Since.IsZero() && now.Sub(u.Since) >= o.node.opts.Limits.Lost
+}
+
+// oneWayLocked reports whether the peer answers on this node's connection, but has lost its own
+// for longer than it takes to replace a silent one. The peer knows that, too, but cannot report it
+// if this node is the controller.
+func (o *outgoing) oneWayLocked(now time.Time) bool {
+	limits := &o.node.opts.Limits
+	r := &o.mu.reach
+	return r.since.IsZero() && !r.pinged.IsZero() && now.Sub(r.pinged) > limits.Silence+2*limits.Ping && !o.node.Resuming()
+}
+
+// notePing records that a peer has a working connection to this node.
+func (n *Node) notePing(from kafka.BrokerID) {
+	if o := n.peer(from); o != nil {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.mu.reach.pinged = n.opts.Clock.Now()
+	}
 }
 
 // suspect has the peer probed. It returns false if the peer already is a suspect.
@@ -106,6 +128,7 @@ func (n *Node) connectionFailed(id kafka.BrokerID, cause error) {
 }
 
 var (
+	errOneWay    = errors.New("it accepts connections, but its own do not arrive")
 	errNoProbe   = errors.New("a new connection gets no response")
 	errLargeLost = errors.New("small packets pass, but large ones are lost (check the MTU)")
 )
@@ -169,6 +192,6 @@ func (o *outgoing) probe() {
 	}
 	o.mu.reach.suspect = err
 	if err == nil && o.mu.control != nil {
-		o.mu.reach = reach{}
+		o.mu.reach = reach{pinged: o.mu.reach.pinged}
 	}
 }

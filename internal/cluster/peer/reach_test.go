@@ -112,6 +112,25 @@ func TestWrongMTUShowsOnAllLinks(t *testing.T) {
 	})
 }
 
+func TestPeerThatCannotDialIsUnreachable(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		a, _, _ := l.three()
+		dialledByTwo := func(c simnet.Connection) bool { return c.From == ips[2] && c.To == ips[1] }
+		l.net.Silence(dialledByTwo)
+		for range 100 { // node 2 replaces its connection in time
+			time.Sleep(100 * time.Millisecond)
+			a.wantUnreachable(t, nil)
+		}
+		l.net.Host(ips[1]).RefuseDials(true)
+		l.net.Silence(dialledByTwo)
+		time.Sleep(4 * time.Second)
+		a.wantUnreachable(t, errOneWay, 2)
+		l.net.HealAll()
+		time.Sleep(2 * time.Second)
+		a.wantUnreachable(t, nil)
+	})
+}
+
 func TestOnlyDeathEndsTheLifeline(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a, _, c := l.three()

@@ -269,6 +269,7 @@ var sickCases = []livenessCase{
 	{"name-server-down", func(l *liveness) ailment {
 		return l.breakLookups("lookups of all nodes", l.allDirections(), lookupFault{delay: 5 * time.Second})
 	}},
+	{"port-rejected-for-half", func(l *liveness) ailment { return l.rejectPort(l.inbound(l.others[:l.size/2]...)) }},
 	{"port-rejected", func(l *liveness) ailment { return l.rejectPort(l.inbound(l.others...)) }},
 }
 

@@ -66,7 +66,7 @@ func runCases(t *testing.T, cases []livenessCase) {
 	}
 	for _, c := range cases {
 		run := func(seed uint64) Report { return RunLivenessCase(c.name, seed) }
-		t.Run(c.name, scenario{t.Name() + "/" + c.name, run, 12, 2}.runSeeds)
+		t.Run(c.name, scenario{t.Name() + "/" + c.name, run, 12, 4}.runSeeds)
 	}
 }
 

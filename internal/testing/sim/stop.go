@@ -162,6 +162,7 @@ func (r *roller) roll() {
 	for _, i := range order {
 		n, other := r.nodes[i], r.nodes[(i+1+r.rng.IntN(2))%len(r.nodes)]
 		stale := between(r.rng, 15*time.Second, 25*time.Second)
+		n.stop(closeLimit - time.Second) // the old address works until then
 		other.unresolved.Store(&n.ip)
 		r.later(stale, func() { other.unresolved.Store(nil) })
 		if r.restart(n, (*broker.Broker).InSync); other.unresolved.Load() != nil {

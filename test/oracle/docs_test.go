@@ -85,8 +85,8 @@ func page() string {
 
 This page lists the known differences between chronik and Apache Kafka. ` + "`make oracle`" + ` compares every
 [API key and version](kafka-api.md) with Apache Kafka 4.3.1, field by field, for valid and invalid
-input. It fails if it finds an unlisted difference, or if a listed one no longer occurs. It does not
-check the last section.
+input. That test keeps this page current: it fails on an unlisted difference, or if a listed one no
+longer occurs. Only [the last section](#not-covered-by-the-comparison) is not checked in this way.
 `)
 	for _, section := range []struct {
 		title string

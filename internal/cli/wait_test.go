@@ -53,7 +53,7 @@ func TestWaitForCopies(t *testing.T) {
 		harness.RunSteps(t, primary, []harness.Step{
 			{Args: "topic create orders -p 3 -c chronik.table=iceberg -c chronik.table.interval.ms=20000"},
 			{Stdin: "tea\n", Args: "produce orders -p 0"},
-			{Args: "backup status --wait --wait-timeout 3s", Code: 1, Want: "not protected: orders"},
+			{Args: "backup status --wait --wait-timeout 3s", Code: 1, Want: "not protected: orders (orders: its records are only on the disks); backup is off"},
 			{Args: "backup on"},
 			{Args: "region publish"},
 			{Args: "backup status --wait", Want: "protected"},
@@ -106,6 +106,9 @@ func TestWaitEndsAtAMistake(t *testing.T) {
 			{Args: "cluster status --wait --wait-timeout 1m --tls-ca missing.crt", Code: 2, Want: "missing.crt"},
 			{Args: "cluster status --wait --wait-timeout 1m --user alice", Code: 1, Want: "SASL"},
 			{Args: "table describe typo --wait --wait-timeout 1m", Code: 1, Want: "typo"},
+			{Args: "queue dead typo --wait --wait-timeout 1m", Code: 1, Want: "has no dead-letter topic"},
+			{Args: "queue dead workers --dead-letter-topic typo --wait --wait-timeout 1m", Code: 1, Want: "dead-letter topic typo"},
+			{Args: "region follow s3://typo --wait --wait-timeout 1m", Code: 1, Want: "the nodes use the bucket"},
 		})
 		if time.Since(began) >= time.Minute {
 			t.Error("a command waited for its timeout")

@@ -146,19 +146,36 @@ every committed record older than that is in the bucket.`,
 		if err := c.Print(cmd, &v, func(w io.Writer) error { return printStatus(w, &v) }); err != nil {
 			return err
 		}
-		var exposed []string
-		for _, t := range v.Topics {
-			if t.State != api.TopicProtected && t.State != api.TopicOptedOut {
-				exposed = append(exposed, t.Topic)
-			}
-		}
-		if (check || wait.On) && len(exposed) > 0 {
-			return fmt.Errorf("not protected: %s", human.List(exposed, 5))
+		if check || wait.On {
+			return checkProtected(&v)
 		}
 		return nil
 	}
 	wait.Wrap(cmd, "--check passes")
 	return cmd
+}
+
+// checkProtected returns an error if a topic is not protected. The error includes the first
+// topic's cause, because --wait prints nothing else until it ends.
+func checkProtected(v *api.ProtectionView) error {
+	var exposed []string
+	var cause string
+	for _, t := range v.Topics {
+		if t.State == api.TopicProtected || t.State == api.TopicOptedOut {
+			continue
+		}
+		exposed = append(exposed, t.Topic)
+		if cause == "" && t.Why != "" {
+			cause = fmt.Sprintf(" (%s: %s)", t.Topic, t.Why)
+		}
+	}
+	if len(exposed) == 0 {
+		return nil
+	}
+	if !v.Enabled {
+		cause += "; backup is off"
+	}
+	return fmt.Errorf("not protected: %s%s", human.List(exposed, 5), cause)
 }
 
 func printStatus(w io.Writer, v *api.ProtectionView) error {

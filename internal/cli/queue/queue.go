@@ -51,6 +51,10 @@ func (f *flags) withLetters(cmd *cobra.Command, name string, use func(context.Co
 			Client: admin.Over(client), Group: name, Topic: f.topic, Timeout: f.Timeout,
 			Note: func(format string, args ...any) { output.Note(cmd, format, args...) },
 		})
+		if errors.Is(err, retry.ErrNoTopic) || errors.Is(err, kerr.UnknownTopicOrPartition) {
+			// End --wait too: no dead letter can arrive, and the name is probably mistyped.
+			return exit.With(exit.Failure, err)
+		}
 		if err != nil {
 			return err
 		}

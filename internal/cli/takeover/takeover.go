@@ -37,7 +37,8 @@ const (
 func Choose(all *api.BackupsView, args []string) (*api.BackupView, error) {
 	if len(args) > 0 && strings.Contains(args[0], "://") {
 		if strings.TrimRight(args[0], "/") != strings.TrimRight(all.Bucket, "/") {
-			return nil, fmt.Errorf("the nodes use the bucket %s; to restore from another one, start them with --set bucket=%s", all.Bucket, args[0])
+			return nil, exit.With(exit.Failure,
+				fmt.Errorf("the nodes use the bucket %s; to restore from another one, start them with --set bucket=%s", all.Bucket, args[0]))
 		}
 		args = args[1:]
 	}
@@ -45,7 +46,8 @@ func Choose(all *api.BackupsView, args []string) (*api.BackupView, error) {
 		return nil, exit.Usagef("%q is not the URL of a bucket, such as s3://NAME/PREFIX", args[0])
 	}
 	if strings.HasPrefix(all.Fenced, backup.ErrFenced.Error()) {
-		return nil, errors.New("another cluster has replaced this one: to follow or restore that one, start these nodes with empty data directories")
+		return nil, exit.With(exit.Failure,
+			errors.New("another cluster has replaced this one: to follow or restore that one, start these nodes with empty data directories"))
 	}
 	var others []*api.BackupView
 	var names []string

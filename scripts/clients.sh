@@ -67,6 +67,9 @@ kerberos() { # MIT's KDC and tools, and the GSSAPI plug-in of librdkafka. Withou
   { [ -x /usr/sbin/krb5kdc ] && [ -x /usr/sbin/kadmin.local ] && compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null; } ||
     apt_install --no-install-recommends krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit
 }
+nftables() { # drops and rejects packets, for `make hosts`
+  type -P nft >/dev/null || apt_install --no-install-recommends nftables
+}
 iproute() { # connects network namespaces
   type -P ip >/dev/null || apt_install iproute2
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -51,7 +52,7 @@ func NewClusterIn(t testing.TB, dir string, n int, set ...string) *Cluster {
 	c := &Cluster{Dir: dir, Lease: testkit.Stretch(2 * time.Second), t: t}
 	bin := Binary(t)
 	all := []string{shutdownMax}
-	if !slices.Contains(set, NoFailover) {
+	if !slices.ContainsFunc(set, func(s string) bool { return strings.HasPrefix(s, "broker.lease.ms=") }) {
 		all = append(all, fmt.Sprintf("broker.lease.ms=%d", c.Lease.Milliseconds()), fmt.Sprintf("replica.lag.time.max.ms=%d", 5*c.Lease.Milliseconds()))
 	}
 	laid, err := devcluster.Lay(devcluster.Plan{Dir: dir, Nodes: n, Set: append(all, set...)})

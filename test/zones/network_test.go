@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -39,43 +38,32 @@ func start(t *testing.T, set ...string) *s3.Zones {
 		t.Skip("SKIPPED: namespaces need root, unshare and ip")
 	}
 	for bridge, subnet := range subnets {
-		shell(t, `ip link add $1 up type bridge; ip address add $2/24 dev $1`, bridge, subnet+"100")
-		t.Cleanup(func() { shell(t, `ip link delete $1`, bridge) })
+		node.Shell(t, `ip link add $1 up type bridge; ip address add $2/24 dev $1`, bridge, subnet+"100")
+		t.Cleanup(func() { node.Shell(t, `ip link delete $1`, bridge) })
 	}
 	z := s3.NewZones(t, s3.StartOn(t, subnets["store"]+"100"), set...)
-	var moves []string // pairs of a loopback address and its replacement
+	moved := map[*string]string{}
 	for _, m := range z.Members {
 		isolate(t, m)
 		for address, bridge := range map[*string]string{&m.Cluster: "nodes", &m.Kafka: "clients", &m.HTTP: "clients"} {
-			moved := strings.Replace(*address, "127.0.0.1", fmt.Sprint(subnets[bridge], m.ID), 1)
-			moves, *address = append(moves, *address, moved), moved
+			moved[address] = strings.Replace(*address, "127.0.0.1", fmt.Sprint(subnets[bridge], m.ID), 1)
 		}
 	}
-	for _, m := range z.Members {
-		text, err := os.ReadFile(m.ConfigFile())
-		must(t, err)
-		must(t, os.WriteFile(m.ConfigFile(), []byte(strings.NewReplacer(moves...).Replace(string(text))), 0o600))
-	}
+	z.Move(moved)
 	z.Start()
 	return z
 }
 
 // isolate makes the node's processes run in a namespace with an interface to each bridge.
 func isolate(t *testing.T, m *node.Member) {
-	holder := exec.Command("sleep", "infinity") // keeps the namespace while the node is down
-	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	must(t, holder.Start())
-	t.Cleanup(func() { _, _ = holder.Process.Kill(), holder.Wait() })
-	pid, id := strconv.Itoa(holder.Process.Pid), strconv.Itoa(m.ID)
+	pid := m.Isolate()
+	id := strconv.Itoa(m.ID)
 	for bridge, subnet := range subnets {
-		shell(t, `ip link add $1$2 up master $1 type veth peer name $1 netns $3
+		node.Shell(t, `ip link add $1$2 up master $1 type veth peer name $1 netns $3
 			nsenter --target $3 --net sh -ec "ip link set lo up; ip address add $4$2/24 dev $1; ip link set $1 up"`, bridge, id, pid, subnet)
 		// The kernel would remove the interface only some time after the namespace.
-		t.Cleanup(func() { shell(t, `ip link delete $1`, bridge+id) })
+		t.Cleanup(func() { node.Shell(t, `ip link delete $1`, bridge+id) })
 	}
-	script := fmt.Sprintf("#!/bin/sh\nexec nsenter --target %s --net '%s' \"$@\"\n", pid, m.Bin)
-	m.Bin = filepath.Join(t.TempDir(), "chronik")
-	must(t, os.WriteFile(m.Bin, []byte(script), 0o755))
 }
 
 // transmitted returns the bytes that all nodes have sent to a bridge, with the packets' headers.
@@ -90,13 +78,6 @@ func transmitted(t *testing.T, bridge string) (sum int64) {
 		sum += received
 	}
 	return sum
-}
-
-func shell(t *testing.T, script string, args ...string) {
-	t.Helper()
-	if out, err := exec.Command("sh", append([]string{"-ec", script, "sh"}, args...)...).CombinedOutput(); err != nil {
-		t.Fatalf("%s %v: %v\n%s", script, args, err, out)
-	}
 }
 
 func must(t *testing.T, err error) {

@@ -133,6 +133,10 @@ else
 	$(RUN_TESTS) -timeout 120m ./test/cluster -run 'GroupOf' -rounds $(ROUNDS) $(QUIETLY)
 endif
 
+hosts: build ## clusters: one node with a lasting fault of its network, disk or DNS, under Java, librdkafka and franz-go (needs root). Long: each fault on a leader and on the controller
+	$(INSTALL) iproute nftables strace python java
+	$(RUN_TESTS) -timeout $(TIMEOUT) -parallel 2 ./test/hosts $(if $(LONG),-long) $(FLAGS) $(QUIETLY)
+
 clients: build ## ecosystem: franz-go, sarama, kafka-go, librdkafka, kafka-python, aiokafka, kafkajs, Java, Kafka's tools, and serializers with the schema registry
 	$(INSTALL) kcat strace python js java avro gomodules
 	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/clients $(QUIETLY)

@@ -70,7 +70,10 @@ func TestWritesHang(t *testing.T) {
 
 func TestFsyncIsSlow(t *testing.T) {
 	plan{short: leader, acks: "all"}.run(t, func(l *lab) {
-		delay := testkit.Stretch(200 * time.Millisecond)
+		delay := 200 * time.Millisecond
+		if !*exact {
+			delay = testkit.Stretch(delay)
+		}
 		node.StartProgram(l.t, "strace", "strace", "-f", "-o", "/dev/null", "-p", strconv.Itoa(l.victim.Pid()),
 			"-e", "trace=fsync,fdatasync", "-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", delay.Microseconds()))
 		l.awaitHandover()

@@ -25,6 +25,8 @@ import (
 
 var long = flag.Bool("long", false, "run each fault on a plain leader and on the controller, and print the output of commands")
 
+var exact = flag.Bool("exact", false, "do not prolong the lease and the delay of fsync on a busy machine")
+
 // patience is the testkit.Limit for an outcome. It is less than the minutes after which librdkafka
 // or TCP would give up by themselves.
 const patience = 50 * time.Second
@@ -66,6 +68,9 @@ func (p plan) run(t *testing.T, test func(*lab)) {
 }
 
 func (p plan) start(t *testing.T, r role) *lab {
+	if *exact && len(p.set) == 0 {
+		p.set = []string{"broker.lease.ms=2000"}
+	}
 	l := &lab{t: t}
 	l.Cluster, l.hosts = newHosts(t, append([]string{"log.level=info"}, p.set...)...)
 	l.Pause = 250 * time.Millisecond

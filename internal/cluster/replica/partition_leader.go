@@ -296,7 +296,7 @@ func (p *Partition) endReplacedLocked() {
 
 // reviewLocked proposes a changed in-sync set, or retries the outstanding proposal.
 func (p *Partition) reviewLocked() {
-	if !p.mu.leader || p.mu.resigning {
+	if !p.mu.leader || p.mu.resigning || p.node.stale() { // a stale node would retry for ever
 		return
 	}
 	now := p.node.clock.Now()

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
@@ -65,6 +66,24 @@ func TestCutOffNodeSendsClientsAway(t *testing.T) {
 			p := call[*kmsg.MetadataResponse](c, 12, metadataRequest(12, test.topic)).Topics[0].Partitions[0]
 			if p.Leader != test.leader || p.ErrorCode != test.code {
 				t.Errorf("%+v: leader %d, error %d", test, p.Leader, p.ErrorCode)
+			}
+		}
+	})
+}
+
+func TestHungBrokerIsListedOnlyAsALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.addBroker(2, "")
+		c.assign("follows", []kafka.BrokerID{1, 2})
+		c.assign("leads", []kafka.BrokerID{2})
+		hung := &pb.BrokerFencing{Id: 2, Slow: true, Fault: int32(metadata.FaultDiskHung)}
+		img := c.Store.Image()
+		img, _ = img.Apply(img.Offset()+1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_BrokerFencing{BrokerFencing: hung}}}})
+		c.Store = &lagging{Store: c.Store, old: img}
+		for topic, want := range map[string]int{"follows": 1, "leads": 2} {
+			if brokers := call[*kmsg.MetadataResponse](c, 12, metadataRequest(12, topic)).Brokers; len(brokers) != want {
+				t.Errorf("%s: brokers %+v", topic, brokers)
 			}
 		}
 	})

@@ -3,6 +3,7 @@ package kafkaapi
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -84,6 +85,7 @@ func (h *Handlers) metadata(ctx context.Context, r *Request, req *kmsg.MetadataR
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
+	h.omitHung(r.Conn, v.img, resp)
 	if r.Version >= 8 && req.IncludeTopicAuthorizedOperations {
 		r.access.authorizeTopics(resp.Topics[visible:])
 	}
@@ -102,6 +104,20 @@ const fencedListedMax = 9 * time.Second
 // (confluentinc/librdkafka#5511).
 func (h *Handlers) stillListed(c *Conn, b *metadata.Broker) bool {
 	return strings.Contains(c.SoftwareName+c.SoftwareVersion, "rdkafka") && h.Clock.Now().Sub(b.Since) < fencedListedMax
+}
+
+// omitHung removes the brokers whose metadata stand still from a response, as if they were fenced,
+// unless the response refers clients to them. Clients send many requests to any listed broker.
+func (h *Handlers) omitHung(c *Conn, img *metadata.Image, resp *kmsg.MetadataResponse) {
+	resp.Brokers = slices.DeleteFunc(resp.Brokers, func(listed kmsg.MetadataResponseBroker) bool {
+		b := img.Broker(kafka.BrokerID(listed.NodeID))
+		hung := b.Fault == metadata.FaultDiskHung || b.Fault == metadata.FaultNoLease
+		if !hung || b.ID == h.NodeID || listed.NodeID == resp.ControllerID || h.stillListed(c, b) {
+			return false
+		}
+		leads := func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == listed.NodeID }
+		return !slices.ContainsFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool { return slices.ContainsFunc(t.Partitions, leads) })
+	})
 }
 
 // authorizeTopics sets the topics' authorized operations.

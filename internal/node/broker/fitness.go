@@ -2,9 +2,11 @@ package broker
 
 import (
 	"fmt"
+	"slices"
 
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 )
 
 // This file collects the evidence of whether this node can do its work, for the controller and for
@@ -45,13 +47,26 @@ func (b *Broker) leaseValid() bool { return b.agent == nil || b.agent.LeaseValid
 // stale reports whether this node has lost touch with the controller; see membership.Agent.Stale.
 func (b *Broker) stale() bool { return b.agent != nil && b.agent.Stale() }
 
-// stuck reports whether requests may wait for a hanging disk, while other nodes could serve them.
-func (b *Broker) stuck() bool {
-	if b.agent == nil || b.diskProgress().Stall <= metadata.StallMax {
-		return false
-	}
+// replaced reports whether other nodes have taken over this node's partitions, as far as they can.
+func (b *Broker) replaced() bool {
 	own := b.controller.Image().Broker(b.id)
 	return b.stale() || own == nil || own.Slow || own.Fenced
+}
+
+// stuck reports whether requests may wait for a hanging disk, while other nodes could serve them.
+func (b *Broker) stuck() bool {
+	return b.agent != nil && b.diskProgress().Stall > metadata.StallMax && b.replaced()
+}
+
+// badNetwork reports whether this node was replaced, and only some packets pass between it and a
+// peer. A wrong MTU, for example, usually affects the clients as well.
+func (b *Broker) badNetwork() bool {
+	if b.agent == nil || !b.replaced() {
+		return false
+	}
+	return slices.ContainsFunc(b.peers.Unreachable(), func(u peer.Unreachable) bool {
+		return b.peers.LastHeard(u.Broker).Sub(u.Since) > time.Second
+	})
 }
 
 // Serving is like Ready, but also fails while this node sends its clients to other nodes.

@@ -52,7 +52,7 @@ func (b *Broker) openListeners(ctx context.Context) (err error) {
 	b.newHandlers(audit)
 	opts := listener.Options{
 		Listeners: b.listeners(acceptors), Handlers: b.handlers, Clock: b.deps.Clock, Logger: b.logger("server"), Listen: b.deps.Listen,
-		ConnectionLimits: b.connectionLimits, Quotas: b.quotas, Audit: audit, Stuck: b.stuck,
+		ConnectionLimits: b.connectionLimits, Quotas: b.quotas, Audit: audit, Stuck: b.stuck, BadNetwork: b.badNetwork,
 		Limits: listener.Limits{
 			RequestBytes: b.cfg.RequestMaxBytes, PreAuthRequestBytes: b.cfg.UnauthenticatedMaxBytes,
 			RequestsInFlightBytes: b.cfg.RequestsInFlightMaxBytes, QueuedReplies: b.cfg.RepliesQueuedMax,

@@ -212,6 +212,9 @@ type Options struct {
 	Quotas func() *metadata.Quotas
 	// Stuck reports whether the disk hangs and other nodes have taken over; may be nil.
 	Stuck func() bool
+	// BadNetwork reports whether this node's network loses some packets and other nodes have taken
+	// over; may be nil. All connections are reset when that begins.
+	BadNetwork func() bool
 	// Audit gets failed authentications; nil for none.
 	Audit *auditlog.Log
 }

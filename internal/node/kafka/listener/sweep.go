@@ -2,6 +2,7 @@ package listener
 
 import (
 	"log/slog"
+	"net"
 	"sync/atomic"
 	"time"
 )
@@ -46,6 +47,7 @@ type sweepState struct {
 func (s *Server) sweep() {
 	ticker := s.opts.Clock.NewTicker(sweepInterval)
 	defer ticker.Stop()
+	badNetwork := false
 	for {
 		select {
 		case <-ticker.C():
@@ -67,6 +69,7 @@ func (s *Server) sweep() {
 		open := s.open()
 		limits := s.opts.ConnectionLimits()
 		full := len(open) >= limits.total()
+		badNetwork = s.checkNetwork(badNetwork, open)
 		stuck := s.opts.Stuck != nil && s.opts.Stuck()
 		for _, c := range open {
 			if c.waiting() && stuck {
@@ -82,6 +85,23 @@ func (s *Server) sweep() {
 			s.sweepOne(c, now, framesWaiting, responsesOver)
 		}
 	}
+}
+
+// checkNetwork returns the result of Options.BadNetwork, and resets the connections if it has just
+// become true. A request whose packets are lost never arrives here, so its client would wait for
+// its timeout. An orderly close could wait behind a lost response, too.
+func (s *Server) checkNetwork(wasBad bool, open []*connection) bool {
+	bad := s.opts.BadNetwork != nil && s.opts.BadNetwork()
+	if !bad || wasBad {
+		return bad
+	}
+	for _, c := range open {
+		if tcp, ok := c.socket.(*net.TCPConn); ok {
+			_ = tcp.SetLinger(0) // fails only if the connection is closed already
+		}
+		s.disconnect(c, "this node's network loses packets", &s.counters.stalled)
+	}
+	return true
 }
 
 func (s *Server) sweepOne(c *connection, now time.Time, framesWaiting, responsesOver bool) {

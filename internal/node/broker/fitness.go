@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"

@@ -62,7 +62,7 @@ soak: ## run the long form of a SUITE, or chaos, mutations, fuzzing and others; 
 	@$(call suites,$(SUITE),$(STAGES) scheduled soak)
 
 ci: # for .ci/run
-	@$(call suites,$(or $(SUITE),$(STAGES)),$(STAGES) scheduled)
+	@$(call suites,$(or $(SUITE),quick $(INTEGRATION)),$(STAGES) scheduled)
 
 bench: build ## measure delay, sustained rate and disk writes, with one node and with three
 	scripts/bench.sh

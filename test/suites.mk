@@ -2,7 +2,8 @@
 #
 #   NAME: build ## STAGE: description
 #
-# .ci/run runs the suites of STAGES. The stage "scheduled" runs nightly, and "soak" only on request.
+# The workflow runs STAGES for each change, and .ci/run all of them but "race". The stage "scheduled"
+# runs nightly, and "soak" only on request.
 # `make soak SUITE=NAME` sets LONG, which selects the long form of a suite.
 STAGES = quick race seeds clusters ecosystem
 

@@ -118,8 +118,8 @@ type Broker struct {
 	deps Deps
 	log  *slog.Logger
 	disk *vfs.Watch // times the calls of deps.FS
-	// bucketFS is for a file:// bucket. It is not timed, because it is not the disk of this node.
-	bucketFS vfs.FS
+	// untimedFS is for files that say nothing about this node's disk, such as a file:// bucket.
+	untimedFS vfs.FS
 
 	protection protection.Node
 	recorded   bool // Start has recorded the security settings in the data directory
@@ -207,11 +207,11 @@ func New(cfg *config.Config, deps Deps) *Broker {
 		deps.Dial = new(net.Dialer).DialContext
 	}
 	disk := vfs.NewWatch(deps.Clock)
-	bucketFS := vfs.Patient(deps.FS, deps.Clock, deps.Logger)
+	untimedFS := vfs.Patient(deps.FS, deps.Clock, deps.Logger)
 	deps.FS = vfs.Patient(disk.Wrap(deps.FS), deps.Clock, deps.Logger)
 	b := &Broker{id: kafka.BrokerID(cfg.NodeID), cfg: cfg, live: config.NewLive(cfg), deps: deps, log: deps.Logger, codecs: record.NewCodecs(cfg.Memory)}
 	b.disk = disk
-	b.bucketFS = bucketFS
+	b.untimedFS = untimedFS
 	b.cpu = pace.NewCPU(deps.Clock)
 	b.protection = protection.Node{Config: cfg, FS: deps.FS, Logger: deps.Logger}
 	_, _ = rand.Read(b.incarnation[:]) // never fails

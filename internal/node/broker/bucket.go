@@ -54,7 +54,7 @@ func (b *Broker) openBucket(ctx context.Context) (err error) {
 // connectBucket sets b.bucket.
 func (b *Broker) connectBucket() (err error) {
 	c := bucket.ConfigFrom(b.cfg)
-	c.FS, c.Clock = b.bucketFS, b.deps.Clock
+	c.FS, c.Clock = b.untimedFS, b.deps.Clock
 	if b.bucket = b.deps.Bucket; b.bucket == nil {
 		if b.bucket, err = bucket.Open(c); err != nil {
 			return err

@@ -83,7 +83,9 @@ func (b *Broker) RecordedProtection() bool { return b.recorded }
 // on a full disk; a lock, not this file, protects the directory.
 func (b *Broker) writePid() {
 	b.removePid()
-	f, err := b.deps.FS.Create(b.pidFile())
+	// The length of the ID would show in the disk's throughput, and so in heartbeats. Two runs of a
+	// simulation would then differ.
+	f, err := b.untimedFS.Create(b.pidFile())
 	if err == nil {
 		_, err = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 		err = errors.Join(err, f.Close())

@@ -355,7 +355,10 @@ var stages = []stage{
 		{args: "topic alter orders --replicas 2", refused: lacksAlter},
 		{stdin: "topics: {fresh: {}, orders: {replicas: 2}}", args: "apply -", refused: lacksAlter},
 	}},
-	{"a restore", afterALoss, []rehearsal{{args: "restore"}}},
+	{"a restore", afterALoss, []rehearsal{
+		{args: "recover --data no-such-directory --yes", refused: "not the data directory of a node"},
+		{args: "restore"},
+	}},
 	{"a read-only bucket", brokenBucket(refuseWrites), withBrokenBucket},
 	{"an unreachable bucket", brokenBucket(func(t testing.TB, bucket string) {
 		if err := os.Rename(bucket, bucket+"-unmounted"); err != nil {

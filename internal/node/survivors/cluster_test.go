@@ -16,7 +16,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/broker"
 	"chronik/internal/node/survivors"
 	"chronik/internal/remote/bucket"
@@ -83,10 +82,6 @@ func (c *cluster) must(err error) {
 
 func (c *cluster) ctx() context.Context       { return testkit.Context(c.T, 2*time.Minute) }
 func (c *cluster) node(id int) *nodetest.Node { return c.Nodes[id-1] }
-
-func (c *cluster) partition(id int, topic string) *metadata.Partition {
-	return c.node(id).Image().Topic(topic).Partitions.At(0)
-}
 
 // process returns a node that is not started.
 func (c *cluster) process(id int) *nodetest.Node {

@@ -5,6 +5,7 @@
 //   - tier, recall: uploads of the older part of logs, or of whole copies; fetches from there
 //   - backup: the metadata in the bucket, the proof of owning it, and restores
 //   - publish, standby: the newest records for a second region; the cluster that follows them
+//   - coverage: the rules between tier and publish: what may be uploaded, what is still needed
 //   - undo: deleted topics and records that come back into the running cluster
 //   - transit: records for followers in other racks, which take the bucket instead of the network
 //   - link: topics that are copied from another Kafka cluster; it needs no bucket

@@ -180,7 +180,6 @@ func (b *Broker) startUploads(context.Context) error {
 		NodeID: b.id, Store: b.controller, Bucket: b.backups.Guarded(), Tier: b.uploads, Replicas: b.replicas, Groups: b.groups,
 		Peers: b.endpoint(), Memory: b.cfg.Memory, Clock: b.deps.Clock,
 	})
-	b.uploads.Publishes(false) // the publisher for a second region sets the real value later
 	b.background.Go(b.uploads.Run)
 	return nil
 }
@@ -204,11 +203,10 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 				}
 			}
 		},
-		Upload: b.uploads.Upload, Works: b.uploads.Publishes, Pace: b.uploads.Pace, Refuse: b.refusals.Replaced.Set,
-		Save: b.backups.SaveUpTo, Published: b.uploads.Published, Obstacle: b.uploads.Obstacle,
+		Uploads: b.uploads, Refuse: b.refusals.Replaced.Set, Save: b.backups.SaveUpTo,
 		Cuts: &publish.CutOptions{
 			Peers: b.endpoint(), Barrier: b.controller.Barrier, SaveMetadata: b.backups.SaveMetadata,
-			Begin: b.uploads.BeginCut, Hold: b.txns.Hold, Decided: b.txns.Decided, Offsets: b.local.OffsetsWithin,
+			Hold: b.txns.Hold, Decided: b.txns.Decided, Offsets: b.local.OffsetsWithin,
 		},
 		Clock: b.deps.Clock, Logger: b.logger("region"),
 	})

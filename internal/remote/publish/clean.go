@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
 )
 
@@ -127,7 +128,12 @@ func (r *Publisher) settled(g *group) bool {
 // covered reports whether nobody needs packs for the records of a partition below end: they are in
 // uploaded segments (the tier), or never will be.
 func covered(img *metadata.Image, id kafka.TopicPartition, end kafka.Offset) bool {
-	return !uploads(img, id) || img.PublishedTier(id).End >= end
+	return !coverageOf(img, id).Needs(end)
+}
+
+// coverageOf returns what the metadata say about a partition's offsets in the bucket.
+func coverageOf(img *metadata.Image, id kafka.TopicPartition) coverage.Coverage {
+	return coverage.Coverage{Off: !uploads(img, id), Uploaded: img.PublishedTier(id).End}
 }
 
 // upload closes the segments that have the records of an old group of packs, in the partitions that
@@ -152,7 +158,7 @@ func (r *Publisher) upload(g *group) {
 		case now.Sub(x.uploading) >= settledMin:
 			n++
 			x.uploading = now
-			if err := r.o.Upload(id); err != nil {
+			if err := r.o.Uploads.Upload(id); err != nil {
 				r.warn(x, err)
 			}
 		}

@@ -3,11 +3,11 @@ package publish
 import (
 	"errors"
 	"maps"
-	"math"
 	"slices"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/storage/store"
 )
 
@@ -29,59 +29,36 @@ import (
 // caught up.
 var errAwaitsCopy = errors.New("its records are being copied to the bucket")
 
-// awaited says whether and how the packs of a partition wait for the copy of its log in the bucket
-// (metadata.Tier.Copy).
-type awaited uint8
-
-const (
-	awaitsNothing awaited = iota
-	// awaitsCopy makes packs wait until the copy has caught up. It applies only to a log without
-	// transactions. If the log gets a transaction, its copy waits for the next backup.Cut.
-	awaitsCopy
-	// awaitsFirstCopy is for a log that lost tombstones before it was backed up. Packs cannot
-	// publish such a log, and its copy cannot wait for a cut, because cuts wait for the partition.
-	awaitsFirstCopy
-)
-
-// awaits returns what the packs of a log that is backed up by a copy (metadata.Tier.Copy) must wait
-// for before they can continue at the offset from. begins is true if no pack has records beyond the
-// copy's end.
-func awaits(l store.Reader, logStart, from kafka.Offset, begins bool) awaited {
+// packState says whether the packs of a log that is backed up by a copy (metadata.Tier.Copy) can
+// continue at the offset from, or wait for the copy. begins is true if no pack has records beyond
+// the copy's end.
+func packState(l store.Reader, logStart, from kafka.Offset, begins bool) coverage.PackState {
 	switch {
 	case l.DeletesRemovedBelow() > max(from, logStart):
-		return awaitsFirstCopy
+		return coverage.AwaitsFirstCopy
 	case store.HasMarkers(l):
-		return awaitsNothing
+		return coverage.Current
 	case store.Compacted(l, logStart) > from:
-		return awaitsCopy
+		return coverage.AwaitsCopy
 	}
 	s, closed, _ := l.SealedFrom(max(from, logStart)) // after an error, publishing in packs is tried instead
 	if begins && closed && s.Bytes+l.SizeFrom(s.End) > skipBytes {
-		return awaitsCopy
+		return coverage.AwaitsCopy
 	}
-	return awaitsNothing
+	return coverage.Current
 }
 
-// tellUploads tells the tier's manager where the packs of each partition end (Options.Published).
+// tellUploads tells the tier's manager the state of each led partition's packs.
 func (r *Publisher) tellUploads() {
-	if r.o.Published == nil {
-		return
-	}
-	ends := map[kafka.TopicPartition]kafka.Offset{}
+	packs := map[kafka.TopicPartition]coverage.Packs{}
 	r.mu.Lock()
 	for id, x := range r.mu.partitions {
-		switch {
-		case x.p == nil:
-		case x.known:
-			ends[id] = x.end
-		case x.awaits == awaitsCopy:
-			ends[id] = math.MaxInt64
-		case x.awaits == awaitsFirstCopy:
-			ends[id] = kafka.NoOffset
+		if x.p != nil {
+			packs[id] = coverage.Packs{State: x.state, End: x.end}
 		}
 	}
 	r.mu.Unlock()
-	r.o.Published(ends)
+	r.o.Uploads.Published(packs)
 }
 
 // forgetCopies drops the progress of partitions that are backed up by a copy (metadata.Tier.Copy)
@@ -109,7 +86,8 @@ func (l copiedLog) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit k
 	if err != nil || store.Compacted(l.Reader, l.x.logStart) <= from { // check after the read, because compaction runs concurrently
 		return b, next, err
 	}
-	if l.x.awaits = awaits(l.Reader, l.x.logStart, from, false); l.x.awaits != awaitsNothing {
+	if state := packState(l.Reader, l.x.logStart, from, false); state != coverage.Current {
+		l.r.setState(l.x, state)
 		return dst, from, errAwaitsCopy
 	}
 	l.r.noteCompacted(l.x)

@@ -82,14 +82,6 @@ func (c *coordinator) options(n *testNode) (*CutOptions, *peertest.Endpoint) {
 	}}
 	return &CutOptions{
 		Peers: e, Barrier: func(context.Context) error { n.Learn(); return nil }, SaveMetadata: func(context.Context) error { return nil },
-		Begin: func() func() {
-			committed, _ := c.counts()
-			return func() {
-				c.mu.Lock()
-				defer c.mu.Unlock()
-				c.released = max(c.released, committed)
-			}
-		},
 		Hold: func(context.Context, string) error { return nil },
 		Decided: func(context.Context, string) ([]record.Decision, error) {
 			if committed, _ := c.counts(); n.Broker == 1 {

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
 )
 
@@ -21,9 +22,6 @@ type progress struct {
 	// transactions.
 	decides bool
 	copied  bool // the topic is backed up by a copy of its log (metadata.Tier.Copy), or will be
-	// awaits is set while start and end are not known because the log's copy in the bucket has to
-	// catch up first.
-	awaits awaited
 	// compactedIn names the last round of cuts (cuts.go) that had begun when packs may last have
 	// got compacted records of the partition; nil if they have none. That round's cut must leave
 	// the partition out; see noteCompacted.
@@ -32,7 +30,7 @@ type progress struct {
 	// known.
 	confirmed time.Time
 
-	known bool // start and end are known
+	state coverage.PackState
 	// The records from start to end are in the tier or in packs, which earlier leaders may have
 	// written.
 	start, end kafka.Offset
@@ -60,10 +58,19 @@ type progress struct {
 	high      kafka.Offset // the high watermark
 }
 
+// known reports whether x.start and x.end are known.
+func (x *progress) known() bool { return x.state == coverage.Current }
+
+func (r *Publisher) setState(x *progress, state coverage.PackState) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x.state = state
+}
+
 // formerlyLed returns the progress of a partition that this node no longer leads, given its end e
 // in a pack.
 func formerlyLed(e format.PackEnd, now time.Time) *progress {
-	return &progress{id: e.Partition, epoch: e.LeaderEpoch, ended: now, known: true, start: e.Start, end: e.End, next: e.End,
+	return &progress{id: e.Partition, epoch: e.LeaderEpoch, ended: now, state: coverage.Current, start: e.Start, end: e.End, next: e.End,
 		logStart: e.LogStart, high: e.HighWatermark, stated: e}
 }
 
@@ -107,7 +114,7 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		// Progress stays valid in the next epoch of the same leader. It is lost if the tier has
 		// shrunk: the tier was deleted then, and the packs' records with it.
 		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || tier.End < x.tier.End {
-			x.known = false
+			x.state = coverage.Unknown
 		}
 		if tier.End < x.tier.End || epoch-x.epoch >= metadata.PromotedEpochs {
 			x.confirmed, x.stated = time.Time{}, format.PackEnd{}
@@ -121,13 +128,13 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		if led[id] {
 			continue
 		}
-		if !x.known && x.stated.End > 0 { // the next leader and a restore find the packs only by this end
+		if !x.known() && x.stated.End > 0 { // the next leader and a restore find the packs only by this end
 			*x = *formerlyLed(x.stated, now)
 		} else if x.p != nil {
 			x.p, x.ended = nil, now
 		}
 		r.setTier(x, img, img.PublishedTier(id))
-		if !x.known || !publishes(img, id) || covered(img, id, x.end) && now.Sub(x.ended) > staleMax {
+		if !x.known() || !publishes(img, id) || covered(img, id, x.end) && now.Sub(x.ended) > staleMax {
 			delete(r.mu.partitions, id)
 		}
 	}
@@ -167,7 +174,7 @@ func uploads(img *metadata.Image, id kafka.TopicPartition) bool {
 func (r *Publisher) completed(img *metadata.Image) (all []kafka.TopicPartition) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, x := range r.sortedLocked(func(x *progress) bool { return x.p != nil && x.known && !x.unread && x.high >= x.inherited }) {
+	for _, x := range r.sortedLocked(func(x *progress) bool { return x.p != nil && x.known() && !x.unread && x.high >= x.inherited }) {
 		if uploads(img, x.id) && x.epoch >= img.Partition(x.id).LeaderEpoch {
 			all = append(all, x.id)
 		}

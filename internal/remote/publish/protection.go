@@ -120,8 +120,8 @@ func (r *Publisher) answerStatus() *answer {
 		}
 	})
 	for topic := range r.o.Metadata.Image().Topics() {
-		if topic.Loading() && r.o.Obstacle != nil {
-			if err := r.o.Obstacle(topic.ID); err != nil {
+		if topic.Loading() {
+			if err := r.o.Uploads.Obstacle(topic.ID); err != nil {
 				a.Obstacles[topic.ID.Hex()] = err.Error()
 			}
 		}

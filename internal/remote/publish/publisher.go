@@ -17,6 +17,7 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
 	"chronik/internal/storage/store"
 )
@@ -50,28 +51,34 @@ type Backups interface {
 	Deletable() metadata.Offset
 }
 
+// Uploads is the part of tier.Manager that a Publisher uses.
+type Uploads interface {
+	// Upload closes a partition's active segment, so that its records are uploaded soon.
+	Upload(id kafka.TopicPartition) error
+	// Pace waits until n more bytes may be written to the bucket.
+	Pace(ctx context.Context, n int64) error
+	// Obstacle returns why the uploads of a topic keep failing; nil if they do not.
+	Obstacle(kafka.TopicID) error
+
+	// The following methods keep uploads from overtaking packs and cuts; see package coverage.
+
+	Publishes(works bool)
+	Published(map[kafka.TopicPartition]coverage.Packs)
+	BeginCut() (written func())
+}
+
 // Options configures a Publisher.
 type Options struct {
 	Bucket     bucket.Bucket
 	Metadata   Metadata
 	Backups    Backups
+	Uploads    Uploads
 	Partitions iter.Seq[Partition] // at least the partitions that this node leads
 	Broker     kafka.BrokerID
 	Config     *config.Live
-	// Upload closes a partition's active segment, so that its records are uploaded soon.
-	Upload func(id kafka.TopicPartition) error
 	// Save returns once a metadata backup includes an offset. It is called only for topics without
 	// tiered storage.
 	Save func(context.Context, metadata.Offset) error
-	// Published is tier.Manager.Published; it may be nil.
-	Published func(map[kafka.TopicPartition]kafka.Offset)
-	// Obstacle is tier.Manager.Obstacle; it may be nil.
-	Obstacle func(kafka.TopicID) error
-	// Works is told whether each round of publishing succeeded, so that uploads of segments do not
-	// overtake it. It may be nil.
-	Works func(bool)
-	// Pace waits until n more bytes may be written to the bucket.
-	Pace func(ctx context.Context, n int64) error
 	// Refuse makes the node refuse records for tiered topics with the given error. With nil, the
 	// node accepts them again.
 	Refuse func(error)
@@ -158,9 +165,7 @@ func (r *Publisher) Run(ctx context.Context) {
 				done <- outcome{r.published, r.last, err}
 			}
 			r.note(ctx, interval > 0, err)
-			if r.o.Works != nil {
-				r.o.Works(err == nil || interval == 0)
-			}
+			r.o.Uploads.Publishes(err == nil || interval == 0)
 			pause := interval
 			if len(asked) > 0 { // the next cut asks again after an interval
 				pause += interval / 2

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
 	"chronik/internal/storage/store"
 )
@@ -86,7 +87,7 @@ func (r *Publisher) open(ctx context.Context, o format.PackObject) (*format.Pack
 // to lead.
 func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	r.mu.Lock()
-	unknown := r.sortedLocked(func(x *progress) bool { return x.p != nil && !x.known })
+	unknown := r.sortedLocked(func(x *progress) bool { return x.p != nil && !x.known() })
 	r.mu.Unlock()
 	if len(unknown) == 0 {
 		return nil
@@ -106,22 +107,26 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 		// Ignore packs from before a jump of the leader epochs by `chronik tier claim`. They may be
 		// incomplete: the bucket was lost, or belonged to another cluster.
 		ends := slices.DeleteFunc(published[x.id], func(e format.PackEnd) bool { return x.epoch-e.LeaderEpoch >= metadata.PromotedEpochs })
-		start, end, inherited, err := x.continuation(ends)
+		from, err := x.continuation(ends)
 		if err != nil {
+			r.setState(x, coverage.Unknown)
 			r.warn(x, err)
 			continue
 		}
 		r.mu.Lock()
-		x.start, x.end, x.next, x.known = start, end, end, x.awaits == awaitsNothing
-		x.since, x.inherited = img.Offset(), inherited
+		x.state = from.state
+		x.start, x.end = from.start, from.end
+		x.next = from.end
+		x.since = img.Offset()
+		x.inherited = from.inherited
 		r.mu.Unlock()
-		if x.copied && x.p.Config().CleanupPolicy.Compact && end > x.tier.End { // an earlier leader may have published compacted records
+		if x.copied && x.p.Config().CleanupPolicy.Compact && x.end > x.tier.End { // an earlier leader may have published compacted records
 			r.noteCompacted(x)
 		}
 		// Other nodes wrote these packs, but this node now has to get their records uploaded in
 		// segments.
-		if end > x.tier.End {
-			r.group().need(x.id, end)
+		if x.end > x.tier.End {
+			r.group().need(x.id, x.end)
 		}
 	}
 	return nil
@@ -182,7 +187,9 @@ func (r *Publisher) recheckFormer(ctx context.Context, img *metadata.Image) erro
 	var former []*progress
 	if r.outdated(r.current) {
 		r.mu.Lock()
-		former = r.sortedLocked(func(x *progress) bool { return x.stated.End > max(x.tier.End, x.logStart) && (x.p == nil || !x.known) })
+		former = r.sortedLocked(func(x *progress) bool {
+			return x.stated.End > max(x.tier.End, x.logStart) && (x.p == nil || !x.known())
+		})
 		r.mu.Unlock()
 		former = slices.DeleteFunc(former, func(x *progress) bool { return !uploads(img, x.id) })
 	}
@@ -276,29 +283,34 @@ func addRanges(pack *format.Pack, wanted map[kafka.TopicPartition]*progress, pub
 	}
 }
 
+// position is where a new leader continues a partition's packs; see the same fields of progress.
+type position struct {
+	state                 coverage.PackState
+	start, end, inherited kafka.Offset
+}
+
 // continuation returns the published range of a partition, according to the packs of all nodes and
 // the uploaded segments (the tier). Records are published again if it is not certain that they were
-// published. It sets x.awaits.
-func (x *progress) continuation(published []format.PackEnd) (start, end, inherited kafka.Offset, err error) {
-	x.awaits = awaitsNothing
+// published.
+func (x *progress) continuation(published []format.PackEnd) (position, error) {
 	l, err := x.p.Log()
 	if err != nil {
-		return 0, 0, 0, err
+		return position{}, err
 	}
 	bounds, err := x.p.Bounds(x.epoch)
 	if err != nil {
-		return 0, 0, 0, err
+		return position{}, err
 	}
-	inherited = endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart)
+	inherited := endOfEpoch(l.EndOffsetForEpoch(x.epoch-1), bounds.LocalStart)
 	if x.decides {
-		start, end = x.continueDecisions(published, l, bounds)
-		return start, end, inherited, nil
+		start, end := x.continueDecisions(published, l, bounds)
+		return position{coverage.Current, start, end, inherited}, nil
 	}
 	tierEnd := x.tier.End
 	if x.tier.Empty() {
 		tierEnd = max(tierEnd, bounds.LogStart)
 	}
-	start, end = tierEnd, tierEnd
+	start, end := tierEnd, tierEnd
 	behind := format.PackEnd{End: kafka.NoOffset} // the largest published end that the tier has passed
 	slices.SortFunc(published, func(a, b format.PackEnd) int { return cmp.Compare(a.Start, b.Start) })
 	for _, e := range published {
@@ -318,8 +330,8 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	}
 	readable := bounds.LocalStart
 	if x.copied {
-		if x.awaits = awaits(l, bounds.LocalStart, end, end == tierEnd); x.awaits != awaitsNothing {
-			return start, end, inherited, nil
+		if state := packState(l, bounds.LocalStart, end, end == tierEnd); state != coverage.Current {
+			return position{state, start, end, inherited}, nil
 		}
 		readable = max(readable, store.Compacted(l, bounds.LocalStart))
 	}
@@ -329,7 +341,7 @@ func (x *progress) continuation(published []format.PackEnd) (start, end, inherit
 	if end < bounds.LocalStart {
 		start, end = bounds.LocalStart, bounds.LocalStart
 	}
-	return start, end, inherited, nil
+	return position{coverage.Current, start, end, inherited}, nil
 }
 
 // continueDecisions is like continuation, for __transaction_state. If no published pack has the

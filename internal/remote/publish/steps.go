@@ -20,9 +20,6 @@ type CutOptions struct {
 	// Barrier returns once this node has all metadata that were committed before the call.
 	Barrier      func(context.Context) error
 	SaveMetadata func(context.Context) error
-	// Begin is tier.Manager.BeginCut. Calling written allows the upload of the segments that wait
-	// for this cut.
-	Begin func() (written func())
 	// Hold and Decided are the txn.Service methods of the same names.
 	Hold    func(ctx context.Context, round string) error
 	Decided func(ctx context.Context, round string) ([]record.Decision, error)
@@ -57,7 +54,7 @@ type answer struct {
 	Groups     []backup.Group     `json:"groups,omitempty"`
 	// Ages has the results of Publisher.Ages, in milliseconds, by topic ID.
 	Ages map[string]int64 `json:"ages,omitempty"`
-	// Obstacles are the errors of Options.Obstacle, by topic ID.
+	// Obstacles are the errors of Uploads.Obstacle, by topic ID.
 	Obstacles map[string]string `json:"obstacles,omitempty"`
 	Error     string            `json:"error,omitempty"`
 }
@@ -124,7 +121,7 @@ func (r *Publisher) notice(s *step) {
 	defer r.mu.Unlock()
 	switch c := &r.mu.cut; {
 	case s.Name == stepBegin:
-		c.round, c.began, c.written = s.Round, r.now(), r.o.Cuts.Begin()
+		c.round, c.began, c.written = s.Round, r.now(), r.o.Uploads.BeginCut()
 	case s.Error != "":
 		c.failed = s.Error
 	case s.Round == c.round:

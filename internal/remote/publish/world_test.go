@@ -18,6 +18,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/clustertest"
 )
@@ -189,19 +190,8 @@ func (n *testNode) start() {
 				}
 			}
 		},
-		Upload: func(id kafka.TopicPartition) error {
-			end := kafka.Offset(n.replicas[id.Partition].high.Load())
-			if tier := n.w.tier(int(id.Partition)); tier.End < end {
-				n.w.setTier(int(id.Partition), tier.Start, end)
-				n.Learn()
-			}
-			return nil
-		},
-		Save: func(context.Context, metadata.Offset) error { return nil },
-		Pace: func(_ context.Context, bytes int64) error {
-			time.Sleep(time.Duration(bytes * n.w.byteTime.Load()))
-			return nil
-		},
+		Uploads: n,
+		Save:    func(context.Context, metadata.Offset) error { return nil },
 		Refuse: func(err error) {
 			if err == nil {
 				n.refusal.Store(nil)
@@ -215,6 +205,34 @@ func (n *testNode) start() {
 	p := n.publisher
 	n.done.Go(func() { p.Run(ctx) })
 }
+
+func (n *testNode) Upload(id kafka.TopicPartition) error {
+	end := kafka.Offset(n.replicas[id.Partition].high.Load())
+	if tier := n.w.tier(int(id.Partition)); tier.End < end {
+		n.w.setTier(int(id.Partition), tier.Start, end)
+		n.Learn()
+	}
+	return nil
+}
+
+func (n *testNode) Pace(_ context.Context, bytes int64) error {
+	time.Sleep(time.Duration(bytes * n.w.byteTime.Load()))
+	return nil
+}
+
+func (n *testNode) BeginCut() func() {
+	c := n.w.cuts
+	committed, _ := c.counts()
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.released = max(c.released, committed)
+	}
+}
+
+func (n *testNode) Obstacle(kafka.TopicID) error                      { return nil }
+func (n *testNode) Publishes(bool)                                    {}
+func (n *testNode) Published(map[kafka.TopicPartition]coverage.Packs) {}
 
 func (n *testNode) stop() {
 	n.w.cuts.connect(n.Broker, nil)

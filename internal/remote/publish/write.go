@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
 )
 
@@ -31,10 +32,10 @@ func (r *Publisher) publish(ctx context.Context, img *metadata.Image, began time
 	}
 	complete = true
 	for _, x := range led {
-		if x.target, x.unread = x.high, false; !x.known {
+		if x.target, x.unread = x.high, false; !x.known() {
 			x.target = x.end
 		}
-		complete = complete && x.known && x.high >= x.inherited && r.o.Backups.Deletable() >= x.since
+		complete = complete && x.known() && x.high >= x.inherited && r.o.Backups.Deletable() >= x.since
 	}
 	defer func() {
 		if r.writer.Cap() > packBytes/4 && r.writer.Len() < packBytes/16 {
@@ -96,10 +97,8 @@ func (r *Publisher) add(x *progress, n int) error {
 	}
 	for before := r.writer.Len(); x.next < x.target && r.writer.Len()-before < max(n, 1); {
 		next, err := r.writer.Add(from, x.id, x.epoch, x.next, x.target, max(n-(r.writer.Len()-before), 1))
-		if errors.Is(err, kafka.ErrOffsetOutOfRange) || errors.Is(err, errAwaitsCopy) { // the records were deleted or compacted meanwhile
-			r.mu.Lock()
-			x.known = false
-			r.mu.Unlock()
+		if errors.Is(err, kafka.ErrOffsetOutOfRange) { // the records were deleted meanwhile
+			r.setState(x, coverage.Unknown)
 		}
 		if err != nil {
 			return err
@@ -123,8 +122,8 @@ func (r *Publisher) warn(x *progress, err error) {
 
 // endsLocked returns the partition ends to write into the next pack, sorted by partition.
 func (r *Publisher) endsLocked() (ends []format.PackEnd) {
-	for _, x := range r.sortedLocked(func(x *progress) bool { return x.known || x.p != nil }) {
-		if x.known || x.awaits == awaitsCopy && x.end > x.tier.End { // a restore still needs the earlier packs
+	for _, x := range r.sortedLocked(func(x *progress) bool { return x.known() || x.p != nil }) {
+		if x.known() || x.state == coverage.AwaitsCopy && x.end > x.tier.End { // a restore still needs the earlier packs
 			ends = append(ends, x.packEnd())
 		} else { // this entry tells readers that records may be missing
 			ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, HighWatermark: max(x.high, 1)})
@@ -136,7 +135,7 @@ func (r *Publisher) endsLocked() (ends []format.PackEnd) {
 // write creates the pack with the batches that were added.
 func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64) error {
 	r.mu.Lock()
-	all, ends := r.sortedLocked(func(x *progress) bool { return x.known }), r.endsLocked()
+	all, ends := r.sortedLocked(func(x *progress) bool { return x.known() }), r.endsLocked()
 	r.mu.Unlock()
 	before := r.last
 	r.last = max(r.last+1, millis) // advance even after a failure, because the pack may exist
@@ -147,7 +146,7 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 	key := format.PackKey(r.place.directory, r.place.cluster, r.o.Broker, r.last)
 	g := r.group()
 	g.last = r.last
-	if err := r.o.Bucket.Create(ctx, key, newPaced(ctx, content, r.o.Pace), int64(len(content))); err != nil {
+	if err := r.o.Bucket.Create(ctx, key, newPaced(ctx, content, r.o.Uploads.Pace), int64(len(content))); err != nil {
 		r.empty = false // so the previous pack stays; leftover packs are deleted with their group
 		return fmt.Errorf("write a pack: %w", err)
 	}

@@ -20,6 +20,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
 	"chronik/internal/storage/store"
 )
@@ -135,12 +136,12 @@ type Manager struct {
 	traffic   traffic
 	quiet     clock.LogLimit[string]
 
-	uploading   atomic.Int32 // the number of segments being uploaded
-	urgentUntil atomic.Int64 // until when uploads get the higher rate limit, in nanoseconds since 1970
-	publishing  atomic.Int64 // when publishing began to work, in nanoseconds since 1970; or notPublishing
+	uploading   atomic.Int32              // the number of segments being uploaded
+	urgentUntil atomic.Int64              // until when uploads get the higher rate limit, in nanoseconds since 1970
+	publishing  atomic.Pointer[time.Time] // when publishing began to work; nil while it does not
 	// The numbers of the last backup.Cut that has begun, and of the last one written; see BeginCut.
 	cutBegun, cutWritten atomic.Int64
-	published            atomic.Pointer[map[kafka.TopicPartition]kafka.Offset] // where each partition's packs end; see Published
+	published            atomic.Pointer[map[kafka.TopicPartition]coverage.Packs] // see Published
 
 	mu struct {
 		sync.Mutex

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
@@ -12,7 +11,6 @@ import (
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/format"
-	"chronik/internal/storage/log"
 	"chronik/internal/storage/store"
 )
 
@@ -182,97 +180,4 @@ func refuses(err error) bool {
 		}
 	}
 	return false
-}
-
-const (
-	// publishMargin is added to the time that all nodes need to publish a commit. It allows for the
-	// bucket's latency and for clock skew.
-	publishMargin = 2 * time.Second
-	// publishRetry is the longest pause of a publish.Publisher after a failure.
-	publishRetry = 10 * time.Second
-	// unpublishedMax is the longest time that a segment's upload waits for a failing
-	// publish.Publisher. The disks fill meanwhile.
-	unpublishedMax = 10 * time.Minute
-
-	notPublishing = -1
-)
-
-// Publishes tells the Manager whether this node's last attempt to publish records for a second
-// region has succeeded.
-func (m *Manager) Publishes(works bool) {
-	if works {
-		m.publishing.CompareAndSwap(notPublishing, m.now().UnixNano())
-	} else {
-		m.publishing.Store(notPublishing)
-	}
-}
-
-// BeginCut tells the Manager that a backup.Cut begins, which will contain all transactions
-// committed so far. The caller calls written once the cut is in the bucket.
-func (m *Manager) BeginCut() (written func()) {
-	number := m.cutBegun.Add(1)
-	return func() { m.cutWritten.Store(number) }
-}
-
-// Published tells the Manager where each partition's published records (packs) end. NoOffset means
-// that packs and cuts (backup.Cut) wait for the first upload of the partition's whole log (its
-// copy), so that copy must not wait for packs or cuts.
-func (m *Manager) Published(ends map[kafka.TopicPartition]kafka.Offset) { m.published.Store(&ends) }
-
-// packed returns where the partition's published records (packs) end, as last passed to Published;
-// 0 if that is not known.
-func (r *pass) packed() kafka.Offset {
-	if ends := r.m.published.Load(); ends != nil {
-		return (*ends)[r.id]
-	}
-	return 0
-}
-
-// interval returns the publish interval, the time between two packs; 0 if this node does not
-// publish.
-func (r *pass) interval() time.Duration {
-	return r.m.o.Metadata.Image().PublishInterval(r.m.o.Config.Load().RegionPublishInterval)
-}
-
-// awaitsCut reports whether the records below end may belong to a transaction that is in no
-// backup.Cut yet. end is at most the last stable offset.
-func (r *pass) awaitsCut(end kafka.Offset) bool {
-	if r.awaitedCut != 0 && r.m.cutWritten.Load() >= r.awaitedCut {
-		r.inCut, r.awaitedCut = r.nextCut, 0
-	}
-	if end > r.inCut && r.awaitedCut == 0 {
-		r.nextCut, r.awaitedCut, r.awaitedSince = r.stable, r.m.cutBegun.Load()+1, r.m.now()
-	}
-	return end > r.inCut
-}
-
-// ahead reports whether a closed segment must wait, because it may have the commit marker of a
-// transaction that other nodes have not published yet.
-//
-// Suppose that a transaction writes to partitions A and B, A's segment is uploaded with the marker,
-// and the cluster is lost before B's leader publishes. A standby cannot change uploaded objects, so
-// it would see the transaction committed in A and missing in B.
-func (r *pass) ahead(s log.Sealed) bool {
-	every := r.interval()
-	if every == 0 {
-		return false
-	}
-	// Compaction may run up to the end of the log's copy in the bucket, but must not pass the end
-	// of the packs. So the copy waits for them.
-	if r.copies {
-		if end := r.packed(); end == kafka.NoOffset || end < s.End && !r.p.Closed() { // a topic that is being deleted does not wait
-			return end != kafka.NoOffset
-		}
-	}
-	if r.m.o.Metadata.Image().Cuts(every) {
-		return r.awaitsCut(s.End) && store.HasMarkers(r.log)
-	}
-	age := r.since(r.log.LastWritten(s.Segment))
-	// After an outage of the bucket or the cluster, the other nodes need time to catch up too.
-	began := r.m.publishing.Load()
-	resumes := began == notPublishing || r.since(time.Unix(0, began)) < 2*min(every, publishRetry)+publishMargin
-	if age >= 2*every+publishMargin && (!resumes || age >= unpublishedMax) {
-		return false
-	}
-	return store.HasMarkers(r.log)
 }

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
 	"chronik/internal/testing/clustertest"
 )
@@ -26,6 +27,12 @@ func (w *world) transact() {
 		}
 	}
 	w.replicate(leader.LogEnd())
+}
+
+// pack tells the leader that the packs have all committed records.
+func (w *world) pack() {
+	packs := coverage.Packs{State: coverage.Current, End: w.CommittedEnd()}
+	w.leader().manager.Published(map[kafka.TopicPartition]coverage.Packs{w.id: packs})
 }
 
 // With cuts, a segment with transactions waits for one that began after them, however long.
@@ -71,6 +78,7 @@ func TestTransactionsArePublishedFirst(t *testing.T) {
 		c := *w.live.Load()
 		c.RegionPublishInterval = 5 * time.Second
 		w.live.Advance(1, &c)
+		w.leader().manager.Publishes(true)
 		uploaded := func(within time.Duration) bool {
 			end, err := w.leader().Seal()
 			if err != nil {
@@ -147,7 +155,7 @@ func TestFullDiskEndsTheWaitForCut(t *testing.T) {
 		time.Sleep(time.Minute)
 		before = w.tier()
 		seal()
-		w.leader().manager.Published(map[kafka.TopicPartition]kafka.Offset{w.id: w.CommittedEnd()})
+		w.pack()
 		if time.Sleep(overdueCut); w.tier() != before {
 			t.Error("the segment has not waited for a cut that is due")
 		}

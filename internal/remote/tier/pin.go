@@ -37,7 +37,8 @@ type pinning struct {
 // upload frees no space.
 func (r *pass) starves(s log.Sealed) bool {
 	every := r.interval()
-	return !r.copies && r.m.o.Metadata.Image().Cuts(every) && r.since(r.awaitedSince) >= 3*every+overdueCut && r.packed() >= s.End && r.needsSpace()
+	overdue := r.m.o.Metadata.Image().Cuts(every) && r.since(r.awaitedSince) >= 3*every+overdueCut
+	return overdue && r.coverage().MayPin(s.End) && r.needsSpace()
 }
 
 // needsSpace reports whether the disk of a replica may be full. The followers count, because a node

@@ -26,7 +26,7 @@ func newUncut(t *testing.T) *world {
 	if _, err := w.leader().Seal(); err != nil {
 		t.Fatal(err)
 	}
-	w.leader().manager.Published(map[kafka.TopicPartition]kafka.Offset{w.id: w.CommittedEnd()})
+	w.pack()
 	return w
 }
 

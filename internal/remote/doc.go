@@ -3,7 +3,8 @@
 //
 //   - bucket, format: object stores and directories; the objects that hold records
 //   - tier, recall: uploads of the older part of logs, or of whole copies; fetches from there
-//   - backup: the metadata in the bucket, the proof of owning it, and restores
+//   - ownership: the proof that this cluster may write to its directory in the bucket
+//   - backup, restore: the metadata and the offsets of groups in the bucket; reading them back
 //   - publish, standby: the newest records for a second region; the cluster that follows them
 //   - coverage: the rules between tier and publish: what may be uploaded, what is still needed
 //   - undo: deleted topics and records that come back into the running cluster

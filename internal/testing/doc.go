@@ -7,6 +7,7 @@
 //   - buckettest: a bucket in memory that fails
 //   - coordtest: a driver and a log in memory for the coordinator's state machines
 //   - clustertest: metadata and replicated logs for the tests of features
+//   - backuptest: what backups and restores need from the rest of a node
 //   - seeded: a Go runtime whose schedule follows a seed, for the simulation
 //   - sim: whole clusters on fake time, with faults
 //   - nodetest: whole nodes and their clients on fake time, for the tests of features

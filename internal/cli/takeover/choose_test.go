@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"chronik/internal/node/http/api"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
 )
 
 func TestChooseBackup(t *testing.T) {
@@ -34,7 +34,7 @@ func TestChooseBackup(t *testing.T) {
 			t.Errorf("%v of %+v: %+v, %v, want %s", tc.args, tc.clusters, got, err, tc.want)
 		}
 	}
-	replaced := &api.BackupsView{Directory: "own", Fenced: backup.ErrFenced.Error(), Clusters: []api.BackupView{begun}}
+	replaced := &api.BackupsView{Directory: "own", Fenced: ownership.ErrFenced.Error(), Clusters: []api.BackupView{begun}}
 	if _, err := Choose(replaced, nil); err == nil || !strings.Contains(err.Error(), "empty data directories") {
 		t.Errorf("in a cluster that was replaced: %v", err)
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"chronik/internal/node/http/api"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
 )
 
 // No record is said not to be lost unless the nodes have reported, and nothing else is missing.
@@ -27,7 +27,7 @@ func TestUnknownLoss(t *testing.T) {
 // The result of an earlier promotion is not that of a cluster that was rolled back to before it.
 func TestOutdatedResult(t *testing.T) {
 	for fenced, want := range map[string]bool{"": false, "the cluster is being restored from the bucket": false,
-		backup.ErrSuperseded.Error() + ": claim 3": true, backup.ErrFenced.Error(): true} {
+		ownership.ErrSuperseded.Error() + ": claim 3": true, ownership.ErrFenced.Error(): true} {
 		if err := Outdated(&api.BackupsView{Fenced: fenced}); (err != nil) != want {
 			t.Errorf("fenced by %q: %v", fenced, err)
 		}

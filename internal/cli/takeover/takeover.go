@@ -17,7 +17,7 @@ import (
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/process"
 	"chronik/internal/node/http/api"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
 )
 
 const (
@@ -45,7 +45,7 @@ func Choose(all *api.BackupsView, args []string) (*api.BackupView, error) {
 	if len(args) > 1 {
 		return nil, exit.Usagef("%q is not the URL of a bucket, such as s3://NAME/PREFIX", args[0])
 	}
-	if strings.HasPrefix(all.Fenced, backup.ErrFenced.Error()) {
+	if strings.HasPrefix(all.Fenced, ownership.ErrFenced.Error()) {
 		return nil, exit.With(exit.Failure,
 			errors.New("another cluster has replaced this one: to follow or restore that one, start these nodes with empty data directories"))
 	}
@@ -114,7 +114,7 @@ func Report(cmd *cobra.Command, c *connect.ClusterFlags, r *api.RestoreView, wha
 // Outdated returns an error if the bucket shows that another cluster has taken over from this one,
 // so that the result of its restore or promotion is no longer valid.
 func Outdated(all *api.BackupsView) error {
-	for _, reason := range []error{backup.ErrSuperseded, backup.ErrFenced} {
+	for _, reason := range []error{ownership.ErrSuperseded, ownership.ErrFenced} {
 		if strings.HasPrefix(all.Fenced, reason.Error()) {
 			return errors.New(all.Fenced)
 		}
@@ -137,7 +137,7 @@ func awaitSaved(cmd *cobra.Command, c *connect.ClusterFlags, directory string) e
 			if b.Restored != nil && !b.Restored.Saving {
 				return nil
 			}
-			if owner != "" && b.Cluster != owner || strings.HasPrefix(all.Fenced, backup.ErrFenced.Error()) {
+			if owner != "" && b.Cluster != owner || strings.HasPrefix(all.Fenced, ownership.ErrFenced.Error()) {
 				return fmt.Errorf("cluster %s has taken over the directory %s in the bucket", b.Cluster, directory)
 			}
 			owner = b.Cluster

@@ -46,8 +46,10 @@ import (
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/link"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/remote/publish"
 	"chronik/internal/remote/recall"
+	"chronik/internal/remote/restore"
 	"chronik/internal/remote/standby"
 	"chronik/internal/remote/tier"
 	"chronik/internal/remote/transit"
@@ -151,7 +153,8 @@ type Broker struct {
 	uploads      *tier.Manager   // nil without a bucket
 	backups      *backup.Service // nil without a bucket
 	undo         *undo.Service   // nil without a bucket
-	custody      *backup.Custody
+	restores     *restore.Service
+	custody      *ownership.Custody
 	local        *backup.Node
 	publisher    *publish.Publisher // nil without a bucket
 	standby      *standby.Service   // nil without a bucket
@@ -320,6 +323,7 @@ type Parts struct {
 	Remote          *recall.Reader
 	Uploads         *tier.Manager
 	Backups         *backup.Service
+	Restores        *restore.Service
 	Local           *backup.Node
 	Publisher       *publish.Publisher
 	Mirror          *standby.Service
@@ -339,7 +343,7 @@ func (b *Broker) Parts() Parts {
 		Live: b.live, Handlers: b.handlers, Server: b.server, Store: b.store,
 		Controller: b.controller, Peers: b.peers, ClusterListener: b.clusterListener, Replicas: b.replicas, Bounds: b.bounds,
 		Groups: b.groups, Shares: b.shares, Letters: b.letters, Registry: b.schemas,
-		Bucket: b.bucket, Remote: b.remote, Uploads: b.uploads, Backups: b.backups, Local: b.local,
+		Bucket: b.bucket, Remote: b.remote, Uploads: b.uploads, Backups: b.backups, Restores: b.restores, Local: b.local,
 		Publisher: b.publisher, Mirror: b.standby, Linked: b.linked, Search: b.search, Tables: b.tables,
 		LeaseValid: b.leaseValid, Running: b.running,
 	}

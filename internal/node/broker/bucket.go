@@ -11,8 +11,10 @@ import (
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/remote/publish"
 	"chronik/internal/remote/recall"
+	"chronik/internal/remote/restore"
 	"chronik/internal/remote/standby"
 	"chronik/internal/remote/tier"
 	"chronik/internal/remote/transit"
@@ -110,18 +112,39 @@ func (b *Broker) checkBucket(ctx context.Context) {
 // admitBucket refuses to start a node that is configured with a different bucket than the cluster
 // uses.
 func (b *Broker) admitBucket(ctx context.Context, keeper *tier.Keeper) error {
-	b.custody = backup.NewCustody(backup.CustodyOptions{
-		SharingOptions: backup.SharingOptions{
+	b.custody = ownership.NewCustody(ownership.CustodyOptions{
+		SharingOptions: ownership.SharingOptions{
 			NodeID: b.id, Store: b.controller, Bucket: b.bucket, Peers: b.endpoint(),
 			Clock: b.deps.Clock, Logger: b.logger("backup"),
 		},
-		FS: b.deps.FS, Dir: b.cfg.DataDir, Refuse: b.refusals.Superseded.Set,
-		Hold: func(hold bool) {
-			b.store.HoldTiered(hold)
-			keeper.Hold(hold)
-		},
+		FS: b.deps.FS, Dir: b.cfg.DataDir, Replicas: localCopies{b, keeper},
 	})
 	return b.custody.Admit(ctx)
+}
+
+// localCopies implements ownership.Replicas.
+type localCopies struct {
+	b      *Broker
+	keeper *tier.Keeper
+}
+
+func (c localCopies) Hold(hold bool) {
+	c.b.store.HoldTiered(hold)
+	c.keeper.Hold(hold)
+}
+
+func (c localCopies) Refuse(err error) { c.b.refusals.Superseded.Set(err) }
+
+// startedLater stands for the schema registry and the retention of share groups, which later steps
+// of the node's start create.
+type startedLater struct{ b *Broker }
+
+func (l startedLater) Conflicts(ctx context.Context, records []coordinator.Record) (int, error) {
+	return l.b.schemas.Conflicts(ctx, records)
+}
+
+func (l startedLater) Held(id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
+	return l.b.held(id, end)
 }
 
 // openBackups prepares to save the metadata and the state of this node in the bucket.
@@ -135,19 +158,17 @@ func (b *Broker) openBackups(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fenceCheckMax)
 	defer cancel()
-	b.backups = b.custody.Open(ctx, backup.Options{
-		NodeID: b.id, Store: b.controller, Bucket: b.bucket, Static: b.cfg, Config: b.live, Peers: b.endpoint(),
-		Report: b.local.Report, Commit: b.local.Restore, Unclean: b.store.Unclean(),
-		Published: func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]backup.Packed, error) {
-			return standby.Published(ctx, b.bucket, directory, cluster, b.controller.Image().Level())
-		},
-		Find: func(ctx context.Context, q backup.Search) (*backup.Found, error) {
-			return standby.Find(ctx, b.bucket, q)
-		},
-		SchemaConflicts: func(ctx context.Context, records []coordinator.Record) (int, error) {
-			return b.schemas.Conflicts(ctx, records) // b.schemas is set by a later step of the node's start
-		},
+	guard := b.custody.Open(ctx, ownership.Options{
+		NodeID: b.id, Store: b.controller, Bucket: b.bucket, Config: b.live, Unclean: b.store.Unclean(),
 		Clock: b.deps.Clock, Logger: b.logger("backup"),
+	})
+	b.restores = restore.New(restore.Options{
+		Store: b.controller, Bucket: b.bucket, Static: b.cfg, Guard: guard, Groups: b.local, Schemas: startedLater{b},
+		Clock: b.deps.Clock, Logger: b.logger("backup"),
+	})
+	b.backups = backup.New(backup.Options{
+		NodeID: b.id, Store: b.controller, Bucket: b.bucket, Static: b.cfg, Config: b.live, Peers: b.endpoint(),
+		Guard: guard, Node: b.local, Restorer: b.restores, Clock: b.deps.Clock, Logger: b.logger("backup"),
 	})
 	b.background.Go(b.backups.Run)
 	return nil
@@ -169,18 +190,13 @@ func (b *Broker) startUploads(context.Context) error {
 				}
 			}
 		},
-		Written: b.store.Written, DiskFull: b.store.DiskFull, Fenced: b.backups.Fenced, Barred: b.backups.Barred, Confirm: b.backups.Confirm,
-		Saved: b.backups.Deletable, Save: b.backups.SaveUpTo, Flushed: b.backups.SaveFlushed, Clock: b.deps.Clock, Logger: b.logger("tier"),
-		Load: func(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (bool, error) {
-			return b.undo.Load(ctx, id, epoch)
-		},
-		Held: b.held,
+		Backups: b.backups, Disk: b.store, Shares: startedLater{b}, Clock: b.deps.Clock, Logger: b.logger("tier"),
 	})
 	b.undo = undo.New(undo.Options{
 		NodeID: b.id, Store: b.controller, Bucket: b.backups.Guarded(), Tier: b.uploads, Replicas: b.replicas, Groups: b.groups,
 		Peers: b.endpoint(), Memory: b.cfg.Memory, Clock: b.deps.Clock,
 	})
-	b.background.Go(b.uploads.Run)
+	b.background.Go(func(ctx context.Context) { b.uploads.Run(ctx, b.undo) })
 	return nil
 }
 
@@ -203,11 +219,7 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 				}
 			}
 		},
-		Uploads: b.uploads, Refuse: b.refusals.Replaced.Set, Save: b.backups.SaveUpTo,
-		Cuts: &publish.CutOptions{
-			Peers: b.endpoint(), Barrier: b.controller.Barrier, SaveMetadata: b.backups.SaveMetadata,
-			Hold: b.txns.Hold, Decided: b.txns.Decided, Offsets: b.local.OffsetsWithin,
-		},
+		Uploads: b.uploads, Refusal: &b.refusals.Replaced, Transactions: b.txns, Groups: b.local, Peers: b.endpoint(),
 		Clock: b.deps.Clock, Logger: b.logger("region"),
 	})
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fenceCheckMax)
@@ -238,8 +250,7 @@ func (b *Broker) startStandby(context.Context) error {
 	}
 	b.standby = standby.New(standby.Options{
 		NodeID: b.id, Store: b.controller, Bucket: b.bucket, Remote: b.remote, Static: b.cfg, Memory: b.cfg.Memory, Peers: b.endpoint(),
-		Partitions: b.replicas.Partitions, Commit: b.local.Follow,
-		Fenced: b.backups.Fenced, Flush: b.uploads.FlushPartition, Save: b.backups.SaveAll,
+		Replicas: b.replicas, Groups: b.local, Backups: b.backups, Uploads: b.uploads,
 		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.logger("region"),
 	})
 	b.background.Go(b.standby.Run)

@@ -50,7 +50,8 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 	content := &recordapi.API{Node: n, Records: reader, Search: b.search, Schemas: b.schemas, Bounds: b.bounds}
 	links := &linkapi.API{Node: n, Links: b.linked}
 	bucket := &bucketapi.API{
-		Node: n, Replicas: b.replicas, Tier: b.uploads, TierReader: b.remote, Backups: b.backups, Publisher: b.publisher, Standby: b.standby,
+		Node: n, Replicas: b.replicas, Tier: b.uploads, TierReader: b.remote, Backups: b.backups, Restores: b.restores,
+		Publisher: b.publisher, Standby: b.standby,
 	}
 	racks := &rackapi.API{Node: n, Rates: rates, Relay: b.relay, HasBucket: b.bucket != nil}
 	tables := &tableapi.API{Node: n, Tables: b.tables}

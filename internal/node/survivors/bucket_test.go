@@ -15,8 +15,8 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/survivors"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/sim/simnet"
@@ -106,7 +106,7 @@ func TestOldMajorityCannotWriteTheBucket(t *testing.T) {
 		c.start(2, 3)
 		c.create("zombie", []int32{2, 3})
 		time.Sleep(5 * backupInterval)
-		if err := c.node(2).Backups.Fenced(); !errors.Is(err, backup.ErrSuperseded) {
+		if err := c.node(2).Backups.Fenced(); !errors.Is(err, ownership.ErrSuperseded) {
 			t.Errorf("the old nodes are not fenced: %v", err)
 		}
 		c.Stop(1)
@@ -155,7 +155,7 @@ func TestRunningMajorityCannotTakeTheBucketBack(t *testing.T) {
 		}
 		for range 5 {
 			for _, id := range []int{2, 3} {
-				if err := c.node(id).Backups.Confirm(c.ctx()); !errors.Is(err, backup.ErrSuperseded) {
+				if err := c.node(id).Backups.Confirm(c.ctx()); !errors.Is(err, ownership.ErrSuperseded) {
 					t.Fatalf("node %d is not fenced: %v", id, err)
 				}
 			}

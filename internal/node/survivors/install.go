@@ -11,7 +11,7 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
 )
 
 const (
@@ -101,7 +101,7 @@ func (r *recovery) seize(ctx context.Context, d *decision) error {
 	if r.Bucket == nil {
 		return errNoBucket
 	}
-	return backup.Seize(ctx, r.Bucket, d.Image.Image, r.id, r.Clock.Now())
+	return ownership.Seize(ctx, r.Bucket, d.Image.Image, r.id, r.Clock.Now())
 }
 
 func (r *recovery) decisionFile() string { return path.Join(r.Config.DataDir, decisionName) }

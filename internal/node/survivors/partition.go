@@ -7,13 +7,13 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/restore"
 )
 
 // chooser picks the log with which each partition continues.
 type chooser struct {
 	all      surveys
-	remains  *backup.Remains
+	remains  *restore.Remains
 	settings *config.Config
 }
 

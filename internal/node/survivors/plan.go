@@ -12,9 +12,9 @@ import (
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
-	"chronik/internal/remote/standby"
+	"chronik/internal/remote/ownership"
+	"chronik/internal/remote/restore"
 )
 
 // verifyTimeout limits the test of the bucket, whose requests are repeated while it is unreachable.
@@ -68,11 +68,11 @@ func (r *recovery) plan(ctx context.Context, all surveys, final bool) (*decision
 
 // readBucket returns what the bucket adds to the surveys. Remains.Claim is 0 if the recovery leaves
 // the bucket alone.
-func (r *recovery) readBucket(ctx context.Context, all surveys, final bool) (*backup.Remains, error) {
+func (r *recovery) readBucket(ctx context.Context, all surveys, final bool) (*restore.Remains, error) {
 	img := all.newest().Image.Image
-	unused := r.Bucket == nil && len(img.Claims()) == 0 && backup.UsesBucket(img) == ""
+	unused := r.Bucket == nil && len(img.Claims()) == 0 && ownership.UsesBucket(img) == ""
 	if unused || r.WithoutBucket || img.Follows() != "" { // a standby does not own its directory
-		return &backup.Remains{Image: img}, nil
+		return &restore.Remains{Image: img}, nil
 	}
 	if r.Bucket == nil {
 		return nil, errNoBucket
@@ -82,14 +82,8 @@ func (r *recovery) readBucket(ctx context.Context, all surveys, final bool) (*ba
 	if err := bucket.Verify(limited, r.Bucket); err != nil {
 		return nil, fmt.Errorf("the bucket cannot be used: %w", err)
 	}
-	return backup.Survivors{
+	return restore.Survivors{
 		Bucket: r.Bucket, Nodes: r.ids, Newest: img, Committed: all[0].committed,
-		Find: func(ctx context.Context, q backup.Search) (*backup.Found, error) {
-			return standby.Find(ctx, r.Bucket, q)
-		},
-		Published: func(ctx context.Context, directory, cluster string) (map[kafka.TopicPartition][]backup.Packed, error) {
-			return standby.Published(ctx, r.Bucket, directory, cluster, img.Level())
-		},
 	}.Read(ctx, final)
 }
 

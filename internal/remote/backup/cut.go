@@ -3,16 +3,14 @@ package backup
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
 )
 
 // Cut identifies the transactions that are completely in the bucket: their records and markers in
@@ -55,7 +53,7 @@ func ParseCutKey(directory, key string) (cluster string, number int64, ok bool) 
 
 // WriteCut creates a cut. It fails with bucket.ErrExists if its number is taken.
 func WriteCut(ctx context.Context, b bucket.Bucket, directory, cluster string, c *Cut) error {
-	c.Version = version
+	c.Version = ownership.Version
 	content, err := compress(c)
 	if err != nil {
 		return err
@@ -73,69 +71,8 @@ func ReadCut(ctx context.Context, b bucket.Bucket, key string) (*Cut, error) {
 	if damaged := decompress(content, c); damaged != nil {
 		return nil, nil
 	}
-	if c.Version != version {
-		return nil, fmt.Errorf("%s/%s: %w", b.Name(), key, unsupportedVersion(c.Version))
+	if c.Version != ownership.Version {
+		return nil, fmt.Errorf("%s/%s: %w", b.Name(), key, ownership.UnsupportedVersion(c.Version))
 	}
 	return c, nil
-}
-
-// limit returns copies of the reports in which offsets committed by transactions outside the cut
-// are rolled back. c may be nil.
-func (c *Cut) limit(all []*Report) []*Report {
-	var limited []*Report
-	if c != nil && !c.abandoned(all) {
-		limited = append(limited, &Report{Written: c.Began, Groups: c.Groups})
-	}
-	for _, r := range all {
-		copied := *r
-		copied.Groups = slices.Clone(r.Groups)
-		for i, g := range r.Groups {
-			var kept []Offset
-			for _, o := range g.Offsets {
-				if o.Decision.IsZero() || c.Has(o.Decision) {
-					o.Decision, o.Before = record.Decision{}, nil
-					kept = append(kept, o)
-				} else if o.Before != nil {
-					kept = append(kept, *o.Before)
-				}
-			}
-			copied.Groups[i].Offsets = kept
-		}
-		limited = append(limited, &copied)
-	}
-	return limited
-}
-
-// abandoned reports whether the cluster stopped writing cuts after the cut c, which may be nil.
-// reports must be sorted by time.
-func (c *Cut) abandoned(all []*Report) bool {
-	if len(all) == 0 {
-		return c == nil
-	}
-	last := all[len(all)-1]
-	return !last.Cuts && (c == nil || last.Written > c.Began)
-}
-
-// accountTransactions adds warnings to r about transactions that may have been restored only in
-// part.
-func (s *source) accountTransactions(r *Result, done Outcome) {
-	const partly = "may be committed in only some of their partitions"
-	note := func(format string, args ...any) { r.Notes = append(r.Notes, fmt.Sprintf(format, args...)) }
-	if done.Decided != nil {
-		r.Reported = min(r.Reported, *done.Decided)
-	}
-	if topics := lists.Set(done.Partial); len(topics) > 0 {
-		note("transactions %s, because the bucket has their commit, and not all of their records; check these topics and those written with them: %s",
-			partly, strings.Join(topics, ", "))
-	}
-	switch {
-	case s.saved.Transactions == "":
-	case len(done.Packs) == 0 || s.silent || s.cut != nil && s.uncut:
-		note("the replaced cluster did not publish its records on all nodes (region.publish.interval.ms): its last transactions %s, "+
-			"and the offsets of groups may not match them", partly)
-	case s.uncut:
-		note("the replaced cluster was below level %d, so its transactions were matched by their times: "+
-			"the last ones %s if the clocks of its nodes differed, or if a partition was not published for 10 minutes, "+
-			"and the offsets of groups may not match them", metadata.CutLevel, partly)
-	}
 }

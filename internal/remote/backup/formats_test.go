@@ -11,27 +11,14 @@ import (
 // TestFormats pins the objects of docs/internals/format/backup.md. A Group is also the body of the
 // peer method FollowOffsets.
 func TestFormats(t *testing.T) {
-	golden.JSON[Entry](t, "backup")
-	golden.JSON[Entry](t, "backup with retention")
 	golden.JSON[Report](t, "report")
 	golden.JSON[Report](t, "report with cluster")
-	golden.JSON[Result](t, "result")
-	golden.JSON[Result](t, "result with ends")
-	golden.JSON[Result](t, "result with aborted transactions")
 	golden.JSON[Log](t, "log with its name")
 	golden.JSON[Report](t, "report with decisions")
 	golden.JSON[Report](t, "report with unpublished")
 	golden.JSON[Cut](t, "cut")
 	golden.Check(t, "key of a cut", []byte(CutKey("directory", "cluster", 7)))
-	golden.JSON[Found](t, "found")
 	golden.JSON[Group](t, "group that is not UTF-8", Text("\xff"))
-}
-
-func TestFormatsOfClaims(t *testing.T) {
-	golden.JSON[Entry](t, "backup with claim")
-	golden.JSON[claim](t, "claim")
-	golden.JSON[probeRequest](t, "probe")
-	golden.JSON[probeAnswer](t, "answer to a probe")
 }
 
 func TestFormatsOfOffsets(t *testing.T) {

@@ -31,7 +31,7 @@ type Node struct {
 }
 
 // Report returns the partitions that this node leads and the groups that it coordinates; see
-// Options.Report.
+// [Reporter].
 func (n *Node) Report(ctx context.Context) (Local, bool) {
 	leased := n.Replicas.LeaseValid()
 	// Report logs whose records are all deleted only from SaveLevel on: older releases would report
@@ -295,33 +295,13 @@ func (n *Node) commit(ctx context.Context, c *group.Commit) error {
 
 var sharesRPC = peer.RPC[*Group, peer.None]{Method: peer.CopyShares, Request: peer.JSON[Group](), Response: peer.Empty}
 
-// lastChange returns the latest time of the offsets; -1 without any.
-func lastChange(offsets ...[]Offset) int64 {
+// LastChange returns the latest time of the offsets; -1 without any.
+func LastChange(offsets ...[]Offset) int64 {
 	last := int64(-1)
 	for _, o := range slices.Concat(offsets...) {
 		last = max(last, o.Committed)
 	}
 	return last
-}
-
-// splitShares moves a share group's states from Offsets to Shares. If the group ID was reused for
-// another type of group, the reports have both kinds, and the newer kind wins.
-func (g *Group) splitShares() {
-	g.Shares = slices.DeleteFunc(slices.Clone(g.Offsets), func(o Offset) bool { return o.State == nil })
-	g.Offsets = slices.DeleteFunc(g.Offsets, func(o Offset) bool { return o.State != nil })
-	if len(g.Shares) == 0 || lastChange(g.Offsets) > lastChange(g.Shares) {
-		g.Shares = nil
-	} else {
-		g.Offsets = nil
-	}
-}
-
-// sharesLeft returns why the backup's share groups are not copied to a cluster; nil if they are.
-func (s *source) sharesLeft(img *metadata.Image) []string {
-	if err := group.CheckShares(img); err != nil && s.known.shares {
-		return []string{fmt.Sprintf("states of share groups: %v", err)}
-	}
-	return nil
 }
 
 // makeRoom deletes the local group with g's ID if one of the two is a share group and the other is
@@ -332,7 +312,7 @@ func (n *Node) makeRoom(ctx context.Context, g Group) (bool, error) {
 	if err != nil || !exists || (v.Type == group.ShareType) == (g.Shares != nil) {
 		return err == nil, err
 	}
-	if own := groupOf(&v); len(v.Members) > 0 || lastChange(own.Offsets, own.Shares) > lastChange(g.Offsets, g.Shares) {
+	if own := groupOf(&v); len(v.Members) > 0 || LastChange(own.Offsets, own.Shares) > LastChange(g.Offsets, g.Shares) {
 		return false, nil
 	}
 	_, err = n.Groups.Delete(v.Group).Wait(ctx)

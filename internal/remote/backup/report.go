@@ -18,10 +18,10 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/ownership"
 )
 
 const (
-	reportsElement = "/nodes/"
 	// reportBytesMax limits the size of a report, both compressed and decompressed.
 	reportBytesMax = 1 << 30
 )
@@ -100,21 +100,17 @@ func (t *Text) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-func nodePrefix(directory string, node kafka.BrokerID) string {
-	return fmt.Sprintf("%s%s%010d/", directory, reportsElement, node)
-}
-
-// writeReport writes a report, deletes the node's earlier reports, and returns the new key. If the
+// WriteReport writes a report, deletes the node's earlier reports, and returns the new key. If the
 // node is known to have exactly one earlier report, last is its key, which saves listing the
 // bucket; otherwise last is empty.
-func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Report, last string) (key string, err error) {
-	r.Version = version
+func WriteReport(ctx context.Context, b bucket.Bucket, directory string, r *Report, last string) (key string, err error) {
+	r.Version = ownership.Version
 	content, err := compress(r)
 	if err != nil {
 		return "", err
 	}
-	prefix := nodePrefix(directory, r.Node)
-	key = fmt.Sprintf("%s%020d.json.gz", prefix, r.Written)
+	prefix := ownership.NodePrefix(directory, r.Node)
+	key = ownership.ReportKey(directory, r.Node, r.Written)
 	old := []string{last}
 	if !strings.HasPrefix(last, prefix) || last >= key {
 		old = nil // delete later reports too, in case the clock was set back
@@ -122,7 +118,7 @@ func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Repo
 			if err != nil {
 				return "", err
 			}
-			if o.Key != key && isReport(o.Key) {
+			if o.Key != key && ownership.IsReport(o.Key) {
 				old = append(old, o.Key)
 			}
 		}
@@ -136,63 +132,44 @@ func writeReport(ctx context.Context, b bucket.Bucket, directory string, r *Repo
 	return key, b.Delete(ctx, old...)
 }
 
-// isReport distinguishes the key of a report from the key of a foreign object in the same
-// directory.
-func isReport(key string) bool {
-	written, ok := strings.CutSuffix(key[strings.LastIndexByte(key, '/')+1:], ".json.gz")
-	return ok && len(written) == 20 && strings.Trim(written, "0123456789") == ""
-}
-
-// reports returns the newest report of each node.
-func reports(ctx context.Context, b bucket.Bucket, directory string) ([]*Report, error) {
-	newest, err := newestReports(ctx, b, directory)
+// Reports returns the newest report of each node.
+func Reports(ctx context.Context, b bucket.Bucket, directory string) ([]*Report, error) {
+	newest, err := ownership.NewestReports(ctx, b, directory)
 	if err != nil {
 		return nil, err
 	}
 	var all []*Report
 	for _, key := range newest {
-		r, err := readReport(ctx, b, key)
+		r, err := ReadReport(ctx, b, key)
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, r)
 	}
-	return sortedReports(all), nil
+	return SortedReports(all), nil
 }
 
-// newestReports returns the key of the newest report of each node.
-func newestReports(ctx context.Context, b bucket.Bucket, directory string) (map[string]string, error) {
-	newest := map[string]string{}
-	for o, err := range b.List(ctx, directory+reportsElement, "") {
-		if err != nil {
-			return nil, err
-		}
-		if isReport(o.Key) {
-			// keys are listed in order of time
-			newest[o.Key[:strings.LastIndexByte(o.Key, '/')]] = o.Key
-		}
-	}
-	return newest, nil
-}
-
-func sortedReports(all []*Report) []*Report {
+// SortedReports sorts reports by their times, and returns them.
+func SortedReports(all []*Report) []*Report {
 	slices.SortFunc(all, func(a, b *Report) int { return cmp.Or(cmp.Compare(a.Written, b.Written), cmp.Compare(a.Node, b.Node)) })
 	return all
 }
 
-var errDamaged = errors.New("it is damaged; delete it to continue without the offsets of its groups")
+// ErrDamaged means that a report cannot be decoded.
+var ErrDamaged = errors.New("it is damaged; delete it to continue without the offsets of its groups")
 
-func readReport(ctx context.Context, b bucket.Bucket, key string) (*Report, error) {
+// ReadReport reads the report with a key.
+func ReadReport(ctx context.Context, b bucket.Bucket, key string) (*Report, error) {
 	content, err := bucket.ReadAll(ctx, b, key, reportBytesMax)
 	if err != nil {
 		return nil, err
 	}
 	r := &Report{}
 	if err = decompress(content, r); err != nil {
-		err = fmt.Errorf("%w: %w", errDamaged, err)
+		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if err == nil && r.Version != version {
-		err = unsupportedVersion(r.Version)
+	if err == nil && r.Version != ownership.Version {
+		err = ownership.UnsupportedVersion(r.Version)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("report %s/%s: %w", b.Name(), key, err)
@@ -227,44 +204,6 @@ func decompress(content []byte, v any) error {
 type place struct {
 	topic     string
 	partition int32
-}
-
-// merged combines the reports of all nodes.
-type merged struct {
-	logs    map[place]Log             // by topic ID
-	names   map[string]string         // topic names by ID
-	offsets map[Text]map[place]Offset // by group, then topic name
-	shares  bool                      // some offsets are states of share groups
-}
-
-// merge combines reports. If two have the same partition, the higher leader epoch wins. If two have
-// the same offset of a group, the later commit wins.
-func merge(all []*Report) *merged {
-	m := &merged{logs: map[place]Log{}, names: map[string]string{}, offsets: map[Text]map[place]Offset{}}
-	for _, r := range all {
-		for _, l := range r.Logs {
-			at := place{l.Topic, l.Partition}
-			m.names[l.Topic] = cmp.Or(l.Name, m.names[l.Topic])
-			if known, ok := m.logs[at]; !ok || l.LeaderEpoch >= known.LeaderEpoch {
-				m.logs[at] = l
-			}
-		}
-		for _, g := range r.Groups {
-			offsets := m.offsets[g.ID]
-			if offsets == nil {
-				offsets = map[place]Offset{}
-				m.offsets[g.ID] = offsets
-			}
-			m.shares = m.shares || g.Shares != nil
-			for _, o := range slices.Concat(g.Offsets, g.Shares) {
-				at := place{o.Topic, o.Partition}
-				if known, ok := offsets[at]; !ok || o.Committed >= known.Committed {
-					offsets[at] = o
-				}
-			}
-		}
-	}
-	return m
 }
 
 // Local is the state that only one node knows.
@@ -306,7 +245,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	if passed < 10*last.took {
 		return nil
 	}
-	local, ok := s.o.Report(ctx)
+	local, ok := s.o.Node.Report(ctx)
 	if last.postponed = !ok; !ok { // keep the last report: a restore needs it if the rest of the cluster is lost
 		return nil
 	}
@@ -315,7 +254,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	}
 	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: began.UnixMilli(), Logs: s.withFormer(local.Logs, began)}
 	r.Groups = slices.Concat(local.Groups, s.unreported(&local, began))
-	img, interval := s.o.Store.Image(), s.publishInterval()
+	img, interval := s.o.Store.Image(), s.PublishInterval()
 	r.Cuts, r.Unpublished = img.Cuts(interval), interval == 0 && img.Cuts(time.Second)
 	if !r.Cuts {
 		r.Groups = withoutDecisions(r.Groups) // no Cut will list these transactions, so a restore would roll the offsets back
@@ -336,7 +275,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	}
 	earlier := last.key
 	last.key = ""
-	key, err := writeReport(ctx, s.o.Bucket, directory, r, earlier)
+	key, err := WriteReport(ctx, s.o.Bucket, directory, r, earlier)
 	if err != nil {
 		return err
 	}
@@ -364,19 +303,19 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 		return nil
 	}
 	var newest string
-	for o, err := range s.o.Bucket.List(ctx, nodePrefix(directory, s.o.NodeID), "") {
+	for o, err := range s.o.Bucket.List(ctx, ownership.NodePrefix(directory, s.o.NodeID), "") {
 		if err != nil {
 			return err
 		}
-		if isReport(o.Key) {
+		if ownership.IsReport(o.Key) {
 			newest = o.Key
 		}
 	}
 	var own Report
 	if newest != "" {
-		r, err := readReport(ctx, s.o.Bucket, newest)
+		r, err := ReadReport(ctx, s.o.Bucket, newest)
 		switch {
-		case errors.Is(err, errDamaged), errors.Is(err, bucket.ErrNotFound):
+		case errors.Is(err, ErrDamaged), errors.Is(err, bucket.ErrNotFound):
 		case err != nil:
 			return err
 		case r.Cluster == s.o.Store.Image().ClusterID(): // not a report of a cluster that this cluster has replaced
@@ -417,7 +356,7 @@ func (s *Service) withFormer(logs []Log, now time.Time) []Log {
 	}
 	for _, l := range s.reported.logs {
 		at := place{l.Topic, l.Partition}
-		p := img.Partition(kafka.TopicPartition{Topic: ParseTopicID(l.Topic), Partition: l.Partition})
+		p := img.Partition(kafka.TopicPartition{Topic: ownership.ParseTopicID(l.Topic), Partition: l.Partition})
 		if led[at] || p == nil {
 			continue
 		}

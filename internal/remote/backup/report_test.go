@@ -3,11 +3,15 @@ package backup
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/testing/backuptest"
 )
 
 // A node reports a group until it knows that the group is gone, or another node has had time to
@@ -18,24 +22,24 @@ func TestReportKeepsGroups(t *testing.T) {
 		var groups, loaded, elsewhere []string
 		serves := true
 		start := func(cluster string) *Service {
-			o := newCluster(t, b, cluster, 1).nodes[1].o
-			o.Report = func(context.Context) (Local, bool) {
+			report := func(context.Context) (Local, bool) {
 				l := Local{Loaded: func(g string) bool { return slices.Contains(loaded, g) }, Elsewhere: func(g string) bool { return slices.Contains(elsewhere, g) }}
 				for _, g := range groups {
 					l.Groups = append(l.Groups, Group{ID: Text(g), Offsets: []Offset{{Topic: "orders"}}})
 				}
 				return l, serves
 			}
-			return New(o)
+			return newService(backuptest.NewStore(cluster, 4, 1), b, report)
 		}
 		s := start("a")
 		check := func(when string, after time.Duration, want string) {
 			t.Helper()
 			time.Sleep(after)
 			mustDo(t, s.report(t.Context(), "a"))
-			all, err := reports(t.Context(), b, "a")
+			all, err := Reports(t.Context(), b, "a")
 			mustDo(t, err)
-			if got := fmt.Sprint(slices.Sorted(maps.Keys(merge(all).offsets))); got != want {
+			ids := lists.Map(all[0].Groups, func(g Group) Text { return g.ID })
+			if got := fmt.Sprint(ids); got != want {
 				t.Errorf("%s: groups %s, want %s", when, got, want)
 			}
 		}
@@ -52,5 +56,21 @@ func TestReportKeepsGroups(t *testing.T) {
 		check("an hour later", time.Hour, "[leaderless loading]")
 		s = start("b")
 		check("in a restored cluster", time.Minute, "[loading]")
+	})
+}
+
+// A node reports a log that it no longer leads until the next leader has had time to do so.
+func TestFormerLogs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, id := backuptest.NewStore("own", 4, 1), kafka.TopicID{1}
+		mustDo(t, c.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id, Partitions: 1, ReplicationFactor: 1}}, false)[0].Err)
+		s, began := newService(c, mem(), nil), time.Now()
+		s.reported.logs = []Log{{Topic: id.Hex(), End: 10}, {Topic: kafka.TopicID{2}.Hex(), End: 20}}
+		if logs := s.withFormer(nil, began); len(logs) != 1 || logs[0].End != 10 {
+			t.Errorf("logs %+v, want that of the topic that exists", logs)
+		}
+		if logs := s.withFormer(nil, began.Add(time.Hour)); len(logs) != 0 {
+			t.Errorf("logs after an hour: %+v", logs)
+		}
 	})
 }

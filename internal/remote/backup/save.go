@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/ownership"
 )
 
 // SaveLevel is the level from which nodes save their reports of logs and groups ([Report]) on
@@ -28,21 +28,18 @@ const (
 	savePause = 5 * time.Millisecond
 )
 
-var (
-	errOvertaken = errors.New("it was written by another node")
-	errNoLease   = errors.New("this node is cut off from its cluster")
-)
+var errNoLease = errors.New("this node is cut off from its cluster")
 
 // SaveMetadata returns once a backup includes this node's current metadata. Any node may write that
 // backup, because images have only committed changes and no number is written twice.
 func (s *Service) SaveMetadata(ctx context.Context) error {
 	want := s.o.Store.Image().Offset()
-	return s.atOnce(ctx, errOvertaken, func(c *chain) error {
+	return s.atOnce(ctx, ownership.ErrOvertaken, func(c *ownership.Chain) error {
 		s.wrote.took = 0
-		if err := s.lead(ctx, c, s.known(c.directory)); err != nil || s.Saved() >= want {
+		if err := s.lead(ctx, c, s.Known(c.Directory)); err != nil || s.Saved() >= want {
 			return err
 		}
-		return fmt.Errorf("the newest backup: %w", errOvertaken)
+		return fmt.Errorf("the newest backup: %w", ownership.ErrOvertaken)
 	})
 }
 
@@ -56,9 +53,9 @@ func (s *Service) SaveUpTo(ctx context.Context, at metadata.Offset) error {
 
 // SaveReport writes the ends of this node's logs and the offsets of its groups.
 func (s *Service) SaveReport(ctx context.Context) error {
-	return s.atOnce(ctx, bucket.ErrExists, func(c *chain) error {
+	return s.atOnce(ctx, bucket.ErrExists, func(c *ownership.Chain) error {
 		s.reported.at = time.Time{}
-		if err := s.report(ctx, c.directory); err != nil || !s.reported.postponed {
+		if err := s.report(ctx, c.Directory); err != nil || !s.reported.postponed {
 			return err
 		}
 		return errNoLease
@@ -67,34 +64,27 @@ func (s *Service) SaveReport(ctx context.Context) error {
 
 // atOnce calls write now, between two steps of Run, if this cluster may write to its directory. It
 // retries as long as write returns the error that is passed as again.
-func (s *Service) atOnce(ctx context.Context, again error, write func(*chain) error) (err error) {
+func (s *Service) atOnce(ctx context.Context, again error, write func(*ownership.Chain) error) error {
 	img := s.o.Store.Image()
 	switch {
 	case img.Level() < metadata.TierLevel:
 		return nil
 	case img.Follows() != "":
-		return errRestoring
+		return ownership.ErrRestoring
 	}
-	if err := s.writing.TakeOrEnd(ctx); err != nil {
-		return fmt.Errorf("an earlier operation on the bucket is still in progress: %w", err)
-	}
-	defer s.writing.Free()
-	c := &chain{s.o.Bucket, img.BucketDirectory()}
-	for range saveAttempts {
-		// If a copy of this cluster has claimed the directory, take it back now: this node may be
-		// stopping, and get no other chance.
-		if err = s.Confirm(ctx); errors.Is(err, errContested) {
-			err = s.contest(ctx, c)
+	c := ownership.NewChain(s.o.Bucket, img.BucketDirectory())
+	return s.Exclusively(ctx, func() (err error) {
+		for range saveAttempts {
+			if err = s.Defend(ctx, c); err != nil {
+				return err
+			}
+			if err = write(c); !errors.Is(err, again) {
+				break
+			}
+			<-s.o.Clock.NewTimer(savePause).C()
 		}
-		if err = cmp.Or(err, s.Fenced()); err != nil {
-			return err
-		}
-		if err = write(c); !errors.Is(err, again) {
-			break
-		}
-		<-s.o.Clock.NewTimer(savePause).C()
-	}
-	return err
+		return err
+	})
 }
 
 const (
@@ -180,48 +170,7 @@ func (s *Service) SaveAtStop(ctx context.Context, leaseValid func() bool) {
 	if err == nil && leaseValid() {
 		err = s.saveReports(ctx)
 	}
-	if err != nil && !errors.Is(err, ErrFenced) {
+	if err != nil && !errors.Is(err, ownership.ErrFenced) {
 		s.o.Logger.Warn("stopping without a complete backup in the bucket; a restore would use the last one", "error", err)
 	}
-}
-
-// Right after a promotion or restore, the newest records are only on the new cluster's disks and in
-// the old cluster's packs (package publish). The new cluster then uploads them in segments, saves a
-// backup, and writes an object under savedKey. Until that object exists, the old packs stay, and a
-// restore of the new cluster uses them.
-
-func savedKey(directory, cluster string) string {
-	return directory + "/restores/" + cluster + ".saved.json"
-}
-
-// Takeover returns the result of a cluster's restore or promotion in a directory, nil if there is
-// none, and whether the cluster has yet to save the records that it took over.
-func Takeover(ctx context.Context, b bucket.Bucket, directory, cluster string) (r *Result, unsaved bool, err error) {
-	if r, err = readResult(ctx, b, resultKey(directory, cluster)); r == nil {
-		return nil, false, err
-	}
-	_, err = b.Stat(ctx, savedKey(directory, cluster))
-	if errors.Is(err, bucket.ErrNotFound) {
-		return r, true, nil
-	}
-	return r, false, err
-}
-
-// MarkSaved records in the bucket that all records which a cluster took over in a restore or
-// promotion are now in its own uploaded segments and metadata backups.
-func MarkSaved(ctx context.Context, b bucket.Bucket, directory, cluster string, now int64) error {
-	content := fmt.Appendf(nil, `{"version":%d,"saved":%d}`, version, now)
-	return bucket.Ensure(ctx, b, savedKey(directory, cluster), content)
-}
-
-// TransactionsOf returns [Entry.Transactions] of a backup; empty if the backup was deleted.
-func TransactionsOf(ctx context.Context, b bucket.Bucket, directory string, number int64) (string, error) {
-	e, err := (&chain{b, directory}).entry(ctx, number)
-	switch {
-	case errors.Is(err, bucket.ErrNotFound):
-		return "", nil
-	case err != nil:
-		return "", err
-	}
-	return e.Transactions, nil
 }

@@ -14,7 +14,6 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/remote/bucket"
 )
@@ -25,6 +24,7 @@ const (
 	// schemaCopiesKept is how many copies of one topic's schemas are kept. More than one is needed,
 	// because a reader may have listed an older copy and not read it yet.
 	schemaCopiesKept = 3
+	schemaCopyMax    = 1 << 30 // bytes of a copy
 	schemaRecordMax  = 1 << 30 // bytes of a key or a value
 )
 
@@ -41,36 +41,15 @@ func (s *Service) Schemas() *Schemas {
 	return &Schemas{s.Guarded(), func() string { return s.o.Store.Image().BucketDirectory() }, s.Fenced}
 }
 
-// schemasTaken returns the reasons why this cluster (img) cannot take over the schemas that are
-// saved in a bucket directory; nil if it can. saved is the metadata of that directory's backup.
-// Without its schemas, restored records would be decoded wrongly or not at all.
-func (s *Service) schemasTaken(ctx context.Context, img, saved *metadata.Image, directory string) ([]string, error) {
-	const name = metadata.SchemasTopic
-	own, theirs := img.Topic(name), saved.Topic(name)
-	switch {
-	case own == nil, s.o.SchemaConflicts == nil, directory == img.BucketDirectory():
-		return nil, nil
-	case theirs != nil && !theirs.HoldsSchemas(): // the saved copies date from before another registry took over the topic
-		return nil, nil
-	}
-	copies := &Schemas{bucket: s.o.Bucket, directory: func() string { return directory }}
+// ReadSchemas returns the newest copy of the registry in any cluster's directory.
+func ReadSchemas(ctx context.Context, b bucket.Bucket, directory string) (records []coordinator.Record, found bool, err error) {
+	copies := &Schemas{bucket: b, directory: func() string { return directory }}
 	key, err := copies.Newest(ctx)
 	if err != nil || key == "" {
-		return nil, err
+		return nil, false, err
 	}
-	if !own.HoldsSchemas() {
-		return []string{"schemas: this cluster has a topic " + name + " that is not the built-in registry's"}, nil
-	}
-	records, err := copies.Load(ctx, key)
-	if err != nil {
-		return nil, err
-	}
-	conflicts, err := s.o.SchemaConflicts(ctx, records)
-	if err != nil || conflicts == 0 {
-		return nil, err
-	}
-	return []string{fmt.Sprintf("schemas: this cluster has given the IDs or version numbers of %d of them to other schemas; "+
-		"to drop all its schemas, set %s=false on the topic %s, and delete that topic", conflicts, metadata.SchemasKey, name)}, nil
+	records, err = copies.Load(ctx, key)
+	return records, true, err
 }
 
 // schemaCopy is the name of a copy. The names sort from the oldest to the newest: the generation
@@ -158,7 +137,7 @@ func encodeSchemas(records []coordinator.Record) []byte {
 
 // Load returns the records of a saved copy of the registry.
 func (s *Schemas) Load(ctx context.Context, key string) ([]coordinator.Record, error) {
-	content, err := bucket.ReadAll(ctx, s.bucket, key, backupBytesMax)
+	content, err := bucket.ReadAll(ctx, s.bucket, key, schemaCopyMax)
 	if err != nil {
 		return nil, err
 	}

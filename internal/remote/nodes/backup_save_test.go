@@ -59,7 +59,7 @@ func TestFlushAndStopSave(t *testing.T) {
 		commitAt(ctx, t, kadm.NewClient(client), "readers", "orders", 7)
 		client.Close()
 		n.Stop(t)
-		plan, err := n.Backups.Plan(ctx, n.Image().ClusterID())
+		plan, err := n.Restores.Plan(ctx, n.Image().ClusterID())
 		if err != nil || plan.Records != 10 || plan.Groups != 1 || len(plan.Lost) != 1 || plan.Lost[0].To != 15 || n.Backups.Saved() != n.Image().Offset() {
 			t.Errorf("plan after the stop: %+v, %v, want 10 records, a group, and 5 lost records", plan, err)
 		}
@@ -74,7 +74,7 @@ func TestNewTopicIsSaved(t *testing.T) {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, "a plan with the topic", func() bool {
-			plan, err := n.Backups.Plan(ctx, n.Image().ClusterID())
+			plan, err := n.Restores.Plan(ctx, n.Image().ClusterID())
 			return err == nil && len(plan.Empty) == 1
 		})
 	})
@@ -109,7 +109,7 @@ func TestStopOfClusterSaves(t *testing.T) {
 		client.Close()
 		last := c.Nodes[2]
 		c.Stop(0)
-		plan, err := last.Backups.Plan(ctx, last.Image().ClusterID())
+		plan, err := last.Restores.Plan(ctx, last.Image().ClusterID())
 		if err != nil || plan.Topics != 1 || plan.Groups != groups {
 			t.Errorf("plan %+v, %v, want a topic and %d groups", plan, err, groups)
 		}

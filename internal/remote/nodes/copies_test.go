@@ -175,7 +175,7 @@ func (c *copying) replace() *copying {
 	c.bucket.SetFaults(buckettest.Faults{})
 	next := newCopying(c.t, c.bucket)
 	next.state, next.bytes, next.rng = c.state, c.bytes, c.rng
-	result := restore(c.ctx, c.t, next.Node, c.Image().BucketDirectory())
+	result := runRestore(c.ctx, c.t, next.Node, c.Image().BucketDirectory())
 	lost := len(result.Lost) > 0 && (len(result.Lost) > 1 || result.Lost[0].Topic != "private")
 	if lost || len(result.Failed)+len(result.Skipped) > 0 || slices.ContainsFunc(result.Empty, func(name string) bool { return name != "private" }) {
 		c.t.Errorf("result %+v", result)

@@ -95,7 +95,7 @@ func (c *counting) restore() (state, events int, doubts string) {
 	c.Stop(c.t)
 	c.bucket.SetFaults(buckettest.Faults{})
 	next := newCopying(c.t, c.bucket)
-	for _, note := range restore(c.ctx, c.t, next.Node, c.Image().BucketDirectory()).Notes {
+	for _, note := range runRestore(c.ctx, c.t, next.Node, c.Image().BucketDirectory()).Notes {
 		if strings.Contains(note, "only some of their partitions") {
 			doubts = note[strings.LastIndex(note, ": ")+2:]
 		}

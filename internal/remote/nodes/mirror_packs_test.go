@@ -216,7 +216,7 @@ func TestDamagedPack(t *testing.T) {
 		testkit.Eventually(t, "the topic", func() bool { return r.b.Image().Topic("orders") != nil })
 		r.promote()
 		r.consume(r.b, "orders", 0, 10)
-		overview, err := r.b.Backups.Overview(r.ctx)
+		overview, err := r.b.Restores.Overview(r.ctx)
 		if err != nil {
 			t.Fatal(err)
 		}

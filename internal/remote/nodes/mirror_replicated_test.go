@@ -15,8 +15,8 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
@@ -58,7 +58,7 @@ func replicate(t *testing.T, from, to string, segments bool) {
 
 // reportedEnd returns where orders/0 of the first cluster ends, according to a node's bucket.
 func (r *regions) reportedEnd(n *nodetest.Node) kafka.Offset {
-	f := backup.NewFollower(n.Controller, n.Bucket, r.a.Image().ClusterID())
+	f := restore.NewFollower(n.Controller, n.Bucket, r.a.Image().ClusterID())
 	if f.Read(r.ctx) != nil {
 		return kafka.NoOffset
 	}
@@ -119,7 +119,7 @@ func TestBackupArrivesBeforeObjects(t *testing.T) {
 		testkit.Eventually(t, "the objects count", func() bool { return end(r.b) == 10 })
 		upload(10, 20)
 		r.promote()
-		o, err := r.b.Backups.Overview(r.ctx)
+		o, err := r.b.Restores.Overview(r.ctx)
 		if err != nil {
 			t.Fatal(err)
 		}

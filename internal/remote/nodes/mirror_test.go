@@ -207,7 +207,7 @@ func TestFollowTier(t *testing.T) {
 		before := r.b.Image().Topic("orders").Partitions.At(0).LeaderEpoch
 		last := end(r.b, "orders", 0)
 		testkit.Eventually(t, "a backup with the end of the log", func() bool {
-			plan, err := r.b.Backups.Plan(r.ctx, r.a.Image().ClusterID())
+			plan, err := r.b.Restores.Plan(r.ctx, r.a.Image().ClusterID())
 			return err == nil && strings.Contains(fmt.Sprint(plan.Lost), fmt.Sprintf("{orders 0 %d 1200", last))
 		})
 		r.promote()
@@ -228,7 +228,7 @@ func TestFollowTier(t *testing.T) {
 		}
 		testkit.Eventually(t, "the first cluster is fenced", func() bool { return r.a.Backups.Fenced() != nil })
 		testkit.Eventually(t, "the second cluster uses the bucket", func() bool { return r.b.Backups.Fenced() == nil })
-		o, err := r.b.Backups.Overview(r.ctx)
+		o, err := r.b.Restores.Overview(r.ctx)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/txntest"
@@ -132,7 +132,7 @@ func TestPromotionEndsTransactions(t *testing.T) {
 				t.Errorf("partition %d has the committed records %q, want %q", p, values, want)
 			}
 		}
-		result, _, err := backup.Takeover(r.ctx, r.b.Bucket, cluster, r.b.Image().ClusterID())
+		result, _, err := restore.Takeover(r.ctx, r.b.Bucket, cluster, r.b.Image().ClusterID())
 		if err != nil || !strings.Contains(fmt.Sprint(result.Notes), "only some of their partitions") {
 			t.Errorf("the report is %+v, %v", result, err)
 		}

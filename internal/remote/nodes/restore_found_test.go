@@ -16,9 +16,9 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -95,12 +95,12 @@ func (d *doomed) another(set ...string) *doomed {
 }
 
 // successor restores another cluster from the bucket.
-func (d *doomed) successor(set ...string) (next *doomed, plan, result *backup.Result) {
+func (d *doomed) successor(set ...string) (next *doomed, plan, result *restore.Result) {
 	d.t.Helper()
 	next = d.another(set...)
-	plan, err := next.Backups.Plan(d.ctx, d.directory())
+	plan, err := next.Restores.Plan(d.ctx, d.directory())
 	d.must(err)
-	result = restore(d.ctx, d.t, next.Node, d.directory())
+	result = runRestore(d.ctx, d.t, next.Node, d.directory())
 	planned := *plan
 	if planned.Finished, planned.Ends = result.Finished, result.Ends; fmt.Sprintf("%+v", planned) != fmt.Sprintf("%+v", *result) {
 		d.t.Errorf("the plan differs from the result:\n%+v\n%+v", plan, result)
@@ -122,7 +122,7 @@ func (d *doomed) wantRecords(topic string, count int) {
 	}
 }
 
-func lostOf(r *backup.Result) string {
+func lostOf(r *restore.Result) string {
 	var all []string
 	for _, l := range r.Lost {
 		all = append(all, fmt.Sprintf("%s:%d-%d", l.Topic, l.From, l.To))
@@ -254,7 +254,7 @@ func TestRestoreSkipsReplacedCluster(t *testing.T) {
 func (d *doomed) awaitSaved() {
 	d.t.Helper()
 	testkit.Eventually(d.t, "what was taken over is saved", func() bool {
-		r, unsaved, err := backup.Takeover(d.ctx, d.store, d.directory(), d.Image().ClusterID())
+		r, unsaved, err := restore.Takeover(d.ctx, d.store, d.directory(), d.Image().ClusterID())
 		return err == nil && r != nil && !unsaved
 	})
 }
@@ -270,14 +270,14 @@ func TestRestoreAfterRestore(t *testing.T) {
 		commitAt(d.ctx, t, kadm.NewClient(d.client), "readers", "orders", 40)
 		d.must(d.Backups.SaveAll(d.ctx))
 		testkit.Eventually(t, "all records published", func() bool {
-			plan, err := d.Backups.Plan(d.ctx, d.directory())
+			plan, err := d.Restores.Plan(d.ctx, d.directory())
 			return err == nil && plan.Records == records
 		})
 		d.kill()
 
 		stalled, _, _ := d.successor("remote.log.manager.copy.max.bytes.per.second=1")
 		stalled.kill()
-		if _, unsaved, err := backup.Takeover(d.ctx, d.store, d.directory(), stalled.Image().ClusterID()); err != nil || !unsaved || len(d.segments("orders")) > 0 {
+		if _, unsaved, err := restore.Takeover(d.ctx, d.store, d.directory(), stalled.Image().ClusterID()); err != nil || !unsaved || len(d.segments("orders")) > 0 {
 			t.Fatalf("a cluster that cannot upload has saved what it took over, %v", err)
 		}
 		third, _, _ := stalled.successor()
@@ -314,14 +314,14 @@ func TestInheritedTransactions(t *testing.T) {
 		nodetest.ProduceAll(t, d.client, "orders", 8, 9)
 		d.must(d.Backups.SaveAll(d.ctx))
 		testkit.Eventually(t, "all records and markers published", func() bool {
-			plan, err := d.Backups.Plan(d.ctx, d.directory())
+			plan, err := d.Restores.Plan(d.ctx, d.directory())
 			return err == nil && plan.Records == 11
 		})
 		d.kill()
 		want := "" // the second transaction is aborted unless a pack was written a second after it
 		for _, rate := range []int{1, 1 << 30} {
 			next := d.another(fmt.Sprint("remote.log.manager.copy.max.bytes.per.second=", rate))
-			result := restore(d.ctx, t, next.Node, d.directory())
+			result := runRestore(d.ctx, t, next.Node, d.directory())
 			reader := next.Node.Client(t, kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 			seen := map[string]int{}
 			for seen["8"] == 0 {
@@ -346,7 +346,7 @@ func TestRestoreReplicas(t *testing.T) {
 		nodetest.CreateTiered(t, client, "orders", 1)
 		client.Close()
 		lost.Stop(t)
-		result := restore(ctx, t, c.Nodes[0], lost.Image().ClusterID())
+		result := runRestore(ctx, t, c.Nodes[0], lost.Image().ClusterID())
 		id := kafka.TopicPartition{Topic: lost.Image().Topic("orders").ID}
 		if p := c.Nodes[0].Image().Partition(id); p == nil || len(p.Replicas) != 3 || len(result.Notes) != 1 || !strings.HasSuffix(result.Notes[0], "more nodes: orders") {
 			t.Errorf("partition %+v, notes %q", p, result.Notes)

@@ -14,20 +14,20 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
 
-// restore lets a new node take over the directory of a lost one, and returns the result.
-func restore(ctx context.Context, t *testing.T, n *nodetest.Node, directory string) *backup.Result {
+// runRestore lets a new node take over the directory of a lost one, and returns the result.
+func runRestore(ctx context.Context, t *testing.T, n *nodetest.Node, directory string) *restore.Result {
 	t.Helper()
 	if err := alterCluster(ctx, kadm.NewClient(n.Client(t)), metadata.BucketDirectoryKey, directory); err != nil {
 		t.Fatal(err)
 	}
-	var result *backup.Result
+	var result *restore.Result
 	testkit.Eventually(t, "the restore", func() bool {
-		o, err := n.Backups.Overview(ctx)
+		o, err := n.Restores.Overview(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +66,7 @@ func TestRestorePacks(t *testing.T) {
 		}
 		directory := lost.Image().ClusterID()
 		testkit.Eventually(t, "all records published, and the offset saved", func() bool {
-			plan, err := lost.Backups.Plan(ctx, directory)
+			plan, err := lost.Restores.Plan(ctx, directory)
 			return err == nil && plan.Records == records && plan.Groups == 1 && len(plan.Lost) == 0
 		})
 		lost.Stop(t)
@@ -80,7 +80,7 @@ func TestRestorePacks(t *testing.T) {
 			kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(100*time.Millisecond))
 		defer waiting.Close()
 		testkit.Eventually(t, "a member of the group", func() bool { v, _, err := found.Groups.View(ctx, "readers"); return err == nil && len(v.Members) == 1 })
-		result := restore(ctx, t, found, directory)
+		result := runRestore(ctx, t, found, directory)
 		if len(result.Lost) > 0 || len(result.Failed) > 0 || result.Records != records || result.Topics != 1 || result.Groups != 1 {
 			t.Errorf("result %+v, want %d records and nothing lost", result, records)
 		}
@@ -122,11 +122,11 @@ func TestRestoreProducers(t *testing.T) {
 		if err := lost.Uploads.FlushTopic(ctx, lost.Image().Topic("orders")); err != nil {
 			t.Fatal(err)
 		}
-		testkit.Eventually(t, "all records saved", func() bool { plan, err := lost.Backups.Plan(ctx, directory); return err == nil && plan.Records == 3 })
+		testkit.Eventually(t, "all records saved", func() bool { plan, err := lost.Restores.Plan(ctx, directory); return err == nil && plan.Records == 3 })
 		lost.Stop(t)
 
 		found := nodetest.Start(t, set...)
-		restore(ctx, t, found, directory)
+		runRestore(ctx, t, found, directory)
 		client := found.Client(t)
 		for _, c := range []struct {
 			sequence int32

@@ -14,7 +14,8 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
@@ -70,7 +71,7 @@ func TestRestoreFromBucket(t *testing.T) {
 			t.Fatal(err)
 		}
 		var tier *metadata.Tier
-		var plan *backup.Result
+		var plan *restore.Result
 		var err error
 		t.Cleanup(func() {
 			if t.Failed() {
@@ -79,7 +80,7 @@ func TestRestoreFromBucket(t *testing.T) {
 		})
 		testkit.Eventually(t, "closed segments uploaded and saved", func() bool {
 			tier = lost.Image().Topic("orders").Partitions.At(0).Tier
-			plan, err = lost.Backups.Plan(ctx, lost.Image().ClusterID())
+			plan, err = lost.Restores.Plan(ctx, lost.Image().ClusterID())
 			return tier != nil && tier.End > 300 && err == nil && plan.Records == int64(tier.End)+1 && plan.Groups == 2 && plan.Topics == 4
 		})
 		testkit.Eventually(t, "the table has all records", func() bool { return nodetest.TableRows(ctx, lost, "orders") == records })
@@ -90,7 +91,7 @@ func TestRestoreFromBucket(t *testing.T) {
 		if _, err := adm.CreateTopic(ctx, 1, 1, nil, "orders"); err != nil {
 			t.Fatal(err)
 		}
-		if plan, err := found.Backups.Plan(ctx, old); err != nil || len(plan.Failed) != 1 {
+		if plan, err := found.Restores.Plan(ctx, old); err != nil || len(plan.Failed) != 1 {
 			t.Errorf("plan with another topic of the same name: %+v, %v", plan, err)
 		}
 		if _, err := adm.DeleteTopic(ctx, "orders"); err != nil {
@@ -102,9 +103,9 @@ func TestRestoreFromBucket(t *testing.T) {
 		if err := alterCluster(ctx, adm, metadata.BucketDirectoryKey, old); err != nil {
 			t.Fatal(err)
 		}
-		var result *backup.Result
+		var result *restore.Result
 		testkit.Eventually(t, "restored", func() bool {
-			o, err := found.Backups.Overview(ctx)
+			o, err := found.Restores.Overview(ctx)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -168,7 +169,7 @@ func TestRestoreFromBucket(t *testing.T) {
 				t.Errorf("group %s has the offset %d in a topic whose records are lost", group, o.At)
 			}
 		}
-		testkit.Eventually(t, "the original cluster is fenced", func() bool { return errors.Is(lost.Backups.Fenced(), backup.ErrFenced) })
+		testkit.Eventually(t, "the original cluster is fenced", func() bool { return errors.Is(lost.Backups.Fenced(), ownership.ErrFenced) })
 		if err := found.Backups.Fenced(); err != nil {
 			t.Error(err)
 		}
@@ -193,7 +194,7 @@ func TestBackupWithoutQuorum(t *testing.T) {
 		client.Close()
 		last := c.Nodes[2]
 		saved := func() int {
-			plan, err := last.Backups.Plan(ctx, last.Image().ClusterID())
+			plan, err := last.Restores.Plan(ctx, last.Image().ClusterID())
 			if err != nil { // a report was replaced meanwhile
 				return -1
 			}

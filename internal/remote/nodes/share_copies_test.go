@@ -62,11 +62,11 @@ func TestRestoreShares(t *testing.T) {
 		nodetest.StoreShare(t, r.a, "last", 0, beforeLoss) // a report with this group has all others
 		lost := r.a.Image().ClusterID()
 		testkit.Eventually(t, "the backup", func() bool {
-			plan, err := r.a.Backups.Plan(r.ctx, lost)
+			plan, err := r.a.Restores.Plan(r.ctx, lost)
 			return err == nil && plan.Groups == len(groups)+1 && plan.Records == 10
 		})
 		old := startWithDeps(t, func(d *broker.Deps) { d.Bucket, d.Highest = c.Bucket, share.Level-1 }, bucket)
-		if plan, err := old.Backups.Plan(r.ctx, lost); !strings.Contains(fmt.Sprint(plan, err), "share groups need") {
+		if plan, err := old.Restores.Plan(r.ctx, lost); !strings.Contains(fmt.Sprint(plan, err), "share groups need") {
 			t.Errorf("a cluster without share groups plans %+v, %v", plan, err)
 		}
 		if err := alterCluster(r.ctx, kadm.NewClient(c.Client()), metadata.BucketDirectoryKey, lost); err != nil {
@@ -98,7 +98,7 @@ func TestMemberDuringRestore(t *testing.T) {
 		nodetest.StoreShare(t, r.a, "last", 0, share.State{End: 7})
 		lost, id := r.a.Image().ClusterID(), r.a.Image().Topic("orders").TopicPartition(0)
 		testkit.Eventually(t, "the backup", func() bool {
-			plan, err := r.a.Backups.Plan(r.ctx, lost)
+			plan, err := r.a.Restores.Plan(r.ctx, lost)
 			return err == nil && plan.Groups == 2 && plan.Records == 10
 		})
 		if resp, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers"}).RequestWith(r.ctx, c.Client()); err != nil || resp.ErrorCode != 0 {

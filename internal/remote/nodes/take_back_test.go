@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
@@ -25,7 +25,7 @@ func TestTakeBackAfterRestore(t *testing.T) {
 		mistaken.awaitSaved()
 		mistaken.must(mistaken.Backups.SaveAll(d.ctx))
 
-		if err := d.Backups.Confirm(d.ctx); !errors.Is(err, backup.ErrFenced) {
+		if err := d.Backups.Confirm(d.ctx); !errors.Is(err, ownership.ErrFenced) {
 			t.Fatalf("after the restore: %v", err)
 		}
 		if problems := d.BucketProblems(); len(problems) != 1 || !strings.Contains(problems[0], "chronik tier claim") {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -66,7 +66,7 @@ func TestMountVanishesDuringUpload(t *testing.T) {
 		nodetest.ProduceAll(t, d.client, "orders", 10, 20)
 		id := d.Image().Topic("orders").TopicPartition(0)
 		err := d.Uploads.FlushPartition(d.ctx, id)
-		if end := d.Image().Partition(id).Tier.End; err == nil || end != 10 || !errors.Is(d.Backups.Problem(), backup.ErrIncomplete) {
+		if end := d.Image().Partition(id).Tier.End; err == nil || end != 10 || !errors.Is(d.Backups.Problem(), ownership.ErrIncomplete) {
 			t.Fatalf("flush: %v; the tier ends at %d; problem: %v", err, end, d.Backups.Problem())
 		}
 

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 )
 
 const (
@@ -227,7 +228,7 @@ func (r *Publisher) sweep(ctx context.Context) error {
 	}
 	found := map[string]sighting{}
 	needed := sync.OnceValues(func() (bool, error) {
-		_, unsaved, err := backup.Takeover(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
+		_, unsaved, err := restore.Takeover(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
 		return unsaved, err
 	})
 	for prefix, p := range newest {

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
 )
 
 // Nodes publish at different moments, or not at all. So the bucket can have the commit marker of a
@@ -62,7 +63,7 @@ func (r *Publisher) runCuts(ctx context.Context) {
 	for ctx.Err() == nil {
 		interval, now := r.interval(), r.now()
 		switch {
-		case !r.cuts() || r.o.Metadata.Controller() != r.o.Broker || errors.Is(r.o.Backups.Fenced(), backup.ErrFenced):
+		case !r.cuts() || r.o.Metadata.Controller() != r.o.Broker || errors.Is(r.o.Backups.Fenced(), ownership.ErrFenced):
 			c, next = &cutter{r: r}, now.Add(pollInterval)
 		case !now.Before(next) || next.Sub(now) > interval:
 			next = now.Add(interval)
@@ -75,7 +76,7 @@ func (r *Publisher) runCuts(ctx context.Context) {
 }
 
 // cuts reports whether the cluster writes cuts (backup.Cut).
-func (r *Publisher) cuts() bool { return r.o.Cuts != nil && r.o.Metadata.Image().Cuts(r.interval()) }
+func (r *Publisher) cuts() bool { return r.o.Metadata.Image().Cuts(r.interval()) }
 
 func (c *cutter) round(ctx context.Context) error {
 	r := c.r
@@ -164,7 +165,7 @@ func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.Broke
 // for every published partition, and for every partition of __consumer_offsets.
 func (c *cutter) publish(ctx context.Context, round string, begun map[kafka.BrokerID]*answer, next *backup.Cut) error {
 	o := &c.r.o
-	if err := o.Cuts.Barrier(ctx); err != nil { // the transactions may have written to new partitions
+	if err := o.Metadata.Barrier(ctx); err != nil { // the transactions may have written to new partitions
 		return err
 	}
 	img := o.Metadata.Image()
@@ -180,7 +181,7 @@ func (c *cutter) publish(ctx context.Context, round string, begun map[kafka.Brok
 		a := answers[node]
 		for topic, partitions := range a.Partitions {
 			for _, index := range partitions {
-				have[kafka.TopicPartition{Topic: backup.ParseTopicID(topic), Partition: index}] = true
+				have[kafka.TopicPartition{Topic: ownership.ParseTopicID(topic), Partition: index}] = true
 			}
 		}
 		if next.Groups = append(next.Groups, a.Groups...); a.Pack != 0 {
@@ -199,7 +200,7 @@ func (c *cutter) publish(ctx context.Context, round string, begun map[kafka.Brok
 		}
 	}
 	if !slices.Equal(layout, c.layout) { // a restore ignores the packs of partitions that its metadata backup lacks
-		if err := o.Cuts.SaveMetadata(ctx); err != nil {
+		if err := o.Backups.SaveMetadata(ctx); err != nil {
 			return fmt.Errorf("node %d: %w", o.Broker, err)
 		}
 		c.layout = layout

@@ -62,12 +62,14 @@ func (c *coordinator) connect(node kafka.BrokerID, e *peertest.Endpoint) {
 	}
 }
 
-// options returns the options and the endpoint of a node; nil without a coordinator.
-func (c *coordinator) options(n *testNode) (*CutOptions, *peertest.Endpoint) {
+// endpoint returns the endpoint of a node. Without a coordinator, it reaches no other node.
+func (c *coordinator) endpoint(n *testNode) *peertest.Endpoint {
 	if c == nil {
-		return nil, nil
+		return &peertest.Endpoint{Send: func(context.Context, kafka.BrokerID, peer.Method, []byte) ([]byte, error) {
+			return nil, errors.New("connection refused")
+		}}
 	}
-	e := &peertest.Endpoint{Send: func(ctx context.Context, to kafka.BrokerID, m peer.Method, body []byte) ([]byte, error) {
+	return &peertest.Endpoint{Send: func(ctx context.Context, to kafka.BrokerID, m peer.Method, body []byte) ([]byte, error) {
 		time.Sleep(time.Duration(to) * 300 * time.Millisecond) // other things happen between the steps
 		c.mu.Lock()
 		e := c.endpoints[to]
@@ -80,17 +82,19 @@ func (c *coordinator) options(n *testNode) (*CutOptions, *peertest.Endpoint) {
 		}
 		return e.Receive(ctx, n.Broker, m, body)
 	}}
-	return &CutOptions{
-		Peers: e, Barrier: func(context.Context) error { n.Learn(); return nil }, SaveMetadata: func(context.Context) error { return nil },
-		Hold: func(context.Context, string) error { return nil },
-		Decided: func(context.Context, string) ([]record.Decision, error) {
-			if committed, _ := c.counts(); n.Broker == 1 {
-				return []record.Decision{{Cluster: 1, Offset: kafka.Offset(committed)}}, nil
-			}
-			return nil, nil
-		},
-		Offsets: func(context.Context, record.Decisions) ([]backup.Group, []int32, error) { return nil, nil, nil },
-	}, e
+}
+
+func (n *testNode) Hold(context.Context, string) error { return nil }
+
+func (n *testNode) Decided(context.Context, string) ([]record.Decision, error) {
+	if committed, _ := n.w.cuts.counts(); n.Broker == 1 {
+		return []record.Decision{{Cluster: 1, Offset: kafka.Offset(committed)}}, nil
+	}
+	return nil, nil
+}
+
+func (n *testNode) OffsetsWithin(context.Context, record.Decisions) ([]backup.Group, []int32, error) {
+	return nil, nil, nil
 }
 
 // lastCut returns the number of transactions in the newest cut, and the number of cuts.

@@ -14,11 +14,12 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/storage/store"
 )
 
@@ -26,6 +27,7 @@ import (
 type Metadata interface {
 	Image() *metadata.Image
 	Controller() kafka.BrokerID
+	Barrier(context.Context) error
 }
 
 // Partition is a partition of which this node has a replica. *replica.Partition implements it.
@@ -41,14 +43,24 @@ type Partition interface {
 
 // Backups is the part of backup.Service that a Publisher uses.
 type Backups interface {
-	// Fenced returns an error if this cluster must not write to its directory: backup.ErrFenced if
-	// another cluster owns the directory.
+	// Fenced returns an error if this cluster must not write to its directory: ownership.ErrFenced
+	// if another cluster owns the directory.
 	Fenced() error
 	// Confirm reads from the bucket whether this cluster owns its directory.
 	Confirm(ctx context.Context) error
 	// Deletable returns the metadata offset of the newest backup, or 0 while nothing in the bucket
 	// may be deleted.
 	Deletable() metadata.Offset
+	// SaveUpTo returns once a metadata backup includes an offset.
+	SaveUpTo(context.Context, metadata.Offset) error
+	// SaveMetadata returns once a backup includes this node's current metadata.
+	SaveMetadata(context.Context) error
+}
+
+// Refusal makes the node refuse records for tiered topics with an error. With nil, the node accepts
+// them again.
+type Refusal interface {
+	Set(error)
 }
 
 // Uploads is the part of tier.Manager that a Publisher uses.
@@ -69,22 +81,19 @@ type Uploads interface {
 
 // Options configures a Publisher.
 type Options struct {
-	Bucket     bucket.Bucket
-	Metadata   Metadata
-	Backups    Backups
-	Uploads    Uploads
-	Partitions iter.Seq[Partition] // at least the partitions that this node leads
-	Broker     kafka.BrokerID
-	Config     *config.Live
-	// Save returns once a metadata backup includes an offset. It is called only for topics without
-	// tiered storage.
-	Save func(context.Context, metadata.Offset) error
-	// Refuse makes the node refuse records for tiered topics with the given error. With nil, the
-	// node accepts them again.
-	Refuse func(error)
-	Cuts   *CutOptions // nil to take no part in writing a backup.Cut
-	Clock  clock.Clock
-	Logger *slog.Logger
+	Bucket       bucket.Bucket
+	Metadata     Metadata
+	Backups      Backups
+	Uploads      Uploads
+	Partitions   iter.Seq[Partition] // at least the partitions that this node leads
+	Broker       kafka.BrokerID
+	Config       *config.Live
+	Refusal      Refusal
+	Transactions Transactions
+	Groups       Groups
+	Peers        peer.Endpoint // nil on a node without peers
+	Clock        clock.Clock
+	Logger       *slog.Logger
 }
 
 const (
@@ -141,8 +150,8 @@ type place struct{ directory, cluster string }
 func New(o Options) *Publisher {
 	r := &Publisher{o: o, log: o.Logger, began: o.Clock.Now(), writer: &format.PackWriter{}, found: map[string]sighting{}}
 	r.mu.partitions, r.mu.cut.until, r.wake = map[kafka.TopicPartition]*progress{}, r.began, make(chan struct{}, 1)
-	if o.Cuts != nil && o.Cuts.Peers != nil {
-		stepRPC.Handle(o.Cuts.Peers, r.take)
+	if o.Peers != nil {
+		stepRPC.Handle(o.Peers, r.take)
 	}
 	return r
 }
@@ -173,7 +182,7 @@ func (r *Publisher) Run(ctx context.Context) {
 			if interval == 0 {
 				pause = sweepInterval
 			}
-			if err != nil && !errors.Is(err, backup.ErrFenced) {
+			if err != nil && !errors.Is(err, ownership.ErrFenced) {
 				pause = min(pause, retryPause)
 			}
 			next = now.Add(pause)
@@ -292,7 +301,7 @@ func (r *Publisher) Check(ctx context.Context) {
 // owns returns an error if this cluster must not write to its directory.
 func (r *Publisher) owns(ctx context.Context, publish bool) error {
 	err := r.o.Backups.Fenced()
-	if publish && err != nil && !errors.Is(err, backup.ErrFenced) { // the last confirmation from the bucket is too old
+	if publish && err != nil && !errors.Is(err, ownership.ErrFenced) { // the last confirmation from the bucket is too old
 		if err = r.o.Backups.Confirm(ctx); err == nil {
 			err = r.o.Backups.Fenced()
 		}
@@ -304,7 +313,7 @@ func (r *Publisher) owns(ctx context.Context, publish bool) error {
 // fence refuses records while another cluster owns the directory and this cluster is configured to
 // publish. If the owner is not known, the last known owner counts.
 func (r *Publisher) fence(publish bool, err error) {
-	fenced := publish && errors.Is(err, backup.ErrFenced)
+	fenced := publish && errors.Is(err, ownership.ErrFenced)
 	if fenced == r.refused || !fenced && publish && err != nil {
 		return
 	}
@@ -320,7 +329,7 @@ func (r *Publisher) fence(publish bool, err error) {
 	} else {
 		r.log.Warn("accepting records for topics with remote storage again")
 	}
-	r.o.Refuse(refusal)
+	r.o.Refusal.Set(refusal)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.refusal = refusal
@@ -339,7 +348,7 @@ func (r *Publisher) note(ctx context.Context, publish bool, err error) {
 	r.mu.failed, r.mu.active = err, publish
 	r.mu.Unlock()
 	switch {
-	case errors.Is(err, backup.ErrFenced): // fence logs this error
+	case errors.Is(err, ownership.ErrFenced): // fence logs this error
 	case err != nil && !publish:
 		r.log.Debug("cannot delete packs", "error", err)
 	case err != nil:

@@ -10,8 +10,8 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/clustertest"
 )
 
@@ -155,7 +155,7 @@ func TestSweepAfterTakeover(t *testing.T) {
 		if _, err := w.bucket.Stat(ctx, pack); err != nil {
 			t.Fatalf("before its records are saved: %v", err)
 		}
-		if err := backup.MarkSaved(ctx, w.bucket, "cluster", "cluster", 1); err != nil {
+		if err := restore.MarkSaved(ctx, w.bucket, "cluster", "cluster", 1); err != nil {
 			t.Fatal(err)
 		}
 		w.pass(40 * time.Minute)

@@ -95,7 +95,7 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 	// Save a backup first. A restore finds uploads that are newer than its backup only for tiered
 	// topics, not for the copies of other topics' logs.
 	if slices.ContainsFunc(unknown, func(x *progress) bool { return x.copied }) {
-		if err := r.o.Save(ctx, img.Offset()); err != nil {
+		if err := r.o.Backups.SaveUpTo(ctx, img.Offset()); err != nil {
 			return err
 		}
 	}

@@ -13,18 +13,15 @@ import (
 	"chronik/internal/remote/backup"
 )
 
-// CutOptions are the parts of a node that are needed to write a [backup.Cut], the set of
-// transactions that are completely in the bucket (cuts.go).
-type CutOptions struct {
-	Peers peer.Endpoint // nil on a node without peers
-	// Barrier returns once this node has all metadata that were committed before the call.
-	Barrier      func(context.Context) error
-	SaveMetadata func(context.Context) error
-	// Hold and Decided are the txn.Service methods of the same names.
-	Hold    func(ctx context.Context, round string) error
-	Decided func(ctx context.Context, round string) ([]record.Decision, error)
-	// Offsets is backup.Node.OffsetsWithin.
-	Offsets func(context.Context, record.Decisions) ([]backup.Group, []int32, error)
+// Transactions is the part of txn.Service that a backup.Cut needs.
+type Transactions interface {
+	Hold(ctx context.Context, round string) error
+	Decided(ctx context.Context, round string) ([]record.Decision, error)
+}
+
+// Groups is the part of backup.Node that a backup.Cut needs.
+type Groups interface {
+	OffsetsWithin(context.Context, record.Decisions) ([]backup.Group, []int32, error)
 }
 
 // The names of the steps in which the nodes agree on a backup.Cut; cuts.go describes them.
@@ -76,8 +73,8 @@ func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *ans
 	err := errors.New("this node has no peers")
 	if node == r.o.Broker {
 		a, err = r.take(ctx, peer.Identity{}, s)
-	} else if r.o.Cuts.Peers != nil {
-		a, err = stepRPC.Call(ctx, r.o.Cuts.Peers, node, s)
+	} else if r.o.Peers != nil {
+		a, err = stepRPC.Call(ctx, r.o.Peers, node, s)
 	}
 	if err != nil {
 		return &answer{Error: err.Error()}
@@ -97,14 +94,14 @@ func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer
 	} else {
 		// Catch up with the metadata first: a former leader does not know what its successor has
 		// committed before this step.
-		err = r.o.Cuts.Barrier(ctx)
+		err = r.o.Metadata.Barrier(ctx)
 	}
 	switch {
 	case err != nil, s.Name == stepEnd:
 	case s.Name == stepBegin:
-		err = r.o.Cuts.Hold(ctx, s.Round)
+		err = r.o.Transactions.Hold(ctx, s.Round)
 	case s.Name == stepDecide:
-		a.Decided, err = r.o.Cuts.Decided(ctx, s.Round)
+		a.Decided, err = r.o.Transactions.Decided(ctx, s.Round)
 	case s.Name == stepPublish:
 		err = r.publishCut(ctx, s, a)
 	default:
@@ -138,7 +135,7 @@ func (r *Publisher) publishCut(ctx context.Context, s *step, a *answer) error {
 	r.mu.asked = append(r.mu.asked, done)
 	r.mu.Unlock()
 	chans.Signal(r.wake)
-	groups, partitions, failed := r.o.Cuts.Offsets(ctx, s.Decided)
+	groups, partitions, failed := r.o.Groups.OffsetsWithin(ctx, s.Decided)
 	a.Groups, a.Partitions = groups, map[string][]int32{}
 	if topic := r.o.Metadata.Image().Topic(kafka.OffsetsTopic); topic != nil {
 		a.Partitions[topic.ID.Hex()] = partitions

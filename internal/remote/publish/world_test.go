@@ -17,8 +17,8 @@ import (
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/coverage"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/clustertest"
 )
@@ -163,7 +163,7 @@ func (n *testNode) Deletable() metadata.Offset { return n.w.saved.Load().Offset(
 
 func (n *testNode) Fenced() error {
 	if n.fenced.Load() {
-		return backup.ErrFenced
+		return ownership.ErrFenced
 	}
 	return nil
 }
@@ -178,10 +178,28 @@ func (n *testNode) Confirm(ctx context.Context) error {
 	return n.Fenced()
 }
 
+func (n *testNode) SaveUpTo(context.Context, metadata.Offset) error { return nil }
+func (n *testNode) SaveMetadata(context.Context) error              { return nil }
+
+func (n *testNode) Barrier(context.Context) error {
+	n.Learn()
+	return nil
+}
+
+func (n *testNode) Set(refusal error) {
+	if refusal == nil {
+		n.refusal.Store(nil)
+	} else {
+		n.refusal.Store(&refusal)
+	}
+}
+
 func (n *testNode) start() {
-	cuts, endpoint := n.w.cuts.options(n)
+	endpoint := n.w.cuts.endpoint(n)
 	defer n.w.cuts.connect(n.Broker, endpoint)
-	n.publisher = New(Options{Cuts: cuts, Bucket: n.w.bucket, Metadata: n, Backups: n, Broker: n.Broker, Config: n.w.live, Clock: clock.System{},
+	n.publisher = New(Options{
+		Peers: endpoint, Transactions: n, Groups: n, Refusal: n,
+		Bucket: n.w.bucket, Metadata: n, Backups: n, Broker: n.Broker, Config: n.w.live, Clock: clock.System{},
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)),
 		Partitions: func(yield func(Partition) bool) {
 			for _, r := range n.replicas {
@@ -191,14 +209,6 @@ func (n *testNode) start() {
 			}
 		},
 		Uploads: n,
-		Save:    func(context.Context, metadata.Offset) error { return nil },
-		Refuse: func(err error) {
-			if err == nil {
-				n.refusal.Store(nil)
-			} else {
-				n.refusal.Store(&err)
-			}
-		},
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel

@@ -18,6 +18,7 @@ import (
 	"chronik/internal/coord/txn"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 )
 
 // The partitions of a transaction are published by different leaders, at different times. A
@@ -71,7 +72,7 @@ const (
 	decisionsBefore = 2 * time.Minute
 	// overdueAfter is how long transactions without a record.Decision wait for a partition that is
 	// not published. The packs with these transactions' states exist for at least that long.
-	overdueAfter = packsStay
+	overdueAfter = restore.PacksStay
 )
 
 func newDecisions() *decisions {

@@ -6,8 +6,7 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats pins the bodies of the peer method RegionStatus, and the list of final packs in the
-// bucket.
+// TestFormats pins the bodies of the peer method RegionStatus.
 func TestFormats(t *testing.T) {
 	golden.Check(t, "requests", []byte(askNode+" "+askCluster))
 	golden.JSON[NodeStatus](t, "status of a node")
@@ -15,8 +14,5 @@ func TestFormats(t *testing.T) {
 	golden.JSON[NodeStatus](t, "status of a node with aborted transactions")
 	golden.JSON[Partition](t, "partition with its start")
 	golden.JSON[Status](t, "status")
-	golden.JSON[finalPacks](t, "final packs")
-	golden.JSON[finalPacks](t, "inherited packs")
-	golden.JSON[finalPacks](t, "final packs with a cut")
 	golden.JSON[NodeStatus](t, "status of a node with the time of transactions")
 }

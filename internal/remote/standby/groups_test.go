@@ -16,6 +16,8 @@ import (
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/clustertest"
 )
@@ -29,7 +31,7 @@ func TestGroupsAfterFailedCommit(t *testing.T) {
 			clustertest.Created("orders", id.Topic, nil, &pb.Partition{Replicas: []int32{1}}))
 		snapshot := image.EncodeSnapshot()
 		sum := sha256.Sum256(snapshot)
-		head, err := json.Marshal(backup.Entry{Version: 1, Number: 1, Cluster: "lost", Owners: []string{"lost"}, Bytes: len(snapshot), Sum: hex.EncodeToString(sum[:])})
+		head, err := json.Marshal(ownership.Entry{Version: 1, Number: 1, Cluster: "lost", Owners: []string{"lost"}, Bytes: len(snapshot), Sum: hex.EncodeToString(sum[:])})
 		var report bytes.Buffer
 		z, offsets := gzip.NewWriter(&report), []backup.Offset{{Topic: "orders", Offset: 5}}
 		err = errors.Join(err, json.NewEncoder(z).Encode(backup.Report{Version: 1, Groups: []backup.Group{{ID: "a", Offsets: offsets}, {ID: "b", Offsets: offsets}}}), z.Close())
@@ -44,7 +46,7 @@ func TestGroupsAfterFailedCommit(t *testing.T) {
 			}
 			return nil
 		}
-		l := &leader{s: New(Options{Commit: commit, Clock: clock.System{}}), from: backup.NewFollower(clustertest.NewMetadata(image), b, "lost")}
+		l := &leader{s: New(Options{Groups: followFunc(commit), Clock: clock.System{}}), from: restore.NewFollower(clustertest.NewMetadata(image), b, "lost")}
 		if err := errors.Join(err, l.from.Read(t.Context())); err != nil {
 			t.Fatal(err)
 		}
@@ -54,3 +56,7 @@ func TestGroupsAfterFailedCommit(t *testing.T) {
 		}
 	})
 }
+
+type followFunc func(context.Context, backup.Group) error
+
+func (f followFunc) Follow(ctx context.Context, g backup.Group) error { return f(ctx, g) }

@@ -9,7 +9,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/restore"
 )
 
 // Source is the replica.Source of partitions that mirror the followed cluster. Nodes without a
@@ -35,7 +35,7 @@ func (followed) Refusal(img *metadata.Image, topic string) error {
 // settings of single brokers are local, and can still be changed.
 func Guard(s metadata.Store, static *config.Config) metadata.Store {
 	g := &guard{keeps: keeps(s, static)}
-	g.Gate = backup.Gate{Store: s, Refuse: g.refuse}
+	g.Gate = restore.Gate{Store: s, Refuse: g.refuse}
 	return g
 }
 
@@ -55,10 +55,10 @@ var ownKeys = map[string]bool{
 	metadata.DiscardsKey: true, metadata.SuperUsersKey: true,
 }
 
-// guard is a backup.Gate that lets changes to local settings, internal topics and super users
+// guard is a restore.Gate that lets changes to local settings, internal topics and super users
 // through.
 type guard struct {
-	backup.Gate
+	restore.Gate
 	keeps func(user string) bool
 }
 

@@ -10,18 +10,18 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/restore"
 )
 
 // leader runs on the controller's node: it copies the metadata and the offsets of groups, and
 // promotes the cluster. Its state can be lost at any time.
 type leader struct {
 	s       *Service
-	from    *backup.Follower // nil while this node does not control a cluster that follows another
-	refused string           // why the last promotion was refused
-	failed  []string         // items that could not be copied
-	listed  bool             // the packs for the promotion are chosen; see finalPacks
-	final   bool             // the groups' offsets are those of the promotion's backup.Cut
+	from    *restore.Follower // nil while this node does not control a cluster that follows another
+	refused string            // why the last promotion was refused
+	failed  []string          // items that could not be copied
+	listed  bool              // the packs for the promotion are chosen; see restore.FinalPacks
+	final   bool              // the groups' offsets are those of the promotion's backup.Cut
 	// While records that the followed cluster has lost are being discarded (metadata.DiscardsKey),
 	// same is the time since which all logs have matched the followed cluster's. It is zero while a
 	// log differs.
@@ -39,12 +39,8 @@ func (l *leader) poll(ctx context.Context, img *metadata.Image) error {
 		return nil
 	}
 	if l.from == nil || l.from.Directory() != directory {
-		l.from, l.listed, l.refused = backup.NewFollower(s.o.Store, s.o.Bucket, directory), false, ""
+		l.from, l.listed, l.refused = restore.NewFollower(s.o.Store, s.o.Bucket, directory), false, ""
 		l.from.Keeps, l.from.Static, l.from.Clock = keeps(s.o.Store, s.o.Static), s.o.Static, s.o.Clock
-		l.from.Lacks = func(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, from kafka.Offset) (string, error) {
-			return lacks(ctx, s.o.Bucket, directory, id, tier, from)
-		}
-		l.from.Find = func(ctx context.Context, q backup.Search) (*backup.Found, error) { return Find(ctx, s.o.Bucket, q) }
 	}
 	l.from.Cut, l.final = s.currentCut()
 	if err := l.from.Read(ctx); err != nil {
@@ -123,7 +119,7 @@ func (l *leader) groups(ctx context.Context, nodes []*NodeStatus) error {
 	end := func(id kafka.TopicPartition) (kafka.Offset, bool) { p, ok := led[id]; return p.HighWatermark, ok }
 	groups := l.from.Groups(end)
 	for i, g := range groups {
-		if err := l.s.o.Commit(ctx, g); err != nil {
+		if err := l.s.o.Groups.Follow(ctx, g); err != nil {
 			for _, left := range groups[i:] {
 				l.from.Forget(left.ID)
 			}

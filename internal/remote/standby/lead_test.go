@@ -14,7 +14,8 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/clustertest"
 )
@@ -48,7 +49,7 @@ func TestLateBackup(t *testing.T) {
 		for owner, continues := range map[string]bool{"lost": true, "other": false} {
 			b, snapshot := buckettest.NewMem(clock.System{}, 1), image.EncodeSnapshot()
 			sum := sha256.Sum256(snapshot)
-			head, err := json.Marshal(backup.Entry{Version: 1, Number: 7, Cluster: owner, Owners: []string{owner}, Bytes: len(snapshot), Sum: hex.EncodeToString(sum[:])})
+			head, err := json.Marshal(ownership.Entry{Version: 1, Number: 7, Cluster: owner, Owners: []string{owner}, Bytes: len(snapshot), Sum: hex.EncodeToString(sum[:])})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -57,14 +58,14 @@ func TestLateBackup(t *testing.T) {
 				t.Fatal(err)
 			}
 			store := clustertest.NewMetadata(image)
-			l := &leader{s: New(Options{Store: store, Bucket: b, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)}), from: backup.NewFollower(store, b, "lost")}
+			l := &leader{s: New(Options{Store: store, Bucket: b, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)}), from: restore.NewFollower(store, b, "lost")}
 			if err := l.from.Read(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if err := l.promote(t.Context(), image, nil); errors.Is(err, errAgain) != continues || (l.refused == "") != continues {
 				t.Errorf("the newest backup is of the cluster %s: %v, %s", owner, err, l.refused)
 			}
-			now, err := backup.ReadOwnership(t.Context(), b, "lost")
+			now, err := ownership.Read(t.Context(), b, "lost")
 			if err != nil || (now.Owner == "new") != continues {
 				t.Errorf("the newest backup is of the cluster %s: now %+v, %v", owner, now, err)
 			}

@@ -1,23 +1,16 @@
 package standby
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 )
-
-// wrongMax is the number of corrupt reads after which an object counts as damaged. A single read
-// may have been corrupted in transit.
-const wrongMax = 3
 
 // isDamaged counts a corrupt read of the named object, or part of one, and reports whether it now
 // counts as damaged. If not, the caller reads it again.
@@ -26,7 +19,7 @@ func (r *reader) isDamaged(name string) bool {
 		r.wrong = map[string]int{}
 	}
 	r.wrong[name]++
-	return r.wrong[name] >= wrongMax
+	return r.wrong[name] >= restore.WrongMax
 }
 
 // open returns the index of a pack, an object with the followed cluster's newest records. If the
@@ -47,7 +40,7 @@ func (r *reader) open(ctx context.Context, o format.PackObject) (*format.Pack, e
 		return nil, fmt.Errorf("read %s: %w", o.Key, err)
 	}
 	if r.chosen != nil {
-		r.chosen.Inherited.limit(p)
+		r.chosen.Inherited.Limit(p)
 	}
 	r.packs[o.Key] = p
 	return p, nil
@@ -261,78 +254,6 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 
 var errShort = errors.New("the object is shorter than its index says")
 
-// published is a listing of a cluster's packs (format.Pack) and cuts (backup.Cut).
-type published struct {
-	packs []format.PackObject // in the order of their times
-	cuts  []cutObject         // in the order of their numbers
-}
-
-type cutObject struct {
-	key    string
-	number int64
-}
-
-func listPublished(ctx context.Context, b bucket.Bucket, directory, cluster string) (*published, error) {
-	all := &published{}
-	for o, err := range b.List(ctx, format.PacksPrefix(directory, cluster), "") {
-		if err != nil {
-			return nil, err
-		}
-		if p, ok := format.ParsePackKey(o.Key); ok {
-			p.Size = o.Size
-			all.packs = append(all.packs, p)
-		} else if _, number, ok := backup.ParseCutKey(directory, o.Key); ok {
-			all.cuts = append(all.cuts, cutObject{o.Key, number})
-		}
-	}
-	slices.SortStableFunc(all.packs, func(a, b format.PackObject) int { return cmp.Compare(a.Time, b.Time) })
-	return all, nil
-}
-
-// packsStay is the minimum time for which packs (format.Pack) stay in the bucket.
-const packsStay = 10 * time.Minute
-
-// newestCut returns the newest cut whose packs have all arrived, or known if there is no newer such
-// cut. known may be nil. damaged lists the keys of newer cuts that cannot be read.
-func (p *published) newestCut(ctx context.Context, b bucket.Bucket, known *backup.Cut, now time.Time) (c *backup.Cut, damaged []string, err error) {
-	newest := map[kafka.BrokerID]int64{}
-	for _, o := range p.packs {
-		newest[o.Node] = o.Time
-	}
-	for _, o := range slices.Backward(p.cuts) {
-		if known != nil && o.number <= known.Number {
-			break
-		}
-		c = nil
-		for try := 0; try < wrongMax && c == nil && err == nil; try++ {
-			c, err = backup.ReadCut(ctx, b, o.key)
-		}
-		switch {
-		case errors.Is(err, bucket.ErrNotFound): // the cut was deleted, because there are many newer ones
-			return nil, nil, errAgain
-		case err != nil:
-			return nil, nil, err
-		case c == nil:
-			damaged = append(damaged, o.key)
-		case arrived(c, newest, now):
-			return c, damaged, nil
-		}
-	}
-	return known, damaged, nil
-}
-
-// arrived reports whether the packs that a cut needs are in the bucket, given the time of each
-// node's newest pack. An old pack of a node that has no packs at all counts as arrived: it was
-// deleted after its records had reached the tiers.
-func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool {
-	for node, needed := range c.Packs {
-		if have, ok := newest[node]; have < needed && (ok || now.Sub(time.UnixMilli(needed)) < packsStay) {
-			return false
-		}
-	}
-	return true
-}
-
 // currentCut returns the set of transactions that this node may commit (a backup.Cut), and whether
 // it is the promotion's final cut.
 func (s *Service) currentCut() (c *backup.Cut, final bool) {
@@ -345,35 +266,4 @@ func (s *Service) setCut(c *backup.Cut, final bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.cut, s.mu.final = c, final
-}
-
-// Published returns the offset ranges that a cluster has published, according to each node's newest
-// pack (format.Pack). A restore uses them for its plan and its result; at is the level of the
-// restoring cluster.
-func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at compat.Level) (map[kafka.TopicPartition][]backup.Packed, error) {
-	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
-	if err != nil {
-		return nil, err
-	}
-	read := map[kafka.BrokerID]bool{}
-	published := map[kafka.TopicPartition][]backup.Packed{}
-	for _, o := range slices.Backward(final.objects()) {
-		if read[o.Node] {
-			continue
-		}
-		pack, err := format.OpenPack(bucket.NewReader(ctx, b, o.Key), o.Size)
-		switch {
-		case errors.Is(err, bucket.ErrNotFound), err != nil && !bucket.IsError(err): // deleted or damaged: use the previous pack
-			continue
-		case err != nil:
-			return nil, err
-		}
-		read[o.Node] = true
-		final.Inherited.limit(pack)
-		for _, e := range pack.Ends {
-			published[e.Partition] = append(published[e.Partition], backup.Packed{Start: e.Start, End: e.End, Log: backup.Log{
-				LeaderEpoch: e.LeaderEpoch, Start: e.LogStart, End: e.HighWatermark}, Written: pack.Written})
-		}
-	}
-	return published, nil
 }

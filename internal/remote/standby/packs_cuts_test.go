@@ -13,6 +13,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/testkit"
 )
 
@@ -28,11 +29,11 @@ func TestNewestCut(t *testing.T) {
 		}
 		want := func(now, number int64, damaged int) {
 			t.Helper()
-			all, err := listPublished(t.Context(), p.bucket, "a", "a")
+			all, err := restore.ListPublished(t.Context(), p.bucket, "a", "a")
 			if err != nil {
 				t.Fatal(err)
 			}
-			c, keys, err := all.newestCut(t.Context(), p.bucket, &backup.Cut{}, time.Unix(now, 0))
+			c, keys, err := all.NewestCut(t.Context(), p.bucket, &backup.Cut{}, time.Unix(now, 0))
 			if err != nil || c.Number != number || len(keys) != damaged {
 				t.Errorf("cut %+v, damaged %v, %v; want number %d", c, keys, err, number)
 			}

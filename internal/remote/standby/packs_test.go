@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 )
 
 // wrongContent is a bucket whose next reads return other content.
@@ -34,13 +35,13 @@ func TestWrongContent(t *testing.T) {
 		if err != nil || len(objects) != 1 {
 			t.Fatal(objects, err)
 		}
-		for wrong := range wrongMax + 1 {
+		for wrong := range restore.WrongMax + 1 {
 			r, b := p.reader(), &wrongContent{Bucket: p.bucket}
 			r.s.o.Bucket = b
-			damaged := wrong == wrongMax
+			damaged := wrong == restore.WrongMax
 			b.left = wrong
 			var pack *format.Pack
-			for range wrongMax {
+			for range restore.WrongMax {
 				if pack, err = r.open(t.Context(), objects[0]); err == nil || errors.Is(err, errAgain) {
 					break
 				}
@@ -53,7 +54,7 @@ func TestWrongContent(t *testing.T) {
 			}
 			b.left = wrong
 			var batches []byte
-			for range wrongMax {
+			for range restore.WrongMax {
 				if batches, err = r.read(t.Context(), objects[0], &pack.Entries[0]); err == nil {
 					break
 				}

@@ -1,9 +1,7 @@
 package standby
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -15,19 +13,23 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
-	"chronik/internal/remote/bucket"
-	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
+	"chronik/internal/remote/restore"
 )
 
 // promotePoll is the longest pause between two polls of the bucket while the cluster is being
 // promoted.
 const promotePoll = 200 * time.Millisecond
 
+// arrivalPolls is how long a promotion waits for objects that are on their way to a replicated
+// bucket, as a multiple of Options.Poll: by default a minute.
+const arrivalPolls = 12
+
 // promote replaces the followed cluster by this cluster. Each step is derived from the bucket and
 // the metadata:
 //
 //  1. This cluster becomes the owner of the directory, which fences the other cluster. Its tiers
-//     get the objects that follow the tiers of the last backup (find.go).
+//     get the objects that follow the tiers of the last backup (restore.Find).
 //  2. The leaders list the packs once more, append all records, and end open transactions
 //     (records.go, transactions.go).
 //  3. Records that the other cluster has deleted after its last backup are deleted here, too.
@@ -65,7 +67,7 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 		return errAgain
 	}
 	if !l.listed {
-		if err := s.choosePacks(ctx, img.Follows(), img.ClusterID()); err != nil {
+		if err := restore.ChoosePacks(ctx, s.o.Bucket, img, s.o.Clock.Now()); err != nil {
 			return err
 		}
 		l.listed = true
@@ -129,11 +131,11 @@ func damagedPacks(nodes []*NodeStatus) (failed []string) {
 
 // finish saves the result, and the first complete backup of this cluster.
 func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
-	packs, err := Published(ctx, l.s.o.Bucket, img.Follows(), l.from.Saved().Owner(), img.Level())
+	packs, err := restore.Published(ctx, l.s.o.Bucket, img.Follows(), l.from.Saved().Owner(), img.Level())
 	if err != nil {
 		return err
 	}
-	done := backup.Outcome{Logs: map[kafka.TopicPartition]backup.Log{}, Packs: packs, Failed: slices.Concat(l.failed, damagedPacks(nodes)),
+	done := restore.Outcome{Logs: map[kafka.TopicPartition]backup.Log{}, Packs: packs, Failed: slices.Concat(l.failed, damagedPacks(nodes)),
 		Finished: l.s.o.Clock.Now().UnixMilli()}
 	for id, p := range leaders(nodes) {
 		done.Logs[id] = backup.Log{LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, p.LocalStart), End: p.End}
@@ -145,184 +147,6 @@ func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeS
 		}
 	}
 	return l.from.Finish(ctx, done)
-}
-
-// finalPacks lists the packs (format.Pack) and the cut (backup.Cut) that a promotion uses. The
-// controller's node stores the list in the bucket once, and all nodes read it from there.
-//
-// The replaced cluster may keep publishing until it notices the takeover. If each node listed the
-// packs itself, node 1 might see cut 41 and abort a transaction, while node 2 sees cut 42 a second
-// later and commits it in another partition.
-type finalPacks struct {
-	Version int         `json:"version"`
-	Packs   []finalPack `json:"packs"` // in the order of their times
-	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier
-	// owner.
-	Inherited *inherited `json:"inherited,omitempty"`
-	// Cut selects which transactions to commit, among those whose markers carry a record.Decision;
-	// nil selects none. Damaged lists the keys of newer cuts that could not be read.
-	Cut     *backup.Cut `json:"cut,omitempty"`
-	Damaged []string    `json:"damaged,omitempty"`
-
-	listing *published // the packs without Inherited; kept until the list is written
-}
-
-type finalPack struct {
-	Key  string `json:"key"`
-	Size int64  `json:"size"`
-}
-
-// inherited describes the packs (format.Pack) of the cluster that owned the directory before the
-// replaced one.
-type inherited struct {
-	// Transactions is the hexadecimal topic ID of that owner's __transaction_state.
-	Transactions string `json:"transactions"`
-	// Ends are the offsets at which the replaced cluster began to write its own records; nil if it
-	// took over all records in the packs.
-	Ends []backup.Log `json:"ends"`
-	ends map[place]kafka.Offset
-}
-
-const (
-	finalVersion  = 1
-	finalBytesMax = 256 << 20
-)
-
-// errNotListed means that the controller's node has not chosen the packs for the promotion yet; see
-// finalPacks.
-var errNotListed = errors.New("the controller's node has not listed the last packs of the replaced cluster yet")
-
-// choosePacks stores the list of packs for the promotion (finalPacks), unless that was done before.
-// This cluster must already own the directory.
-func (s *Service) choosePacks(ctx context.Context, directory, cluster string) error {
-	key := backup.FinalPacksKey(directory, cluster)
-	if _, err := s.o.Bucket.Stat(ctx, key); !errors.Is(err, bucket.ErrNotFound) {
-		return err
-	}
-	own, err := backup.ReadOwnership(ctx, s.o.Bucket, directory)
-	if err != nil {
-		return err
-	}
-	final, err := packsOf(ctx, s.o.Bucket, directory, own.Source, s.o.Store.Image().Level() >= backup.SaveLevel)
-	if err != nil {
-		return err
-	}
-	if final.Inherited == nil {
-		if final.Cut, final.Damaged, err = final.listing.newestCut(ctx, s.o.Bucket, nil, s.o.Clock.Now()); err != nil {
-			return err
-		}
-	}
-	content, err := json.Marshal(final)
-	if err != nil {
-		return err
-	}
-	return bucket.Ensure(ctx, s.o.Bucket, key, content)
-}
-
-// packsOf returns the packs with a cluster's newest records. If inherit is set, and the cluster has
-// neither published packs nor uploaded the records from its own promotion, these are its
-// predecessor's packs.
-func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, inherit bool) (*finalPacks, error) {
-	all, err := listPublished(ctx, b, directory, cluster)
-	if err != nil {
-		return nil, err
-	}
-	packs, final := all.packs, &finalPacks{Version: finalVersion, Packs: []finalPack{}, listing: all}
-	if len(packs) == 0 && inherit && cluster != directory {
-		if packs, err = final.inherit(ctx, b, directory, cluster); err != nil {
-			return nil, err
-		}
-	}
-	for _, o := range packs {
-		final.Packs = append(final.Packs, finalPack{o.Key, o.Size})
-	}
-	return final, nil
-}
-
-// inherit returns the predecessor's packs that a cluster took over and still needs. If there are
-// any, it sets f.Inherited, and f.Cut to the cut of that promotion.
-func (f *finalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cluster string) ([]format.PackObject, error) {
-	result, unsaved, err := backup.Takeover(ctx, b, directory, cluster)
-	// Without Ends, a result that lists lost records does not show which records the cluster took
-	// over.
-	if err != nil || !unsaved || result.Ends == nil && len(result.Lost) > 0 {
-		return nil, err
-	}
-	final, err := readFinal(ctx, b, directory, cluster)
-	if errors.Is(err, errNotListed) || err == nil && len(final.objects()) == 0 {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	used := map[string]bool{}
-	for _, p := range final.Packs {
-		used[p.Key] = true
-	}
-	packs, err := format.ListPacks(ctx, b, directory, final.objects()[0].Cluster)
-	if err != nil {
-		return nil, err
-	}
-	from := cmp.Or(final.Inherited, &inherited{})
-	if final.Inherited == nil {
-		if from.Transactions, err = backup.TransactionsOf(ctx, b, directory, result.Backup); err != nil {
-			return nil, err
-		}
-	}
-	from.Ends, f.Inherited, f.Cut = result.Ends, from, final.Cut
-	return slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }), nil
-}
-
-// limit removes from a pack the records that the replaced cluster did not take: that cluster may
-// have other records at these offsets. in may be nil.
-func (in *inherited) limit(p *format.Pack) {
-	if in == nil || in.Ends == nil {
-		return
-	}
-	if in.ends == nil {
-		in.ends = logEnds(in.Ends)
-	}
-	beyond := func(id kafka.TopicPartition, end kafka.Offset) bool {
-		return id.Topic.Hex() != in.Transactions && end > in.ends[place{id.Topic.Hex(), id.Partition}]
-	}
-	p.Entries = slices.DeleteFunc(p.Entries, func(e format.PackEntry) bool { return beyond(e.Partition, e.End) })
-	for i := range p.Ends {
-		if e := &p.Ends[i]; beyond(e.Partition, e.End) {
-			e.End = in.ends[place{e.Partition.Topic.Hex(), e.Partition.Partition}]
-			e.Start = min(e.Start, e.End)
-		}
-	}
-}
-
-// readFinal returns the packs that choosePacks has listed.
-func readFinal(ctx context.Context, b bucket.Bucket, directory, cluster string) (*finalPacks, error) {
-	key := backup.FinalPacksKey(directory, cluster)
-	content, err := bucket.ReadAll(ctx, b, key, finalBytesMax)
-	if errors.Is(err, bucket.ErrNotFound) {
-		return nil, errNotListed
-	}
-	if err != nil {
-		return nil, err
-	}
-	final := &finalPacks{}
-	if err = json.Unmarshal(content, final); err == nil && final.Version != finalVersion {
-		err = fmt.Errorf("format version %d is not supported; this release reads version %d", final.Version, finalVersion)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", key, err)
-	}
-	return final, nil
-}
-
-func (f *finalPacks) objects() []format.PackObject {
-	packs := make([]format.PackObject, 0, len(f.Packs))
-	for _, p := range f.Packs {
-		if o, ok := format.ParsePackKey(p.Key); ok {
-			o.Size = p.Size
-			packs = append(packs, o)
-		}
-	}
-	return packs
 }
 
 const (
@@ -347,12 +171,12 @@ type saver struct {
 func (v *saver) poll(ctx context.Context, img *metadata.Image) error {
 	o, directory := &v.s.o, img.BucketDirectory()
 	if img.Follows() != "" || directory == img.ClusterID() || directory == v.done || o.Store.Controller() != o.NodeID ||
-		errors.Is(o.Fenced(), backup.ErrFenced) {
+		errors.Is(o.Backups.Fenced(), ownership.ErrFenced) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, saveLimit)
 	defer cancel()
-	result, unsaved, err := backup.Takeover(ctx, o.Bucket, directory, img.ClusterID())
+	result, unsaved, err := restore.Takeover(ctx, o.Bucket, directory, img.ClusterID())
 	if err != nil || result == nil {
 		return err
 	}
@@ -366,23 +190,23 @@ func (v *saver) poll(ctx context.Context, img *metadata.Image) error {
 	return nil
 }
 
-func (v *saver) save(ctx context.Context, img *metadata.Image, result *backup.Result) error {
+func (v *saver) save(ctx context.Context, img *metadata.Image, result *restore.Result) error {
 	o := &v.s.o
-	if err := o.Save(ctx); err != nil { // save the groups' offsets now; they need not wait for the upload of the records
+	if err := o.Backups.SaveAll(ctx); err != nil { // save the groups' offsets now; they need not wait for the upload of the records
 		return err
 	}
-	ends := logEnds(result.Ends)
+	ends := restore.LogEnds(result.Ends)
 	flushes, flushing := errgroup.WithContext(ctx)
 	flushes.SetLimit(savesAtOnce)
 	for topic := range img.Topics() {
 		for p := range topic.Partitions.All() {
 			id := topic.TopicPartition(p.Index)
 			end := img.TierOf(id).End
-			if !img.Uploads(topic) || result.Ends != nil && end >= ends[place{id.Topic.Hex(), id.Partition}] {
+			if !img.Uploads(topic) || result.Ends != nil && end >= ends[id] {
 				continue
 			}
 			flushes.Go(func() error {
-				if err := o.Flush(flushing, id); err != nil {
+				if err := o.Uploads.FlushPartition(flushing, id); err != nil {
 					return fmt.Errorf("upload %s/%d: %w", topic.Name, id.Partition, err)
 				}
 				return nil
@@ -392,17 +216,8 @@ func (v *saver) save(ctx context.Context, img *metadata.Image, result *backup.Re
 	if err := flushes.Wait(); err != nil {
 		return err
 	}
-	if err := o.Save(ctx); err != nil {
+	if err := o.Backups.SaveAll(ctx); err != nil {
 		return err
 	}
-	return backup.MarkSaved(ctx, o.Bucket, img.BucketDirectory(), img.ClusterID(), o.Clock.Now().UnixMilli())
-}
-
-// logEnds returns the end of each log, keyed by topic ID and partition.
-func logEnds(logs []backup.Log) map[place]kafka.Offset {
-	ends := make(map[place]kafka.Offset, len(logs))
-	for _, l := range logs {
-		ends[place{l.Topic, l.Partition}] = l.End
-	}
-	return ends
+	return restore.MarkSaved(ctx, o.Bucket, img.BucketDirectory(), img.ClusterID(), o.Clock.Now().UnixMilli())
 }

@@ -15,6 +15,8 @@ import (
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
+	"chronik/internal/remote/restore"
 	"chronik/internal/storage/log"
 )
 
@@ -45,7 +47,7 @@ type reader struct {
 	lost     []string                                     // keys of damaged objects, for the result of a promotion
 	wrong    map[string]int                               // corrupt reads of each object; see isDamaged
 	applied  map[kafka.BrokerID]int64                     // see NodeStatus.Applied
-	own      backup.Ownership                             // who owned the directory when that was last read
+	own      ownership.Record                             // who owned the directory when that was last read
 	gap      gap                                          // the missing records that keep applied from advancing
 	waiting  map[kafka.TopicPartition]time.Time           // for each log, since when its next records have been missing
 	late     map[kafka.TopicPartition]time.Time           // for each log, since when a promotion has waited for the missing records
@@ -58,7 +60,7 @@ type reader struct {
 	final    bool                                         // the followed cluster publishes no more, because this cluster owns the directory
 	aborted  map[string]bool                              // topics in which this node has replaced a commit marker with an abort
 	partial  map[string]bool                              // topics whose transactions may be committed in only some partitions
-	chosen   *finalPacks                                  // the packs that the promotion uses; nil until they are read
+	chosen   *restore.FinalPacks                          // the packs that the promotion uses; nil until they are read
 	tiered   bool                                         // learnTiered has run for the final packs
 }
 
@@ -99,7 +101,7 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 		return nil
 	}
 	objects, err := r.list(ctx, img)
-	if errors.Is(err, errNotListed) {
+	if errors.Is(err, restore.ErrNotListed) {
 		return nil
 	}
 	if err != nil {
@@ -193,18 +195,18 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []forma
 
 // listSource returns the packs and the newest usable cut (backup.Cut) of the followed cluster.
 func (r *reader) listSource(ctx context.Context, directory string) ([]format.PackObject, *backup.Cut, error) {
-	all, err := listPublished(ctx, r.s.o.Bucket, directory, r.source)
+	all, err := restore.ListPublished(ctx, r.s.o.Bucket, directory, r.source)
 	if err != nil {
 		return nil, nil, err
 	}
-	cut, _, err := all.newestCut(ctx, r.s.o.Bucket, r.decided.cut, r.s.o.Clock.Now())
-	return all.packs, cut, err
+	cut, _, err := all.NewestCut(ctx, r.s.o.Bucket, r.decided.cut, r.s.o.Clock.Now())
+	return all.Packs, cut, err
 }
 
 // listFinal returns the packs and the cut (backup.Cut) that the promotion uses.
 func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.PackObject, *backup.Cut, error) {
 	if r.chosen == nil {
-		chosen, err := readFinal(ctx, r.s.o.Bucket, img.Follows(), img.ClusterID())
+		chosen, err := restore.ReadFinal(ctx, r.s.o.Bucket, img.Follows(), img.ClusterID())
 		if err == nil {
 			// The controller copied the last uploaded ranges to the metadata before it chose the
 			// packs, so catch up with those.
@@ -217,17 +219,17 @@ func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.P
 		return nil, nil, errAgain
 	}
 	if in := r.chosen.Inherited; in != nil {
-		r.own.Transactions = backup.ParseTopicID(in.Transactions)
+		r.own.Transactions = ownership.ParseTopicID(in.Transactions)
 		r.decided.log = r.own.Transactions
 	}
-	return r.chosen.objects(), r.chosen.Cut, nil
+	return r.chosen.Objects(), r.chosen.Cut, nil
 }
 
 // owner reads who owns the directory, and whether the packs include __transaction_state. Below
 // metadata.RestoreLevel that topic is ignored, because nodes of older releases would reach
 // different decisions.
-func (r *reader) owner(ctx context.Context, img *metadata.Image) (backup.Ownership, error) {
-	own, err := backup.ReadOwnership(ctx, r.s.o.Bucket, img.Follows())
+func (r *reader) owner(ctx context.Context, img *metadata.Image) (ownership.Record, error) {
+	own, err := ownership.Read(ctx, r.s.o.Bucket, img.Follows())
 	if err != nil {
 		return own, err
 	}
@@ -239,7 +241,7 @@ func (r *reader) owner(ctx context.Context, img *metadata.Image) (backup.Ownersh
 
 func (r *reader) led() map[kafka.TopicPartition]*led {
 	all := map[kafka.TopicPartition]*led{}
-	for _, p := range r.s.o.Partitions() {
+	for _, p := range r.s.o.Replicas.Partitions() {
 		if _, epoch, leads := p.Leader(); leads && p.Source() == Source {
 			all[p.ID()] = &led{Partition: p, epoch: epoch}
 		}
@@ -304,7 +306,7 @@ func (r *reader) claims(ctx context.Context, objects []format.PackObject, all ma
 func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err error) {
 	n := NodeStatus{Node: r.s.o.NodeID, NoPacks: r.noPacks, Behind: behind, Applied: map[kafka.BrokerID]int64{}, Partitions: []Partition{}}
 	maps.Copy(n.Applied, r.applied)
-	if err != nil && !errors.Is(err, errAgain) {
+	if err != nil && !again(err) {
 		n.Error = err.Error()
 	}
 	if r.gap.text != "" && r.s.o.Clock.Now().Sub(r.gap.since) >= max(gapAfter, 3*time.Duration(r.s.every.Load())) {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -20,34 +21,39 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/restore"
 )
 
 // Options configure a Service.
 type Options struct {
-	NodeID kafka.BrokerID
-	Store  metadata.Store
-	Bucket bucket.Bucket
-	Remote replica.Remote // reads the followed cluster's uploaded segments in Bucket
-	Static *config.Config // the node's configuration without dynamic keys
-	Memory memory.Limit   // a memory limit lowers readBytes
-	// Partitions returns the partitions of which this node has a replica.
-	Partitions func() []*replica.Partition
-	// Peers is nil on a node without peers.
-	Peers peer.Endpoint
-	// Commit stores offsets of a group on its coordinator if they are newer than the coordinator's
-	// offsets and the group has no members.
-	Commit func(ctx context.Context, g backup.Group) error
-	// Fenced returns backup.ErrFenced if another cluster has replaced this one.
-	Fenced func() error
-	// Flush uploads all records of a partition, on any node.
-	Flush func(ctx context.Context, id kafka.TopicPartition) error
-	// Save writes a backup of the metadata, and each node's report of its log ends and group
-	// offsets.
-	Save func(ctx context.Context) error
+	NodeID   kafka.BrokerID
+	Store    metadata.Store
+	Bucket   bucket.Bucket
+	Remote   replica.Remote // reads the followed cluster's uploaded segments in Bucket
+	Static   *config.Config // the node's configuration without dynamic keys
+	Memory   memory.Limit   // a memory limit lowers readBytes
+	Replicas *replica.Manager
+	Peers    peer.Endpoint // nil on a node without peers
+	Groups   Groups
+	Backups  *backup.Service
+	Uploads  Uploads
 	// Poll is the longest time between two polls of the bucket; 0 means 5 s.
 	Poll   time.Duration
 	Clock  clock.Clock
 	Logger *slog.Logger
+}
+
+// Groups is the part of backup.Node that a Service uses.
+type Groups interface {
+	// Follow stores offsets of a group on its coordinator if they are newer than the coordinator's
+	// offsets and the group has no members.
+	Follow(ctx context.Context, g backup.Group) error
+}
+
+// Uploads is the part of tier.Manager that a Service uses.
+type Uploads interface {
+	// FlushPartition uploads all records of a partition, on any node.
+	FlushPartition(ctx context.Context, id kafka.TopicPartition) error
 }
 
 // Service makes this cluster follow another one, for as long as the metadata configure it as a
@@ -100,6 +106,8 @@ func (s *Service) Run(ctx context.Context) {
 // errAgain ends a poll and starts the next one at once.
 var errAgain = errors.New("more to do")
 
+func again(err error) bool { return errors.Is(err, errAgain) || errors.Is(err, restore.ErrOutdated) }
+
 // repeat calls poll as often as the followed cluster publishes records, and at once if the
 // cluster's configuration changes.
 func (s *Service) repeat(ctx context.Context, what string, poll func(context.Context, *metadata.Image) error) {
@@ -107,7 +115,7 @@ func (s *Service) repeat(ctx context.Context, what string, poll func(context.Con
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	cursor := s.o.Store.Subscribe("region "+what, s.o.Store.Image().Offset())
-	watch.Go(func() { backup.WatchDirectory(ctx, cursor, changed) })
+	watch.Go(func() { backup.WatchDirectory(ctx, cursor, func() { chans.Signal(changed) }) })
 	for ctx.Err() == nil {
 		img := s.o.Store.Image()
 		err := poll(ctx, img)
@@ -119,7 +127,7 @@ func (s *Service) repeat(ctx context.Context, what string, poll func(context.Con
 			pause = min(pause, max(every, pollMin))
 		}
 		switch {
-		case errors.Is(err, errAgain):
+		case again(err):
 			continue
 		case err != nil:
 			pause = min(pause, retryPause)

@@ -37,7 +37,7 @@ type NodeStatus struct {
 	// Aborted are the topics in which a promotion aborts committed transactions, because the bucket
 	// lacks parts of them.
 	Aborted []string `json:"aborted,omitempty"`
-	// Partial and Decided supply the fields of the same names in backup.Outcome.
+	// Partial and Decided supply the fields of the same names in restore.Outcome.
 	Partial []string `json:"partial,omitempty"`
 	Decided *int64   `json:"decided,omitempty"`
 	// Gap names a partition whose missing records have kept Applied from advancing for a long time.

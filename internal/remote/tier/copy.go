@@ -68,7 +68,7 @@ func (r *pass) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 		// copied, a restore would mistake the copy's objects for uploads of a tiered topic.
 		img := r.m.o.Metadata.Image()
 		if topic := img.TopicByID(r.id.Topic); topic != nil {
-			if err := r.m.o.Save(ctx, max(topic.ConfigOffset, img.ConfigChangedAt(metadata.Resource{Type: metadata.BrokerResource}))); err != nil {
+			if err := r.m.o.Backups.SaveUpTo(ctx, max(topic.ConfigOffset, img.ConfigChangedAt(metadata.Resource{Type: metadata.BrokerResource}))); err != nil {
 				return false, false, err
 			}
 		}
@@ -286,8 +286,8 @@ func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) erro
 		objects := slices.DeleteFunc(slices.Clone(w.objects), func(o format.Object) bool { return o.End <= start })
 		next, err = r.list(ctx, format.Manifest{Deletes: w.deletes, Compacted: r.compacted()}, max(start, objects[0].Start), w.objects[n-1].End, objects...)
 	}
-	if err == nil && r.m.o.Confirm != nil { // confirm first, because the old objects are deleted afterwards
-		err = r.m.o.Confirm(ctx)
+	if err == nil { // confirm first, because the old objects are deleted afterwards
+		err = r.m.o.Backups.Confirm(ctx)
 	}
 	if err != nil {
 		r.remove(w.objects)

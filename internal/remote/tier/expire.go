@@ -32,7 +32,7 @@ func (r *pass) expire(ctx context.Context) error {
 		return nil
 	}
 	limit := retention{now: r.m.now(), millis: c.RetentionMillis, bytes: c.RetentionBytes, excess: tier.Bytes + r.log.SizeFrom(tier.End) - c.RetentionBytes}
-	limit.held = func(end kafka.Offset) bool { return r.m.o.Held != nil && r.m.o.Held(r.id, end) < end }
+	limit.held = func(end kafka.Offset) bool { return r.m.o.Shares.Held(r.id, end) < end }
 	if h := &r.head; h.Key != "" && h.Start <= tier.Start && tier.Start < h.End && !limit.expires(h, h.MaxTimestamp) {
 		return nil
 	}

@@ -39,10 +39,8 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 		if meta := img.Partition(id); meta == nil || meta.Tier != nil && meta.Tier.End >= end && meta.Tier.Copy == p.Config().Copied && !img.Borrows(id) {
 			break
 		}
-		if m.o.Barred != nil {
-			if err := m.o.Barred(); err != nil {
-				return 0, kafka.ErrPolicyViolation.With("%s-%d cannot be uploaded: %v", p.Topic(), id.Partition, err)
-			}
+		if err := m.o.Backups.Barred(); err != nil {
+			return 0, kafka.ErrPolicyViolation.With("%s-%d cannot be uploaded: %v", p.Topic(), id.Partition, err)
 		}
 		status := m.hurry(id)
 		if _, now, led := p.Leader(); !led || now != epoch {
@@ -122,11 +120,11 @@ func (m *Manager) FlushTopic(ctx context.Context, topic *metadata.Topic) error {
 	if err := m.awaitUnpinned(ctx, topic); err != nil {
 		return err
 	}
-	return m.o.Flushed(ctx)
+	return m.o.Backups.SaveFlushed(ctx)
 }
 
 // Saved returns once a backup includes all metadata changes made so far.
-func (m *Manager) Saved(ctx context.Context) error { return m.o.Flushed(ctx) }
+func (m *Manager) Saved(ctx context.Context) error { return m.o.Backups.SaveFlushed(ctx) }
 
 // eachLeader calls f for the partitions of a topic concurrently. It returns the first error, with
 // the number of further failures.

@@ -44,10 +44,7 @@ func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
 // MayFork returns an error if forks and restores, which write to the bucket, will fail until an
 // operator acts.
 func (m *Manager) MayFork() error {
-	if m.o.Barred == nil {
-		return nil
-	}
-	if err := m.o.Barred(); err != nil {
+	if err := m.o.Backups.Barred(); err != nil {
 		return kafka.ErrPolicyViolation.With("this cluster may not write to the bucket: %v", err)
 	}
 	return nil

@@ -72,33 +72,12 @@ type ManagerOptions struct {
 	Partitions iter.Seq[Partition] // at least the partitions that this node leads
 	Broker     kafka.BrokerID
 	Config     *config.Live
-	Written    func() int64 // bytes that producers and leaders have written to this node so far; may be nil
-	// DiskFull reports whether this node's disk is nearly full; nil for never.
-	DiskFull func() bool
-	// Fenced returns an error unless this node has proof that its cluster owns the directory in the
-	// bucket. After an error, nothing may be written or deleted there. Barred returns the same
-	// error, but only if it will not go away by itself. Either may be nil, which means no error.
-	Fenced, Barred func() error
-	// Confirm reads the directory's owner from the bucket. A nil error means that this cluster
-	// still owned it after all earlier writes had completed. Confirm may be nil.
-	Confirm func(context.Context) error
-	// Saved returns the metadata offset of the cluster's newest backup. Objects that this backup
-	// may refer to are not deleted, because a restore would need them. Saved is nil if there are no
-	// backups.
-	Saved func() metadata.Offset
-	// Save returns once a backup includes the metadata up to an offset. It is called only for
-	// topics without tiered storage (copy.go), and when a metadata.Pin is set (pin.go).
-	Save func(context.Context, metadata.Offset) error
-	// Flushed saves a backup after FlushTopic.
-	Flushed func(context.Context) error
-	// Load does one step of restoring a partition that has metadata.Tier.Loading set, and reports
-	// whether the partition is ready.
-	Load func(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (ready bool, err error)
-	// Held tells retention which records share groups still need; see store.Options.
-	Held   func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
-	Peers  peer.Endpoint // nil on a node without a cluster listener
-	Clock  clock.Clock
-	Logger *slog.Logger
+	Backups    Backups
+	Disk       Disk
+	Shares     Shares
+	Peers      peer.Endpoint // nil on a node without a cluster listener
+	Clock      clock.Clock
+	Logger     *slog.Logger
 }
 
 const (
@@ -129,6 +108,7 @@ const (
 // a partition, which uploads at most one segment, and then takes the next partition in the queue.
 type Manager struct {
 	o         ManagerOptions
+	loader    Loader // set by Run
 	log       *slog.Logger
 	manifests *manifests
 	limiter   pace.Limiter
@@ -223,7 +203,8 @@ func NewManager(o ManagerOptions) *Manager {
 
 // Run uploads and expires the partitions' records until ctx ends. The next leader repeats
 // interrupted uploads.
-func (m *Manager) Run(ctx context.Context) {
+func (m *Manager) Run(ctx context.Context, loader Loader) {
+	m.loader = loader
 	m.running.Go(m.watch)
 	m.running.Go(m.dropTopics)
 	m.running.Run(ctx)
@@ -243,24 +224,17 @@ func (m *Manager) watch(ctx context.Context) {
 	}
 }
 
-func (m *Manager) fenced() error {
-	if m.o.Fenced == nil {
-		return nil
-	}
-	return m.o.Fenced()
-}
+func (m *Manager) fenced() error { return m.o.Backups.Fenced() }
 
 // saved reports whether the newest backup of the metadata has everything up to an offset.
-func (m *Manager) saved(at metadata.Offset) bool { return m.o.Saved == nil || m.o.Saved() >= at }
+func (m *Manager) saved(at metadata.Offset) bool { return m.o.Backups.Deletable() >= at }
 
 func (m *Manager) now() time.Time { return m.o.Clock.Now() }
 
 // schedule queues the partitions that have something to do.
 func (m *Manager) schedule() {
 	img, now := m.o.Metadata.Image(), m.now()
-	if m.o.Written != nil {
-		m.traffic.measure(now, m.o.Written())
-	}
+	m.traffic.measure(now, m.o.Disk.Written())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, t := range m.mu.tasks {

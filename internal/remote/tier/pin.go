@@ -47,7 +47,7 @@ func (r *pass) starves(s log.Sealed) bool {
 func (r *pass) needsSpace() bool {
 	img := r.m.o.Metadata.Image()
 	p := img.Partition(r.id)
-	return r.m.o.DiskFull != nil && r.m.o.DiskFull() || p != nil && slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool {
+	return r.m.o.Disk.DiskFull() || p != nil && slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool {
 		b := img.Broker(id)
 		return b != nil && b.Slow
 	})
@@ -73,7 +73,7 @@ func (r *pass) pin(ctx context.Context) error {
 	if r.pinning.saved {
 		return nil
 	}
-	err := r.m.o.Save(ctx, r.m.o.Metadata.Image().Offset())
+	err := r.m.o.Backups.SaveUpTo(ctx, r.m.o.Metadata.Image().Offset())
 	r.pinning.saved = err == nil
 	return err
 }
@@ -100,7 +100,7 @@ func (r *pass) unpin(ctx context.Context) error {
 	if tier.Pin.Manifest != tier.Manifest {
 		r.retire(metadata.Tier{Manifest: tier.Pin.Manifest})
 	}
-	return r.m.o.Save(ctx, r.m.o.Metadata.Image().Offset())
+	return r.m.o.Backups.SaveUpTo(ctx, r.m.o.Metadata.Image().Offset())
 }
 
 // awaitUnpinned returns once no partition of a topic has a metadata.Pin. Until then, a restore may

@@ -212,7 +212,7 @@ func (r *pass) load(ctx context.Context, topic *metadata.Topic) (more bool, err 
 	if !tier.Loading {
 		return false, nil
 	}
-	if ready, err := r.m.o.Load(ctx, r.id, r.epoch); err != nil || !ready {
+	if ready, err := r.m.loader.Load(ctx, r.id, r.epoch); err != nil || !ready {
 		return err == nil, err
 	}
 	if first := topic.Partitions.At(0).Tier; r.id.Partition > 0 && first != nil && first.Loading { // finish after partition 0, whose leader restores the groups

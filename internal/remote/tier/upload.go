@@ -183,8 +183,8 @@ func (r *pass) commit(ctx context.Context) (done bool, err error) {
 			return false, nil
 		}
 		old, next, err := r.extend(ctx, tier, o.Object)
-		if err == nil && r.m.o.Confirm != nil { // confirm first, because the commit lets replicas delete the records
-			err = r.m.o.Confirm(ctx)
+		if err == nil { // confirm first, because the commit lets replicas delete the records
+			err = r.m.o.Backups.Confirm(ctx)
 		}
 		if err != nil {
 			return false, err // the object stays for the next pass

@@ -77,29 +77,36 @@ func (w *world) close() {
 	}
 }
 
-// saved returns the offset of the newest backup.
-func (w *world) saved() metadata.Offset {
+// Deletable returns the offset of the newest backup.
+func (w *world) Deletable() metadata.Offset {
 	if img := w.backup.Load(); img != nil {
 		return img.Offset()
 	}
 	return math.MaxInt64
 }
 
-// save writes a backup, unless the current metadata always count as saved.
-func (w *world) save(context.Context, metadata.Offset) error {
+// SaveUpTo writes a backup, unless the current metadata always count as saved.
+func (w *world) SaveUpTo(context.Context, metadata.Offset) error {
 	if w.backup.Load() != nil {
 		w.backup.Store(w.controller.Image())
 	}
 	return nil
 }
 
-func (w *world) written() int64 {
+func (w *world) SaveFlushed(ctx context.Context) error { return w.SaveUpTo(ctx, 0) }
+func (w *world) Barred() error                         { return w.Fenced() }
+func (w *world) Confirm(context.Context) error         { return w.Fenced() }
+func (w *world) DiskFull() bool                        { return w.full.Load() }
+
+func (w *world) Held(_ kafka.TopicPartition, end kafka.Offset) kafka.Offset { return end }
+
+func (w *world) Written() int64 {
 	return int64(time.Since(w.began).Seconds() * float64(w.traffic.Load()))
 }
 
 var errPromoted = errors.New("another cluster was promoted")
 
-func (w *world) fenced() error {
+func (w *world) Fenced() error {
 	if w.promoted.Load() {
 		return errPromoted
 	}
@@ -191,10 +198,11 @@ type testNode struct {
 }
 
 func (n *testNode) start() {
-	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.Broker, Config: n.w.live, Clock: n.clock, Saved: n.w.saved, Fenced: n.w.fenced,
-		Written: n.w.written, DiskFull: n.w.full.Load, Save: n.w.save, Flushed: func(ctx context.Context) error { return n.w.save(ctx, 0) },
+	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.Broker, Config: n.w.live, Clock: n.clock,
+		Backups: n.w, Disk: n.w, Shares: n.w,
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
-	n.stop = testkit.Run(n.w.t, n.manager.Run)
+	m := n.manager
+	n.stop = testkit.Run(n.w.t, func(ctx context.Context) { m.Run(ctx, nil) }) // no topic is being restored
 }
 
 func (n *testNode) restart() {

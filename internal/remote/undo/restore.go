@@ -199,7 +199,7 @@ type load struct {
 	copy  *recall.Copy
 }
 
-// Load implements tier.ManagerOptions.Load. It appends a restored topic's records to the local log,
+// Load implements tier.Loader. It appends a restored topic's records to the local log,
 // unless the topic has tiered storage.
 func (s *Service) Load(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (ready bool, err error) {
 	p, err := s.o.Replicas.Partition(id)

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/publish"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/buckettest"
 )
 
@@ -256,7 +256,7 @@ func (b *backups) commit(ctx context.Context, client *kgo.Client, u *update, abo
 
 // check compares the new cluster's records with the list of updates, and removes the lost updates
 // from the list.
-func (b *backups) check(result *backup.Result) bool {
+func (b *backups) check(result *restore.Result) bool {
 	events, states := b.now.readRecords(eventsTopic, 1, kgo.ReadCommitted()), b.now.readRecords(stateTopic, 1, kgo.ReadCommitted())
 	if events == nil || states == nil {
 		return false

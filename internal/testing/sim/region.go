@@ -20,9 +20,9 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 	"chronik/internal/storage/store"
 	"chronik/internal/testing/buckettest"
 )
@@ -335,7 +335,7 @@ func (r *regions) check(shown time.Time) {
 
 // reported returns the time in the result of the promotion or restore.
 func (r *regions) reported() time.Time {
-	result, _, err := backup.Takeover(context.Background(), r.bucket, r.directory(), r.own())
+	result, _, err := restore.Takeover(context.Background(), r.bucket, r.directory(), r.own())
 	if result == nil {
 		r.fail("there is no result: %v", err)
 		return time.Time{}

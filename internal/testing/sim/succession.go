@@ -16,9 +16,9 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/kafka/kafkaapi"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/buckettest"
 )
 
@@ -241,7 +241,7 @@ func (s *succession) write(ctx context.Context, client *kgo.Client, name string)
 
 // await returns the result of the restore or promotion. Meanwhile the bucket fails and nodes are
 // killed.
-func (s *succession) await() *backup.Result {
+func (s *succession) await() *restore.Result {
 	c := s.now
 	id := c.nodes[0].image().ClusterID()
 	if s.rng.IntN(2) == 0 {
@@ -256,7 +256,7 @@ func (s *succession) await() *backup.Result {
 		c.bucket.SetFaults(buckettest.Faults{})
 	}
 	for began := time.Now(); time.Since(began) < 5*time.Minute; time.Sleep(100 * time.Millisecond) {
-		result, _, err := backup.Takeover(context.Background(), c.bucket, s.directory, id)
+		result, _, err := restore.Takeover(context.Background(), c.bucket, s.directory, id)
 		if image := c.nodes[0].image(); err == nil && result != nil && image != nil && image.Follows() == "" {
 			c.trace.note("cluster %d has taken over: %+v", c.site, result)
 			if !c.converge("after the takeover") {
@@ -274,7 +274,7 @@ func (s *succession) await() *backup.Result {
 func (s *succession) awaitSaved() bool {
 	id := s.now.nodes[0].image().ClusterID()
 	for began := time.Now(); time.Since(began) < 5*time.Minute; time.Sleep(100 * time.Millisecond) {
-		if _, unsaved, err := backup.Takeover(context.Background(), s.now.bucket, s.directory, id); err == nil && !unsaved {
+		if _, unsaved, err := restore.Takeover(context.Background(), s.now.bucket, s.directory, id); err == nil && !unsaved {
 			s.groupsAreSafe()
 			return true
 		}
@@ -324,7 +324,7 @@ func (s *succession) uploaded() map[string]int {
 
 // check compares the new cluster and its result with the history of the old cluster's clients. The
 // clients then continue with the surviving records.
-func (s *succession) check(result *backup.Result, lost time.Time, uploaded map[string]int) bool {
+func (s *succession) check(result *restore.Result, lost time.Time, uploaded map[string]int) bool {
 	if result.Saved > lost.UnixMilli() || result.Reported > lost.UnixMilli() || len(result.Failed) > 0 {
 		s.fail("the result has times after the loss at %d, or failures: %+v", lost.UnixMilli(), result)
 	}
@@ -356,7 +356,7 @@ func (s *succession) check(result *backup.Result, lost time.Time, uploaded map[s
 	return len(s.all[0].failures()) == 0
 }
 
-func (s *succession) checkTopic(name string, got []string, uploaded int, result *backup.Result) {
+func (s *succession) checkTopic(name string, got []string, uploaded int, result *restore.Result) {
 	w, end := s.topics[name], kafka.Offset(len(got))
 	switch {
 	case len(got) > len(w.values) || !slices.Equal(got, w.values[:len(got)]):
@@ -364,7 +364,7 @@ func (s *succession) checkTopic(name string, got []string, uploaded int, result 
 		return
 	case len(got) < w.safe:
 		s.fail("invariant 1: %s has %d records, but the bucket was said to have %d", name, len(got), w.safe)
-	case len(got) < uploaded && !slices.ContainsFunc(result.Skipped, func(o backup.Objects) bool { return o.Name == name && int(o.To) >= uploaded }):
+	case len(got) < uploaded && !slices.ContainsFunc(result.Skipped, func(o restore.Objects) bool { return o.Name == name && int(o.To) >= uploaded }):
 		s.fail("%s has %d records; objects have %d, and the result does not say so: %+v", name, len(got), uploaded, result)
 	}
 	named := end
@@ -376,7 +376,7 @@ func (s *succession) checkTopic(name string, got []string, uploaded int, result 
 			s.fail("the result says that %d to %d of %s are lost; it had %d records and has %d", l.From, l.To, name, len(w.values), end)
 		}
 	}
-	unnamed := slices.ContainsFunc(result.Lost, func(l backup.Lost) bool { return strings.HasPrefix(l.Topic, "(ID") })
+	unnamed := slices.ContainsFunc(result.Lost, func(l restore.Lost) bool { return strings.HasPrefix(l.Topic, "(ID") })
 	if named < w.end() && w.times[named].UnixMilli() < result.Reported && !unnamed {
 		s.fail("record %d of %s was acknowledged at %d and is lost, but the result does not say so: %+v", named, name, w.times[named].UnixMilli(), result)
 	}
@@ -384,7 +384,7 @@ func (s *succession) checkTopic(name string, got []string, uploaded int, result 
 
 // checkGroups requires that a group whose commit was saved continues at that commit, or is named in
 // the result.
-func (s *succession) checkGroups(result *backup.Result) {
+func (s *succession) checkGroups(result *restore.Result) {
 	client := s.now.client()
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -394,7 +394,7 @@ func (s *succession) checkGroups(result *backup.Result) {
 		g := s.groups[name]
 		offsets, err := kadm.NewClient(client).FetchOffsets(ctx, name)
 		o, ok := offsets.Lookup(name, 0)
-		dropped := slices.ContainsFunc(result.Dropped, func(d backup.Dropped) bool { return string(d.Group) == name })
+		dropped := slices.ContainsFunc(result.Dropped, func(d restore.Dropped) bool { return string(d.Group) == name })
 		known := g.safe || g.time.UnixMilli() < result.Reported
 		switch {
 		case err != nil && !strings.Contains(err.Error(), "GROUP_ID_NOT_FOUND"):

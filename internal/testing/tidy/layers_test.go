@@ -21,7 +21,7 @@ var wings = []struct {
 	{"storage", "wal log store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds"},
 	{"coord", "coordinator share sharestore group txn schemas nodes"},
-	{"remote", "bucket format recall backup coverage tier publish standby undo transit link nodes"},
+	{"remote", "bucket format recall ownership backup restore coverage tier publish standby undo transit link nodes"},
 	{"views", "search table"},
 	{"node", "http/api observe/history observe/traffic observe/telemetry observe/timeline observe/health records " +
 		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/kafkaapi admin retention kafka/listener " +
@@ -31,7 +31,7 @@ var wings = []struct {
 	{"cli", "exit output input process connect fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
 		"health explain audit log telemetry tier backup restore recovery region link bench verify ."},
-	{"testing", "testkit txntest peertest vfstest buckettest coordtest clustertest seeded sim nodetest webtest clitest tidy"},
+	{"testing", "testkit txntest peertest vfstest buckettest coordtest clustertest backuptest seeded sim nodetest webtest clitest tidy"},
 }
 
 // order has all packages, each after those that it may import.

@@ -277,7 +277,7 @@ func (c *coordinator) cycle() (more bool, err error) {
 // may change the table, or the bucket's mount may have vanished, so that the last commit went to
 // the empty directory beneath it.
 func (c *coordinator) fenced() error {
-	err := c.s.fenced()
+	err := c.s.o.Fenced()
 	if err != nil {
 		c.table = nil
 	}

@@ -55,7 +55,7 @@ type Options struct {
 	// Schemas is the registry for topics with chronik.table.value=registry; nil for none.
 	Schemas registry.Schemas
 	// Fenced returns an error if another cluster has taken over this cluster's directory in the
-	// bucket. A nil function never fails.
+	// bucket.
 	Fenced func() error
 	Clock  clock.Clock
 	Logger *slog.Logger
@@ -244,13 +244,6 @@ func (s *Service) Statuses() []Status {
 		all = append(all, c.Status())
 	}
 	return all
-}
-
-func (s *Service) fenced() error {
-	if s.o.Fenced == nil {
-		return nil
-	}
-	return s.o.Fenced()
 }
 
 func parseTopic(text string) (id kafka.TopicID, err error) {

@@ -16,8 +16,10 @@ import (
 	"chronik/internal/node/observe/health"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/remote/publish"
 	"chronik/internal/remote/recall"
+	"chronik/internal/remote/restore"
 	"chronik/internal/remote/standby"
 	"chronik/internal/remote/tier"
 	"chronik/internal/remote/undo"
@@ -32,6 +34,7 @@ type API struct {
 	Tier       *tier.Manager
 	TierReader *recall.Reader
 	Backups    *backup.Service
+	Restores   *restore.Service
 	Publisher  *publish.Publisher
 	Standby    *standby.Service
 }
@@ -91,13 +94,13 @@ func (a *API) getBackups(r *web.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Minute) // a plan lists the objects of all partitions
 	defer cancel()
 	if directory := r.URL.Query().Get("directory"); directory != "" {
-		plan, err := a.Backups.Plan(ctx, directory)
+		plan, err := a.Restores.Plan(ctx, directory)
 		if err != nil {
 			return nil, web.Errorf(http.StatusBadGateway, "%v", err)
 		}
 		return restoreView(plan), nil
 	}
-	o, err := a.Backups.Overview(ctx)
+	o, err := a.Restores.Overview(ctx)
 	if err != nil {
 		return nil, web.Errorf(http.StatusBadGateway, "%v", err)
 	}
@@ -142,7 +145,7 @@ func (a *API) getProtection(r *web.Request) (any, error) {
 	return v, nil
 }
 
-func restoreView(r *backup.Result) *api.RestoreView {
+func restoreView(r *restore.Result) *api.RestoreView {
 	if r == nil {
 		return nil
 	}
@@ -161,7 +164,7 @@ func restoreView(r *backup.Result) *api.RestoreView {
 		v.DroppedOffsets = append(v.DroppedOffsets, api.DroppedOffsetsView{Group: string(d.Group), Topics: d.Topics})
 	}
 	for _, o := range r.Skipped {
-		prefix := format.PartitionPrefix(r.Directory, kafka.TopicPartition{Topic: backup.ParseTopicID(o.Topic), Partition: o.Partition})
+		prefix := format.PartitionPrefix(r.Directory, kafka.TopicPartition{Topic: ownership.ParseTopicID(o.Topic), Partition: o.Partition})
 		v.Skipped = append(v.Skipped, api.SkippedView{Topic: o.Name, Partition: o.Partition, From: o.From, To: o.To, Prefix: prefix, Reason: o.Reason})
 	}
 	return v

@@ -1,0 +1,18 @@
+package restore
+
+import (
+	"testing"
+
+	"chronik/test/golden"
+)
+
+// TestFormats pins the objects that a restore or a promotion writes.
+func TestFormats(t *testing.T) {
+	golden.JSON[Result](t, "result")
+	golden.JSON[Result](t, "result with ends")
+	golden.JSON[Result](t, "result with aborted transactions")
+	golden.JSON[Found](t, "found")
+	golden.JSON[FinalPacks](t, "final packs")
+	golden.JSON[FinalPacks](t, "inherited packs")
+	golden.JSON[FinalPacks](t, "final packs with a cut")
+}

@@ -1,0 +1,319 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
+)
+
+// WrongMax is the number of corrupt reads after which an object counts as damaged. A single read
+// may have been corrupted in transit.
+const WrongMax = 3
+
+// ErrOutdated means that the bucket has changed since it was listed. The caller lists it again.
+var ErrOutdated = errors.New("the listing of the bucket is outdated")
+
+// PackListing is a listing of a cluster's packs (format.Pack) and cuts (backup.Cut).
+type PackListing struct {
+	Packs []format.PackObject // in the order of their times
+	cuts  []cutObject         // in the order of their numbers
+}
+
+type cutObject struct {
+	key    string
+	number int64
+}
+
+// ListPublished lists a cluster's packs and cuts.
+func ListPublished(ctx context.Context, b bucket.Bucket, directory, cluster string) (*PackListing, error) {
+	all := &PackListing{}
+	for o, err := range b.List(ctx, format.PacksPrefix(directory, cluster), "") {
+		if err != nil {
+			return nil, err
+		}
+		if p, ok := format.ParsePackKey(o.Key); ok {
+			p.Size = o.Size
+			all.Packs = append(all.Packs, p)
+		} else if _, number, ok := backup.ParseCutKey(directory, o.Key); ok {
+			all.cuts = append(all.cuts, cutObject{o.Key, number})
+		}
+	}
+	slices.SortStableFunc(all.Packs, func(a, b format.PackObject) int { return cmp.Compare(a.Time, b.Time) })
+	return all, nil
+}
+
+// PacksStay is the minimum time for which packs (format.Pack) stay in the bucket.
+const PacksStay = 10 * time.Minute
+
+// NewestCut returns the newest cut whose packs have all arrived, or known if there is no newer such
+// cut. known may be nil. damaged lists the keys of newer cuts that cannot be read.
+func (p *PackListing) NewestCut(ctx context.Context, b bucket.Bucket, known *backup.Cut, now time.Time) (c *backup.Cut, damaged []string, err error) {
+	newest := map[kafka.BrokerID]int64{}
+	for _, o := range p.Packs {
+		newest[o.Node] = o.Time
+	}
+	for _, o := range slices.Backward(p.cuts) {
+		if known != nil && o.number <= known.Number {
+			break
+		}
+		c = nil
+		for try := 0; try < WrongMax && c == nil && err == nil; try++ {
+			c, err = backup.ReadCut(ctx, b, o.key)
+		}
+		switch {
+		case errors.Is(err, bucket.ErrNotFound): // the cut was deleted, because there are many newer ones
+			return nil, nil, ErrOutdated
+		case err != nil:
+			return nil, nil, err
+		case c == nil:
+			damaged = append(damaged, o.key)
+		case arrived(c, newest, now):
+			return c, damaged, nil
+		}
+	}
+	return known, damaged, nil
+}
+
+// arrived reports whether the packs that a cut needs are in the bucket, given the time of each
+// node's newest pack. An old pack of a node that has no packs at all counts as arrived: it was
+// deleted after its records had reached the tiers.
+func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool {
+	for node, needed := range c.Packs {
+		if have, ok := newest[node]; have < needed && (ok || now.Sub(time.UnixMilli(needed)) < PacksStay) {
+			return false
+		}
+	}
+	return true
+}
+
+// Published returns the offset ranges that a cluster has published, according to each node's newest
+// pack (format.Pack). A restore uses them for its plan and its result; at is the level of the
+// restoring cluster.
+func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at compat.Level) (map[kafka.TopicPartition][]Packed, error) {
+	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
+	if err != nil {
+		return nil, err
+	}
+	read := map[kafka.BrokerID]bool{}
+	published := map[kafka.TopicPartition][]Packed{}
+	for _, o := range slices.Backward(final.Objects()) {
+		if read[o.Node] {
+			continue
+		}
+		pack, err := format.OpenPack(bucket.NewReader(ctx, b, o.Key), o.Size)
+		switch {
+		case errors.Is(err, bucket.ErrNotFound), err != nil && !bucket.IsError(err): // deleted or damaged: use the previous pack
+			continue
+		case err != nil:
+			return nil, err
+		}
+		read[o.Node] = true
+		final.Inherited.Limit(pack)
+		for _, e := range pack.Ends {
+			published[e.Partition] = append(published[e.Partition], Packed{Start: e.Start, End: e.End, Log: backup.Log{
+				LeaderEpoch: e.LeaderEpoch, Start: e.LogStart, End: e.HighWatermark}, Written: pack.Written})
+		}
+	}
+	return published, nil
+}
+
+// FinalPacks lists the packs (format.Pack) and the cut (backup.Cut) that a promotion uses. The
+// controller's node stores the list in the bucket once, and all nodes read it from there.
+//
+// The replaced cluster may keep publishing until it notices the takeover. If each node listed the
+// packs itself, node 1 might see cut 41 and abort a transaction, while node 2 sees cut 42 a second
+// later and commits it in another partition.
+type FinalPacks struct {
+	Version int         `json:"version"`
+	Packs   []finalPack `json:"packs"` // in the order of their times
+	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier
+	// owner.
+	Inherited *inherited `json:"inherited,omitempty"`
+	// Cut selects which transactions to commit, among those whose markers carry a record.Decision;
+	// nil selects none. Damaged lists the keys of newer cuts that could not be read.
+	Cut     *backup.Cut `json:"cut,omitempty"`
+	Damaged []string    `json:"damaged,omitempty"`
+
+	listing *PackListing // the packs without Inherited; kept until the list is written
+}
+
+type finalPack struct {
+	Key  string `json:"key"`
+	Size int64  `json:"size"`
+}
+
+// inherited describes the packs (format.Pack) of the cluster that owned the directory before the
+// replaced one.
+type inherited struct {
+	// Transactions is the hexadecimal topic ID of that owner's __transaction_state.
+	Transactions string `json:"transactions"`
+	// Ends are the offsets at which the replaced cluster began to write its own records; nil if it
+	// took over all records in the packs.
+	Ends []backup.Log `json:"ends"`
+	ends map[kafka.TopicPartition]kafka.Offset
+}
+
+const (
+	finalVersion  = 1
+	finalBytesMax = 256 << 20
+)
+
+// ErrNotListed means that the controller's node has not chosen the packs for the promotion yet; see
+// FinalPacks.
+var ErrNotListed = errors.New("the controller's node has not listed the last packs of the replaced cluster yet")
+
+// ChoosePacks stores the list of packs for the promotion (FinalPacks), unless that was done before.
+// This cluster must already own the directory.
+func ChoosePacks(ctx context.Context, b bucket.Bucket, img *metadata.Image, now time.Time) error {
+	directory := img.Follows()
+	key := FinalPacksKey(directory, img.ClusterID())
+	if _, err := b.Stat(ctx, key); !errors.Is(err, bucket.ErrNotFound) {
+		return err
+	}
+	own, err := ownership.Read(ctx, b, directory)
+	if err != nil {
+		return err
+	}
+	final, err := packsOf(ctx, b, directory, own.Source, img.Level() >= backup.SaveLevel)
+	if err != nil {
+		return err
+	}
+	if final.Inherited == nil {
+		if final.Cut, final.Damaged, err = final.listing.NewestCut(ctx, b, nil, now); err != nil {
+			return err
+		}
+	}
+	content, err := json.Marshal(final)
+	if err != nil {
+		return err
+	}
+	return bucket.Ensure(ctx, b, key, content)
+}
+
+// packsOf returns the packs with a cluster's newest records. If inherit is set, and the cluster has
+// neither published packs nor uploaded the records from its own promotion, these are its
+// predecessor's packs.
+func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string, inherit bool) (*FinalPacks, error) {
+	all, err := ListPublished(ctx, b, directory, cluster)
+	if err != nil {
+		return nil, err
+	}
+	packs, final := all.Packs, &FinalPacks{Version: finalVersion, Packs: []finalPack{}, listing: all}
+	if len(packs) == 0 && inherit && cluster != directory {
+		if packs, err = final.inherit(ctx, b, directory, cluster); err != nil {
+			return nil, err
+		}
+	}
+	for _, o := range packs {
+		final.Packs = append(final.Packs, finalPack{o.Key, o.Size})
+	}
+	return final, nil
+}
+
+// inherit returns the predecessor's packs that a cluster took over and still needs. If there are
+// any, it sets f.Inherited, and f.Cut to the cut of that promotion.
+func (f *FinalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cluster string) ([]format.PackObject, error) {
+	result, unsaved, err := Takeover(ctx, b, directory, cluster)
+	// Without Ends, a result that lists lost records does not show which records the cluster took
+	// over.
+	if err != nil || !unsaved || result.Ends == nil && len(result.Lost) > 0 {
+		return nil, err
+	}
+	final, err := ReadFinal(ctx, b, directory, cluster)
+	if errors.Is(err, ErrNotListed) || err == nil && len(final.Objects()) == 0 {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	used := map[string]bool{}
+	for _, p := range final.Packs {
+		used[p.Key] = true
+	}
+	packs, err := format.ListPacks(ctx, b, directory, final.Objects()[0].Cluster)
+	if err != nil {
+		return nil, err
+	}
+	from := cmp.Or(final.Inherited, &inherited{})
+	if final.Inherited == nil {
+		if from.Transactions, err = ownership.TransactionsOf(ctx, b, directory, result.Backup); err != nil {
+			return nil, err
+		}
+	}
+	from.Ends, f.Inherited, f.Cut = result.Ends, from, final.Cut
+	return slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }), nil
+}
+
+// Limit removes from a pack the records that the replaced cluster did not take: that cluster may
+// have other records at these offsets. in may be nil.
+func (in *inherited) Limit(p *format.Pack) {
+	if in == nil || in.Ends == nil {
+		return
+	}
+	if in.ends == nil {
+		in.ends = LogEnds(in.Ends)
+	}
+	beyond := func(id kafka.TopicPartition, end kafka.Offset) bool {
+		return id.Topic.Hex() != in.Transactions && end > in.ends[id]
+	}
+	p.Entries = slices.DeleteFunc(p.Entries, func(e format.PackEntry) bool { return beyond(e.Partition, e.End) })
+	for i := range p.Ends {
+		if e := &p.Ends[i]; beyond(e.Partition, e.End) {
+			e.End = in.ends[e.Partition]
+			e.Start = min(e.Start, e.End)
+		}
+	}
+}
+
+// ReadFinal returns the packs that ChoosePacks has listed.
+func ReadFinal(ctx context.Context, b bucket.Bucket, directory, cluster string) (*FinalPacks, error) {
+	key := FinalPacksKey(directory, cluster)
+	content, err := bucket.ReadAll(ctx, b, key, finalBytesMax)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return nil, ErrNotListed
+	}
+	if err != nil {
+		return nil, err
+	}
+	final := &FinalPacks{}
+	if err = json.Unmarshal(content, final); err == nil && final.Version != finalVersion {
+		err = fmt.Errorf("format version %d is not supported; this release reads version %d", final.Version, finalVersion)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", key, err)
+	}
+	return final, nil
+}
+
+// Objects returns the packs in the order of their times.
+func (f *FinalPacks) Objects() []format.PackObject {
+	packs := make([]format.PackObject, 0, len(f.Packs))
+	for _, p := range f.Packs {
+		if o, ok := format.ParsePackKey(p.Key); ok {
+			o.Size = p.Size
+			packs = append(packs, o)
+		}
+	}
+	return packs
+}
+
+// LogEnds returns the end of each log.
+func LogEnds(logs []backup.Log) map[kafka.TopicPartition]kafka.Offset {
+	ends := make(map[kafka.TopicPartition]kafka.Offset, len(logs))
+	for _, l := range logs {
+		ends[kafka.TopicPartition{Topic: ownership.ParseTopicID(l.Topic), Partition: l.Partition}] = l.End
+	}
+	return ends
+}

@@ -1,0 +1,139 @@
+package restore
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/lists"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/group"
+	"chronik/internal/remote/backup"
+)
+
+// place names a partition by its topic's name or ID.
+type place struct {
+	topic     string
+	partition int32
+}
+
+// merged combines the reports of all nodes.
+type merged struct {
+	logs    map[place]backup.Log                    // by topic ID
+	names   map[string]string                       // topic names by ID
+	offsets map[backup.Text]map[place]backup.Offset // by group, then topic name
+	shares  bool                                    // some offsets are states of share groups
+}
+
+// merge combines reports. If two have the same partition, the higher leader epoch wins. If two have
+// the same offset of a group, the later commit wins.
+func merge(all []*backup.Report) *merged {
+	m := &merged{logs: map[place]backup.Log{}, names: map[string]string{}, offsets: map[backup.Text]map[place]backup.Offset{}}
+	for _, r := range all {
+		for _, l := range r.Logs {
+			at := place{l.Topic, l.Partition}
+			m.names[l.Topic] = cmp.Or(l.Name, m.names[l.Topic])
+			if known, ok := m.logs[at]; !ok || l.LeaderEpoch >= known.LeaderEpoch {
+				m.logs[at] = l
+			}
+		}
+		for _, g := range r.Groups {
+			offsets := m.offsets[g.ID]
+			if offsets == nil {
+				offsets = map[place]backup.Offset{}
+				m.offsets[g.ID] = offsets
+			}
+			m.shares = m.shares || g.Shares != nil
+			for _, o := range slices.Concat(g.Offsets, g.Shares) {
+				at := place{o.Topic, o.Partition}
+				if known, ok := offsets[at]; !ok || o.Committed >= known.Committed {
+					offsets[at] = o
+				}
+			}
+		}
+	}
+	return m
+}
+
+// limitToCut returns copies of the reports in which offsets committed by transactions outside the
+// cut are rolled back. c may be nil.
+func limitToCut(c *backup.Cut, all []*backup.Report) []*backup.Report {
+	var limited []*backup.Report
+	if c != nil && !abandoned(c, all) {
+		limited = append(limited, &backup.Report{Written: c.Began, Groups: c.Groups})
+	}
+	for _, r := range all {
+		copied := *r
+		copied.Groups = slices.Clone(r.Groups)
+		for i, g := range r.Groups {
+			var kept []backup.Offset
+			for _, o := range g.Offsets {
+				if o.Decision.IsZero() || c.Has(o.Decision) {
+					o.Decision, o.Before = record.Decision{}, nil
+					kept = append(kept, o)
+				} else if o.Before != nil {
+					kept = append(kept, *o.Before)
+				}
+			}
+			copied.Groups[i].Offsets = kept
+		}
+		limited = append(limited, &copied)
+	}
+	return limited
+}
+
+// abandoned reports whether the cluster stopped writing cuts after the cut c, which may be nil.
+// reports must be sorted by time.
+func abandoned(c *backup.Cut, all []*backup.Report) bool {
+	if len(all) == 0 {
+		return c == nil
+	}
+	last := all[len(all)-1]
+	return !last.Cuts && (c == nil || last.Written > c.Began)
+}
+
+// accountTransactions adds warnings to r about transactions that may have been restored only in
+// part.
+func (s *source) accountTransactions(r *Result, done Outcome) {
+	const partly = "may be committed in only some of their partitions"
+	note := func(format string, args ...any) { r.Notes = append(r.Notes, fmt.Sprintf(format, args...)) }
+	if done.Decided != nil {
+		r.Reported = min(r.Reported, *done.Decided)
+	}
+	if topics := lists.Set(done.Partial); len(topics) > 0 {
+		note("transactions %s, because the bucket has their commit, and not all of their records; check these topics and those written with them: %s",
+			partly, strings.Join(topics, ", "))
+	}
+	switch {
+	case s.saved.Transactions == "":
+	case len(done.Packs) == 0 || s.silent || s.cut != nil && s.uncut:
+		note("the replaced cluster did not publish its records on all nodes (region.publish.interval.ms): its last transactions %s, "+
+			"and the offsets of groups may not match them", partly)
+	case s.uncut:
+		note("the replaced cluster was below level %d, so its transactions were matched by their times: "+
+			"the last ones %s if the clocks of its nodes differed, or if a partition was not published for 10 minutes, "+
+			"and the offsets of groups may not match them", metadata.CutLevel, partly)
+	}
+}
+
+// splitShares moves a share group's states from Offsets to Shares. If the group ID was reused for
+// another type of group, the reports have both kinds, and the newer kind wins.
+func splitShares(g *backup.Group) {
+	g.Shares = slices.DeleteFunc(slices.Clone(g.Offsets), func(o backup.Offset) bool { return o.State == nil })
+	g.Offsets = slices.DeleteFunc(g.Offsets, func(o backup.Offset) bool { return o.State != nil })
+	if len(g.Shares) == 0 || backup.LastChange(g.Offsets) > backup.LastChange(g.Shares) {
+		g.Shares = nil
+	} else {
+		g.Offsets = nil
+	}
+}
+
+// sharesLeft returns why the backup's share groups are not copied to a cluster; nil if they are.
+func (s *source) sharesLeft(img *metadata.Image) []string {
+	if err := group.CheckShares(img); err != nil && s.known.shares {
+		return []string{fmt.Sprintf("states of share groups: %v", err)}
+	}
+	return nil
+}

@@ -1,0 +1,311 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/share"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/ownership"
+)
+
+// source is everything that a cluster is restored from: a metadata backup, the nodes' reports of
+// their logs and groups, and the newest records (packs).
+type source struct {
+	entry     *ownership.Entry // the newest backup
+	saved     *ownership.Entry // the backup that holds img; differs from entry while a cluster is being restored
+	img       *metadata.Image
+	retention *ownership.Retention // the retention settings that belong to img
+	taken     *backup.Report       // the logs that the saved cluster took over from its predecessor and had not uploaded yet; may be nil
+	known     *merged
+	times     map[place]int64                   // when each log was reported
+	reporters map[kafka.BrokerID]int64          // when each of the cluster's nodes wrote its report
+	packs     map[kafka.TopicPartition][]Packed // nil if packs are not used
+	pinned    map[kafka.TopicPartition]bool     // img has these partitions' uploads only up to their metadata.Pin
+	found     *Found                            // the objects that img was extended with; nil until it is extended
+	notes     []string                          // remarks about found
+	limited   bool                              // only the group offsets of the transactions in cut are restored
+	cut       *backup.Cut                       // the transactions that are completely in the bucket; nil if unknown
+	uncut     bool                              // the cluster was not writing cuts (see Cut) when it was lost
+	silent    bool                              // at that time, some node was not publishing, and uploaded without waiting for cuts
+}
+
+// Packed describes a partition's newest records, which are in packs (package publish), according to
+// the newest pack of one node.
+type Packed struct {
+	Start, End kafka.Offset // the range of the records in packs
+	Log        backup.Log   // the partition's log in the publishing cluster
+	Written    int64        // milliseconds since 1970
+}
+
+// end returns the offset up to which a partition's segment objects (tier) and packs have its
+// records without a gap. It also returns the latest known bounds of the original log, and when they
+// were reported.
+func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Offset, l backup.Log, written int64) {
+	at := place{id.Topic.Hex(), id.Partition}
+	end, l, written = tier.End, s.known.logs[at], s.times[at]
+	packs := s.packs[id]
+	slices.SortFunc(packs, func(a, b Packed) int { return cmp.Compare(a.Start, b.Start) })
+	var last Packed // take the latest leader's; earlier leaders have outdated bounds
+	for _, p := range packs {
+		if p.Start <= max(end, p.Log.Start) {
+			end = max(end, p.End)
+		}
+		if cmp.Or(cmp.Compare(p.Log.LeaderEpoch, last.Log.LeaderEpoch), cmp.Compare(p.Written, last.Written)) > 0 {
+			last = p
+		}
+	}
+	if last.Log.End > l.End && last.Log.LeaderEpoch >= l.LeaderEpoch {
+		l, written = last.Log, last.Written
+	}
+	if !tier.Empty() && tier.End > l.End {
+		l.Start, l.End, written = max(l.Start, tier.Start), tier.End, s.saved.Written
+	}
+	return end, l, written
+}
+
+// readBackup reads a backup, without the reports of the nodes.
+func readBackup(ctx context.Context, c *ownership.Chain, number int64) (*source, error) {
+	entry, img, err := c.Read(ctx, number)
+	if err != nil {
+		return nil, err
+	}
+	s := &source{entry: entry, saved: entry, img: img, retention: entry.Retention}
+	s.rewindToPins()
+	if len(entry.Owners) == 1 {
+		return s, nil
+	}
+	result, unsaved, err := Takeover(ctx, c.Bucket, c.Directory, entry.Cluster)
+	if unsaved {
+		s.taken = &backup.Report{Written: result.Finished, Logs: result.Ends}
+	}
+	return s, err
+}
+
+func readSource(ctx context.Context, c *ownership.Chain, number int64) (*source, error) {
+	s, err := readBackup(ctx, c, number)
+	if err != nil {
+		return nil, err
+	}
+	all, err := backup.Reports(ctx, c.Bucket, c.Directory)
+	if err != nil {
+		return nil, err
+	}
+	s.report(all)
+	return s, nil
+}
+
+// report merges the nodes' reports into s. It ignores the reports of removed nodes, except those of
+// a predecessor cluster whose groups the saved cluster may not have saved yet.
+func (s *source) report(all []*backup.Report) {
+	replaced := func(r *backup.Report) bool { return r.Cluster != "" && r.Cluster != s.saved.Cluster }
+	all = slices.DeleteFunc(all, func(r *backup.Report) bool {
+		return r.Written < s.saved.Written && s.img.Broker(r.Node) == nil && !(replaced(r) && s.taken != nil && s.taken.Logs != nil)
+	})
+	s.reporters, s.silent = map[kafka.BrokerID]int64{}, false
+	for _, r := range all {
+		if !replaced(r) {
+			s.reporters[r.Node] = r.Written
+			s.silent = s.silent || r.Unpublished && (s.cut == nil || r.Written > s.cut.Began)
+		}
+	}
+	if s.uncut = abandoned(s.cut, all); s.limited {
+		all = limitToCut(s.cut, all)
+	}
+	if s.taken != nil {
+		all = slices.Insert(all, 0, s.taken)
+	}
+	s.known, s.times = merge(all), map[place]int64{}
+	for _, r := range all {
+		for _, l := range r.Logs {
+			if at := (place{l.Topic, l.Partition}); s.known.logs[at] == l {
+				s.times[at] = r.Written
+			}
+		}
+	}
+}
+
+// inspect returns a backup, extended by as much of the bucket's newer data as this cluster's level
+// can use.
+func (s *Service) inspect(ctx context.Context, c *ownership.Chain, number int64) (*source, error) {
+	from, err := readSource(ctx, c, number)
+	if err != nil {
+		return nil, err
+	}
+	at := s.o.Store.Image().Level()
+	found, err := from.search(ctx, c, at >= backup.SaveLevel, false)
+	if err != nil {
+		return nil, err
+	}
+	from.extend(found)
+	from.packs, err = Published(ctx, c.Bucket, c.Directory, from.saved.Owner(), at)
+	if err != nil || at >= metadata.RestoreLevel || s.o.Store.Image().Follows() != "" {
+		return from, err
+	}
+	for _, packs := range from.packs { // at this cluster level, packs are used only to report lost records
+		for i := range packs {
+			packs[i].Start, packs[i].End = 0, 0
+		}
+	}
+	return from, nil
+}
+
+// topics yields the users' topics, each forked topic after the topic that it was forked from.
+func (s *source) topics() func(yield func(*metadata.Topic) bool) {
+	return func(yield func(*metadata.Topic) bool) {
+		for _, forks := range []bool{false, true} {
+			for topic := range s.img.Topics() {
+				if !topic.Internal && topic.ForkOf.IsZero() != forks && !yield(topic) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// beginRestore hands the restore to package standby, once this cluster owns the directory. It
+// configures the cluster to follow the lost cluster and be promoted at once, which also recovers
+// the records in packs.
+func (s *Service) beginRestore(ctx context.Context, c *ownership.Chain) error {
+	// Read the image first. The change below names its offset as Base, and so fails if the restore
+	// ends meanwhile.
+	img := s.o.Store.Image()
+	last, err := c.Newest(ctx, nil)
+	if err == nil {
+		err = s.o.Guard.Learn(c.Directory, last)
+	}
+	if err != nil || last.Restoring == 0 {
+		return err
+	}
+	from, err := c.Entry(ctx, last.Restoring)
+	if err != nil {
+		return err
+	}
+	s.o.Logger.Warn("restoring the cluster from the bucket", "directory", c.Directory, "backup", last.Restoring, "cluster", from.Owner())
+	all := metadata.Resource{Type: metadata.BrokerResource}
+	return s.o.Store.SetConfig(ctx, metadata.SetConfig{Resource: all, Base: img.Offset(), Reason: "restoring the cluster", Values: map[string]*string{
+		metadata.FollowsKey: &c.Directory, metadata.PromoteKey: new(from.Owner()), metadata.RestoresKey: new("true")}}, false)
+}
+
+// restore creates the items of a backup that this cluster lacks. It can be repeated. It is used
+// below metadata.RestoreLevel, and ignores the newest records, which are only in packs (package
+// publish).
+func (s *Service) restore(ctx context.Context, c *ownership.Chain, number int64) error {
+	from, err := s.inspect(ctx, c, number)
+	if err != nil {
+		return err
+	}
+	r := from.result(c.Directory, target{img: s.o.Store.Image(), static: s.o.Static})
+	s.o.Logger.Warn("restoring the cluster from the bucket", "directory", c.Directory, "backup", number, "topics", r.Topics, "groups", r.Groups)
+	to := &copier{store: s.o.Store, from: from, result: r, static: s.o.Static}
+	for _, step := range []func(context.Context) error{to.config, to.access, to.topics, to.droppedTiers,
+		to.producerIDs, func(ctx context.Context) error { return s.restoreGroups(ctx, from, r) }} {
+		if err := step(ctx); err != nil {
+			return err
+		}
+	}
+	r.Finished = s.o.Clock.Now().UnixMilli()
+	if err := writeResult(ctx, c, s.o.Store.Image().ClusterID(), r); err != nil {
+		return err
+	}
+	s.o.Logger.Warn("the cluster is restored from the bucket", "directory", c.Directory, "topics", r.Topics,
+		"records", r.Records, "partitions with lost records", len(r.Lost), "failed", len(r.Failed))
+	return nil
+}
+
+// writeResult writes the result, unless an earlier attempt has written one.
+func writeResult(ctx context.Context, c *ownership.Chain, cluster string, r *Result) error {
+	content, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return bucket.Ensure(ctx, c.Bucket, resultKey(c.Directory, cluster), content)
+}
+
+func resultKey(directory, cluster string) string { return directory + "/restores/" + cluster + ".json" }
+
+// fail adds a permanent error to r.Failed and returns nil. It returns a retriable error instead, so
+// that the restore is repeated.
+func (r *Result) fail(what string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if k := (*kafka.Error)(nil); errors.As(err, &k) && !kerr.IsRetriable(kerr.ErrorForCode(k.Code)) {
+		r.Failed = append(r.Failed, fmt.Sprintf("%s: %v", what, err))
+		return nil
+	}
+	return fmt.Errorf("%s: %w", what, err)
+}
+
+// restoreGroups commits the offsets of groups in topics whose records were restored. Offsets beyond
+// the restored records are lowered to their end.
+func (s *Service) restoreGroups(ctx context.Context, from *source, r *Result) error {
+	img := s.o.Store.Image()
+	lower := func(id kafka.TopicPartition, o *backup.Offset) bool {
+		p := img.Partition(id)
+		o.Offset = min(o.Offset, tierOf(p).End)
+		return p != nil && p.Tier != nil
+	}
+	for _, g := range from.groups(img, lower) {
+		if err := r.fail("offsets of group "+string(g.ID), s.o.Groups.Restore(ctx, g)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// groups returns the source's groups, sorted, with their offsets in the topics that were restored
+// into img. keep may change an offset, and returns false to drop it.
+func (s *source) groups(img *metadata.Image, keep func(kafka.TopicPartition, *backup.Offset) bool) (all []backup.Group) {
+	for _, id := range slices.Sorted(maps.Keys(s.known.offsets)) {
+		g := backup.Group{ID: id}
+		for at, o := range s.known.offsets[id] {
+			topic := img.Topic(at.topic)
+			if topic != nil && s.img.TopicByID(topic.ID) != nil && keep(topic.TopicPartition(at.partition), &o) {
+				g.Offsets = append(g.Offsets, o)
+			} else if was := s.img.Topic(at.topic); o.State != nil && topic != nil && was != nil && was.ID != topic.ID && !s.img.HasTier(was) {
+				o.Offset = 0 // the topic begins empty; without a start offset, a share group would skip its first records
+				g.Offsets = append(g.Offsets, o)
+			}
+		}
+		slices.SortFunc(g.Offsets, func(a, b backup.Offset) int {
+			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+		})
+		splitShares(&g)
+		if len(g.Offsets) > 0 || g.Shares != nil && img.Level() >= share.Level {
+			all = append(all, g)
+		}
+	}
+	return all
+}
+
+// withRetention returns the other cluster's cluster-wide settings, plus its default retention where
+// that is longer or larger than this node's static default. Otherwise this cluster would delete the
+// only copy of old records.
+func withRetention(dynamic map[string]string, there *ownership.Retention, static *config.Config) map[string]string {
+	if there == nil {
+		return dynamic
+	}
+	all, here := map[string]string{}, ownership.RetentionOf(cmp.Or(static, config.Default()))
+	for key, limit := range map[string]struct{ there, here int64 }{
+		"log.retention.ms": {there.Millis, here.Millis}, "log.retention.bytes": {there.Bytes, here.Bytes},
+	} {
+		if limit.here >= 0 && (limit.there < 0 || limit.there > limit.here) {
+			all[key] = strconv.FormatInt(max(limit.there, -1), 10)
+		}
+	}
+	maps.Copy(all, dynamic)
+	return all
+}

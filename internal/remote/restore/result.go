@@ -1,0 +1,306 @@
+package restore
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
+	"chronik/internal/remote/ownership"
+)
+
+// Result describes a restore or a promotion.
+type Result struct {
+	Version   int    `json:"version"`
+	Directory string `json:"directory"`
+	Backup    int64  `json:"backup"` // the number of the backup
+	Saved     int64  `json:"saved"`  // when the backup was written, in milliseconds since 1970
+	Topics    int    `json:"topics"`
+	Groups    int    `json:"groups"`  // the number of groups with restored offsets
+	Records   int64  `json:"records"` // the number of offsets that the bucket holds
+	Lost      []Lost `json:"lost"`
+	// Failed are the items that could not be restored.
+	Failed   []string `json:"failed"`
+	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while the restore runs
+	// Reported is the time of the oldest node report that Lost is based on, in milliseconds since
+	// 1970. Later records may be lost without being listed. It is 0 if a node has left no report.
+	Reported int64     `json:"reported,omitempty"`
+	Empty    []string  `json:"empty,omitempty"`   // topics whose records were not in the bucket
+	Dropped  []Dropped `json:"dropped,omitempty"` // sorted by group
+	Skipped  []Objects `json:"skipped,omitempty"` // in the bucket, but not restored
+	Notes    []string  `json:"notes,omitempty"`   // what an operator should check
+	// Aborted are the topics with committed transactions that were not published completely.
+	Aborted []string `json:"aborted,omitempty"`
+	// Ends are the ends of the tiered logs that the cluster has taken over; nil in a plan, and in
+	// results written by releases before level 8.
+	Ends []backup.Log `json:"ends,omitzero"`
+}
+
+// Lost describes records that the cluster had but the bucket lacks: the offsets From up to To.
+type Lost struct {
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	From      kafka.Offset `json:"from"`
+	To        kafka.Offset `json:"to"`
+	Reported  int64        `json:"reported"` // when the original leader reported To, in milliseconds since 1970
+}
+
+// Dropped lists the topics in which a group's offsets are not restored, because the topics' records
+// are not in the bucket.
+type Dropped struct {
+	Group  backup.Text `json:"group"`
+	Topics []string    `json:"topics"`
+}
+
+// target is the cluster that is restored.
+type target struct {
+	img    *metadata.Image
+	static *config.Config // nil for the defaults
+	// logs are the cluster's logs once they are complete; nil for a plan.
+	logs map[kafka.TopicPartition]backup.Log
+}
+
+// result returns the result of a restore, or of its dry run.
+func (s *source) result(directory string, to target) *Result {
+	r := &Result{Version: ownership.Version, Directory: directory, Backup: s.saved.Number, Saved: s.saved.Written, Lost: []Lost{}, Notes: slices.Clone(s.notes)}
+	if to.logs != nil {
+		r.Ends = []backup.Log{}
+	}
+	ends := map[place]kafka.Offset{} // the end of each partition whose records are restored
+	for topic := range s.topics() {
+		if to.logs != nil && s.img.HasTier(topic) && to.img.TopicByID(topic.ID) == nil {
+			continue // the topic was not restored, so its objects stay in the bucket untouched
+		}
+		r.Topics++
+		before := r.Records
+		for p := range topic.Partitions.All() {
+			if end := s.account(r, topic, p, to); s.img.HasTier(topic) {
+				ends[place{topic.ID.Hex(), p.Index}] = end
+			}
+		}
+		if !topic.Tiered() && !s.img.Copies(topic) && r.Records == before {
+			r.Empty = append(r.Empty, topic.Name)
+		}
+	}
+	s.accountObjects(r, ends, to)
+	s.accountNewer(r)
+	s.accountGroups(r, ends)
+	r.Failed = append(r.Failed, s.sharesLeft(to.img)...)
+	r.Failed = append(r.Failed, s.rolesLeft(to.img)...)
+	s.accountNodes(r)
+	r.Notes = append(r.Notes, s.replicaNotes(to)...)
+	if to.logs == nil && len(s.packs) > 0 && s.saved.Transactions != "" {
+		r.Notes = append(r.Notes, "transactions that were committed in the last seconds "+
+			"are aborted unless they are published completely; the result names their topics")
+	}
+	slices.Sort(r.Empty)
+	slices.SortStableFunc(r.Lost, func(a, b Lost) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.From, b.From))
+	})
+	return r
+}
+
+// account adds a partition's restored and lost records to r, and returns the partition's end.
+func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition, to target) kafka.Offset {
+	id, tier := topic.TopicPartition(p.Index), tierOf(p)
+	end, l, written := s.end(id, tier)
+	first := min(l.Start, end)
+	if own, ok := to.logs[id]; ok && s.img.HasTier(topic) {
+		tier, first, end = to.img.TierOf(id), own.Start, own.End
+		if end > 0 {
+			own.Topic, own.Partition = id.Topic.Hex(), id.Partition
+			r.Ends = append(r.Ends, own)
+		}
+	}
+	start := tier.Start
+	if tier.Empty() {
+		start = max(start, first)
+	}
+	r.Records += int64(max(0, end-start))
+	if !s.img.Uploads(topic) && end > tier.End {
+		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster",
+			topic.Name, p.Index, max(start, tier.End)))
+	}
+	if from := max(end, l.Start); l.End > from {
+		r.Lost = append(r.Lost, Lost{topic.Name, p.Index, from, l.End, written})
+	}
+	return end
+}
+
+func tierOf(p *metadata.Partition) metadata.Tier {
+	if p == nil || p.Tier == nil {
+		return metadata.Tier{}
+	}
+	return *p.Tier
+}
+
+// accountObjects adds the skipped and the missing objects to r.
+func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to target) {
+	if s.found == nil {
+		return
+	}
+	for _, o := range s.found.Skipped {
+		o.Name = s.nameOf(o.Topic, o.Name)
+		if o.From = max(o.From, ends[place{o.Topic, o.Partition}]); o.From >= o.To { // the records were restored from packs
+			continue
+		}
+		if r.Skipped = append(r.Skipped, o); !o.Stale {
+			r.lose(Lost{o.Name, o.Partition, o.From, o.To, s.saved.Written})
+		}
+	}
+	for _, o := range s.found.Missing {
+		if to.logs != nil { // a former standby may use an earlier range of the objects than the backup lists
+			tier := to.img.TierOf(kafka.TopicPartition{Topic: ownership.ParseTopicID(o.Topic), Partition: o.Partition})
+			o.From, o.To = max(o.From, tier.Start), min(o.To, tier.End)
+		}
+		if name := s.nameOf(o.Topic, o.Name); o.From < o.To {
+			r.Records -= int64(o.To - o.From)
+			r.lose(Lost{name, o.Partition, o.From, o.To, s.saved.Written})
+			effect := "consumers wait there until they arrive, or these records are deleted; see `chronik tier verify`"
+			if s.img.TierOf(kafka.TopicPartition{Topic: ownership.ParseTopicID(o.Topic), Partition: o.Partition}).Copy {
+				effect = "the restored log has a gap there, and may have keys that these records deleted"
+			}
+			r.Notes = append(r.Notes, fmt.Sprintf("the bucket lacks the objects of %s/%d with the offsets %d to %d: %s", name, o.Partition, o.From, o.To-1, effect))
+		}
+	}
+}
+
+// lose adds a range of lost records to the result, and merges adjacent ranges.
+func (r *Result) lose(l Lost) {
+	for i := range r.Lost {
+		if x := &r.Lost[i]; x.Topic == l.Topic && x.Partition == l.Partition && l.From <= x.To && x.From <= l.To {
+			x.From, x.To = min(x.From, l.From), max(x.To, l.To)
+			return
+		}
+	}
+	r.Lost = append(r.Lost, l)
+}
+
+func (s *source) nameOf(id, name string) string {
+	if topic := s.img.TopicByID(ownership.ParseTopicID(id)); topic != nil {
+		return topic.Name
+	}
+	return nameOr(cmp.Or(name, s.known.names[id]), id)
+}
+
+// accountNewer lists as lost the records of partitions that are newer than the backup, and known
+// only from the nodes' reports and published records (packs). A partition last reported before the
+// backup was written is not newer, but deleted.
+func (s *source) accountNewer(r *Result) {
+	all := slices.Collect(maps.Keys(s.packs))
+	for at := range s.known.logs {
+		all = append(all, kafka.TopicPartition{Topic: ownership.ParseTopicID(at.topic), Partition: at.partition})
+	}
+	slices.SortFunc(all, kafka.TopicPartition.Compare)
+	for _, id := range slices.Compact(all) {
+		if s.img.Partition(id) != nil || s.img.WasDeleted(id.Topic) {
+			continue
+		}
+		name := s.nameOf(id.Topic.Hex(), "")
+		_, l, written := s.end(id, metadata.Tier{})
+		if written >= s.saved.Written && l.End > l.Start && name != kafka.OffsetsTopic && name != kafka.TransactionStateTopic {
+			r.lose(Lost{name, id.Partition, l.Start, l.End, written})
+		}
+	}
+}
+
+// accountGroups counts the restored groups, and lists the offsets that are dropped.
+func (s *source) accountGroups(r *Result, ends map[place]kafka.Offset) {
+	for _, id := range slices.Sorted(maps.Keys(s.known.offsets)) {
+		var dropped []string
+		for at := range s.known.offsets[id] {
+			restored := false
+			if topic := s.img.Topic(at.topic); topic != nil {
+				_, restored = ends[place{topic.ID.Hex(), at.partition}]
+			}
+			if !restored {
+				dropped = append(dropped, at.topic)
+			}
+		}
+		if len(dropped) < len(s.known.offsets[id]) {
+			r.Groups++
+		}
+		if slices.Sort(dropped); len(dropped) > 0 {
+			r.Dropped = append(r.Dropped, Dropped{id, slices.Compact(dropped)})
+		}
+	}
+}
+
+// accountNodes sets the time up to which the nodes have reported their logs and groups.
+func (s *source) accountNodes(r *Result) {
+	var live []int64
+	complete := true
+	for b := range s.img.Brokers() {
+		switch written, ok := s.reporters[b.ID]; {
+		case b.Fenced: // other nodes lead its partitions
+			r.Reported = max(r.Reported, written)
+		case ok:
+			live = append(live, written)
+		default:
+			complete = false
+			r.Notes = append(r.Notes, fmt.Sprintf("node %d of the lost cluster has left no report: "+
+				"the ends of its logs and the offsets of its groups may be unknown", b.ID))
+		}
+	}
+	switch {
+	case !complete:
+		r.Reported = 0
+	case len(live) > 0:
+		r.Reported = slices.Min(live)
+	}
+}
+
+// usualReplicas returns the number of replicas that a new topic gets.
+func (to target) usualReplicas() int {
+	n := to.img.DefaultReplicationFactor()
+	if to.static != nil && to.static.DefaultReplicationFactor > 0 {
+		n = to.static.DefaultReplicationFactor
+	}
+	return min(int(n), to.img.BrokerCount())
+}
+
+// replicas returns how many replicas a restored topic gets. That is as many as it had. It gets the
+// default number instead if the old cluster was too small for the default, or if the old number is
+// not known.
+func (s *source) replicas(topic *metadata.Topic, to target) int {
+	n := topic.Partitions.At(0).ReplicationFactor()
+	if usual := to.usualReplicas(); n == 0 || s.img.BrokerCount() < usual {
+		n = max(n, usual)
+	}
+	return min(n, to.img.BrokerCount())
+}
+
+// replicaNotes returns warnings about topics that have a single replica, or a different number of
+// replicas than before.
+func (s *source) replicaNotes(to target) (notes []string) {
+	var more, fewer, single []string
+	for topic := range s.topics() {
+		had, has := topic.Partitions.At(0).ReplicationFactor(), s.replicas(topic, to)
+		if here := to.img.Topic(topic.Name); here != nil {
+			has = here.Partitions.At(0).ReplicationFactor()
+		}
+		switch {
+		case has == 1 && to.img.BrokerCount() > 1:
+			single = append(single, topic.Name)
+		case has < had:
+			fewer = append(fewer, topic.Name)
+		case has > had && had > 0:
+			more = append(more, topic.Name)
+		}
+	}
+	note := func(topics []string, format string, args ...any) {
+		if slices.Sort(topics); len(topics) > 0 {
+			notes = append(notes, fmt.Sprintf(format, args...)+": "+strings.Join(topics, ", "))
+		}
+	}
+	nodes := to.img.BrokerCount()
+	note(single, "topics with one replica, although this cluster has %d nodes (`chronik topic alter TOPIC --replicas %d` adds more)", nodes, min(nodes, 3))
+	note(fewer, "topics with fewer replicas than before (`chronik topic alter TOPIC --replicas N` adds more, once there are enough nodes)")
+	note(more, "topics with more replicas than before, because this cluster has more nodes")
+	return notes
+}

@@ -75,8 +75,15 @@ Commands, configuration files, ´apply´, the HTTP API and the console all accep
 | --- | --- | --- |
 | duration | ´500ms´, ´90s´, ´5m´, ´1h30m´, ´7d´, ´2w´ | a plain number uses the unit in the setting's name, such as ´.ms´ |
 | size | ´100MB´, ´64KiB´, ´1.5GiB´, ´512Mi´ | kB to PB are powers of 1000, KiB to PiB of 1024; ´1G´ is refused. A rate may end with ´/s´ |
-| time | ´2h´ (ago), ´2026-12-24T08:00:00Z´, ´2026-12-24 08:00:00 UTC´, ´2026-12-24´ (UTC), ´1798099200000´ | ´2026-12-24 08:00:00´ (no zone; seconds required) is local time for commands, and UTC for the console and HTTP. A number is milliseconds since 1970; one that looks like seconds or microseconds is rejected, except as the timestamp of a record that you produce |
-| position | ´start´, ´end´, an offset, ´-N´ before the end, ´@TIME´ | an out-of-range offset is clamped to the start or end of the log. An offset more than a million past the end of every partition is rejected, as is resetting a group to a time more than a day ahead |
+| time | ´2h´ (ago), ´2026-12-24T08:00:00Z´, ´2026-12-24 08:00:00 UTC´, ´2026-12-24´ (UTC), ´1798099200000´ | ´2026-12-24 08:00:00´ has no time zone. Commands read it as local time, and the console and HTTP API as UTC. Such a time must include seconds. A plain number is milliseconds since 1970 |
+| position | ´start´, ´end´, an offset, ´-N´ before the end, ´@TIME´ | an out-of-range offset is clamped to the start or end of the log |
+
+Three kinds of values are rejected, because they are probably mistakes:
+
+- a time that looks like seconds or microseconds since 1970, unless it is the timestamp of a record
+  that you produce;
+- an offset more than a million past the end of every partition;
+- a reset of a group's offsets to a time more than a day ahead.
 
 Settings are stored as plain numbers. Units do not work over the Kafka protocol, so you cannot use
 them with ´kafka-configs´.

@@ -144,7 +144,7 @@ const withoutEffectIntro = `
 ## Keys without effect
 
 These Kafka settings are accepted, stored and returned by DescribeConfigs, but have no effect. A node
-logs its ignored settings at startup, and ´chronik topic describe´ marks a topic's.
+logs its ignored settings at startup, and ´chronik topic describe´ marks the ignored settings of a topic.
 `
 
 func configurationPage(t *testing.T) string {

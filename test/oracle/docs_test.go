@@ -21,17 +21,22 @@ var update = flag.Bool("update", false, "write docs/reference/compatibility.md")
 
 // notCompared are differences that the requests do not show.
 var notCompared = []string{
-	"**Timeouts** of less than a second count as one second, because a commit takes some time.",
+	"**Timeouts** in requests are raised to at least one second, to leave time for the change to be committed.",
 	"**Topics** beyond `partitions.max` partitions return INVALID_PARTITIONS; Apache Kafka has no such limit.",
 	"**CreatePartitions** of `__consumer_offsets` or `__transaction_state` returns POLICY_VIOLATION, because groups and transactions would lose their state; Apache Kafka accepts it.",
 	"**Tiered storage** needs no plug-ins: the broker setting `bucket` enables it ([more](../features/tiering.md)). Segments are uploaded as soon as they are closed: `remote.copy.lag.ms` and `remote.copy.lag.bytes` have no effect.",
-	"**Features**: `group.version` 1 is finalized, from cluster level 1 also `transaction.version` 2, and from level 11 `share.version` 2 and `streams.version` 1 (no `metadata.version`). They follow the [cluster level](../operate/upgrade.md), the feature `chronik.level`.",
+	"**Features**: there is no `metadata.version`. Its counterpart is the [cluster level](../operate/upgrade.md), the feature `chronik.level`, which determines the other features. `group.version` is always 1. Level 1 adds `transaction.version` 2, and level 11 adds `share.version` 2 and `streams.version` 1.",
 	"**UnregisterBroker** refuses a broker that is running (INVALID_REQUEST), because it would register again.",
 	"**cordoned.log.dirs** can only be set dynamically ([more](nodes.md#cordon-a-node)); Apache Kafka also accepts it in server.properties. Assignments and reassignments that add a replica to a cordoned broker return INVALID_REPLICA_ASSIGNMENT; Apache Kafka 4.3.1 accepts them.",
-	"**AlterPartitionReassignments** has two extra tagged fields per partition, which Apache Kafka ignores. Tag 10000 (INT32), set by `chronik topic alter --replicas`, is the expected partition epoch; a mismatch returns INVALID_UPDATE_VERSION. A reassignment without it [pins the replicas](nodes.md#placed-replicas). The empty tag 10001 unpins the partition instead of moving it. To list a topic's pinned partitions, ask DescribeConfigs for `chronik.placed.partitions`.",
-	"**Produce**, **InitProducerId**, **CreateAcls** and **DeleteTopics** accept an extra tagged field, 10001, which `--dry-run` uses to validate a change without applying it. With the empty tagged field 10000, **ListOffsets** returns no offset above the first record that a share group [keeps](queues.md#retention). Apache Kafka ignores these fields.",
-	"**AddRaftVoter** ignores the voter's listeners: the broker has registered its address. The controller chooses the voters itself until a request names one.",
-	"**Transactions**: while the markers of a transaction are written, its next request waits for up to 100 ms; Apache Kafka returns CONCURRENT_TRANSACTIONS at once. InitProducerId with an old epoch returns PRODUCER_FENCED even while a transaction is open; Apache Kafka aborts the transaction. A commit after the transaction's timeout returns PRODUCER_FENCED; with EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE, which stops a Kafka Streams application (KAFKA-20785).",
+	"**AlterPartitionReassignments** accepts the expected partition epoch in the tagged field 10000 (INT32), which `chronik topic alter --replicas` sets. A mismatch returns INVALID_UPDATE_VERSION. Apache Kafka ignores the field.",
+	"**AlterPartitionReassignments** [pins a partition](nodes.md#placed-replicas), so that automatic balancing leaves it alone, unless the request has the tagged field 10000. The empty tagged field 10001 unpins the partition instead of moving it; Apache Kafka ignores it. To list a topic's pinned partitions, ask DescribeConfigs for `chronik.placed.partitions`.",
+	"**Produce**, **InitProducerId**, **CreateAcls** and **DeleteTopics** accept an extra tagged field, 10001, which `--dry-run` uses to validate a change without applying it. Apache Kafka ignores it.",
+	"**ListOffsets** accepts an empty tagged field, 10000, which caps the result at the first record that a share group [still protects from retention](queues.md#retention). Apache Kafka ignores it.",
+	"**AddRaftVoter** ignores the voter's listeners: the broker has registered its address. The controller chooses the quorum's " +
+		"voters automatically until you add or remove one yourself.",
+	"**Transactions**: while the markers of a transaction are written, the producer's next request waits for up to 100 ms; Apache Kafka returns CONCURRENT_TRANSACTIONS at once.",
+	"**InitProducerId** with an old epoch returns PRODUCER_FENCED even while a transaction is open; Apache Kafka aborts the transaction.",
+	"**A commit** after the transaction's timeout returns PRODUCER_FENCED; with EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE, which stops a Kafka Streams application (KAFKA-20785).",
 	"**min.insync.replicas** is not set in the brokers' dynamic defaults; Apache Kafka sets it when it enables eligible leader replicas.",
 	"**Metadata** keeps listing a fenced broker for 9 s, but only to librdkafka-based clients, whose transactional producers need that to find a group's new coordinator; Apache Kafka does so for all clients.",
 	"**Fetch** of a [backlog](sizing.md#catch-up-reads) may be delayed within `fetch.max.wait.ms` while producers write; Apache Kafka responds at once.",
@@ -40,7 +45,9 @@ var notCompared = []string{
 	"**Produce** appends all batches for a partition that a request names twice, and answers for each; Apache Kafka appends only the last one.",
 	"**Requests that describe groups or fetch their offsets** may repeat the same group, or the same offset with metadata, at most 100 times (INVALID_REQUEST beyond that); Apache Kafka has no limit.",
 	"**group.initial.rebalance.delay.ms** is 100 by default ([why](../internals/decisions/group-initial-rebalance-delay.md)); in Apache Kafka 3000.",
-	"**Streams groups** keep a request to shut down through a failover, return one row of partitions for all threads with the same endpoint, and let a member of a full group join again; Apache Kafka forgets the request, returns a row for each thread, and refuses the member. A topic that two subtopologies read returns STREAMS_INVALID_TOPOLOGY.",
+	"**Streams groups** remember a shutdown request across a coordinator failover; Apache Kafka forgets it. They return one " +
+		"partition list for all threads with the same endpoint; Apache Kafka returns one per thread. They let an existing member " +
+		"rejoin a full group; Apache Kafka refuses it. A topic that two subtopologies read returns STREAMS_INVALID_TOPOLOGY.",
 	"**Regular expressions** of consumer groups (KIP-848) take effect with the first response; Apache Kafka resolves new ones asynchronously, and their topics arrive with the next heartbeat.",
 	"**Regular expressions** of consumer groups (KIP-848) match an internal topic only if they name it (`^__consumer_offsets$`); with Apache Kafka's coordinator `.*` also consumes `__consumer_offsets`.",
 	"**Partitions** that are created after a group subscribed to their topic have the committed offset 0, so that consumers with `auto.offset.reset=latest` skip no records; Apache Kafka commits none ([more](../internals/format/consumer-offsets.md#new-partitions)).",
@@ -57,7 +64,11 @@ var notCompared = []string{
 	"**PLAIN** and **SCRAM** have the same users: those of the cluster and those in `sasl.jaas.config`; in Apache Kafka, each mechanism has its own.",
 	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
 	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, where `*` accepts any value; Apache Kafka checks them only if they are set.",
-	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a [subscription](monitoring.md#client-metrics). A client that is asked for nothing is not throttled. An instance outlasts its connection, belongs to one principal, and is matched anew at each request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. franz-go receives an empty prefix in place of `*`.",
+	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a " +
+		"[subscription](monitoring.md#client-metrics). A client that matches no subscription is not throttled. A client instance ID " +
+		"stays valid across reconnects, and only one principal can use it. Subscriptions are matched against the client at every " +
+		"request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. To request all metrics from franz-go, the " +
+		"node sends an empty prefix instead of `*`.",
 	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: they are requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
 }
 

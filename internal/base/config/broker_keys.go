@@ -53,22 +53,23 @@ var nodeKeys = []Key{
 	text("http.admin.ca", "", func(c *Config) *string { return &c.HTTPClientCA }, nil,
 		"The PEM file of CAs whose client certificates may change the cluster through the HTTP API. The http listener must use https://.").own(),
 	boolean(AuthorizeReadsKey, false, func(c *Config) *bool { return &c.HTTPAuthorizeReads },
-		"Whether reading over HTTP requires authentication and permissions; /healthz and /readyz never do. By default, HTTP follows the "+
-			"Kafka listeners, except that /metrics is protected only with acl=true, and only against other hosts. true: always required, even "+
-			"from the node's own host. false: anyone can read all metadata.").own().unset(),
+		"Whether reading over HTTP requires authentication and permissions; /healthz and /readyz never do. With true, every client "+
+			"must log in, even on the node's own host. With false, anyone can read all metadata. If it is unset, HTTP requires a login "+
+			"when the Kafka listeners do, but /metrics requires one only from other hosts and with acl=true.").own().unset(),
 	number(LoginFailuresKey, Int, 10, 0, 1_000_000, func(c *Config) *int { return &c.HTTPLoginFailures },
 		"The maximum number of failed logins per minute from one address, over HTTP and at the schema registry; 0 for no limit. Further "+
 			"attempts get status 429. Users and tokens that have logged in from that address before are counted separately.").own(),
 	advertise("advertise",
 		"The address that clients connect to: host or host:port, one for all listeners or one for each. This is Kafka's "+
-			"advertised.listeners. {id} expands to node.id and {id+N} to node.id plus N, as in kafka-{id}.example.com:{id+30090}. The default "+
-			"is the listener's host name. If the listener has an IP address instead, the default is the address (with TLS, the name) that "+
-			"the client connected to. Set a host name if the IP address can change, as in containers. Behind NAT or a published container "+
-			"port, set the external address.").
+			"advertised.listeners. {id} expands to node.id and {id+N} to node.id plus N, as in kafka-{id}.example.com:{id+30090}. By "+
+			"default, a node advertises the listener's host name. If the listener has none, each client gets back the IP address or TLS "+
+			"server name that it connected to. Set a host name if the IP address can change, as in containers. Behind NAT or a published "+
+			"container port, set the external address.").
 		flag("advertise"),
 	words(VariablesKey, []string{variablesAuto, "on", variablesOff}, discard[string],
-		"Whether the node reads the KAFKA_* and KAFKA_CFG_* environment variables used by Kafka's container images. With auto it does, "+
-			"unless an earlier release created the data directory, or all the variables that are set could be meant for Kafka clients.").own(),
+		"Whether the node reads the KAFKA_* and KAFKA_CFG_* environment variables used by Kafka's container images. With auto, it "+
+			"reads them except in two cases: the data directory comes from a release that ignored them, or every variable that is set "+
+			"could be meant for a Kafka client.").own(),
 	words("log.level", []string{"warn", "debug", "info", "error"}, func(c *Config) *string { return &c.LogLevel },
 		"The lowest level that is logged to standard error. You can change it on a running node, globally or per component: "+
 			"`kafka-configs --entity-type broker-loggers --entity-name 1 --alter --add-config root=INFO,group=DEBUG`.").
@@ -206,9 +207,9 @@ var serverKeys = []Key{
 	duration("offsets.commit.timeout.ms", Int, 5_000, 1, func(c *Config) *time.Duration { return &c.OffsetsCommitTimeout },
 		"The timeout for replicating an offset commit, in milliseconds."),
 	scaled("offsets.retention.minutes", Int, 7*24*60, -1, math.MaxInt32, int64(time.Minute), func(c *Config) *time.Duration { return &c.OffsetsRetention },
-		"How long unused committed offsets outlive their records, in minutes; -1 keeps them forever. Once a group is empty, its offsets "+
-			"expire after the topic's retention.ms plus this time. For unsubscribed topics and standalone consumers, the time counts from the "+
-			"commit instead (KIP-211). Offsets never expire for topics with unlimited retention."),
+		"How long committed offsets are kept beyond their topic's retention time, in minutes; -1 keeps them forever. Once a group is "+
+			"empty, its offsets expire after the topic's retention.ms plus this time. For unsubscribed topics and standalone consumers, "+
+			"the time counts from the commit instead (KIP-211). Offsets never expire for topics with unlimited retention."),
 	duration("offsets.retention.check.interval.ms", Long, 600_000, 1, func(c *Config) *time.Duration { return &c.OffsetsRetentionCheck },
 		"The interval between checks for expired offsets and for groups without members and offsets, in milliseconds."),
 }
@@ -223,11 +224,13 @@ var storageKeys = []Key{
 	number("wal.max.bytes", Long, 1<<30, 4*mib, 1<<50, func(c *Config) *int64 { return &c.WALMaxBytes },
 		"The maximum size of the write-ahead log, in bytes. When it is full, producers wait until segments are fsynced.").own(),
 	number("wal.reference.min.bytes", Long, 256<<10, 4096, 1<<40, func(c *Config) *int64 { return &c.WALReferenceMinBytes },
-		"The size from which a write to one partition goes to disk only once, in bytes. The write-ahead log then stores a reference to the segment file instead of a copy of the data.").own(),
+		"Writes to a partition that have at least this many bytes go straight to the segment file, and the write-ahead log stores only "+
+			"a reference to them. Smaller writes go to disk twice: to the write-ahead log, and later to the segment.").own(),
 	number("wal.reference.sync.rate", Int, 0, 0, 1_000_000, func(c *Config) *int { return &c.WALReferenceSyncs },
-		"The number of segment fsyncs per second that the node may spend to keep batches of 32 KiB or more (an eighth of "+
-			"wal.reference.min.bytes) out of the write-ahead log. This saves disk bandwidth, but each fsync costs about three disk writes, "+
-			"and crash recovery takes longer. With 0, only wal.reference.min.bytes applies.").own(),
+		"How many extra fsyncs per second the node may spend on writing medium-sized batches once, straight to their segments, instead "+
+			"of also to the write-ahead log. A batch qualifies from an eighth of wal.reference.min.bytes (32 KiB). This saves disk "+
+			"bandwidth, but each fsync costs about three disk writes, and crash recovery takes longer. With 0, only "+
+			"wal.reference.min.bytes applies.").own(),
 	number("metadata.wal.file.bytes", Long, 4*mib, mib, 1<<40, func(c *Config) *int64 { return &c.MetadataWALFileBytes },
 		"The size of each file of the metadata's write-ahead log, in bytes.").own(),
 	number("checkpoint.bytes", Long, 512*mib, mib, 1<<50, func(c *Config) *int64 { return &c.CheckpointBytes },
@@ -244,8 +247,8 @@ var storageKeys = []Key{
 	number("files.open.max", Int, 4096, 16, math.MaxInt32, func(c *Config) *int { return &c.OpenFilesMax },
 		"The maximum number of open segment and index files. It is lower if the process's limit of open files (ulimit -n) requires it.").own(),
 	number("disk.free.min.bytes", Long, 128*mib, 0, math.MaxInt64, func(c *Config) *int64 { return &c.FreeSpaceReserveBytes },
-		"The disk space to keep free in the data directory's file system, in bytes. At this level, producers get KAFKA_STORAGE_ERROR "+
-			"until space is freed. Below twice this value, leadership moves to other brokers.").own(),
+		"The disk space to keep free in the data directory's file system, in bytes. When only this much is left, producers get "+
+			"KAFKA_STORAGE_ERROR until space is freed. Below twice this value, leadership moves to other brokers.").own(),
 	number("disk.full.retention.ms", Long, -1, -1, math.MaxInt64, func(c *Config) *int64 { return &c.DiskFullRetentionMillis },
 		"The minimum age of records that may be deleted early when the disk is nearly full, in milliseconds; "+
 			"-1 disables this. Once free space is below four times disk.free.min.bytes, the broker deletes the oldest "+

@@ -316,7 +316,7 @@ var backupKeys = []Key{
 	text("region.promote", "", discard[string], directoryName,
 		"On a standby cluster that is being promoted, the ID of the primary that it replaces. `chronik region promote` sets it.").valid("a cluster ID").dynamic().level(5).own(),
 	text("region.restores", "", discard[string], onlyTrue,
-		"`true` while the cluster is restored from `region.follows`. `chronik restore` sets it.").valid("true").dynamic().level(6).own(),
+		"`true` while a restore is loading the backup of the cluster named in `region.follows`. `chronik restore` sets it.").valid("true").dynamic().level(6).own(),
 	text("region.discards", "", discard[string], onlyTrue,
 		"`true` while a standby cluster removes records that the primary has lost. `chronik region discard` sets it.").valid("true").dynamic().level(6).own(),
 }
@@ -330,8 +330,8 @@ func onlyTrue(value string) error {
 
 func regionInterval() Key {
 	k := duration("region.publish.interval.ms", Long, 0, 0, func(c *Config) *time.Duration { return &c.RegionPublishInterval },
-		"The interval at which new records are published in the bucket for a [second region](../features/region.md), in milliseconds. "+
-			"0 disables publishing, unless `backup.enable` is true: new records are then published every 5 s.").
+		"How often new records are uploaded to object storage for a standby cluster in a [second region](../features/region.md), in "+
+			"milliseconds. 0 disables publishing, unless `backup.enable` is true: new records are then published every 5 s.").
 		valid("0, or at least 1000").dynamic().level(5, "0").own()
 	set := k.set
 	k.set = func(c *Config, value string) error {

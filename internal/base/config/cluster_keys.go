@@ -27,16 +27,17 @@ var clusterKeys = []Key{
 			"else the source address of its connections to other nodes. {id} stands for node.id, as in advertise.").own().valid("host[:port]"),
 	voters("cluster.voters",
 		"The nodes of the metadata quorum, which elect the controller: ID@host:port, separated by commas. Use the same list on each of "+
-			"them. New nodes form the cluster once all of them are running; a node that finds an existing cluster joins it. An unlisted node "+
-			"joins through these nodes, if there are at least two and it sets cluster.listen or cluster.advertise.").own(),
+			"them. New nodes form the cluster once all of them are running; a node that finds an existing cluster joins it. A node that is "+
+			"not in the list can use it to join the cluster. For that, the list needs at least two entries, and the node needs "+
+			"cluster.listen or cluster.advertise.").own(),
 	text("cluster.join", "", func(c *Config) *string { return &c.ClusterJoin }, hostPortOrEmpty,
 		"The cluster.listen address (host:port) of any member of the cluster to join. It is required until the node has joined. "+
 			"Afterwards, it helps the nodes find each other if all their addresses change.").own().valid("host:port"),
 	words("cluster.tls", []string{TLSOff, TLSPrefer, TLSRequired}, func(c *Config) *string { return &c.ClusterTLS.Mode },
-		"Mutual TLS between nodes. required: nodes connect only over TLS, and authenticate with their certificates. prefer: a node uses "+
-			"TLS if its peer supports it, and logs what required would reject. To enable TLS in a running cluster, do a rolling restart with "+
-			"prefer, then another with required. A new node with authentication or ACLs must set this explicitly if other hosts can reach its "+
-			"cluster port.").own(),
+		"Mutual TLS between nodes. required: nodes connect only over TLS, and authenticate with their certificates. prefer: a node "+
+			"uses TLS if its peer supports it, and logs the connections that the mode required would reject. To enable TLS in a running "+
+			"cluster, do a rolling restart with prefer, then another with required. A new node with authentication or ACLs must set this "+
+			"explicitly if other hosts can reach its cluster port.").own(),
 	text("cluster.tls.ca", "", func(c *Config) *string { return &c.ClusterTLS.CA }, notEmpty,
 		"The PEM file with the CAs that issue the certificates of the cluster's nodes. It is reloaded when it changes, as are "+
 			"cluster.tls.cert and cluster.tls.key.").own(),
@@ -52,7 +53,7 @@ var clusterKeys = []Key{
 		"How long an unresponsive node stays the leader of its partitions, in milliseconds. A crash is detected immediately, because the "+
 			"node's connections close. An unresponsive controller is replaced after about half this time.").own(),
 	duration("broker.heartbeat.interval.ms", Int, 500, 10, func(c *Config) *time.Duration { return &c.HeartbeatInterval },
-		"The interval at which a node renews its lease, in milliseconds; at most half of broker.lease.ms."),
+		"The interval at which a node sends heartbeats to the controller to keep its leaderships, in milliseconds; at most half of broker.lease.ms."),
 	duration("replica.lag.time.max.ms", Long, 10_000, 100, func(c *Config) *time.Duration { return &c.ReplicaLagMax },
 		"How long a replica may lag before it is removed from the ISR, in milliseconds."),
 	boolean("auto.leader.rebalance.enable", true, func(c *Config) *bool { return &c.LeaderRebalance },
@@ -69,8 +70,8 @@ var rebalanceKeys = []Key{
 		"The broker that takes the replicas of this one while it drains, where possible; "+
 			"-1 for any. `chronik cluster replace` sets it.").own().member().level(2, "-1"),
 	boolean("broker.emptied", false, discard[bool],
-		"Whether this broker gets replicas only if no other one can take them. The controller sets it when an "+
-			"operator moves the last replica away, and `chronik cluster release` removes it.").own().member().level(8),
+		"Whether an operator has moved all replicas off this broker. Such a broker gets new replicas only if no other broker can take "+
+			"them. The controller sets this automatically, and `chronik cluster release` clears it.").own().member().level(8),
 	words("broker.voter", []string{"auto", "always", "never"}, func(c *Config) *string { return &c.Voter },
 		"Whether this broker is a voter in the metadata quorum. With auto, the controller chooses the voters. `kafka-metadata-quorum.sh` "+
 			"sets it when it adds or removes a controller.").own().member().level(2, "auto"),

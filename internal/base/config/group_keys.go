@@ -47,8 +47,8 @@ var consumerGroupKeys = []Key{
 	assignors("group.consumer.assignors",
 		"The assignors that members of a consumer group (KIP-848) may request; the first is the default. Kafka's class names are accepted too."),
 	migration("group.consumer.migration.policy",
-		"Whether a group with members may change its protocol: from classic to consumer (upgrade), "+
-			"back when its last member of the consumer protocol leaves (downgrade), both or neither."),
+		"Whether a running group may switch between the classic and the consumer protocol (KIP-848). upgrade allows classic to "+
+			"consumer. downgrade allows the way back, when the last member with the consumer protocol leaves. bidirectional allows both."),
 }
 
 // The protocols of groups.

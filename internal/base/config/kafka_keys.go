@@ -20,7 +20,8 @@ var kafkaKeys = []Key{
 		"cluster.listen."),
 	inert("listener.security.protocol.map", String, "", "").
 		doc("The protocol of each listener: NAME:PROTOCOL, with PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL."),
-	inert("controller.listener.names", List, "", "").doc("The listeners for other nodes. See listeners. If they have TLS or SASL, cluster.tls must be set."),
+	inert("controller.listener.names", List, "", "").doc("The names of the entries in listeners that other nodes connect to. If they have " +
+		"TLS or SASL, cluster.tls must be set."),
 	inert("inter.broker.listener.name", String, "", "").
 		doc("The listener whose protocol is used between brokers. With TLS or SASL, cluster.tls must be set: only that setting protects " +
 			"connections between nodes."),
@@ -45,7 +46,7 @@ var kafkaKeys = []Key{
 
 	only("alter.config.policy.class.name", Class, "there are no plug-ins, so the policy would not be enforced"),
 	only("create.topic.policy.class.name", Class, "there are no plug-ins, so the policy would not be enforced"),
-	only("client.quota.callback.class", Class, "quotas are chosen as by default in Kafka, by user and client ID"),
+	only("client.quota.callback.class", Class, "quotas always apply by user and client ID, which is Kafka's default"),
 	only("config.providers", List, "references in values are not resolved; use CHRONIK_… environment variables"),
 	never("transaction.two.phase.commit.enable", "Whether an external coordinator may control transactions.", "there is no two-phase commit"),
 	only("ssl.cipher.suites", List, "TLS listeners support exactly the cipher suites with forward secrecy of Go's standard library"),
@@ -58,7 +59,7 @@ func reported(k Key) Key { k.Reported = true; return k }
 
 // only returns a key for an unsupported feature of Kafka. The key rejects every value.
 func only(name string, t Type, why string) Key {
-	k := Key{Name: name, Type: t, Valid: "no value", Doc: fmt.Sprintf("Only its default: %s.", why)}
+	k := Key{Name: name, Type: t, Valid: "no value", Doc: fmt.Sprintf("Must be left unset: %s.", why)}
 	k.set = func(_ *Config, value string) error {
 		if value != "" {
 			return fmt.Errorf("%s is not supported: %s", printable(t, value), why)

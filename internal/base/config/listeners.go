@@ -192,10 +192,11 @@ func httpChanges() Key {
 	return oneOf(ChangesKey, []string{"auto", "on", "tokens", "off"},
 		[]HTTPChanges{ChangesAuto, ChangesOn, ChangesTokens, ChangesOff},
 		func(c *Config) *HTTPChanges { return &c.HTTPChanges },
-		"Who may change the cluster and produce through the HTTP API and the console, subject to ACLs. auto: users who log in over TLS or "+
-			"from the node's host; on an unsecured node, local clients if HTTP listens on a loopback address. on: also users who log in "+
-			"without TLS; on an unsecured node, everyone. tokens: only clients authenticated by http.admin.tokens or http.admin.ca, which "+
-			"auto and on also accept. off: nobody. The default is tokens if the data directory was created before release 0.9.0.").own()
+		"Who may change the cluster and produce through the HTTP API and the console, subject to ACLs. With `off`, nobody may. With "+
+			"`tokens`, only clients with a token from http.admin.tokens or a certificate from http.admin.ca may. `auto` also admits users "+
+			"who log in over TLS or from the node's host, and `on` admits users without TLS too. If the node has no authentication, `auto` "+
+			"admits local clients of a loopback listener, and `on` admits everyone. The default is tokens if the data directory was "+
+			"created before release 0.9.0.").own()
 }
 
 func publicURL() Key {

@@ -269,7 +269,7 @@ func keysAddress(value string) error {
 // pluginOf defines a Kafka key that names a plug-in class. It accepts only the class for which
 // chronik has a built-in equivalent.
 func pluginOf(name, class string) Key {
-	return Key{Name: name, Type: Class, Doc: "Only " + class + ", which OAUTHBEARER always uses: there are no plug-ins.",
+	return Key{Name: name, Type: Class, Doc: "The only accepted value is " + class + ", which OAUTHBEARER always uses: there are no plug-ins.",
 		Valid: class, set: func(_ *Config, value string) error {
 			if value != "" && value != class && !strings.HasSuffix(value, "."+class) {
 				return fmt.Errorf("%q is not supported: there are no plug-ins", value)
@@ -379,8 +379,8 @@ var accessKeys = []Key{
 			return nil
 		}},
 	text("first.user", "", func(c *Config) *string { return &c.Access.FirstUser }, userName,
-		"The first user of a new cluster. It is a super user, and can log in with a password as soon as the cluster is formed. Later "+
-			"starts ignore this setting, unless a single node has no super user. Set it on all voters.").flag("first-user"),
+		"The first user of a new cluster. It is a super user, and can log in with a password as soon as the cluster is formed. Set it "+
+			"on all nodes in cluster.voters. Later starts ignore it, except in a one-node cluster that has no super user.").flag("first-user"),
 	text("first.user.password.file", "", func(c *Config) *string { return &c.Access.FirstPassword }, nil,
 		"The file whose first line is the password of first.user. "+
 			"Without it, the password is the value of CHRONIK_NEW_PASSWORD, or the first line of standard input. "+

@@ -131,8 +131,8 @@ var shareGroupKeys = []Key{
 		"The maximum number of records that a member gets with one fetch; 0 for no limit. "+
 			"If a limit is set, the maximum that the member requests is also enforced strictly, even within a batch.").own().level(12),
 	oneOf(HoldKey, []string{"auto", "true", "false"}, []Hold{HoldIfNew, HoldAlways, HoldNever}, func(c *Config) *Hold { return &c.ShareGroups.Hold },
-		"Whether time-based retention and compaction keep records until the share group has "+
-			"finished them. auto means true, unless the group was created below cluster level 12.").own().level(12),
+		"Whether time-based retention and compaction keep records until the share group has acknowledged or given up on them. auto "+
+			"means true, unless the group was created below cluster level 12.").own().level(12),
 }
 
 // ResolveShareGroup returns the configuration of a share group with these overrides. Values outside

@@ -248,8 +248,9 @@ var topicKeys = []Key{
 		"The maximum time that a record of a compacted topic stays uncompacted, in milliseconds. The first append after this time starts a new segment."),
 	number("max.message.bytes", Int, mib+12, 0, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.MaxMessageBytes },
 		"The maximum size of a batch after compression, in bytes. A larger one is rejected with MESSAGE_TOO_LARGE."),
-	inert("message.downconversion.enable", Boolean, "true", "").because("removed in Kafka 4, with the clients that need it").level(1).hidden(),
-	inert("message.format.version", String, "3.0-IV1", "").because("removed in Kafka 4, with all formats but version 2").level(1).hidden(),
+	inert("message.downconversion.enable", Boolean, "true", "").because("Kafka 4 removed down-conversion, and no longer supports the " +
+		"clients that need it").level(1).hidden(),
+	inert("message.format.version", String, "3.0-IV1", "").because("as in Kafka 4, the only message format is version 2").level(1).hidden(),
 	number("message.timestamp.after.max.ms", Long, 3_600_000, 0, math.MaxInt64,
 		func(c *Config) *int64 { return &c.Topic.TimestampAfterMaxMillis },
 		"How far a record's timestamp may be ahead of the broker's clock, in milliseconds, "+
@@ -285,10 +286,10 @@ var topicKeys = []Key{
 		"The size of a partition beyond which its oldest segments are deleted, in bytes; -1 for no limit. Segments roll at an eighth of "+
 			"this size (1 MiB at the least), so a partition stays close to the limit."),
 	number("retention.ms", Long, week, -1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionMillis },
-		"How long records are kept, based on their timestamps, in milliseconds; -1 keeps them forever. Retention deletes whole segments, "+
-			"which roll after an eighth of this time (log.retention.check.interval.ms at the least). A record can therefore stay for one "+
-			"extra roll period plus one check interval, or longer if its segment has a timestamp in the future. Records without a timestamp "+
-			"use the time of the segment's last write."),
+		"How long records are kept, based on their timestamps, in milliseconds; -1 keeps them forever. Records can stay somewhat "+
+			"longer, because retention deletes whole segments, once per log.retention.check.interval.ms. To keep that delay short, "+
+			"segments roll after an eighth of the retention time or one check interval, whichever is longer. A timestamp in the future "+
+			"delays the deletion of its segment. Records without a timestamp use the time of the segment's last write."),
 	number("segment.bytes", Int, 1<<30, mib, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.SegmentBytes },
 		"The size at which a partition starts a new segment file, in bytes. Retention deletes whole segments."),
 	inert("segment.index.bytes", Int, "10485760", "4..").because("an index grows with its segment; see index.interval.bytes").level(1),
@@ -297,8 +298,9 @@ var topicKeys = []Key{
 		"The age at which a partition starts a new segment file even if the current one is not full, in milliseconds."),
 	oneOf("sync", []string{"commit", "interval"}, []SyncMode{SyncCommit, SyncInterval},
 		func(c *Config) *SyncMode { return &c.Topic.Sync },
-		"Whether records are fsynced before they are acknowledged. commit: yes, so they survive a power loss. interval: no, as in Kafka; "+
-			"they are fsynced within log.sync.interval.ms, and survive the kill of one node even without other replicas.").own(),
+		"Whether records are fsynced before they are acknowledged. With commit, they are, so they survive a power loss. With interval, "+
+			"they are acknowledged first, as in Kafka, and fsynced within log.sync.interval.ms. Killing one node's process loses no "+
+			"records in either mode, even without other replicas.").own(),
 	never(uncleanElection, "Whether a replica outside the ISR can be elected leader, which loses acknowledged records.",
 		"request such an election with chronik cluster elect --unclean"),
 }
@@ -306,7 +308,7 @@ var topicKeys = []Key{
 // Reasons that several keys share.
 const (
 	uploadedAtOnce = "sealed segments are uploaded at once"
-	flushedAnyway  = "records are on disk at least as soon, also with sync=interval"
+	flushedAnyway  = "records are fsynced before they are acknowledged or, with sync=interval, within log.sync.interval.ms"
 )
 
 // refusedTopicKeys are names from Kafka that are not topic keys, with the reason or the

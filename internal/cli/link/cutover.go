@@ -18,7 +18,7 @@ import (
 func newCutover(c *connect.ClusterFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cutover TOPIC...",
-		Short: "Stop following the source, and open topics for writing",
+		Short: "Stop mirroring topics, and let producers write to them here",
 		Long: `Move topics to this cluster. Stop their producers and consumers first, and cut
 over topics that share transactions in the same command.
 

@@ -38,7 +38,7 @@ func Command(release string) *cobra.Command {
 	o := &options{release: release}
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Make the survivors of a lost majority a working cluster",
+		Short: "Rebuild the quorum after losing most of its nodes for good",
 		Long: `Recover is for a cluster that has lost the majority of its voters for good. It
 makes the remaining nodes a working cluster, which new nodes then join. RECORDS
 THAT ONLY THE LOST NODES HAVE ARE GIVEN UP, and these nodes cannot return with

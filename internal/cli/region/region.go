@@ -405,7 +405,7 @@ func newDiscard(c *connect.ClusterFlags) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "discard",
-		Short: "Delete the records that the primary has lost, and follow it again",
+		Short: "Delete a standby's records that its primary has lost, and resume",
 		Long: `Delete this standby's records that the primary has lost in an unclean election
 or a restore. To keep them, promote this cluster instead.
 

@@ -42,7 +42,7 @@ func newSubscribe(c *connect.Flags) *cobra.Command {
 	var interval time.Duration
 	cmd := &cobra.Command{
 		Use:   "subscribe NAME",
-		Short: "Create or replace a subscription",
+		Short: "Create or replace a client metrics subscription",
 		Long: `Create or replace a subscription. --match selects clients by client_id,
 client_instance_id, client_software_name, client_software_version,
 client_source_address or client_source_port. Each pattern is a regular
@@ -104,7 +104,7 @@ func checkPrefixes(cmd *cobra.Command, prefixes []string) error {
 func newUnsubscribe(c *connect.Flags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "unsubscribe NAME",
-		Short:   "Delete a subscription",
+		Short:   "Delete a client metrics subscription",
 		Example: "  chronik telemetry unsubscribe shop",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -170,7 +170,7 @@ func describe(ctx context.Context, client *kgo.Client) ([]subscription, error) {
 func newList(c *connect.Flags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "List the subscriptions",
+		Short:   "List the client metrics subscriptions",
 		Example: "  chronik telemetry list\n  chronik telemetry list --json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -23,7 +23,7 @@ var KnownStreams = []pair.Difference{
 	{Asked: `^StreamsGroupHeartbeat .*"MemberID":"changed"`, Field: `.*`,
 		Why: "**A streams group** without members accepts a changed topology; Apache Kafka returns INVALID_REQUEST until the group is deleted."},
 	{Asked: `^StreamsGroupHeartbeat .*"MemberID":"deaf","MemberEpoch":2`, Field: `Tasks: .*`,
-		Why: "**StreamsGroupHeartbeat** repeats the assignment to a member that reports other tasks; " +
+		Why: "**StreamsGroupHeartbeat** resends the assignment if a member reports tasks that differ from it; " +
 			"Apache Kafka sends it once, even if that response is lost."},
 	{Asked: `^StreamsGroupDescribe .*"status3"`, Field: `Groups\.Topology\.Subtopologies\.\w+\.NumPartitions: 0, not 2`,
 		Why: "**StreamsGroupDescribe** has the partition counts of internal topics whenever the group is ready; " +

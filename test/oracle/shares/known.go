@@ -24,7 +24,8 @@ var Known = []pair.Difference{
 			"franz-go mistakes for a move to broker 0."},
 
 	{Asked: `^DescribeShareGroupOffsets `, Field: `Groups.Topics.Partitions.StartOffset: (0, not [18]|5, not 6|2, not 10|(2|6|7|10), not 15)`,
-		Why: "**DescribeShareGroupOffsets** returns the start offset after the last acknowledgement; Apache Kafka returns the one before it, with the same lag."},
+		Why: "**DescribeShareGroupOffsets** returns a start offset that reflects the latest acknowledgement; Apache Kafka's is one " +
+			"acknowledgement behind. Both report the same lag."},
 	{Asked: `^DescribeShareGroupOffsets .*"latest`, Field: `Groups.Topics.Partitions.(StartOffset: -1, not 5|Lag: -1, not 0)`, Why: firstStart},
 	{Asked: `^DescribeShareGroupOffsets .*"by_duration`, Field: `Groups.Topics.Partitions.(StartOffset: -1, not 0|Lag: -1, not 10)`, Why: firstStart},
 	{Asked: `^DescribeShareGroupOffsets .*"offsets","Topics":null`, Field: `Groups.Topics.Partitions: .*, not .*"StartOffset":7\},.*"Partition":1,"StartOffset":-1\}\]`,

@@ -7,5 +7,5 @@ import "chronik/test/oracle/pair"
 var Known = []pair.Difference{
 	{Asked: `^ListTransactions .*"DurationFilterMillis":3600000`, Field: `TransactionStates: .*`,
 		Why: "**ListTransactions** filtered by duration returns only open transactions; " +
-			"Apache Kafka also returns transactional IDs without one, as if it had started in 1970."},
+			"Apache Kafka also returns transactional IDs with no open transaction, as if one had started in 1970."},
 }

@@ -219,7 +219,8 @@ func (a *API) collect(out metrics.Samples) {
 	}
 	out.Gauge("chronik_telemetry_clients", "Clients that this node has asked for their metrics, or that send them to it.", int64(s.Instances))
 	out.Gauge("chronik_telemetry_series", "Client metric series stored on this node. One with long labels counts several times.", int64(s.Series))
-	out.Gauge("chronik_telemetry_series_limit", "Maximum client metric series. A user may take 3/4 of what others do not use.", int64(s.SeriesMax))
+	out.Gauge("chronik_telemetry_series_limit",
+		"The number of client metric series that this node can store. One user may fill 3/4 of the room that other users leave.", int64(s.SeriesMax))
 	out.Counter("chronik_telemetry_pushes_total", "Accepted client telemetry pushes.", s.Pushes)
 	for why, n := range s.Refused {
 		out.Counter("chronik_telemetry_refused_total", "Refused telemetry requests, by reason.", n, "reason", telemetry.Refusal(why).String())

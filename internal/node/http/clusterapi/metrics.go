@@ -17,7 +17,8 @@ import (
 func (a *API) collect(out metrics.Samples) {
 	img, status := a.Metadata.Image(), a.Metadata.Status()
 	out.Gauge("chronik_metadata_offset", "Offset of the last applied metadata record.", int64(img.Offset()))
-	out.Gauge("chronik_cluster_level", "Level of the cluster: which formats its nodes may write; see docs/operate/upgrade.md.", int64(img.Level()))
+	out.Gauge("chronik_cluster_level",
+		"The cluster level, which sets the formats that nodes may write, like Kafka's metadata.version; see docs/operate/upgrade.md.", int64(img.Level()))
 	out.Gauge("chronik_topics", "Topics in the cluster.", int64(img.TopicCount()))
 	out.Gauge("chronik_partitions", "Partitions in the cluster.", int64(img.PartitionCount()))
 	health, counts := survey(img)
@@ -37,7 +38,9 @@ func (a *API) collect(out metrics.Samples) {
 	out.Gauge("chronik_controller_is_self", "1 on the controller.", metrics.Truth(status.Leader == a.NodeID))
 	out.Gauge("chronik_controller_known", "1 while this node knows the controller.", metrics.Truth(status.Leader != kafka.NoLeader))
 	out.Counter("chronik_controller_elections_total", "Controller elections seen by this node since its start.", status.Elections)
-	out.Gauge("chronik_lease_held", "1 while this node's lease is valid: it may serve reads and acks=1 as a leader.", metrics.Truth(a.LeaseValid()))
+	out.Gauge("chronik_lease_held",
+		"1 while the controller's last confirmation of this node (its lease) is valid, so that it may serve reads and acks=1 writes as "+
+			"a leader.", metrics.Truth(a.LeaseValid()))
 
 	led, replicas := counts[a.NodeID].led, a.Replicas.Stats()
 	out.Gauge("chronik_replicas_led", "Partitions led by this node.", int64(led.Partitions))
@@ -83,7 +86,7 @@ func (a *API) followerSamples(out metrics.Samples) {
 		out.Gauge("chronik_follower_lag_records_max",
 			"The largest lag of the follower in one partition led by this node, in records.", l.largest, "follower", label)
 		out.Gauge("chronik_follower_partitions_absent",
-			"Partitions led by this node that the follower has a replica of but does not replicate.",
+			"Partitions led by this node that are assigned to the follower, but that it is not currently replicating.",
 			l.absent, "follower", label)
 	}
 }

@@ -82,7 +82,7 @@ func (a *API) symptomSamples(out metrics.Samples, img *metadata.Image) {
 		"Mean latency of the slowest kind of disk operation in the last few seconds.", vitals.Disk.Latency.Seconds())
 	for b := range img.Brokers() {
 		label := strconv.Itoa(int(b.ID))
-		out.Gauge("chronik_broker_demoted", "1 while a broker is demoted, so that other brokers lead its partitions where possible.",
+		out.Gauge("chronik_broker_demoted", "1 while a broker is considered unhealthy, so that other brokers lead its partitions where possible.",
 			metrics.Truth(b.Slow), "broker", label, "fault", cmp.Or(health.FaultName(b), "none"))
 		if b.ID != a.NodeID {
 			lost := slices.ContainsFunc(vitals.Unreachable, func(u peer.Unreachable) bool { return u.Broker == b.ID })

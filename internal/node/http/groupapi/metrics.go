@@ -44,7 +44,7 @@ func (a *API) groupSamples(ctx context.Context, out metrics.Samples) {
 		if len(v.Members) > 0 {
 			out.Gauge("chronik_group_members", "Members of a group, for groups with members.", int64(len(v.Members)), "group", v.Group, "type", v.Type)
 			out.Gauge("chronik_group_uncommitted_records",
-				"Offsets in assigned partitions that have no committed offset; not included in chronik_group_lag.",
+				"Records in partitions that are assigned to the group but in which it has never committed; not included in chronik_group_lag.",
 				logs.Uncommitted(&v), "group", v.Group)
 		}
 		weight := len(v.Offsets)
@@ -75,7 +75,7 @@ func (a *API) groupSamples(ctx context.Context, out metrics.Samples) {
 		out.Gauge("chronik_groups", "Groups coordinated by this node, by type and state.", n, "type", k.typ, "state", k.state)
 	}
 	out.Gauge("chronik_group_members_all", "Members of all groups coordinated by this node.", members)
-	out.Gauge("chronik_group_lag_omitted", "Committed offsets without chronik_group_lag, because there are too many for one scrape.", omitted)
+	out.Gauge("chronik_group_lag_omitted", "Series of chronik_group_lag that were left out, because there are too many for one scrape.", omitted)
 	r := a.Groups.Rebalances()
 	out.Counter("chronik_group_rebalances_total", "Group rebalances completed on this node since its start.", r.Count)
 	out.Histogram("chronik_group_rebalance_seconds", "Duration of rebalances, from their cause until the group was stable.", r.Bounds, r.Buckets, r.Seconds)
@@ -113,18 +113,19 @@ func queueSamples(out metrics.Samples, name string, o *api.GroupOffset) {
 	q, labels := o.Queue, []string{"group", name, "topic", o.Topic, "partition", strconv.Itoa(int(o.Partition))}
 	if q.Waiting != nil {
 		out.Gauge("chronik_queue_waiting_records",
-			"Records that wait for a member; absent while the leader does not respond.", *q.Waiting, labels...)
+			"Records waiting to be delivered to a share consumer; absent while the leader does not respond.", *q.Waiting, labels...)
 		out.Gauge("chronik_queue_locked_records",
-			"Records that members hold; absent while the leader does not respond.", *q.Locked, labels...)
+			"Records delivered to a share consumer and not yet acknowledged; absent while the leader does not respond.", *q.Locked, labels...)
 	}
 	out.Gauge("chronik_queue_delayed_records",
 		"Records that wait for the end of a backoff, or for the time in their header.", q.Delayed, labels...)
 	out.Gauge("chronik_queue_archiving_records", "Records whose dead letters are not written yet.", q.Archiving, labels...)
 	out.Counter("chronik_queue_dead_records_total",
-		"Records that were rejected, reached the delivery limit or were deleted unfinished; a restart keeps the count, a reset of offsets does not.", q.Dead, labels...)
+		"Records that were rejected, reached the delivery limit or were deleted before they were acknowledged. The count survives "+
+			"restarts, and is cleared when the group's offsets are reset.", q.Dead, labels...)
 	if o.LagSeconds != nil {
 		out.Fraction("chronik_queue_oldest_seconds",
-			"Age of the oldest unfinished record that is not delayed; 0 without one, absent if unknown.", *o.LagSeconds, labels...)
+			"Age of the oldest record that is due and not yet acknowledged; 0 if there is none, absent if unknown.", *o.LagSeconds, labels...)
 	}
 }
 
@@ -148,6 +149,6 @@ func shareSamples(out metrics.Samples, s share.Stats) {
 	out.Counter(name, help, s.Dead, "event", "dead")
 	out.Counter(name, help, s.Expired, "event", "expired")
 	out.Counter("chronik_share_invalid_times_total",
-		"Records given up because the header chronik.share.not.before.header has no valid time.", s.InvalidTimes)
+		"Records with an invalid delivery time in the header that chronik.share.not.before.header names.", s.InvalidTimes)
 	out.Counter("chronik_share_removed_offsets_total", "Offsets that were deleted before a share group had finished them.", s.Removed)
 }

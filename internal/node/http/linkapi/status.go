@@ -277,18 +277,21 @@ func (a *API) collect(out metrics.Samples) {
 		for _, p := range watchLink(img, l, a.Now()).ledPartitions(n) {
 			p.addTo(&lag)
 		}
-		out.Gauge("chronik_link_partitions", "Partitions that are meant to follow the source of the link.", int64(lag.Partitions), "link", l.Name)
+		out.Gauge("chronik_link_partitions",
+			"Partitions that the migration link is set to copy from its source cluster.", int64(lag.Partitions), "link", l.Name)
 		out.Gauge("chronik_link_partitions_stopped", "Linked partitions that have stopped and need an operator.", int64(lag.Stopped), "link", l.Name)
 		out.Gauge("chronik_link_partitions_waiting", "Linked partitions that are retrying after a failure.", int64(lag.Waiting), "link", l.Name)
-		out.Gauge("chronik_link_lag_records", "Offsets that the source is known to have, and that are not committed here.", lag.Records, "link", l.Name)
+		out.Gauge("chronik_link_lag_records",
+			"Link lag in records: offsets in the source cluster that are not yet copied and committed here.", lag.Records, "link", l.Name)
 		out.Gauge("chronik_link_lag_bytes", "Estimated link lag in bytes.", lag.Bytes, "link", l.Name)
 		if lag.Seconds != nil {
 			out.Fraction("chronik_link_lag_seconds",
-				"The longest time since a partition had all records of the source, in seconds; absent while unknown.", *lag.Seconds, "link", l.Name)
+				"Time since the slowest partition was last caught up with the source cluster, in seconds; absent while unknown.", *lag.Seconds, "link", l.Name)
 		}
 		out.Gauge("chronik_link_skipped_records", "Offsets skipped because the source deleted them before they were copied.", lag.Skipped, "link", l.Name)
 		out.Counter("chronik_link_copied_bytes_total", "Bytes of record batches that this node has copied since the link last changed.", n.Bytes, "link", l.Name)
-		out.Gauge("chronik_link_problems", "Other failures that this node knows, such as topics that cannot be created.", int64(len(n.Problems)), "link", l.Name)
+		out.Gauge("chronik_link_problems",
+			"Link failures other than stopped or retrying partitions, such as topics that cannot be created.", int64(len(n.Problems)), "link", l.Name)
 		out.Gauge("chronik_link_paused", "1 while the link is paused, else 0.", metrics.Truth(l.Paused), "link", l.Name)
 	}
 }

@@ -37,10 +37,12 @@ func (a *API) collect(out metrics.Samples) {
 	out.Counter(sent, sentHelp, s.RelayedBytes, "way", "bucket")
 	out.Counter(sent, sentHelp, s.SmallBytes, "way", "small")
 	out.Counter(sent, sentHelp, s.DivertedBytes, "way", "fallback")
-	const requests, requestsHelp = "chronik_transit_requests_total", "Requests of this node to the bucket, for replication."
+	const requests, requestsHelp = "chronik_transit_requests_total", "Object storage requests by this node for topics with " +
+		"chronik.replication.via=bucket."
 	out.Counter(requests, requestsHelp, s.Uploads, "request", "upload")
 	out.Counter(requests, requestsHelp, s.Downloads, "request", "download")
-	const errors, errorsHelp = "chronik_transit_errors_total", "Requests for replication that failed, or took more than 2 s."
+	const errors, errorsHelp = "chronik_transit_errors_total", "Object storage requests for topics with chronik.replication.via=bucket " +
+		"that failed, or took more than 2 s."
 	out.Counter(errors, errorsHelp, s.UploadErrors, "request", "upload")
 	out.Counter(errors, errorsHelp, s.DownloadErrors, "request", "download")
 }

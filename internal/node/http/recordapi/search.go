@@ -203,7 +203,8 @@ func (a *API) collect(out metrics.Samples) {
 	s := a.Search.Stats()
 	out.Counter("chronik_searches_total", "Searches and traces that this node received.", s.Searches)
 	out.Gauge("chronik_searches_running", "Searches that this node received and has not completed.", s.Running)
-	out.Gauge("chronik_search_unindexed_records", "Records of partitions led by this node that the search index lacks. Searches read them.", s.Unindexed)
+	out.Gauge("chronik_search_unindexed_records",
+		"Records of partitions led by this node that are not indexed yet. Searches find them by scanning.", s.Unindexed)
 	out.Counter("chronik_search_indexed_records_total", "Records added to the search index.", s.Records)
 	out.Counter("chronik_search_indexed_bytes_total", "Bytes of record batches added to the search index.", s.Bytes)
 	out.Gauge("chronik_search_index_bytes", "Size of the search index on this node's disk, updated every minute.", s.Size)

@@ -235,8 +235,9 @@ func (a *API) compareVersions(from, to schemas.Version) (string, error) {
 func (a *API) collect(out metrics.Samples) {
 	if a.Kafka.Validator != nil {
 		for cause, n := range a.Kafka.Validator.Refusals() {
-			out.Counter("chronik_schemas_refused_batches_total", "Produced batches that schema validation refused, "+
-				"by the cause: no_id, wrong_id, payload, budget, or unavailable, which producers retry.", n, "cause", cause)
+			out.Counter("chronik_schemas_refused_batches_total",
+				"Produced batches that schema validation refused, by cause: no_id (no schema ID), wrong_id (not an ID of the subject), payload "+
+					"(does not decode), budget (too costly to check), or unavailable (the registry was unavailable; producers retry).", n, "cause", cause)
 		}
 	}
 	s, used := a.Schemas.Stats()

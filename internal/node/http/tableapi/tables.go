@@ -142,7 +142,7 @@ func (a *API) collect(out metrics.Samples) {
 				"Committed offsets that were not in the topic's table after the last attempt to update it.",
 				s.LagRecords, "topic", s.Topic)
 		}
-		out.Gauge("chronik_table_lag_seconds", "Time since the topic's table had all committed records; 0 while it has them.",
+		out.Gauge("chronik_table_lag_seconds", "Time since the Iceberg table was last caught up with its topic; 0 while it is caught up.",
 			int64(s.Lag(a.Now())/time.Second), "topic", s.Topic)
 		out.Gauge("chronik_table_skipped_records", "Offsets that retention deleted before they were in the topic's table.", s.Skipped, "topic", s.Topic)
 		out.Gauge("chronik_table_unmatched_records",

@@ -114,7 +114,8 @@ func storeSamples(out Samples, s store.Stats) {
 	out.Counter("chronik_wal_commits_total", "Group commits to the write-ahead log, with one fdatasync each.", w.Groups)
 	out.Counter("chronik_wal_records_total", "Records written to the write-ahead log.", w.Records)
 	out.Counter("chronik_wal_bytes_total", "Bytes written to the write-ahead log.", w.Bytes)
-	out.Counter("chronik_wal_reference_syncs_total", "Syncs of segments whose data the write-ahead log references instead of copying.", w.ReferenceSyncs)
+	out.Counter("chronik_wal_reference_syncs_total",
+		"Fsyncs of segment files for large writes, whose data bypasses the write-ahead log.", w.ReferenceSyncs)
 	out.Counter("chronik_wal_full_waits_total", "Appends that waited because the write-ahead log was full.", w.FullWaits)
 	out.Counter("chronik_wal_files_total", "Files created by the write-ahead log.", w.Files)
 	out.Histogram("chronik_wal_sync_seconds", "Fsync latency of the write-ahead log.", syncBounds[:], w.SyncHistogram[:], w.SyncSeconds)
@@ -134,7 +135,8 @@ func streamSamples(out Samples, s replication.Stats) {
 		"from this node to leaders, and from followers to this node."
 	out.Gauge(connections, connectionsHelp, int64(s.Outbound), "to", "leader")
 	out.Gauge(connections, connectionsHelp, int64(s.Inbound), "to", "self")
-	const feeds, feedsHelp = "chronik_stream_feeds", "Partitions replicated from this node to followers, by connection."
+	const feeds, feedsHelp = "chronik_stream_feeds", "Partitions replicated from this node to followers, by connection: hot carries new " +
+		"records, and catch-up carries backlogs."
 	out.Gauge(feeds, feedsHelp, int64(s.HotFeeds), "connection", "hot")
 	out.Gauge(feeds, feedsHelp, int64(s.CatchUpFeeds), "connection", "catch-up")
 	out.Gauge("chronik_stream_feeds_throttled", "Partitions with an out-of-sync follower that is being throttled.", int64(s.ThrottledFeeds))
@@ -147,16 +149,18 @@ func streamSamples(out Samples, s replication.Stats) {
 	const bytes, bytesHelp = "chronik_stream_bytes_total", "Replicated bytes of record batches, by direction."
 	out.Counter(bytes, bytesHelp, s.BytesSent, "direction", "sent")
 	out.Counter(bytes, bytesHelp, s.BytesReceived, "direction", "received")
-	const frames, framesHelp = "chronik_stream_frames_total", "Frames with batches and high watermarks, by direction."
+	const frames, framesHelp = "chronik_stream_frames_total", "Replication messages that carry record batches and high watermarks, by direction."
 	out.Counter(frames, framesHelp, s.FramesSent, "direction", "sent")
 	out.Counter(frames, framesHelp, s.FramesReceived, "direction", "received")
-	out.Counter("chronik_stream_writes_total", "Write calls for the frames sent.", s.Writes)
-	const acks, acksHelp = "chronik_stream_ack_frames_total", "Frames with the acknowledgements of one group commit, by direction."
+	out.Counter("chronik_stream_writes_total", "Socket writes made to send replication messages.", s.Writes)
+	const acks, acksHelp = "chronik_stream_ack_frames_total", "Replication messages in which a follower acknowledges the records of one " +
+		"fsync, by direction."
 	out.Counter(acks, acksHelp, s.AckFramesSent, "direction", "sent")
 	out.Counter(acks, acksHelp, s.AckFramesReceived, "direction", "received")
-	out.Counter("chronik_stream_moves_total", "Moves of partitions between the hot and the catch-up connection of a follower.", s.Moves)
+	out.Counter("chronik_stream_moves_total",
+		"Times that a partition switched between a follower's two connections: one for new records, and one for catching up.", s.Moves)
 	out.Counter("chronik_stream_truncates_total", "Requests to truncate a follower's log where it diverges from the leader's, sent and received.", s.Truncates)
-	out.Counter("chronik_stream_resets_total", "Requests to reset a follower's log, sent and received.", s.Resets)
-	out.Counter("chronik_stream_refusals_total", "Refused requests to follow a partition, sent and received.", s.Refusals)
-	out.Counter("chronik_stream_retries_total", "Requests to follow a partition that were repeated after a pause.", s.FollowRetries)
+	out.Counter("chronik_stream_resets_total", "Requests that a follower discard its log and start again, sent and received.", s.Resets)
+	out.Counter("chronik_stream_refusals_total", "Refusals of a follower's request to start replicating a partition, sent and received.", s.Refusals)
+	out.Counter("chronik_stream_retries_total", "Retries of this node's requests to start replicating a partition.", s.FollowRetries)
 }

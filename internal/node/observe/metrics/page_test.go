@@ -46,7 +46,8 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Tables", "A [table's](../features/tables.md) metrics come from the node that commits it.", "table_"},
 	{"Schema registry", "Only a node that uses the [registry](../features/schemas.md) has these metrics.", "schemas_"},
 	{"Search", "See [Search](search.md#the-index).", "search"},
-	{"Metrics of clients", "These metrics exist while the cluster has a\n[subscription](monitoring.md#client-metrics). The clients' own are `kafka_client_*`.", "telemetry_"},
+	{"Metrics of clients", "These metrics exist while the cluster has a\n[subscription](monitoring.md#client-metrics). The metrics that " +
+		"clients push are named `kafka_client_*`.", "telemetry_"},
 }
 
 // metricNotes follow the help text of a metric.
@@ -62,7 +63,8 @@ var metricNotes = map[string]string{
 	"chronik_group_lag_omitted":            "The limit is 20,000; a partition of a share group counts as four.",
 	"chronik_authentications_failed_total": "The HTTP port is the listener `http`.",
 	"chronik_stream_copy_pace":             "See [the rate of moves](nodes.md#replication-throttling).",
-	"chronik_bucket_problems": "Possible causes are a wrong bucket, a rollback, or records that are not published. Disks fill " +
+	"chronik_bucket_problems": "Possible causes are a wrong bucket, nodes started from old copies of their disks, or stalled uploads for " +
+		"a standby cluster. Disks fill " +
 		"up while it is above 0.",
 	"chronik_tier_size_bytes":          "Kafka: RemoteLogSizeBytes.",
 	"chronik_tier_copy_lag_bytes":      "Kafka: RemoteCopyLagBytes.",

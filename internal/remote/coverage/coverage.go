@@ -1,14 +1,6 @@
 package coverage
 
-import (
-	"time"
-
-	"chronik/internal/base/kafka"
-)
-
-// ErasureMax is the longest time that deleted records stay in a working bucket, even if a node
-// fails meanwhile. Health checks and an alert report anything that waits longer.
-const ErasureMax = 2 * time.Hour
+import "chronik/internal/base/kafka"
 
 // Coverage says how far the bucket's objects cover a partition's log. Each zero field is the
 // cautious answer: a caller that knows less waits longer, and deletes less.

@@ -1,10 +1,12 @@
 package publish
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"maps"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -12,7 +14,6 @@ import (
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
-	"chronik/internal/remote/restore"
 )
 
 const (
@@ -24,10 +25,13 @@ const (
 	// uploadAge is the age of a pack at which the segments with its records are closed and
 	// uploaded. This limits the number of packs.
 	uploadAge = time.Hour
-	// uploadsAtOnce limits the segments that one round of publishing closes to force their upload.
+	// uploadsAtOnce limits the segments that one request closes to force their upload.
 	uploadsAtOnce = 20
 	// sweepInterval is the time between two searches for packs whose writer no longer deletes them.
 	sweepInterval = 10 * time.Minute
+	// cleanPause is the time until the next attempt if packs could not be deleted, or are still
+	// needed. It is also the time between two rounds while publishing is off.
+	cleanPause = time.Minute
 	// deleteMax is the number of objects that one request deletes.
 	deleteMax = 1000
 )
@@ -37,21 +41,26 @@ const (
 // A pack may be the bucket's only copy of its records. Suppose that a group has a partition's
 // offsets up to 500. It is deleted only after three steps: the tier reaches 500; a backup of the
 // metadata includes that tier, since a restore finds tiers through the backup; and settledMin has
-// passed, so that a standby that is reading the packs can finish.
+// passed, so that a standby that is reading the packs can finish. If the tier never
+// will reach 500, the word of the partition's leader replaces the first step (release.go).
 type group struct {
-	first, last int64 // the times of the first and the last pack
+	first       int64 // when the group began, in milliseconds since 1970
+	after, last int64 // the group has the packs with times above after, up to last
+	records     bool  // a pack may have records
 	// needs has the offset that each partition's tier must reach before the packs are deleted.
-	needs     map[kafka.TopicPartition]kafka.Offset
-	since     metadata.Offset // the offset of a metadata image whose tiers cover needs; 0 until they do
-	settled   time.Time       // when a backup was seen to include that image; zero until then
-	uploading time.Time       // when the tier was told to upload the remaining records
+	needs   map[kafka.TopicPartition]kafka.Offset
+	since   metadata.Offset // the offset of a metadata image whose tiers cover needs; 0 until they do
+	settled time.Time       // when a backup was seen to include that image; zero until then
 }
 
-func newGroup(first int64) *group {
-	return &group{first: first, last: first, needs: map[kafka.TopicPartition]kafka.Offset{}}
+func newGroup(first, after int64) *group {
+	return &group{first: first, after: after, last: after, needs: map[kafka.TopicPartition]kafka.Offset{}}
 }
 
 func (g *group) need(id kafka.TopicPartition, end kafka.Offset) { g.needs[id] = max(g.needs[id], end) }
+
+// blank reports whether a group neither has records nor waits for any, so that it may stay forever.
+func (g *group) blank() bool { return !g.records && len(g.needs) == 0 }
 
 // group returns the group of packs, deleted together, that the next pack joins.
 func (r *Publisher) group() *group {
@@ -61,41 +70,61 @@ func (r *Publisher) group() *group {
 			return r.groups[n-1]
 		}
 	}
-	g := newGroup(now)
+	g := newGroup(now, r.last)
 	r.groups = append(r.groups, g)
 	return g
 }
 
-// clean deletes packs that are not needed. The node's newest pack stays while the node publishes.
-func (r *Publisher) clean(ctx context.Context, publish bool) error {
+// clean deletes packs that are not needed. A failure does not fail the round: a bucket that refuses
+// deletions must not stop the cuts.
+func (r *Publisher) clean(ctx context.Context, publish bool) {
+	if r.cleanFailed != nil && r.now().Sub(r.cleaned).Abs() < cleanPause {
+		return
+	}
+	r.cleaned = r.now()
+	r.releaseOld(ctx)
+	r.cleanFailed = errors.Join(r.deleteSettled(ctx, publish), r.sweepIfDue(ctx))
+	if r.cleanFailed == nil || ctx.Err() != nil || !publish {
+		return
+	}
+	if suppressed, ok := r.quiet.Allow("clean", r.now()); ok {
+		r.log.Warn("cannot delete old packs from the bucket; retrying", "error", r.cleanFailed, "suppressed", suppressed)
+	}
+}
+
+// deleteSettled deletes this node's settled groups of packs. A group that is still needed, say for
+// an offline partition, does not hold up later ones.
+//
+// But readers take the ends of the partitions from a node's newest pack. So that pack stays while
+// the node leads partitions, and a node that leads none deletes in order.
+func (r *Publisher) deleteSettled(ctx context.Context, publish bool) error {
 	r.mu.Lock()
 	leads := publish && len(r.sortedLocked(func(x *progress) bool { return x.p != nil })) > 0
 	r.mu.Unlock()
-	old := r.groups
-	if leads && len(old) > 0 {
-		old = old[:len(old)-1]
-	}
-	over := 0
-	for i, g := range old {
-		switch settled := r.settled(g); {
-		case settled && over == i:
-			over++
-		case !settled:
-			r.upload(g)
+	var over []*group
+	for i, g := range r.groups {
+		if leads && g.last == r.last {
+			break
+		}
+		if r.settled(g) && (leads || i == len(over)) {
+			over = append(over, g)
 		}
 	}
-	if over > 0 {
-		if err := r.deleteUpTo(ctx, format.PackPrefix(r.place.directory, r.place.cluster, r.o.Broker), old[over-1].last); err != nil {
-			return err
-		}
-		r.groups = r.groups[over:]
+	if len(over) == 0 {
+		return nil
 	}
-	if now := r.now(); !now.Before(r.sweepAt) && r.o.Metadata.Controller() == r.o.Broker {
-		if err := r.sweep(ctx); err != nil {
-			return err
-		}
-		r.sweepAt = now.Add(sweepInterval)
+	r.groups[0].after = 0 // include leftovers, such as a write that arrived after its timeout
+	packs, err := r.list(ctx, format.PackPrefix(r.place.directory, r.place.cluster, r.o.Broker))
+	if err != nil {
+		return err
 	}
+	packs = slices.DeleteFunc(packs, func(p format.PackObject) bool {
+		return !slices.ContainsFunc(over, func(g *group) bool { return g.after < p.Time && p.Time <= g.last })
+	})
+	if err := r.delete(ctx, keysOf(packs)); err != nil {
+		return err
+	}
+	r.groups = slices.DeleteFunc(r.groups, func(g *group) bool { return slices.Contains(over, g) })
 	return nil
 }
 
@@ -137,48 +166,25 @@ func coverageOf(img *metadata.Image, id kafka.TopicPartition) coverage.Coverage 
 	return coverage.Coverage{Off: !uploads(img, id), Uploaded: img.PublishedTier(id).End}
 }
 
-// upload closes the segments that have the records of an old group of packs, in the partitions that
-// this node leads, so that they are uploaded. They could otherwise stay open for days.
-func (r *Publisher) upload(g *group) {
-	now := r.now()
-	if now.UnixMilli()-g.first < uploadAge.Milliseconds() || now.Sub(g.uploading) < settledMin {
-		return
-	}
-	img, n := r.o.Metadata.Image(), 0
-	for id, end := range g.needs {
-		r.mu.Lock()
-		x := r.mu.partitions[id]
-		r.mu.Unlock()
-		switch {
-		case covered(img, id, end):
-		case x == nil || x.p == nil: // the leader uploads the records
-		case x.logStart >= end: // the records were deleted before they were uploaded
-			delete(g.needs, id)
-		case n == uploadsAtOnce:
-			return
-		case now.Sub(x.uploading) >= settledMin:
-			n++
-			x.uploading = now
-			if err := r.o.Uploads.Upload(id); err != nil {
-				r.warn(x, err)
-			}
-		}
-	}
-	g.uploading = now
-}
-
-// deleteUpTo deletes the packs with a key prefix whose time is at most last.
-func (r *Publisher) deleteUpTo(ctx context.Context, prefix string, last int64) error {
-	var keys []string
+// list returns the packs with a key prefix, each node's in the order of their times.
+func (r *Publisher) list(ctx context.Context, prefix string) (packs []format.PackObject, err error) {
 	for o, err := range r.o.Bucket.List(ctx, prefix, "") {
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if p, ok := r.parseKey(o.Key); ok && p.Time <= last {
-			keys = append(keys, o.Key)
+		if p, ok := r.parseKey(o.Key); ok {
+			p.Size = o.Size
+			packs = append(packs, p)
 		}
 	}
-	return r.delete(ctx, keys)
+	return packs, nil
+}
+
+func keysOf(packs []format.PackObject) (keys []string) {
+	for _, p := range packs {
+		keys = append(keys, p.Key)
+	}
+	return keys
 }
 
 func (r *Publisher) delete(ctx context.Context, keys []string) error {
@@ -202,84 +208,46 @@ func (r *Publisher) parseKey(key string) (format.PackObject, bool) {
 	return format.ParsePackKey(key)
 }
 
-// sighting records when a pack was first found to be unneeded.
-type sighting struct {
-	at       time.Time
-	metadata metadata.Offset
-	// off are the pack's partitions whose uploads were turned off at that time. If their uploads
-	// resume, the pack is needed again, even if no sweep notices the change.
-	off []kafka.TopicPartition
+// noteBacklog stores which packs have waited longest for their deletion. failed is the error of the
+// last round.
+func (r *Publisher) noteBacklog(failed error) {
+	var oldest coverage.Backlog
+	if i := slices.IndexFunc(r.groups, func(g *group) bool { return !g.blank() }); i >= 0 {
+		// A node that was down gets the usual time to catch up.
+		oldest.Since = time.UnixMilli(max(r.groups[i].first, r.began.Add(-uploadAge).UnixMilli()))
+		oldest.Why = r.whyKept(r.groups[i].needs)
+	}
+	for _, prefix := range slices.Sorted(maps.Keys(r.orphans)) {
+		oldest = oldest.Or(r.orphans[prefix].backlog)
+	}
+	if err := cmp.Or(failed, r.cleanFailed); err != nil {
+		oldest.Why = err.Error()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.backlog = oldest
 }
 
-// sweep deletes the packs of nodes that no longer publish, once their records are in uploaded
-// segments. It also deletes the packs of the directory's earlier owners, once this cluster has
-// uploaded the records that it took from them.
-func (r *Publisher) sweep(ctx context.Context) error {
-	now, img := r.now(), r.o.Metadata.Image()
-	newest := map[string]format.PackObject{} // the newest pack under each node's key prefix
-	for o, err := range r.o.Bucket.List(ctx, r.place.directory+"/packs/", "") {
-		if err != nil {
-			return err
-		}
-		if p, ok := r.parseKey(o.Key); ok {
-			p.Size = o.Size
-			newest[o.Key[:strings.LastIndexByte(o.Key, '/')+1]] = p
+// whyKept says what the packs with these ends of partitions wait for.
+func (r *Publisher) whyKept(ends map[kafka.TopicPartition]kafka.Offset) string {
+	img := r.o.Metadata.Image()
+	var needed []kafka.TopicPartition
+	for id, end := range ends {
+		if !covered(img, id, end) {
+			needed = append(needed, id)
 		}
 	}
-	found := map[string]sighting{}
-	needed := sync.OnceValues(func() (bool, error) {
-		_, unsaved, err := restore.Takeover(ctx, r.o.Bucket, r.place.directory, r.place.cluster)
-		return unsaved, err
-	})
-	for prefix, p := range newest {
-		var off []kafka.TopicPartition
-		if p.Cluster != r.place.cluster {
-			if unsaved, err := needed(); err != nil {
-				return err
-			} else if unsaved {
-				continue
-			}
-		} else {
-			if p.Node == r.o.Broker || now.UnixMilli()-p.Time < uploadAge.Milliseconds() {
-				continue
-			}
-			pack, err := r.open(ctx, p)
-			if err != nil {
-				return err
-			}
-			var unneeded bool
-			if off, unneeded = coveredEnds(img, pack); !unneeded {
-				continue
-			}
-		}
-		first, before := r.found[p.Key]
-		if !before || !slices.Equal(off, first.off) {
-			first = sighting{now, img.Offset(), off}
-		}
-		found[p.Key] = first
-		if now.Sub(first.at) >= settledMin && r.o.Backups.Deletable() >= first.metadata {
-			if err := r.deleteUpTo(ctx, prefix, p.Time); err != nil {
-				return err
-			}
-		}
+	if len(needed) == 0 {
+		return "packs wait for a backup of the metadata"
 	}
-	r.found = found
-	return nil
+	id := slices.MinFunc(needed, kafka.TopicPartition.Compare)
+	return fmt.Sprintf("packs wait until %s/%d is uploaded up to offset %d", img.TopicByID(id.Topic).Name, id.Partition, ends[id])
 }
 
-// coveredEnds reports whether no partition needs a pack any more (see covered), and returns the
-// partitions whose uploads are turned off. pack is nil if it is damaged.
-func coveredEnds(img *metadata.Image, pack *format.Pack) (off []kafka.TopicPartition, all bool) {
-	if pack == nil {
-		return nil, true
-	}
-	for _, e := range pack.Ends {
-		if !covered(img, e.Partition, e.End) {
-			return nil, false
-		}
-		if !uploads(img, e.Partition) {
-			off = append(off, e.Partition)
-		}
-	}
-	return off, true
+// Backlog describes the oldest packs that this node has to delete. Any pack may have records that
+// were deleted since.
+func (r *Publisher) Backlog() coverage.Backlog {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.mu.backlog
 }

@@ -139,6 +139,6 @@ func (r *Publisher) idle() bool {
 	// The newest group of packs is never deleted. An empty pack starts a new group, so that the
 	// last group with records can be deleted.
 	n := len(r.groups)
-	rotate := n > 0 && len(r.groups[n-1].needs) > 0 && r.now().UnixMilli()-r.groups[n-1].first >= groupPeriod.Milliseconds()
+	rotate := n > 0 && !r.groups[n-1].blank() && r.now().UnixMilli()-r.groups[n-1].first >= groupPeriod.Milliseconds()
 	return r.unchanged >= idleAfter && !rotate
 }

@@ -8,7 +8,7 @@
 //     So a new leader begins where the ends in the newest packs of all nodes say, or at the end of
 //     the tier. Overlaps are harmless, because committed records never change.
 //   - A pack is deleted only after the tier has had its records for a while, and the newest backup
-//     of the metadata has that tier.
+//     of the metadata has that tier. Records that the leader's log no longer has do not count.
 //   - Records count as published once the cluster was still the owner of its directory after they
 //     were written. A cluster that takes over the directory does so before it lists the packs. So
 //     it sees all published records.

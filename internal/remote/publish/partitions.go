@@ -52,10 +52,9 @@ type progress struct {
 	// since is the metadata offset at which this leader chose where its packs begin. The packs
 	// count as published only once a metadata backup includes that offset, and with it the tier
 	// that the packs continue.
-	since     metadata.Offset
-	logStart  kafka.Offset
-	uploading time.Time    // when the upload of these records as segments was last requested
-	high      kafka.Offset // the high watermark
+	since    metadata.Offset
+	logStart kafka.Offset
+	high     kafka.Offset // the high watermark
 }
 
 // known reports whether x.start and x.end are known.

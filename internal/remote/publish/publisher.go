@@ -122,11 +122,16 @@ type Publisher struct {
 	over      []string         // keys of packs without records that newer packs replace
 	groups    []*group
 	writer    *format.PackWriter
-	sweepAt   time.Time
-	found     map[string]sighting // unneeded packs of other nodes and clusters
 	refused   bool
 	unchanged int                    // rounds in a row that had nothing new to publish; see idle
 	published []kafka.TopicPartition // the partitions that the last round published; see outcome
+
+	// The state of deletions, also used only by the goroutine of Run.
+	cleaned     time.Time // the last attempt
+	cleanFailed error     // its error
+	releasedAt  time.Time // when the leaders were last asked to release packs
+	sweepAt     time.Time
+	orphans     map[string]*orphan // by the key prefix of their writer
 
 	mu struct {
 		sync.Mutex
@@ -140,6 +145,7 @@ type Publisher struct {
 		bytes      int64
 		asked      []chan<- outcome // steps of cuts that wait for the next round
 		cut        cutState
+		backlog    coverage.Backlog
 	}
 }
 
@@ -148,7 +154,7 @@ type place struct{ directory, cluster string }
 
 // New returns a Publisher; Run starts it.
 func New(o Options) *Publisher {
-	r := &Publisher{o: o, log: o.Logger, began: o.Clock.Now(), writer: &format.PackWriter{}, found: map[string]sighting{}}
+	r := &Publisher{o: o, log: o.Logger, began: o.Clock.Now(), writer: &format.PackWriter{}, orphans: map[string]*orphan{}}
 	r.mu.partitions, r.mu.cut.until, r.wake = map[kafka.TopicPartition]*progress{}, r.began, make(chan struct{}, 1)
 	if o.Peers != nil {
 		stepRPC.Handle(o.Peers, r.take)
@@ -174,13 +180,14 @@ func (r *Publisher) Run(ctx context.Context) {
 				done <- outcome{r.published, r.last, err}
 			}
 			r.note(ctx, interval > 0, err)
+			r.noteBacklog(err)
 			r.o.Uploads.Publishes(err == nil || interval == 0)
 			pause := interval
 			if len(asked) > 0 { // the next cut asks again after an interval
 				pause += interval / 2
 			}
 			if interval == 0 {
-				pause = sweepInterval
+				pause = cleanPause
 			}
 			if err != nil && !errors.Is(err, ownership.ErrFenced) {
 				pause = min(pause, retryPause)
@@ -251,7 +258,8 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 	} else {
 		r.forgetCopies(img)
 	}
-	return r.clean(ctx, publish)
+	r.clean(ctx, publish)
+	return nil
 }
 
 // publishAll writes the packs of a round, and then checks that this cluster still owns the

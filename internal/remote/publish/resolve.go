@@ -31,15 +31,9 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 	if r.place == at {
 		return nil
 	}
-	var packs []format.PackObject
-	for o, err := range r.o.Bucket.List(ctx, format.PackPrefix(at.directory, at.cluster, r.o.Broker), "") {
-		if err != nil {
-			return err
-		}
-		if p, ok := format.ParsePackKey(o.Key); ok {
-			p.Size = o.Size
-			packs = append(packs, p)
-		}
+	packs, err := r.list(ctx, format.PackPrefix(at.directory, at.cluster, r.o.Broker))
+	if err != nil {
+		return err
 	}
 	partitions, last, empty := map[kafka.TopicPartition]*progress{}, int64(0), false
 	var groups []*group
@@ -47,17 +41,15 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 	if len(packs) > 0 {
 		slices.SortFunc(packs, byTime)
 		last = packs[len(packs)-1].Time
-		var pack *format.Pack
-		for i := len(packs) - 1; i >= 0 && pack == nil; i-- { // if all are damaged, a controller deletes them later
-			var err error
-			if pack, err = r.open(ctx, packs[i]); err != nil {
-				return err
-			}
+		pack, err := r.openNewest(ctx, packs) // if all are damaged, they are deleted with the next group
+		if err != nil {
+			return err
 		}
 		if pack != nil {
 			empty, ends = len(pack.Entries) == 0 && pack.Written == last, pack.Ends
-			g := newGroup(min(packs[0].Time, r.now().UnixMilli())) // the clock may have been set back
+			g := newGroup(min(packs[0].Time, r.now().UnixMilli()), 0) // the clock may have been set back
 			g.last = last
+			g.records = len(packs) > 1 || !empty
 			for _, e := range pack.Ends {
 				g.need(e.Partition, e.End)
 				partitions[e.Partition] = formerlyLed(e, r.now())
@@ -70,6 +62,16 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 	r.over, r.current = nil, time.UnixMilli(last)
 	r.place, r.last, r.empty, r.ends, r.groups, r.mu.partitions = at, last, empty, ends, groups, partitions
 	return nil
+}
+
+// openNewest reads the index of the last pack that is not damaged; nil if there is none.
+func (r *Publisher) openNewest(ctx context.Context, packs []format.PackObject) (*format.Pack, error) {
+	for _, o := range slices.Backward(packs) {
+		if pack, err := r.open(ctx, o); pack != nil || err != nil {
+			return pack, err
+		}
+	}
+	return nil, nil
 }
 
 // open reads the index of a pack; nil if the pack is damaged, in which case other packs and the

@@ -30,7 +30,8 @@ const (
 	stepDecide  = "decide"
 	stepPublish = "publish"
 	stepEnd     = "end"
-	stepStatus  = "status" // not a step of a cut; see Protection
+	stepStatus  = "status"  // not a step of a cut; see Protection
+	stepRelease = "release" // not a step of a cut; see release.go
 )
 
 // step asks a node to take one step towards a backup.Cut (cuts.go).
@@ -39,6 +40,7 @@ type step struct {
 	Round   string           `json:"round,omitempty"`   // the same for all steps of a cut
 	Decided record.Decisions `json:"decided,omitempty"` // set in the step publish
 	Error   string           `json:"error,omitempty"`   // set in the step end: why there is no cut
+	Extents []extent         `json:"extents,omitempty"` // set in the step release
 }
 
 // answer is a node's result for a step. Its other fields are valid even if Error is set.
@@ -54,6 +56,9 @@ type answer struct {
 	// Obstacles are the errors of Uploads.Obstacle, by topic ID.
 	Obstacles map[string]string `json:"obstacles,omitempty"`
 	Error     string            `json:"error,omitempty"`
+	// Extents and More answer the step release; see released.
+	Extents []extent `json:"extents,omitempty"`
+	More    bool     `json:"more,omitempty"`
 }
 
 var stepRPC = peer.RPC[*step, *answer]{Method: peer.CutStep, Request: peer.JSON[step](), Response: peer.JSON[answer]()}
@@ -86,6 +91,9 @@ func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *ans
 func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer, error) {
 	if s.Name == stepStatus {
 		return r.answerStatus(), nil
+	}
+	if s.Name == stepRelease {
+		return r.answerRelease(s.Extents), nil
 	}
 	a := &answer{}
 	var err error

@@ -137,6 +137,7 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 	r.mu.Lock()
 	all, ends := r.sortedLocked(func(x *progress) bool { return x.known() }), r.endsLocked()
 	r.mu.Unlock()
+	g := r.group()
 	before := r.last
 	r.last = max(r.last+1, millis) // advance even after a failure, because the pack may exist
 	content, err := r.writer.Finish(r.place.cluster, r.o.Broker, r.last, ends)
@@ -144,8 +145,8 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 		return err
 	}
 	key := format.PackKey(r.place.directory, r.place.cluster, r.o.Broker, r.last)
-	g := r.group()
 	g.last = r.last
+	g.records = g.records || r.writer.Len() > 0
 	if err := r.o.Bucket.Create(ctx, key, newPaced(ctx, content, r.o.Uploads.Pace), int64(len(content))); err != nil {
 		r.empty = false // so the previous pack stays; leftover packs are deleted with their group
 		return fmt.Errorf("write a pack: %w", err)

@@ -212,6 +212,13 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} does not save the new records of {{ $labels.topic }} in the bucket."
+      - alert: ChronikErasureOverdue
+        expr: chronik_bucket_erasure_lag_seconds > 7200
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has not erased deleted records from the bucket within two hours."
       - alert: ChronikRegionNotPublishing
         expr: chronik_region_publish_lag_seconds > 300
         for: 5m

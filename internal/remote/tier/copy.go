@@ -22,12 +22,13 @@ import (
 // one commit. That repairs each of these conditions:
 //
 //   - Compaction has made the log much smaller than the copy.
+//   - The copy still has records that the log has removed (erase.go).
 //   - Compaction has overtaken the copy, so that the next segments may lack deletions.
 //   - The bucket has lost an object, or the log has lost records in an unclean election.
 //
 // For example, a copy has 100 MB of a compacted log and the next 100 MB. Compaction shrinks all
 // that to 100 MB, and the leader uploads them again. A rewrite is due once a third of the copy is
-// obsolete, so rewrites upload at most two bytes for each byte that producers write.
+// obsolete, so such rewrites upload at most two bytes for each byte that producers write.
 
 // deferFor is how long compaction waits for a rewrite of the log's copy in the bucket that makes no
 // progress.
@@ -40,7 +41,9 @@ type rewrite struct {
 	end     kafka.Offset // the rewrite covers the segments up to this offset
 	deletes kafka.Offset // the value of log.Log.DeletesRemovedBelow when the rewrite began
 	objects []format.Object
-	failing bool // the bucket has refused the last upload
+	rest    []format.Object // objects of the old copy that stay, and follow the new ones
+	asked   int64           // the value of task.erasuresAsked when the rewrite began
+	failing bool            // the bucket has refused the last upload
 }
 
 // compacted returns the offset up to which compaction has changed the partition's log; see
@@ -110,7 +113,7 @@ func (r *pass) followStart(ctx context.Context, tier metadata.Tier) error {
 // a rewrite also covers all records that the log had when this node became its leader.
 func (r *pass) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
 	compacted := r.compacted()
-	w := &rewrite{end: max(compacted, tier.End), deletes: r.log.DeletesRemovedBelow()}
+	w := &rewrite{end: max(compacted, tier.End), deletes: r.log.DeletesRemovedBelow(), asked: r.asked}
 	if r.m.o.Metadata.Image().Borrows(r.id) {
 		w.why = "a restored topic needs a backup of its own"
 		return w, nil
@@ -139,13 +142,15 @@ func (r *pass) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
 		return w, nil
 	}
 	if compacted == 0 || 2*tier.Bytes <= 3*(r.log.Size()-r.log.SizeFrom(tier.End)) {
-		return nil, nil
+		return r.planErasure(ctx, tier, w)
 	}
 	w.why = "compaction has shrunk the log"
 	// Wait until the copy ends at a segment boundary of this log; an earlier leader had other
 	// boundaries.
-	if last, ok, err := r.log.SealedFrom(tier.End - 1); !ok || last.End != tier.End {
+	if last, ok, err := r.log.SealedFrom(tier.End - 1); err != nil {
 		return nil, err
+	} else if !ok || last.End != tier.End {
+		return r.planErasure(ctx, tier, w)
 	}
 	return w, nil
 }
@@ -225,7 +230,11 @@ func (r *pass) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, w
 	} else if n > 0 {
 		from = w.objects[n-1].End
 	}
-	if w.end = max(w.end, r.compacted()); from >= w.end {
+	if w.rest != nil && (from > w.rest[0].Start || r.compacted() > r.stale.of.cleaned) { // the rest is stale too
+		w.rest = nil
+	}
+	w.end = max(w.end, r.compacted())
+	if from >= w.end || w.rest != nil && from == w.rest[0].Start {
 		r.endRewrite()
 		return true, false, r.replace(ctx, tier, w)
 	}
@@ -238,6 +247,9 @@ func (r *pass) continueRewrite(ctx context.Context, tier metadata.Tier) (busy, w
 	if err == nil && !ok {
 		r.dropRewrite()
 		err = fmt.Errorf("no closed segment has offset %d", from)
+	}
+	if err == nil {
+		s, err = r.before(s, w.rest)
 	}
 	ready := err == nil && s.End <= r.stable
 	ahead := ready && s.End > tier.End && r.ahead(s)
@@ -282,9 +294,9 @@ func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) erro
 	start := r.p.LocalStart()
 	next := metadata.Tier{Start: start, End: start}
 	_, _ = rand.Read(next.Manifest[:]) // an empty tier has no manifest, but uploads based on the old one must fail
-	if n := len(w.objects); err == nil && n > 0 && w.objects[n-1].End > start {
-		objects := slices.DeleteFunc(slices.Clone(w.objects), func(o format.Object) bool { return o.End <= start })
-		next, err = r.list(ctx, format.Manifest{Deletes: w.deletes, Compacted: r.compacted()}, max(start, objects[0].Start), w.objects[n-1].End, objects...)
+	objects := slices.DeleteFunc(slices.Concat(w.objects, w.rest), func(o format.Object) bool { return o.End <= start })
+	if n := len(objects); err == nil && n > 0 {
+		next, err = r.list(ctx, format.Manifest{Deletes: w.deletes, Compacted: r.compacted()}, max(start, objects[0].Start), objects[n-1].End, objects...)
 	}
 	if err == nil { // confirm first, because the old objects are deleted afterwards
 		err = r.m.o.Backups.Confirm(ctx)
@@ -306,6 +318,8 @@ func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) erro
 		r.abandon(ctx, r.written.Key)
 	}
 	r.checked, r.head = true, format.Object{}
+	r.stale = staleness{}
+	r.erased = w.asked
 	r.retire(tier)
-	return r.removeAll(ctx, old)
+	return r.removeAll(ctx, old, objects...)
 }

@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
 )
 
@@ -145,6 +147,8 @@ type dropping struct {
 	// no fork of the topic uses in that image are deleted. It is nil until the next listing is due.
 	img   *metadata.Image
 	forks int // the number of forks that shared the topic's objects at the last listing
+	// backlog is set from when the objects may be deleted until they are.
+	backlog coverage.Backlog
 }
 
 // dropTopics removes the objects of deleted topics while this node is the controller. The metadata
@@ -163,6 +167,7 @@ func (m *Manager) dropTopics(ctx context.Context) {
 		}
 		if m.o.Metadata.Controller() != m.o.Broker {
 			clear(known)
+			m.noteDropping(nil)
 			continue
 		}
 		img := m.o.Metadata.Image()
@@ -182,7 +187,19 @@ func (m *Manager) dropTopics(ctx context.Context) {
 			}
 			m.dropNext(ctx, img, d, known[d.Topic])
 		}
+		m.noteDropping(known)
 	}
+}
+
+// noteDropping stores which deleted topic has waited longest for the removal of its objects.
+func (m *Manager) noteDropping(known map[kafka.TopicID]*dropping) {
+	var oldest coverage.Backlog
+	for _, s := range known {
+		oldest = oldest.Or(s.backlog)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.dropping = oldest
 }
 
 // dropNext removes the objects of a deleted topic if it is time.
@@ -196,6 +213,7 @@ func (m *Manager) dropNext(ctx context.Context, img *metadata.Image, d metadata.
 	forks := len(img.ForksOf(d.Topic))
 	if s.img == nil && (forks < s.forks || !m.now().Before(s.next)) {
 		s.img, s.forks = img, forks
+		s.backlog = s.backlog.Or(coverage.Backlog{Since: m.now(), Why: "the deleted topic " + d.Name + " waits for a backup of the metadata"})
 	}
 	if s.img == nil || !m.saved(s.img.Offset()) {
 		return
@@ -204,6 +222,9 @@ func (m *Manager) dropNext(ctx context.Context, img *metadata.Image, d metadata.
 	s.img, s.next = nil, m.now().Add(dropRetry)
 	if err != nil {
 		s.next = time.Time{}
+		s.backlog.Why = fmt.Sprintf("the deleted topic %s: %v", d.Name, err)
+	} else {
+		s.backlog = coverage.Backlog{}
 	}
 	m.warnDrop(ctx, d, err)
 }

@@ -10,6 +10,7 @@
 //   - A copy, the backup of a log without tiered storage, is the state that the log had at the
 //     copy's end, whatever was compacted since.
 //   - Objects with kept records are deleted only after the metadata have released them.
+//   - Records that have left a log leave its copy within an hour (erase.go).
 //
 // Start reading at manager.go, then pass.go, upload.go, expire.go, copy.go and keep.go.
 package tier

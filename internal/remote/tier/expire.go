@@ -25,6 +25,7 @@ func (r *pass) expire(ctx context.Context) error {
 	case tier.Copy:
 		return r.followStart(ctx, tier)
 	case tier.Empty():
+		r.sweepEmptied(tier)
 		return nil
 	case !c.RemoteStorage:
 		return r.withdraw(ctx, tier)
@@ -150,8 +151,9 @@ func (r *pass) withdraw(ctx context.Context, tier metadata.Tier) error {
 	return r.removeAll(ctx, m)
 }
 
-// removeAll schedules the deletion of all objects of a replaced manifest, which may be nil.
-func (r *pass) removeAll(ctx context.Context, m *format.Manifest) error {
+// removeAll schedules the deletion of all objects of a replaced manifest, which may be nil, except
+// for those in kept, which are in ascending order.
+func (r *pass) removeAll(ctx context.Context, m *format.Manifest, kept ...format.Object) error {
 	if m == nil {
 		return nil
 	}
@@ -161,7 +163,10 @@ func (r *pass) removeAll(ctx context.Context, m *format.Manifest) error {
 			r.sweepAt = r.m.now() // the next sweep finds the remaining objects
 			return err
 		}
-		gone = append(gone, o)
+		i := sort.Search(len(kept), func(i int) bool { return kept[i].End > o.Start })
+		if i == len(kept) || kept[i].Key != o.Key {
+			gone = append(gone, o)
+		}
 	}
 	r.remove(gone)
 	return nil

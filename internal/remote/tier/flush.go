@@ -111,10 +111,10 @@ const (
 	flushPause = 100 * time.Millisecond // between two attempts, while there is no leader
 )
 
-// FlushTopic makes the leaders of a topic's partitions upload all records up to now, and saves a
-// backup.
+// FlushTopic makes the leaders of a topic's partitions upload all records up to now and erase
+// removed ones (erase.go), and saves a backup.
 func (m *Manager) FlushTopic(ctx context.Context, topic *metadata.Topic) error {
-	if err := eachLeader(topic, func(id kafka.TopicPartition) error { return m.FlushPartition(ctx, id) }); err != nil {
+	if err := eachLeader(topic, func(id kafka.TopicPartition) error { return m.flush(ctx, flushRequest{id, true}) }); err != nil {
 		return err
 	}
 	if err := m.awaitUnpinned(ctx, topic); err != nil {
@@ -155,11 +155,16 @@ func eachLeader(topic *metadata.Topic, f func(kafka.TopicPartition) error) error
 
 // FlushPartition flushes one partition, and retries if the leader changes.
 func (m *Manager) FlushPartition(ctx context.Context, id kafka.TopicPartition) error {
-	return m.atLeader(ctx, id, func(leader kafka.BrokerID) (err error) {
+	return m.flush(ctx, flushRequest{id: id})
+}
+
+func (m *Manager) flush(ctx context.Context, r flushRequest) error {
+	return m.atLeader(ctx, r.id, func(leader kafka.BrokerID) (err error) {
 		if leader == m.o.Broker {
-			_, err = m.Flush(ctx, id)
+			_, err = m.answerFlush(ctx, peer.Identity{}, r)
 		} else {
-			_, err = flushRPC.Call(ctx, m.o.Peers, leader, id)
+			understood := m.o.Metadata.Image().Level() >= eraseLevel
+			_, err = flushRPC.Call(ctx, m.o.Peers, leader, flushRequest{r.id, r.erase && understood})
 		}
 		return err
 	})
@@ -192,17 +197,28 @@ func (m *Manager) flushAt(id kafka.TopicPartition, flush func(kafka.BrokerID) er
 	}
 }
 
+type flushRequest struct {
+	id    kafka.TopicPartition
+	erase bool // also rewrite a stale copy
+}
+
 // flushRPC asks a leader to flush a partition. It returns the offset up to which the partition's
 // records are in the bucket.
-var flushRPC = peer.RPC[kafka.TopicPartition, kafka.Offset]{
+var flushRPC = peer.RPC[flushRequest, kafka.Offset]{
 	Method: peer.FlushTier,
 	Request: peer.Binary(
-		func(id kafka.TopicPartition) []byte {
-			return binary.BigEndian.AppendUint32(id.Topic[:], uint32(id.Partition))
+		func(r flushRequest) []byte {
+			b := binary.BigEndian.AppendUint32(r.id.Topic[:], uint32(r.id.Partition))
+			if r.erase {
+				b = append(b, 1)
+			}
+			return b
 		},
-		func(b []byte) (kafka.TopicPartition, error) {
+		func(b []byte) (flushRequest, error) {
 			c := cursor.BigEndian(b)
-			return c.TopicPartition(), c.Done()
+			r := flushRequest{id: c.TopicPartition()}
+			r.erase = c.Len() > 0 && c.Uint8() == 1
+			return r, c.Done()
 		}),
 	Response: peer.Binary(
 		func(end kafka.Offset) []byte { return binary.BigEndian.AppendUint64(nil, uint64(end)) },
@@ -212,8 +228,12 @@ var flushRPC = peer.RPC[kafka.TopicPartition, kafka.Offset]{
 		}),
 }
 
-func (m *Manager) answerFlush(ctx context.Context, _ peer.Identity, id kafka.TopicPartition) (kafka.Offset, error) {
-	return m.Flush(ctx, id)
+func (m *Manager) answerFlush(ctx context.Context, _ peer.Identity, r flushRequest) (kafka.Offset, error) {
+	end, err := m.Flush(ctx, r.id)
+	if err == nil && r.erase {
+		err = m.erase(ctx, r.id)
+	}
+	return end, err
 }
 
 // While producers write, uploads are throttled to leave them the disk, the network and the

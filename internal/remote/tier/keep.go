@@ -64,6 +64,9 @@ func (r *pass) dropNotes(ctx context.Context) error {
 		key := prefix + r.notes[0].Name()
 		m, err := r.m.manifests.readAs(ctx, key, r.notes[0].ID)
 		if err == nil {
+			if m.End() > floor && r.tier().Generation > 0 { // a rewrite may have replaced the last object
+				r.sweepAt = earlier(r.sweepAt, r.m.now().Add(eraseInterval))
+			}
 			r.remove(slices.DeleteFunc(m.Objects, func(o format.Object) bool { return o.End > floor }))
 		} else if !isLost(err) {
 			return err

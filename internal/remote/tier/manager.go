@@ -125,9 +125,10 @@ type Manager struct {
 
 	mu struct {
 		sync.Mutex
-		tasks   map[kafka.TopicPartition]*task
-		queue   []*task
-		workers int
+		tasks    map[kafka.TopicPartition]*task
+		queue    []*task
+		workers  int
+		dropping coverage.Backlog // the objects of deleted topics
 	}
 
 	running service.Group
@@ -150,6 +151,9 @@ type task struct {
 	flushing bool         // the running pass began because of a flush
 	start    kafka.Offset // last seen log start; tracked only while deleted records stay restorable
 	status   Status
+	waiting  time.Time // the result of waitingSince after the last pass
+	// The number of calls of Manager.erase, and how many of them are fulfilled.
+	erasuresAsked, erasuresDone atomic.Int64
 
 	retryAt  time.Time
 	failures int // consecutive failures
@@ -184,6 +188,8 @@ type progress struct {
 	// inherited is the log end when this node became the leader. A rewrite of the log's copy must
 	// reach it; see plan.
 	inherited kafka.Offset
+	stale     staleness
+	emptied   [16]byte // the last manifest that sweepEmptied has seen
 
 	notes  []format.Note // the deletions that can be undone, ascending by start; see keep.go
 	listed bool          // notes includes those that earlier leaders wrote
@@ -339,6 +345,7 @@ func (m *Manager) work(ctx context.Context) {
 func (m *Manager) finishLocked(ctx context.Context, t *task, err error) {
 	now, before := m.now(), t.status.Err
 	t.status.Err = err
+	t.waiting = t.waitingSince()
 	if err == nil || ctx.Err() != nil {
 		t.failures, t.retryAt, t.status.Since = 0, time.Time{}, time.Time{}
 		return

@@ -26,6 +26,10 @@ type pass struct {
 	copies bool // the topic has no tiered storage, and is backed up by a copy of its log (copy.go)
 	tiered bool // tiered storage is on, according to the same metadata as copies; config may be older
 	log    store.Reader
+
+	asked   int64 // task.erasuresAsked at the start of the pass
+	erasing bool  // a flush waits for the rewrite of a stale copy
+	erased  int64 // the requests up to this number are fulfilled
 }
 
 // errNotLeader ends a pass when this node has lost the leadership.
@@ -60,8 +64,10 @@ func (m *Manager) pass(ctx context.Context, t *task) (more bool, err error) {
 // the upload: on a full disk no segment can be closed, and only uploads free space.
 func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, err error) {
 	m := r.m
+	r.asked = t.erasuresAsked.Load()
+	r.erasing = r.asked > t.erasuresDone.Load()
 	var failed error
-	if now := m.now(); !now.Before(t.checkAt) {
+	if now := m.now(); !now.Before(t.checkAt) || r.erasing {
 		if failed = errors.Join(r.expire(ctx), r.keep(ctx), r.sealIdle()); failed == nil {
 			t.checkAt = now.Add(m.o.Config.Load().RemoteTaskInterval)
 		}
@@ -69,6 +75,11 @@ func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 	failed = errors.Join(failed, r.unpin(ctx))
 	waits := false
 	more, waits, err = r.upload(ctx)
+	if !r.tier().Copy {
+		r.stale = staleness{}
+		r.erased = r.asked
+	}
+	t.erasuresDone.Store(max(t.erasuresDone.Load(), r.erased))
 	dropped := r.dropRetired(ctx)
 	if err = errors.Join(err, failed); err != nil {
 		return more, err

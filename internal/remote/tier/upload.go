@@ -197,6 +197,7 @@ func (r *pass) commit(ctx context.Context) (done bool, err error) {
 			r.m.stats.bytes.Add(o.Bytes)
 			r.retire(tier)
 			r.removeBelow(next.Start, old)
+			r.sweepEmptied(tier)
 			return true, nil
 		case errors.Is(err, kafka.ErrFencedLeaderEpoch) && errors.Is(err, errRefused):
 			r.abandon(ctx, o.Key)

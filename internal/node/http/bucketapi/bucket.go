@@ -211,6 +211,7 @@ func (a *API) getRegion(r *web.Request) (any, error) {
 
 // CheckHealth adds the failures of the services that use the bucket.
 func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
+	a.checkErasure(b)
 	if a.Tier != nil {
 		for _, p := range a.Replicas.Partitions() {
 			if s, ok := a.Tier.Status(p.ID()); ok && s.Err != nil {

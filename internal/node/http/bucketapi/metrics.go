@@ -11,6 +11,7 @@ import (
 func (a *API) collect(out metrics.Samples) {
 	a.tierSamples(out)
 	a.publisherSamples(out)
+	a.erasureSamples(out)
 	a.regionSamples(out)
 }
 

@@ -58,6 +58,8 @@ var (
 		"Restore the access of all nodes to the bucket; until then, the cloud charges for this traffic.", "chronik tier check"}
 	Backups = Kind{"backups", api.HealthWarning, "Backups fail on node {node}", false,
 		"Restore access to the bucket; until then, a restore loses recent changes.", "chronik tier check"}
+	Erasure = Kind{"erasure", api.HealthWarning, "Node {node} is late in erasing deleted records from the bucket", false,
+		"Remove the cause, such as an offline partition or a bucket that refuses deletions; the node tries again.", "chronik tier check"}
 	Tables = Kind{"tables", api.HealthWarning, "Node {node} cannot continue a table", false,
 		"Remove the cause; the table then catches up.", "chronik table list"}
 	Region = Kind{"region", api.HealthWarning, "Node {node} does not keep the second region up to date", false,

@@ -230,6 +230,39 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 	return nil
 }
 
+// withinStopShare limits a wait for the bucket to a quarter of the time that is left for the stop.
+func (b *Broker) withinStopShare(ctx context.Context) (context.Context, context.CancelFunc) {
+	left := b.cfg.ShutdownLimit
+	if deadline, ok := ctx.Deadline(); ok {
+		left = min(left, time.Until(deadline))
+	}
+	return context.WithTimeout(ctx, left/4)
+}
+
+// publishBeforeHandOver uploads the newest records and transactions of a stopping cluster member.
+func (b *Broker) publishBeforeHandOver(ctx context.Context) {
+	ctx, cancel := b.withinStopShare(ctx)
+	defer cancel()
+	b.publisher.PrepareStop(ctx, b.leaseValid())
+}
+
+// publishAtStop uploads what is left after the node's last request. A failure does not fail the
+// stop, because the records are safe on the disk.
+func (b *Broker) publishAtStop(ctx context.Context) error {
+	if b.publisher == nil || b.healthy() != nil {
+		return nil
+	}
+	ctx, cancel := b.withinStopShare(ctx)
+	defer cancel()
+	if b.agent == nil { // the last commits may have no markers yet, and a cut waits for those
+		b.publisher.PrepareStop(ctx, true)
+	}
+	if err := b.publisher.Drain(ctx); err != nil {
+		b.log.Warn("stopping before the bucket has the newest records; a restore would lack them, so keep this node's disk", "error", err)
+	}
+	return nil
+}
+
 // lastCut returns the time up to which all transactions are completely in the bucket. It implements
 // store.Options.LastCut; the store starts before the publisher.
 func (b *Broker) lastCut() time.Time {

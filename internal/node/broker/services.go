@@ -88,6 +88,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.BeginStop(waiting)
 	// Write a metadata backup while this node still has its partitions and groups.
 	if b.servedInCluster && b.backups != nil {
+		b.publishBeforeHandOver(ctx)
 		b.backups.SaveAtStop(ctx, b.leaseValid)
 	}
 	if b.agent != nil && b.groups != nil { // before the listeners close, so that clients find the new leaders

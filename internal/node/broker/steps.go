@@ -281,6 +281,7 @@ func (b *Broker) serve(ctx context.Context) error {
 			return nil
 		})
 	}
+	b.onStop(b.publishAtStop)
 	b.run(ctx, b.server.Run)
 	b.onStop(b.server.Shutdown)
 	b.protection.WarnOpen(b.controller.Image())

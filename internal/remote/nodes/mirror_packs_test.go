@@ -208,7 +208,7 @@ func TestDamagedPack(t *testing.T) {
 		testkit.Eventually(t, "a backup with the topic", func() bool { return r.a.Backups.Saved() >= created })
 		r.a.Stop(t)
 		cluster, content := r.a.Image().ClusterID(), []byte(strings.Repeat("damaged ", 10))
-		key := format.PackKey(cluster, cluster, 1, time.Now().UnixMilli()+1)
+		key := format.PackKey(cluster, cluster, 1, time.Now().Add(100*time.Millisecond).UnixMilli()) // after the packs of the stop
 		if err := r.b.Bucket.Create(r.ctx, key, bytes.NewReader(content), int64(len(content))); err != nil {
 			t.Fatal(err)
 		}

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
@@ -50,6 +50,8 @@ const (
 	lateRound = "late"
 )
 
+var errNoCuts = errors.New("the node is not the controller, or must not write to the bucket")
+
 // cutter writes the cuts (backup.Cut), on the controller's node. Its state can be lost at any time.
 type cutter struct {
 	r      *Publisher
@@ -62,16 +64,21 @@ func (r *Publisher) runCuts(ctx context.Context) {
 	c, next := &cutter{r: r}, time.Time{}
 	for ctx.Err() == nil {
 		interval, now := r.interval(), r.now()
+		asked := r.takeCutsAsked()
+		err := errNoCuts
 		switch {
 		case !r.cuts() || r.o.Metadata.Controller() != r.o.Broker || errors.Is(r.o.Backups.Fenced(), ownership.ErrFenced):
 			c, next = &cutter{r: r}, now.Add(pollInterval)
-		case !now.Before(next) || next.Sub(now) > interval:
+		case !now.Before(next) || next.Sub(now) > interval || len(asked) > 0:
 			next = now.Add(interval)
-			if err := c.round(ctx); err != nil {
+			if err = c.round(ctx); err != nil {
 				c, next = &cutter{r: r}, now.Add(min(interval, retryPause))
 			}
 		}
-		clock.Sleep(ctx, r.o.Clock, min(next.Sub(r.now()), pollInterval))
+		for _, done := range asked {
+			done <- err
+		}
+		pace.SleepOrWake(ctx, r.o.Clock, min(next.Sub(r.now()), pollInterval), r.wakeCuts)
 	}
 }
 

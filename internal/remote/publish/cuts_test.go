@@ -318,4 +318,7 @@ func TestFormats(t *testing.T) {
 	golden.Check(t, "status step", []byte(stepStatus))
 	golden.JSON[step](t, "step")
 	golden.JSON[answer](t, "answer")
+	golden.Check(t, "release and cut steps", []byte(stepRelease+" "+stepCut))
+	golden.JSON[step](t, "step with extents")
+	golden.JSON[answer](t, "answer with extents")
 }

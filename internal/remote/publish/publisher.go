@@ -105,11 +105,12 @@ const (
 
 // Publisher publishes the partitions that this node leads.
 type Publisher struct {
-	o     Options
-	log   *slog.Logger
-	quiet clock.LogLimit[string]
-	began time.Time
-	wake  chan struct{} // starts a round of publishing early when a backup.Cut needs one
+	o        Options
+	log      *slog.Logger
+	quiet    clock.LogLimit[string]
+	began    time.Time
+	wake     chan struct{} // starts a round of publishing early when a backup.Cut needs one
+	wakeCuts chan struct{} // starts a cut early when a node stops
 
 	// Used only by the goroutine of Run.
 	place place // the directory and cluster that the following fields belong to
@@ -144,6 +145,7 @@ type Publisher struct {
 		packs      int64
 		bytes      int64
 		asked      []chan<- outcome // steps of cuts that wait for the next round
+		cutsAsked  []chan<- error   // stopping nodes that wait for the next cut
 		cut        cutState
 		backlog    coverage.Backlog
 	}
@@ -156,6 +158,7 @@ type place struct{ directory, cluster string }
 func New(o Options) *Publisher {
 	r := &Publisher{o: o, log: o.Logger, began: o.Clock.Now(), writer: &format.PackWriter{}, orphans: map[string]*orphan{}}
 	r.mu.partitions, r.mu.cut.until, r.wake = map[kafka.TopicPartition]*progress{}, r.began, make(chan struct{}, 1)
+	r.wakeCuts = make(chan struct{}, 1)
 	if o.Peers != nil {
 		stepRPC.Handle(o.Peers, r.take)
 	}

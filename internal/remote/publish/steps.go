@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/peer"
@@ -32,6 +31,7 @@ const (
 	stepEnd     = "end"
 	stepStatus  = "status"  // not a step of a cut; see Protection
 	stepRelease = "release" // not a step of a cut; see release.go
+	stepCut     = "cut"     // asks the controller's node for a whole cut; see stop.go
 )
 
 // step asks a node to take one step towards a backup.Cut (cuts.go).
@@ -71,6 +71,8 @@ type cutState struct {
 	until   time.Time // transactions that were committed before this time are in a cut, or need none
 	any     bool      // a cut was written since the cluster turned cuts on
 	failed  string    // why the last round wrote no cut
+	// The log ends when the last written cut began, and when the last attempt began.
+	ends, nextEnds map[kafka.TopicPartition]kafka.Offset
 }
 
 func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *answer {
@@ -112,6 +114,8 @@ func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer
 		a.Decided, err = r.o.Transactions.Decided(ctx, s.Round)
 	case s.Name == stepPublish:
 		err = r.publishCut(ctx, s, a)
+	case s.Name == stepCut:
+		err = r.answerCut(ctx)
 	default:
 		err = fmt.Errorf("unknown step %q", s.Name)
 	}
@@ -127,10 +131,12 @@ func (r *Publisher) notice(s *step) {
 	switch c := &r.mu.cut; {
 	case s.Name == stepBegin:
 		c.round, c.began, c.written = s.Round, r.now(), r.o.Uploads.BeginCut()
+		c.nextEnds = r.logEnds()
 	case s.Error != "":
 		c.failed = s.Error
 	case s.Round == c.round:
 		c.until, c.any, c.failed = c.began, true, ""
+		c.ends = c.nextEnds
 		c.written()
 	}
 }
@@ -138,11 +144,7 @@ func (r *Publisher) notice(s *step) {
 // publishCut runs the publish step of a cut: it makes Run publish all partitions at once, and waits
 // for that round.
 func (r *Publisher) publishCut(ctx context.Context, s *step, a *answer) error {
-	done := make(chan outcome, 1)
-	r.mu.Lock()
-	r.mu.asked = append(r.mu.asked, done)
-	r.mu.Unlock()
-	chans.Signal(r.wake)
+	done := r.askRound()
 	groups, partitions, failed := r.o.Groups.OffsetsWithin(ctx, s.Decided)
 	a.Groups, a.Partitions = groups, map[string][]int32{}
 	if topic := r.o.Metadata.Image().Topic(kafka.OffsetsTopic); topic != nil {

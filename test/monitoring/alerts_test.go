@@ -207,7 +207,7 @@ func breakBucket(t *testing.T, p *prometheus, first, second *cluster) {
 	first.client(kgo.ConsumeTopics("unread"))
 	p.fires("first", "BackupBehind", "RegionNotPublishing", "DownloadsFailing", "TableFailing")
 	first.produce("t", 1, time.Now())
-	p.fires("first", "UploadsFailing")
+	p.fires("first", "UploadsFailing", "ErasureOverdue")
 	large := first.client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	must(t, large.ProduceSync(testkit.Context(t, node.Patience), &kgo.Record{Topic: "far", Value: make([]byte, 500_000)}).FirstErr())
 	p.fires("first", "ReplicationBypassesBucket")

@@ -42,7 +42,7 @@ func prometheusBinary(t *testing.T) string {
 func startPrometheus(t *testing.T, jobs map[string][]string) *prometheus {
 	fast, all := rules(t)
 	for _, r := range all {
-		r.Expr = strings.NewReplacer("_seconds > 300", "_seconds > 3", "_seconds > 3600", "_seconds > 3").Replace(r.Expr)
+		r.Expr = strings.NewReplacer("_seconds > 300", "_seconds > 3", "_seconds > 3600", "_seconds > 3", "_seconds > 7200", "_seconds > 3").Replace(r.Expr)
 		if r.Labels["fast"] = "yes"; r.For != "" {
 			r.For = "1s"
 		}
@@ -113,7 +113,7 @@ func (p *prometheus) fires(job string, alerts ...string) {
 		name = "Chronik" + name
 		p.await(fmt.Sprintf(`last_over_time(ALERTS{job=%q, alertname=%q, alertstate="firing", fast="yes"}[1h])`, job, name))
 		for _, r := range all {
-			if r.Alert == name && !strings.Contains(r.Expr, "_seconds > 3") {
+			if r.Alert == name && !strings.Contains(r.Expr, "_seconds > 3") && !strings.Contains(r.Expr, "_seconds > 7200") {
 				p.await(fmt.Sprintf(`last_over_time(ALERTS{job=%q, alertname=%q, fast=""}[1h])`, job, name))
 			}
 		}

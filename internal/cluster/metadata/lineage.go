@@ -45,8 +45,8 @@ func (l Lineage) Replaces(other Lineage) bool {
 	return l.Cluster() == other.Cluster() && l.Recoveries() > other.Recoveries()
 }
 
-// recoveryResource holds the lineage, from level 13 on. Only a recovery writes it, and other
-// clusters do not copy it.
+// recoveryResource holds the lineage and ownProducersKey, from level 13 on. Only a recovery, a
+// restore or a promotion writes it, and other clusters do not copy it.
 var recoveryResource = Resource{Type: 102}
 
 const lineageKey = "lineage"

@@ -71,6 +71,8 @@ const (
 	TopicGroups Method = 82 // call: for the offsets of a node's groups in a topic that is being deleted; from level 12 on
 	UndoGroup   Method = 83 // call: to a group coordinator, to set a group's offsets in a restored topic; from level 12 on
 
+	InheritOwners Method = 84 // call: to a transaction coordinator, with the producers of a replaced cluster; from level 13 on
+
 	RecoverySurvey  Method = 90 // call: what a stopped survivor has; only `chronik recover` handles this and the next two
 	RecoveryInstall Method = 91 // call: a survivor stores the recovered metadata
 	RecoveryEnd     Method = 92 // call: the result of the recovery
@@ -131,6 +133,7 @@ var methods = map[Method]string{
 	CloseTier:          "CloseTier",
 	TopicGroups:        "TopicGroups",
 	UndoGroup:          "UndoGroup",
+	InheritOwners:      "InheritOwners",
 	RecoverySurvey:     "RecoverySurvey",
 	RecoveryInstall:    "RecoveryInstall",
 	RecoveryEnd:        "RecoveryEnd",

@@ -24,7 +24,7 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	defer p.appending.Add(-1)
 	epoch, err := p.admit(r)
 	if err != nil {
-		if r.Origin == record.FromClient && (errors.Is(err, kafka.ErrNotEnoughReplicas) || err == errStale) {
+		if r.Origin == record.FromClient && (errors.Is(err, kafka.ErrNotEnoughReplicas) || err == errStale || p.awaitsSource(err)) {
 			p.NoteRefused(r.Batches)
 		}
 		return Appended{}, err
@@ -58,6 +58,12 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 		LogStart:    p.LogStart(),
 		Duplicate:   res.Duplicate,
 	}, nil
+}
+
+// awaitsSource reports whether an append was refused only until a Source has filled the log, as in
+// a restore.
+func (p *Partition) awaitsSource(refusal error) bool {
+	return errors.Is(refusal, kafka.ErrNotLeaderOrFollower) && p.Source() != nil
 }
 
 func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEpoch) (store.Result, error) {

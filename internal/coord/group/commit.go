@@ -56,6 +56,8 @@ func (m *Machine) Commit(tx *coordinator.Tx, r *Commit) ([][]int16, error) {
 		switch {
 		case r.Generation < 0: // a commit without membership creates a group that only has offsets
 			g = m.create(r.Group, tx.Millis())
+		case m.limits().Successor: // see checkRestored
+			return nil, kafka.ErrUnknownMemberID
 		case r.Version >= 9:
 			return nil, kafka.ErrGroupIDNotFound.With("group %s not found", r.Group)
 		default:

@@ -71,6 +71,9 @@ func (m *Machine) ConsumerHeartbeat(tx *coordinator.Tx, r *ConsumerHeartbeatRequ
 	if r.MemberEpoch < 0 {
 		return m.consumerLeave(tx, r)
 	}
+	if err := m.checkRestored(r.Group, r.MemberEpoch); err != nil {
+		return nil, err
+	}
 	g, upgrade, err := m.consumerFor(r, &limits, &c)
 	if err != nil {
 		return nil, err

@@ -28,6 +28,8 @@ type Limits struct {
 	OffsetsRetentionCheck time.Duration // interval between checks; 0 disables the checks
 	OffsetMetadataMax     int           // size limit of a committed offset's metadata, in UTF-16 code units
 	RecordMaxBytes        int           // size limit of one record, from max.message.bytes of __consumer_offsets
+	// Successor is metadata.Image.IsSuccessor: clients may have joined their groups elsewhere.
+	Successor bool
 	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the
 	// topic does not exist.
 	DataRetention func(topic string) time.Duration
@@ -204,6 +206,16 @@ func (m *Machine) notOfType(id, groupType string) *kafka.Error {
 		return kafka.ErrGroupIDNotFound.With("Group %s is not a %s group.", id, groupType)
 	}
 	return kafka.ErrGroupIDNotFound.With("Group %s not found.", id)
+}
+
+// checkRestored makes a member join again if its group has not been formed since a restore or
+// promotion, which bring back only offsets. On Kafka's answer to a heartbeat for an unknown group,
+// GROUP_ID_NOT_FOUND, Java and librdkafka consumers stop for good.
+func (m *Machine) checkRestored(id string, memberEpoch int32) error {
+	if memberEpoch > epochJoin && m.groups[id] == nil && m.limits().Successor {
+		return kafka.ErrUnknownMemberID.With("the cluster was restored or promoted: join group %s again", id)
+	}
+	return nil
 }
 
 // Delete removes an empty group with its offsets.

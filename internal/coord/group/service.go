@@ -87,6 +87,7 @@ func (s *Service) limits() Limits {
 		OffsetsRetention: c.OffsetsRetention, OffsetsRetentionCheck: c.OffsetsRetentionCheck,
 		OffsetMetadataMax: c.OffsetMetadataMaxBytes, RecordMaxBytes: s.bounds().record, Consumer: s.consumerLimits,
 		DataRetention: s.dataRetention, HasRecord: s.opts.HasRecord, Share: s.shareLimits,
+		Successor: s.opts.Store.Image().IsSuccessor(),
 	}
 }
 

@@ -56,6 +56,9 @@ func (s *Service) ShareHeartbeat(r *ShareHeartbeatRequest) *coordinator.Promise[
 // ShareHeartbeat adds a member to a share group, extends its session and gives it its target
 // assignment, or removes it.
 func (m *Machine) ShareHeartbeat(tx *coordinator.Tx, r *ShareHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
+	if err := m.checkRestored(r.GroupID, r.MemberEpoch); err != nil {
+		return nil, err
+	}
 	g, err := m.shareGroup(r.GroupID)
 	if r.MemberEpoch == epochJoin && m.groupOf(r.GroupID) == nil {
 		g, err = m.createShareGroup(r.GroupID), m.checkWithoutOffsets(r.GroupID)

@@ -35,6 +35,9 @@ func (s *Service) StreamsHeartbeat(r *StreamsHeartbeatRequest) *coordinator.Prom
 // StreamsHeartbeat adds a member to a streams group, extends its session, moves it towards its
 // target assignment, or removes it.
 func (m *Machine) StreamsHeartbeat(tx *coordinator.Tx, r *StreamsHeartbeatRequest) (StreamsAnswer, error) {
+	if err := m.checkRestored(r.Group, r.MemberEpoch); err != nil {
+		return StreamsAnswer{}, err
+	}
 	g, ok := m.groups[r.Group].(*streamsGroup)
 	if !ok {
 		old := m.classics[r.Group]

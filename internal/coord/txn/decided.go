@@ -84,6 +84,7 @@ type cut struct {
 func (m *Machine) Hold(tx *coordinator.Tx, round string) {
 	m.release(tx)
 	m.holding = &cut{round: round, end: m.place(tx), open: map[string]bool{}}
+	m.owners = map[string][]Owner{round: m.currentOwners()}
 	for id, t := range m.byID {
 		if t.status == PrepareCommit {
 			m.holding.open[id] = true

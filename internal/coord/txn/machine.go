@@ -17,6 +17,7 @@ import (
 type Limits struct {
 	Expiration     time.Duration // how long unused transactional IDs are kept
 	ExpirationScan time.Duration // interval between searches for unused IDs; 0 disables the search
+	MaxTimeout     time.Duration // transaction.max.timeout.ms
 	RecordMaxBytes int           // size limit of one record
 }
 
@@ -35,13 +36,19 @@ type Machine struct {
 	holding *cut   // nil unless commit markers are held back for a backup cut; see Hold
 	awaited []*cut // calls of Decided that wait for markers
 
+	ancestry func() ancestry
+	owners   map[string][]Owner // as of the last Hold, by its round
+
 	unloaded atomic.Bool // read by the sender of markers
 }
 
 // New returns an empty machine. It calls send with the markers of each transaction whose outcome is
 // committed.
 func New(limits func() Limits, nextID func() (kafka.ProducerID, bool), send func(Markers), logger *slog.Logger) *Machine {
-	return &Machine{limits: limits, nextID: nextID, send: send, logger: logger, byID: make(map[string]*transaction)}
+	return &Machine{
+		limits: limits, nextID: nextID, send: send, logger: logger, byID: make(map[string]*transaction),
+		ancestry: func() ancestry { return original{} },
+	}
 }
 
 // Loaded continues unfinished transactions.
@@ -164,7 +171,7 @@ func (m *Machine) expire(tx *coordinator.Tx) {
 	before := tx.Now.Add(-m.limits().Expiration).UnixMilli()
 	var expired []*transaction
 	for _, t := range m.byID {
-		if t.status != Ongoing && !t.preparing() && t.updated <= before {
+		if t.idle() && t.updated <= before {
 			expired = append(expired, t)
 		}
 	}

@@ -22,6 +22,9 @@ func (r *Init) named() bool { return r.Producer.ID != kafka.NoProducerID }
 // Init assigns the next producer epoch to the client, after aborting any open transaction. A client
 // that was replaced by another gets PRODUCER_FENCED.
 func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka.Producer]) {
+	if m.initInherited(tx, r, p) {
+		return
+	}
 	t := m.byID[r.ID]
 	if t == nil {
 		id, ok := m.nextID()
@@ -113,6 +116,10 @@ type Add struct {
 // transaction if necessary. With VerifyOnly, it answers TRANSACTION_ABORTABLE if a partition is
 // missing.
 func (m *Machine) Add(tx *coordinator.Tx, r *Add, p *coordinator.Promise[struct{}]) {
+	if err := m.checkInherited(r.ID, r.Producer, r.Version >= V2 && !r.VerifyOnly); err != nil {
+		coordinator.Refuse(tx, p, err)
+		return
+	}
 	t := m.byID[r.ID]
 	if t == nil {
 		coordinator.Refuse(tx, p, unknownID(r.ID))
@@ -187,6 +194,9 @@ type End struct {
 // End commits or aborts a transaction. It answers with the producer that the client has to use
 // next, once the outcome is committed. The markers are written after that.
 func (m *Machine) End(tx *coordinator.Tx, r *End, p *coordinator.Promise[kafka.Producer]) {
+	if m.endInherited(tx, r, p) {
+		return
+	}
 	t := m.byID[r.ID]
 	if t == nil {
 		coordinator.Refuse(tx, p, unknownID(r.ID))

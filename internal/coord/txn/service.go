@@ -60,6 +60,7 @@ func NewService(o Options) *Service {
 			send := func(m Markers) { m.Coordinator = partition; s.sender.send(m) }
 			m := New(s.limits, s.nextID, send, o.Logger.With("partition", partition))
 			m.cluster = s.cluster
+			m.ancestry = func() ancestry { return o.Store.Image() }
 			return m
 		},
 		Open: coordinator.OpenerOf(o.Store, kafka.TransactionStateTopic, o.Open), Clock: o.Clock, Logger: o.Logger,
@@ -70,6 +71,7 @@ func NewService(o Options) *Service {
 	if o.Peers != nil {
 		addRPC.Handle(o.Peers, s.serveAdd)
 		markersRPC.Handle(o.Peers, s.serveMarkers)
+		inheritRPC.Handle(o.Peers, s.serveInherit)
 	}
 	return s
 }
@@ -101,7 +103,10 @@ func (s *Service) recordMax() int {
 
 func (s *Service) limits() Limits {
 	c := s.opts.Config.Load()
-	return Limits{Expiration: c.Transactions.IDExpiration, ExpirationScan: c.Transactions.IDExpirationScan, RecordMaxBytes: s.recordMax()}
+	return Limits{
+		Expiration: c.Transactions.IDExpiration, ExpirationScan: c.Transactions.IDExpirationScan,
+		MaxTimeout: c.Transactions.MaxTimeout, RecordMaxBytes: s.recordMax(),
+	}
 }
 
 // Coordinator returns the broker that coordinates a transactional ID, and creates
@@ -148,6 +153,14 @@ func (s *Service) Add(r *Add) *coordinator.Promise[struct{}] {
 // AddAnywhere runs Add on the node that coordinates the transaction. It blocks.
 func (s *Service) AddAnywhere(ctx context.Context, r *Add) error {
 	to := s.placement.Leader(r.ID)
+	if to == kafka.NoLeader && s.opts.Store.Image().Inherited(r.Producer.ID) {
+		// The client found its coordinator in the replaced cluster, so nothing may have created
+		// __transaction_state here.
+		var err error
+		if to, err = s.Coordinator(ctx, r.ID); err != nil {
+			return err
+		}
+	}
 	switch {
 	case to == kafka.NoLeader:
 		return kafka.ErrCoordinatorNotAvailable.With("transactional ID %s has no coordinator", r.ID)
@@ -309,6 +322,9 @@ func (s *Service) topic() metadata.CreateTopic {
 type ProducerIDs struct {
 	// Allocate reserves a block of producer IDs.
 	Allocate func(context.Context) (first kafka.ProducerID, count int64, err error)
+	// Inherited is metadata.Image.Inherited; nil means never. A block from before a restore is
+	// dropped, because the restored records may have the same IDs.
+	Inherited func(kafka.ProducerID) bool
 
 	mu struct {
 		sync.Mutex
@@ -317,11 +333,15 @@ type ProducerIDs struct {
 	}
 }
 
+func (p *ProducerIDs) availableLocked() bool {
+	return p.mu.next < p.mu.end && (p.Inherited == nil || !p.Inherited(p.mu.next))
+}
+
 // Take returns a new producer ID; false if no block is reserved. See Reserve.
 func (p *ProducerIDs) Take() (kafka.ProducerID, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.next >= p.mu.end {
+	if !p.availableLocked() {
 		return kafka.NoProducerID, false
 	}
 	p.mu.next++
@@ -345,7 +365,7 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 func (p *ProducerIDs) Reserve(ctx context.Context) error {
 	for {
 		p.mu.Lock()
-		if p.mu.next < p.mu.end {
+		if p.availableLocked() {
 			p.mu.Unlock()
 			return nil
 		}
@@ -369,7 +389,7 @@ func (p *ProducerIDs) Reserve(ctx context.Context) error {
 // Refill reserves a block if no ID is left and no reservation is in progress.
 func (p *ProducerIDs) Refill(ctx context.Context) {
 	p.mu.Lock()
-	needed := p.mu.next >= p.mu.end && p.mu.filling == nil
+	needed := !p.availableLocked() && p.mu.filling == nil
 	if needed {
 		p.mu.filling = make(chan struct{})
 	}

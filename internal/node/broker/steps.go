@@ -98,6 +98,9 @@ func (b *Broker) storeOptions() store.Options {
 		FS: b.deps.FS, Dir: b.cfg.DataDir, NodeID: b.cfg.NodeID, Config: b.cfg, Live: b.live, Clock: b.deps.Clock,
 		Logger: b.logger("store"), Codecs: b.codecs, Fatal: b.fatal, Name: b.topicName, OpenFiles: b.files.store,
 		RecoverySyncs: b.deps.RecoverySyncs, Held: b.held, LastCut: b.lastCut,
+		LostBetween: func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool {
+			return b.controller.Image().LostBetween(id, earlier, later) // the controller starts before any client appends
+		},
 	}
 }
 
@@ -254,7 +257,10 @@ func (b *Broker) startGroups(ctx context.Context) error {
 }
 
 func (b *Broker) startTransactions(ctx context.Context) error {
-	b.producerIDs = &txn.ProducerIDs{Allocate: b.controller.AllocateProducerIDs}
+	b.producerIDs = &txn.ProducerIDs{
+		Allocate:  b.controller.AllocateProducerIDs,
+		Inherited: func(id kafka.ProducerID) bool { return b.controller.Image().Inherited(id) },
+	}
 	b.markers = &txn.Writer{Store: b.controller, Replicas: b.replicas, Clock: b.deps.Clock, Offsets: b.groups.EndTransaction}
 	b.txns = txn.NewService(txn.Options{
 		NodeID: b.id, Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), Config: b.live,

@@ -357,6 +357,9 @@ type Options struct {
 	Codecs    *record.Codecs // shared by the logs of a node; nil for private codecs
 	// Found is called, without a lock, for damage that a read has found. It may be nil.
 	Found func(Damage)
+	// LostBetween reports whether a restore of the cluster may have lost batches of a producer
+	// between two leader epochs. nil means never.
+	LostBetween func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool
 
 	// Checkpoint is the last state that is known to be synced. The log opens exactly there. Later
 	// bytes in the files are ignored until replay accepts them or FinishRecovery truncates them.

@@ -305,7 +305,11 @@ func (p *producer) check(l *Log, b record.Batch, m *marker, origin record.Origin
 		return p.checkMarker(l, b, origin)
 	}
 	if origin == record.FromClient {
-		if err := p.checkSequence(l, b); err != nil {
+		err := p.checkSequence(l, b)
+		if err != nil && p.resumes(l, b) {
+			err = l.checkFirst(b)
+		}
+		if err != nil {
 			return err
 		}
 		if err := l.checkBegins(p, b); err != nil {
@@ -335,6 +339,29 @@ func (p *producer) checkSequence(l *Log, b record.Batch) error {
 		return nil
 	}
 	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but the last one is %d", b.ProducerID(), first, l.o.Name, last)
+}
+
+// resumes reports whether b may skip sequence numbers, because it is the producer's first new batch
+// since the cluster was restored.
+//
+// Suppose that the lost cluster has acknowledged the sequence numbers up to 19, and the bucket had
+// them up to 9. The producer cannot send 10 to 19 again, and librdkafka stops for good if 20 is
+// rejected. Once 20 is in the log, the producer's last batch is from this cluster, and no further
+// gap is allowed. Retries of the batches up to 9 are recognized as always.
+func (p *producer) resumes(l *Log, b record.Batch) bool {
+	if l.o.LostBetween == nil || p.count == 0 || b.Transactional() {
+		return false
+	}
+	skipped := (b.BaseSequence() - p.lastSequence() - 1) & math.MaxInt32 // sequence numbers wrap around
+	if b.ProducerEpoch() == p.epoch && skipped > math.MaxInt32/2 {
+		return false // an old batch
+	}
+	last := p.batches[p.count-1].lastOffset
+	l.mu.Lock()
+	stored := last < l.mu.end // otherwise it is part of the same append
+	epoch := l.mu.epochs.at(last)
+	l.mu.Unlock()
+	return stored && l.o.LostBetween(b.ProducerID(), epoch, b.LeaderEpoch())
 }
 
 // staged is a producer's state after the append.
@@ -380,7 +407,7 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 		case m != nil:
 			p.txnFirst, p.coordinatorEpoch = kafka.NoOffset, m.CoordinatorEpoch
 		case !b.Control():
-			p.add(producedBatch{lastSequence: b.LastSequence(), offsetDelta: b.LastOffsetDelta()})
+			p.add(producedBatch{lastSequence: b.LastSequence(), offsetDelta: b.LastOffsetDelta(), lastOffset: b.LastOffset()})
 			if b.Transactional() && p.txnFirst == kafka.NoOffset {
 				p.txnFirst = b.BaseOffset()
 			}
@@ -410,7 +437,7 @@ const refusedMax = 1000
 // have expired. Suppose that its first batch, 0 to 9, is refused for lack of replicas, and the
 // second, 10 to 19, arrives just after the replicas are back. If the second batch were accepted,
 // every retry of the first would be out of order. So checkFirst rejects it until the first one is
-// in the log.
+// in the log. The same holds for a producer that resumes after a restore.
 func (l *Log) NoteRefused(b record.Batch) {
 	if !b.HasProducerID() || b.BaseSequence() < 0 {
 		return
@@ -418,9 +445,6 @@ func (l *Log) NoteRefused(b record.Batch) {
 	now := l.o.Clock.Now().UnixMilli()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.mu.producers.byID[b.ProducerID()] != nil { // the producer's state already enforces the order
-		return
-	}
 	if have, ok := l.mu.refused[b.ProducerID()]; ok && have.epoch == b.ProducerEpoch() && have.sequence < b.BaseSequence() {
 		return
 	}

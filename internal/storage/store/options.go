@@ -38,6 +38,8 @@ type Options struct {
 	// LastCut returns the time up to which all transactions are completely uploaded to the bucket,
 	// or need not be; see metadata.CutLevel. It may be nil.
 	LastCut func() time.Time
+	// LostBetween is log.Options.LostBetween.
+	LostBetween func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool
 	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
 	OpenFiles int
 	// RecoverySyncs is the largest number of logs that recovery syncs before Open returns. With

@@ -362,7 +362,7 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 	o := log.Options{
 		FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Partition: p.id, Name: p.name(), Config: p.s.logConfig(p.topic()),
 		Clock: p.s.o.Clock, Logger: p.s.o.Logger, Files: p.s.files, Codecs: p.s.o.Codecs,
-		Checkpoint: &st.synced, Found: p.damaged,
+		Checkpoint: &st.synced, Found: p.damaged, LostBetween: p.s.o.LostBetween,
 		// Without synced bytes, the files may be left over from a failed append.
 		Unclean: p.s.unclean && !p.synced || st.synced.Position == 0, Rewrites: rewrites,
 	}

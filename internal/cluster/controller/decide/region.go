@@ -125,8 +125,12 @@ func (s State) promote(c Promote) (Decision, error) {
 		}
 	}
 	const reason = "this cluster was promoted"
-	return Decision{Records: []*pb.Record{
+	records := []*pb.Record{
 		{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: config}},
 		{Reason: reason, Kind: &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Promoted: metadata.PromotedEpochs}}},
-	}}, nil
+	}
+	if s.Image.Level() >= metadata.InheritLevel {
+		records = append(records, &pb.Record{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: s.Image.ProducersInherited()}})
+	}
+	return Decision{Records: records}, nil
 }

@@ -231,6 +231,8 @@ func (h *Handlers) txnCommit(ctx context.Context, req *kmsg.TxnOffsetCommitReque
 		switch {
 		case kafka.CodeOf(err) == kafka.ErrTransactionAbortable.Code && req.Version < 4:
 			return kafka.ErrInvalidTxnState.With("%v", err)
+		case kafka.CodeOf(err) == kafka.ErrUnknownProducerID.Code: // after a restore; Java would stop instead of aborting
+			return kafka.ErrIllegalGeneration.With("%v", err)
 		case kafka.CodeOf(err) == kafka.ErrProducerFenced.Code:
 			return kafka.ErrInvalidProducerEpoch.With("%v", err)
 		}

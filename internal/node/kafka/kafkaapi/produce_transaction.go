@@ -37,7 +37,7 @@ func producerOf(b record.Batch) kafka.Producer {
 // begin returns errBegins unless the transaction is open in the partition or its coordinator has
 // agreed.
 func (p *produce) begin(partition *replica.Partition, batch record.Batch) error {
-	if !p.h.Static.Transactions.Verify && p.req.Version < producedV2 {
+	if !p.h.Static.Transactions.Verify && p.req.Version < producedV2 && !p.h.Store.Image().Inherited(batch.ProducerID()) {
 		return nil // clients of transaction protocol v1 have added the partition themselves
 	}
 	check, err := partition.BeginTransactionCheck(producerOf(batch), p.req.Version >= producedV2)
@@ -143,6 +143,11 @@ func (p *produce) beginError(err error) error {
 			return kafka.ErrInvalidTxnState.With("%v", err)
 		}
 		return err
+	case kafka.ErrUnknownProducerID.Code: // after a restore; Java would retry this error instead of aborting
+		if p.req.Version < 11 {
+			return kafka.ErrInvalidProducerIDMapping.With("%v", err)
+		}
+		return kafka.ErrTransactionAbortable.With("%v", err)
 	case kafka.ErrProducerFenced.Code:
 		return kafka.ErrInvalidProducerEpoch.With("%v", err)
 	case kafka.ErrInvalidProducerIDMapping.Code, kafka.ErrInvalidTxnState.Code:

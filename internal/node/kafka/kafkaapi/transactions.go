@@ -2,6 +2,7 @@ package kafkaapi
 
 import (
 	"context"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -227,6 +228,11 @@ func (h *Handlers) addOffsetsToTxn(ctx context.Context, r *Request, req *kmsg.Ad
 		}
 		_, err = enqueue(nil, queue).wait(ctx, h)
 	}
+	// After a restore, librdkafka (version 0) would abort without asking for a new producer ID, and
+	// fail here for ever. So its TxnOffsetCommit is refused instead, and its EndTxn makes it ask.
+	if r.Version < 2 && errors.Is(err, kafka.ErrUnknownProducerID) {
+		return
+	}
 	resp.ErrorCode = h.transactionError("AddOffsetsToTxn", req.TransactionalID, r.Version, 2, err)
 }
 
@@ -258,6 +264,11 @@ func (h *Handlers) endTxn(_ context.Context, r *Request) Reply {
 		resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 		resp.ProducerID, resp.ProducerEpoch = -1, -1
 		next, err := op.wait(ctx, h)
+		// A restore has aborted this transaction already. Only librdkafka (below version 2) needs
+		// the error, to ask for a new producer ID; in other clients the abort would fail.
+		if !req.Commit && r.Version >= 2 && errors.Is(err, kafka.ErrUnknownProducerID) {
+			return Response{Message: resp}
+		}
 		if err != nil {
 			resp.ErrorCode = h.transactionError("EndTxn", req.TransactionalID, r.Version, 2, err)
 		} else {

@@ -1,0 +1,47 @@
+package metadata
+
+import (
+	"strconv"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	pb "chronik/internal/cluster/metadata/metadatapb"
+)
+
+// Clients that outlive a restore or promotion remember more than the new cluster does: sequence
+// numbers, transactions and group memberships from the last seconds. The checks that would reject
+// them make exceptions, which depend on the methods here and so apply in no other cluster.
+
+// InheritLevel is the level from which a restore or promotion records which producer IDs precede
+// it.
+const InheritLevel compat.Level = 13
+
+// ownProducersKey has the first producer ID after the last restore or promotion.
+const ownProducersKey = "producers"
+
+// ProducersInherited returns the change after which all producer IDs so far count as inherited.
+func (img *Image) ProducersInherited() *pb.ConfigChanged {
+	return &pb.ConfigChanged{
+		ResourceType: int32(recoveryResource.Type),
+		Set:          []*pb.ConfigEntry{{Key: ownProducersKey, Value: strconv.FormatInt(int64(img.nextProducerID), 10)}},
+	}
+}
+
+// Inherited reports whether a producer got its ID before this cluster was restored or promoted.
+func (img *Image) Inherited(id kafka.ProducerID) bool {
+	value := img.Config(recoveryResource)[ownProducersKey]
+	if value == "" || id < 0 {
+		return false
+	}
+	first, err := strconv.ParseInt(value, 10, 64)
+	return err == nil && int64(id) < first
+}
+
+// LostBetween reports whether a restore or promotion may have lost batches of a producer between
+// two leader epochs of a partition.
+func (img *Image) LostBetween(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool {
+	return later-earlier >= PromotedEpochs && img.Inherited(id)
+}
+
+// IsSuccessor reports whether this cluster has replaced another one, or is preparing to.
+func (img *Image) IsSuccessor() bool { return img.BucketDirectory() != img.clusterID }

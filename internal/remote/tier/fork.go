@@ -115,10 +115,8 @@ type forkedPartition struct {
 func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
 	end, found, err := p.find(ctx)
 	if err == nil && !found { // Fork.Before is later than all records in the bucket, so upload the rest
-		if err = p.f.Upload(ctx, p.from); err == nil {
-			if err = p.m.o.Metadata.Barrier(ctx); err == nil {
-				end, _, err = p.find(ctx)
-			}
+		if err = p.upload(ctx); err == nil {
+			end, _, err = p.find(ctx)
 		}
 	}
 	if err != nil {
@@ -128,11 +126,19 @@ func (p *forkedPartition) fork(ctx context.Context) (metadata.Tier, error) {
 	if tier.End = end; end <= tier.Start {
 		return metadata.Tier{Start: end, End: end}, nil
 	}
-	undecided, err := p.undecided(ctx, end)
+	undecided, err := p.undecided(ctx, end, func(commit) {})
 	if err != nil {
 		return metadata.Tier{}, err
 	}
 	return p.write(ctx, tier, undecided)
+}
+
+// upload flushes the source partition, and waits until this node's metadata show the result.
+func (p *forkedPartition) upload(ctx context.Context) error {
+	if err := p.f.Upload(ctx, p.from); err != nil {
+		return err
+	}
+	return p.m.o.Metadata.Barrier(ctx)
 }
 
 // find loads the source partition's uploaded range (tier) and returns the offset at which the fork
@@ -320,7 +326,8 @@ const transactionMargin = time.Minute
 // undecided returns the transactions that are open at an offset. None is older than
 // transaction.max.timeout.ms, so it reads objects backwards only that far. It takes the age of an
 // object from its transaction markers, because producers can give records any timestamp.
-func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]format.Undecided, error) {
+// It calls seen for each commit marker on the way.
+func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset, seen func(commit)) ([]format.Undecided, error) {
 	var objects []format.Object
 	for o, err := range p.objects(ctx, math.MinInt64) {
 		if err != nil {
@@ -342,7 +349,7 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]fo
 	from := max(min(p.f.Before, p.m.now().UnixMilli())-2*longest, 0) - topic.TimestampAfterMaxMillis
 	open, endedLater := map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for _, o := range slices.Backward(objects) {
-		begun, ended, err := p.transactions(ctx, &o, end)
+		begun, ended, err := p.transactions(ctx, &o, end, seen)
 		if err != nil {
 			return nil, err
 		}
@@ -373,8 +380,8 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset) ([]fo
 
 // transactions reads an object up to an offset. It returns the first offset of each transaction
 // that has no marker there, and the time of each producer's last marker.
-func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, end kafka.Offset) (open map[kafka.ProducerID]kafka.Offset,
-	ended map[kafka.ProducerID]int64, err error) {
+func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, end kafka.Offset, seen func(commit)) (
+	open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]int64, err error) {
 	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for batch, err := range p.batches(ctx, o, math.MinInt64) {
 		if err != nil {
@@ -382,6 +389,11 @@ func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, en
 		}
 		if batch.BaseOffset() >= end {
 			break
+		}
+		if c, ok, err := commitIn(batch); err != nil {
+			return nil, nil, err
+		} else if ok {
+			seen(c)
 		}
 		switch _, began := open[batch.ProducerID()]; {
 		case batch.Control():

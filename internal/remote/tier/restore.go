@@ -35,46 +35,84 @@ type Restored struct {
 	// point in time.
 	Compacted bool
 	Oldest    int64 // the largest timestamp of the first object; 0 or less if there is none
+	// Shortened counts the offsets that are left out at the end, to keep transactions whole.
+	Shortened kafka.Offset
+	// Unmatched is true if the last commit markers do not name their transactions, which other
+	// partitions may then lack.
+	Unmatched bool
 }
 
 // Restore is like [Manager.Fork] for restorable records. The returned tiers have Loading set, so
 // that the partitions serve no client until their leaders have loaded them.
 func (m *Manager) Restore(ctx context.Context, r Restore) ([]Restored, error) {
-	return eachPartition(ctx, m, &r.Fork, func(p *forkedPartition, ctx context.Context) (Restored, error) {
-		got, found, err := p.findKept(ctx, &r)
-		if err == nil && !found && r.Upload != nil {
-			if err = r.Upload(ctx, p.from); err == nil {
-				if err = m.o.Metadata.Barrier(ctx); err == nil {
-					got, _, err = p.findKept(ctx, &r)
-				}
-			}
-		}
-		switch {
-		case err != nil || got.Tier.Empty():
-			return got, err
-		case r.DryRun:
-			got.Tier.Manifest[0] = 1 // a placeholder: the controller checks that there is a manifest
-			return got, nil
-		}
-		undecided, err := p.undecided(ctx, got.Tier.End)
-		if err == nil {
-			got.Tier, err = p.write(ctx, got.Tier, undecided)
-		}
-		return got, err
+	began := m.now().UnixMilli()
+	all, err := eachPartition(ctx, m, &r.Fork, func(at *forkedPartition, ctx context.Context) (*restoring, error) {
+		p := &restoring{forkedPartition: at}
+		return p, p.locate(ctx, &r)
 	})
+	if err != nil {
+		return nil, err
+	}
+	if err := m.keepTransactionsWhole(ctx, &r, all, began); err != nil {
+		return nil, err
+	}
+	return eachPartition(ctx, m, &r.Fork, func(at *forkedPartition, ctx context.Context) (Restored, error) {
+		p := all[at.from.Partition]
+		err := p.finish(ctx, r.DryRun)
+		return p.Restored, err
+	})
+}
+
+// locate finds the offsets that the partition had at the time of the restore.
+func (p *restoring) locate(ctx context.Context, r *Restore) (err error) {
+	p.Restored, p.found, err = p.findKept(ctx, r)
+	if err == nil && !p.found && r.Upload != nil {
+		if err = p.upload(ctx); err == nil {
+			p.Restored, p.found, err = p.findKept(ctx, r)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return p.survey(ctx)
+}
+
+// finish writes the partition's manifests.
+func (p *restoring) finish(ctx context.Context, dryRun bool) (err error) {
+	switch {
+	case p.Tier.Empty():
+		p.Tier.Generation = 0
+		return nil
+	case dryRun:
+		p.Tier.Manifest[0] = 1 // a placeholder: the controller checks that there is a manifest
+		return nil
+	case p.Shortened > 0:
+		if err := p.survey(ctx); err != nil {
+			return err
+		}
+	}
+	p.Tier, err = p.write(ctx, p.Tier, p.open)
+	return err
+}
+
+// kept returns the source partition's current leader epoch and tier, and the notes of its deleted
+// records.
+func (p *forkedPartition) kept(ctx context.Context, r *Restore) (epoch kafka.LeaderEpoch, old metadata.Tier, notes []format.Note, err error) {
+	source := p.m.o.Metadata.Image().TopicOrKept(p.from.Topic)
+	if source == nil {
+		return 0, old, nil, kafka.ErrUnknownTopicOrPartition.With("topic %s is not kept any more", r.Source.Name)
+	}
+	meta := source.Partitions.At(p.from.Partition)
+	if meta.Tier != nil {
+		old = *meta.Tier
+	}
+	notes, err = p.keptNotes(ctx, old)
+	return meta.LeaderEpoch, old, notes, err
 }
 
 // findKept is like find, but includes the deleted records that can still be restored.
 func (p *forkedPartition) findKept(ctx context.Context, r *Restore) (got Restored, found bool, err error) {
-	source := p.m.o.Metadata.Image().TopicOrKept(p.from.Topic)
-	if source == nil {
-		return got, false, kafka.ErrUnknownTopicOrPartition.With("topic %s is not kept any more", r.Source.Name)
-	}
-	meta, old := source.Partitions.At(p.from.Partition), metadata.Tier{}
-	if meta.Tier != nil {
-		old = *meta.Tier
-	}
-	notes, err := p.keptNotes(ctx, old)
+	epoch, old, notes, err := p.kept(ctx, r)
 	if err != nil {
 		return got, false, err
 	}
@@ -101,7 +139,7 @@ func (p *forkedPartition) findKept(ctx context.Context, r *Restore) (got Restore
 	p.tier = got.Tier
 	got.Missing = end - start - (got.Tier.End - got.Tier.Start)
 	got.Compacted = found && got.Tier.End < p.manifest.Compacted
-	got.Tier.LeaderEpoch, got.Tier.Copy, got.Tier.Loading = meta.LeaderEpoch, r.Copy, true
+	got.Tier.LeaderEpoch, got.Tier.Copy, got.Tier.Loading = epoch, r.Copy, true
 	if !got.Tier.Empty() {
 		got.Tier.Generation, got.Oldest = old.Generation, p.manifest.Objects[0].MaxTimestamp
 	}

@@ -1,0 +1,189 @@
+package tier
+
+import (
+	"context"
+	"math"
+	"slices"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/remote/format"
+)
+
+// The commit markers of a transaction are written at different times. Suppose that partition 0 has
+// its marker at 11:59:59.999 and partition 1 at 12:00:00.001. Cut off at noon, the transaction
+// would be committed in one and aborted in the other. So a restore reads the markers around each
+// partition's end, which name their transactions (record.Decision), and ends partition 0 before its
+// marker, too. That may leave out further markers, so it is repeated until nothing changes.
+
+// commit is a commit marker.
+type commit struct {
+	offset   kafka.Offset
+	producer kafka.ProducerID
+	decision record.Decision // zero if the cluster wrote no cuts at that time
+	millis   int64
+}
+
+// commitIn returns the commit marker that a batch is; ok is false for other batches.
+func commitIn(b record.Batch) (c commit, ok bool, err error) {
+	if !b.Control() || !b.HasProducerID() {
+		return c, false, nil
+	}
+	end, millis, ok, err := markerCodecs.ReadEndTransaction(b)
+	return commit{b.BaseOffset(), b.ProducerID(), end.Decision, millis}, ok && end.Type == record.ControlCommit, err
+}
+
+// markerCodecs stays empty, because markers are not compressed.
+var markerCodecs record.Codecs
+
+// restoring is one partition of a restore.
+type restoring struct {
+	*forkedPartition
+	Restored
+	found   bool               // the uploaded records reach beyond the time of the restore
+	open    []format.Undecided // the transactions that are open at Tier.End
+	commits []commit           // the last markers before Tier.End, in any order
+	omitted omitted            // by the markers from Tier.End on
+}
+
+// survey reads the transactions before the partition's end.
+func (p *restoring) survey(ctx context.Context) (err error) {
+	p.commits, p.open = nil, nil
+	if !p.Tier.Empty() {
+		p.open, err = p.undecided(ctx, p.Tier.End, func(c commit) { p.commits = append(p.commits, c) })
+	}
+	return err
+}
+
+// omitted has the first committed transaction of each producer that a restore leaves out. It leaves
+// out the producer's later ones, too.
+type omitted map[kafka.ProducerID]record.Decision
+
+func (o omitted) add(producer kafka.ProducerID, d record.Decision) {
+	if first, ok := o[producer]; !ok || d.Before(first) {
+		o[producer] = d
+	}
+}
+
+func (o omitted) has(c commit) bool {
+	first := o[c.producer]
+	return !first.IsZero() && first.Cluster == c.decision.Cluster && !c.decision.Before(first)
+}
+
+// lookAhead reads the markers after the partition's end, until its open transactions have ended and
+// the markers are well past last, the time of the restore's newest commit. ended is false if the
+// uploaded records do not show the end of each open transaction.
+func (p *restoring) lookAhead(ctx context.Context, r *Restore, last int64) (ended bool, err error) {
+	p.omitted = omitted{}
+	objects, err := p.objectsAhead(ctx, r)
+	if err != nil {
+		return false, err
+	}
+	open := slices.Clone(p.open)
+	for _, o := range objects {
+		for b, err := range p.batches(ctx, &o, math.MinInt64) {
+			if err != nil {
+				return false, err
+			}
+			if !b.Control() || b.BaseOffset() < p.Tier.End {
+				continue
+			}
+			if c, ok, err := commitIn(b); err != nil {
+				return false, err
+			} else if ok {
+				p.omitted.add(c.producer, c.decision)
+			}
+			open = slices.DeleteFunc(open, func(t format.Undecided) bool { return t.Producer == b.ProducerID() })
+			if len(open) == 0 && b.MaxTimestamp() > last+transactionMargin.Milliseconds() {
+				return true, nil
+			}
+		}
+	}
+	return len(open) == 0, nil
+}
+
+// objectsAhead returns the source's objects with transactions after the partition's end.
+func (p *restoring) objectsAhead(ctx context.Context, r *Restore) (objects []format.Object, err error) {
+	_, old, notes, err := p.kept(ctx, r)
+	if err != nil || old.End <= p.Tier.End {
+		return nil, err
+	}
+	runs, err := p.runs(ctx, old, notes, p.Tier.End)
+	for _, run := range runs {
+		objects = append(objects, run.Objects...)
+	}
+	return slices.DeleteFunc(objects, func(o format.Object) bool { return !o.Transactions }), err
+}
+
+// keepTransactionsWhole lowers the ends of the partitions until each transaction is committed in
+// all of its partitions or in none. began is the time before the restore's first upload.
+func (m *Manager) keepTransactionsWhole(ctx context.Context, r *Restore, all []*restoring, began int64) error {
+	last := record.NoTimestamp
+	for _, p := range all {
+		for _, c := range p.commits {
+			last = max(last, c.millis)
+		}
+	}
+	if last == record.NoTimestamp || len(all) == 1 {
+		return nil
+	}
+	_, err := eachPartition(ctx, m, &r.Fork, func(at *forkedPartition, ctx context.Context) (bool, error) {
+		p := all[at.from.Partition]
+		ended, err := p.lookAhead(ctx, r, last)
+		// Partitions are uploaded at different moments, so another one may have newer transactions.
+		behind := !p.found && last > began-transactionMargin.Milliseconds()
+		if err != nil || r.Upload == nil || ended && !behind {
+			return ended, err
+		}
+		if err := p.upload(ctx); err != nil {
+			return false, err
+		}
+		return p.lookAhead(ctx, r, last)
+	})
+	if err == nil {
+		lowerEnds(all)
+	}
+	return err
+}
+
+// lowerEnds ends each partition before the markers of the transactions that any partition omits.
+func lowerEnds(all []*restoring) {
+	out := omitted{}
+	for _, p := range all {
+		for producer, d := range p.omitted {
+			out.add(producer, d)
+		}
+	}
+	for changed := true; changed; {
+		changed = false
+		for _, p := range all {
+			changed = p.omit(out) || changed
+		}
+	}
+	for _, p := range all {
+		p.Unmatched = slices.ContainsFunc(p.commits, func(c commit) bool {
+			_, continues := out[c.producer]
+			return continues && c.decision.IsZero()
+		})
+	}
+}
+
+// omit ends the partition before the transactions in out, and adds those that it loses that way. It
+// reports whether the end has changed.
+func (p *restoring) omit(out omitted) bool {
+	end := p.Tier.End
+	for _, c := range p.commits {
+		if c.offset >= p.Tier.Start && out.has(c) {
+			end = min(end, c.offset)
+		}
+	}
+	for _, c := range p.commits {
+		if c.offset >= end {
+			out.add(c.producer, c.decision)
+		}
+	}
+	lowered := p.Tier.End - end
+	p.Shortened += lowered
+	p.Tier.End = end
+	return lowered > 0
+}

@@ -43,6 +43,9 @@ func (m *Machine) Commit(tx *coordinator.Tx, r *Commit) ([][]int16, error) {
 	if err := m.checkHasOffsets(r.Group); err != nil {
 		return nil, err
 	}
+	if err := m.checkClosing(tx, r, kafka.NoProducerID); err != nil {
+		return nil, err
+	}
 	if r.Copied && m.groupOf(r.Group) != nil {
 		return m.store(tx, r), nil
 	}
@@ -85,6 +88,7 @@ func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string,
 		expire = clock.AddMillis(tx.Millis(), r.RetentionMillis)
 	}
 	limits := m.limits()
+	restored := r.Copied && !r.linked // such offsets were accepted once, and must not be lost to a lower limit
 	codes := make([][]int16, len(r.Topics))
 	for i := range r.Topics {
 		t := &r.Topics[i]
@@ -104,7 +108,7 @@ func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string,
 			c.metadata = kafka.OrEmpty(p.Metadata)
 			rec := offsetRecord(r.Group, t.Name, &c)
 			switch {
-			case javaLen(c.metadata) > limits.OffsetMetadataMax:
+			case javaLen(c.metadata) > limits.OffsetMetadataMax && !restored:
 				codes[i][j] = kafka.ErrOffsetMetadataTooLarge.Code
 			case rec.Size() > limits.RecordMaxBytes:
 				codes[i][j] = kafka.ErrInvalidCommitOffsetSize.Code
@@ -271,14 +275,22 @@ func (m *Machine) Copy(tx *coordinator.Tx, r *Copy) (left NotCopied, err error) 
 		return left, nil
 	}
 	codes, err := m.Commit(tx, c)
+	if err != nil {
+		return left, err
+	}
+	return left, c.firstError(codes)
+}
+
+// firstError returns the first error among the results of the commit's partitions.
+func (r *Commit) firstError(codes [][]int16) error {
 	for i := range codes {
 		for j, code := range codes[i] {
 			if code != 0 {
-				err = fmt.Errorf("%s-%d: %w", c.Topics[i].Name, c.Topics[i].Partitions[j].Partition, kafka.ByCode(code))
+				return fmt.Errorf("%s-%d: %w", r.Topics[i].Name, r.Topics[i].Partitions[j].Partition, kafka.ByCode(code))
 			}
 		}
 	}
-	return left, err
+	return nil
 }
 
 // hasReader reports whether a member of the group subscribes to the topic.

@@ -75,6 +75,7 @@ type Machine struct {
 	newPartitions newPartitions
 	txns          transactions
 	history       history
+	closing       []*Closing
 }
 
 // New returns an empty machine. topics returns the current topics; newID returns the random part of

@@ -326,6 +326,15 @@ func (s *Service) Commit(r *Commit) *coordinator.Promise[[][]int16] {
 	return answering(s, r.Group, func(m *Machine, tx *coordinator.Tx) ([][]int16, error) { return m.Commit(tx, r) })
 }
 
+// CommitAll commits offsets and waits. It returns the first error of the request or of a partition.
+func (s *Service) CommitAll(ctx context.Context, r *Commit) error {
+	codes, err := s.Commit(r).Wait(ctx)
+	if err != nil {
+		return err
+	}
+	return r.firstError(codes)
+}
+
 // Fetch queues an OffsetFetch of one group; see Machine.FetchStarts. For a consumer group, a
 // memberID or memberEpoch that does not match a current member leads to UNKNOWN_MEMBER_ID or
 // STALE_MEMBER_EPOCH. Other clients send nil and a negative epoch.

@@ -105,6 +105,9 @@ func (m *Machine) TxnCommit(tx *coordinator.Tx, r *TxnCommit) (TxnCommitted, err
 		p.check = &TransactionCheck{producer: r.Producer, v2: r.V2}
 		return TxnCommitted{Check: p.check}, nil
 	}
+	if err := m.checkClosing(tx, &r.Commit, r.Producer.ID); err != nil {
+		return TxnCommitted{}, err
+	}
 	if err := m.validateTxnCommit(tx, &r.Commit); err != nil {
 		return TxnCommitted{}, err
 	}
@@ -182,6 +185,7 @@ func (m *Machine) EndTransaction(tx *coordinator.Tx, of kafka.Producer, end reco
 		p.check = nil
 	}
 	tx.End(of, end)
+	m.disallow(of.ID)
 	m.ended(of, end, tx.Millis())
 	return nil
 }
@@ -351,7 +355,10 @@ func (c *committed) within(set record.Decisions) (value *committed, ok bool) {
 }
 
 func (c *committed) view(topic string) OffsetView {
-	o := OffsetView{Topic: topic, Partition: c.partition, Offset: c.offset, Committed: time.UnixMilli(c.commitTime), Metadata: c.metadata, Linked: c.linked}
+	o := OffsetView{
+		Topic: topic, TopicID: c.topicID, Partition: c.partition, Offset: c.offset,
+		Committed: time.UnixMilli(c.commitTime), Metadata: c.metadata, Linked: c.linked,
+	}
 	if v := c.versions; v != nil {
 		o.Decision = v.all[len(v.all)-1].by
 		if v.plain != nil {

@@ -54,6 +54,7 @@ type MemberView struct {
 // OffsetView is a committed offset of a View.
 type OffsetView struct {
 	Topic     string
+	TopicID   kafka.TopicID // zero if the commit does not name it
 	Partition int32
 	Offset    kafka.Offset
 	Committed time.Time

@@ -194,7 +194,7 @@ func (b *Broker) startUploads(context.Context) error {
 	})
 	b.undo = undo.New(undo.Options{
 		NodeID: b.id, Store: b.controller, Bucket: b.backups.Guarded(), Tier: b.uploads, Replicas: b.replicas, Groups: b.groups,
-		Peers: b.endpoint(), Memory: b.cfg.Memory, Clock: b.deps.Clock,
+		Peers: b.endpoint(), Memory: b.cfg.Memory, Clock: b.deps.Clock, Logger: b.logger("tier"),
 	})
 	b.background.Go(func(ctx context.Context) { b.uploads.Run(ctx, b.undo) })
 	return nil

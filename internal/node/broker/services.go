@@ -165,8 +165,7 @@ func (b *Broker) completeHandlers(context.Context) error {
 	h.Txns, h.Markers, h.IDs = b.txns, b.markers, b.producerIDs
 	h.Validator = validate.New(b.schemas, b.deps.Clock, b.logger("schemas"))
 	if b.bucket != nil {
-		h.Tier, h.FlushTier, h.FlushPartition, h.Undo = b.uploads, b.uploads.FlushTopic, b.uploads.FlushPartition, b.undo
-		h.ClaimBucket, h.ProbeBucket, h.AwaitSaved = b.backups.Claim, b.backups.CheckWrites, b.publisher.Await
+		h.Bucket = &kafkaapi.Bucket{Tier: b.uploads, Undo: b.undo, Owner: b.backups, Publisher: b.publisher}
 	}
 	if b.admin != nil {
 		_, h.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())

@@ -37,7 +37,7 @@ func (r *regions) fillQueue(t *testing.T) {
 	nodetest.SetGroupKey(t, r.a, "workers", deliveryLimitKey, "3")
 	client := r.a.Client(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	r.produce(client, "orders", 0, 0, 10)
-	testkit.Eventually(t, "the upload", func() bool { return r.a.Handlers.FlushTier(r.ctx, r.a.Image().Topic("orders")) == nil })
+	testkit.Eventually(t, "the upload", func() bool { return r.a.Uploads.FlushTopic(r.ctx, r.a.Image().Topic("orders")) == nil })
 	r.produce(client, "orders", 0, 10, 15)
 }
 

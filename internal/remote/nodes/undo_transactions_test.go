@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"sync"
@@ -10,7 +11,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/kafka"
+	"chronik/internal/coord/group"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/publish"
 	"chronik/internal/testing/nodetest"
@@ -139,4 +143,78 @@ func TestStuckRestore(t *testing.T) {
 			t.Errorf("the topics are %+v", all)
 		}
 	})
+}
+
+// A deletion waits for transactions that only commit offsets in the topic, and accepts no other
+// commit that the restore would lose.
+func TestUndoAmidOffsetCommits(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		c := newKeeping(t)
+		c.create("orders")
+		c.create("results")
+		c.write("orders", 0, 100)
+		commitAt(c.ctx, t, c.adm, "plain", "orders", 10)
+		client := c.transactional("app", "results")
+		c.must(client.BeginTransaction())
+		c.must(client.ProduceSync(c.ctx, kgo.StringRecord("result")).FirstErr())
+		id, epoch, err := client.ProducerID(c.ctx)
+		c.must(err)
+		commit := &kmsg.TxnOffsetCommitRequest{TransactionalID: "app", Group: "app", ProducerID: id, ProducerEpoch: epoch, Generation: -1,
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "orders", TopicID: c.Image().Topic("orders").ID,
+				Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 100}}}}}
+		nodetest.AddOffsets(t, client, commit)
+		_, err = commit.RequestWith(c.ctx, client)
+		c.must(err)
+
+		late := &group.Commit{Group: "plain", Generation: -1, RetentionMillis: -1, Topics: []group.CommitTopic{
+			{Name: "orders", ID: c.Image().Topic("orders").ID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 20}}}}}
+		var deletion sync.WaitGroup
+		deletion.Go(func() { c.drop("orders") })
+		time.Sleep(3 * time.Second)
+		if err := c.Handlers.Groups.CommitAll(c.ctx, late); !errors.Is(err, kafka.ErrCoordinatorLoadInProgress) {
+			t.Errorf("a commit during the deletion: %v", err)
+		}
+		c.must(client.EndTransaction(c.ctx, kgo.TryCommit))
+		deletion.Wait()
+		c.undo("orders", "orders", time.Time{})
+		c.wantOffset("app", "orders", 100)
+		c.wantOffset("plain", "orders", 10)
+	})
+}
+
+// wantOffset checks a group's offset in partition 0; -1 stands for none.
+func (c *copying) wantOffset(group, topic string, want int64) {
+	c.t.Helper()
+	offsets, err := c.adm.FetchOffsetsForTopics(c.ctx, group, topic)
+	c.must(err)
+	if got := offsets[topic][0].At; got != want {
+		c.t.Errorf("group %s has offset %d in %s, want %d", group, got, topic, want)
+	}
+}
+
+// The time of a restore falls before a transaction in partition 2 only. Leaving that one out of
+// partition 1 takes another one with it, which partition 0 must then lack, too.
+func TestUndoAtKeepsTransactionsWhole(t *testing.T) {
+	for kind, keys := range map[string]map[string]*string{"copy": nil, "tier": {"remote.storage.enable": new("true")}} {
+		t.Run(kind, func(t *testing.T) {
+			nodetest.RunWithBothProducers(t, func(t *testing.T) {
+				c := newKeeping(t)
+				_, err := c.adm.CreateTopic(c.ctx, 3, 1, keys, "ledger")
+				c.must(err)
+				a, b := c.transactional("a", "ledger"), c.transactional("b", "ledger")
+				c.must(transact(c.ctx, a, "whole", time.Second, 0, 1, 2))
+				time.Sleep(time.Second)
+				at := time.Now().Add(10 * time.Second)
+				plain := c.Client(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+				nodetest.MustProduce(t, plain, &kgo.Record{Topic: "ledger", Partition: 2, Timestamp: at})
+				c.must(transact(c.ctx, a, "split", time.Second, 1, 2))
+				c.must(transact(c.ctx, b, "dependent", time.Second, 0, 1))
+				time.Sleep(time.Minute)
+				notes := c.undo("ledger", "then", at).Notes
+				if got := c.committed("then"); len(got) != 1 || got["whole"] != 3 || len(notes) != 1 {
+					t.Errorf("the topic has %v, and the notes %q", got, notes)
+				}
+			})
+		})
+	}
 }

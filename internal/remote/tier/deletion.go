@@ -18,17 +18,6 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// A topic that will stay restorable after its deletion must first stop changing, at a point between
-// transactions. If partition 0 were uploaded while partition 1 still accepted records, a
-// transaction in both would be restored in part. But if both simply refused all records, a
-// transaction that has written to one and still needs the other would stay open, and nothing after
-// its first record could be uploaded.
-//
-// So the leaders are called in rounds. In each round they accept records only from producers that
-// had an open transaction in any partition in the previous round. Once a producer has been seen
-// without an open transaction, it thus cannot begin another. When no transaction is left open, the
-// leaders upload their logs.
-
 type closeRequest struct {
 	Topic     kafka.TopicID      `json:"topic"`
 	Partition int32              `json:"partition"`
@@ -44,31 +33,19 @@ type closeResponse struct {
 
 var closeRPC = peer.RPC[*closeRequest, *closeResponse]{Method: peer.CloseTier, Request: peer.JSON[closeRequest](), Response: peer.JSON[closeResponse]()}
 
-// Close prepares the deletion of a topic that is to stay restorable: its leaders upload all
-// acknowledged records, and refuse new ones for d. attempt is a random number that identifies this
-// deletion.
-func (m *Manager) Close(ctx context.Context, topic *metadata.Topic, attempt uint64, d time.Duration) error {
-	r := closeRequest{Attempt: attempt, Millis: d.Milliseconds()}
-	for {
-		got, err := m.closeRound(ctx, topic, r)
-		still := len(r.Allowed)+len(got.Open) == 0
-		if err == nil && still && r.Upload {
-			return nil
-		}
-		if err == nil && !still && slices.Equal(got.Open, r.Allowed) && !clock.Sleep(ctx, m.o.Clock, flushPoll) || ctx.Err() != nil && r.Allowed != nil {
-			err = kafka.ErrRequestTimedOut.With("producer %d has an open transaction in it; see `chronik txn list`", r.Allowed[0])
-		}
-		if err != nil {
-			return err
-		}
-		r.Allowed, r.Upload = got.Open, still
-	}
+// Closing is one round of the deletion of a topic that is to stay restorable; see package undo.
+type Closing struct {
+	Attempt uint64             // a random number that identifies the deletion
+	For     time.Duration      // how long records are refused; 0 accepts them again
+	Allowed []kafka.ProducerID // the producers that may still complete their transactions
+	Upload  bool               // leaders without an open transaction upload all their records
 }
 
-// Reopen undoes the Close with the same attempt number.
-func (m *Manager) Reopen(ctx context.Context, topic *metadata.Topic, attempt uint64) error {
-	_, err := m.closeRound(ctx, topic, closeRequest{Attempt: attempt})
-	return err
+// Close makes the leaders of a topic refuse records, and returns the producers that have an open
+// transaction there.
+func (m *Manager) Close(ctx context.Context, topic *metadata.Topic, c Closing) ([]kafka.ProducerID, error) {
+	got, err := m.closeRound(ctx, topic, closeRequest{Attempt: c.Attempt, Millis: c.For.Milliseconds(), Allowed: c.Allowed, Upload: c.Upload})
+	return got.Open, err
 }
 
 // closeRound sends a request to the leaders of all partitions, and sums up their responses.

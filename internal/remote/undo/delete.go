@@ -1,15 +1,22 @@
 package undo
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/memory"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -30,9 +37,10 @@ type Options struct {
 	Peers    peer.Endpoint // nil on a node without a cluster listener
 	Memory   memory.Limit
 	Clock    clock.Clock
+	Logger   *slog.Logger
 }
 
-// Service deletes and restores topics. It has no goroutine.
+// Service deletes, forks and restores topics. It has no goroutine.
 type Service struct {
 	o     Options
 	loads sync.Map // kafka.TopicPartition -> the *load of its last step
@@ -52,30 +60,113 @@ func New(o Options) *Service {
 // without this, they resume once the deletion's timeout has passed.
 const reopenMax = time.Second
 
-// Save uploads everything that is needed to restore a topic after its deletion. The caller must
-// delete the topic before timeout ends; producers are refused until then. See tier.Manager.Close
-// for attempt.
-func (s *Service) Save(ctx context.Context, topic *metadata.Topic, attempt uint64, timeout time.Duration) (err error) {
+// Delete deletes a topic so that it can be restored. If the topic cannot be saved completely, it is
+// not deleted, because the user relies on being able to undo. ctx must end within timeout, for
+// which clients are held up at most.
+func (s *Service) Delete(ctx context.Context, topic *metadata.Topic, timeout time.Duration) error {
+	saving, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer s.o.Clock.AfterFunc(timeout*3/4, cancel).Stop() // the last quarter is left for the controller
+	c := tier.Closing{Attempt: rand.Uint64(), For: timeout}
+	for {
+		if err := s.save(saving, topic, c); err != nil && s.o.Store.Image().TopicByID(topic.ID) != nil {
+			s.reopen(ctx, topic, c.Attempt)
+			code := kafka.ErrRequestTimedOut
+			if errors.Is(err, kafka.ErrPolicyViolation) {
+				code = kafka.ErrPolicyViolation
+			}
+			return code.With("topic %s is not deleted, because it could not be restored completely: %s. "+
+				"Try again, or delete it for good with `chronik topic delete --purge`", topic.Name, *kafka.Message(err))
+		}
+		cmd := metadata.KeepTopic{ID: topic.ID, Epochs: topic.Epochs()}
+		err := metadata.Repeat(ctx, s.o.Clock, func() error { return s.o.Store.KeepTopic(ctx, cmd) })
+		if !errors.Is(err, kafka.ErrInvalidUpdateVersion) || !clock.Sleep(ctx, s.o.Clock, retryPause) {
+			return err
+		}
+		topic = cmp.Or(s.o.Store.Image().TopicByID(topic.ID), topic) // a new leader may have accepted records
+	}
+}
+
+// save uploads everything that is needed to restore a topic after its deletion.
+func (s *Service) save(ctx context.Context, topic *metadata.Topic, c tier.Closing) error {
 	if topic.Loading() { // the topic has no records of its own yet
 		return nil
 	}
-	if s.o.Store.Image().Uploads(topic) {
-		defer func() {
-			if err != nil {
-				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reopenMax)
-				defer cancel()
-				_ = s.o.Tier.Reopen(ctx, topic, attempt) // on failure, the topic reopens by itself; see reopenMax
-			}
-		}()
-		if err := s.o.Tier.Close(ctx, topic, attempt, timeout); err != nil {
+	for {
+		before := s.o.Store.Image().Topic(kafka.OffsetsTopic)
+		if err := s.quiesce(ctx, topic, c); err != nil {
 			return err
 		}
+		found, err := s.survey(ctx, &topicGroups{Name: topic.Name, ID: topic.ID})
+		if err != nil {
+			return err
+		}
+		if err := s.writeGroups(ctx, topic.ID, found.Groups); err != nil {
+			return err
+		}
+		// Begin again if a group coordinator has changed: the new one may have accepted commits.
+		after := s.o.Store.Image().Topic(kafka.OffsetsTopic)
+		if after == nil || before != nil && before.Epochs() == after.Epochs() {
+			return nil
+		}
 	}
-	groups, err := s.survey(ctx, topic)
-	if err != nil {
-		return err
+}
+
+// A topic that will stay restorable after its deletion must first stop changing, at a point between
+// transactions. If partition 0 were uploaded while partition 1 still accepted records, a
+// transaction in both would be restored in part. But if both simply refused all records, a
+// transaction that has written to one and still needs the other would stay open, and nothing after
+// its first record could be uploaded.
+//
+// So the leaders are called in rounds. In each round they accept records only from producers that
+// had an open transaction in any partition in the previous round. Once a producer has been seen
+// without an open transaction, it thus cannot begin another. When no transaction is left open, the
+// leaders upload their logs.
+//
+// The group coordinators take part in the same rounds, with offset commits in place of records.
+// Otherwise a transaction could commit its results after its offsets in the topic were saved.
+
+// quiesce runs these rounds.
+func (s *Service) quiesce(ctx context.Context, topic *metadata.Topic, c tier.Closing) error {
+	for {
+		open, err := s.closeRound(ctx, topic, c)
+		still := len(c.Allowed)+len(open) == 0
+		if err == nil && still && c.Upload {
+			return nil
+		}
+		if err == nil && !still && slices.Equal(open, c.Allowed) {
+			clock.Sleep(ctx, s.o.Clock, retryPause)
+		}
+		if ctx.Err() != nil && len(c.Allowed) > 0 {
+			return kafka.ErrRequestTimedOut.With("producer %d has an open transaction in it; see `chronik txn list`", c.Allowed[0])
+		}
+		if err != nil {
+			return err
+		}
+		c.Allowed = open
+		c.Upload = still
 	}
-	return s.writeGroups(ctx, topic.ID, groups)
+}
+
+// closeRound returns the producers whose open transactions have records or offsets in the topic.
+func (s *Service) closeRound(ctx context.Context, topic *metadata.Topic, c tier.Closing) ([]kafka.ProducerID, error) {
+	var writers []kafka.ProducerID
+	var leaders errgroup.Group
+	if s.o.Store.Image().Uploads(topic) {
+		leaders.Go(func() (err error) {
+			writers, err = s.o.Tier.Close(ctx, topic, c)
+			return err
+		})
+	}
+	readers, err := s.survey(ctx, &topicGroups{Name: topic.Name, ID: topic.ID, Close: &closing{c.Attempt, c.For.Milliseconds(), c.Allowed}})
+	err = cmp.Or(leaders.Wait(), err)
+	return lists.Set(append(writers, readers.Open...)), err
+}
+
+func (s *Service) reopen(ctx context.Context, topic *metadata.Topic, attempt uint64) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reopenMax)
+	defer cancel()
+	_, _ = s.closeRound(ctx, topic, tier.Closing{Attempt: attempt}) // on failure, the topic reopens by itself; see reopenMax
 }
 
 // Kept returns the deleted topics that can be restored, the latest deletion first.

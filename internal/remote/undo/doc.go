@@ -4,7 +4,7 @@
 // Before a topic is deleted, its leaders upload the rest of their logs, and the offsets of its
 // groups are saved (delete.go, groups.go). A restore never changes a topic. It creates a fork of
 // what is kept, whose partitions serve no client until their leaders have loaded them
-// (restore.go). Package tier owns the objects, and the metadata say what is kept.
+// (create.go, restore.go). Package tier owns the objects, and the metadata say what is kept.
 //
 // Start reading at restore.go.
 package undo

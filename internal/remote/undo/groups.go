@@ -10,12 +10,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/share"
@@ -43,6 +43,17 @@ type topicGroups struct {
 	ID     kafka.TopicID `json:"id"`
 	Groups []savedGroup  `json:"groups"`
 	Shards []int32       `json:"shards,omitempty"` // the partitions of __consumer_offsets that have answered
+	// A survey with Close is answered with Open instead of Groups; see group.Machine.CloseTopic.
+	// Older releases ignore both.
+	Close *closing           `json:"close,omitempty"`
+	Open  []kafka.ProducerID `json:"open,omitempty"`
+}
+
+// closing is a group.Closing between nodes.
+type closing struct {
+	Attempt uint64             `json:"attempt"`
+	Millis  int64              `json:"ms"`
+	Allowed []kafka.ProducerID `json:"allowed,omitempty"`
 }
 
 var (
@@ -50,10 +61,10 @@ var (
 	groupRPC  = peer.RPC[*topicGroups, peer.None]{Method: peer.UndoGroup, Request: peer.JSON[topicGroups](), Response: peer.Empty}
 )
 
-// survey returns the offsets of all groups in a topic.
-func (s *Service) survey(ctx context.Context, topic *metadata.Topic) (groups []savedGroup, err error) {
+// survey sends a request to the coordinators of all groups, and sums up their answers.
+func (s *Service) survey(ctx context.Context, r *topicGroups) (sum topicGroups, err error) {
 	err = s.retry(ctx, func() error {
-		groups = nil
+		sum = topicGroups{}
 		offsets := s.o.Store.Image().Topic(kafka.OffsetsTopic)
 		if offsets == nil {
 			return nil
@@ -64,11 +75,12 @@ func (s *Service) survey(ctx context.Context, topic *metadata.Topic) (groups []s
 		}
 		delete(leaders, kafka.NoLeader)
 		for _, leader := range slices.Sorted(maps.Keys(leaders)) {
-			part, err := call(ctx, s, leader, surveyRPC, s.answerSurvey, &topicGroups{Name: topic.Name, ID: topic.ID})
+			part, err := call(ctx, s, leader, surveyRPC, s.answerSurvey, r)
 			if err != nil {
 				return fmt.Errorf("ask node %d for its groups: %w", leader, err)
 			}
-			groups = append(groups, part.Groups...)
+			sum.Groups = append(sum.Groups, part.Groups...)
+			sum.Open = append(sum.Open, part.Open...)
 			for _, shard := range part.Shards {
 				answered[shard]++
 			}
@@ -80,8 +92,8 @@ func (s *Service) survey(ctx context.Context, topic *metadata.Topic) (groups []s
 		}
 		return nil
 	})
-	slices.SortFunc(groups, func(a, b savedGroup) int { return bytes.Compare(a.ID, b.ID) })
-	return groups, err
+	slices.SortFunc(sum.Groups, func(a, b savedGroup) int { return bytes.Compare(a.ID, b.ID) })
+	return sum, err
 }
 
 // call runs a call on a node, which may be this one.
@@ -94,12 +106,18 @@ func call[T any](ctx context.Context, s *Service, node kafka.BrokerID, rpc peer.
 }
 
 func (s *Service) answerSurvey(ctx context.Context, _ peer.Identity, r *topicGroups) (*topicGroups, error) {
+	if c := r.Close; c != nil {
+		open, shards, err := s.o.Groups.CloseTopic(ctx, group.Closing{
+			Topic: r.ID, Attempt: c.Attempt, For: time.Duration(c.Millis) * time.Millisecond, Allowed: c.Allowed,
+		})
+		return &topicGroups{Shards: shards, Open: open}, err
+	}
 	views, responded := s.o.Groups.ShardViews(ctx)
 	found := &topicGroups{Shards: slices.Sorted(maps.Keys(responded))}
 	for _, v := range views {
 		g := savedGroup{ID: []byte(v.Group)}
 		for _, o := range v.Offsets {
-			if o.Topic == r.Name {
+			if o.Topic == r.Name && (o.TopicID == r.ID || o.TopicID.IsZero()) {
 				g.Offsets = append(g.Offsets, savedOffset{Partition: o.Partition, Offset: o.Offset, Metadata: []byte(o.Metadata)})
 			}
 		}
@@ -215,8 +233,8 @@ func (s *Service) answerGroup(ctx context.Context, _ peer.Identity, r *topicGrou
 		if states.States != nil {
 			_, err = s.o.Groups.CopyShares(states).Wait(ctx)
 		} else {
-			_, err = s.o.Groups.Commit(&group.Commit{Group: string(g.ID), Version: offsetCommitVersion, Generation: -1, RetentionMillis: -1,
-				Copied: true, Topics: []group.CommitTopic{offsets}}).Wait(ctx)
+			err = s.o.Groups.CommitAll(ctx, &group.Commit{Group: string(g.ID), Version: offsetCommitVersion, Generation: -1, RetentionMillis: -1,
+				Copied: true, Topics: []group.CommitTopic{offsets}})
 		}
 		if err != nil && !errors.Is(err, kafka.ErrGroupIDNotFound) { // ErrGroupIDNotFound means that a group of another type has the name now
 			return none, err

@@ -77,11 +77,11 @@ type Plan struct {
 	Notes      []string // ways in which the result may surprise the user
 }
 
-// Prepare completes cmd so that it creates a restored topic. Unless it is a dry run, it also writes
+// prepare completes cmd so that it creates a restored topic. Unless it is a dry run, it also writes
 // the topic's manifests, which tier.Manager.Unfork deletes, and commits its groups' offsets. The
 // offsets are committed before the topic is created, so that a waiting consumer never finds the
 // topic without them.
-func (s *Service) Prepare(ctx context.Context, o Origin, cmd *metadata.CreateTopic, dryRun bool) (*Plan, error) {
+func (s *Service) prepare(ctx context.Context, o Origin, cmd *metadata.CreateTopic, dryRun bool) (*Plan, error) {
 	r := tier.Restore{
 		Fork:      tier.Fork{Source: o.Topic, Name: cmd.Name, ID: cmd.ID, Before: o.At},
 		Undeletes: o.Deleted.IsZero() && o.At == Latest, Copy: !(&metadata.Topic{Config: cmd.Config}).Tiered(), DryRun: dryRun,
@@ -148,6 +148,7 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 		notes = append(notes, fmt.Sprintf("%d offsets are not restored: the bucket lacks them, or they are before a gap, "+
 			"which a restore at an earlier time reaches", missing))
 	}
+	notes = append(notes, transactionNotes(partitions)...)
 	if compacted > 0 {
 		notes = append(notes, fmt.Sprintf("%d of %d partitions have been compacted since that time: "+
 			"they lack the keys that were written or deleted again afterwards", compacted, len(partitions)))
@@ -168,6 +169,21 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 			notes = append(notes, fmt.Sprintf("another topic of that name was deleted at %s; to restore that one, name its ID %s",
 				timeText(other.Deleted), other.Topic.ID))
 		}
+	}
+	return notes
+}
+
+func transactionNotes(partitions []tier.Restored) (notes []string) {
+	var shortened kafka.Offset
+	for _, p := range partitions {
+		shortened += p.Shortened
+	}
+	if shortened > 0 {
+		notes = append(notes, fmt.Sprintf("%d offsets at the ends of partitions are left out, so that no transaction is restored in part", shortened))
+	}
+	if slices.ContainsFunc(partitions, func(p tier.Restored) bool { return p.Unmatched }) {
+		notes = append(notes, "the last transactions may be committed in only some of their partitions, "+
+			"because they were written without `chronik backup on`")
 	}
 	return notes
 }

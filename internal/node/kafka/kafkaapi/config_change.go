@@ -91,8 +91,8 @@ func (c *configChange) run(ctx context.Context, duplicate bool) error {
 	}
 	if err == nil && !c.validateOnly {
 		err = c.h.applyConfig(ctx)
-	} else if err == nil && c.takesOver() && c.h.ProbeBucket != nil {
-		err = c.h.ProbeBucket(ctx)
+	} else if err == nil && c.takesOver() && c.h.Bucket != nil {
+		err = c.h.Bucket.Owner.CheckWrites(ctx)
 	}
 	if err == nil && len(c.refused) > 0 {
 		err = c.refusal("the other keys were set")

@@ -2,15 +2,12 @@ package kafkaapi
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -134,30 +131,6 @@ func (h *Handlers) imageForCreation(ctx context.Context, req *kmsg.CreateTopicsR
 		_ = h.barrier(ctx)
 	}
 	return h.Store.Image()
-}
-
-// creationPause is the time between attempts while no controller responds.
-const creationPause = 50 * time.Millisecond
-
-// createAll creates topics through the controller. If the outcome is unknown, it retries until ctx
-// ends; the controller recognises a repeated command by its topic ID.
-func (h *Handlers) createAll(ctx context.Context, commands []metadata.CreateTopic, validateOnly bool) []metadata.CreateTopicResult {
-	results := h.Store.CreateTopics(ctx, commands, validateOnly)
-	for {
-		var again []metadata.CreateTopic
-		var slots []int
-		for i := range results {
-			if err := results[i].Err; errors.Is(err, kafka.ErrRequestTimedOut) || errors.Is(err, kafka.ErrNotController) {
-				again, slots = append(again, commands[i]), append(slots, i)
-			}
-		}
-		if len(again) == 0 || !clock.Sleep(ctx, h.Clock, creationPause) {
-			return results
-		}
-		for i, result := range h.Store.CreateTopics(ctx, again, validateOnly) {
-			results[slots[i]] = result
-		}
-	}
 }
 
 // createTopicCommand validates a topic in Kafka's order: name, existence, configuration,

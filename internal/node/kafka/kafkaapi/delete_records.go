@@ -37,8 +37,8 @@ func (h *Handlers) deleteRecords(ctx context.Context, r *Request, req *kmsg.Dele
 					if answer.ErrorCode = kafka.CodeOf(err); err != nil {
 						return
 					}
-					if img := h.Store.Image(); h.AwaitSaved != nil && img.Copies(img.Topic(in.Topic)) {
-						h.AwaitSaved(ctx, img.Topic(in.Topic).TopicPartition(p.Partition), began, time.Duration(req.TimeoutMillis/2)*time.Millisecond)
+					if img := h.Store.Image(); h.Bucket != nil && img.Copies(img.Topic(in.Topic)) {
+						h.Bucket.Publisher.Await(ctx, img.Topic(in.Topic).TopicPartition(p.Partition), began, time.Duration(req.TimeoutMillis/2)*time.Millisecond)
 					}
 					low, err := h.deletePartitionRecords(ctx, &barrier, in.Topic, p.Partition, offset)
 					answer.LowWatermark, answer.ErrorCode = int64(low), kafka.CodeOf(h.clientError("delete records", err))

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
@@ -218,7 +217,7 @@ func (h *Handlers) chargeDeletions(r *Request, topics []deletion) {
 // refreshDeletions waits for the current metadata, and fails the deletions if ctx ends first. Stale
 // metadata may lack backup.keep.ms, and a topic would then be deleted for good.
 func (h *Handlers) refreshDeletions(ctx context.Context, topics []deletion) {
-	refresh := sync.OnceValue(func() error { return h.repeat(ctx, func() error { return h.Store.Barrier(ctx) }) })
+	refresh := sync.OnceValue(func() error { return metadata.Repeat(ctx, h.Clock, func() error { return h.Store.Barrier(ctx) }) })
 	for i := range topics {
 		if d := &topics[i]; d.valid {
 			d.err = h.clientError("delete topic "+*d.name, refresh())
@@ -257,23 +256,13 @@ func (h *Handlers) delete(ctx context.Context, topics []deletion, timeout time.D
 // ID then means success.
 func (h *Handlers) deleteOne(ctx context.Context, id kafka.TopicID) error {
 	tries := 0
-	return h.repeat(ctx, func() error {
+	return metadata.Repeat(ctx, h.Clock, func() error {
 		err := h.Store.DeleteTopic(ctx, id)
 		if tries++; tries > 1 && errors.Is(err, kafka.ErrUnknownTopicID) {
 			return nil
 		}
 		return err
 	})
-}
-
-// repeat runs a controller command again and again until its outcome is known or ctx ends.
-func (h *Handlers) repeat(ctx context.Context, command func() error) error {
-	for {
-		err := command()
-		if !errors.Is(err, kafka.ErrRequestTimedOut) && !errors.Is(err, kafka.ErrNotController) || !clock.Sleep(ctx, h.Clock, creationPause) {
-			return err
-		}
-	}
 }
 
 // checkTag is chronik's own tagged field for a dry run of DeleteTopics, which Kafka lacks. It has

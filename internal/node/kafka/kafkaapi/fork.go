@@ -2,7 +2,6 @@ package kafkaapi
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -16,7 +15,6 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	v1 "chronik/internal/node/http/api"
-	"chronik/internal/remote/tier"
 	"chronik/internal/remote/undo"
 )
 
@@ -69,7 +67,7 @@ func (h *Handlers) forkOf(img *metadata.Image, r *Request, t *kmsg.CreateTopicsR
 		return nil, kafka.ErrUnknownTopicOrPartition.With("unknown topic %s", *name)
 	case f.source.Internal:
 		return nil, kafka.ErrInvalidTopic.With("topic %s is internal and cannot be forked", *name)
-	case h.Tier == nil || !f.source.Tiered():
+	case h.Bucket == nil || !f.source.Tiered():
 		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in a bucket, so no other topic can share them; set its key %s=true",
 			*name, metadata.RemoteStorageKey)
 	}
@@ -130,14 +128,6 @@ func inherit(t *kmsg.CreateTopicsRequestTopic, source *metadata.Topic, given map
 	return nil
 }
 
-// forkAttempts limits how often a fork is prepared, because the source's oldest records may expire
-// during an attempt.
-const forkAttempts = 5
-
-// unforkMax limits how long the response waits for the deletion of the manifests that a failed fork
-// has written.
-const unforkMax = time.Second
-
 // createForks creates the topics of a request that includes forks: ordinary topics together, and
 // forks one after another. forks[i] describes the fork of command i, and is nil for an ordinary
 // topic.
@@ -148,7 +138,7 @@ func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTo
 	probe := sync.OnceValue(func() error { return h.CheckBucket(ctx) })
 	for i, f := range forks {
 		if f != nil {
-			if results[i].Err = h.Tier.MayFork(); results[i].Err == nil && validateOnly {
+			if results[i].Err = h.Bucket.Tier.MayFork(); results[i].Err == nil && validateOnly {
 				results[i].Err = probe()
 			}
 		}
@@ -157,52 +147,32 @@ func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTo
 		case f != nil && !validateOnly:
 			results[i] = h.createFork(ctx, commands[i], f)
 		case f != nil && f.origin != nil:
-			if results[i].Err = h.prepareRestore(ctx, &commands[i], f, true); results[i].Err != nil {
+			plan, err := h.Bucket.Undo.Preview(ctx, *f.origin, &commands[i])
+			if err != nil {
+				results[i].Err = err
 				continue
 			}
+			f.restored = h.restoredView(&commands[i], f, plan)
 			fallthrough
 		default:
 			plain, slots = append(plain, commands[i]), append(slots, i)
 		}
 	}
 	if len(plain) > 0 {
-		for n, result := range h.createAll(ctx, plain, validateOnly) {
+		for n, result := range metadata.CreateAll(ctx, h.Store, h.Clock, plain, validateOnly) {
 			results[slots[n]] = result
 		}
 	}
 	return results
 }
 
-func (h *Handlers) createFork(ctx context.Context, cmd metadata.CreateTopic, f *fork) (result metadata.CreateTopicResult) {
-	if f.origin != nil { // check first, so that groups get no offsets in a topic that cannot be created
-		if result = h.createAll(ctx, []metadata.CreateTopic{cmd}, true)[0]; result.Err != nil {
-			return result
-		}
+func (h *Handlers) createFork(ctx context.Context, cmd metadata.CreateTopic, f *fork) metadata.CreateTopicResult {
+	if f.origin == nil {
+		return h.Bucket.Undo.Fork(ctx, f.source, f.before, cmd)
 	}
-	cmd.ForkOf = f.source.ID
-	for range forkAttempts {
-		var err error
-		if f.origin != nil {
-			err = h.prepareRestore(ctx, &cmd, f, false)
-		} else {
-			cmd.Tiers, err = h.Tier.Fork(ctx, tier.Fork{Source: f.source, Name: cmd.Name, ID: cmd.ID, Before: f.before, Upload: h.FlushPartition})
-		}
-		if err == nil {
-			result = h.createAll(ctx, []metadata.CreateTopic{cmd}, false)[0]
-			err = result.Err
-		}
-		if err == nil || errors.Is(err, kafka.ErrRequestTimedOut) && result.Err != nil { // the fork may exist
-			return result
-		}
-		result = metadata.CreateTopicResult{Err: err}
-		cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), unforkMax)
-		removed := h.Tier.Unfork(cleanup, cmd.ID)
-		if cancel(); removed != nil {
-			h.Logger.Warn("cannot delete the manifests of a fork that was not created", "topic", cmd.Name, "topicId", cmd.ID, "error", removed)
-		}
-		if !errors.Is(err, kafka.ErrInvalidUpdateVersion) {
-			return result
-		}
+	result, plan := h.Bucket.Undo.Restore(ctx, *f.origin, cmd)
+	if plan != nil {
+		f.restored = h.restoredView(&cmd, f, plan)
 	}
 	return result
 }

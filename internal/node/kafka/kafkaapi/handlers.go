@@ -55,23 +55,8 @@ type Handlers struct {
 	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	// APIs is Table(). It is a field because the table itself refers to the handlers.
 	APIs []Key
-	// Tier moves segments to the bucket; nil without a bucket.
-	Tier *tier.Manager
-	// Undo restores deleted topics and records; nil without a bucket.
-	Undo *undo.Service
-	// FlushTier uploads all records of a topic to the bucket, and FlushPartition the records of one
-	// partition; both are nil without a bucket.
-	FlushTier      func(ctx context.Context, topic *metadata.Topic) error
-	FlushPartition func(ctx context.Context, id kafka.TopicPartition) error
-	// AwaitSaved waits until a partition's records are published in the bucket; see
-	// publish.Publisher.Await. It is nil without a bucket.
-	AwaitSaved func(ctx context.Context, id kafka.TopicPartition, before time.Time, limit time.Duration)
-	// ClaimBucket makes this cluster the owner of its directory in the bucket; nil without a
-	// bucket.
-	ClaimBucket func(ctx context.Context, validateOnly bool) error
-	// ProbeBucket returns why this node cannot write to the bucket (backup.Service.CheckWrites);
-	// nil without a bucket.
-	ProbeBucket func(context.Context) error
+	// Bucket is nil on a node without a bucket.
+	Bucket *Bucket
 	// Retention tells which records are kept for share groups; nil if none are.
 	Retention *share.Retention
 	// Validator checks the records of topics with schema validation.
@@ -89,6 +74,22 @@ type Handlers struct {
 	backlogs      backlogs
 	barriers      barriers
 	asked         func(Ask) // lets tests observe each permission that a handler checks
+}
+
+// Bucket has the services of a node with a bucket. All fields are required.
+type Bucket struct {
+	Tier  *tier.Manager
+	Undo  *undo.Service
+	Owner interface {
+		// Claim makes this cluster the owner of its directory in the bucket.
+		Claim(ctx context.Context, validateOnly bool) error
+		// CheckWrites returns why this node cannot write to the bucket.
+		CheckWrites(context.Context) error
+	}
+	Publisher interface {
+		// Await waits until a partition's records from before a time are in the bucket.
+		Await(ctx context.Context, id kafka.TopicPartition, before time.Time, limit time.Duration)
+	}
 }
 
 // Dispatch starts the request and returns its reply, which the goroutine that sends the

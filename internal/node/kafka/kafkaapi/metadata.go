@@ -287,7 +287,7 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 	if len(commands) == 0 {
 		return nil
 	}
-	for i, result := range h.createAll(ctx, commands, false) {
+	for i, result := range metadata.CreateAll(ctx, h.Store, h.Clock, commands, false) {
 		err := h.clientError("auto-create topic "+commands[i].Name, result.Err)
 		if err != nil && !errors.Is(err, kafka.ErrRequestTimedOut) { // a common cause is that many clients create the topic at once
 			_ = r.mutate(-partitionsOf(&commands[i], cfg))

@@ -107,7 +107,7 @@ func (h *Handlers) createInternalTopics(ctx context.Context, r *Request, answer 
 	}
 	ctx, cancel := h.within(ctx, answer.HeartbeatIntervalMillis)
 	defer cancel()
-	for i, result := range h.createAll(ctx, commands, false) {
+	for i, result := range metadata.CreateAll(ctx, h.Store, h.Clock, commands, false) {
 		name := commands[i].Name
 		err := h.clientError("create topic "+name, result.Err)
 		if err == nil {

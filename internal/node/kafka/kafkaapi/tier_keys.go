@@ -39,12 +39,12 @@ func (c *configChange) flush(ctx context.Context) error {
 	switch {
 	case topic == nil:
 		return kafka.ErrUnknownTopicOrPartition.With("unknown topic %q", c.key.name)
-	case c.h.FlushTier == nil:
+	case c.h.Bucket == nil:
 		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
 	case c.validateOnly:
 		return c.h.CheckBucket(ctx)
 	}
-	return c.h.FlushTier(ctx, topic)
+	return c.h.Bucket.Tier.FlushTopic(ctx, topic)
 }
 
 // ClaimKey is a broker key that, like [FlushKey], triggers an action and is not stored. Setting it
@@ -60,10 +60,10 @@ func (c *configChange) claim(ctx context.Context) error {
 	switch {
 	case !c.onlySetsTrue():
 		return kafka.ErrInvalidRequest.With("%s claims the bucket and stores nothing: it must be the only key, with the value true", ClaimKey)
-	case c.h.ClaimBucket == nil:
+	case c.h.Bucket == nil:
 		return kafka.ErrInvalidRequest.With("this node has no bucket: set its key bucket")
 	}
-	if err := c.h.ClaimBucket(ctx, c.validateOnly); err != nil {
+	if err := c.h.Bucket.Owner.Claim(ctx, c.validateOnly); err != nil {
 		return kafka.ErrPolicyViolation.With("the bucket was not claimed: %v", err)
 	}
 	return nil
@@ -72,10 +72,10 @@ func (c *configChange) claim(ctx context.Context) error {
 // CheckBucket returns why this node cannot write to its bucket, for the dry run of a change that
 // would write there.
 func (h *Handlers) CheckBucket(ctx context.Context) error {
-	if h.ProbeBucket == nil {
+	if h.Bucket == nil {
 		return errNoBucketHere(h.NodeID)
 	}
-	return h.ProbeBucket(ctx)
+	return h.Bucket.Owner.CheckWrites(ctx)
 }
 
 // takesOver reports whether the configuration change starts a restore from a backup or the
@@ -101,12 +101,16 @@ type TierStatus struct {
 
 func (h *Handlers) tierStatus(img *metadata.Image, t *metadata.Topic) config.Entry {
 	s := TierStatus{ForkOf: ForkSource(img, t), Partitions: []tier.Description{}}
+	var uploads *tier.Manager // Describe accepts nil
+	if h.Bucket != nil {
+		uploads = h.Bucket.Tier
+	}
 	for m := range t.Partitions.All() {
 		if int32(m.Leader) != int32(h.NodeID) {
 			continue
 		}
 		if p, err := h.Replicas.Partition(t.TopicPartition(m.Index)); err == nil {
-			if d, ok := h.Tier.Describe(p); ok {
+			if d, ok := uploads.Describe(p); ok {
 				s.Partitions = append(s.Partitions, d)
 			}
 		}

@@ -1,18 +1,14 @@
 package kafkaapi
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	v1 "chronik/internal/node/http/api"
@@ -86,7 +82,7 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 		return nil, kafka.ErrPolicyViolation.With("this cluster follows cluster %s: restore topics there", img.Follows())
 	case img.Keep() == 0:
 		return nil, kafka.ErrInvalidRequest.With("this cluster keeps nothing that was deleted, because %s is 0; `chronik backup on` sets it", metadata.KeepKey)
-	case h.Undo == nil:
+	case h.Bucket == nil:
 		return nil, errNoBucketHere(h.NodeID)
 	case !found:
 		return nil, kafka.ErrUnknownTopicOrPartition.With("no topic %s exists or is kept; `chronik backup status` lists the deleted topics", name)
@@ -109,15 +105,8 @@ func errNoBucketHere(node kafka.BrokerID) error {
 	return kafka.ErrInvalidRequest.With("node %d has no bucket; set its key bucket, or ask another node", node)
 }
 
-// prepareRestore fills in the rest of the command that creates a restored topic, and describes the
-// result.
-func (h *Handlers) prepareRestore(ctx context.Context, cmd *metadata.CreateTopic, f *fork, dryRun bool) error {
-	plan, err := h.Undo.Prepare(ctx, *f.origin, cmd, dryRun)
-	if known := (*kafka.Error)(nil); err != nil && !errors.As(err, &known) {
-		return kafka.ErrKafkaStorageError.With("cannot read what the bucket keeps of topic %s: %v", f.source.Name, err)
-	} else if err != nil {
-		return err
-	}
+// restoredView describes the result of a restore.
+func (h *Handlers) restoredView(cmd *metadata.CreateTopic, f *fork, plan *undo.Plan) *v1.RestoredTopicView {
 	v := &v1.RestoredTopicView{Source: f.source.Name, SourceID: f.source.ID.String(), Groups: plan.Groups, Notes: append([]string{}, plan.Notes...)}
 	if !f.origin.Deleted.IsZero() {
 		v.Deleted = new(f.origin.Deleted.UTC())
@@ -131,33 +120,15 @@ func (h *Handlers) prepareRestore(ctx context.Context, cmd *metadata.CreateTopic
 	if expires && c.CleanupPolicy.Delete && c.RetentionMillis >= 0 {
 		v.Notes = append(v.Notes, "some records are older than retention.ms, and expire at once; to keep them, restore with retention.ms=-1")
 	}
-	f.restored = v
-	return nil
+	return v
 }
 
-// deleteKeeping deletes a topic so that it can be restored. If the topic cannot be uploaded
-// completely, it is not deleted, because the user relies on being able to undo.
+// deleteKeeping deletes a topic so that it can be restored.
 func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic, timeout time.Duration) error {
-	if h.Undo == nil {
+	if h.Bucket == nil {
 		return errNoBucketHere(h.NodeID)
 	}
-	saving, cancel := h.within(ctx, int32(timeout.Milliseconds()*3/4)) // the last quarter of the time is left for the controller
-	defer cancel()
-	for attempt := rand.Uint64(); ; {
-		if err := h.Undo.Save(saving, topic, attempt, timeout); err != nil && h.Store.Image().TopicByID(topic.ID) != nil {
-			code := kafka.ErrRequestTimedOut
-			if errors.Is(err, kafka.ErrPolicyViolation) {
-				code = kafka.ErrPolicyViolation
-			}
-			return code.With("topic %s is not deleted, because it could not be restored completely: %s. "+
-				"Try again, or delete it for good with `chronik topic delete --purge`", topic.Name, *kafka.Message(err))
-		}
-		err := h.repeat(ctx, func() error { return h.Store.KeepTopic(ctx, metadata.KeepTopic{ID: topic.ID, Epochs: topic.Epochs()}) })
-		if !errors.Is(err, kafka.ErrInvalidUpdateVersion) || !clock.Sleep(ctx, h.Clock, creationPause) {
-			return err
-		}
-		topic = cmp.Or(h.Store.Image().TopicByID(topic.ID), topic)
-	}
+	return h.Bucket.Undo.Delete(ctx, topic, max(timeout, minWait))
 }
 
 // purge permanently deletes a topic, which may already be deleted but restorable. The notes say
@@ -169,7 +140,7 @@ func (h *Handlers) purge(ctx context.Context, id kafka.TopicID) (notes []string,
 		}
 	}
 	if h.Store.Image().Dropped(id).Kept != nil {
-		if err := h.repeat(ctx, func() error { return h.Store.KeepTopic(ctx, metadata.KeepTopic{ID: id, Release: true}) }); err != nil {
+		if err := metadata.Repeat(ctx, h.Clock, func() error { return h.Store.KeepTopic(ctx, metadata.KeepTopic{ID: id, Release: true}) }); err != nil {
 			return nil, err
 		}
 	}
@@ -189,12 +160,12 @@ func (h *Handlers) savePurges(ctx context.Context, topics []deletion) {
 	inBucket := func(d deletion) bool {
 		return d.purge && d.valid && d.err == nil && h.Store.Image().HasDroppedTier(d.id)
 	}
-	if h.Tier == nil || !slices.ContainsFunc(topics, inBucket) {
+	if h.Bucket == nil || !slices.ContainsFunc(topics, inBucket) {
 		return
 	}
 	ctx, cancel := h.within(ctx, purgeSaveMillis)
 	defer cancel()
-	if err := h.Tier.Saved(ctx); err != nil {
+	if err := h.Bucket.Tier.Saved(ctx); err != nil {
 		for i, d := range topics {
 			if inBucket(d) {
 				topics[i].result.Notes = append(d.result.Notes, "it stays in the bucket until this cluster can write there; see `chronik backup status`")
@@ -210,7 +181,7 @@ func (h *Handlers) savePurges(ctx context.Context, topics []deletion) {
 func (h *Handlers) awaitUpload(ctx context.Context, topic string, partition int32, offset kafka.Offset, timeoutMillis int32) (kafka.Offset, error) {
 	img := h.Store.Image()
 	t := img.Topic(topic)
-	if t == nil || h.Tier == nil {
+	if t == nil || h.Bucket == nil {
 		return offset, nil
 	}
 	id := t.TopicPartition(partition)
@@ -228,7 +199,7 @@ func (h *Handlers) awaitUpload(ctx context.Context, topic string, partition int3
 	waiting, cancel := h.within(ctx, timeoutMillis/2)
 	defer cancel()
 	// FlushPartition retries across leader changes, even if this node becomes the leader again.
-	if err := h.Tier.FlushPartition(waiting, id); ctx.Err() != nil {
+	if err := h.Bucket.Tier.FlushPartition(waiting, id); ctx.Err() != nil {
 		return offset, kafka.ErrNotLeaderOrFollower.With("%s-%d: the wait for the bucket was interrupted", topic, partition)
 	} else if err != nil {
 		h.Logger.Warn("deleting records that are not in the bucket, and cannot be restored", "topic", topic, "partition", partition,

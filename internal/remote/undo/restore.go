@@ -207,6 +207,9 @@ const (
 	loadBytes = 8 << 20
 	// stepMax limits how long one call of Load waits for replicas and coordinators.
 	stepMax = 30 * time.Second
+	// loadKept is how long the manifests of a load stay in memory. No last call of Load comes if
+	// the topic is purged or its leader changes, and a load that goes on reads them again.
+	loadKept = 5 * time.Minute
 )
 
 // load tracks the loading of one restored log, during one leader epoch.
@@ -270,6 +273,7 @@ func (s *Service) next(ctx context.Context, id kafka.TopicPartition, tier metada
 		}
 		l = &load{epoch, c}
 		s.loads.Store(id, l)
+		s.o.Clock.AfterFunc(loadKept, func() { s.loads.Delete(id) })
 	}
 	return l.copy.Read(ctx, end, int64(s.o.Memory.Scale(loadBytes)))
 }

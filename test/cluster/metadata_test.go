@@ -108,6 +108,21 @@ func changeMetadata(t *testing.T, c *node.Cluster) {
 	must(altered[0].Err)
 }
 
+// allTopics returns a node's description of each topic, from all pages of the list.
+func allTopics(t *testing.T, m *node.Member) (details []api.TopicDetail) {
+	t.Helper()
+	for query := ""; ; {
+		page := ask[api.TopicsView](t, m, "topics?limit=20"+query)
+		for _, topic := range page.Topics {
+			details = append(details, ask[api.TopicDetail](t, m, "topics/"+topic.Name))
+		}
+		if page.Next == "" {
+			return details
+		}
+		query = "&after=" + page.Next
+	}
+}
+
 // imagesEqual compares the nodes' descriptions, kills all nodes at once, and rebuilds the images
 // from their metadata WALs.
 func imagesEqual(t *testing.T, c *node.Cluster) {
@@ -115,11 +130,7 @@ func imagesEqual(t *testing.T, c *node.Cluster) {
 	var live []api.TopicDetail
 	c.Eventually("all nodes describe all topics equally", func(context.Context) error {
 		for _, m := range c.Members {
-			topics := ask[api.TopicsView](t, m, "topics")
-			var details []api.TopicDetail
-			for _, topic := range topics.Topics {
-				details = append(details, ask[api.TopicDetail](t, m, "topics/"+topic.Name))
-			}
+			details := allTopics(t, m)
 			if m.ID == 1 {
 				live = details
 			} else if !reflect.DeepEqual(details, live) {

@@ -16,7 +16,6 @@ import (
 
 	"chronik/internal/testing/testkit"
 	"chronik/test/cert"
-	"chronik/test/ext4"
 	"chronik/test/node"
 )
 
@@ -84,7 +83,7 @@ func (h *hosts) set(name, address string) {
 func (h *hosts) wrap(program string) string {
 	h.t.Helper()
 	file := filepath.Join(h.t.TempDir(), "wrapped")
-	script := "#!/bin/sh\nexec unshare -m sh -c '" + ext4.Release + "; mount --bind " + h.file + " /etc/hosts && exec " + program + " \"$@\"' sh \"$@\"\n"
+	script := "#!/bin/sh\nexec unshare -m sh -c 'mount --bind " + h.file + " /etc/hosts && exec " + program + " \"$@\"' sh \"$@\"\n"
 	if err := os.WriteFile(file, []byte(script), 0o755); err != nil {
 		h.t.Fatal(err)
 	}

@@ -16,6 +16,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/test/ext4"
 )
 
 // memberEnv makes this test binary run as a group member, in a process that can be killed; see
@@ -27,6 +29,7 @@ func TestMain(m *testing.M) {
 		runFranzMember(strings.Fields(args))
 		return
 	}
+	ext4.Isolate()
 	os.Exit(m.Run())
 }
 

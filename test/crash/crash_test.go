@@ -23,6 +23,11 @@ import (
 	"chronik/test/node"
 )
 
+func TestMain(m *testing.M) {
+	ext4.Isolate()
+	os.Exit(m.Run())
+}
+
 var (
 	long     = flag.Bool("long", false, "send 1 GB and kill more often")
 	size     = flag.Int64("bytes", 48<<20, "bytes of text to send")

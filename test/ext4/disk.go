@@ -20,13 +20,6 @@ const (
 	noLogFlush    = uint32(2)  // EXT4_GOING_FLAGS_NOLOGFLUSH: do not even write the journal
 )
 
-// MountName is the last element of the path at which a Disk is mounted.
-const MountName = "chronik-test-disk"
-
-// Release is a shell command that unmounts all disks. Scripts in a new mount namespace begin with
-// it: it has a copy of each mount, which would keep the file system alive.
-const Release = `grep -o "[^ ]*/` + MountName + ` " /proc/mounts | xargs -r umount`
-
 // Disk is an ext4 file system in an image file, mounted at Mount.
 type Disk struct {
 	Mount string
@@ -46,15 +39,18 @@ func New(t *testing.T) *Disk {
 		}
 		t.Skipf("POWER CUTS ARE NOT TESTED: %s", reason)
 	}
-	if os.Geteuid() != 0 {
-		impossible("root is required")
+	if !isolateCalled {
+		t.Fatal("TestMain must call ext4.Isolate")
+	}
+	if !isolated() {
+		impossible("root and unshare are required")
 	}
 	for _, tool := range []string{"mkfs.ext4", "mount", "umount"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			impossible("%v", err)
 		}
 	}
-	d := &Disk{t: t, image: filepath.Join(t.TempDir(), "image"), Mount: filepath.Join(t.TempDir(), MountName)}
+	d := &Disk{t: t, image: filepath.Join(t.TempDir(), "image"), Mount: filepath.Join(t.TempDir(), "chronik-test-disk")}
 	if err := os.Mkdir(d.Mount, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -127,13 +123,11 @@ func (d *Disk) Unmount() {
 	d.t.Errorf("umount %s: %v: %s", d.Mount, err, out)
 }
 
-// releaseMax is the longest time for which Unmount waits for other mount namespaces.
+// releaseMax is the longest time for which Unmount waits for the kernel.
 const releaseMax = 2 * time.Minute
 
-// awaitRelease waits until no loop device uses the image. A mount namespace that was created
-// meanwhile has a copy of the mount. As long as that exists, the next mount of the image would get
-// the same file system again, which is shut down. Tests that create a mount namespace therefore run
-// Release in it.
+// awaitRelease waits until no loop device uses the image. Until then, the next mount of the image
+// would get the same file system again, which is shut down.
 func (d *Disk) awaitRelease() {
 	for limit := testkit.NewLimit(releaseMax); ; time.Sleep(10 * time.Millisecond) {
 		device := d.device()

@@ -20,6 +20,11 @@ import (
 	"chronik/test/ext4"
 )
 
+func TestMain(m *testing.M) {
+	ext4.Isolate()
+	os.Exit(m.Run())
+}
+
 var rounds = flag.Int("rounds", 3, "number of power cuts for each kind of file")
 
 // synced is an fdatasync that returned without an error.
@@ -160,8 +165,8 @@ func holds(t *testing.T, s synced) bool {
 	return n == chunk && bytes.Equal(got, pattern(s.file, s.offset))
 }
 
-// A mount namespace that is created while a disk is mounted must not keep the file system that was
-// shut down.
+// A mount namespace that another program creates while a disk is mounted must not keep the file
+// system that was shut down.
 func TestRemountBesideNamespace(t *testing.T) {
 	disk := ext4.New(t)
 	name := filepath.Join(disk.Mount, "file")
@@ -177,7 +182,8 @@ func TestRemountBesideNamespace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	namespace := exec.Command("unshare", "-m", "sh", "-c", "echo; read released; "+ext4.Release+"; read ended")
+	parent := fmt.Sprint(os.Getppid())
+	namespace := exec.Command("nsenter", "--target", parent, "--mount", "unshare", "--mount", "sh", "-c", "echo; read ended")
 	in, err := namespace.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -194,7 +200,6 @@ func TestRemountBesideNamespace(t *testing.T) {
 		t.Skipf("SKIPPED: cannot create a mount namespace: %v", err)
 	}
 	disk.Cut()
-	time.AfterFunc(100*time.Millisecond, func() { _, _ = in.Write([]byte("\n")) })
 	disk.Remount()
 	if got, err := os.ReadFile(name); string(got) != "kept" {
 		t.Errorf("after the cut the file has %q, %v", got, err)

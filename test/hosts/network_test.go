@@ -29,8 +29,7 @@ const (
 
 // prepare runs in the new namespaces. The disks' images are in memory, so that the machine's own
 // disk cannot make a node slow.
-const prepare = ext4.Release + ` || true
-	ip link set lo up
+const prepare = `ip link set lo up
 	export TMPDIR=/dev/shm
 	mount -t tmpfs chronik-test $TMPDIR
 	for server in ` + firstDNS + ` ` + secondDNS + `; do
@@ -42,6 +41,7 @@ const prepare = ext4.Release + ` || true
 
 // TestMain repeats the command in new namespaces, if it may.
 func TestMain(m *testing.M) {
+	ext4.Isolate()
 	const probe = "ip link add type veth; ip link add type bridge; nft add table ip probe"
 	if os.Getenv(envInside) != "" {
 		go serveNames(firstDNS)

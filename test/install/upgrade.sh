@@ -3,7 +3,6 @@
 # this system that writes only below DIR. Exits with 77 if the overlay cannot be mounted.
 set -euo pipefail
 dir=$1 deb=$2
-{ grep -o "[^ ]*/chronik-test-disk " /proc/mounts || true; } | xargs -r umount # as ext4.Release
 mount -t tmpfs none "$dir" && mkdir "$dir"/{upper,work,root} &&
   mount -t overlay overlay -o "lowerdir=/,upperdir=$dir/upper,workdir=$dir/work" "$dir/root" || exit 77
 cp "$deb" "$dir/root/chronik.deb"

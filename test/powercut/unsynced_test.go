@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cli"
 	"chronik/internal/cli/process"
+	"chronik/test/ext4"
 	"chronik/test/node"
 )
 
@@ -19,6 +20,7 @@ func TestMain(m *testing.M) {
 		ctx := process.WithSandbox(context.Background(), process.Sandbox{FS: unsyncedFS{}})
 		os.Exit(cli.Execute(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 	}
+	ext4.Isolate()
 	os.Exit(m.Run())
 }
 

@@ -80,5 +80,6 @@ done
 echo "$(($# - ${#failed[@]})) of $# suites passed in $(minutes $SECONDS)"
 for name in "${failed[@]}"; do
   echo "FAILED: $name. Its output is in $logs/$name.log; repeat it with: make $name${LONG:+ LONG=1}"
+  ((single)) || tail -n 30 "$logs/$name.log" | sed 's/^/  | /'
 done
 [ $# -gt 0 ] && [ ${#failed[@]} = 0 ]

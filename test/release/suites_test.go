@@ -57,7 +57,7 @@ func TestRunner(t *testing.T) {
 		passes  bool
 		want    []string
 	}{
-		{".ci/run", false, []string{"the cause", "\nFAIL  broken", "met\n== ok    right", "4 of 5 suites", "repeat it with: make broken"}},
+		{".ci/run", false, []string{"the cause", "\nFAIL  broken", "met\n== ok    right", "4 of 5 suites", "repeat it with: make broken\n  | the cause"}},
 		{".ci/run quick seeds units", true, []string{"\nok    lint", " wall ", " CPU\n", "2 of 2 suites"}},
 		{".ci/run broken", false, []string{"the cause", "0 of 1 suites"}},
 		{".ci/run scheduled", true, []string{"long= seed=1."}},
@@ -80,6 +80,23 @@ func TestRunner(t *testing.T) {
 				t.Errorf("chronik was built %d times", n)
 			}
 		})
+	}
+}
+
+func TestCauseOfFailureIsRepeated(t *testing.T) {
+	cmd := isolated(root + "/scripts/quiet-test.sh")
+	cmd.Stdin = strings.NewReader(`=== RUN   TestA
+=== RUN   TestB
+    b_test.go:1: fine
+=== NAME  TestA
+    a_test.go:2: the cause
+        a long log
+--- FAIL: TestA (1s)
+--- PASS: TestB (1s)
+`)
+	out, err := cmd.Output()
+	if err == nil || !strings.HasSuffix(string(out), "FAILED:\n  TestA\n    a_test.go:2: the cause\n") {
+		t.Errorf("%v:\n%s", err, out)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -96,11 +97,28 @@ func rebuildAndRun(flags []string) error {
 	// The first build was vetted. GOGC saves a fifth of the CPU time of this one.
 	build := exec.Command("go", append([]string{"test", "-c", "-vet=off", "-o", binary}, flags...)...)
 	build.Env = append([]string{"GOGC=400"}, os.Environ()...)
-	for _, cmd := range []*exec.Cmd{build, exec.Command(binary, os.Args[1:]...)} {
-		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-		if err := cmd.Run(); err != nil {
-			return err
+	if err := buildInTurn(build); err != nil {
+		return err
+	}
+	return runAttached(exec.Command(binary, os.Args[1:]...))
+}
+
+// buildInTurn runs a build, after the end of one that another package has begun. Go commands share
+// only finished work, so two that start together would both compile all that depends on the client.
+// The builds that have waited find that in the cache, and run in parallel.
+func buildInTurn(build *exec.Cmd) error {
+	work, err := os.Open(filepath.Dir(filepath.Dir(os.Args[0]))) // of the go test that runs them all
+	if err == nil {
+		defer work.Close()
+		if syscall.Flock(int(work.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
+			_ = syscall.Flock(int(work.Fd()), syscall.LOCK_SH) // the lock only saves time
 		}
 	}
-	return nil
+	return runAttached(build)
+}
+
+func runAttached(cmd *exec.Cmd) error {
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
+	return cmd.Run()
 }

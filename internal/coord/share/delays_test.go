@@ -205,3 +205,15 @@ func TestStatusNamesADelayedKeyAndMissingFetches(t *testing.T) {
 		result()
 	})
 }
+
+func TestDeliveryRemembersTheEndOfItsDelay(t *testing.T) {
+	withRig(t, func(r *rig) {
+		a := r.client("a")
+		r.rules.NotBeforeHeader = "at"
+		due := time.Now().Add(5 * time.Second).UnixMilli()
+		r.send(in(5*time.Second), "")
+		r.equal(a.fetch(10), "1-1#1")
+		r.equal(a.waits(10)(), "0-0#1 after 5s")
+		r.equal(fmt.Sprint(r.status().Ready), fmt.Sprint([]Ready{{0, due}, {1, 0}}))
+	})
+}

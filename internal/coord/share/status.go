@@ -33,6 +33,8 @@ type Status struct {
 	Locked, Delayed, Archiving, BehindKey int64
 	// Oldest is the first unfinished record that has no delay; nil if State.Runs has none.
 	Oldest *Unfinished
+	// Ready has the records that may have waited longest; see [AppendReady].
+	Ready []Ready
 	// Locks are the first MaxListedLocks ranges of locked records, ascending.
 	Locks []Lock
 	// Blocker is the first delayed record that holds up another with its key; nil if there is none.
@@ -58,6 +60,25 @@ type Unfinished struct {
 	Member     string // the member that holds the lock; empty if there is no lock
 	// Acquired is the time of the delivery, and Deadline the end of the lock.
 	Acquired, Deadline time.Time
+}
+
+// Ready is an unfinished record that is not delayed. It has waited since its timestamp or the end
+// of its delay, whichever is later.
+type Ready struct {
+	Offset kafka.Offset `json:"offset"`
+	Due    int64        `json:"due,omitempty"` // the end of the delay in milliseconds since 1970; 0 for none
+}
+
+// readyMax limits a list of Ready, because each costs a read of the log.
+const readyMax = 4
+
+// AppendReady appends a record with a higher offset if it may have waited longer than those in the
+// list. It was written after them, so that requires that it was due before them.
+func AppendReady(list []Ready, r Ready) []Ready {
+	if len(list) > 0 && r.Due >= list[len(list)-1].Due {
+		return list
+	}
+	return append(list[:min(len(list), readyMax-1)], r)
 }
 
 // MaxListedLocks limits Status.Locks, which nodes send to each other.
@@ -155,10 +176,14 @@ func (w *window) status() Status {
 		}
 	}
 	for i := range w.spans {
-		if s := &w.spans[i]; !w.delayed(s) {
-			status.Oldest = new(s.first())
-			break
+		s := &w.spans[i]
+		if w.delayed(s) {
+			continue
 		}
+		if status.Oldest == nil {
+			status.Oldest = new(s.first())
+		}
+		status.Ready = AppendReady(status.Ready, Ready{s.First, max(s.due, s.NotBefore)})
 	}
 	status.Locks = w.locks()
 	return status

@@ -56,6 +56,9 @@ type span struct {
 	// latest is the highest not-before time in a delayed span that more records may still join;
 	// otherwise 0.
 	latest int64
+	// due is when the last delay of the first record ended; 0 if none is known. Unlike NotBefore,
+	// it outlasts the delivery. It only serves to report the record's age.
+	due int64
 	// cohort is the number of records that were delivered together with these in their first
 	// delivery; see isolate.
 	cohort int32

@@ -66,6 +66,7 @@ func (w *window) acquireBatch(c *claim, b *batch) {
 		i = w.split(first)
 		w.split(first + kafka.Offset(n))
 		s = &w.spans[i]
+		s.due = max(s.due, s.NotBefore)
 		s.lock, s.NotBefore = c.lock, 0
 		s.Deliveries++
 		w.totals.locked += n

@@ -163,6 +163,7 @@ func (w *window) inspect(i int, end kafka.Offset, e *excerpt) (invalid kafka.Off
 // schedule applies a record's not-before time to its span, and reports whether the time is valid.
 func (w *window) schedule(s *span, notBefore int64) bool {
 	s.NotBefore = 0
+	s.due = 0
 	switch {
 	case notBefore == invalidTime:
 		w.counters.invalidTimes.Add(1)
@@ -176,6 +177,8 @@ func (w *window) schedule(s *span, notBefore int64) bool {
 		if !w.rules.OrderByKey {
 			s.latest, s.inspected = notBefore, false
 		}
+	default:
+		s.due = notBefore
 	}
 	return true
 }

@@ -77,6 +77,8 @@ type state struct {
 	written     int64  // when the state last changed, in milliseconds since 1970
 	origin      origin
 	encoded     []byte // a valid share.State; immutable
+	// deliveredFrom is [View.DeliveredFrom]. It is not stored; Replay derives it.
+	deliveredFrom kafka.Offset
 }
 
 // origin says who has last changed a state. The numbers are stored in the log.
@@ -155,6 +157,7 @@ func (t Table) Load(op Op, l share.Load) (share.Loaded, error) {
 		return share.Loaded{}, nil
 	case !ok:
 		s.written, s.origin, s.encoded = op.Millis(), byLoad, share.State{End: l.Initial}.AppendTo(nil)
+		s.deliveredFrom = l.Initial
 	case l.LeaderEpoch < s.leaderEpoch:
 		return share.Loaded{}, kafka.ErrFencedLeaderEpoch.With("group %s reads partition %s in leader epoch %d, not %d",
 			t.group, l.Partition, s.leaderEpoch, l.LeaderEpoch)
@@ -202,6 +205,7 @@ func (t Table) Reset(op Op, tp kafka.TopicPartition, start kafka.Offset) {
 	if s, ok := t.state(tp); start >= 0 {
 		s.fenceWriters(op)
 		s.written, s.origin, s.encoded = op.Millis(), byClient, share.State{End: start}.AppendTo(nil)
+		s.deliveredFrom = start
 		t.put(op, tp, s)
 	} else if ok {
 		delete(t.topics[tp.Topic].states, tp.Partition)
@@ -251,6 +255,7 @@ func (t Table) Copy(op Op, c Copied, linked, read bool) (inUse, ahead bool) {
 	if !bytes.Equal(s.encoded, encoded) {
 		s.fenceWriters(op)
 		s.written, s.origin, s.encoded = c.Written, from, encoded
+		s.deliveredFrom = c.State.End
 		t.put(op, c.Partition, s)
 	}
 	return false, false
@@ -266,6 +271,9 @@ type View struct {
 	Written     time.Time         // zero until the first fetch if the partition was added after the group began to read its topic
 	Linked      bool              // copied from the source of a link, and not changed by a client here
 	Holds       bool              // retention by time and compaction wait for the unfinished records
+	// DeliveredFrom is an offset from which on no start or reset has skipped a record. It is where
+	// the group began or was last reset, or later if compaction has removed that from the log.
+	DeliveredFrom kafka.Offset `json:"-"`
 }
 
 // Views returns all partitions of the group's topics, sorted. A partition whose start is not chosen
@@ -277,6 +285,7 @@ func (t Table) Views(topics Topics, holds bool) (all []View) {
 			v := View{Topic: name, TopicID: id, Partition: p, Holds: holds}
 			if s, ok := read.states[p]; ok {
 				v.State, v.LeaderEpoch, v.Written, v.Linked = s.decoded(), s.leaderEpoch, time.UnixMilli(s.written), s.origin == byLink
+				v.DeliveredFrom = s.deliveredFrom
 			} else if p < read.firstAdded {
 				v.State.End = kafka.NoOffset
 			}
@@ -367,7 +376,7 @@ func ReadKey(kind int16, key *kbin.Reader) kafka.TopicPartition {
 
 // Replay applies the fields of a record's value, between its version and its tagged fields. After
 // compaction, a state can come before its topic.
-func (t Table) Replay(kind int16, tp kafka.TopicPartition, v *kbin.Reader) (err error) {
+func (t Table) Replay(kind int16, tp kafka.TopicPartition, v *kbin.Reader) error {
 	if !t.Reads(tp.Topic) {
 		t.topics[tp.Topic] = topic{math.MaxInt32, map[int32]state{}}
 	}
@@ -378,10 +387,17 @@ func (t Table) Replay(kind int16, tp kafka.TopicPartition, v *kbin.Reader) (err 
 	}
 	s := state{key: t.stateKey(tp), id: uint64(v.Int64()), sequence: uint64(v.Int64()), leaderEpoch: kafka.LeaderEpoch(v.Int32()),
 		written: v.Int64(), origin: origin(v.Int8()), encoded: bytes.Clone(v.CompactBytes())}
-	if _, err = share.DecodeState(s.encoded); err == nil {
-		states[tp.Partition] = s
+	decoded, err := share.DecodeState(s.encoded)
+	if err != nil {
+		return err
 	}
-	return err
+	// Acknowledgements keep the ID, and a load keeps the state. Anything else may be a reset.
+	s.deliveredFrom = decoded.End
+	if old, ok := states[tp.Partition]; ok && (old.id == s.id || bytes.Equal(old.encoded, s.encoded)) {
+		s.deliveredFrom = old.deliveredFrom
+	}
+	states[tp.Partition] = s
+	return nil
 }
 
 // ReplayTombstone applies a record without a value.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"chronik/internal/base/human"
@@ -74,8 +75,12 @@ type RecordReader struct {
 	// Dead counts the records of the partition that a share group has given up since its last
 	// reset. A finished record can be one of them.
 	Dead int64 `json:"dead,omitempty"`
-	// Outcome is set in the state finished: accepted (the group has given up no record of the
-	// partition), dead (it has a letter), no_letter (its dead-letter topic has none) or unknown.
+	// MaybeUndelivered is set in the state finished if the share group may have begun, or been
+	// reset, after the record.
+	MaybeUndelivered bool `json:"maybe_undelivered,omitempty"`
+	// Outcome is set in the state finished: accepted (the group began before the record, and has
+	// given up none in the partition), dead (it has a letter), no_letter (its dead-letter topic has
+	// none) or unknown.
 	Outcome     string      `json:"outcome,omitempty"`
 	OutcomeNote string      `json:"outcome_note,omitempty"` // why the outcome is unknown
 	Letter      *DeadLetter `json:"letter,omitempty"`       // only with the outcome dead
@@ -152,8 +157,10 @@ func (r RecordReader) outcome() string {
 		return fmt.Sprintf("%s; its dead letter %s of %s is pending", r.givenUp(), r.Letter.Letter, utcText(r.Letter.Time)) + since
 	case r.Letter != nil:
 		return fmt.Sprintf("%s; its dead letter %s of %s was retried or skipped", r.givenUp(), r.Letter.Letter, utcText(r.Letter.Time)) + since
+	case r.MaybeUndelivered:
+		return strings.TrimSuffix("possibly never delivered: the group's known history begins after it; "+r.OutcomeNote, "; ")
 	case r.Outcome == OutcomeAccepted:
-		return "accepted, " + unless + "; its deliveries are not kept"
+		return "accepted; its deliveries are not kept"
 	case r.Outcome == OutcomeNoLetter:
 		return "no dead letter: accepted, " + unless + ", lost it to a deletion, or gave it up before it had its dead-letter topic; its deliveries are not kept"
 	case r.OutcomeNote != "":

@@ -44,6 +44,8 @@ func (a *API) addOutcomes(r *web.Request, q *readersQuery, page *api.Readers) {
 		switch row.Outcome = api.OutcomeUnknown; {
 		case !r.Client.May(acl.DescribeConfigs, acl.Group, name):
 			row.OutcomeNote = lettersDenied
+		case a.keysOf(name).DeadLetterTopic == "" && row.MaybeUndelivered:
+			row.OutcomeNote = "the group probably began or was reset at a later offset"
 		case a.keysOf(name).DeadLetterTopic == "":
 			row.OutcomeNote = "the group has no dead-letter topic, which would tell"
 		case !a.mayReadLetters(r, name):

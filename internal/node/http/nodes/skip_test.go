@@ -157,7 +157,7 @@ func TestLookUpOfALetterIsBounded(t *testing.T) {
 		n.Change(t, "POST /v1/topics", `{"name": "jobs", "partitions": 1}`)
 		n.Change(t, "POST /v1/topics/jobs/records", `{"value": "a"}{"value": "b"}`)
 		n.Change(t, "PATCH /v1/offsets/q", `{"to": "1", "topics": ["jobs"], "share": true}`)
-		awaitOutcome(t, n, 0, "accepted, unless the group began or was reset after it; its deliveries are not kept")
+		awaitOutcome(t, n, 0, "possibly never delivered")
 		n.Change(t, "PATCH /v1/queues/q", `{"skip": "jobs/0@1"}`)
 		awaitOutcome(t, n, 1, "accepted or given up, unless the group began or was reset after it; the group has no dead-letter topic")
 		nodetest.SetQueueKeys(t, client, "q", "errors.deadletterqueue.topic.name=dlq.jobs")

@@ -162,8 +162,14 @@ type backlog struct {
 
 	// These fields are for share groups, whose spans cover only the offsets that the leaders have
 	// not read for the group yet.
-	unfinished int64         // unfinished records that the leaders have already read
-	oldest     []bounds.Span // ranges that start at a partition's first unfinished, undelayed record
+	unfinished int64       // unfinished records that the leaders have already read
+	oldest     []readySpan // the unfinished records that may have waited longest
+}
+
+// readySpan is a range that starts at a [share.Ready].
+type readySpan struct {
+	bounds.Span
+	due int64
 }
 
 func (l *Logs) backlogOf(v *group.View, offsets []group.OffsetView) (b backlog) {
@@ -210,7 +216,10 @@ func (l *Logs) Time(ctx context.Context, views ...group.View) {
 	var spans []bounds.Span
 	for i := range views {
 		b := l.backlogOf(&views[i], views[i].Offsets)
-		spans = append(append(spans, b.oldest...), b.spans...)
+		for _, r := range b.oldest {
+			spans = append(spans, r.Span)
+		}
+		spans = append(spans, b.spans...)
 	}
 	lagging := slices.DeleteFunc(spans, func(s bounds.Span) bool { return l.records(s) == 0 })
 	l.times = l.finder.FirstTimes(ctx, lagging)
@@ -219,7 +228,15 @@ func (l *Logs) Time(ctx context.Context, views ...group.View) {
 func (l *Logs) total(b backlog) int64 { return b.unfinished + l.records(b.spans...) }
 
 func (l *Logs) age(now time.Time, b backlog) *float64 {
-	return l.seconds(now, slices.Concat(b.oldest, b.spans)...)
+	age := l.seconds(now, b.spans...)
+	for _, r := range b.oldest {
+		written := l.seconds(now, r.Span)
+		if age == nil || written == nil {
+			return nil
+		}
+		*age = max(*age, min(*written, float64(now.UnixMilli()-r.due)/1000))
+	}
+	return age
 }
 
 // records returns the lag in the given ranges of offsets, as a number of records.

@@ -90,8 +90,12 @@ func (b *backlog) addQueue(q *queue) {
 	if s := q.untouched(); s.From < s.To {
 		b.spans = append(b.spans, s)
 	}
-	if q.Oldest != nil {
-		b.oldest = append(b.oldest, bounds.Span{ID: q.id, From: q.Oldest.Offset, To: q.led.End})
+	ready := q.Ready
+	if ready == nil && q.Oldest != nil {
+		ready = []share.Ready{{Offset: q.Oldest.Offset}}
+	}
+	for _, r := range ready {
+		b.oldest = append(b.oldest, readySpan{bounds.Span{ID: q.id, From: r.Offset, To: q.led.End}, r.Due})
 	}
 }
 
@@ -245,6 +249,8 @@ type Window struct {
 	Blocker    *Blocker     `json:"blocker,omitempty"`
 	Locks      []Lock       `json:"locks,omitempty"` // as in [share.Status]; earlier releases send none
 
+	Ready []share.Ready `json:"ready,omitempty"` // as in [share.Status]; earlier releases send none
+
 	Full            share.Limit `json:"full,omitempty"`
 	Unreadable      bool        `json:"unreadable,omitempty"`
 	Unfetched       bool        `json:"unfetched,omitempty"`
@@ -301,6 +307,7 @@ func storedWindow(s share.State, logStart kafka.Offset, now time.Time) Window {
 			}
 			continue
 		}
+		w.Ready = share.AppendReady(w.Ready, share.Ready{Offset: r.First, Due: r.NotBefore})
 		if w.Oldest == nil {
 			w.Oldest = &Oldest{Offset: r.First, Deliveries: r.Deliveries}
 		}
@@ -318,6 +325,7 @@ func liveWindow(s *share.Status, logStart kafka.Offset, now time.Time) Window {
 	}
 	if o := s.Oldest; o != nil && o.Offset >= logStart {
 		w.Oldest = new(oldestOf(o))
+		w.Ready = s.Ready
 	}
 	for _, l := range s.Locks {
 		if l.Offset = max(l.Offset, logStart); l.Offset < l.End {

@@ -230,3 +230,19 @@ func TestDelayBeyondRetention(t *testing.T) {
 		}
 	}
 }
+
+func TestAgeCountsFromTheEndOfADelay(t *testing.T) {
+	late := run(800, 1, -2*time.Second, 0)
+	for want, runs := range map[float64][]share.Run{
+		2:  {late},
+		30: {late, run(30, 1, 0, 0)},
+		40: {late, run(40, 1, -time.Hour, 0)}, // due before it was written
+	} {
+		f := newFinder()
+		v := f.queue("q", share.State{End: end, Runs: runs}, "plain")
+		l := f.measure(t, v, nil)
+		if got := *l.age(present, l.backlogOf(&v, v.Offsets)); got != want {
+			t.Errorf("%v: %v s, want %v", runs, got, want)
+		}
+	}
+}

@@ -72,10 +72,10 @@ func (p Place) Reader(v *group.View, now time.Time) api.RecordReader {
 
 // stateOf returns a share group's state in the partition; nil if v is not a share group or has no
 // state there.
-func (p Place) stateOf(v *group.View) *share.State {
+func (p Place) stateOf(v *group.View) *group.ShareView {
 	for i := range v.Shares {
 		if s := &v.Shares[i]; s.Topic == p.Topic && s.Partition == p.ID.Partition {
-			return &s.State
+			return s
 		}
 	}
 	return nil
@@ -83,7 +83,8 @@ func (p Place) stateOf(v *group.View) *share.State {
 
 // stored fills in r from the share group's state as its coordinator has stored it. That state does
 // not say which records are locked.
-func (p Place) stored(r *api.RecordReader, s *share.State, now time.Time) {
+func (p Place) stored(r *api.RecordReader, view *group.ShareView, now time.Time) {
+	s := &view.State
 	var run share.Run
 	if i := slices.IndexFunc(s.Runs, func(run share.Run) bool { return run.First <= p.Offset && p.Offset < run.End }); i >= 0 {
 		run = s.Runs[i]
@@ -91,7 +92,9 @@ func (p Place) stored(r *api.RecordReader, s *share.State, now time.Time) {
 	r.Dead, r.Deliveries = s.Dead, run.Deliveries
 	switch {
 	case p.Offset < s.End && run.Len() == 0:
-		if r.State = api.ReaderFinished; s.Dead == 0 {
+		r.State = api.ReaderFinished
+		r.MaybeUndelivered = p.Offset < view.DeliveredFrom
+		if s.Dead == 0 && !r.MaybeUndelivered {
 			r.Outcome = api.OutcomeAccepted
 		}
 		return
@@ -121,7 +124,7 @@ func (p Place) Refine(ctx context.Context, finder Finder, rows []api.RecordReade
 			// Count only the offsets after the group's stored state: the state's ranges omit
 			// transaction markers already.
 			if s := p.stateOf(views[i]); s != nil {
-				from, keys = s.End, append(keys, share.Key{Group: r.ExactName(), Partition: p.ID})
+				from, keys = s.State.End, append(keys, share.Key{Group: r.ExactName(), Partition: p.ID})
 			}
 		}
 		if from = max(from, p.Start); r.Ahead > 0 && from < p.Offset {

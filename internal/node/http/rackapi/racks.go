@@ -101,7 +101,8 @@ func between(c *traffic.Racks, racks int) api.RackTraffic {
 	if racks < 2 {
 		return api.RackTraffic{}
 	}
-	share, unnamed := float64(racks-1)/float64(racks), max(0, c.Out-c.Ways[traffic.ReadNear]-c.Ways[traffic.ReadFar])
+	share := float64(racks-1) / float64(racks)
+	unnamed := max(0, c.Out-c.Ways[traffic.ReadNear]-c.Ways[traffic.ReadFar]-c.Ways[traffic.ReadHTTP])
 	return api.RackTraffic{
 		Replication: math.Round(c.Ways[traffic.Replicated]), ViaBucket: math.Round(c.Ways[traffic.Relayed]), Producers: math.Round(c.In * share),
 		Consumers: math.Round(c.Ways[traffic.ReadFar]), ConsumersWithoutRack: math.Round(unnamed * share),

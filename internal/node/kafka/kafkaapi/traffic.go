@@ -48,7 +48,10 @@ func (f *fetch) count(e *fetchEntry) {
 	topic := e.partition.ID().Topic
 	f.h.Traffic.Read(topic, int64(e.next-e.from), int64(e.size))
 	switch {
-	case f.req.rack == "" || f.h.Traffic == nil:
+	case f.h.Traffic == nil:
+	case f.tellsPending: // only the nodes' own calls set it
+		f.h.Traffic.Add(topic, traffic.ReadHTTP, int64(e.size))
+	case f.req.rack == "":
 	case f.req.rack == f.h.Static.Rack:
 		f.h.Traffic.Add(topic, traffic.ReadNear, int64(e.size))
 	default:

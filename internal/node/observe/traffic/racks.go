@@ -16,6 +16,7 @@ const (
 	Relayed               // the same, through the bucket
 	ReadNear              // by consumers that name this node's rack
 	ReadFar               // by consumers that name another rack
+	ReadHTTP              // by nodes, for the console and the HTTP API, where client.rack does not apply
 	ways
 )
 

@@ -48,7 +48,7 @@ func newList(c *connect.ClusterFlags) *cobra.Command {
 			var rows [][]string
 			for i := range v.Tables {
 				t := &v.Tables[i]
-				rows = append(rows, output.Row(t.Topic, t.Records, t.Files, human.Size(t.Bytes), tableLag(t), cmp.Or(t.Error, "-")))
+				rows = append(rows, output.Row(t.Topic, t.Records, t.Files, human.Size(t.Bytes), tableLag(t), cmp.Or(t.Error, t.Advice, "-")))
 			}
 			return c.PrintList(cmd, v.Tables, []string{"TOPIC", "RECORDS", "FILES", "SIZE", "LAG", "PROBLEM"}, rows)
 		},
@@ -119,6 +119,9 @@ func printTableDetail(w io.Writer, v *api.TableDetail) error {
 	}
 	if v.Unmatched > 0 {
 		p.Printf("  unmatched %s in kafka.value, because they have no schema or do not match it", human.Count(v.Unmatched, "value"))
+	}
+	if v.Advice != "" {
+		p.Printf("  advice    %s", v.Advice)
 	}
 	if v.Committed == nil {
 		p.Printf("  no records have been written yet")

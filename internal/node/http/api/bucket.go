@@ -203,8 +203,10 @@ type TableView struct {
 	// because one of their fields has no column.
 	KeptWhole int64 `json:"kept_whole"`
 	// Unmatched is the number of values that have no schema or do not match their schema; these
-	// values are in kafka.value, too.
+	// values are in kafka.value, too. In a table of JSON, they are the values that are not objects.
 	Unmatched int64 `json:"unmatched"`
+	// Advice names the setting that would give columns to the unmatched values of a table of JSON.
+	Advice string `json:"advice,omitempty"`
 	// Error is why the last attempt to extend the table failed.
 	Error string `json:"error,omitempty"`
 }

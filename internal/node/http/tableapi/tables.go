@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
@@ -123,6 +124,11 @@ func (a *API) tableStatus(ctx context.Context, t *metadata.Topic) api.TableView 
 		Topic: t.Name, Records: s.Rows, Files: s.Files, Bytes: s.Bytes, LagRecords: s.LagRecords, LagSeconds: s.Lag(a.Now()).Seconds(),
 		Skipped: s.Skipped, KeptWhole: s.Whole, Unmatched: s.Unmatched, Error: s.Error,
 		Followed: a.Metadata.Image().Follows() != "",
+	}
+	settings, _ := a.Kafka.Config.Load().ResolveTopic(t.Config) // errors were reported when they were set
+	if s.Unmatched > 0 && settings.TableValue == config.TableJSON {
+		view.Advice = "values that are not JSON objects get no columns; set chronik.table.value=registry " +
+			"for Avro or Protobuf with a schema registry, or bytes if you need no columns"
 	}
 	if s.Confirmed {
 		view.AgeSeconds = new(api.LagSeconds(a.Now(), s.Complete.UnixMilli()))

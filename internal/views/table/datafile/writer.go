@@ -106,6 +106,7 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 func (w *Writer) json(value, encoded []byte) []byte {
 	v := parseObject(encoded)
 	if v == nil {
+		w.unmatched++
 		w.empty()
 		return value
 	}
@@ -214,7 +215,7 @@ type File struct {
 	Content []byte
 	Rows    int64
 	Whole   int64 // values that are kept whole in kafka.value, because some field has no column
-	// Unmatched is the number of values that have no schema or do not match it.
+	// Unmatched is the number of values that are not JSON objects, or lack a matching schema.
 	Unmatched int64
 	Columns   []ColumnStats
 }

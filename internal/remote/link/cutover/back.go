@@ -75,6 +75,9 @@ func (c *steps) back(ctx context.Context) error {
 			return err
 		}
 		if !c.DryRun {
+			if err := c.checkRecords(status, catalog, topics); err != nil {
+				return err
+			}
 			return c.move(ctx, open, metadata.LinkReturning, map[string]*string{sentNote: nil})
 		}
 	}
@@ -82,6 +85,9 @@ func (c *steps) back(ctx context.Context) error {
 		return err
 	}
 	if c.DryRun {
+		if err := c.checkRecords(status, catalog, topics); err != nil {
+			return err
+		}
 		c.did("would refuse writes, and send the committed records since the cutover and the offsets of groups: %s", finding.Some(target.NamesOf(topics)))
 		return c.unfence(ctx, topics)
 	}

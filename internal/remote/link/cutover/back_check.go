@@ -42,14 +42,24 @@ func (c *steps) checkReturn(ctx context.Context, img *metadata.Image, topics []t
 		return err
 	}
 	for _, harm := range []string{cleaned, grown, reading, barred} {
-		if harm != "" && !c.Force {
-			return finding.Refusal("%s; --force accepts that", harm)
-		} else if harm != "" {
-			c.warn("%s", harm)
+		if err := c.unlessForced(harm); err != nil {
+			return err
 		}
 	}
 	c.warnOfSchemas(ctx)
 	return c.warnOfSizes(ctx, topics)
+}
+
+// unlessForced returns a refusal if harm is not empty. With Force, it only warns.
+func (c *steps) unlessForced(harm string) error {
+	if harm == "" {
+		return nil
+	}
+	if !c.Force {
+		return finding.Refusal("%s; --force accepts that", harm)
+	}
+	c.warn("%s", harm)
+	return nil
 }
 
 // grownBeforeReturn describes where other producers have written at the source since the cutover;

@@ -52,6 +52,8 @@ type sender struct {
 	sent     compare.Cursor // reads the records written to the source since the move back began
 	topic    kafka.TopicID
 	producer kafka.Producer
+	resumes  bool // the move back has begun, so the source may have some of the records
+	limits   limits
 	limit    int          // the size limit of a batch, in bytes
 	end      kafka.Offset // the source's offset after the last record known to have arrived there
 	seen     kafka.Offset // the source's offset after the last known record of any producer
@@ -113,17 +115,24 @@ func (c *steps) senders(ctx context.Context, j *job, status *target.Status, cata
 	compacted := func(config map[string]string) bool { return strings.Contains(config["cleanup.policy"], "compact") }
 	for _, t := range topics {
 		var r returning
-		if err := json.Unmarshal([]byte(t.Notes[returnNote]), &r); err != nil {
+		resumes := t.Notes[returnNote] != ""
+		if err := json.Unmarshal([]byte(t.Notes[returnNote]), &r); resumes && err != nil {
 			return nil, finding.Refusal("cannot read the saved progress of the return of topic %s: %v", t.Name, err)
 		}
 		config := configs[t.Name].Values
 		largest, _ := strconv.Atoi(cmp.Or(config[sizeKey], t.Config[sizeKey])) // 0 if it is not set
 		for _, n := range target.PartitionsOf(t) {
 			d := &sender{topic: t.TopicID(), producer: r.Producer, limit: min(sendBytes, cmp.Or(largest/2, sendBytes))}
+			d.resumes = resumes
+			d.limits = limitsOf(config)
+			d.limit = int(min(int64(d.limit), d.limits.size.value/2))
 			if int(n.Index) < len(r.Ends) {
 				d.end = r.Ends[n.Index]
 			}
-			from := min(d.end, status.Image.LinkedPartition(t.TopicPartition(n.Index)).Cutover)
+			from := max(0, status.Image.LinkedPartition(t.TopicPartition(n.Index)).Cutover)
+			if resumes {
+				from = min(from, d.end)
+			}
 			d.own = compare.Cursor{Side: here, Name: n, From: from, To: status.Partitions[n].End, Compacted: compacted(t.Config)}
 			d.sent = compare.Cursor{Side: there, Name: n, From: d.end, Uncommitted: true, Compacted: compacted(config)}
 			all = append(all, d)
@@ -296,6 +305,9 @@ func (d *sender) produce(ctx context.Context, b *record.Builder) (base kafka.Off
 		}
 		if errors.Is(err, kerr.MessageTooLarge) {
 			return finding.Refusal("a batch of %d bytes is too large; raise %s of the topic there", len(batch), sizeKey)
+		}
+		if errors.Is(err, kerr.InvalidTimestamp) || errors.Is(err, kerr.InvalidRecord) || errors.Is(err, kerr.RecordListTooLarge) {
+			return finding.Refusal("the topic's settings there refuse a record (%v); `chronik link back --dry-run` checks them", err)
 		}
 		if !errors.Is(err, kerr.TopicAuthorizationFailed) {
 			return err

@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -68,9 +69,9 @@ func TestBackKeepsTheFenceUntilItCanSend(t *testing.T) {
 		wantFenced(metadata.LinkReturning)
 		l.refused("back?dry_run=true", orders, "may not write at the source")
 
-		// Only the attempt tells that a record is too large.
 		l.changeRules(l.source, []acl.Rule{allow("ANONYMOUS", acl.Write)}, nil)
 		l.alterTopic(l.admin, "orders", map[string]*string{"max.message.bytes": new("1000")})
+		l.refused("back?dry_run=true", orders, "is too large")
 		l.refused("back", orders, "is too large")
 		wantFenced(metadata.LinkReturning)
 		l.alterTopic(l.admin, "orders", map[string]*string{"max.message.bytes": new("1000000")})
@@ -85,5 +86,35 @@ func TestCutoverNamesAFenceThatItsLoginPasses(t *testing.T) {
 		l.create("")
 		l.awaitEnd("orders", 0, 0)
 		l.done("cutover", orders, "added DENY WRITE", "the fence does not stop clients like it")
+	})
+}
+
+func TestBackChecksTheLimitsOfTheSource(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		l := linkedTo(t, openSource...)
+		nodetest.CreateTopic(t, l.admin, "orders", 1)
+		l.cutOver(0, "")
+		nodetest.MustProduce(t, l.target.Client(t, kgo.ProducerBatchCompression(kgo.NoCompression())),
+			&kgo.Record{Topic: "orders", Key: []byte("old"), Timestamp: time.Now().Add(-2 * time.Hour)},
+			&kgo.Record{Topic: "orders", Key: []byte("early"), Timestamp: time.Now().Add(50 * time.Minute)},
+			&kgo.Record{Topic: "orders", Value: make([]byte, 2000)})
+		for _, c := range []struct{ name, strict, loose, want string }{
+			{"message.timestamp.before.max.ms", "3600000", "86400000", "offset 0 is too old"},
+			{"message.timestamp.after.max.ms", "1000", "3600000", "offset 1 is too far in the future"},
+			{"max.message.bytes", "2000", "2100", "offset 2 is too large"},
+			{"cleanup.policy", "compact", "delete", "offset 2 has no key"},
+		} {
+			l.alterTopic(l.admin, "orders", map[string]*string{c.name: &c.strict})
+			l.refused("back?dry_run=true", orders, c.want)
+			l.refused("back", orders, c.name+"="+c.strict)
+			l.wantState("orders", metadata.LinkOpen)
+			l.alterTopic(l.admin, "orders", map[string]*string{c.name: &c.loose})
+		}
+		l.done("back", orders, "returned 3 records")
+
+		// The limits do not concern records that the source already has.
+		l.done("back", cancelOrders)
+		l.alterTopic(l.admin, "orders", map[string]*string{"message.timestamp.before.max.ms": new("1000")})
+		l.done("back", orders)
 	})
 }

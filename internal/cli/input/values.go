@@ -128,7 +128,3 @@ func (p Position) Start() kgo.Offset {
 		return o.AtEnd()
 	}
 }
-
-// MaybeSeconds reports whether a time is probably in seconds instead of milliseconds. Up to 10
-// digits are seconds from 1973 on, or milliseconds of early 1970, which a copied topic may have.
-func MaybeSeconds(ms int64) bool { return ms >= 1e8 && ms < 1e10 }

@@ -32,6 +32,7 @@ type delivery struct {
 	largeBytes int      // maximum batch size of d.large
 	partitions int      // known partitions of the topic
 	validation []string // the topic's keys that turn on schema validation, with their values
+	expiry     expiry
 
 	ctx    context.Context // used by all produce calls; canceled with a cause on timeout
 	stop   context.CancelCauseFunc
@@ -58,6 +59,7 @@ func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic s
 			return nil // ignore the error: a producer need not be allowed to read the configuration
 		}
 		resource, _ := configs.On(topic, nil) // a missing topic has no configuration
+		d.expiry.learn(resource.Configs)
 		for _, config := range resource.Configs {
 			if n, err := strconv.Atoi(config.MaybeValue()); config.Key == "max.message.bytes" && err == nil {
 				d.batchBytes = min(n, batchBytesMax)
@@ -112,6 +114,10 @@ func (d *delivery) send(r *kgo.Record, from place) error {
 		if err := d.checkPartition(r.Partition); err != nil {
 			return fmt.Errorf("%v: %w", from, err)
 		}
+	}
+	if r.Timestamp.UnixMilli() >= 0 {
+		d.expiry.add(r.Timestamp, from)
+		d.warnOfExpiry(false)
 	}
 	client, size := d.client, recordBytes(r)
 	if size > d.batchBytes {

@@ -46,3 +46,16 @@ func TestHintsNameThePartition(t *testing.T) {
 		})
 	})
 }
+
+func TestWarningsOfAnImport(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		const old = `{"value": "a", "timestamp": 500000000000}`
+		const warning = "line 1: a record from 1985-11-05T00:53:20Z is at or past the end of the retention of topic new"
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "produce new --format json", Stdin: old, Want: warning}, // creates the topic
+			{Args: "produce new --format json", Stdin: old, Want: warning},
+			{Args: "produce new", Stdin: "[\n  1\n]\n", Want: "JSON that spans several lines"},
+		})
+	})
+}

@@ -18,9 +18,9 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/record/recordjson"
 	"chronik/internal/base/textfile"
-	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/coord/schemas/serde"
+	"chronik/internal/node/producer"
 )
 
 // place is the position of a record in the input.
@@ -133,6 +133,10 @@ func (p *produceFlags) readLines(cmd *cobra.Command, text *textfile.Reader, name
 			return p.explain(err, place{name, lines.Number})
 		}
 		doubt(line, place{name, lines.Number})
+		if lines.Number == 1 && p.encoding != textfile.Binary && p.schemas[serde.Value].name == "" && splitsJSON(line) {
+			output.Note(cmd, "%s looks like JSON that spans several lines, but each line becomes a record. "+
+				"Use --whole for one record, or `jq -c '.[]'` to put each element of an array on one line", name)
+		}
 		waiting = append(waiting, bytes.Clone(line))
 		if isBlank(line) && len(waiting) < blankMax && p.encoding != textfile.Binary {
 			continue
@@ -148,6 +152,11 @@ func (p *produceFlags) readLines(cmd *cobra.Command, text *textfile.Reader, name
 		output.Note(cmd, "%s: skipped %s at the end; use --encoding binary to produce them", name, human.Count(len(waiting), "blank line"))
 	}
 	return nil
+}
+
+// splitsJSON reports whether a line begins a JSON object or array that it does not end.
+func splitsJSON(line []byte) bool {
+	return bytes.IndexAny(bytes.TrimSpace(line), "[{") == 0 && opensJSON(line)
 }
 
 // readKeyed sends each line, KEY SEPARATOR VALUE, as a record. It skips blank lines.
@@ -207,9 +216,11 @@ func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name 
 		if err != nil {
 			return p.explain(err, at)
 		}
-		if ms := r.Timestamp.UnixMilli(); !doubted && !r.Timestamp.IsZero() && input.MaybeSeconds(ms) {
-			doubted = true
-			output.Note(cmd, "%v: timestamp %d is in %s; use milliseconds, not seconds", at, ms, r.Timestamp.UTC().Format("January 2006"))
+		if !doubted {
+			if warning := producer.SecondsWarning(r.Timestamp.UnixMilli()); warning != "" {
+				doubted = true
+				output.Note(cmd, "%v: %s", at, warning)
+			}
 		}
 		if records.empty && !hinted {
 			hinted = true

@@ -232,6 +232,7 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 		err = nil // flush returns the error of the record that failed
 	}
 	unflushed := d.flush()
+	d.checkNewTopic()
 	if n := d.acked(); err != nil && unflushed == nil && n > 0 { // say how many were written, since the user may repeat the command
 		err = fmt.Errorf("%w\nproduced %s before this error", err, human.Count(n, "record"))
 	}

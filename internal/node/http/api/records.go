@@ -135,6 +135,9 @@ type CopyView struct {
 	Last    *kafka.Offset `json:"last,omitempty"`    // the offset of the last original
 	// Copies says where each copy is, in the order of the originals; absent in a dry run.
 	Copies []CopiedRecord `json:"copies,omitempty"`
+	// Warnings name timestamps that look like seconds, or for which retention will soon delete the
+	// records.
+	Warnings []string `json:"warnings,omitempty"`
 	// Error says why some records were not copied. Only the records listed in the field copies are
 	// known to be durable.
 	Error string `json:"error,omitempty"`
@@ -232,6 +235,9 @@ type ProducedView struct {
 	// Records has the outcomes in the order of the request. It is absent if the whole request was
 	// refused, in which case nothing was written.
 	Records []ProducedRecord `json:"records,omitempty"`
+	// Warnings name timestamps that look like seconds, or for which retention will soon delete the
+	// records.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // ProducedRecord is the outcome of one record.

@@ -66,6 +66,7 @@ func postRecords(q *writeRequest) (any, error) {
 		return nil, err
 	}
 	status, view := producedView(results, req.DryRun)
+	view.Warnings = q.timestampWarnings(req.Topic, results)
 	if status >= http.StatusServiceUnavailable {
 		if cause := q.NoController(); cause != "" {
 			view.Error += "; " + cause

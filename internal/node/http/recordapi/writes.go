@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
@@ -77,7 +78,40 @@ func (a *API) write(pattern string, serve func(*writeRequest) (any, error)) web.
 
 func (q *writeRequest) Produce(req producer.Request) ([]producer.Result, error) {
 	defer q.r.RestartDeadline()
-	return q.writes.producer.Produce(q.r.Context(), q.r.Client, req)
+	results, err := q.writes.producer.Produce(q.r.Context(), q.r.Client, req)
+	if warnings := q.timestampWarnings(req.Topic, results); warnings != nil {
+		q.r.W.Header()["Chronik-Warning"] = warnings // the REST Proxy's bodies have no field for them
+	}
+	return results, err
+}
+
+// timestampWarnings returns at most one warning of each kind about the accepted records.
+func (a *API) timestampWarnings(topic string, results []producer.Result) (warnings []string) {
+	oldest := int64(math.MaxInt64)
+	for _, r := range results {
+		if r.Err != nil || r.Timestamp < 0 {
+			continue
+		}
+		oldest = min(oldest, r.Timestamp)
+		if warnings != nil {
+			continue
+		}
+		if text := producer.SecondsWarning(r.Timestamp); text != "" {
+			warnings = append(warnings, text)
+		}
+	}
+	if a.Now().UnixMilli()-oldest < time.Second.Milliseconds() { // the usual case needs no settings
+		return warnings
+	}
+	var overrides map[string]string
+	if t := a.Metadata.Image().Topic(topic); t != nil {
+		overrides = t.Config
+	}
+	settings, _ := a.Kafka.Config.Load().ResolveTopic(overrides) // errors were reported when they were set
+	if producer.Expires(oldest, producer.RetentionOf(&settings), a.Now()) {
+		warnings = append(warnings, producer.ExpiryWarning(topic, oldest))
+	}
+	return warnings
 }
 
 func (q *writeRequest) Encoder(ref producer.SchemaRef) (*producer.Encoder, error) {
@@ -192,6 +226,7 @@ func (a *API) copyRecords(r *web.Request) (any, error) {
 	}
 	status, produced := producedView(results, r.DryRun)
 	r.Status, view.DryRun, view.Error, view.Code = status, r.DryRun, produced.Error, produced.Code
+	view.Warnings = a.timestampWarnings(req.Topic, results)
 	view.First, view.Last = &originals[0], &originals[len(originals)-1]
 	for i, result := range results {
 		if result.Err != nil {

@@ -28,7 +28,7 @@ func TestQueueRetryOfChosenLetters(t *testing.T) {
 			{Args: "queue retry workers", Want: "sent 1 record"},
 			{Args: "queue dead workers --json", Want: "=[]\n"},
 			{Args: "consume jobs --from start", Want: "=first\nb\nd\na\nc\n"},
-			{Args: "explain jobs/0@0", Want: "accepted, unless the group began"},
+			{Args: "explain jobs/0@0", Want: "accepted; its deliveries"},
 			{Args: "explain jobs/0@99", Code: 1, Want: "has no offset 99 yet"},
 		})
 

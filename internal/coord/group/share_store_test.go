@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,4 +84,18 @@ func TestShareStore(t *testing.T) {
 			t.Errorf("loaded %+v, %v", got, err)
 		}
 	})
+}
+
+func TestShareStartIsDerivedFromTheLog(t *testing.T) {
+	r := newShareRig(t)
+	from := func() string { return fmt.Sprint(r.m.ShareOffsets("g")[1].DeliveredFrom) }
+	r.beat("a", 0, "t")
+	r.is(r.write(1, r.load(1, 3, 10).ID, 2, unfinished), nil)
+	r.load(1, 4, 10)
+	r.equal(from(), "10")
+	compacted := compactedLog(slices.Clone(r.Log))
+	r.failover(r.Log)
+	r.equal(from(), "10")
+	r.failover(compacted)
+	r.equal(from(), "20")
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -137,7 +138,8 @@ func (r shareRig) dump() string {
 		for _, id := range g.order {
 			out += fmt.Sprintln(*g.members[id])
 		}
-		out += fmt.Sprintln(g.states)
+		// A compacted log may no longer tell where the group began.
+		out += regexp.MustCompile(`deliveredFrom:\d+`).ReplaceAllString(fmt.Sprintf("%+v\n", g.states), "")
 	}
 	return out
 }

@@ -35,6 +35,7 @@ func TestTrafficBetweenRacks(t *testing.T) {
 			}
 		}
 		clients.Wait()
+		nodetest.ViewOf[api.RecordsView](t, z.Nodes[0], "/v1/topics/near/records?cut=1") // is not a consumer
 		time.Sleep(10 * time.Second)
 
 		v := nodetest.ViewOf[api.RacksView](t, z.Nodes[0], "/v1/racks")

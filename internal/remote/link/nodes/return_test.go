@@ -94,7 +94,7 @@ func TestBackChecksTheLimitsOfTheSource(t *testing.T) {
 		l := linkedTo(t, openSource...)
 		nodetest.CreateTopic(t, l.admin, "orders", 1)
 		l.cutOver(0, "")
-		nodetest.MustProduce(t, l.target.Client(t, kgo.ProducerBatchCompression(kgo.NoCompression())),
+		nodetest.MustProduce(t, l.target.Client(t, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordDeliveryTimeout(24*time.Hour)),
 			&kgo.Record{Topic: "orders", Key: []byte("old"), Timestamp: time.Now().Add(-2 * time.Hour)},
 			&kgo.Record{Topic: "orders", Key: []byte("early"), Timestamp: time.Now().Add(50 * time.Minute)},
 			&kgo.Record{Topic: "orders", Value: make([]byte, 2000)})

@@ -29,7 +29,7 @@ func TestRowsOpenInPlace(t *testing.T) {
 	write("Bern")
 	write(markup)
 	b.open("records", "topic", "parcels")
-	b.want("int64 72057594037927937")
+	b.want("int64? 72057594037927937")
 	b.openRow()
 	b.want(`"id": 73314510714175489`, `"floor": null`, "trace-id 0af76519", "guessed from 01 00")
 	b.click(`"to": {`)
@@ -80,6 +80,12 @@ func TestTimesOfRecords(t *testing.T) {
 	b.submit("Show")
 	if got := b.text(".records tbody"); strings.Contains(got, "early") || !strings.Contains(got, "15:30:00.000 +05:30 0 1 null late") {
 		t.Errorf("from 14:00 on: %s", got)
+	}
+	b.fill("from", "2026-12-24")
+	b.fill("before", "2026-12-24 13:30:01")
+	b.submit("Show")
+	if got := b.text(".records tbody"); !strings.Contains(got, "early") || strings.Contains(got, "late") {
+		t.Errorf("before a typed local time: %s", got)
 	}
 }
 

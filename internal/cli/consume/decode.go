@@ -7,7 +7,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -37,6 +36,7 @@ type decoder struct {
 	flags   *connect.RegistryFlags
 	note    func(format string, args ...any)
 	wanted  [2]bool // whether to decode the key, and the value
+	chosen  [2]bool // whether the user has asked for their schemas
 	buffers [2][]byte
 	headers []record.Header
 
@@ -55,8 +55,8 @@ type topicPart struct {
 // contexts, and so have different schemas with the same ID.
 type partReader struct {
 	*serde.Codec
-	subject   string
-	inSubject map[serde.ID]bool // whether the subject has each ID; tells a schema ID from a value that is just a number
+	subject  string
+	subjects map[serde.ID]map[string]bool // the results of subjectsOf
 }
 
 func (p *consumeFlags) checkRegistry() error {
@@ -72,6 +72,9 @@ func newDecoder(p *consumeFlags, note func(string, ...any)) *decoder {
 		printsKeys, printsValues := output.Decodes(p.format)
 		keys, values := p.decoders.UseSchemas()
 		d.wanted[serde.Key], d.wanted[serde.Value] = printsKeys && keys, printsValues && values
+		for part := range serde.Part(len(d.chosen)) {
+			d.chosen[part] = part.Chosen(p.decoders.Choice())
+		}
 	}
 	return d
 }
@@ -139,11 +142,11 @@ func (d *decoder) json(ctx context.Context, r *kgo.Record, p serde.Part, f serde
 	if err != nil && !errors.Is(err, serde.ErrNotFound) && !errors.Is(err, serde.ErrUnreadable) {
 		return nil, err
 	}
-	if f.MaybeNumber() {
+	if f.MaybeNumber() && !d.chosen[p] {
 		if err != nil {
 			return nil, nil
 		}
-		if in, err := reader.has(ctx, d.client, f.ID); err != nil || !in {
+		if trusted, err := d.trusts(ctx, reader, p, f); err != nil || !trusted {
 			return nil, err
 		}
 	}
@@ -158,6 +161,12 @@ func (d *decoder) json(ctx context.Context, r *kgo.Record, p serde.Part, f serde
 	return d.buffers[p], nil
 }
 
+// trusts answers the questions of [serde.Frame.Trusted] from the registry.
+func (d *decoder) trusts(ctx context.Context, reader *partReader, p serde.Part, f serde.Frame) (bool, error) {
+	subjects, err := reader.subjectsOf(ctx, d.client, f.ID)
+	return f.Trusted(subjects[reader.subject], func(topic []byte) bool { return subjects[p.Subject(string(topic))] }), err
+}
+
 func (d *decoder) reader(ctx context.Context, of topicPart) (_ *partReader, err error) {
 	if d.client == nil {
 		if d.client, err = d.flags.Registry(ctx); err != nil {
@@ -167,7 +176,7 @@ func (d *decoder) reader(ctx context.Context, of topicPart) (_ *partReader, err 
 	}
 	r := d.readers[of]
 	if r == nil {
-		r = &partReader{subject: of.part.Subject(of.topic), inSubject: map[serde.ID]bool{}}
+		r = &partReader{subject: of.part.Subject(of.topic), subjects: map[serde.ID]map[string]bool{}}
 		r.Codec = serde.NewCodec(&schemasOf{Client: d.client.For(r.subject)}, clock.System{}, askAgain)
 		d.readers[of] = r
 	}
@@ -199,21 +208,23 @@ func (s *schemasOf) Schema(ctx context.Context, id serde.ID) (*schema.Source, er
 	return source, err
 }
 
-// has reports whether the schema with this ID is a version of r's subject, deleted or not.
-func (r *partReader) has(ctx context.Context, client *serde.Client, id serde.ID) (bool, error) {
-	if in, known := r.inSubject[id]; known {
-		return in, nil
+// subjectsOf returns the subjects that have a version with a schema, deleted or not.
+func (r *partReader) subjectsOf(ctx context.Context, client *serde.Client, id serde.ID) (map[string]bool, error) {
+	if names, known := r.subjects[id]; known {
+		return names, nil
 	}
 	var uses []subject.Version
 	path := fmt.Sprintf("/schemas/ids/%v/versions?deleted=true&subject=%s", id, url.QueryEscape(r.subject))
 	if err := client.Do(ctx, http.MethodGet, path, nil, &uses); err != nil && !subject.NotFound(err) {
-		return false, err
+		return nil, err
 	}
-	r.inSubject[id] = slices.ContainsFunc(uses, func(v subject.Version) bool {
+	names := map[string]bool{}
+	for _, v := range uses {
 		_, name := schemas.Split(v.Subject)
-		return name == r.subject
-	})
-	return r.inSubject[id], nil
+		names[name] = true
+	}
+	r.subjects[id] = names
+	return names, nil
 }
 
 func (d *decoder) noteOnce(about, format string, args ...any) {

@@ -1,14 +1,12 @@
 package output
 
 import (
-	"cmp"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/record/decoder"
 	"chronik/internal/cli/exit"
-	"chronik/internal/node/http/api"
 )
 
 // DecodersHelp explains the flags of [Decoders].
@@ -21,6 +19,7 @@ console does.`
 // Decoders are the flags --key-decoder and --value-decoder.
 type Decoders struct {
 	key, value partDecoder
+	cmd        *cobra.Command
 }
 
 type partDecoder struct {
@@ -31,11 +30,23 @@ type partDecoder struct {
 
 // Add adds the flags to a command.
 func (d *Decoders) Add(cmd *cobra.Command) {
+	d.cmd = cmd
 	d.key.part, d.value.part = "key", "value"
 	for _, p := range []*partDecoder{&d.key, &d.value} {
 		cmd.Flags().StringVar(&p.name, p.part+"-decoder", string(decoder.Registry),
 			"how to print "+p.part+"s: registry, auto, text, hex, uuid, or a number such as int64")
 	}
+}
+
+// Choice returns the decoders of the flags that were given.
+func (d *Decoders) Choice() (c decoder.Choice) {
+	if d.cmd.Flags().Changed("key-decoder") {
+		c.Key = decoder.Name(d.key.name)
+	}
+	if d.cmd.Flags().Changed("value-decoder") {
+		c.Value = decoder.Name(d.value.name)
+	}
+	return c
 }
 
 // UseSchemas reports, for keys and for values, whether the chosen decoder needs them decoded with
@@ -65,20 +76,22 @@ func (d *Decoders) Before(cmd *cobra.Command, raw bool, print func(io.Writer, De
 // nil result means that the bytes are printed unchanged. ofSchema is the JSON from the registry, if
 // any.
 func (p *partDecoder) decode(cmd *cobra.Command, r Decoded, data, ofSchema []byte) (text, json []byte) {
-	name := decoder.Name(p.name)
-	switch {
-	case name == decoder.Registry, name == decoder.Auto && (ofSchema != nil || api.IsText(data)):
-		return nil, ofSchema
-	case name == decoder.Text, len(data) == 0:
-		return nil, nil
-	case name == decoder.Auto:
-		name = cmp.Or(decoder.Guess(data), decoder.Hex)
+	reading := decoder.Name(p.name).Read(data, len(data), ofSchema != nil)
+	if reading.Err != nil && !p.noted {
+		p.noted = true
+		Note(cmd, "the %s at %s/%d@%d is printed as bytes, like others of the wrong size: %v", p.part, r.Topic, r.Partition, r.Offset, reading.Err)
 	}
-	if err := name.Check(len(data)); err != nil {
-		if !p.noted {
-			p.noted = true
-			Note(cmd, "the %s at %s/%d@%d is printed as bytes, like others of the wrong size: %v", p.part, r.Topic, r.Partition, r.Offset, err)
-		}
+	if reading.Guessed && !p.noted {
+		p.noted = true
+		Note(cmd, "the type of binary %ss is guessed, first as %s at %s/%d@%d; set it with --%[1]s-decoder", p.part, reading.As, r.Topic, r.Partition, r.Offset)
+	}
+	name := reading.As
+	switch {
+	case name == decoder.Registry:
+		return nil, ofSchema
+	case name == "" && p.name == string(decoder.Auto) && !decoder.IsText(data):
+		name = decoder.Hex
+	case name == "", name == decoder.Text:
 		return nil, nil
 	}
 	p.text = name.Append(p.text[:0], data)

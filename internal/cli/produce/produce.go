@@ -371,8 +371,8 @@ func (p *produceFlags) encode(r *kgo.Record, from place) (skip bool, err error) 
 	}
 	encoded := record.Record{Key: r.Key, Value: r.Value}
 	encoded.Headers = lists.Map(r.Headers, func(h kgo.RecordHeader) record.Header { return record.Header(h) })
-	if key.schema != nil && r.Key != nil && !p.keep(&encoded, serde.Key, r.Key) {
-		err = key.encode(&encoded, serde.Key, r.Key)
+	if key.schema != nil && r.Key != nil {
+		err = p.encodePart(&encoded, serde.Key, r.Key)
 		// Keys are usually written without quotes.
 		if err != nil && !p.printed[serde.Key].json && !errors.Is(err, schema.ErrAmbiguous) && utf8.Valid(r.Key) {
 			if quoted, _ := json.Marshal(string(r.Key)); key.encode(&encoded, serde.Key, quoted) == nil {
@@ -380,8 +380,8 @@ func (p *produceFlags) encode(r *kgo.Record, from place) (skip bool, err error) 
 			}
 		}
 	}
-	if err == nil && value.schema != nil && r.Value != nil && !p.keep(&encoded, serde.Value, r.Value) {
-		err = value.encode(&encoded, serde.Value, r.Value)
+	if err == nil && value.schema != nil && r.Value != nil {
+		err = p.encodePart(&encoded, serde.Value, r.Value)
 		if err != nil && p.format == "line" && !p.whole && opensJSON(r.Value) {
 			err = fmt.Errorf("%w\nEach line is one value: add --whole for a file with a single value, "+
 				"or split an array with `jq -c '.[]'`", err)
@@ -397,11 +397,20 @@ func (p *produceFlags) encode(r *kgo.Record, from place) (skip bool, err error) 
 	return false, nil
 }
 
-// keep reports whether a key or value is sent as its original bytes, which the input gives beside
-// its JSON, instead of being encoded again.
-func (p *produceFlags) keep(r *record.Record, part serde.Part, text []byte) bool {
-	e, was := &p.schemas[part], p.printed[part]
-	return was.json && serde.Keep(r, part, e.id, e.schema, text, e.message, was.bytes)
+// encodePart encodes a key or value. If the input has the original bytes beside the JSON, only the
+// changes to the JSON are applied to them.
+func (p *produceFlags) encodePart(r *record.Record, part serde.Part, text []byte) error {
+	e := &p.schemas[part]
+	if was := p.printed[part]; was.json {
+		done, err := serde.Edit(r, part, e.id, e.schema, text, e.message, was.bytes)
+		if err != nil {
+			return &mismatchError{part, e.name, err}
+		}
+		if done {
+			return nil
+		}
+	}
+	return e.encode(r, part, text)
 }
 
 // opensJSON reports whether a line is the start of a JSON value that continues on later lines.

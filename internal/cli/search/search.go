@@ -170,7 +170,7 @@ func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) err
 	if err != nil {
 		return err
 	}
-	v, err := s.ask(ctx, nodes, path+"?"+query.Encode())
+	v, err := s.askWithDecoders(ctx, cmd, nodes, path+"?"+query.Encode())
 	if errors.Is(err, context.Canceled) {
 		return errors.New("interrupted before the end")
 	}
@@ -194,6 +194,24 @@ func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) err
 		output.Note(cmd, "%s", output.Printable(hint))
 	}
 	return summarize(cmd, v)
+}
+
+// askWithDecoders is like ask, and lets the query match what the decoders print.
+func (s *searchFlags) askWithDecoders(ctx context.Context, cmd *cobra.Command, nodes []connect.Node, path string) (*api.SearchView, error) {
+	choice := s.decoders.Choice()
+	decoders := ""
+	if choice.Key != "" {
+		decoders += "&key_decoder=" + string(choice.Key)
+	}
+	if choice.Value != "" {
+		decoders += "&value_decoder=" + string(choice.Value)
+	}
+	v, err := s.ask(ctx, nodes, path+decoders)
+	if err != nil && strings.Contains(err.Error(), "_decoder: unknown parameter") {
+		output.Note(cmd, "the node runs a release before 0.13.0, so the query does not match decoded numbers")
+		return s.ask(ctx, nodes, path)
+	}
+	return v, err
 }
 
 func (s *searchFlags) ask(ctx context.Context, nodes []connect.Node, path string) (*api.SearchView, error) {

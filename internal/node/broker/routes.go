@@ -41,13 +41,13 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 	moves := &moveapi.API{Node: n, Balancer: b.balancer}
 	topics := &topicapi.API{Node: n, Replicas: b.replicas, Rates: rates, Resize: moves.Resize}
 	access := &accessapi.API{Node: n}
+	content := &recordapi.API{Node: n, Records: reader, Search: b.search, Schemas: b.schemas, Bounds: b.bounds}
 	groups := &groupapi.API{
 		Node: n, Groups: b.groups, Transactions: b.txns, Bounds: b.bounds, ShareLeaders: b.shareLeaders, Retention: b.retention.Load(),
-		Skipper: b.skipper,
+		Skipper: b.skipper, ReaderOf: content.ReaderOf,
 	}
 	clients := &clientapi.API{Node: n, Rates: rates, Groups: groups.Views}
 	subjects := &subjectapi.API{Node: n, Schemas: b.schemas}
-	content := &recordapi.API{Node: n, Records: reader, Search: b.search, Schemas: b.schemas, Bounds: b.bounds}
 	links := &linkapi.API{Node: n, Links: b.linked}
 	bucket := &bucketapi.API{
 		Node: n, Replicas: b.replicas, Tier: b.uploads, TierReader: b.remote, Backups: b.backups, Restores: b.restores,

@@ -32,7 +32,8 @@ type SchemaRef struct {
 	Strategy Strategy
 	Version  int32
 	ID       int32
-	Text     string // the schema; it is registered if the subject does not have it
+	GUID     schemas.GUID // instead of ID; records then name their schema in a header
+	Text     string       // the schema; it is registered if the subject does not have it
 	Type     schema.Type
 	Message  string // the message type of a Protobuf schema; empty for the first one
 }
@@ -47,19 +48,22 @@ type Encoder struct {
 
 // Encode sets the key or the value of a record to a JSON text in the schema's encoding.
 func (e *Encoder) Encode(r *record.Record, json []byte) error {
-	return serde.Encode(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message)
+	return serde.Encode(r, e.ref.Part, e.id(), e.parsed, json, e.ref.Message)
 }
 
 // EncodeStandard is like Encode, but reads Avro in the JSON encoding of its specification.
 func (e *Encoder) EncodeStandard(r *record.Record, json []byte) error {
-	return serde.EncodeStandard(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message)
+	return serde.EncodeStandard(r, e.ref.Part, e.id(), e.parsed, json, e.ref.Message)
 }
 
-// Keep is like Encode, for a record that was consumed as JSON and is now produced again. If the
-// original bytes (printed) still match the JSON text, it reuses them and returns true; see
-// [serde.Keep].
-func (e *Encoder) Keep(r *record.Record, json, printed []byte) bool {
-	return serde.Keep(r, e.ref.Part, serde.ID{Number: uint32(e.ID)}, e.parsed, json, e.ref.Message, printed)
+// Edit is like Encode, for a record that was consumed as JSON and is now produced again. printed is
+// its original bytes; see [serde.Edit].
+func (e *Encoder) Edit(r *record.Record, json, printed []byte) (done bool, err error) {
+	return serde.Edit(r, e.ref.Part, e.id(), e.parsed, json, e.ref.Message, printed)
+}
+
+func (e *Encoder) id() serde.ID {
+	return cmp.Or(serde.ID{GUID: e.ref.GUID}, serde.ID{Number: uint32(e.ID)})
 }
 
 // Registrant is a client of the schema registry.
@@ -89,7 +93,7 @@ func (s *Encoders) Find(ctx context.Context, client Registrant, ref SchemaRef) (
 	var v schemas.Version
 	var err error
 	switch {
-	case ref.ID != 0:
+	case ref.ID != 0, ref.GUID != schemas.GUID{}:
 		v, err = s.byID(ctx, client, ref)
 	case ref.Text != "":
 		v, err = s.register(ctx, client, ref)
@@ -143,6 +147,13 @@ func (s *Encoders) byID(ctx context.Context, client Registrant, ref SchemaRef) (
 	sees := func(subject string) bool {
 		resource, name := schemas.ResourceOf(subject)
 		return client.May(acl.Describe, resource, name)
+	}
+	if ref.GUID != (schemas.GUID{}) {
+		v, err := s.registry.ByGUID(ctx, ref.GUID, sees)
+		if err == nil && !sees(v.Subject) {
+			return schemas.Version{}, schemas.SchemaNotFound.With("Schema %v not found in the subjects that the client may see.", ref.GUID)
+		}
+		return v, err
 	}
 	v, err := s.registry.ByID(ctx, ref.ID, cmp.Or(ref.Subject, ref.Part.Subject(ref.Topic)), sees)
 	switch {

@@ -2,6 +2,8 @@ package records
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/base64"
 	"encoding/csv"
 	"encoding/json"
 	"strconv"
@@ -9,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/node/http/api"
 )
 
@@ -37,15 +40,27 @@ func Row(r *api.Record) []string {
 	}
 	return []string{
 		inert(r.Topic), strconv.Itoa(int(r.Partition)), strconv.FormatInt(int64(r.Offset), 10), at,
-		cell(r.Key, r.KeyBase64, r.KeyJSON), r.KeyInfo.Type, cell(r.Value, r.ValueBase64, r.ValueJSON), r.ValueInfo.Type,
+		cell(r.Key, r.KeyBase64, r.KeyJSON, r.KeyInfo), typeCell(r.KeyInfo),
+		cell(r.Value, r.ValueBase64, r.ValueJSON, r.ValueInfo), typeCell(r.ValueInfo),
 		inert(headers),
 	}
 }
 
-func cell(text *string, encoded string, decoded []byte) string {
+func typeCell(info *api.PartInfo) string {
+	if info.Guessed {
+		return info.Decoder + " (guessed)"
+	}
+	return cmp.Or(info.Decoder, info.Type)
+}
+
+func cell(text *string, encoded string, decoded []byte, info *api.PartInfo) string {
 	switch {
+	case info.Decoder != "":
+		return inert(string(decoder.Name(info.Decoder).Append(nil, api.Bytes(text, encoded))))
 	case decoded != nil:
 		return inert(string(decoded))
+	case text != nil && info.Type == api.TypeBinary: // a search returns any valid UTF-8 as text
+		return inert(base64.StdEncoding.EncodeToString([]byte(*text)))
 	case text != nil:
 		return inert(*text)
 	}

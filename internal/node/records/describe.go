@@ -58,9 +58,11 @@ func (r *Reader) catchUp(ctx context.Context) error {
 // describe returns the JSON form of a record, which shares no memory with it, and roughly its size.
 func (r *Reader) describe(ctx context.Context, partition int32, v *record.View) (out api.Record, size int) {
 	out = api.Record{Topic: r.topic.Name, Partition: partition, Offset: v.Offset, Timestamp: v.Timestamp}
-	key, value := r.describePart(ctx, v, serde.Key, v.Key), r.describePart(ctx, v, serde.Value, v.Value)
-	out.Key, out.KeyBase64, out.KeyJSON, out.KeyInfo = key.text, key.base64, key.json, &key.PartInfo
-	out.Value, out.ValueBase64, out.ValueJSON, out.ValueInfo = value.text, value.base64, value.json, &value.PartInfo
+	keyFrame, _ := serde.UnframeView(v, serde.Key)
+	valueFrame, _ := serde.UnframeView(v, serde.Value)
+	key := r.describePart(ctx, keyFrame, serde.Key, v.Key)
+	value := r.describePart(ctx, valueFrame, serde.Value, v.Value)
+	r.setParts(&out, key, value)
 	used := 0
 	for name, value := range v.Headers() {
 		if room := r.Cut - used; r.Cut > 0 && len(name)+len(value) > room {
@@ -75,7 +77,21 @@ func (r *Reader) describe(ctx context.Context, partition int32, v *record.View) 
 		}
 	}
 	out.Cut = key.Cut || value.Cut || out.HeadersCut
-	return out, recordBytes + key.bytes + value.bytes + used
+	return out, recordBytes + key.bytes + value.bytes + len(out.KeyJSON) + len(out.ValueJSON) + used
+}
+
+// DescribeParts sets the key and the value of out, for a record of the topic that the caller has
+// read.
+func (r *Reader) DescribeParts(ctx context.Context, out *api.Record, rec *record.Record) {
+	keyFrame, _ := serde.Unframe(rec, serde.Key)
+	valueFrame, _ := serde.Unframe(rec, serde.Value)
+	r.setParts(out, r.describePart(ctx, keyFrame, serde.Key, rec.Key), r.describePart(ctx, valueFrame, serde.Value, rec.Value))
+}
+
+func (r *Reader) setParts(out *api.Record, key, value *described) {
+	out.Key, out.KeyBase64, out.KeyJSON, out.KeyInfo = key.text, key.base64, key.json, &key.PartInfo
+	out.Value, out.ValueBase64, out.ValueJSON, out.ValueInfo = value.text, value.base64, value.json, &value.PartInfo
+	out.Decode(r.Decoders)
 }
 
 // described is a key or value in its JSON form.
@@ -87,7 +103,7 @@ type described struct {
 	bytes  int
 }
 
-func (r *Reader) describePart(ctx context.Context, v *record.View, p serde.Part, data []byte) *described {
+func (r *Reader) describePart(ctx context.Context, f serde.Frame, p serde.Part, data []byte) *described {
 	d := &described{PartInfo: api.PartInfo{Type: typeOf(data, r.Cut), Size: len(data)}}
 	if data == nil {
 		return d
@@ -103,7 +119,7 @@ func (r *Reader) describePart(ctx context.Context, v *record.View, p serde.Part,
 	} else {
 		d.text = new(string(data))
 	}
-	id, text, err := r.decode(ctx, v, p)
+	id, text, err := r.decode(ctx, f, p)
 	switch d.SchemaID = id; {
 	case err != nil:
 		d.Error = err.Error()
@@ -112,7 +128,7 @@ func (r *Reader) describePart(ctx context.Context, v *record.View, p serde.Part,
 	case text != nil:
 		d.Type, d.json = api.TypeSchema, text
 	}
-	d.bytes = len(data) + len(d.json) + len(d.JSONStart)
+	d.bytes = len(data) + len(d.JSONStart)
 	return d
 }
 
@@ -139,20 +155,19 @@ func typeOf(data []byte, cut int) string {
 
 // decode returns a key or value as JSON, with the ID of its schema. All results are zero if it has
 // no schema ID.
-func (r *Reader) decode(ctx context.Context, v *record.View, p serde.Part) (id string, text []byte, err error) {
-	f, ok := serde.UnframeView(v, p)
-	if !ok || !r.o.HasRegistry() {
+func (r *Reader) decode(ctx context.Context, f serde.Frame, p serde.Part) (id string, text []byte, err error) {
+	if f.ID == (serde.ID{}) || !r.o.HasRegistry() {
 		return "", nil, nil
 	}
 	subject := p.Subject(r.topic.Name)
-	guid, inSubject := r.o.Registry.Meaning(subject, f.ID)
-	if guid == (schemas.GUID{}) || f.MaybeNumber() && !inSubject {
+	guid, trusted := r.meaning(f, p)
+	if guid == (schemas.GUID{}) || !trusted {
 		if err = r.catchUp(ctx); err == nil {
-			guid, inSubject = r.o.Registry.Meaning(subject, f.ID)
+			guid, trusted = r.meaning(f, p)
 		}
 	}
 	switch id = f.ID.String(); {
-	case f.MaybeNumber() && !inSubject:
+	case !trusted:
 		return "", nil, nil
 	case err != nil:
 		return id, nil, fmt.Errorf("the schema registry does not answer: %w", err)
@@ -179,6 +194,15 @@ func (r *Reader) decode(ctx context.Context, v *record.View, p serde.Part) (id s
 		return id, nil, errors.New("the JSON is nested too deeply")
 	}
 	return id, text, nil
+}
+
+// meaning returns the schema that a frame names, and whether to decode the frame with it.
+func (r *Reader) meaning(f serde.Frame, p serde.Part) (guid schemas.GUID, trusted bool) {
+	guid, inSubject := r.o.Registry.Meaning(p.Subject(r.topic.Name), f.ID)
+	return guid, p.Chosen(r.Decoders) || f.Trusted(inSubject, func(topic []byte) bool {
+		there, inSubject := r.o.Registry.Meaning(p.Subject(string(topic)), f.ID)
+		return inSubject && there == guid
+	})
 }
 
 var errHiddenSchema = errors.New("decoding needs the permission DESCRIBE for a subject with the schema")

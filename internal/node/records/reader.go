@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/memory"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
@@ -62,6 +63,8 @@ type Reader struct {
 	// Cut is the number of bytes after which keys, values and headers are truncated; 0 for no
 	// limit.
 	Cut int
+	// Decoders are the client's. Without them, only schemas are applied.
+	Decoders decoder.Choice
 
 	*Service
 	topic    Topic

@@ -7,6 +7,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	display "chronik/internal/base/record/decoder"
 	"chronik/internal/cluster/peer"
 )
 
@@ -26,7 +27,12 @@ type Request struct {
 	Bytes  int    `json:"bytes"`  // the size limit of the answer, exceeded by at most a few records
 	Millis int    `json:"millis"` // the time limit of the search
 	Parts  []Part `json:"parts"`
+
+	Decoders Decoders `json:"decoders,omitzero"` // releases before 0.13.0 ignore them
 }
+
+// Decoders are those with which the user views the records.
+type Decoders = display.Choice
 
 // Part is a range of offsets of a partition.
 type Part struct {

@@ -68,6 +68,7 @@ func (c *scan) run(ctx context.Context) error {
 		c.s.o.Logger.Warn("cannot read the search index", "partition", c.part.id(), "error", err)
 	}
 	c.files, c.decoder = files, c.s.newDecoder(c.part.id().Topic)
+	c.decoder.chosen = c.ask.Decoders
 	for c.part.From < c.part.To && !c.enough() {
 		if err := c.step(ctx); err != nil {
 			return err
@@ -198,10 +199,11 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 	if r.Partition != c.part.id() || r.Start != file.start || r.End != file.end || r.Epoch != file.epoch {
 		return nil, index.ErrDamaged
 	}
-	if err := c.decoder.verify(c.soon, r, nil); err != nil {
+	unsure, err := c.decoder.unsure(c.soon, r)
+	if err != nil {
 		return nil, err
 	}
-	found, err := r.Matching(c.q.Expression(c.part.Partition))
+	found, err := r.Matching(index.Or(c.q.Expression(c.part.Partition), unsure))
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/views/search/index"
+	"chronik/internal/views/search/text"
 )
 
 // Keys and values that name a schema are compared and indexed as JSON, so their words depend on the
@@ -81,6 +82,8 @@ type decoder struct {
 	state    RegistryState
 	caughtUp bool
 	uses     map[use]meaning
+	chosen   Decoders
+	origins  map[use]origin // the last one that was looked up for each ID
 	buffers  [2][]byte
 	// json has the decoded key and value of the last record, indexed by serde.Part; nil for a part
 	// that was not decoded.
@@ -91,7 +94,7 @@ type decoder struct {
 }
 
 func (s *Service) newDecoder(topic kafka.TopicID) *decoder {
-	d := &decoder{s: s, topic: topic, uses: map[use]meaning{}}
+	d := &decoder{s: s, topic: topic, uses: map[use]meaning{}, origins: map[use]origin{}}
 	if s.o.Registry != nil {
 		d.state = s.o.RegistryState()
 	}
@@ -128,10 +131,53 @@ func (d *decoder) frame(ctx context.Context, v *record.View, p serde.Part) (f se
 		}
 		d.uses[use{p, f.ID}] = m
 	}
-	if m.inSubject || !f.MaybeNumber() {
+	if m == (meaning{}) {
+		return f, guid, nil
+	}
+	if p.Chosen(d.chosen) || f.Trusted(m.inSubject, func(topic []byte) bool { return d.inSubjectOf(topic, use{p, f.ID}) }) {
 		guid.GUID = m.guid
 	}
 	return f, guid, nil
+}
+
+// origin is the meaning of an ID in the topic that a dead letter is from.
+type origin struct {
+	topic string
+	meaning
+}
+
+func (d *decoder) inSubjectOf(topic []byte, u use) bool {
+	o := d.origins[u]
+	if o.topic != string(topic) {
+		o.topic = string(topic)
+		o.guid, o.inSubject = d.s.o.Registry.Meaning(u.part.Subject(o.topic), u.id)
+		d.origins[u] = o
+	}
+	return o.inSubject && o.guid == d.uses[u].guid
+}
+
+// unsure verifies an index file, and returns the records that must be read whatever it says. If a
+// schema is not in the topic's subject, decoding can depend on the user's choice or on the subject
+// of another topic (serde.Frame.Trusted), and the file records neither.
+func (d *decoder) unsure(ctx context.Context, r *index.Range) (index.Expression, error) {
+	var foreign, chosen bool
+	err := d.verify(ctx, r, func(u use, m meaning) {
+		if m != (meaning{}) && !m.inSubject && !u.id.IsGUID() {
+			foreign = true
+			chosen = chosen || u.part.Chosen(d.chosen)
+		}
+	})
+	if !foreign {
+		return index.None, err
+	}
+	if chosen {
+		return index.Every, err
+	}
+	var letters []index.Expression
+	for _, name := range serde.OriginHeaders {
+		letters = append(letters, index.Exists(text.Header([]byte(name))))
+	}
+	return index.Or(letters...), err
 }
 
 // concerns reports whether a batch has a record with a schema. It does not report invalid batches;

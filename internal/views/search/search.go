@@ -42,6 +42,8 @@ type Search struct {
 	Limit  int           // the maximum number of records, 1 to LimitMax
 	Oldest bool          // return the oldest matching records, the oldest first, instead of the newest
 	Time   time.Duration // after this time, the search returns the records found so far
+
+	Decoders Decoders
 }
 
 // Result is the result of a search. Records are in the order of their offsets within a partition,
@@ -92,7 +94,7 @@ var ErrBusy = errors.New("too many searches in progress on this node")
 // Search searches the topics on all nodes. It returns an error only if the search is invalid, ctx
 // has ended, or there are too many searches.
 func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
-	q, err := query.Parse(a.Query)
+	q, err := query.ParseWith(a.Query, a.Decoders)
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +192,7 @@ func (r *running) round(ctx context.Context) (waits bool) {
 // ask sends a request to a leader and takes its answer. It returns false if there was no progress.
 func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*partition) (progress bool) {
 	q := &Request{
-		Query: r.Query, Since: r.Since, Until: r.Until, Oldest: r.Oldest, Limit: r.limit,
+		Query: r.Query, Since: r.Since, Until: r.Until, Oldest: r.Oldest, Limit: r.limit, Decoders: r.Decoders,
 		Bytes: r.s.callBytes, Millis: int(r.s.callTime.Milliseconds()),
 	}
 	slices.SortStableFunc(parts, func(a, b *partition) int { return cmp.Compare(a.stalls, b.stalls) })

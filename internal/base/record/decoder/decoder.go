@@ -15,8 +15,7 @@ import (
 // Name says how to read a key or value. Numbers are big-endian.
 type Name string
 
-// The decoders. The caller implements Auto, Registry and Text itself; the first two need a schema
-// registry.
+// The decoders. For Auto and Registry, the caller decodes bytes that have a schema.
 const (
 	Auto     Name = "auto"     // like Registry for bytes with a schema; otherwise the result of Guess
 	Registry Name = "registry" // JSON if the bytes name a schema; otherwise the bytes unchanged
@@ -44,7 +43,7 @@ var sizes = map[Name]int{Int16: 2, Int32: 4, Int64: 8, Uint32: 4, Uint64: 8, Flo
 func (n Name) Size() int { return sizes[n] }
 
 // UsesSchemas reports whether a decoder shows the JSON of bytes that have a schema.
-func (n Name) UsesSchemas() bool { return n == Auto || n == Registry }
+func (n Name) UsesSchemas() bool { return n == "" || n == Auto || n == Registry }
 
 // Parse returns the decoder with a name.
 func Parse(name string) (Name, error) {

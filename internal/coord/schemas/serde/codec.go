@@ -70,6 +70,34 @@ func Keep(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message
 	return true
 }
 
+// Edit is like Keep for a text that may have been edited. If the original bytes have the schema id,
+// the record keeps what the text does not express: where the ID is, and the type and the unknown
+// fields of a Protobuf message. If done is false and there is no error, use Encode.
+func Edit(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string, printed []byte) (done bool, err error) {
+	f, ok := Unframe(&record.Record{Key: printed, Value: printed, Headers: r.Headers}, p)
+	if !ok || f.ID != id {
+		return Keep(r, p, id, s, text, message, printed), nil
+	}
+	if Keep(new(*r), p, id, s, text, message, printed) {
+		*p.of(r) = printed
+		return true, nil
+	}
+	old := f.Data
+	var payload []byte
+	if messages, isProtobuf := s.(*protobuf.Schema); isProtobuf {
+		var indexes []byte
+		indexes, old = f.Message()
+		payload, ok, err = messages.Edit(indexes, old, text, message)
+	} else {
+		payload, err = s.AppendPayload(nil, text, message)
+	}
+	if !ok || err != nil {
+		return false, err
+	}
+	*p.of(r) = append(bytes.Clone(printed[:len(printed)-len(old)]), payload...)
+	return true, nil
+}
+
 // sameJSON reports whether two texts differ only in white space and in the escapes for HTML.
 func sameJSON(a, b []byte) bool {
 	if bytes.Equal(a, b) {

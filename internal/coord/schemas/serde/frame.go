@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"chronik/internal/base/record"
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/coord/schemas/avro"
 	"chronik/internal/coord/schemas/jsonschema"
 	"chronik/internal/coord/schemas/protobuf"
@@ -57,6 +58,14 @@ func (p Part) Header() string {
 	return "__value_schema_id"
 }
 
+// Chosen reports whether the user has asked for the part to be decoded with its schema.
+func (p Part) Chosen(c decoder.Choice) bool {
+	if p == Key {
+		return c.Key == decoder.Registry
+	}
+	return c.Value == decoder.Registry
+}
+
 // of returns a pointer to the record's key or value.
 func (p Part) of(r *record.Record) *[]byte {
 	if p == Key {
@@ -80,6 +89,7 @@ type Frame struct {
 
 	inHeader bool
 	indexes  []byte // the bytes after the ID in the header
+	origin   []byte // the topic that a dead letter is from; set only if MaybeNumber
 }
 
 // Unframe finds the ID of the schema of a key or value. A null has no schema. As in Confluent's
@@ -92,7 +102,13 @@ func Unframe(r *record.Record, p Part) (Frame, bool) {
 			return UnframeBytes(*data, h.Value)
 		}
 	}
-	return UnframeBytes(*data, nil)
+	f, ok := UnframeBytes(*data, nil)
+	if ok && f.MaybeNumber() {
+		if i := slices.IndexFunc(r.Headers, func(h record.Header) bool { return namesOrigin(h.Key) }); i >= 0 {
+			f.origin = r.Headers[i].Value
+		}
+	}
+	return f, ok
 }
 
 // UnframeBytes is like [Unframe], for a key or value and its last schema header, which is nil if
@@ -188,15 +204,41 @@ func UnframeView(v *record.View, p Part) (Frame, bool) {
 			header = value
 		}
 	}
+	data := v.Value
 	if p == Key {
-		return UnframeBytes(v.Key, header)
+		data = v.Key
 	}
-	return UnframeBytes(v.Value, header)
+	f, ok := UnframeBytes(data, header)
+	if ok && f.MaybeNumber() {
+		for name, value := range v.Headers() {
+			if f.origin == nil && namesOrigin(string(name)) {
+				f.origin = value
+			}
+		}
+	}
+	return f, ok
 }
+
+// OriginHeaders name the topic of the original record in the dead letters of share groups, Kafka
+// Connect, Kafka Streams and Spring.
+var OriginHeaders = []string{"__dlq.errors.topic", "__connect.errors.topic", "__streams.errors.topic", "kafka_dlt-original-topic"}
+
+func namesOrigin(header string) bool { return slices.Contains(OriginHeaders, header) }
+
+// Trusted reports whether readers decode the frame if the user has not asked for its schema.
+//
+// The Avro key {"id": 10001} with schema 1 has the same 8 bytes as a 64-bit number near 27 million.
+// Such a frame is trusted only if its schema is in the subject of its topic, as inSubject says, or
+// in that of the topic that a dead letter is from, as inSubjectOf says.
+func (f Frame) Trusted(inSubject bool, inSubjectOf func(topic []byte) bool) bool {
+	return !f.MaybeNumber() || inSubject || len(f.origin) > 0 && len(f.origin) <= topicNameMax && inSubjectOf(f.origin)
+}
+
+const topicNameMax = 249
 
 // MaybeNumber reports whether the key or value could also be a plain 8-byte number, a common kind
 // of key. Most such numbers begin with a zero byte, and so look like a schema ID followed by three
-// bytes of payload. Readers decode such a frame only if its schema is in the subject of its topic.
+// bytes of payload. See [Frame.Trusted].
 func (f Frame) MaybeNumber() bool { return !f.inHeader && prefixBytes+len(f.Data) == 8 }
 
 // Subject returns the subject that serializers use for this part of a topic's records by default.

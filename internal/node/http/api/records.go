@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
-	"slices"
 	"unicode/utf8"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record/decoder"
 )
 
 // Record is a record that was read. Unless it is truncated (see cut), it can be produced again
@@ -58,7 +58,11 @@ type PartInfo struct {
 	// JSONStart is the start of the decoded JSON text, if the whole text is longer than the
 	// parameter cut allows.
 	JSONStart string `json:"json_start,omitempty"`
-	Error     string `json:"error,omitempty"` // why the key or value was not decoded with its schema
+	Error     string `json:"error,omitempty"` // why the key or value was not decoded
+	// Decoder is the decoder, such as int64, whose result is in key_json or value_json. It is set
+	// only with the parameter key_decoder or value_decoder, and not for a schema.
+	Decoder string `json:"decoder,omitempty"`
+	Guessed bool   `json:"guessed,omitempty"` // the decoder is a guess of auto
 }
 
 // RecordsView is a page of the records of a topic.
@@ -168,14 +172,8 @@ func TypeOf(data []byte) string {
 	return TypeText
 }
 
-// IsText reports whether data is UTF-8 without control characters. Tab, line ends and escape are
-// allowed, because log lines contain them.
-func IsText(data []byte) bool {
-	if slices.ContainsFunc(data, func(c byte) bool { return c < ' ' && c != '\t' && c != '\n' && c != '\r' && c != 0x1b }) {
-		return false
-	}
-	return utf8.Valid(data)
-}
+// IsText is [decoder.IsText].
+func IsText(data []byte) bool { return decoder.IsText(data) }
 
 // Start returns at most n bytes, and does not split a character.
 func Start(data []byte, n int) []byte {

@@ -38,7 +38,7 @@ type form struct {
 // field is an input of a form.
 type field struct {
 	Name, Label string
-	Kind        string // "text" (the default), "number", "password", "textarea", "select" or "checkbox"
+	Kind        string // "text" (the default), "number", "time", "password", "textarea", "select" or "checkbox"
 	Value       string // the initial value, unless the URL has one; "true" for a checked checkbox
 	Options     []option
 	Placeholder string

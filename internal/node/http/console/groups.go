@@ -340,7 +340,7 @@ func resetGroup(r *request) (*form, error) {
 				{"start", "The start: read everything again"}, {"end", "The end: skip everything"}, {"time", "A time"},
 				{"offset", "An offset"}, {"last", "A number of offsets before the end"},
 			}},
-			{Name: "value", Label: "Time, offset or number",
+			{Name: "value", Kind: "time", Label: "Time, offset or number",
 				Help: "A time is a duration before now (2h, 7d), a time such as 2026-12-24T08:00:00Z, or milliseconds since 1970."},
 			{Name: "topics", Label: "Topics or partitions", Placeholder: "All with committed offsets",
 				Help: "TOPIC or TOPIC/PARTITION, separated by commas."},
@@ -361,6 +361,7 @@ func resetPosition(r *request) (string, error) {
 	case kind == "start" || kind == "end":
 		return kind, nil
 	case kind == "time":
+		value = r.when("value")
 		if _, err := api.ParseTime(value, time.Now()); err != nil {
 			return "", badField("value", "%v", err)
 		}

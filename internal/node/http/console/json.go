@@ -163,7 +163,7 @@ func escapedSize(text string) (size int) {
 }
 
 func escapedByte(c byte) int {
-	if strings.IndexByte("\"'&<>+\x00", c) >= 0 {
+	if strings.IndexByte("\"'&<>+\x00\r", c) >= 0 {
 		return len("&#34;")
 	}
 	return 1

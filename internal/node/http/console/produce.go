@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -31,7 +32,7 @@ func produceRecord(r *request) (*form, error) {
 		Title: "Produce a record", Verb: "Produce", Direct: true,
 		Back: link("records", "topic", topic), Crumbs: topicCrumbs(topic),
 		Fields: produceFields(topic, usual),
-		Change: func() (change, error) { return planProduce(r, topic) },
+		Change: func() (change, error) { return planProduce(r, topic, nil) },
 	}, nil
 }
 
@@ -71,7 +72,9 @@ type produced struct {
 	Topic, Again string `json:"-"`
 }
 
-func planProduce(r *request, topic string) (c change, err error) {
+// planProduce plans producing the record of a form. originals has the bytes of "key" and "value" if
+// the form is an edit of a record.
+func planProduce(r *request, topic string, originals map[string][]byte) (c change, err error) {
 	var body api.NewRecord
 	path, flags := v1("topics", topic, "records"), []string{"--format", "json"}
 	schema := strings.TrimSpace(r.param("schema"))
@@ -82,6 +85,9 @@ func planProduce(r *request, topic string) (c change, err error) {
 		if r.param("key_format") == "schema" {
 			name := cmp.Or(r.param("key_schema"), topic+"-key")
 			path, flags = link(path, "key_schema", name), append(flags, "--key-schema", name)
+			if text := []byte(r.param("key")); len(originals["key"]) > 0 && json.Valid(text) {
+				body.Key, body.KeyJSON, body.KeyBase64 = nil, text, base64.StdEncoding.EncodeToString(originals["key"])
+			}
 		}
 	}
 	if body.Value, body.ValueBase64, err = formPart(r, "value"); err != nil {
@@ -90,6 +96,9 @@ func planProduce(r *request, topic string) (c change, err error) {
 	if r.param("value_format") == "schema" {
 		schema = cmp.Or(schema, topic+"-value")
 		path, flags = link(path, "schema", schema), append(flags, "--schema", schema)
+		if text := []byte(r.param("value")); len(originals["value"]) > 0 && json.Valid(text) {
+			body.Value, body.ValueJSON, body.ValueBase64 = nil, text, base64.StdEncoding.EncodeToString(originals["value"])
+		}
 	} else if schema != "" {
 		return c, badField("schema", `it is used only if the value is "JSON, encoded with a schema"`)
 	}
@@ -105,10 +114,16 @@ func planProduce(r *request, topic string) (c change, err error) {
 		Did:    "The record is durable on all in-sync replicas.",
 		Next:   anchor{Label: "Show the records", URL: link("records", "topic", topic)},
 	}
-	if line := plainJSON(body); len(line) <= pageBytes {
+	if line := plainJSON(body); len(line) <= pageBytes && !slices.ContainsFunc(flags, isGUID) {
 		c.Command = `printf '%s\n' ` + shell.Word(string(line)) + " | " + commandOn("produce", topic, flags...)
 	}
 	return c, nil
+}
+
+// isGUID reports whether a schema is named by its GUID, which chronik produce does not accept.
+func isGUID(name string) bool {
+	_, err := decoder.UUID.Encode(name)
+	return err == nil
 }
 
 // formPart returns the key or the value of the form as a JSON string or null, or else in base64.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 
 	"chronik/internal/base/config"
@@ -56,6 +57,8 @@ type letterList struct {
 	SetUp    string // the command that sets a dead-letter topic
 	Rows     []letterRow
 	Pager    pager
+	Decoders []field
+	Keep     url.Values // the page's parameters, except the decoders
 }
 
 // Done returns the number of listed letters that were retried or skipped.
@@ -94,8 +97,16 @@ func deadLettersPage(r *request) (*page, error) {
 	if err := r.get(path, &view.DeadLetters); err != nil {
 		return nil, err
 	}
+	look, err := lookOf(r)
+	if err != nil {
+		return nil, err
+	}
+	view.Decoders = look.Fields()[1:]
+	view.Keep = paramsOf(r.with("key_decoder", "", "value_decoder", ""))
 	for _, l := range view.Letters {
-		view.Rows = append(view.Rows, letterRow{l, rowOf(&l.Record, false)})
+		// Unlike the routes for records, this one indents its JSON.
+		l.Record.KeyJSON, l.Record.ValueJSON = plainJSON(l.Record.KeyJSON), plainJSON(l.Record.ValueJSON)
+		view.Rows = append(view.Rows, letterRow{l, look.row(&l.Record, false, rowRoom)})
 	}
 	view.MayRetry = view.Pending > 0 && r.may(link("dead-retry", "group", name))
 	view.SetUp = commandOn("group config", name, "-c", config.DeadLetterTopicKey+"=TOPIC")

@@ -71,7 +71,7 @@ func (l look) row(r *api.Record, uncommitted bool, room int) recordRow {
 	row := recordRow{
 		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp,
 		URL: look{Key: l.Key, Value: l.Value}.on(recordURL(r.Topic, r.Partition, r.Offset, uncommitted)),
-		Key: key.brief(room / 5), Value: value.brief(room * 4 / 5), Cells: l.cells(r, room*2/5),
+		Key: key.revealed().brief(room / 5), Value: value.brief(room * 4 / 5), Cells: l.cells(r, room*2/5),
 	}
 	if row.Cells != nil {
 		row.Value = value.brief(room * 2 / 5)
@@ -101,6 +101,10 @@ func givenPlace(r *request) place {
 // path returns the path in /v1 of a record, or of a part of it.
 func (p place) path(r *request, part ...any) string {
 	path := v1(append([]any{"topics", p.topic, "records", p.partition, p.offset}, part...)...)
+	if len(part) == 0 {
+		l, _ := lookOf(r) // the page reports the error
+		path = l.asking(path)
+	}
 	if filterOf(r).Uncommitted {
 		return link(path, "isolation", "read_uncommitted")
 	}
@@ -148,13 +152,15 @@ func loadRecord(r *request, at place, list string, room int) *openRecord {
 		{Label: "Produce again", URL: l.on(link("record-again"+here, "partition", "", "at", o.Row.Place()))},
 		{Label: "Who has read it", URL: link("readers"+here, "uncommitted", "", "offset", got.Offset)},
 	}
-	if text := got.Key; text != nil && *text != "" && !got.KeyInfo.Cut && got.KeyInfo.Size <= 1024 {
+	if key.Decoder != "" {
+		o.Links = append(o.Links, anchor{Label: "Trace the key", URL: link("trace", "key", key.Text, "key_decoder", l.Key)})
+	} else if text := got.Key; text != nil && *text != "" && !got.KeyInfo.Cut && got.KeyInfo.Size <= 1024 {
 		o.Links = append(o.Links, anchor{Label: "Trace the key", URL: link("trace", "key", *text)})
 	}
 	o.Links = append(o.Links,
-		anchor{Label: "List from here", URL: l.on(link("records"+here, "from", got.Offset))},
+		anchor{Label: "List from here", URL: l.on(link("records"+here, "from", offsetText(got.Offset)))},
 		anchor{Label: "Copy to a topic", URL: link("records-copy"+here, "uncommitted", "", "offset", got.Offset)},
-		anchor{Label: "Export", URL: link("records-export"+here, "from", got.Offset, "before", got.Offset+1)})
+		anchor{Label: "Export", URL: l.decoding(link("records-export"+here, "from", offsetText(got.Offset), "before", offsetText(got.Offset+1)))})
 	return o
 }
 
@@ -164,11 +170,11 @@ func (o *openRecord) addHeaders(r *api.Record, room int) {
 	o.HeadersCut = r.HeadersCut
 	for i, each := range r.Headers {
 		name, value := headerOf(each)
-		h := openHeader{Name: name.brief(rowBytes), Value: value.line(hexBytes, room/2)}
+		h := openHeader{Name: name.revealed().brief(rowBytes), Value: value.line(hexBytes, room/2)}
 		if column := "header." + name.Text; name.Type == api.TypeText && api.IsText(name.data) && isColumn(column) {
 			h.Buttons.Column = column
 			whole := !r.HeadersCut || i < len(r.Headers)-1
-			if whole && isPlain(column) && value.Type != api.TypeBinary && value.Type != api.TypeNull {
+			if whole && isPlain(column) && !value.isDump() && value.Type != api.TypeNull {
 				h.Buttons.Filter = equalQuery(column, value.Text)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/coord/schemas/diff"
 	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/node/http/api"
 )
@@ -16,7 +17,8 @@ import (
 // A record is produced again through the form of produce.go, filled with the original. A form
 // cannot carry every byte: browsers change line ends, and JSON that is encoded again may give other
 // bytes. So the original is read again when the form is sent, and each key or value that the
-// visitor has not edited is taken from the original.
+// visitor has not edited is taken from the original. An edited text gets its line ends back, and
+// edited JSON is sent with the original bytes, to which /v1 applies only the changes.
 
 // editRoom is the most bytes that the key, the value or the headers may each take in the form.
 const editRoom = 48 << 10
@@ -54,7 +56,8 @@ func produceAgain(r *request) (*form, error) {
 		case each.Name == "partition":
 			each.Help = "Leave it empty for that of the original. With another key or topic, the key then decides."
 		case each.Name == "schema":
-			each.Help = "Only for a value that is encoded: SUBJECT, SUBJECT@VERSION or an ID."
+			each.Help = "Only for a value that is encoded: SUBJECT, SUBJECT@VERSION or an ID. " +
+				`Another Protobuf schema drops unknown fields, and takes its first message unless the value has "@type".`
 		case each.Name == "headers" && !editable:
 			each.Help = "Those of the original are too large to edit, and are kept. These are added, one on each line."
 		case each.Value == api.TypeEmpty && each.Kind == "select":
@@ -82,7 +85,7 @@ func againValues(r *api.Record, l look) map[string]string {
 	if value.Type == api.TypeNull {
 		values["value_format"] = api.TypeNull
 	}
-	if values["value_format"] == "schema" && isOffset(value.SchemaID) { // the schema ID is a number, not a GUID
+	if values["value_format"] == "schema" {
 		values["schema"] = value.SchemaID
 	}
 	if lines := headerLines(r.Headers); !r.HeadersCut && escapedSize(lines) <= editRoom {
@@ -119,7 +122,7 @@ func (s shown) editable() (text, format string) {
 func headerLines(headers []api.FoundHeader) string {
 	var lines strings.Builder
 	for _, h := range headers {
-		name, value := string(bytesOf(h.Name, h.NameBase64)), bytesOf(h.Value, h.ValueBase64)
+		name, value := string(api.Bytes(h.Name, h.NameBase64)), api.Bytes(h.Value, h.ValueBase64)
 		line := name + "=" + string(value)
 		if name == "" || value == nil || strings.ContainsAny(name, "={") || strings.ContainsAny(line, "\r\n") || !api.IsText([]byte(line)) {
 			line = string(plainJSON(h))
@@ -155,18 +158,23 @@ func planAgain(r *request, at place, filled map[string]string) (change, error) {
 		values[part], values[part+"_format"] = []string{text}, []string{format}
 	}
 	to := strings.TrimSpace(r.param("to"))
-	if unchanged("key", "key_format") {
-		keep("key", bytesOf(original.Key, original.KeyBase64))
-		if to == at.topic {
-			values.Set("partition", cmp.Or(strings.TrimSpace(r.param("partition")), fmt.Sprint(original.Partition)))
-		}
-	} else if id := original.KeyInfo.SchemaID; isOffset(id) {
-		values.Set("key_schema", id)
+	originals := map[string][]byte{
+		"key": api.Bytes(original.Key, original.KeyBase64), "value": api.Bytes(original.Value, original.ValueBase64),
 	}
-	if unchanged("value", "value_format", "schema") {
-		keep("value", bytesOf(original.Value, original.ValueBase64))
-		values.Del("schema")
-	} else if r.param("value_format") != "schema" && unchanged("schema") {
+	if unchanged("key", "key_format") && to == at.topic {
+		values.Set("partition", cmp.Or(strings.TrimSpace(r.param("partition")), fmt.Sprint(original.Partition)))
+	}
+	values.Set("key_schema", original.KeyInfo.SchemaID)
+	for part, data := range originals {
+		format := part + "_format"
+		switch {
+		case unchanged(part, format) && (part == "key" || unchanged("schema")):
+			keep(part, data)
+		case filled[format] == "text" && unchanged(format) && r.param(part) != "" && bytes.ContainsRune(data, '\r'):
+			keep(part, []byte(diff.KeepLineEnds(string(data), r.param(part))))
+		}
+	}
+	if values.Get("value_format") != "schema" && unchanged("schema") {
 		values.Del("schema")
 	}
 	if _, editable := filled["headers"]; !editable {
@@ -177,5 +185,5 @@ func planAgain(r *request, at place, filled map[string]string) (change, error) {
 			return change{}, badField(part, "empty the field to keep the original, or choose another format")
 		}
 	}
-	return planProduce(&sent, to)
+	return planProduce(&sent, to, originals)
 }

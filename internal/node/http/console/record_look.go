@@ -61,7 +61,23 @@ func (l look) Params() url.Values { return paramsOf(l.on("")) }
 
 // on adds the display settings to a URL.
 func (l look) on(page string) string {
-	return link(page, "key_decoder", l.Key, "value_decoder", l.Value, "columns", l.ColumnList())
+	return link(l.decoding(page), "columns", l.ColumnList())
+}
+
+// decoding adds the decoders to a URL or a path of /v1.
+func (l look) decoding(path string) string {
+	return link(path, "key_decoder", l.Key, "value_decoder", l.Value)
+}
+
+// asking adds to a path of /v1 the one decoder that a page cannot apply itself.
+func (l look) asking(path string) string {
+	if l.Key != decoder.Registry {
+		l.Key = ""
+	}
+	if l.Value != decoder.Registry {
+		l.Value = ""
+	}
+	return l.decoding(path)
 }
 
 // paramsOf returns the parameters of a URL from link, for the template "hidden-fields".
@@ -151,7 +167,11 @@ func (l look) cells(r *api.Record, room int) []cell {
 func headerTexts(r *api.Record, wanted string) (texts []string) {
 	for _, h := range r.Headers {
 		if name, value := headerOf(h); name.Text == wanted {
-			texts = append(texts, cmp.Or(value.brief(rowBytes+1).Text, value.Type))
+			text := cmp.Or(value.revealed().brief(rowBytes+1).Text, value.Type)
+			if value.Guessed {
+				text += " (" + value.Label() + "?)"
+			}
+			texts = append(texts, text)
 		}
 	}
 	return texts
@@ -192,7 +212,7 @@ func (s shown) findFields(fields []*fieldValues) {
 func (f *fieldValues) take(l *jsonLine) bool {
 	switch {
 	case f.within == l.Depth+1:
-		f.texts, f.within = append(f.texts, l.whole), 0
+		f.texts, f.within = append(f.texts, readableJSON(l.whole)), 0
 	case f.within > 0 || l.Name == "" || !spells(l.path, f.name):
 		return false
 	case l.Opens:

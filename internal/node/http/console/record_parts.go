@@ -46,32 +46,16 @@ func (s shown) isDump() bool { return s.Type == api.TypeBinary && s.Decoder == "
 // if it has a schema. What the decoder cannot read is shown by its type, with an error.
 func decode(info api.PartInfo, data, decoded []byte, with decoder.Name) shown {
 	s := shown{PartInfo: info, Text: string(data), Partial: info.Cut, data: data}
-	with = cmp.Or(with, decoder.Auto)
-	if !with.UsesSchemas() {
-		if s.Error = ""; s.Type == api.TypeSchema {
-			s.Type = api.TypeOf(data)
-		}
-	}
-	switch err := with.Check(info.Size); {
-	case len(data) == 0:
-	case err != nil:
-		s.Error = "the decoder " + err.Error()
-	case s.Type == api.TypeSchema:
+	switch reading := s.Read(cmp.Or(with, decoder.Auto), data); reading.As {
+	case "":
+	case decoder.Registry:
 		s.Text, s.Partial = cmp.Or(info.JSONStart, string(decoded)), info.JSONStart != ""
-	case with == decoder.Registry && info.SchemaID == "":
-		s.Error = "the bytes name no schema of the cluster's registry"
-	case with == decoder.Text:
+	case decoder.Text:
 		s.Type, s.Text = api.TypeText, strings.Map(visible, s.Text)
-	case with == decoder.Hex:
+	case decoder.Hex:
 		s.Type = api.TypeBinary
-	case info.Cut:
-	case with.Size() > 0:
-		s.Decoder = with
-	case with == decoder.Auto && s.Type == api.TypeBinary:
-		s.Decoder = decoder.Guess(data)
-		s.Guessed = s.Decoder != ""
-	}
-	if s.Decoder != "" {
+	default:
+		s.Decoder, s.Guessed = reading.As, reading.Guessed
 		s.Type, s.Text = api.TypeBinary, string(s.Decoder.Append(nil, data))
 	}
 	return s
@@ -87,8 +71,8 @@ func visible(r rune) rune {
 
 // partsOf returns the key and the value of a record, read with the decoders of a look.
 func partsOf(r *api.Record, l look) (key, value shown) {
-	return decode(*r.KeyInfo, bytesOf(r.Key, r.KeyBase64), r.KeyJSON, l.Key),
-		decode(*r.ValueInfo, bytesOf(r.Value, r.ValueBase64), r.ValueJSON, l.Value)
+	return decode(*r.KeyInfo, api.Bytes(r.Key, r.KeyBase64), r.KeyJSON, l.Key),
+		decode(*r.ValueInfo, api.Bytes(r.Value, r.ValueBase64), r.ValueJSON, l.Value)
 }
 
 // headerOf returns the name and the value of a header.
@@ -96,7 +80,7 @@ func headerOf(h api.FoundHeader) (name, value shown) {
 	part := func(data []byte, with decoder.Name) shown {
 		return decode(api.PartInfo{Type: api.TypeOf(data), Size: len(data)}, data, nil, with)
 	}
-	return part(bytesOf(h.Name, h.NameBase64), decoder.Text), part(bytesOf(h.Value, h.ValueBase64), decoder.Auto)
+	return part(api.Bytes(h.Name, h.NameBase64), decoder.Text), part(api.Bytes(h.Value, h.ValueBase64), decoder.Auto)
 }
 
 // line returns the start of s for the template "record-brief": at most n bytes of it, which take at
@@ -106,6 +90,9 @@ func (s shown) line(n, room int) shown {
 		n = min(n, len(s.data), room/len("00 "))
 		s.Text, s.Partial = fmt.Sprintf("% x", s.data[:n]), s.Size > n
 		return s
+	}
+	if s.isJSON() {
+		s.Text = readableJSON(string(api.Start([]byte(s.Text), escapeBytes*(n+1))))
 	}
 	start, _ := fit(s.Text, room)
 	start = string(api.Start([]byte(start), n))
@@ -128,6 +115,7 @@ type openPart struct {
 	Lines    []jsonLine // if set, shown instead of Text
 	Dump     bool       // Text is a dump with lines of a fixed width
 	Bytes    string     // the bytes in hexadecimal, shown beside the result of Decoder
+	Spelled  string     // Text with its hidden characters revealed; "" if it has none
 	Buttons  jsonLine   // the buttons that apply to the key as a whole
 	Schema   anchor
 	Download string // the URL that downloads the raw bytes
@@ -140,12 +128,16 @@ func (s shown) open(part string, room int) openPart {
 	switch {
 	case s.Decoder != "":
 		p.Bytes = fmt.Sprintf("% x", s.data)
+		p.Buttons.Filter = equalQuery(part, s.Text)
 	case s.isDump():
 		p.Text, p.Partial, p.Dump = hex.Dump(s.data[:min(len(s.data), hexBytes)]), s.Size > hexBytes, true
 	case s.isJSON():
-		p.Lines = jsonTree(s.Text, room, func(l *jsonLine) { l.offer(part, s.Type == api.TypeSchema) })
+		p.Lines = jsonTree(readableJSON(s.Text), room, func(l *jsonLine) { l.offer(part, s.Type == api.TypeSchema) })
 	case s.Type == api.TypeText && part == "key" && !s.Partial && api.IsText(s.data):
 		p.Buttons.Filter = equalQuery("key", s.Text)
+		if spelled := reveal(s.Text); spelled != s.Text && len(spelled) <= 2*rowBytes {
+			p.Spelled = spelled
+		}
 	}
 	if start, cut := fit(p.Text, room); cut && p.Lines == nil {
 		p.Text, p.Partial = start, true

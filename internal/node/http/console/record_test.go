@@ -107,7 +107,7 @@ func TestColumnsAndDecoders(t *testing.T) {
 		return `<td class="column mono">` + strings.Join(texts, `</td><td class="column mono">`) + "</td>"
 	}
 	for _, page := range []string{"records?topic=orders", "records-live?topic=orders"} {
-		s.get(page+columns).want(200, ">int64</span> <code><bdi>72057594037927937<",
+		s.get(page+columns).want(200, ">int64?</span> <code><bdi>72057594037927937<",
 			cells("73314510714175489", "tea, "+markup, `{"a":[1]}`, "", "ab, cd"), cells("5", "…", "…", "eu", ""))
 		s.get(page+"&key_decoder=hex").want(200, "01 00 00 00 00 00 00 01", "7b 22 69 64", "record?key_decoder=hex&")
 		s.get(page+"&key_decoder=text").want(200, "␁␀␀")
@@ -237,6 +237,7 @@ func sendAgain(t *testing.T, original stored, changes ...string) (recordjson.Rec
 		t.Fatal(err)
 	}
 	got, err := in.Record(recordjson.Verbatim)
+	got.Value = append(got.Value, in.ValueJSON...) // an edit has both
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -265,7 +266,51 @@ func TestProduceAgain(t *testing.T) {
 		}
 	}
 	got, path := sendAgain(t, encoded, "key", "72057594037927938", "value", `{"id":1}`, "to", "retry")
-	if string(got.Key) != bigKey[:7]+"\x02" || string(got.Value) != `{"id":1}` || path != "retry/records?schema=7" {
+	if string(got.Key) != bigKey[:7]+"\x02" || string(got.Value) != string(encoded.Value)+`{"id":1}` || path != "retry/records?schema=7" {
 		t.Errorf("%s gets %q", path, fmt.Sprint(got))
 	}
+}
+
+func TestEditKeepsLineEnds(t *testing.T) {
+	for _, c := range [][3]string{
+		{"a\rb\r", "a\nx\nb\n", "a\rx\rb\r"},
+		{"a\r\nb\nc\rd", "a\nB\nc\nD", "a\r\nB\nc\rD"},
+		{"a\r\nb\nc\rd", "b\nc\nd", "b\nc\rd"},
+		{"a\r\nb", "a\nb\nc", "a\r\nb\r\nc"},
+	} {
+		typed := strings.ReplaceAll(c[1], "\n", "\r\n")
+		if got, _ := sendAgain(t, storedOf(c[0], c[0]), "key", typed, "value", typed); string(got.Key) != c[2] || string(got.Value) != c[2] {
+			t.Errorf("%q: %q and %q", c, got.Key, got.Value)
+		}
+	}
+}
+
+func TestTextsAreLegible(t *testing.T) {
+	for text, want := range map[string]string{
+		"user 1": "user 1", "user-1 ": "user-1␣", "user-1\n": "user-1␊", "\ufeffuser-1": "⟨U+FEFF⟩user-1",
+		"us\u0435r\u20111": "us⟨U+0435⟩r⟨U+2011⟩1", "Иван-1": "Иван-1", "e\u0301": "e⟨U+0301⟩",
+		`["\u674e\ud83d\ude00\\u674e\u0022\ud83d"]`: `["李😀\\u674e\u0022\ud83d"]`, "[\"a\u200b\"]": `["a\u200b"]`,
+		`{"שם": "דן"}`: `{<bdi>"שם"</bdi>: <bdi>"דן"</bdi>}`,
+	} {
+		siteWith(t, storedOf(text, "")).get("records?topic=orders").want(200, "<code><bdi>"+want+"</bdi></code>")
+	}
+	page := siteWith(t, storedOf("a\rb", `["\u674e"]`)).get("record?topic=orders&partition=1&offset=0").want(200, "李", "a␍b")
+	if !strings.Contains(page.Body.String(), "a&#13;b") {
+		t.Error("a browser would turn the CR into LF")
+	}
+}
+
+func TestTimeFields(t *testing.T) {
+	s := siteWith(t, storedOf("k", "v"))
+	for typed, want := range map[string]string{
+		"1798099200000": "until=@1798099200000", "2026-12-24 08:00": "until=2026-12-24T08:00Z", "7": "end_offset=7",
+		"2026-12-24T08:00:01": "until=2026-12-24T08:00:01Z", "2026-12-24 08:00 +01:00": "until=2026-12-24 08:00 +01:00",
+	} {
+		s.calls = nil
+		s.get(link("records", "topic", "orders", "before", typed)).want(200)
+		if calls, _ := url.QueryUnescape(strings.Join(s.calls, " ")); !strings.Contains(calls, want) {
+			t.Errorf("%s: %s", typed, calls)
+		}
+	}
+	s.get("records?topic=orders&before=1798099200").want(400, "far beyond the end")
 }

@@ -8,9 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
-	"chronik/internal/base/kafka"
 	"chronik/internal/base/shell"
 	"chronik/internal/node/http/api"
 )
@@ -50,31 +48,19 @@ type recordFilter struct {
 
 func filterOf(r *request) recordFilter {
 	trimmed := func(name string) string { return strings.TrimSpace(r.param(name)) }
-	from := trimmed("from")
+	from := r.when("from")
 	if from == "start" {
 		from = "0"
 	}
 	return recordFilter{
 		Topic: r.param("topic"), Query: trimmed("q"), Partition: trimmed("partition"), From: from,
-		Before: trimmed("before"), Uncommitted: r.param("uncommitted") == "true", Live: r.param("live") == "true",
+		Before: r.when("before"), Uncommitted: r.param("uncommitted") == "true", Live: r.param("live") == "true",
 	}
 }
 
 // toolbarNames maps the parameters of /v1 to the labels of the corresponding toolbar fields.
 var toolbarNames = map[string]string{
 	"offset": "From", "since": "From", "end_offset": "Before", "until": "Before", "query": "Search",
-}
-
-func isOffset(text string) bool {
-	p, err := api.ParsePosition(text, time.Time{})
-	return err == nil && p.Kind == api.AtOffset
-}
-
-// commandTime adds the zone UTC to a time from a form, because a command would read it in its local
-// zone.
-func commandTime(text string) string {
-	text, _ = api.WithZone(strings.TrimPrefix(text, "@"), time.UTC) // its clocks never change
-	return text
 }
 
 // path returns a path of /v1 below the topic, with the filter's parameters.
@@ -205,7 +191,10 @@ func recordsPage(r *request) (*page, error) {
 func (l *recordList) read(r *request) error {
 	f, cursor := l.Filter, r.param("cursor")
 	var got api.RecordsView
-	if err := r.get(link(f.path("records"), "cursor", cursor, "limit", pageRows, "cut", l.Look.cut()), &got); err != nil {
+	if err := r.get(link(l.Look.asking(f.path("records")), "cursor", cursor, "limit", pageRows, "cut", l.Look.cut()), &got); err != nil {
+		return err
+	}
+	if err := checkBefore(f.Before, got.Partitions); err != nil && cursor == "" {
 		return err
 	}
 	for i := range got.Records {
@@ -224,7 +213,7 @@ func (l *recordList) read(r *request) error {
 	if got.More {
 		l.Pager.Next = r.with("cursor", got.Next, "open", "")
 	}
-	l.Exports = exportsOf(r)
+	l.Exports = exportsOf(r, l.Look)
 	l.Copy = link("records-copy", "topic", f.Topic)
 	if len(got.Partitions) == 1 && len(l.Rows) > 0 {
 		only := got.Partitions[0]
@@ -236,9 +225,9 @@ func (l *recordList) read(r *request) error {
 // describe adds the notes of a page: the range that it covers, the missing partitions, and why it
 // may be empty.
 func (l *recordList) describe(got *api.RecordsView, later bool) {
-	f, stored, end := l.Filter, false, kafka.Offset(0)
+	f := l.Filter
+	stored := false
 	for _, p := range got.Partitions {
-		end = max(end, p.End)
 		switch stored = stored || p.End != p.Start; {
 		case p.Error != "":
 			l.note("Partition %d is missing from this list: %s", p.Partition, p.Error)
@@ -253,10 +242,6 @@ func (l *recordList) describe(got *api.RecordsView, later bool) {
 	}
 	if got.Limit == "time" {
 		l.note("Reading took too long, so this page may be incomplete. The next page continues it")
-	}
-	// Warn here: /v1 accepts any end_offset, because programs use a large one to mean no end.
-	if p, _ := api.ParsePosition(f.Before, time.Now()); p.Kind == api.AtOffset && p.CheckReach(end, false, time.Now()) != nil {
-		l.note("The offset %s is far beyond the end; for milliseconds since 1970, write @%[1]s", f.Before)
 	}
 	switch {
 	case got.More:
@@ -293,7 +278,7 @@ func liveRecords(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	path := link(f.path("stream"), "cursor", r.param("cursor"), "rate", liveRate, "cut", look.cut())
+	path := link(look.asking(f.path("stream")), "cursor", r.param("cursor"), "rate", liveRate, "cut", look.cut())
 	return r.relay(w, path, func(_ string, data []byte) (string, any) {
 		var e api.RecordsEvent
 		if err := json.Unmarshal(data, &e); err != nil {

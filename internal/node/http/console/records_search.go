@@ -3,7 +3,6 @@ package console
 import (
 	"bytes"
 	"cmp"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"mime"
@@ -13,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/records"
 )
@@ -36,7 +36,7 @@ func (l *recordList) search(r *request) (string, error) {
 	if l.Rows = l.Rows[min((number-1)*pageRows, len(l.Rows)):]; number > 1 {
 		l.Pager.First, l.Pager.Previous = r.with("page", "", "open", ""), r.with("page", number-1, "open", "")
 	}
-	l.Exports = exportsOf(r)
+	l.Exports = exportsOf(r, l.Look)
 	return command(l.Look.flags(l.Rows...)), nil
 }
 
@@ -52,7 +52,7 @@ func (f recordFilter) search(limit int) (path string, command func([]string) str
 	}
 	switch {
 	case isOffset(since) || isOffset(f.Before):
-		return "", nil, statusError(http.StatusBadRequest, "a search takes times, not offsets: 2h, 2026-12-24T08:00Z, or @ with milliseconds since 1970")
+		return "", nil, statusError(http.StatusBadRequest, "a search takes times, not offsets: 2h, 2026-12-24T08:00Z, or milliseconds since 1970")
 	case f.Uncommitted:
 		return "", nil, statusError(http.StatusBadRequest, "a search finds only committed records")
 	}
@@ -97,7 +97,7 @@ func searchCommand(name string, flags []string, args ...string) string {
 // if the list has no pages.
 func (l *recordList) find(r *request, path, next string) error {
 	var got api.SearchView
-	if err := r.get(path, &got); err != nil {
+	if err := r.get(l.Look.decoding(path), &got); err != nil {
 		return err
 	}
 	for i := range got.Records {
@@ -138,18 +138,6 @@ func (l *recordList) foundRow(f *api.FoundRecord) recordRow {
 	return row
 }
 
-// bytesOf is the inverse of api.Text.
-func bytesOf(text *string, encoded string) []byte {
-	if text != nil {
-		return []byte(*text)
-	}
-	if encoded == "" {
-		return nil
-	}
-	data, _ := base64.StdEncoding.DecodeString(encoded) // encoded by /v1
-	return data
-}
-
 // traceRows is the number of records of a trace.
 const traceRows = 100
 
@@ -160,7 +148,7 @@ func tracePage(r *request) (*page, error) {
 		Asked                    bool
 	}{
 		recordList: newRecordList(r), Key: r.param("key"), Query: strings.TrimSpace(r.param("q")),
-		Since: strings.TrimSpace(r.param("since")), Until: strings.TrimSpace(r.param("until")),
+		Since: r.when("since"), Until: r.when("until"),
 	}
 	view.ShowTopic = true
 	p := &page{
@@ -191,24 +179,29 @@ func tracePage(r *request) (*page, error) {
 const foundMax = 10_000
 
 // exportsOf returns the links that export the list of the request.
-func exportsOf(r *request) []anchor {
+func exportsOf(r *request, l look) []anchor {
 	f := filterOf(r)
-	export := link("records-export", "topic", f.Topic, "q", f.Query, "partition", f.Partition, "from", f.From,
+	export := link(l.decoding("records-export"), "topic", f.Topic, "q", f.Query, "partition", f.Partition, "from", f.From,
 		"before", f.Before, "uncommitted", r.param("uncommitted"))
 	return []anchor{{Label: "JSON Lines", URL: export}, {Label: "CSV", URL: link(export, "format", "csv")}}
 }
 
 func exportRecords(w http.ResponseWriter, r *request) error {
 	f := filterOf(r)
-	if f.Query != "" {
-		return exportFound(w, r, f)
+	l, err := lookOf(r)
+	if err != nil {
+		return err
 	}
-	return r.pass(w, link(f.path("export"), "format", r.param("format")))
+	l.Key, l.Value = cmp.Or(l.Key, decoder.Auto), cmp.Or(l.Value, decoder.Auto)
+	if f.Query != "" {
+		return exportFound(w, r, f, l)
+	}
+	return r.pass(w, link(l.decoding(f.path("export")), "format", r.param("format")))
 }
 
 // exportFound sends the result of a search in the formats of /v1's export. As in that export, the
 // last line of an incomplete file says so.
-func exportFound(w http.ResponseWriter, r *request, f recordFilter) error {
+func exportFound(w http.ResponseWriter, r *request, f recordFilter, l look) error {
 	format := cmp.Or(r.param("format"), "jsonl")
 	if format != "jsonl" && format != "csv" {
 		return badField("format", "want jsonl or csv")
@@ -218,15 +211,24 @@ func exportFound(w http.ResponseWriter, r *request, f recordFilter) error {
 		return err
 	}
 	var found api.SearchView
-	if err := r.get(path, &found); err != nil {
+	if err := r.get(l.decoding(path), &found); err != nil {
 		return err
+	}
+	// A search may have the newest record first, but the file must replay in the order of the log.
+	slices.SortFunc(found.Records, func(a, b api.FoundRecord) int {
+		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
+	})
+	decoded := make([]*api.Record, len(found.Records))
+	for i := range decoded {
+		decoded[i] = recordOf(&found.Records[i])
+		decoded[i].Decode(decoder.Choice{Key: l.Key, Value: l.Value})
 	}
 	var file bytes.Buffer
 	contentType, write := "application/jsonl", writeLines
 	if format == "csv" {
 		contentType, write = "text/csv; charset=utf-8", writeTable
 	}
-	if err := write(&file, found.Records, incomplete(&found)); err != nil {
+	if err := write(&file, decoded, incomplete(&found)); err != nil {
 		return err
 	}
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(sendMax))
@@ -237,12 +239,11 @@ func exportFound(w http.ResponseWriter, r *request, f recordFilter) error {
 	return nil
 }
 
-func writeLines(file *bytes.Buffer, found []api.FoundRecord, problem string) error {
+func writeLines(file *bytes.Buffer, found []*api.Record, problem string) error {
 	lines := json.NewEncoder(file)
 	lines.SetEscapeHTML(false)
-	for i := range found {
-		r := recordOf(&found[i])
-		r.KeyInfo, r.ValueInfo = nil, nil
+	for _, r := range found {
+		r.TrimForExport()
 		if err := lines.Encode(r); err != nil {
 			return err
 		}
@@ -253,10 +254,10 @@ func writeLines(file *bytes.Buffer, found []api.FoundRecord, problem string) err
 	return lines.Encode(api.RecordsEvent{Error: problem})
 }
 
-func writeTable(file *bytes.Buffer, found []api.FoundRecord, problem string) error {
+func writeTable(file *bytes.Buffer, found []*api.Record, problem string) error {
 	var rows [][]string
-	for i := range found {
-		rows = append(rows, records.Row(recordOf(&found[i])))
+	for _, r := range found {
+		rows = append(rows, records.Row(r))
 	}
 	if problem != "" {
 		rows = append(rows, records.ErrorRow(problem))
@@ -266,7 +267,7 @@ func writeTable(file *bytes.Buffer, found []api.FoundRecord, problem string) err
 
 func recordOf(f *api.FoundRecord) *api.Record {
 	part := func(text *string, encoded, decoded string, size int) (json.RawMessage, *api.PartInfo) {
-		data := bytesOf(text, encoded)
+		data := api.Bytes(text, encoded)
 		info := &api.PartInfo{Type: api.TypeOf(data), Size: max(size, len(data)), Cut: size > len(data)}
 		if decoded == "" {
 			return nil, info

@@ -90,11 +90,11 @@ func forkTopic(r *request) (*form, error) {
 			"Both share the records in the bucket, so this topic needs remote.storage.enable=true.",
 		Fields: append([]field{
 			{Name: "name", Label: "Name of the fork", Value: topic + "-fork", Required: true},
-			{Name: "at", Label: "Only records before", Placeholder: "now", Help: "A time such as 2026-12-01T08:00Z, or 2h or 7d ago."},
+			{Name: "at", Kind: "time", Label: "Only records before", Placeholder: "now", Help: "A time such as 2026-12-01T08:00Z, or 2h or 7d ago."},
 		}, newTopicFields()...),
 		Change: func() (change, error) {
 			body, flags, err := newTopic(r)
-			body.ForkOf, body.At = topic, strings.TrimSpace(r.param("at"))
+			body.ForkOf, body.At = topic, r.when("at")
 			if body.At != "" {
 				flags = append([]string{"--at", commandTime(body.At)}, flags...)
 			}
@@ -123,11 +123,11 @@ func restoreTopic(r *request) (*form, error) {
 		Intro: "A restore creates a topic with the deleted records that the bucket keeps, at their offsets. It overwrites nothing.",
 		Fields: append([]field{
 			{Name: "name", Label: "Name of the new topic", Value: cmp.Or(r.param("as"), topic+"-restored"), Required: true},
-			{Name: "at", Label: "As it was at", Help: "A time such as 2026-12-01T08:00Z."},
+			{Name: "at", Kind: "time", Label: "As it was at", Help: "A time such as 2026-12-01T08:00Z."},
 		}, newTopicFields()...),
 		Change: func() (change, error) {
 			body, flags, err := newTopic(r)
-			body.RestoreOf, body.At = topic, strings.TrimSpace(r.param("at"))
+			body.RestoreOf, body.At = topic, r.when("at")
 			if body.At != "" {
 				flags = append([]string{"--at", commandTime(body.At)}, flags...)
 			}

@@ -9,16 +9,20 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
+	"chronik/internal/base/record"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/deadletter/retry"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
+	"chronik/internal/node/records"
 )
 
 const (
@@ -118,6 +122,10 @@ func (a *API) getDeadLetters(r *web.Request) (any, error) {
 		return nil, letterRefusal(err, "")
 	}
 	v.Topic = q.Topic
+	reader, err := a.letterReader(r, q.Topic)
+	if err != nil {
+		return nil, err
+	}
 	later, pending := 0, func(retry.Place) bool { return true }
 	if all {
 		if pending, err = q.Pending(ctx); err != nil {
@@ -134,7 +142,7 @@ func (a *API) getDeadLetters(r *web.Request) (any, error) {
 		switch at := l.Place(); {
 		case cmp.Or(cmp.Compare(at.Partition, after.Partition), cmp.Compare(at.Offset, after.Offset)) <= 0:
 		case len(v.Letters) < limit:
-			v.Letters = append(v.Letters, letterView(l, pending(at)))
+			v.Letters = append(v.Letters, letterView(ctx, reader, l, pending(at)))
 		default:
 			v.Next, later = v.Letters[limit-1].Letter, later+1
 		}
@@ -146,16 +154,23 @@ func (a *API) getDeadLetters(r *web.Request) (any, error) {
 	return v, nil
 }
 
+// letterReader returns the reader that decodes the letters in a dead-letter topic.
+func (a *API) letterReader(r *web.Request, topic string) (*records.Reader, error) {
+	t, err := web.FindTopic(a.Metadata.Image(), topic)
+	if err != nil {
+		return nil, err
+	}
+	reader := a.ReaderOf(r.Client, t)
+	reader.Cut = letterBytes
+	return reader, nil
+}
+
 // letterView shortens all texts, because whoever may write to the dead-letter topic can forge them.
-func letterView(l *retry.Letter, pending bool) api.DeadLetter {
+func letterView(ctx context.Context, reader *records.Reader, l *retry.Letter, pending bool) api.DeadLetter {
 	millis := l.Record.Timestamp.UnixMilli()
 	r := api.Record{Topic: l.Record.Topic, Partition: l.Record.Partition, Offset: kafka.Offset(l.Record.Offset), Timestamp: millis}
-	part := func(data []byte) (text *string, encoded string, info *api.PartInfo) {
-		text, encoded = api.Text(api.Start(data, letterBytes))
-		return text, encoded, &api.PartInfo{Type: api.TypeOf(data), Size: len(data), Cut: len(data) > letterBytes}
-	}
-	r.Key, r.KeyBase64, r.KeyInfo = part(l.Record.Key)
-	r.Value, r.ValueBase64, r.ValueInfo = part(l.Record.Value)
+	headers := lists.Map(l.Record.Headers, func(h kgo.RecordHeader) record.Header { return record.Header(h) })
+	reader.DescribeParts(ctx, &r, &record.Record{Key: l.Record.Key, Value: l.Record.Value, Headers: l.AppendHeaders(headers)})
 	r.Cut, r.HeadersCut = true, true
 	short := func(text string) string { return string(api.Start([]byte(text), 256)) }
 	return api.DeadLetter{

@@ -11,12 +11,14 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/observe/lag"
+	"chronik/internal/node/records"
 )
 
 // API serves the routes.
@@ -28,6 +30,7 @@ type API struct {
 	ShareLeaders *lag.Leaders
 	Retention    *share.Retention
 	Skipper      *share.Skipper
+	ReaderOf     func(web.Client, *metadata.Topic) *records.Reader // decodes dead letters
 
 	lags *lag.History
 }

@@ -86,7 +86,11 @@ func (a *API) lookUp(ctx context.Context, r *web.Request, source retry.Source, r
 		if err != nil {
 			return err
 		}
-		letter := letterView(found.Letter, pending(found.Letter.Place()))
+		reader, err := a.letterReader(r, letters.Topic)
+		if err != nil {
+			return err
+		}
+		letter := letterView(ctx, reader, found.Letter, pending(found.Letter.Place()))
 		row.Outcome, row.Letter, row.Deliveries, row.Cause = api.OutcomeDead, &letter, max(0, letter.Deliveries), letter.Cause
 	case found.Partial:
 		row.OutcomeNote = "no dead letter is in the part of " + letters.Topic + " that was searched; `chronik queue dead --all` reads all"

@@ -11,19 +11,21 @@ import (
 // recordParameters returns the descriptions of the parameters of a route that reads records.
 func recordParameters(names string, own map[string]string) (list []parameter) {
 	all := map[string]string{
-		"partition":  "string Only these partitions, as in 0,2; by default all.",
-		"offset":     "integer Only records from this offset on, in each partition.",
-		"end_offset": "integer Only records before this offset, in each partition.",
-		"since":      "string Start at the first offset with this time or a later one: a duration before now (2h), RFC 3339, or milliseconds since 1970.",
-		"until":      "string End before the first offset with this time or a later one.",
-		"order":      "string newest or oldest; by default oldest with offset or since, else newest.",
-		"cursor":     "string Continue here, instead of what partition, offset, end_offset, since and until select.",
-		"limit":      "integer The maximum number of records, 1 to 10000; 100 by default.",
-		"max_bytes":  "integer The size of the records at which the page ends, at most 16 MiB; 4 MiB by default.",
-		"timeout":    "string The time after which the page has what was read, at most 1m; 10s by default.",
-		"cut":        "integer Return at most this many bytes of each key, of each value and of the headers of a record.",
-		"isolation":  "string read_committed by default, or read_uncommitted.",
-		"rate":       "integer Read about this many offsets in a second at most, and skip the older ones.",
+		"partition":     "string Only these partitions, as in 0,2; by default all.",
+		"offset":        "integer Only records from this offset on, in each partition.",
+		"end_offset":    "integer Only records before this offset, in each partition.",
+		"since":         "string Start at the first offset with this time or a later one: a duration before now (2h), RFC 3339, or milliseconds since 1970.",
+		"until":         "string End before the first offset with this time or a later one.",
+		"order":         "string newest or oldest; by default oldest with offset or since, else newest.",
+		"cursor":        "string Continue here, instead of what partition, offset, end_offset, since and until select.",
+		"limit":         "integer The maximum number of records, 1 to 10000; 100 by default.",
+		"max_bytes":     "integer The size of the records at which the page ends, at most 16 MiB; 4 MiB by default.",
+		"timeout":       "string The time after which the page has what was read, at most 1m; 10s by default.",
+		"cut":           "integer Return at most this many bytes of each key, of each value and of the headers of a record.",
+		"isolation":     "string read_committed by default, or read_uncommitted.",
+		"key_decoder":   "string Decode keys into key_json with this decoder: auto, registry, text, hex, uuid, or a number such as int64.",
+		"value_decoder": "string Like key_decoder, for values.",
+		"rate":          "integer Read about this many offsets in a second at most, and skip the older ones.",
 	}
 	maps.Copy(all, own)
 	for name := range strings.FieldsSeq(names) {
@@ -31,6 +33,18 @@ func recordParameters(names string, own map[string]string) (list []parameter) {
 		list = append(list, parameter{name, kind, description})
 	}
 	return list
+}
+
+var searchParameters = []parameter{
+	{"query", "string", "The query, such as timeout AND customer:42; see docs/features/search.md."},
+	{"topic", "string", "A topic to search; repeatable. By default, all that the client may read, except internal ones."},
+	{"since", "string", "Only records since this time: a duration before now (2h), RFC 3339, or milliseconds since 1970."},
+	{"until", "string", "Only records before this time."},
+	{"limit", "integer", "The maximum number of records, 1 to 10000; 100 by default."},
+	{"order", "string", "newest, or oldest to get the oldest records first."},
+	{"timeout", "string", "The time after which the response has what was found, 20s by default."},
+	{"key_decoder", "string", "Also match keys as this decoder shows them, such as int16 or hex."},
+	{"value_decoder", "string", "Like key_decoder, for values."},
 }
 
 // files replaces the JSON of a successful response by other types.
@@ -55,7 +69,7 @@ func recordOperations() map[string]operation {
 		"GET " + topic + "records": {summary: "A page of the records of a topic", response: api.RecordsView{}, errors: failures,
 			query: recordParameters(recordapi.PageParameters, nil)},
 		"GET " + topic + "records/{partition}/{offset}": {summary: "One record", response: api.Record{}, errors: failures,
-			query: recordParameters("cut isolation", nil)},
+			query: recordParameters(recordapi.RecordParameters, nil)},
 		"GET " + topic + "records/{partition}/{offset}/{part}": {summary: "The bytes of the part key or value of a record; 204 for null",
 			response: object{}, complete: files("application/octet-stream"), errors: failures, query: recordParameters("isolation", nil)},
 		"GET " + topic + "stream": {summary: "The new records of a topic as server-sent events", response: api.RecordsEvent{}, errors: failures,

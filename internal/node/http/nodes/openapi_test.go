@@ -43,16 +43,6 @@ type object map[string]any
 
 var lastEventID = parameter{"Last-Event-ID", "header", "The id of the last event that the client received."}
 
-var searchParameters = []parameter{
-	{"query", "string", "The query, such as timeout AND customer:42; see docs/features/search.md."},
-	{"topic", "string", "A topic to search; repeatable. By default, all that the client may read, except internal ones."},
-	{"since", "string", "Only records since this time: a duration before now (2h), RFC 3339, or milliseconds since 1970."},
-	{"until", "string", "Only records before this time."},
-	{"limit", "integer", "The maximum number of records, 1 to 10000; 100 by default."},
-	{"order", "string", "newest, or oldest to get the oldest records first."},
-	{"timeout", "string", "The time after which the response has what was found, 20s by default."},
-}
-
 var linkParameters = []parameter{
 	{"topic", "string", "List only this topic. The other fields are still those of the whole link."},
 	{"partitions", "boolean", "With false, the topics are listed without their partitions."},
@@ -238,7 +228,7 @@ var operations = map[string]operation{
 			{"key", "string", "The key of all records."},
 			{"header", "string", "A header NAME=VALUE for all records; repeatable."},
 			{"partition", "integer", "The partition of all records; with -1 their keys decide."},
-			{"schema", "string", "Encode values with this schema: SUBJECT, SUBJECT@VERSION or an ID."},
+			{"schema", "string", "Encode values with this schema: SUBJECT, SUBJECT@VERSION, an ID or a GUID."},
 			{"key_schema", "string", "Encode keys with this schema."},
 			{"message", "string", "The Protobuf message of values; by default the first."},
 			{"key_message", "string", "The Protobuf message of keys."}}},

@@ -123,7 +123,7 @@ func (q *writeRequest) produceRequest() (req producer.Request, err error) {
 	}
 	o.size = q.Size()
 	for part, ref := range o.schemas {
-		if ref.Subject == "" && ref.ID == 0 {
+		if ref == (producer.SchemaRef{}) {
 			continue
 		}
 		ref.Topic, ref.Part = req.Topic, serde.Part(part)
@@ -224,6 +224,11 @@ func setSchema(ref *producer.SchemaRef, name string) bool {
 	if id, err := strconv.ParseInt(name, 10, 32); err == nil {
 		ref.ID = int32(id)
 		return id > 0
+	}
+	var guid schemas.GUID
+	if guid.UnmarshalText([]byte(name)) == nil && guid.String() == name {
+		ref.GUID = guid
+		return guid != schemas.GUID{}
 	}
 	ref.Subject = name
 	if at := strings.LastIndexByte(name, '@'); at >= 0 {
@@ -330,10 +335,17 @@ func (o *produceOptions) complete(r *producer.Record, was printed) error {
 	}
 	for part, text := range [2][]byte{serde.Key: r.Key, serde.Value: r.Value} {
 		e := o.encoders[part]
-		if e == nil || text == nil || was[part].json && e.Keep(&r.Record, text, was[part].bytes) {
+		if e == nil || text == nil {
 			continue
 		}
-		err := e.Encode(&r.Record, text)
+		var done bool
+		var err error
+		if was[part].json {
+			done, err = e.Edit(&r.Record, text, was[part].bytes)
+		}
+		if !done && err == nil {
+			err = e.Encode(&r.Record, text)
+		}
 		if err != nil && !was[part].json && !errors.Is(err, schema.ErrAmbiguous) && utf8.Valid(text) { // the text may be a string without its quotes
 			if quoted, _ := json.Marshal(string(text)); e.Encode(&r.Record, quoted) == nil {
 				continue

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/base/units"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
@@ -22,9 +23,10 @@ import (
 
 // The parameters of the routes that read records.
 const (
-	PageParameters   = "partition offset end_offset since until order cursor limit max_bytes timeout cut isolation"
-	StreamParameters = "partition offset since cursor rate cut isolation format"
-	ExportParameters = "partition offset end_offset since until limit isolation format"
+	PageParameters   = "partition offset end_offset since until order cursor limit max_bytes timeout cut isolation key_decoder value_decoder"
+	RecordParameters = "cut isolation key_decoder value_decoder"
+	StreamParameters = "partition offset since cursor rate cut isolation format key_decoder value_decoder"
+	ExportParameters = "partition offset end_offset since until limit isolation format key_decoder value_decoder"
 )
 
 const (
@@ -44,6 +46,7 @@ type recordsQuery struct {
 	maxBytes, cut     int
 	timeout           time.Duration
 	uncommitted       bool
+	decoders          decoder.Choice
 }
 
 func parseRecordsQuery(raw, parameters string, t *metadata.Topic, now time.Time) (*recordsQuery, error) {
@@ -94,6 +97,10 @@ func (q *recordsQuery) set(name, value string, now time.Time) (err error) {
 		q.order, err = value, wantOneOf(value, "newest", "oldest")
 	case "isolation":
 		q.uncommitted, err = value == "read_uncommitted", wantOneOf(value, "read_committed", "read_uncommitted")
+	case "key_decoder":
+		q.decoders.Key, err = decoder.Parse(value)
+	case "value_decoder":
+		q.decoders.Value, err = decoder.Parse(value)
 	case "cursor":
 		q.cursor = value
 	case "format":

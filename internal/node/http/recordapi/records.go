@@ -50,7 +50,7 @@ func (a *API) Feature() web.Feature {
 	a.writes.init(a.Memory)
 	return web.Feature{Metrics: a.collect, Dialect: proxyDialect(), Routes: []web.Route{
 		a.read("GET /v1/topics/{topic}/records", pages, PageParameters, (*recordsRequest).page),
-		a.read("GET /v1/topics/{topic}/records/{partition}/{offset}", pages, "cut isolation", (*recordsRequest).one),
+		a.read("GET /v1/topics/{topic}/records/{partition}/{offset}", pages, RecordParameters, (*recordsRequest).one),
 		a.read("GET /v1/topics/{topic}/records/{partition}/{offset}/{part}", pages, "isolation", (*recordsRequest).raw),
 		a.read("GET /v1/topics/{topic}/stream", web.Pool{}, StreamParameters, (*recordsRequest).stream),
 		a.read("GET /v1/topics/{topic}/export", exports, ExportParameters, (*recordsRequest).export),
@@ -119,8 +119,9 @@ func (a *API) accept(r *web.Request, parameters string) (*recordsRequest, error)
 		return nil, web.RefuseField("offset", "%v", err)
 	}
 	r.While(func() bool { return r.Client.May(acl.Read, acl.Topic, t.Name) })
-	reader := a.readerOf(r.Client, t)
+	reader := a.ReaderOf(r.Client, t)
 	reader.Uncommitted, reader.Cut = query.uncommitted, query.cut
+	reader.Decoders = query.decoders
 	return &recordsRequest{API: a, Request: r, recordsQuery: query, topic: t, reader: reader}, nil
 }
 
@@ -168,7 +169,8 @@ func (a *API) readable(ctx context.Context, who web.Client, name string) (*metad
 	return t, nil
 }
 
-func (a *API) readerOf(who web.Client, t *metadata.Topic) *records.Reader {
+// ReaderOf returns a reader of a topic with a client's permissions.
+func (a *API) ReaderOf(who web.Client, t *metadata.Topic) *records.Reader {
 	topic := records.Topic{
 		Name: t.Name, ID: t.ID,
 		Partitions: func() int32 {

@@ -14,6 +14,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/record"
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/base/units"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/schemas/serde"
@@ -102,6 +103,10 @@ func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error
 			a.Since, err = api.ParseTime(value, now)
 		case "until":
 			a.Until, err = api.ParseTime(value, now)
+		case "key_decoder":
+			a.Decoders.Key, err = decoder.Parse(value)
+		case "value_decoder":
+			a.Decoders.Value, err = decoder.Parse(value)
 		case "limit":
 			if a.Limit, err = strconv.Atoi(value); err != nil || a.Limit < 1 || a.Limit > search.LimitMax {
 				return nil, web.RefuseField(name, "want 1 to %d", search.LimitMax)
@@ -115,7 +120,7 @@ func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error
 				return nil, web.RefuseField(name, "want a duration of at most %v, such as 20s", searchTimeMax)
 			}
 		default:
-			return nil, web.RefuseField(name, "unknown parameter; want query, topic, since, until, limit, order or timeout")
+			return nil, web.RefuseField(name, "unknown parameter; want query, topic, since, until, limit, order, timeout, key_decoder or value_decoder")
 		}
 		if err != nil {
 			return nil, web.RefuseField(name, "%v", err)

@@ -193,7 +193,7 @@ func (f *exportFile) add(r api.Record) {
 		f.row(records.Row(&r))
 		return
 	}
-	r.KeyInfo, r.ValueInfo = nil, nil // leave these out, as the output of chronik consume does
+	r.TrimForExport()
 	mustEncode(&f.buffer, &r)
 }
 

@@ -284,7 +284,7 @@ func (a *API) readCopies(
 	req, now := producer.Request{Topic: body.To, DryRun: r.DryRun}, a.Now().UnixMilli()
 	fits := func() bool { return len(originals) <= copyRecordsMax && view.Bytes <= copyBytesMax }
 	g := &records.Range{Since: records.NoTime, Until: records.NoTime, Spans: []records.Span{span}}
-	err = a.readerOf(r.Client, t).Each(ctx, g, func(_ int32, v *record.View) bool {
+	err = a.ReaderOf(r.Client, t).Each(ctx, g, func(_ int32, v *record.View) bool {
 		copied, size := copyOf(v)
 		if !body.KeepTimestamps {
 			copied.Timestamp = now

@@ -11,6 +11,7 @@ import (
 // fieldOf is a field that a query names. The zero value stands for the whole record.
 type fieldOf struct {
 	partition bool
+	header    bool
 	forms     []text.FieldName // the forms of the field's path; see formsOf
 	name      []byte           // the field's name as it appears in a JSON document; see endOfName
 }
@@ -91,7 +92,7 @@ func (p *parser) nameOf(start int, path []string) (fieldOf, error) {
 	}
 	n := len(inner)
 	if n == 0 {
-		return fieldOf{forms: []text.FieldName{f}}, nil
+		return fieldOf{forms: []text.FieldName{f}, header: f != text.Key && f != text.Value}, nil
 	}
 	return fieldOf{forms: formsOf(f, inner), name: endOfName(inner[n-1])}, nil
 }
@@ -132,12 +133,14 @@ func (p *parser) equalTo(name *fieldOf) (condition, error) {
 	} else if given = p.run(); given == "" {
 		return nil, p.fail(start, "a value is missing after the equals sign; for example key=4711, or key=\"\" for an empty key")
 	}
-	words := text.Words(given)
-	return name.on(func(field text.FieldName) condition {
-		e := &equal{field: field, text: []byte(given)}
-		if len(words) > 0 {
-			e.words = newPhrase(field, words, false)
-		}
-		return e
-	}), nil
+	c := name.on(func(field text.FieldName) condition { return newEqual(field, given) })
+	return p.orBinary(c, name, given), nil
+}
+
+func newEqual(field text.FieldName, given string) *equal {
+	e := &equal{field: field, text: []byte(given)}
+	if words := text.Words(given); len(words) > 0 {
+		e.words = newPhrase(field, words, false)
+	}
+	return e
 }

@@ -21,7 +21,7 @@ import (
 // searches the raw bytes of the batch for "timeout", which is several times as fast, and splits
 // only the records with a hit. A hit is no proof: "timeouts" is another word.
 type needle struct {
-	text []byte // ASCII, in lower case
+	text []byte // ASCII in lower case, or binary data
 	// next tests the bytes after the text; nil accepts all.
 	next func([]byte) bool
 	more int  // the length of the following word, if next looks for one

@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/views/search/text"
 )
 
@@ -27,8 +28,11 @@ type Error struct {
 func (e *Error) Error() string { return fmt.Sprintf("query, character %d: %s", e.Position, e.Message) }
 
 // Parse parses a query. An empty query matches all records. The error is an *Error.
-func Parse(query string) (*Query, error) {
-	p := parser{text: query}
+func Parse(query string) (*Query, error) { return ParseWith(query, decoder.Choice{}) }
+
+// ParseWith is like Parse, for a user who has chosen decoders.
+func ParseWith(query string, decoders decoder.Choice) (*Query, error) {
+	p := parser{text: query, decoders: decoders}
 	if err := CheckLength(query); err != nil {
 		return nil, err
 	}
@@ -67,6 +71,8 @@ type parser struct {
 	field string // the field name and colon before the parentheses that enclose the current position
 	name  fieldOf
 	hints []string
+
+	decoders decoder.Choice
 }
 
 func (p *parser) fail(at int, format string, args ...any) error {
@@ -255,7 +261,8 @@ func (p *parser) words(start int, given string, prefix bool) (condition, error) 
 	if len(words) == 0 {
 		return nil, p.fail(start, "%q has no letters or digits; only words can be found", given)
 	}
-	return p.name.on(func(field text.FieldName) condition { return phraseOrTime(field, given, words, prefix) }), nil
+	c := p.name.on(func(field text.FieldName) condition { return phraseOrTime(field, given, words, prefix) })
+	return p.orBinary(c, &p.name, given), nil
 }
 
 // value parses a word, a phrase, or one of the forms that can follow a field's colon.

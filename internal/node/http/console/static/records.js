@@ -30,12 +30,26 @@ function showTimes() {
 }
 
 /**
+ * Adds the browser's zone to a date or time that has none, if times are shown in that zone. The
+ * field then says what was meant, and a link to the page means the same everywhere.
+ * @param {string} text
+ */
+function withZone(text) {
+  const parts = /^@?(\d{4}-\d\d-\d\d)(?:[T ]+(\d\d?)(:\d\d)(:\d\d(?:[.,]\d+)?)?)?$/.exec(text.trim());
+  if (!localTimes || !parts) return text;
+  const [, day, hour = "0", minute = ":00", second = ""] = parts;
+  const wall = `${day}T${hour.padStart(2, "0")}${minute}`;
+  const date = new Date(wall);
+  return Number.isNaN(date.getTime()) ? text : wall + second + localText(date).slice(-6);
+}
+
+/**
  * Writes the time from a calendar into the field beside it, with the chosen zone.
  * @param {HTMLInputElement} calendar
  */
 function takePicked(calendar) {
   const field = calendar.parentElement?.querySelector("input");
-  if (field) field.value = calendar.value && calendar.value + (localTimes ? localText(new Date(calendar.value)).slice(-6) : "Z");
+  if (field) field.value = calendar.value && (localTimes ? withZone(calendar.value) : calendar.value + "Z");
 }
 
 /**
@@ -83,6 +97,12 @@ document.addEventListener("click", (event) => {
     showTimes();
   } else if (control?.matches(".when button") && control.nextElementSibling instanceof HTMLInputElement) {
     control.nextElementSibling.showPicker();
+  }
+});
+
+document.addEventListener("submit", () => {
+  for (const field of all("[data-time]")) {
+    if (field instanceof HTMLInputElement) field.value = withZone(field.value);
   }
 });
 

@@ -75,7 +75,7 @@ Commands, configuration files, ´apply´, the HTTP API and the console all accep
 | --- | --- | --- |
 | duration | ´500ms´, ´90s´, ´5m´, ´1h30m´, ´7d´, ´2w´ | a plain number uses the unit in the setting's name, such as ´.ms´ |
 | size | ´100MB´, ´64KiB´, ´1.5GiB´, ´512Mi´ | kB to PB are powers of 1000, KiB to PiB of 1024; ´1G´ is refused. A rate may end with ´/s´ |
-| time | ´2h´ (ago), ´2026-12-24T08:00:00Z´, ´2026-12-24 08:00:00 UTC´, ´2026-12-24´ (UTC), ´1798099200000´ | ´2026-12-24 08:00:00´ has no time zone. Commands read it as local time, and the console and HTTP API as UTC. Such a time must include seconds. A plain number is milliseconds since 1970 |
+| time | ´2h´ (ago), ´2026-12-24T08:00:00Z´, ´2026-12-24 08:00:00 UTC´, ´2026-12-24´ (UTC), ´1798099200000´ | ´2026-12-24 08:00:00´ has no time zone. Commands read it as local time, and the HTTP API as UTC; both need the seconds. The console reads it in the zone that it shows. A plain number is milliseconds since 1970 |
 | position | ´start´, ´end´, an offset, ´-N´ before the end, ´@TIME´ | an out-of-range offset is clamped to the start or end of the log |
 
 Three kinds of values are rejected, because they are probably mistakes:

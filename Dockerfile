@@ -1,5 +1,5 @@
 # docs/deploy/containers.md describes the image. `make image` builds the last stage without Docker.
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM golang:1.26-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

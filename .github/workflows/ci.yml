@@ -24,7 +24,7 @@ jobs:
       XDG_CACHE_HOME: /cache # Go's build cache, staticcheck's, and the programs that suites install
       GOMODCACHE: /cache/modules
     container:
-      image: golang:1.26
+      image: golang:1.26-bookworm # has the tested Podman, and mkfs.ext4, which later images lack
       options: --init --privileged # namespaces and loop devices
     steps:
       - uses: actions/checkout@v6
@@ -42,7 +42,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     container:
-      image: golang:1.26
+      image: golang:1.26-bookworm
     steps:
       - uses: actions/checkout@v6
         with:

@@ -233,7 +233,8 @@ mutate: ## soak: tests must detect deliberate violations of the design (docs/int
 
 fuzz: ## soak: each fuzz target for FUZZTIME (10s)
 	@for pkg in $$($(GO) list ./internal/...); do \
-	  for f in $$($(GO) test $(TAGS) -list '^Fuzz' $$pkg 2>/dev/null | grep '^Fuzz'); do \
+	  targets=$$($(GO) test $(TAGS) -list '^Fuzz' $$pkg) || exit 1; \
+	  for f in $$(grep '^Fuzz' <<<"$$targets"); do \
 	    echo "== $$pkg $$f"; $(GO) test $(TAGS) -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME) $$pkg || exit 1; \
 	  done; done
 

@@ -39,7 +39,11 @@ const imageName = "docker.io/library/chronik:latest"
 // The tests share one archive, and run in turn because they share the published ports.
 func TestImage(t *testing.T) {
 	if os.Getenv(envInside) == "" {
-		t.Skip("SKIPPED: namespaces need root, unshare and ip")
+		const needs = "namespaces need root, unshare and ip"
+		if os.Getenv("CHRONIK_REQUIRE_CLIENTS") == "1" { // CI
+			t.Fatal(needs)
+		}
+		t.Skip("SKIPPED: " + needs)
 	}
 	archive := filepath.Join(t.TempDir(), "image.tar")
 	images, certFile, keyFile := buildImages(t, archive)

@@ -36,7 +36,7 @@ func EachOlderRelease(t *testing.T, test func(t *testing.T, binary string)) {
 }
 
 // Release returns the binary of an earlier commit, built once and kept in ~/.cache/chronik for all
-// clones. Without the commit (a shallow clone) the test is skipped.
+// clones. Without the commit (a shallow clone) the test is skipped, or fails in CI.
 func Release(t testing.TB, commit string) string {
 	t.Helper()
 	root := Root(t)
@@ -50,7 +50,11 @@ func Release(t testing.TB, commit string) string {
 		return bin
 	}
 	if out, err := run(root, "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
-		t.Skipf("SKIPPED: commit %s is not in this clone; run git fetch --unshallow: %v\n%s", commit, err, out)
+		const missing = "commit %s is not in this clone; run git fetch --unshallow: %v\n%s"
+		if os.Getenv("CHRONIK_REQUIRE_CLIENTS") == "1" { // CI
+			t.Fatalf(missing, commit, err, out)
+		}
+		t.Skipf("SKIPPED: "+missing, commit, err, out)
 	}
 	source := t.TempDir()
 	archive := filepath.Join(source, "source.tar")

@@ -2,6 +2,9 @@ module chronik
 
 go 1.26.0
 
+// Java and OpenSSL accept certificates with negative serial numbers, and old CAs have them.
+godebug x509negativeserial=1
+
 require (
 	github.com/bufbuild/protocompile v0.14.1
 	github.com/chromedp/cdproto v0.160.1

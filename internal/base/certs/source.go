@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -39,6 +38,7 @@ type Loaded struct {
 
 	chain    []*x509.Certificate // the parsed chain of Certificate
 	expiring *x509.Certificate   // the certificate that expires at Expires
+	skipped  []error             // why certificates in Files.CA are not among the Authorities
 }
 
 // Options of a [Source].
@@ -76,6 +76,7 @@ func Open(o Options) (*Source, error) {
 	}
 	s.current.Store(loaded)
 	s.mu.used = digest
+	WarnSkipped(o.Logger, o.Files.CA, loaded.skipped)
 	s.warnLocked(loaded)
 	return s, nil
 }
@@ -111,10 +112,52 @@ func (s *Source) Refresh() bool {
 		s.mu.checks = 0
 		return false
 	}
-	s.mu.used, s.mu.checks = digest, 0
+	s.useLocked(loaded, digest)
+	return true
+}
+
+// Reload is like Refresh, but returns why the files cannot be used. With validateOnly, it replaces
+// nothing.
+func (s *Source) Reload(validateOnly bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	loaded, digest, err := s.load()
+	if err == nil && !validateOnly && digest != s.mu.used {
+		s.useLocked(loaded, digest)
+	}
+	return err
+}
+
+func (s *Source) useLocked(loaded *Loaded, digest [sha256.Size]byte) {
+	s.mu.used = digest
+	s.mu.checks = 0
 	s.current.Store(loaded)
 	s.opts.Logger.Info("certificate reloaded", "use", s.opts.Use, "file", s.opts.Files.Cert, "expires", loaded.Expires)
-	return true
+	WarnSkipped(s.opts.Logger, s.opts.Files.CA, loaded.skipped)
+}
+
+// checkSuccessor refuses to replace a valid certificate by one that has expired or is not valid
+// yet. The latter is taken by the first Refresh after its time has come.
+func (s *Source) checkSuccessor(next *Loaded) error {
+	current := s.Current()
+	now := s.opts.Clock.Now()
+	if current == nil || current.checkTime(now) != nil || slices.EqualFunc(current.chain, next.chain, (*x509.Certificate).Equal) {
+		return nil
+	}
+	if err := next.checkTime(now); err != nil {
+		return fmt.Errorf("%s: %w", s.opts.Files.Cert, err)
+	}
+	return nil
+}
+
+func (l *Loaded) checkTime(now time.Time) error {
+	switch leaf := l.chain[0]; {
+	case now.After(l.Expires):
+		return fmt.Errorf("%s, expired at %s", Describe(l.expiring), l.Expires.Format(time.RFC3339))
+	case now.Before(leaf.NotBefore):
+		return fmt.Errorf("%s, is not valid before %s", Describe(leaf), leaf.NotBefore.Format(time.RFC3339))
+	}
+	return nil
 }
 
 // load reads the files. The digest covers their content, and the error if a file could not be read.
@@ -141,6 +184,9 @@ func (s *Source) load() (*Loaded, [sha256.Size]byte, error) {
 	if err == nil && s.opts.Check != nil {
 		err = s.opts.Check(loaded, s.opts.Clock.Now())
 	}
+	if err == nil {
+		err = s.checkSuccessor(loaded)
+	}
 	return loaded, digest, err
 }
 
@@ -153,19 +199,6 @@ func (f *Files) keyPEM(name string, data []byte) (text []byte, err error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, err)
-	}
-	return text, nil
-}
-
-// authoritiesPEM returns the content of the file CA as PEM.
-func (f *Files) authoritiesPEM(data []byte) (text []byte, err error) {
-	if keystore.Is(data) {
-		text, _, err = keystore.Trusted(data, f.Passwords)
-	} else {
-		text, err = textfile.Decode(data)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", f.CA, err)
 	}
 	return text, nil
 }
@@ -197,14 +230,13 @@ func (s *Source) parse(cert, key, ca []byte) (_ *Loaded, err error) {
 	}
 	issuers := l.chain[1:]
 	if files.CA != "" {
-		if ca, err = files.authoritiesPEM(ca); err != nil {
+		trust, err := parseTrust(files.CA, ca, files.Passwords)
+		if err != nil {
 			return nil, err
 		}
-		l.Authorities = x509.NewCertPool()
-		if !l.Authorities.AppendCertsFromPEM(ca) {
-			return nil, fmt.Errorf("%s has no certificate", files.CA)
-		}
-		issuers = slices.Concat(issuers, readable(ca))
+		l.Authorities = trust.Pool
+		l.skipped = trust.Skipped
+		issuers = slices.Concat(issuers, trust.list)
 	}
 	l.expiring = FirstToExpire(l.chain[0], issuers)
 	l.Expires = l.expiring.NotAfter
@@ -298,16 +330,4 @@ func FirstToExpire(c *x509.Certificate, issuers []*x509.Certificate) *x509.Certi
 		return last
 	}
 	return c
-}
-
-// readable returns the certificates in a PEM text. Like x509.CertPool, it skips blocks that it
-// cannot parse.
-func readable(text []byte) []*x509.Certificate {
-	var list []*x509.Certificate
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if c, err := x509.ParseCertificate(block.Bytes); err == nil {
-			list = append(list, c)
-		}
-	}
-	return list
 }

@@ -63,6 +63,9 @@ func Key(data []byte, p Passwords) ([]byte, error) {
 	} else {
 		c, err = pkcs12Key(data, StorePasswordKey, p.Store)
 	}
+	if err == nil && c.key == nil {
+		return nil, errNoKey
+	}
 	if err == nil {
 		_, err = x509.ParsePKCS8PrivateKey(c.key)
 	}

@@ -22,10 +22,17 @@ const noChecksum = "no MAC in data"
 // been taken out is trusted.
 func pkcs12Key(data []byte, passwordKey, password string) (c content, err error) {
 	key, first, rest, err := pkcs12.DecodeChain(data, password)
+	if hasOddCertificate(err) {
+		return readBags(data, password, err)
+	}
 	if err != nil {
 		return c, explain(err, data, passwordKey, password)
 	}
-	rest = slices.Insert(rest, 0, first)
+	return withChain(key, slices.Insert(rest, 0, first))
+}
+
+// withChain divides certificates into the key's chain and the trusted ones.
+func withChain(key any, rest []*x509.Certificate) (c content, err error) {
 	at := slices.IndexFunc(rest, func(cert *x509.Certificate) bool { return certifies(cert, key) })
 	if at < 0 {
 		return c, errors.New("the file has no certificate for its private key")
@@ -62,6 +69,9 @@ func pkcs12Trusted(data []byte, password string) (c content, err error) {
 	if err != nil && strings.Contains(err.Error(), noChecksum) { // Java then accepts any password
 		all, err = pkcs12.DecodeTrustStore(data, "")
 	}
+	if hasOddCertificate(err) {
+		return readBags(data, password, err)
+	}
 	if err != nil {
 		if c, err = pkcs12Key(data, TrustPasswordKey, password); errors.Is(err, errNoKey) {
 			err = errors.New("the file has certificates that are not marked as trusted, which Java ignores too: " +
@@ -81,10 +91,9 @@ func pkcs12Trusted(data []byte, password string) (c content, err error) {
 // marksTrusted reports whether a file has any trusted entry. For a file with a private key, the
 // library does not say which they are.
 func marksTrusted(data []byte, password string) bool {
-	const trustedKeyUsage = "2.16.840.1.113894.746875.1.1"
 	//lint:ignore SA1019 only this function looks at the attributes; its faulty result is not used
 	_, err := pkcs12.ToPEM(data, password)
-	return err != nil && strings.HasSuffix(err.Error(), trustedKeyUsage)
+	return err != nil && strings.HasSuffix(err.Error(), oidTrusted)
 }
 
 // explain translates an error of the library, which has values for only a few of them.

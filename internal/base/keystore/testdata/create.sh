@@ -54,3 +54,12 @@ for type in jks p12; do
   cp "java17.$type" "two.$type"
   store "two.$type" "${key[@]}" -keyalg EC -alias second
 done
+# Go cannot parse a certificate with a Brainpool key.
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:brainpoolP256r1 -nodes -days 36500 -subj /CN=odd \
+  -keyout "$work/odd.key" -out "$work/odd.crt" 2>/dev/null
+for file in java17-trust.jks java17-trust.p12 java8-trust.p12 open-trust.p12 java17.p12; do
+  cp "$file" "odd-$file"
+  store "odd-$file" -importcert -alias odd -file "$work/odd.crt"
+done
+issue negative -set_serial -5
+store negative-trust.p12 -importcert -alias negative -file "$work/negative.crt" -J-Dkeystore.pkcs12.legacy

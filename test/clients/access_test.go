@@ -65,7 +65,7 @@ func TestAccessControl(t *testing.T) {
 	}
 	mustTool(t, "", configCommand, append(users, "--alter", "--delete-config", "SCRAM-SHA-256")...)
 	out, _ = tool(t, "", topicCommand, append(alice, "--list")...)
-	contains(t, out, "authentication failed")
+	contains(t, out, "Authentication failed")
 	if strings.Contains(n.Log(), "the secret") {
 		t.Error("the log has a password")
 	}

@@ -59,7 +59,7 @@ var composeFiles = []struct {
 	anonymous          bool     // the file has no volume
 	ignored            string   // variables that the log names, once each
 }{
-	{file: "testdata/apache-single.yaml", host: "localhost:9092", inside: "events:19092", anonymous: true, ignored: "CLUSTER_ID KAFKA_LOG_DIRS KAFKA_TRANSACTION_STATE_LOG_MIN_ISR"},
+	{file: "testdata/apache-single.yaml", host: "localhost:9092", inside: "events:19092", anonymous: true, ignored: "CLUSTER_ID KAFKA_LOG_DIRS"},
 	{file: "testdata/apache-cluster.yaml", host: "localhost:29092", inside: "east:19092", ignored: "CLUSTER_ID"},
 	{file: "testdata/confluent-zookeeper.yaml", host: "localhost:9092", inside: "broker:29092", ignored: "KAFKA_ZOOKEEPER_CONNECT KAFKA_JMX_PORT"},
 	{file: "testdata/wurstmeister.yaml", host: "localhost:19092", anonymous: true, ignored: "KAFKA_ZOOKEEPER_CONNECT KAFKA_CREATE_TOPICS"},

@@ -38,6 +38,11 @@ var notCompared = []string{
 	"**InitProducerId** with an old epoch returns PRODUCER_FENCED even while a transaction is open; Apache Kafka aborts the transaction.",
 	"**A commit** after the transaction's timeout returns PRODUCER_FENCED; with EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE, which stops a Kafka Streams application (KAFKA-20785).",
 	"**min.insync.replicas** is not set in the brokers' dynamic defaults; Apache Kafka sets it when it enables eligible leader replicas.",
+	"**min.insync.replicas** has one default for the cluster: if the brokers differ, [the highest](nodes.md#minimum-in-sync-replicas) applies.",
+	"**A refused configuration change** still applies its valid settings, and the error says so " +
+		"([exceptions](../internals/decisions/refused-configuration.md)); Apache Kafka applies none.",
+	"**A listener's keystore and truststore** can be [reloaded](security.md#key-stores), but a new path or password needs a restart; " +
+		"Apache Kafka changes them dynamically.",
 	"**Metadata** keeps listing a fenced broker for 9 s, but only to librdkafka-based clients, whose transactional producers need that to find a group's new coordinator; Apache Kafka does so for all clients.",
 	"**Fetch** of a [backlog](sizing.md#catch-up-reads) may be delayed within `fetch.max.wait.ms` while producers write; Apache Kafka responds at once.",
 	"**Produce** drops bytes after the end of a gzip, lz4 or snappy stream; Apache Kafka ignores them, too, but stores them.",

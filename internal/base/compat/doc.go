@@ -34,7 +34,8 @@
 //	          their topics in the metadata, the peer method ShareStarts; roles in the metadata,
 //	          and in ClientCall and ClientGet
 //	level 13: the fault of a demoted broker in the metadata; the lineage of a recovered cluster;
-//	          the first producer ID after a restore, the peer method InheritOwners
+//	          the first producer ID after a restore, the peer method InheritOwners;
+//	          the min.insync.replicas that each broker was started with
 //
 // To add a level, raise [Newest], and add a line here and in docs/operate/upgrade.md. Check the
 // image's level where the new feature is decided (package controller/decide) or written. New topic

@@ -93,7 +93,7 @@ var topicDefaultKeys = []Key{
 	boolean("auto.create.topics.enable", true, func(c *Config) *bool { return &c.AutoCreateTopics },
 		"Whether a missing topic is created automatically when a client requests its metadata and allows auto-creation."),
 	number("default.replication.factor", Short, -1, -1, math.MaxInt16, func(c *Config) *int16 { return &c.DefaultReplicationFactor },
-		"The default replication factor for new topics. -1 means 3 if the cluster has at least three brokers, and 1 otherwise.").valid("-1, or at least 1"),
+		"The default replication factor for new topics, except internal ones. -1 means 3 if the cluster has at least three brokers, and 1 otherwise.").valid("-1, or at least 1"),
 	boolean("delete.topic.enable", true, func(c *Config) *bool { return &c.DeleteTopics },
 		"Whether clients may delete topics."),
 	number("num.partitions", Int, 1, 1, 100_000, func(c *Config) *int32 { return &c.NumPartitions },
@@ -143,7 +143,7 @@ var topicDefaultKeys = []Key{
 		"The number of partitions of __consumer_offsets, fixed when the first group is created. -1 means 4 with one or two nodes, and 16 "+
 			"with more.").valid("-1, or 1 to 100000"),
 	number("offsets.topic.replication.factor", Short, -1, -1, math.MaxInt16, func(c *Config) *int16 { return &c.OffsetsTopicReplicationFactor },
-		"The replication factor of __consumer_offsets; -1 for the cluster's default.").valid("-1, or at least 1"),
+		"The replication factor of __consumer_offsets. -1 means 3 once the cluster has three brokers.").valid("-1, or at least 1"),
 	number("offsets.topic.segment.bytes", Int, 100*mib, mib, math.MaxInt32, func(c *Config) *int32 { return &c.OffsetsTopicSegmentBytes },
 		"The segment.bytes of __consumer_offsets."),
 }
@@ -194,7 +194,7 @@ var serverKeys = []Key{
 		func(c *Config) *time.Duration { return &c.FetchBacklogDelayMax },
 		"How long a Fetch of old records may be delayed to give producers priority, in milliseconds. With 0, consumers catch up at full "+
 			"speed, which can raise produce latency.").own().dynamic().level(8),
-	duration("group.min.session.timeout.ms", Int, 6_000, 1, func(c *Config) *time.Duration { return &c.GroupMinSessionTimeout },
+	duration("group.min.session.timeout.ms", Int, 6_000, 0, func(c *Config) *time.Duration { return &c.GroupMinSessionTimeout },
 		"The minimum session timeout of a group member, in milliseconds."),
 	duration("group.max.session.timeout.ms", Int, 1_800_000, 1, func(c *Config) *time.Duration { return &c.GroupMaxSessionTimeout },
 		"The maximum session timeout of a group member, in milliseconds."),
@@ -263,6 +263,7 @@ type Transactions struct {
 	Verify            bool // a partition verifies a transaction with the coordinator before its first batch
 	Partitions        int32
 	ReplicationFactor int16
+	MinInsync         int32 // 0 for the default of all topics
 	SegmentBytes      int32
 }
 
@@ -281,7 +282,9 @@ var transactionKeys = []Key{
 	number("transaction.state.log.num.partitions", Int, -1, -1, 100_000, func(c *Config) *int32 { return &c.Transactions.Partitions },
 		"The number of partitions that __transaction_state is created with. -1 means 4 with one or two nodes, and 16 with more."),
 	number("transaction.state.log.replication.factor", Short, -1, -1, math.MaxInt16, func(c *Config) *int16 { return &c.Transactions.ReplicationFactor },
-		"The replication factor of __transaction_state; -1 for the cluster's default."),
+		"The replication factor of __transaction_state. -1 means 3 once the cluster has three brokers."),
+	number("transaction.state.log.min.isr", Int, none, 1, math.MaxInt32, func(c *Config) *int32 { return &c.Transactions.MinInsync },
+		"The min.insync.replicas that __transaction_state is created with. If it is not set, the default of all topics applies."),
 	number("transaction.state.log.segment.bytes", Int, 100*mib, mib, math.MaxInt32, func(c *Config) *int32 { return &c.Transactions.SegmentBytes },
 		"The segment.bytes of __transaction_state."),
 }

@@ -368,8 +368,8 @@ func (l *Layers) find(names []string) []Synonym {
 
 // inTopicUnit converts hours and minutes to milliseconds.
 func inTopicUnit(s Synonym) string {
-	unit := map[string]int64{"log.retention.hours": hour, "log.retention.minutes": minute, "log.roll.hours": hour}[s.Name]
-	n, err := strconv.ParseInt(s.Value, 10, 64)
+	unit := map[string]int64{"log.retention.hours": hour, "log.retention.minutes": minute, "log.roll.hours": hour, "log.roll.jitter.hours": hour}[s.Name]
+	n, err := strconv.ParseInt(strings.TrimSpace(s.Value), 10, 64)
 	if unit == 0 || err != nil || n < 0 {
 		return s.Value
 	}

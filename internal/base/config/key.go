@@ -280,7 +280,8 @@ func URLWithoutCredentials(text string) string {
 // IsSecret reports whether a setting has a password or another secret.
 func IsSecret(name, value string) bool {
 	k := brokerIndex[name]
-	return (k != nil && k.Type == Password || isStorePassword(name)) && value != "" || hasUsers(name) || WithoutCredentials(name, value) != value
+	isPassword := k != nil && k.Type == Password || isStorePassword(name) || strings.HasSuffix(name, issuerPassword.Name)
+	return isPassword && value != "" || hasUsers(name) || WithoutCredentials(name, value) != value
 }
 
 // SecretArguments returns the keys with secrets that were given as arguments of the process, which

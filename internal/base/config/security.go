@@ -45,8 +45,9 @@ func (p Passwords) GoString() string { return p.String() }
 
 // OAuth configures the verification of tokens.
 type OAuth struct {
-	KeysURL      string   // where to fetch the issuer's public keys (JWKS)
-	CA           string   // PEM file with the authorities for KeysURL; empty to use the system's
+	KeysURL      string // where to fetch the issuer's public keys (JWKS)
+	CA           string // file with the authorities for KeysURL; empty to use the system's
+	CAPasswords  keystore.Passwords
 	Issuer       string   // the issuer that a token must name; AnyValue accepts all
 	Audience     []string // a token must have one of these; AnyValue accepts all
 	SubjectClaim string
@@ -134,8 +135,9 @@ var securityKeys = append([]Key{
 	text("sasl.oauthbearer.jwks.endpoint.url", "", func(c *Config) *string { return &c.OAuth.KeysURL }, keysAddress,
 		"The URL of the issuer's signing keys (JWKS), used to verify OAUTHBEARER tokens.").valid("https://..., file:/..."),
 	text(IssuerCAKey, "", func(c *Config) *string { return &c.OAuth.CA }, notEmpty,
-		"The PEM file with the CAs that sign the certificate of sasl.oauthbearer.jwks.endpoint.url; by default the system's CAs. Kafka's "+
+		"The PEM file or truststore with the CAs that sign the certificate of sasl.oauthbearer.jwks.endpoint.url; by default the system's CAs. Kafka's "+
 			"option ssl.truststore.location in sasl.jaas.config sets it, too.").own(),
+	issuerPassword,
 	text("sasl.oauthbearer.expected.issuer", "", func(c *Config) *string { return &c.OAuth.Issuer }, nil,
 		"The required token issuer (iss claim). OAUTHBEARER requires it; * accepts any issuer if the token's signature is valid."),
 	list("sasl.oauthbearer.expected.audience", func(c *Config) *[]string { return &c.OAuth.Audience },

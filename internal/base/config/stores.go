@@ -16,6 +16,9 @@ var (
 		"The password of the JKS or PKCS #12 file in ssl.truststore.location or tls.client.ca. JKS needs none.")
 )
 
+var issuerPassword = password(IssuerCAKey+".password", func(c *Config) *string { return &c.OAuth.CAPasswords.Trust },
+	"The password of the JKS or PKCS #12 file in "+IssuerCAKey+". Kafka's option ssl.truststore.password in sasl.jaas.config sets it, too.").own()
+
 func password(name string, field func(*Config) *string, doc string) Key {
 	k := text(name, "", field, nil, doc)
 	k.Type = Password

@@ -66,13 +66,13 @@ func (t *translator) issuerAuthorities(prefix, from string, module Setting) bool
 	if err != nil || file == "" || !strings.Contains(module.Value, "OAuthBearerLoginModule") {
 		return false
 	}
-	// Other formats are ignored, not refused: the system's authorities may suffice for the issuer's
-	// certificate.
-	if !strings.EqualFold(options["ssl.truststore.type"], "PEM") {
-		t.ignored = append(t.ignored, Ignored{Name: from, Place: module.Place, Why: "its trust store is not PEM: set " + IssuerCAKey})
+	// Earlier releases read only PEM, and asked for IssuerCAKey next to a store. It still wins.
+	if !strings.EqualFold(options["ssl.truststore.type"], "PEM") && t.given[IssuerCAKey].Value != "" {
+		t.ignored = append(t.ignored, Ignored{Name: from, Place: module.Place, Why: "its trust store is overridden by " + IssuerCAKey})
 		return true
 	}
 	t.derive(prefix+IssuerCAKey, file, from)
+	t.derive(prefix+issuerPassword.Name, options["ssl.truststore.password"], from)
 	return true
 }
 

@@ -50,7 +50,7 @@ func TestServerProperties(t *testing.T) {
 			t.Errorf("%+v", i)
 		}
 	}
-	if want := []string{"num.network.threads", "socket.send.buffer.bytes", "transaction.state.log.min.isr"}; !slices.Equal(names, want) {
+	if want := []string{"num.network.threads", "socket.send.buffer.bytes"}; !slices.Equal(names, want) {
 		t.Errorf("ignored: %v, want %v", names, want)
 	}
 }

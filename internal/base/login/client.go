@@ -32,12 +32,7 @@ func NewTLS(anyName bool) *tls.Config {
 	if anyName { // check the broker's certificate, but not its name
 		conf.InsecureSkipVerify = true
 		conf.VerifyConnection = func(state tls.ConnectionState) error {
-			o := x509.VerifyOptions{Roots: conf.RootCAs, Intermediates: x509.NewCertPool()}
-			for _, c := range state.PeerCertificates[1:] {
-				o.Intermediates.AddCert(c)
-			}
-			_, err := state.PeerCertificates[0].Verify(o)
-			return err
+			return verifyChain(state, conf.RootCAs)
 		}
 	}
 	return conf

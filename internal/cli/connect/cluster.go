@@ -93,7 +93,7 @@ func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 	for i, b := range meta.Brokers {
 		c.Reached[kafka.BrokerID(b.NodeID)] = addrs[i] != ""
 		if addrs[i] != "" && addrs[i] != httpOff {
-			found = append(found, c.node(b.NodeID, addrs[i], conf))
+			found = append(found, c.nodeOf(b, addrs[i], conf))
 		}
 	}
 	if len(found) == 0 {

@@ -23,10 +23,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/login"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/process"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // Flags are the flags of commands that connect to a broker.
@@ -241,8 +244,8 @@ func (c *Flags) ExplainIn(partition string, err error) error {
 		return fmt.Errorf("%w\nFor a listener with TLS set --tls or --tls-ca, for one with SASL --user and --password-file"+orKerberos, err)
 	case errors.As(err, &op) && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate"): // the broker has sent a TLS alert
 		return fmt.Errorf("%w\nSet --tls-cert and --tls-key to a client certificate of an authority that the listener accepts", err)
-	case errors.As(err, new(x509.HostnameError)):
-		return fmt.Errorf("%w\nSet --bootstrap to a name in the broker's certificate", err)
+	case login.CertificateAdvice(err) != "":
+		return login.WithAdvice(err)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w\nSet --tls-ca to the file with the CA certificate that signed the broker's certificate", err)
 	case errors.Is(err, kerr.LeaderNotAvailable):
@@ -351,6 +354,12 @@ func (c *Flags) node(id int32, addr string, conf *tls.Config) Node {
 	return n
 }
 
+// nodeOf is like node, for an address from a broker's configuration.
+func (c *Flags) nodeOf(b kadm.BrokerDetail, addr string, conf *tls.Config) Node {
+	host, _, _ := net.SplitHostPort(strings.TrimPrefix(addr, api.HTTPS)) // addressOf has joined them
+	return c.node(b.NodeID, addr, login.ForNode(conf, b.Host, host))
+}
+
 // refusalError is an error code with the broker's message in place of the general description.
 type refusalError struct {
 	code error // an error from package kerr
@@ -366,6 +375,7 @@ func WithMessage(err error, message string) error {
 	if message == "" {
 		return err
 	}
+	message = kafkaapi.WithoutPhrase(message)
 	if code, ok := errors.AsType[*kerr.Error](err); ok {
 		return refusalError{code, code.Message + ": " + message}
 	}

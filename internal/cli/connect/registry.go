@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"chronik/internal/base/login"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/coord/schemas/serde"
@@ -163,7 +164,7 @@ func (r *RegistryFlags) find(ctx context.Context) (*serde.Client, error) {
 			if refusal, ok := errors.AsType[*serde.Refusal](err); ok && refusal.Status == http.StatusUnauthorized {
 				return nil, err
 			}
-			errs = append(errs, err)
+			errs = append(errs, login.WithAdvice(err))
 		}
 	}
 	return nil, fmt.Errorf("%w\nWith schemas=true a node serves the registry only to its own machine: "+
@@ -191,7 +192,7 @@ func (r *RegistryFlags) registryNodes(ctx context.Context) (nodes []Node, cluste
 	addrs := r.addressesOf(ctx, client, meta.Brokers, schemasKey)
 	for i, addr := range addrs {
 		if addr != "" && addr != httpOff {
-			nodes = append(nodes, r.node(meta.Brokers[i].NodeID, addr, conf))
+			nodes = append(nodes, r.nodeOf(meta.Brokers[i], addr, conf))
 		}
 	}
 	if silent := slices.Index(addrs, ""); len(nodes) == 0 && silent >= 0 {

@@ -26,6 +26,9 @@ func (img *Image) Apply(offset Offset, e *pb.Entry) (*Image, []Event) {
 	for _, r := range e.GetRecords() {
 		f.record(r)
 	}
+	if next.level != img.level || next.brokers.root != img.brokers.root || !next.SameConfigs(img) {
+		next.findMinInsync()
+	}
 	return &next, f.events
 }
 
@@ -344,6 +347,9 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 	}
 	if r == allBrokers {
 		f.img.findSuperUsers()
+	}
+	if r.Type == StaticResource {
+		r.Type = BrokerResource // to subscribers, it is a part of the broker's configuration
 	}
 	if r.Type != QueuesResource {
 		f.events = append(f.events, ConfigChanged{meta, r})

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"iter"
 	"slices"
-	"strconv"
 	"strings"
 
 	"chronik/internal/base/acl"
@@ -39,6 +38,8 @@ type Image struct {
 	unified tree[string, string] // topic names that contain '.' or '_', keyed by the name with each '.' replaced by '_'
 	brokers tree[kafka.BrokerID, *Broker]
 	configs tree[Resource, *resourceConfig] // configurations of brokers and groups; empty ones are removed
+
+	minInsync int // derived from level, brokers and configs; see findMinInsync
 
 	acls        *acl.Set
 	credentials tree[ScramUser, ScramCredential]
@@ -257,7 +258,7 @@ func (img *Image) ConfigChangedAt(r Resource) Offset {
 func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 	return func(yield func(Resource) bool) {
 		for r := range img.configs.all() {
-			if r.Type != QueuesResource && r != recoveryResource && !yield(r) {
+			if r.Type != QueuesResource && r.Type != StaticResource && r != recoveryResource && !yield(r) {
 				return
 			}
 		}
@@ -271,10 +272,6 @@ func (img *Image) SameMembers(other *Image) bool {
 	return img.brokers.root == other.brokers.root && slices.Equal(img.voters, other.voters)
 }
 
-// MinInsyncReplicasKey is the configuration key for the number of in-sync replicas that are needed
-// to commit a record.
-const MinInsyncReplicasKey = "min.insync.replicas"
-
 // DefaultReplicationFactor returns 3 if at least three brokers are registered, fenced or not,
 // else 1.
 func (img *Image) DefaultReplicationFactor() int16 {
@@ -284,26 +281,12 @@ func (img *Image) DefaultReplicationFactor() int16 {
 	return 1
 }
 
-// DefaultMinInsyncReplicas returns 2 if at least three brokers are registered, fenced or not,
-// else 1.
-func (img *Image) DefaultMinInsyncReplicas() int {
-	if img.BrokerCount() >= 3 {
-		return 2
-	}
-	return 1
-}
-
-// MinInsyncReplicas returns min.insync.replicas of a partition: the topic's value, else the
-// brokers' dynamic default, else DefaultMinInsyncReplicas. It is at most the number of replicas, as
-// in KIP-966, so that a default never makes a topic unwritable.
-func (img *Image) MinInsyncReplicas(topic *Topic, replicas int) int {
-	for _, value := range []string{
-		topic.Config[MinInsyncReplicasKey],
-		img.Config(allBrokers)[MinInsyncReplicasKey],
-	} {
-		if n, err := strconv.Atoi(value); err == nil && n > 0 {
-			return min(n, replicas)
+// InternalTopics returns the internal topics that exist.
+func (img *Image) InternalTopics() (topics []*Topic) {
+	for _, name := range []string{kafka.OffsetsTopic, kafka.TransactionStateTopic, kafka.ShareGroupStateTopic, SchemasTopic} {
+		if t := img.Topic(name); t != nil && t.Internal {
+			topics = append(topics, t)
 		}
 	}
-	return min(img.DefaultMinInsyncReplicas(), replicas)
+	return topics
 }

@@ -111,6 +111,7 @@ func (r *SnapshotReader) Image() (*Image, error) {
 	r.img.acls = r.img.acls.With(r.rules, nil)
 	r.img.findSuperUsers()
 	r.img.findMembers()
+	r.img.findMinInsync()
 	switch {
 	case int64(r.img.topics.len()) != h.GetTopics(), int64(r.img.names.len()) != h.GetTopics(),
 		int64(r.img.brokers.len()) != h.GetBrokers(), int64(r.img.configs.len()) != h.GetConfigs():

@@ -166,7 +166,7 @@ func (w *work) addEvent(image *metadata.Image, e metadata.Event) {
 		case metadata.BrokerResource:
 			w.broker = true
 		}
-	case metadata.BrokerRegistered, metadata.BrokerRemoved: // some defaults depend on the number of brokers
+	case metadata.BrokerRegistered, metadata.BrokerRemoved, metadata.LevelRaised: // min.insync.replicas depends on them
 		w.broker, w.live = true, true
 	case metadata.BrokerUnfenced, metadata.BrokerStateChanged: // the broker may be eligible for in-sync sets again
 		w.live = true
@@ -407,8 +407,9 @@ func (m *Manager) reloadConfig(image *metadata.Image) {
 	m.auditNow(image, own[config.AuditKey])
 }
 
-// resolve returns the configuration of a partition. The default of min.insync.replicas depends on
-// the number of brokers.
+// resolve returns the configuration of a partition. min.insync.replicas comes from the metadata.
+// This node's own value can be higher only while they lack it (see metadata.StaticLevel), and a
+// leader may safely require more replicas than the controller assumes.
 func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.Partition) config.Topic {
 	c, err := m.config.ResolveTopic(t.Config)
 	if err != nil {

@@ -430,6 +430,8 @@ const (
 	// ReadToEnd reads up to the log end, also uncommitted records. It is for the coordinators of
 	// this node.
 	ReadToEnd Isolation = 2
+	// ReadOwnLog is like ReadToEnd, but a follower answers too. It is only for OffsetForTimestamp.
+	ReadOwnLog Isolation = 3
 )
 
 // FetchRequest is a request for records of one partition.

@@ -30,6 +30,10 @@ var nothingFound = kafka.TimestampOffset{Timestamp: -1, Offset: kafka.NoOffset, 
 // may wait for a download from the bucket.
 func (p *Partition) OffsetForTimestamp(ctx context.Context, timestamp int64, isolation Isolation, epoch kafka.LeaderEpoch) (kafka.TimestampOffset, error) {
 	s, epochStart, err := p.snapshot(epoch)
+	if isolation == ReadOwnLog {
+		isolation = ReadToEnd
+		s, _, err = p.readable(FetchRequest{AnyReplica: true, Isolation: isolation, LeaderEpoch: epoch})
+	}
 	if err != nil {
 		return nothingFound, err
 	}

@@ -304,7 +304,7 @@ func Available(image *metadata.Image) bool { return image.Level() >= levelMin }
 // topic returns the command that creates __transaction_state.
 func (s *Service) topic() metadata.CreateTopic {
 	c, image := s.opts.Config.Load(), s.opts.Store.Image()
-	return metadata.CreateTopic{
+	cmd := metadata.CreateTopic{
 		Name: kafka.TransactionStateTopic, ID: kafka.NewTopicID(), Internal: true,
 		Partitions:        coordinator.PartitionsOf(c.Transactions.Partitions, max(image.BrokerCount(), len(c.ClusterVoters))),
 		ReplicationFactor: c.Transactions.ReplicationFactor,
@@ -316,6 +316,10 @@ func (s *Service) topic() metadata.CreateTopic {
 		},
 		Reason: "first use of a transaction coordinator",
 	}
+	if c.Transactions.MinInsync > 0 {
+		cmd.Config[metadata.MinInsyncReplicasKey] = fmt.Sprint(c.Transactions.MinInsync)
+	}
+	return cmd
 }
 
 // ProducerIDs allocates producer IDs from blocks that are reserved in the metadata.

@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // Routed is a special node ID. It sends a request where a Kafka client would: to the group's
@@ -101,7 +102,7 @@ func Err(code int16, message *string) error {
 	if code == 0 {
 		return nil
 	}
-	return &Error{code, kafka.OrEmpty(message)}
+	return &Error{code, kafkaapi.WithoutPhrase(kafka.OrEmpty(message))}
 }
 
 func (e *Error) Error() string {

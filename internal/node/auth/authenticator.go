@@ -126,8 +126,9 @@ func (f *Failure) Error() string {
 	return fmt.Sprintf("%s, user %q: %s", f.Mechanism, f.User, f.Reason)
 }
 
-// wrongCredentials is the answer to every failed authentication with a password.
-const wrongCredentials = "authentication failed: wrong user name or password"
+// wrongCredentials is the answer to every failed authentication with a password. Programs look for
+// these words of Kafka.
+const wrongCredentials = "Authentication failed: Invalid username or password"
 
 func refuse(user, reason string) *Failure {
 	return &Failure{User: user, Reason: reason, Answer: wrongCredentials}

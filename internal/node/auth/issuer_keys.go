@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"slices"
@@ -63,7 +64,7 @@ func IssuerClient(o config.OAuth) (*http.Client, error) {
 		return nil, err
 	}
 	return &http.Client{CheckRedirect: checkRedirect, Transport: &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots}}}, nil
+		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSClientConfig: &tls.Config{RootCAs: roots.Pool}}}, nil
 }
 
 // GetFromIssuer returns a document that an issuer publishes, such as its keys.
@@ -97,33 +98,30 @@ func checkRedirect(next *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// authorities returns the certificate authorities for the issuer's server; nil means the system's
-// authorities. The file is read on every call, so that it can be replaced.
-func (k issuerKeys) authorities() (*x509.CertPool, error) {
+// authorities returns the certificate authorities for the issuer's server; a nil pool means the
+// system's authorities. The file is read on every call, so that it can be replaced.
+func (k issuerKeys) authorities() (certs.Trust, error) {
 	if k.CA == "" {
-		return nil, nil
+		return certs.Trust{}, nil
 	}
-	text, err := certs.ReadPEM(k.CA)
+	trust, err := certs.ReadTrust(k.CA, k.CAPasswords)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", config.IssuerCAKey, err)
+		return trust, fmt.Errorf("the issuer's truststore (%[1]s and %[1]s.password, or the options in sasl.jaas.config): %w", config.IssuerCAKey, err)
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(text) {
-		return nil, fmt.Errorf("%s: %s has no PEM certificate", config.IssuerCAKey, k.CA)
-	}
-	return roots, nil
+	return trust, nil
 }
 
 // CheckIssuerFiles returns an error if a file that tokens depend on cannot be read. An issuer that
 // does not respond does not prevent the start.
-func CheckIssuerFiles(ctx context.Context, c *config.Config) error {
+func CheckIssuerFiles(ctx context.Context, c *config.Config, log *slog.Logger) error {
 	for i, l := range c.Kafka {
 		s := c.SecurityOf(i)
 		if !l.SASL || !slices.Contains(s.Mechanisms, config.OAuthBearer) {
 			continue
 		}
 		keys := issuerKeys(s.OAuth)
-		_, err := keys.authorities()
+		trust, err := keys.authorities()
+		certs.WarnSkipped(log, keys.CA, trust.Skipped)
 		if _, isFile := config.FileOfURL(keys.KeysURL); isFile {
 			_, err = keys.fetch(ctx)
 		}

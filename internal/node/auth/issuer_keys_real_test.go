@@ -25,7 +25,7 @@ func TestIssuerKeys(t *testing.T) {
 	wantKeys(t, issuerKeys{KeysURL: secure.URL + "/keys", CA: ca}, "")
 	wantKeys(t, issuerKeys{KeysURL: secure.URL + "/moved", CA: ca}, "")
 	wantKeys(t, issuerKeys{KeysURL: secure.URL + "/keys"}, "set sasl.oauthbearer.jwks.endpoint.ca")
-	wantKeys(t, issuerKeys{KeysURL: secure.URL + "/keys", CA: writeFile(t, "keys.json", []byte(noKeys))}, "has no PEM certificate")
+	wantKeys(t, issuerKeys{KeysURL: secure.URL + "/keys", CA: writeFile(t, "keys.json", []byte(noKeys))}, "has no certificate")
 	wantKeys(t, issuerKeys{KeysURL: secure.URL + "/downgraded", CA: ca}, "without TLS")
 	wantKeys(t, issuerKeys{KeysURL: secure.URL + "/none", CA: ca}, "404")
 }

@@ -40,6 +40,7 @@ var services = []struct {
 	{joining, (*Broker).joinCluster},             // also sets up the connections to other nodes
 	{openingMetadata, (*Broker).openMetadata},    // the controller, membership
 	{openingPartitions, (*Broker).startReplicas}, // the bucket, replicas, replication
+	{openingPartitions, (*Broker).shareStaticConfig},
 	{openingPartitions, (*Broker).startBounds},
 	{openingPartitions, (*Broker).openDeadLetters},
 	{openingPartitions, (*Broker).startGroups},
@@ -163,6 +164,7 @@ func (b *Broker) completeHandlers(context.Context) error {
 	h.Replicas, h.Written, h.Bounds = b.replicas, b.store.Written, b.bounds.AtLeaders
 	h.Groups, h.Shares, h.Retention = b.groups, b.shares, b.retention.Load()
 	h.Txns, h.Markers, h.IDs = b.txns, b.markers, b.producerIDs
+	h.ReloadStores = b.server.ReloadStores
 	h.Validator = validate.New(b.schemas, b.deps.Clock, b.logger("schemas"))
 	if b.bucket != nil {
 		h.Bucket = &kafkaapi.Bucket{Tier: b.uploads, Undo: b.undo, Owner: b.backups, Publisher: b.publisher}

@@ -37,7 +37,7 @@ func (b *Broker) openListeners(ctx context.Context) (err error) {
 	if err := b.shareOpenFiles(); err != nil {
 		return err
 	}
-	if err := auth.CheckIssuerFiles(ctx, b.cfg); err != nil {
+	if err := auth.CheckIssuerFiles(ctx, b.cfg, b.log); err != nil {
 		return err
 	}
 	acceptors, err := auth.Acceptors(b.cfg, b.logger("server"))
@@ -154,8 +154,8 @@ func (b *Broker) controllerOptions() controller.Options {
 		ClusterID: identity.ClusterID, Joined: identity.ClusterID != "",
 		Defaults: decide.Defaults{
 			Partitions: b.cfg.NumPartitions, ReplicationFactor: max(0, b.cfg.DefaultReplicationFactor),
-			OffsetsReplicationFactor: max(0, b.cfg.OffsetsTopicReplicationFactor),
-			SyncInterval:             b.cfg.Topic.Sync == config.SyncInterval,
+			Internal:     b.cfg.InternalReplicas(),
+			SyncInterval: b.cfg.Topic.Sync == config.SyncInterval,
 		},
 		Liveness: decide.LivenessOptions{
 			Lease: b.cfg.BrokerLease, Balance: b.cfg.LeaderRebalance,

@@ -57,26 +57,9 @@ type AddReplicas struct {
 	Max     int              // maximum number of partitions to change
 }
 
-var internalTopics = []string{kafka.OffsetsTopic, kafka.TransactionStateTopic, kafka.ShareGroupStateTopic, metadata.SchemasTopic}
-
-// replicationFactorOf returns the replication factor that an internal topic should have.
-func (s State) replicationFactorOf(topic string) int {
-	if topic == kafka.OffsetsTopic && s.Defaults.OffsetsReplicationFactor > 0 {
-		return int(s.Defaults.OffsetsReplicationFactor)
-	}
-	if n := s.Defaults.ReplicationFactor; n > 0 {
-		return int(n)
-	}
-	return int(s.Image.DefaultReplicationFactor())
-}
-
 func (s State) addReplicas(c AddReplicas) Decision {
 	var d Decision
-	for _, name := range internalTopics {
-		topic := s.Image.Topic(name)
-		if topic == nil || !topic.Internal {
-			continue
-		}
+	for _, topic := range s.Image.InternalTopics() {
 		for p := range topic.Partitions.All() {
 			if len(d.Records) >= c.Max {
 				break
@@ -108,7 +91,7 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 	kept := lists.Filter(p.Replicas, func(id kafka.BrokerID) bool {
 		return s.Image.Broker(id) != nil || slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id)
 	})
-	want := s.replicationFactorOf(topic.Name)
+	want := s.Defaults.Internal.Of(topic.Name, s.Image.BrokerCount())
 	if len(kept) >= want || len(settled) < 2 {
 		return nil
 	}

@@ -2,7 +2,9 @@ package decide
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -117,7 +119,7 @@ func (s State) dropUntrusted(ch *partitionChange, c metadata.RegisterBroker, wip
 
 func (s State) syncsByInterval(topic *metadata.Topic) bool {
 	if value, ok := topic.Config[syncKey]; ok {
-		return value == "interval"
+		return strings.TrimSpace(value) == "interval"
 	}
 	if value, ok := s.Image.Config(metadata.Resource{Type: metadata.BrokerResource})[syncKey]; ok {
 		return value == "interval"
@@ -177,6 +179,7 @@ func (s State) unregisterBroker(c UnregisterBroker) (Decision, error) {
 	}
 	s.Image = s.imageAfter(removed)
 	records := append([]*pb.Record{removed}, s.forgetMembership(c.ID, reason)...)
+	records = append(records, s.forgetStatic(c.ID, reason)...)
 	for topic, p := range s.Image.Partitions() {
 		if len(p.ELR) == 0 && !slices.Contains(p.ISR, c.ID) && !slices.Contains(p.PlacedFrom, c.ID) {
 			continue
@@ -207,4 +210,15 @@ func (s State) forgetMembership(id kafka.BrokerID, reason string) []*pb.Record {
 		return nil
 	}
 	return []*pb.Record{brokerConfigChanged(id, m, reason)}
+}
+
+// forgetStatic returns the record that removes the settings that a broker was started with.
+func (s State) forgetStatic(id kafka.BrokerID, reason string) []*pb.Record {
+	r := metadata.StaticConfig(id)
+	keys := slices.Sorted(maps.Keys(s.Image.Config(r)))
+	if len(keys) == 0 {
+		return nil
+	}
+	m := &pb.ConfigChanged{ResourceType: int32(r.Type), ResourceName: r.Name, Removed: keys}
+	return []*pb.Record{{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: m}}}
 }

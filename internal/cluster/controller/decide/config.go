@@ -126,6 +126,10 @@ func (s State) checkResource(r metadata.Resource) error {
 		if r.Name == "" || !validText(r.Name) {
 			return kafka.ErrInvalidRequest.With("%q is not a principal", r.Name)
 		}
+	case metadata.StaticResource:
+		if s.Image.Level() < metadata.StaticLevel {
+			return kafka.ErrUnsupportedVersion.With("brokers share their settings from cluster level %d on", metadata.StaticLevel)
+		}
 	case metadata.RoleResource:
 		return s.Image.CheckRolesLevel()
 	case metadata.QueuesResource:

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -36,9 +37,8 @@ type Defaults struct {
 	// ReplicationFactor is that of a new topic (default.replication.factor). If it is 0, topics get
 	// 3 replicas with three or more registered brokers, and otherwise 1.
 	ReplicationFactor int16
-	// OffsetsReplicationFactor is the replication factor of __consumer_offsets
-	// (offsets.topic.replication.factor); 0 for ReplicationFactor.
-	OffsetsReplicationFactor int16
+	// Internal replaces ReplicationFactor for internal topics.
+	Internal config.InternalReplicas
 	// SyncInterval means that topics are synced by interval unless their configuration says
 	// otherwise.
 	SyncInterval bool

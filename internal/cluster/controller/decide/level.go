@@ -40,7 +40,9 @@ func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 	if len(obstacles) > 0 {
 		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the cluster stays at level %d: %s", now, strings.Join(obstacles, "; "))
 	}
-	return Decision{Records: append([]*pb.Record{levelRaised(c.To, releases)}, s.secretCreated(c.To)...), Answer: answer}, nil
+	raised := levelRaised(c.To, releases)
+	// At metadata.StaticLevel, the settings of single brokers may lower min.insync.replicas.
+	return Decision{Records: slices.Concat([]*pb.Record{raised}, s.secretCreated(c.To), s.clearELR(raised)), Answer: answer}, nil
 }
 
 // SecretLevel is the lowest cluster level at which the metadata can hold the cluster's secret.

@@ -253,7 +253,7 @@ func (v *Liveness) addReplicas(commands []any, now time.Time, img *metadata.Imag
 		return commands
 	}
 	v.adding.last = now
-	if !slices.ContainsFunc(internalTopics, func(name string) bool { return img.Topic(name) != nil }) {
+	if len(img.InternalTopics()) == 0 {
 		return commands
 	}
 	settled := v.settled(now, img)

@@ -41,7 +41,7 @@ func TestPlacementSpreads(t *testing.T) {
 		{1, 1, 1, 100}, {3, 1, 3, 300}, {3, 3, 3, 300}, {5, 1, 3, 500}, {6, 3, 3, 600}, {6, 2, 3, 600}, {9, 3, 2, 900}, {12, 4, 3, 1200}, {100, 10, 3, 10_000},
 	} {
 		s := placed(even(c.brokers, c.racks))
-		assignment, err := s.place(kafka.NewTopicID(), 0, c.partitions, c.rf)
+		assignment, err := s.placeEvenly(kafka.NewTopicID(), 0, c.partitions, c.rf)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +96,7 @@ func TestPlacementSpreadsTopics(t *testing.T) {
 	s := placed(even(5, 1))
 	leaders := map[kafka.BrokerID]int{}
 	for range 2000 {
-		assignment, err := s.place(kafka.NewTopicID(), 0, 1, 3)
+		assignment, err := s.placeEvenly(kafka.NewTopicID(), 0, 1, 3)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -112,7 +112,7 @@ func TestPlacementSpreadsTopics(t *testing.T) {
 func TestPlacementAvoidsFenced(t *testing.T) {
 	s := placed(even(5, 1), 1, 3)
 	for _, rf := range []int{1, 2, 3, 4, 5} {
-		assignment, err := s.place(kafka.NewTopicID(), 0, 100, rf)
+		assignment, err := s.placeEvenly(kafka.NewTopicID(), 0, 100, rf)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -149,14 +149,23 @@ func (s State) assignment(t metadata.CreateTopic) ([][]kafka.BrokerID, error) {
 	if t.Partitions < -1 || t.Partitions == 0 {
 		return nil, kafka.ErrInvalidPartitions.With("Number of partitions was set to an invalid non-positive value.")
 	}
-	replicationFactor := t.ReplicationFactor
-	if replicationFactor == -1 {
-		replicationFactor = s.Defaults.ReplicationFactor
+	return s.placeEvenly(t.ID, 0, s.partitionsAsked(t), s.replicasAsked(t))
+}
+
+// replicasAsked returns the replication factor of a new topic.
+func (s State) replicasAsked(t metadata.CreateTopic) int {
+	switch {
+	case t.ReplicationFactor > 0:
+		return int(t.ReplicationFactor)
+	case t.Internal:
+		// A cordoned broker must not keep groups from starting. AddReplicas adds its replica later.
+		brokers := s.Image.BrokerCount()
+		open := len(s.ring())
+		return max(s.Defaults.Internal.Of(t.Name, open), min(s.Defaults.Internal.Of(t.Name, brokers), open))
+	case s.Defaults.ReplicationFactor > 0:
+		return int(s.Defaults.ReplicationFactor)
 	}
-	if replicationFactor <= 0 {
-		replicationFactor = s.Image.DefaultReplicationFactor()
-	}
-	return s.place(t.ID, 0, s.partitionsAsked(t), int(replicationFactor))
+	return int(s.Image.DefaultReplicationFactor())
 }
 
 // checkAssignment checks the requested replicas of the partitions from first on.
@@ -263,7 +272,7 @@ func (s State) addPartitions(c metadata.CreatePartitions) (Decision, error) {
 	var err error
 	switch {
 	case assignment == nil:
-		assignment, err = s.place(topic.ID, count, more, replicationFactor)
+		assignment, err = s.placeEvenly(topic.ID, count, more, replicationFactor)
 	case len(assignment) != more:
 		err = kafka.ErrInvalidReplicaAssignment.With("Attempted to add %d additional partition(s), but only %d assignment(s) were specified.",
 			more, len(assignment))

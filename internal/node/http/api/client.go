@@ -17,6 +17,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"chronik/internal/base/login"
 )
 
 // HTTPS is the prefix of an address that is reached with TLS.
@@ -205,7 +207,11 @@ func (c Client) do(req *http.Request) (*http.Response, error) {
 		DisableKeepAlives: true, ResponseHeaderTimeout: max(headerTimeout, c.Patience), TLSClientConfig: c.TLS,
 		DialContext: c.Dial,
 	}}
-	return client.Do(req)
+	resp, err := client.Do(req)
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		failed.Err = login.WithAdvice(failed.Err)
+	}
+	return resp, err
 }
 
 func (c Client) refusal(resp *http.Response) error {

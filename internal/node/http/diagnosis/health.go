@@ -86,6 +86,7 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 	return a.checker.Check(health.Facts{
 		Now: a.Now(), Cluster: a.View(symptoms), Image: a.Metadata.Image(), ControllerSince: a.Metadata.Status().Since,
 		Reports: reports, Silent: silent, Differences: differences.Differences, Visible: visible,
+		Internal: a.Kafka.Static.InternalReplicas(),
 	}), nil
 }
 

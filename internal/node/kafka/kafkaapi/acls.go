@@ -36,7 +36,7 @@ func (h *Handlers) describeACLs(ctx context.Context, r *Request, req *kmsg.Descr
 		err = h.barrier(ctx) // an ACL that another node accepted must be in the response
 	}
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), adminMessage(err)
 		return
 	}
 	for rule := range h.Store.Image().ACLs().Rules() {
@@ -71,7 +71,7 @@ func (h *Handlers) createACLs(ctx context.Context, r *Request, req *kmsg.CreateA
 		if refused == nil {
 			refused = h.checkNewACLs(ctx, content)
 		}
-		resp.Results = []kmsg.CreateACLsResponseResult{{ErrorCode: kafka.CodeOf(refused), ErrorMessage: kafka.Message(refused)}}
+		resp.Results = []kmsg.CreateACLsResponseResult{{ErrorCode: kafka.CodeOf(refused), ErrorMessage: adminMessage(refused)}}
 		return
 	}
 	cmd := metadata.ChangeACLs{Reason: reason(r, "CreateAcls")}
@@ -90,7 +90,7 @@ func (h *Handlers) createACLs(ctx context.Context, r *Request, req *kmsg.CreateA
 		}
 	}
 	for _, err := range errs {
-		resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)})
+		resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: kafka.CodeOf(err), ErrorMessage: adminMessage(err)})
 	}
 }
 
@@ -114,7 +114,7 @@ func (h *Handlers) deleteACLs(ctx context.Context, r *Request, req *kmsg.DeleteA
 			Operation: f.Operation, Permission: f.PermissionType}
 		err := cmp.Or(refused, invalid(filter.Check()))
 		row := &resp.Results[i]
-		row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), adminMessage(err)
 		if err != nil {
 			continue
 		}
@@ -131,7 +131,7 @@ func (h *Handlers) deleteACLs(ctx context.Context, r *Request, req *kmsg.DeleteA
 	}
 	if err := h.changeACLs(ctx, cmd); err != nil {
 		for i := range resp.Results {
-			resp.Results[i] = kmsg.DeleteACLsResponseResult{ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)}
+			resp.Results[i] = kmsg.DeleteACLsResponseResult{ErrorCode: kafka.CodeOf(err), ErrorMessage: adminMessage(err)}
 		}
 	}
 }

@@ -67,6 +67,9 @@ func (c *configChange) run(ctx context.Context, duplicate bool) error {
 	if c.key.kind == kmsg.ConfigResourceTypeBrokerLogger {
 		return c.changeLoggers()
 	}
+	if c.namesStores() {
+		return c.reloadStores()
+	}
 	if c.claims() {
 		return c.h.clientError("claim the bucket", c.claim(ctx))
 	}

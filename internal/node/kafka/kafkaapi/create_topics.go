@@ -65,7 +65,7 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.Creat
 		if err == nil {
 			commands, slots, forks = append(commands, cmd), append(slots, len(resp.Topics)), append(forks, from)
 		}
-		rt.ErrorCode, rt.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		rt.ErrorCode, rt.ErrorMessage = kafka.CodeOf(err), adminMessage(err)
 		resp.Topics = append(resp.Topics, rt)
 	}
 	if len(commands) == 0 {
@@ -75,7 +75,7 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.Creat
 	for i, result := range h.createForks(ctx, commands, forks, req.ValidateOnly) {
 		rt := &resp.Topics[slots[i]]
 		if err := h.clientError("create topic "+rt.Topic, result.Err); err != nil {
-			rt.ErrorCode, rt.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+			rt.ErrorCode, rt.ErrorMessage = kafka.CodeOf(err), adminMessage(err)
 			continue
 		}
 		created = true
@@ -145,13 +145,13 @@ func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r
 		return cmd, err
 	}
 	if img.Topic(t.Topic) != nil {
-		return cmd, kafka.ErrTopicAlreadyExists.With("topic %s exists", t.Topic)
+		return cmd, kafka.ErrTopicAlreadyExists.With("Topic '%s' already exists.", t.Topic)
 	}
 	if other := img.Collision(t.Topic); other != "" {
 		if !r.access.may(acl.Describe, acl.Topic, other) {
 			return cmd, kafka.ErrInvalidTopic.With("topic %s collides with another topic: they differ only in '.' and '_'", t.Topic)
 		}
-		return cmd, kafka.ErrInvalidTopic.With("topic %s collides with topic %s: they differ only in '.' and '_'", t.Topic, other)
+		return cmd, kafka.ErrInvalidTopic.With("topic %s collides with existing topic %s: they differ only in '.' and '_'", t.Topic, other)
 	}
 	cmd.Config = map[string]string{}
 	for _, c := range t.Configs {
@@ -286,7 +286,7 @@ func (h *Handlers) createPartitions(ctx context.Context, r *Request, req *kmsg.C
 			changed = changed || err == nil
 		}
 		resp.Topics = append(resp.Topics, kmsg.CreatePartitionsResponseTopic{
-			Topic: t.Topic, ErrorCode: kafka.CodeOf(err), ErrorMessage: kafka.Message(err)})
+			Topic: t.Topic, ErrorCode: kafka.CodeOf(err), ErrorMessage: adminMessage(err)})
 	}
 	if changed && !req.ValidateOnly {
 		if err := h.waitApplied(ctx); err != nil {

@@ -56,7 +56,7 @@ func (h *Handlers) deleteTopics(ctx context.Context, r *Request, req *kmsg.Delet
 	for i := range topics {
 		t := kmsg.NewDeleteTopicsResponseTopic()
 		t.Topic, t.TopicID = topics[i].name, topics[i].id
-		t.ErrorCode, t.ErrorMessage = kafka.CodeOf(topics[i].err), kafka.Message(topics[i].err)
+		t.ErrorCode, t.ErrorMessage = kafka.CodeOf(topics[i].err), adminMessage(topics[i].err)
 		if t.Topic == nil && r.Version < 6 {
 			t.Topic = kmsg.StringPtr("")
 		}

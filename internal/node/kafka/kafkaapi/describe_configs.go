@@ -61,7 +61,7 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.De
 		if barrier.err != nil && unknown(kafka.CodeOf(err)) {
 			err = barrier.err
 		}
-		rr.ErrorCode, rr.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		rr.ErrorCode, rr.ErrorMessage = kafka.CodeOf(err), adminMessage(err)
 		rr.Configs = []kmsg.DescribeConfigsResponseResourceConfig{}
 		for _, e := range entries {
 			if len(resource.ConfigNames) == 0 || slices.Contains(resource.ConfigNames, e.Key.Name) {
@@ -89,7 +89,7 @@ func (h *Handlers) layers(img *metadata.Image) *config.Layers {
 	}
 }
 
-// Setting returns the value of a broker key as DescribeConfigs does; "" for an unknown key.
+// Setting returns this node's own value of a broker key; "" for an unknown key.
 func (h *Handlers) Setting(name string) string {
 	k, img := config.BrokerKey(name), h.Store.Image()
 	if k == nil {
@@ -123,7 +123,7 @@ func (h *Handlers) configEntries(img *metadata.Image, conn *Conn, resource *kmsg
 		keys := config.BrokerKeys()
 		for i := range keys {
 			if name != "" {
-				if e := h.effective(withClusterDefault(img, layers.Broker(&keys[i]))); !keys[i].Reported &&
+				if e := h.effective(withClusterValue(img, layers.Broker(&keys[i]))); !keys[i].Reported &&
 					(!keys[i].Hidden || e.Source != config.FromDefault) {
 					entries = append(entries, e)
 				}
@@ -190,7 +190,19 @@ func unknownEntries(values map[string]string, find func(string) *config.Key, sou
 }
 
 func topicEntry(img *metadata.Image, layers *config.Layers, k *config.Key, topic *metadata.Topic) config.Entry {
-	return withClusterDefault(img, layers.Topic(k, topic.Config))
+	return withClusterValue(img, layers.Topic(k, topic.Config))
+}
+
+// withClusterValue shows the min.insync.replicas that applies, which may be higher than this node's
+// own. The synonyms keep the values as they were set.
+func withClusterValue(img *metadata.Image, e config.Entry) config.Entry {
+	if e.Key.Name != metadata.MinInsyncReplicasKey || e.Source == config.FromTopic {
+		return e
+	}
+	e = withClusterDefault(img, e)
+	own, _ := strconv.Atoi(strings.TrimSpace(e.Value)) // validated when it was set
+	e.Value = strconv.Itoa(max(own, img.ClusterMinInsyncReplicas()))
+	return e
 }
 
 // withClusterDefault fills in the default of min.insync.replicas, which depends on the number of

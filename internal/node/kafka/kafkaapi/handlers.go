@@ -59,6 +59,8 @@ type Handlers struct {
 	Bucket *Bucket
 	// Retention tells which records are kept for share groups; nil if none are.
 	Retention *share.Retention
+	// ReloadStores reads the TLS files of a listener again, by its index in Static.Kafka.
+	ReloadStores func(listener int, validateOnly bool) error
 	// Validator checks the records of topics with schema validation.
 	Validator *validate.Validator
 	// Authorizer decides what clients may do; nil allows everything. See NewAuthorizer.

@@ -51,6 +51,9 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOf
 	l.together(ctx, searches, l.searchMillis())
 }
 
+// debuggingReplica is the replica ID with which tools ask any replica about its own log.
+const debuggingReplica = -2
+
 // heldTag is the number of an empty tagged field that chronik adds to ListOffsets. It caps the
 // result at the first record that a share group protects from deletion; see [BelowHolds].
 const heldTag = 10_000
@@ -157,6 +160,8 @@ func (l *listOffsets) find(ctx context.Context, topic string, in *kmsg.ListOffse
 	}
 	isolation := replica.ReadUncommitted
 	switch {
+	case l.req.ReplicaID == debuggingReplica:
+		isolation = replica.ReadOwnLog
 	case l.req.ReplicaID != -1: // not a consumer
 		isolation = replica.ReadToEnd
 	case l.req.Version >= 2 && l.req.IsolationLevel == 1:

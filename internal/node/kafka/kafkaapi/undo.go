@@ -89,7 +89,7 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 	case origin.Deleted.IsZero() && !img.Keeps(origin.Topic):
 		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in the bucket; `chronik backup status` says why", name)
 	case img.Topic(t.Topic) != nil:
-		return nil, kafka.ErrTopicAlreadyExists.With("topic %s exists, and a restore overwrites nothing; %s", t.Topic, ChooseName)
+		return nil, kafka.ErrTopicAlreadyExists.With("topic %s already exists, and a restore overwrites nothing; %s", t.Topic, ChooseName)
 	case t.Topic == origin.Topic.ID.String():
 		return nil, kafka.ErrInvalidRequest.With("this is the ID of topic %s; %s", name, ChooseName)
 	case kafka.IsInternalTopic(t.Topic) || t.Topic == metadata.SchemasTopic:

@@ -72,6 +72,12 @@ func (s *Server) Certificates() []*certs.Source {
 	return lists.Map(s.tls, func(f *tlsFiles) *certs.Source { return f.source })
 }
 
+// ReloadStores reads the files of a TLS listener again, by its index in Options.Listeners. After an
+// error, the previous content stays in use.
+func (s *Server) ReloadStores(listener int, validateOnly bool) error {
+	return s.listeners[listener].files.source.Reload(validateOnly)
+}
+
 // accept accepts connections until the listener is closed.
 func (s *Server) accept(l *listener) {
 	var warned time.Time

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
@@ -26,6 +27,7 @@ type Facts struct {
 	Reports         map[kafka.BrokerID]Report
 	Silent          map[kafka.BrokerID]error // why other nodes have no report
 	Differences     []api.Difference
+	Internal        config.InternalReplicas
 	// Visible reports whether the client may describe a topic; nil for a client that may describe
 	// the cluster.
 	Visible func(topic string) bool
@@ -72,6 +74,7 @@ func (c *Checker) Check(f Facts) api.HealthView {
 	}
 	if !v.OwnTopics {
 		reported = append(f.withDemoted(reported), f.differentSettings()...)
+		reported = append(reported, f.fewInternalReplicas()...)
 	}
 	v.Problems = append(v.Problems, reported...)
 	c.date(v.Problems, f.Now, v.OwnTopics)

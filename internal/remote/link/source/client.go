@@ -79,7 +79,7 @@ func withTLS(dial Dial, conf *tls.Config) Dial {
 		secure := tls.Client(conn, named)
 		if err := secure.HandshakeContext(ctx); err != nil {
 			_ = conn.Close() // report the handshake's error, not this one
-			return nil, fmt.Errorf("TLS with %s: %w", address, err)
+			return nil, fmt.Errorf("TLS with %s: %w", address, login.WithAdvice(err))
 		}
 		return secure, nil
 	}

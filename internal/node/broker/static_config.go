@@ -1,0 +1,52 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/cluster/metadata"
+)
+
+// staticRetry is the pause after the controller has not stored this node's settings.
+const staticRetry = 250 * time.Millisecond
+
+// shareStaticConfig keeps the min.insync.replicas that this node was started with in the metadata.
+// It cannot be part of the registration, because the cluster level that allows it may be reached
+// while the node runs.
+func (b *Broker) shareStaticConfig(ctx context.Context) error {
+	cursor := b.controller.Subscribe("static configuration", b.controller.Image().Offset())
+	b.run(ctx, func(ctx context.Context) {
+		defer cursor.Close()
+		for ctx.Err() == nil {
+			if err := b.storeStaticConfig(ctx); err != nil {
+				b.log.Debug("cannot store min.insync.replicas in the metadata; retrying", "error", err)
+				clock.Sleep(ctx, b.deps.Clock, staticRetry)
+			} else if _, err := cursor.Next(ctx); err != nil {
+				return
+			}
+		}
+	})
+	return nil
+}
+
+// storeStaticConfig updates the metadata if they differ from this node's setting.
+func (b *Broker) storeStaticConfig(ctx context.Context) error {
+	const key = metadata.MinInsyncReplicasKey
+	img := b.controller.Image()
+	if self := img.Broker(b.id); self == nil || self.Incarnation != b.incarnation || img.Level() < metadata.StaticLevel {
+		return nil
+	}
+	resource := metadata.StaticConfig(b.id)
+	setting, given := b.cfg.Given()[key]
+	if img.Config(resource)[key] == setting.Value {
+		return nil
+	}
+	values := map[string]*string{key: nil}
+	if given {
+		values[key] = &setting.Value
+	}
+	reason := fmt.Sprintf("broker %d reported the %s that it was started with", b.id, key)
+	return b.controller.SetConfig(ctx, metadata.SetConfig{Resource: resource, Values: values, Reason: reason}, false)
+}

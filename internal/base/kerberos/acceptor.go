@@ -84,13 +84,18 @@ func (a *Acceptor) keytab() entries {
 // own returns the listener's keys. A machine's keytab may also have those of other services.
 func (a *Acceptor) own(all entries) (entries, error) {
 	name := a.settings.Principal
-	own := all.where(func(e entry) bool { return e.Owner.is(name) })
+	own := all.where(func(e entry) bool { return e.Owner.resembles(name) })
 	if name == "" || name == config.AnyValue {
 		service := cmp.Or(a.settings.Service, defaultService) + "/"
-		name, own = service+"HOST", all.where(func(e entry) bool { return strings.HasPrefix(e.owner(), service) })
+		name = service + "HOST"
+		own = all.where(func(e entry) bool { return strings.HasPrefix(strings.ToLower(e.owner()), strings.ToLower(service)) })
+		if all.ofOneAccount() {
+			own = all
+		}
 	}
 	if len(own) == 0 {
-		return nil, fmt.Errorf("the keytab %s has no key of %s, only of %s: check the service and host name", a.settings.Keytab, name, all.list(entry.owner))
+		return nil, fmt.Errorf("the keytab %s has no key of %s, only of %s: check the service and host name, or %s",
+			a.settings.Keytab, name, all.list(entry.owner), config.KerberosPrincipalKey)
 	}
 	if !slices.ContainsFunc(own, entry.supported) {
 		return nil, checkCipher("the keytab "+a.settings.Keytab, own[0].Key.KeyType)
@@ -103,13 +108,17 @@ func (a *Acceptor) own(all entries) (entries, error) {
 func (a *Acceptor) CheckHost(host string) error {
 	own, err := a.own(*a.last.Load())
 	fits := func(e entry) bool { return len(e.Owner.Parts) == 2 && strings.EqualFold(e.Owner.Parts[1], host) }
-	if err != nil || slices.ContainsFunc(own, fits) {
+	if err != nil || own.ofOneAccount() || slices.ContainsFunc(own, fits) {
 		return err
 	}
 	return fmt.Errorf("the listener advertises %s, but has keys only for %s", host, own.list(entry.owner))
 }
 
 // open decrypts a ticket, and returns it with the realm of the key that fits.
+//
+// The service name in the ticket does not select the key. In Active Directory, all service names
+// (SPNs) of an account have its key, which a keytab may list under any of them. Nor would a check
+// protect anything: the name is not encrypted, so a client can change it.
 func (a *Acceptor) open(encoded []byte) (part ticketPart, realm string, err error) {
 	var t sealedTicket
 	if err := decode(encoded, tags.Ticket, &t); err != nil {
@@ -119,15 +128,21 @@ func (a *Acceptor) open(encoded []byte) (part ticketPart, realm string, err erro
 	if err = cmp.Or(err, checkCipher("the ticket", t.Part.EType)); err != nil {
 		return part, "", err
 	}
-	service := principal{t.Service.NameString, t.Realm}.String()
-	named := own.where(func(e entry) bool { return strings.EqualFold(e.owner(), service) }) // Active Directory ignores the case
-	if plain, ok := named.decrypt(t.Part, keyusage.KDC_REP_TICKET); ok {
-		err = decode(plain, tags.EncTicketPart, &part)
-		return part, named[0].Owner.Realm, err
+	for _, key := range own {
+		if plain, ok := (entries{key}).decrypt(t.Part, keyusage.KDC_REP_TICKET); ok {
+			err = decode(plain, tags.EncTicketPart, &part)
+			return part, key.Owner.Realm, err
+		}
 	}
+	service := principal{t.Service.NameString, t.Realm}.String()
+	if own.ofOneAccount() {
+		service = own[0].owner()
+	}
+	named := own.where(func(e entry) bool { return e.Owner.resembles(service) })
 	switch current := named.where(func(e entry) bool { return e.Version == uint32(t.Part.KVNO) }); {
 	case len(named) == 0:
-		err = fmt.Errorf("the ticket is for %.300q, but the listener is %s: clients must use that service and host name", service, own.list(entry.owner))
+		err = fmt.Errorf("the ticket is for %.300q, but the listener is %s: clients must use that service and host name; "+
+			"if both names belong to one account, export the keytab again", service, own.list(entry.owner))
 	case len(current) == 0:
 		err = fmt.Errorf("the ticket has key version %d of %s, but the keytab has %s: update the keytab if it is older, or else run kinit on the client",
 			t.Part.KVNO, service, named.list(entry.version))

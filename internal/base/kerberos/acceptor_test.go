@@ -127,7 +127,7 @@ func TestCauses(t *testing.T) {
 			{issue(key, nil), ""},
 			{issue(keyOf("kafka/NODE@A.TEST", 1), nil), ""},
 			{issue(key, func(s *sealedTicket, _ *ticketPart) { s.Part.KVNO = 5 }), ""},
-			{issue(keyOf("kafka/other@A.TEST", 1), nil), "host name"},
+			{issue(keyOf("kafka/other@A.TEST", 3), nil), "host name"},
 			{issue(keyOf("host/node@A.TEST", 7), nil), "but the listener is " + broker},
 			{issue(keyOf(broker, 2), nil), "key version 2 of " + broker + ", but the keytab has 1"},
 			{issue(keyOf(broker, 2), func(s *sealedTicket, _ *ticketPart) { s.Part.KVNO = 1 }), "does not decrypt"},
@@ -151,6 +151,29 @@ func TestCauses(t *testing.T) {
 		for ahead, want := range map[time.Duration]string{-301: "clock skew", -300: "", 300: "", 301: "clock skew"} {
 			_, _, err := a.Begin().Next(firstToken(""), now.Add(ahead*time.Second))
 			wantError(t, err, want)
+		}
+	})
+}
+
+func TestKeytabsOfActiveDirectory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, tc := range []struct{ stored, configured string }{
+			{"svc-kafka", "svc-kafka@A.TEST"}, {"svc-kafka", ""}, {"NODE$", "node$"},
+			{"kafka/second", "kafka/second"}, {"kafka/second", "*"},
+			{"KAFKA/NODE", broker}, {"KAFKA/NODE", ""},
+		} {
+			s := newSite(t)
+			s.Principal = tc.configured
+			write(s.dir, "keytab", keytabOf(keyOf(tc.stored+"@A.TEST", 1)))
+			a := must(s.start())
+			if user, err := logIn(a, issue(keyOf(broker, 1), nil), nil); user != "ann" {
+				t.Errorf("%+v: user %q, %v", tc, user, err)
+			}
+			_, err := logIn(a, issue(keyOf(broker, 2), nil), nil)
+			wantError(t, err, "the keytab")
+			if err := a.CheckHost("node"); (err != nil) != (tc.stored == "kafka/second") {
+				t.Errorf("%+v: the check of the host returns %v", tc, err)
+			}
 		}
 	})
 }

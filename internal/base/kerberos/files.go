@@ -29,6 +29,11 @@ func (p principal) String() string { return p.local() + "@" + p.Realm }
 // is reports whether p has a name, in which the realm is optional.
 func (p principal) is(name string) bool { return name == p.String() || name == p.local() }
 
+// resembles is like is, but ignores the letter case, as Java and Active Directory do.
+func (p principal) resembles(name string) bool {
+	return strings.EqualFold(name, p.String()) || strings.EqualFold(name, p.local())
+}
+
 func (p principal) equal(q principal) bool {
 	return p.Realm == q.Realm && slices.Equal(p.Parts, q.Parts)
 }
@@ -65,6 +70,11 @@ type entries []entry
 
 func (all entries) where(keep func(entry) bool) entries {
 	return slices.DeleteFunc(slices.Clone(all), func(e entry) bool { return !keep(e) })
+}
+
+// ofOneAccount reports whether all keys belong to one principal without a host, such as svc-kafka.
+func (all entries) ofOneAccount() bool {
+	return !slices.ContainsFunc(all, func(e entry) bool { return len(e.Owner.Parts) != 1 || !e.Owner.resembles(all[0].owner()) })
 }
 
 // list returns the distinct values of a field, for an error.

@@ -203,7 +203,8 @@ func (c *credentials) ask(ctx context.Context, r kdcRequest, keys entries, usage
 	if err != nil {
 		return t, err
 	}
-	message, err := c.send(ctx, r.Body.Realm, func(ctx context.Context, to route) ([]byte, error) { return to.roundTrip(ctx, request) })
+	roundTrip := func(ctx context.Context, to route) ([]byte, error) { return to.roundTrip(ctx, request) }
+	message, err := c.send(ctx, r.Body.Realm, c.dns.before(net.DefaultResolver.LookupHost, roundTrip))
 	if err != nil {
 		return t, err
 	}

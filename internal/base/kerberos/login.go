@@ -43,6 +43,7 @@ type credentials struct {
 	Tickets []ticket // from a ticket cache
 	Profile profile
 
+	dns      lookups  // of the KDCs
 	answered route    // of the latest reply
 	missing  []string // the files of Profile that do not exist
 }
@@ -71,7 +72,7 @@ func (l Login) load() (c *credentials, err error) {
 	if c.Client, c.Tickets, err = readCache(name); err != nil {
 		return nil, err
 	}
-	if l.Principal != "" && !c.Client.is(l.Principal) {
+	if l.Principal != "" && !c.Client.resembles(l.Principal) {
 		return nil, fmt.Errorf("the ticket cache %s belongs to %s, not to %s: run kinit", name, c.Client, l.Principal)
 	}
 	c.Tickets = slices.DeleteFunc(c.Tickets, func(t ticket) bool {
@@ -86,6 +87,13 @@ func (l Login) loadKeytab(c *credentials) error {
 		return err
 	}
 	own := all.where(func(e entry) bool { return l.Principal == "" || e.Owner.is(l.Principal) })
+	if len(own) == 0 {
+		own = all.where(func(e entry) bool { return e.Owner.resembles(l.Principal) })
+		local, _, _ := strings.Cut(l.Principal, "@")
+		for i := range own { // log in with the given spelling, which is the one in ACLs
+			own[i].Owner.Parts = strings.Split(local, "/")
+		}
+	}
 	if len(own) == 0 {
 		return fmt.Errorf("the keytab %s has no key of %s, only of %s", l.Keytab, l.Principal, all.list(entry.owner))
 	}

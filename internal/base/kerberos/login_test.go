@@ -76,6 +76,17 @@ func TestExportHasOnlyThePrincipalsKeys(t *testing.T) {
 	}
 }
 
+func TestClientKeytabWithCapitals(t *testing.T) {
+	s := newSite(t)
+	write(s.dir, "keytab", keytabOf(keyOf("ANN@A.TEST", 1), keyOf("BOB@A.TEST", 2), keyOf("bob@A.TEST", 3)))
+	for name, version := range map[string]byte{"ann@A.TEST": 1, "bob@A.TEST": 3} {
+		c := must(Login{Keytab: s.Keytab, Profile: s.Profile, Principal: name}.load())
+		if c.Client.String() != name || !reflect.DeepEqual(c.Keys, entries{keyOf(name, version)}) {
+			t.Errorf("%s logs in as %s with %v", name, c.Client, c.Keys)
+		}
+	}
+}
+
 func TestMissingProfileIsNamed(t *testing.T) {
 	s := newSite(t)
 	present, missing := write(s.dir, "krb5.conf", offline), s.Profile+".typo"

@@ -19,6 +19,8 @@ import (
 
 const (
 	kdcTimeout = 3 * time.Second
+	// lookupTimeout lets a resolver wait 5 s for a dead name server on each of its search domains.
+	lookupTimeout = 30 * time.Second
 	// kdcHeadStart is the time after which the next KDC is asked too. A command has only a few
 	// seconds for its first connection, and a login takes three requests.
 	kdcHeadStart  = 500 * time.Millisecond
@@ -29,6 +31,47 @@ var errUnreachable = errors.New("cannot reach a KDC")
 
 // route is a way to reach a KDC.
 type route struct{ realm, network, address string }
+
+// transport sends one request to a KDC, and returns the reply.
+type transport func(context.Context, route) ([]byte, error)
+
+// lookups has a lookup for each host, so that the requests of a login wait for DNS only once.
+type lookups struct{ byHost sync.Map }
+
+type lookup struct {
+	ips []string
+	err error
+}
+
+// before returns a transport that resolves the KDC's name, and calls next with its IP addresses.
+// A slow name server then does not use up kdcTimeout.
+func (l *lookups) before(lookupHost func(context.Context, string) ([]string, error), next transport) transport {
+	return func(ctx context.Context, to route) ([]byte, error) {
+		host, port, err := net.SplitHostPort(to.address)
+		if err != nil {
+			return nil, err
+		}
+		kept, _ := l.byHost.Load(host)
+		found, ok := kept.(lookup)
+		if !ok {
+			limited, cancel := context.WithTimeout(ctx, lookupTimeout)
+			found.ips, found.err = lookupHost(limited, host)
+			cancel()
+			if ctx.Err() == nil { // otherwise another KDC was faster, and cut the lookup short
+				l.byHost.Store(host, found)
+			}
+		}
+		if found.err != nil {
+			return nil, found.err
+		}
+		var routes []route
+		for _, ip := range found.ips {
+			routes = append(routes, route{to.realm, to.network, net.JoinHostPort(ip, port)})
+		}
+		o := race(ctx, routes, next)
+		return o.reply, o.err
+	}
+}
 
 // routes returns the KDCs of a realm, in the order in which they are asked.
 func (p profile) routes(ctx context.Context, realm string) (tcp, udp []route) {
@@ -50,7 +93,7 @@ func (p profile) routes(ctx context.Context, realm string) (tcp, udp []route) {
 
 // send returns the reply of the first KDC of a realm that responds to roundTrip. The login's
 // further requests go to that KDC first.
-func (c *credentials) send(ctx context.Context, realm string, roundTrip func(context.Context, route) ([]byte, error)) ([]byte, error) {
+func (c *credentials) send(ctx context.Context, realm string, roundTrip transport) ([]byte, error) {
 	if c.answered.realm == realm {
 		if o := race(ctx, []route{c.answered}, roundTrip); o.err == nil {
 			return o.reply, nil
@@ -81,7 +124,7 @@ type outcome struct {
 
 // race returns the first reply, or else the first error. It takes the next route when one has
 // failed or has had its head start.
-func race(ctx context.Context, routes []route, roundTrip func(context.Context, route) ([]byte, error)) outcome {
+func race(ctx context.Context, routes []route, roundTrip transport) outcome {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithCancel(ctx)

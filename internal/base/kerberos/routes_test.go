@@ -33,6 +33,24 @@ func behave(ctx context.Context, r route) ([]byte, error) {
 	return []byte(host), ctx.Err()
 }
 
+func TestSlowNameServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		asked := 0
+		lookupHost := func(ctx context.Context, _ string) ([]string, error) {
+			asked++
+			clock.Sleep(ctx, clock.System{}, 2*kdcTimeout)
+			return []string{"silent", "second"}, ctx.Err()
+		}
+		c := credentials{Profile: profile{"realms/A/kdc": {"kdc.test"}}}
+		for range 3 {
+			reply, err := c.send(t.Context(), "A", c.dns.before(lookupHost, behave))
+			if string(reply) != "second" || asked != 1 {
+				t.Fatalf("reply %q, %v after %d lookups", reply, err, asked)
+			}
+		}
+	})
+}
+
 func TestSeveralKDCs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, tc := range []struct {

@@ -38,7 +38,7 @@ func Acceptors(c *config.Config, logger *slog.Logger) (all []*kerberos.Acceptor,
 		host, _ := c.Advertised(i)
 		if _, notIP := netip.ParseAddr(host); host != "" && notIP != nil {
 			if err := all[i].CheckHost(host); err != nil {
-				logger.Warn("Kerberos logins will probably fail: check the keytab and advertise", "listener", l.Given, "error", err)
+				logger.Warn("Kerberos logins will fail unless both names have the same key: check the keytab and advertise", "listener", l.Given, "error", err)
 			}
 		}
 	}

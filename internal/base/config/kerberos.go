@@ -31,7 +31,7 @@ var kerberosKeys = []Key{
 		"The keytab that verifies the tickets of GSSAPI clients. It can be replaced while the node runs. "+
 			"The option keyTab of a Krb5LoginModule in sasl.jaas.config sets it, too.").own(),
 	text(KerberosPrincipalKey, "", func(c *Config) *string { return &c.Kerberos.Principal }, nil,
-		"The only principal of the keytab for which tickets are accepted. The option principal of a Krb5LoginModule sets it, too.").own(),
+		"The principal whose keys in the keytab verify tickets. The option principal of a Krb5LoginModule sets it, too.").own(),
 	text(KerberosServiceKey, "", func(c *Config) *string { return &c.Kerberos.Service }, nil,
 		"The Kerberos service name, kafka by default. Unless sasl.kerberos.principal is set, tickets are accepted for every NAME/HOST "+
 			"principal in the keytab with this name."),
@@ -52,6 +52,16 @@ var errNoKeytab = errors.New("GSSAPI needs " + KerberosKeytabKey + ", or a Krb5L
 func lacksKeytab(src Sources) bool {
 	_, err := collect(src, forImages{}).config(src.Host)
 	return errors.Is(err, errNoKeytab)
+}
+
+// OffersKerberos reports whether a listener has GSSAPI.
+func (c *Config) OffersKerberos() bool {
+	for i, l := range c.Kafka {
+		if l.SASL && slices.Contains(c.SecurityOf(i).Mechanisms, GSSAPI) {
+			return true
+		}
+	}
+	return false
 }
 
 // kerberosHost returns the name that listener i, which is bound to host, advertises in place of an

@@ -51,7 +51,8 @@ type OAuth struct {
 	Issuer       string   // the issuer that a token must name; AnyValue accepts all
 	Audience     []string // a token must have one of these; AnyValue accepts all
 	SubjectClaim string
-	RolesClaim   string        // empty if tokens give no roles
+	RolesClaim   string // empty if tokens give no roles
+	Required     RequiredClaims
 	Skew         time.Duration // tolerated difference between the issuer's clock and this node's
 	Refresh      time.Duration // time between two fetches of the issuer's keys
 }
@@ -97,9 +98,6 @@ const (
 
 var mechanisms = []string{Plain, ScramSHA256, ScramSHA512, OAuthBearer, GSSAPI}
 
-// RolesClaimKey is the key for the claim of a token that lists roles.
-const RolesClaimKey = "sasl.oauthbearer.roles.claim.name"
-
 // IssuerCAKey is the key for the certificate authorities of the server that publishes the token
 // issuer's keys.
 const IssuerCAKey = "sasl.oauthbearer.jwks.endpoint.ca"
@@ -142,11 +140,13 @@ var securityKeys = append([]Key{
 		"The required token issuer (iss claim). OAUTHBEARER requires it; * accepts any issuer if the token's signature is valid."),
 	list("sasl.oauthbearer.expected.audience", func(c *Config) *[]string { return &c.OAuth.Audience },
 		"The accepted audiences (aud claim); a token must have one of them. OAUTHBEARER requires it; * accepts tokens for other services, too."),
-	text("sasl.oauthbearer.sub.claim.name", "sub", func(c *Config) *string { return &c.OAuth.SubjectClaim }, notEmpty,
+	text(SubjectClaimKey, "sub", func(c *Config) *string { return &c.OAuth.SubjectClaim }, notEmpty,
 		"The claim of a token that names the principal."),
 	text(RolesClaimKey, "", func(c *Config) *string { return &c.OAuth.RolesClaim }, nil,
 		"The claim of a token that lists the client's roles, such as groups or realm_access.roles. "+
 			"If it is set, a token without the claim is refused.").own(),
+	requiredClaims(RequiredClaimsKey, func(c *Config) *RequiredClaims { return &c.OAuth.Required },
+		"Claim values that a token must have, such as hd=example.com. Repeat a claim to accept any of several values."),
 	scaled("sasl.oauthbearer.clock.skew.seconds", Int, 30, 0, math.MaxInt32, int64(time.Second), func(c *Config) *time.Duration { return &c.OAuth.Skew },
 		"The allowed clock skew between the token issuer and the broker, in seconds."),
 	duration("sasl.oauthbearer.jwks.endpoint.refresh.ms", Long, hour, 1000, func(c *Config) *time.Duration { return &c.OAuth.Refresh },

@@ -15,6 +15,11 @@ type SignOn struct {
 	Issuer       string // see [Config.SignOnTokens] for the default
 	Scopes       []string
 	AccessToken  bool // the access token names the principal and roles, not the ID token
+
+	// These replace the values that [Config.SignOnTokens] inherits, if their keys are set.
+	SubjectClaim string
+	RolesClaim   string
+	Required     RequiredClaims
 }
 
 // Keys of single sign-on that messages name.
@@ -24,6 +29,10 @@ const (
 	SignOnIssuerKey = "http.oidc.issuer"
 	SignOnScopesKey = "http.oidc.scopes"
 	SignOnTokenKey  = "http.oidc.token"
+
+	SignOnSubjectKey  = "http.oidc.sub.claim.name"
+	SignOnRolesKey    = "http.oidc.roles.claim.name"
+	SignOnRequiredKey = "http.oidc.required.claims"
 )
 
 var signOnKeys = []Key{
@@ -43,22 +52,67 @@ var signOnKeys = []Key{
 	oneOf(SignOnTokenKey, []string{"id", "access"}, []bool{false, true}, func(c *Config) *bool { return &c.SignOn.AccessToken },
 		"Which token supplies the principal and roles after single sign-on. An access token must be one that an OAUTHBEARER listener "+
 			"would accept.").own(),
+	text(SignOnSubjectKey, "", func(c *Config) *string { return &c.SignOn.SubjectClaim }, nil,
+		"The claim of the ID token that names the principal. The default is "+SubjectClaimKey+".").own(),
+	text(SignOnRolesKey, "", func(c *Config) *string { return &c.SignOn.RolesClaim }, nil,
+		"The claim of the ID token that lists the user's roles; empty for none. The default is "+RolesClaimKey+".").own(),
+	requiredClaims(SignOnRequiredKey, func(c *Config) *RequiredClaims { return &c.SignOn.Required },
+		"Claim values that the ID token must have, such as hd=example.com. The default is "+RequiredClaimsKey+"."),
 }
 
-// SignOnTokens returns how single sign-on reads tokens: like the listener with OAUTHBEARER that
-// expects its issuer, or else like the first one, or else by the settings for all listeners. Of
-// several listeners for one issuer, one that reads roles decides, or their DENY would not apply.
+// SignOnTokens returns how single sign-on reads ID tokens.
 func (c *Config) SignOnTokens() OAuth {
-	all := append(c.tokenListeners(), c.OAuth)
-	o := all[max(0, slices.IndexFunc(all[:len(all)-1], func(o OAuth) bool { return o.Issuer == c.SignOn.Issuer }))]
-	for _, other := range all[:len(all)-1] {
-		if o.RolesClaim == "" && other.RolesClaim != "" && (other.Issuer == o.Issuer || other.Issuer == AnyValue) {
-			other.Issuer = o.Issuer
-			o = other
+	o := c.inheritedBySignOn()
+	o.Issuer = c.signOnIssuer()
+	o.SubjectClaim = cmp.Or(c.SignOn.SubjectClaim, o.SubjectClaim)
+	if c.mentions(SignOnRolesKey) {
+		o.RolesClaim = c.SignOn.RolesClaim
+	}
+	if c.mentions(SignOnRequiredKey) || c.SignOn.AccessToken { // a listener checks the access token
+		o.Required = c.SignOn.Required
+	}
+	return o
+}
+
+func (c *Config) signOnIssuer() string {
+	return cmp.Or(c.SignOn.Issuer, append(c.tokenListeners(), c.OAuth)[0].Issuer)
+}
+
+// listenersFor returns the settings of the listeners that expect exactly this issuer.
+func (c *Config) listenersFor(issuer string) []OAuth {
+	return slices.DeleteFunc(c.tokenListeners(), func(o OAuth) bool { return o.Issuer != issuer })
+}
+
+// inheritedBySignOn returns the defaults of single sign-on: those of a listener for its issuer, or
+// else the node-wide ones. Settings that read roles go first, or their DENY would not apply. A
+// listener for another issuer never counts, because its claims mean something else.
+func (c *Config) inheritedBySignOn() OAuth {
+	issuer := c.signOnIssuer()
+	candidates := c.listenersFor(issuer)
+	if len(candidates) == 0 || slices.Contains([]string{issuer, AnyValue, ""}, c.OAuth.Issuer) {
+		candidates = append(candidates, c.OAuth)
+	}
+	candidates = append(candidates, c.listenersFor(AnyValue)...)
+	return candidates[max(0, slices.IndexFunc(candidates, OAuth.readsRoles))]
+}
+
+// checkSignOnClaims returns an error if only a listener for another issuer names a claim. Release
+// 0.12.0 used that claim for single sign-on, so ignoring it could rename users or drop their roles.
+func (c *Config) checkSignOnClaims() error {
+	own := c.SignOnTokens()
+	if len(c.listenersFor(own.Issuer)) > 0 {
+		return nil
+	}
+	const unclear = "single sign-on does not use the claim %s of a listener with another issuer: set %s to the claim that %s"
+	for _, other := range c.tokenListeners() {
+		if own.SubjectClaim == "sub" && other.SubjectClaim != "sub" && c.SignOn.SubjectClaim == "" && !c.mentions(SubjectClaimKey) {
+			return fmt.Errorf(unclear, other.SubjectClaim, SignOnSubjectKey, "names users, such as sub")
+		}
+		if !own.readsRoles() && other.readsRoles() && !c.mentions(SignOnRolesKey) {
+			return fmt.Errorf(unclear, other.RolesClaim, SignOnRolesKey, "lists roles, or to an empty value")
 		}
 	}
-	o.Issuer = cmp.Or(c.SignOn.Issuer, o.Issuer)
-	return o
+	return nil
 }
 
 // tokenListeners returns the settings of the listeners with OAUTHBEARER.
@@ -72,8 +126,9 @@ func (c *Config) tokenListeners() (all []OAuth) {
 }
 
 func (c *Config) checkSignOn() error {
+	namesClaims := c.SignOn.SubjectClaim != "" || c.SignOn.RolesClaim != ""
 	if c.SignOn.ClientID == "" {
-		if c.SignOn.Issuer != "" || c.SignOn.ClientSecret != "" || c.SignOn.AccessToken {
+		if c.SignOn.Issuer != "" || c.SignOn.ClientSecret != "" || c.SignOn.AccessToken || namesClaims || len(c.SignOn.Required) > 0 {
 			return errors.New("single sign-on needs " + SignOnClientKey)
 		}
 		return nil
@@ -81,6 +136,8 @@ func (c *Config) checkSignOn() error {
 	switch issuer, err := url.Parse(c.SignOnTokens().Issuer); {
 	case c.SignOn.ClientID == AnyValue:
 		return fmt.Errorf("%s=%s is invalid: want the console's client ID at the provider", SignOnClientKey, AnyValue)
+	case c.SignOn.AccessToken && namesClaims:
+		return fmt.Errorf("with %s=access, the listener's settings name the claims: remove %s and %s", SignOnTokenKey, SignOnSubjectKey, SignOnRolesKey)
 	case c.HTTP == "":
 		return errors.New("single sign-on needs the console: set http=https://host:port")
 	case err != nil || issuer.Host == "" || checkPublicURL(issuer.String()) != nil:
@@ -99,18 +156,8 @@ func (c *Config) CheckSignOnListeners() error {
 			"use a sasl+tls:// listener, or client certificates")
 	case c.SignOn.AccessToken && len(c.tokenListeners()) == 0:
 		return fmt.Errorf("%s=access needs a listener with OAUTHBEARER in sasl.enabled.mechanisms", SignOnTokenKey)
+	case !c.SignOn.AccessToken:
+		return c.checkSignOnClaims()
 	}
 	return nil
-}
-
-// RolesClaimUse reports whether a listener or single sign-on takes roles from tokens. If none does,
-// omitted says that tokens are accepted, and that no empty value of the key confirms it.
-func (c *Config) RolesClaimUse() (used, omitted bool) {
-	all := c.tokenListeners()
-	if c.SignOn.ClientID != "" {
-		all = append(all, c.SignOnTokens())
-	}
-	used = slices.ContainsFunc(all, func(o OAuth) bool { return o.RolesClaim != "" })
-	_, given := c.set[RolesClaimKey]
-	return used, !used && !given && len(all) > 0
 }

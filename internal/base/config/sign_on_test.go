@@ -38,3 +38,37 @@ func TestSignOn(t *testing.T) {
 		}
 	}
 }
+
+func TestSignOnHasItsOwnClaims(t *testing.T) {
+	const common = "listeners=SASL_PLAINTEXT://:1 sasl.enabled.mechanisms=OAUTHBEARER ALL.jwks.endpoint.url=file:/k " +
+		"ALL.expected.audience=kafka APPS.expected.issuer=https://apps OWN.client.id=console "
+	const people = "OWN.issuer=https://people "
+	const overridden = "ALL.sub.claim.name=upn ALL.roles.claim.name=groups APPS.sub.claim.name=azp APPS.roles.claim.name= "
+	expand := strings.NewReplacer(" ", "\n", "OWN", "http.oidc", "ALL", "sasl.oauthbearer", "APPS", "listener.name.sasl_plaintext.sasl.oauthbearer")
+	claims := func(o OAuth) string { return fmt.Sprintf("%s/%s/%v", o.SubjectClaim, o.RolesClaim, o.Required) }
+	for _, tc := range []struct{ settings, want string }{ // of single sign-on, then of the listener
+		{people + overridden, "upn/groups/map[] azp//map[]"},
+		{overridden, "upn/groups/map[] azp//map[]"},
+		{"OWN.sub.claim.name=upn OWN.roles.claim.name=groups OWN.required.claims=hd=b,hd=a", "upn/groups/map[hd:[a b]] sub//map[]"},
+		{people + "ALL.required.claims=hd=a APPS.required.claims=azp=x", "sub//map[hd:[a]] sub//map[azp:[x]]"},
+		{"ALL.required.claims=hd=a OWN.required.claims=", "sub//map[] sub//map[hd:[a]]"},
+		{"ALL.required.claims=scope=a OWN.token=access", "sub//map[] sub//map[scope:[a]]"},
+		{people + "APPS.roles.claim.name=scope OWN.roles.claim.name=", "sub//map[] sub/scope/map[]"},
+		{people + "APPS.roles.claim.name=scope", "set " + SignOnRolesKey},
+		{people + "APPS.sub.claim.name=azp", "set " + SignOnSubjectKey},
+		{"OWN.token=access OWN.roles.claim.name=groups", "the listener's settings name the claims"},
+		{"OWN.required.claims=hd=a,b", "is not CLAIM=VALUE"},
+	} {
+		c, err := Load(kafkaFileOf(expand.Replace(common + tc.settings)))
+		if err == nil {
+			err = c.CheckSignOnListeners()
+		}
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = claims(c.SignOnTokens()) + " " + claims(c.SecurityOf(0).OAuth)
+		}
+		if !strings.Contains(got, tc.want) {
+			t.Errorf("%s:\n got %s\nwant %s", tc.settings, got, tc.want)
+		}
+	}
+}

@@ -25,8 +25,9 @@ func Principal(user string) string { return "User:" + user }
 
 // Options configure an Authenticator.
 type Options struct {
-	Security config.Security
-	Kerberos *kerberos.Acceptor // needed by sessions with GSSAPI
+	Security  config.Security
+	ClaimKeys ClaimKeys          // by default those of a listener
+	Kerberos  *kerberos.Acceptor // needed by sessions with GSSAPI
 	// Image returns the current metadata, which have the cluster's users; nil means that the
 	// cluster has no users.
 	Image func() *metadata.Image

@@ -97,9 +97,10 @@ var signatures = []jose.SignatureAlgorithm{
 
 // tokenVerifier verifies tokens in the form of signed JWTs.
 type tokenVerifier struct {
-	conf  config.OAuth
-	clock clock.Clock
-	keys  *keySet
+	conf     config.OAuth
+	settings ClaimKeys
+	clock    clock.Clock
+	keys     *keySet
 }
 
 // fileRefresh is the interval at which keys in a file are read again.
@@ -111,7 +112,7 @@ func newTokenVerifier(o *Options) *tokenVerifier {
 	if _, ok := config.FileOfURL(conf.KeysURL); ok {
 		keys.refresh = min(keys.refresh, fileRefresh)
 	}
-	return &tokenVerifier{conf: conf, clock: o.Clock, keys: keys}
+	return &tokenVerifier{conf: conf, settings: cmp.Or(o.ClaimKeys, listenerClaimKeys), clock: o.Clock, keys: keys}
 }
 
 // verify returns the identity of a valid token. Its errors do not quote the token.
@@ -144,14 +145,12 @@ func (v *tokenVerifier) verify(ctx context.Context, token string) (*identity, er
 		return nil, fmt.Errorf("%s: issuer %.100q, audience %.200q, valid from %v to %v", reason, claims.Issuer, claims.Audience,
 			claims.IssuedAt.Time().UTC().Format(time.RFC3339), claims.Expiry.Time().UTC().Format(time.RFC3339))
 	}
-	user, ok := all[v.conf.SubjectClaim].(string)
-	if !ok || user == "" {
-		return nil, fmt.Errorf("the token has no claim %s with a name: let the issuer add it, or set sasl.oauthbearer.sub.claim.name", v.conf.SubjectClaim)
+	user, roles, err := v.readClaims(all)
+	if err != nil {
+		return nil, err
 	}
 	grant := *key.grant()
-	if grant.roles, err = claimedRoles(all, v.conf.RolesClaim); err != nil {
-		return nil, fmt.Errorf("user %.100q: %w", user, err)
-	}
+	grant.roles = roles
 	end := claims.Expiry.Time()
 	return &identity{user: user, expires: end.Add(v.conf.Skew), refresh: end, grant: &grant}, nil
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/base/config"
 )
 
 // claimedRolesMax limits the roles of a token, because each check of a permission looks at all.
@@ -31,21 +30,17 @@ func (g *Grant) Roles() []string {
 func (s *Session) Roles() []string { return s.grant.Load().Roles() }
 
 // claimedRoles returns the roles in the claim with the given name; nil if the name is empty.
-func claimedRoles(claims map[string]any, name string) ([]string, error) {
+// Errors point to the setting key.
+func claimedRoles(claims map[string]any, name, key string) ([]string, error) {
 	if name == "" {
 		return nil, nil
 	}
 	roles := []string{}
 	switch value := findClaim(claims, name).(type) {
 	case nil:
-		return nil, fmt.Errorf("%w: it has no claim %s; let the issuer add the claim, or change %s", ErrRolesClaim, name, config.RolesClaimKey)
+		return nil, fmt.Errorf("%w: it has no claim %s; let the issuer add the claim, or change %s", ErrRolesClaim, name, key)
 	case string:
-		// Only scopes are separated by spaces (RFC 8693, 4.2). "former admins" is one role.
-		if name == "scope" || name == "scp" {
-			roles = append(roles, strings.Fields(value)...)
-		} else if value != "" {
-			roles = append(roles, value)
-		}
+		roles = append(roles, claimTexts(name, value)...)
 	case []any:
 		for _, element := range value {
 			role, ok := element.(string)
@@ -55,7 +50,7 @@ func claimedRoles(claims map[string]any, name string) ([]string, error) {
 			roles = append(roles, role)
 		}
 	default:
-		return nil, fmt.Errorf("%w: the claim %s is neither a string nor a list; check %s", ErrRolesClaim, name, config.RolesClaimKey)
+		return nil, fmt.Errorf("%w: the claim %s is neither a string nor a list; check %s", ErrRolesClaim, name, key)
 	}
 	if len(roles) > claimedRolesMax {
 		return nil, fmt.Errorf("%w: the claim %s has %d, but the limit is %d; let the issuer filter them",
@@ -88,7 +83,7 @@ func findClaim(claims map[string]any, path string) any {
 // accept. Listeners that read roles decide first, so that the others offer no way around a DENY.
 func CheckTokenWithAny(ctx context.Context, listeners []*Authenticator, token string) (user string, _ *Grant, _ error) {
 	var reasons []string
-	lacksRoles := false
+	final := false
 	for _, readsRoles := range []bool{true, false} {
 		for _, a := range listeners {
 			if (a.tokens.conf.RolesClaim != "") != readsRoles {
@@ -98,9 +93,10 @@ func CheckTokenWithAny(ctx context.Context, listeners []*Authenticator, token st
 			if err == nil {
 				return user, grant, nil
 			}
-			reasons, lacksRoles = append(reasons, err.Error()), lacksRoles || errors.Is(err, ErrRolesClaim)
+			reasons = append(reasons, err.Error())
+			final = final || errors.Is(err, ErrRolesClaim) || errors.Is(err, errUnverified)
 		}
-		if lacksRoles {
+		if final {
 			break
 		}
 	}

@@ -31,7 +31,7 @@ func TestClaimedRoles(t *testing.T) {
 		if err := json.Unmarshal([]byte(tc.claims), &claims); err != nil {
 			t.Fatal(err)
 		}
-		roles, err := claimedRoles(claims, tc.name)
+		roles, err := claimedRoles(claims, tc.name, config.RolesClaimKey)
 		if got := fmt.Sprintf("%q %v", roles, err); !strings.Contains(got, tc.want) || (roles == nil) != (err != nil) {
 			t.Errorf("%s of %.80s: %s, want %s", tc.name, tc.claims, got, tc.want)
 		}

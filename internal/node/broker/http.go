@@ -86,6 +86,10 @@ func (b *Broker) signOn(listeners []*auth.Authenticator) (*signon.Provider, erro
 	if !b.cfg.Access.Control {
 		o.Logger.Warn("everyone whom the provider of single sign-on admits has full access; set acl=true", "issuer", o.Tokens.Issuer)
 	}
+	if b.cfg.ListenerIgnoresSignOnRoles() {
+		o.Logger.Warn("a listener accepts tokens from the provider of single sign-on, but ignores their roles and denials; "+
+			"set "+config.RolesClaimKey+", or give the listener's audience only to service accounts", "issuer", o.Tokens.Issuer)
+	}
 	return signon.New(o)
 }
 

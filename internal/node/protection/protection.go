@@ -51,6 +51,7 @@ func (n Node) protections() []protection {
 	authenticating := c.AuthenticatingListeners()
 	rulesProtect := c.Access.Control && !c.Access.AllowUncovered
 	withRoles, omitsRoles := c.RolesClaimUse()
+	_, omitsSignOnRoles := c.SignOnRolesUse()
 	return []protection{
 		{"acl", c.Access.Control, c.OmitsACL(),
 			"access control, which the configuration now lacks: set acl=true, or acl=false to give every client full access"},
@@ -61,6 +62,8 @@ func (n Node) protections() []protection {
 			"cluster.tls=required, which the configuration now lacks: set it again, or cluster.tls=off to admit every node"},
 		{"roles", withRoles, omitsRoles,
 			config.RolesClaimKey + ", which the configuration now lacks: set it again, or to an empty value to ignore the roles of tokens and their denials"},
+		{"sign-on", c.SignOn.RolesClaim != "", omitsSignOnRoles,
+			config.SignOnRolesKey + ", which the configuration now lacks: set it again, or to an empty value to ignore the roles of ID tokens and their denials"},
 		{"bucket", c.Store.EncryptionKey != "", c.OmitsEncryptionKey(),
 			"bucket.encryption.key, which the configuration now lacks: set it again, or to an empty value for the bucket's own settings"},
 	}

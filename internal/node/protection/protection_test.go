@@ -28,6 +28,7 @@ func nodeWith(t *testing.T, log *strings.Builder, settings string) Node {
 func TestKeysAreNotOmitted(t *testing.T) {
 	for key, others := range map[string]string{
 		"bucket.encryption.key": "bucket=s3://history ",
+		config.SignOnRolesKey:   "kafka=sasl://127.0.0.1:1 http.oidc.client.id=console http.oidc.issuer=https://issuer.test ",
 		config.RolesClaimKey:    "kafka=sasl://127.0.0.1:1 http.oidc.client.id=console http.oidc.issuer=https://issuer.test ",
 	} {
 		disk := vfstest.NewMem(0)

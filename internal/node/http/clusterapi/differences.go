@@ -110,8 +110,9 @@ func addLogins(values health.Settings, cfg *config.Config) {
 	add("connections.max.reauth.ms", sasl, func(s config.Security) any { return max(s.SessionMax, 0) })
 	add("sasl.oauthbearer.expected.issuer", sasl, func(s config.Security) any { return s.OAuth.Issuer })
 	add("sasl.oauthbearer.expected.audience", sasl, func(s config.Security) any { return setOf(s.OAuth.Audience) })
-	add("sasl.oauthbearer.sub.claim.name", sasl, func(s config.Security) any { return s.OAuth.SubjectClaim })
+	add(config.SubjectClaimKey, sasl, func(s config.Security) any { return s.OAuth.SubjectClaim })
 	add(config.RolesClaimKey, sasl, func(s config.Security) any { return s.OAuth.RolesClaim })
+	add(config.RequiredClaimsKey, sasl, func(s config.Security) any { return fmt.Sprintf("%q", s.OAuth.Required) })
 	add("sasl.oauthbearer.clock.skew.seconds", sasl, func(s config.Security) any { return s.OAuth.Skew })
 	add("sasl.oauthbearer.jwks.endpoint.url", sasl, func(s config.Security) any {
 		if _, isFile := config.FileOfURL(s.OAuth.KeysURL); isFile {
@@ -133,7 +134,11 @@ func addLogins(values health.Settings, cfg *config.Config) {
 func addSignOn(values health.Settings, cfg *config.Config) {
 	values[config.SignOnClientKey] = cfg.SignOn.ClientID
 	if cfg.SignOn.ClientID != "" {
-		values[config.SignOnIssuerKey] = cfg.SignOnTokens().Issuer
+		tokens := cfg.SignOnTokens()
+		values[config.SignOnIssuerKey] = tokens.Issuer
+		values[config.SignOnSubjectKey] = tokens.SubjectClaim
+		values[config.SignOnRolesKey] = tokens.RolesClaim
+		values[config.SignOnRequiredKey] = fmt.Sprintf("%q", tokens.Required)
 		values[config.SignOnScopesKey] = setOf(append([]string{"openid"}, cfg.SignOn.Scopes...))
 		values[config.SignOnTokenKey] = strconv.FormatBool(cfg.SignOn.AccessToken)
 	}

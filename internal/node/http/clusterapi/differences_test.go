@@ -38,7 +38,9 @@ func TestLoginsThatDiffer(t *testing.T) {
 		"listener.name.sasl_plaintext." + oauth + "expected.issuer=https://them": "http.oidc.issuer " + oauth + "expected.issuer",
 		users + `"two";`: "sasl.jaas.config",
 
-		oauth + "roles.claim.name=groups":       oauth + "roles.claim.name",
+		oauth + "roles.claim.name=groups":       "http.oidc.roles.claim.name " + oauth + "roles.claim.name",
+		oauth + "required.claims=hd=a":          "http.oidc.required.claims " + oauth + "required.claims",
+		"http.oidc.sub.claim.name=upn":          "http.oidc.sub.claim.name",
 		"http.oidc.client.id=":                  "http.oidc.client.id",
 		"http.oidc.client.secret=new":           "",
 		"http.oidc.issuer=https://us":           "",

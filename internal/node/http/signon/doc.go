@@ -4,7 +4,7 @@
 // [Provider.Begin] returns where to send the browser, and the secrets of that [Attempt]. The
 // browser keeps them in a sealed cookie, so any node can call [Provider.Finish]. The result is a
 // token, which becomes the evidence of a session. Package auth verifies it on each request, with
-// the code that serves the Kafka port, so both give the same principal and roles.
+// the code that serves the Kafka port.
 //
 // There are no refresh tokens: providers accept each only once, which nodes without shared sessions
 // cannot ensure. When the token expires, the console sends the browser through the provider again.

@@ -57,8 +57,9 @@ func New(o Options) (*Provider, error) {
 	}
 	rules.KeysURL, rules.Audience = "", []string{o.Client.ClientID}
 	p.idTokens = auth.New(auth.Options{
-		Security: config.Security{Mechanisms: []string{config.OAuthBearer}, OAuth: rules},
-		Fetch:    p.keys, Clock: o.Clock, Logger: o.Logger,
+		Security:  config.Security{Mechanisms: []string{config.OAuthBearer}, OAuth: rules},
+		ClaimKeys: auth.ClaimKeys{Subject: config.SignOnSubjectKey, Roles: config.SignOnRolesKey, Required: config.SignOnRequiredKey},
+		Fetch:     p.keys, Clock: o.Clock, Logger: o.Logger,
 	})
 	if _, err := p.client(); err != nil {
 		return nil, err
@@ -138,8 +139,12 @@ func (p *Provider) Finish(ctx context.Context, a Attempt, response url.Values) (
 	case !p.opts.Client.AccessToken:
 		return id, nil
 	}
-	if _, _, err := p.Check(ctx, tokens.AccessToken); err != nil {
+	user, _, err := p.Check(ctx, tokens.AccessToken)
+	if err != nil {
 		return "", fmt.Errorf("no Kafka listener accepts the access token (%s=access): %w", config.SignOnTokenKey, err)
+	}
+	if err := auth.CheckVerified(claimsOf(id).all, user); err != nil { // often only the ID token tells
+		return "", fmt.Errorf("the ID token is refused: %w", err)
 	}
 	return tokens.AccessToken, nil
 }
@@ -195,13 +200,15 @@ type claims struct {
 	jwt.Claims
 	Nonce string `json:"nonce"`
 	Party string `json:"azp"`
+	all   map[string]any
 }
 
 // claimsOf does not verify the token. A malformed token has no claims.
 func claimsOf(token string) (c claims) {
 	_, rest, _ := strings.Cut(token, ".")
 	payload, _, _ := strings.Cut(rest, ".")
-	if text, err := base64.RawURLEncoding.DecodeString(payload); err != nil || json.Unmarshal(text, &c) != nil {
+	text, err := base64.RawURLEncoding.DecodeString(payload)
+	if err != nil || json.Unmarshal(text, &c) != nil || json.Unmarshal(text, &c.all) != nil {
 		return claims{}
 	}
 	return c

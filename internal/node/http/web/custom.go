@@ -76,8 +76,9 @@ func (s *Server) awaitAttach() bool {
 	}
 }
 
-// identify returns the login of a CustomAPI's client. A client must log in unless it could use
-// the Kafka port without logging in.
+// identify returns the login of a CustomAPI's client. Where [Options.ReadsAnonymously] admits the
+// client, it is anonymous unless it sends a certificate, a Kerberos ticket, or a bearer token to a
+// node with a token file. All other clients must log in.
 func (s *Server) identify(r *http.Request) (*login, error) {
 	if err := s.foreignOrigin(r); err != nil {
 		return nil, err

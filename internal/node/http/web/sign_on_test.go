@@ -2,6 +2,8 @@ package web
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"crypto/ed25519"
 	"encoding/json"
 	"fmt"
@@ -41,6 +43,7 @@ type signOnTest struct {
 	metadata, claims map[string]any
 	key              ed25519.PrivateKey
 	secret           string
+	accessToken      string
 	asked, response  url.Values // the queries to the provider, and back
 }
 
@@ -77,7 +80,7 @@ func (s *signOnTest) RoundTrip(r *http.Request) (*http.Response, error) {
 	case oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) != s.asked.Get("code_challenge"):
 		body = map[string]any{"error": "invalid_grant"}
 	default:
-		body = map[string]any{"access_token": "opaque", "id_token": s.idToken()}
+		body = map[string]any{"access_token": cmp.Or(s.accessToken, "opaque"), "id_token": s.idToken()}
 	}
 	w := httptest.NewRecorder()
 	w.Header().Set("Content-Type", "application/json")
@@ -200,7 +203,8 @@ func TestSignOnRefused(t *testing.T) {
 		"no claim sub":            func(s *signOnTest) { delete(s.claims, "sub") },
 		"is expired":              func(s *signOnTest) { s.claims["exp"] = time.Now().Unix() - 1 },
 		"no claim email":          func(s *signOnTest) { delete(s.claims, "email") },
-		"claim groups":            func(s *signOnTest) { delete(s.claims, "groups") },
+		"email_verified=false":    func(s *signOnTest) { s.claims["email_verified"] = false },
+		config.SignOnRolesKey:     func(s *signOnTest) { delete(s.claims, "groups") },
 		"too long for cookies":    func(s *signOnTest) { s.claims["padding"] = strings.Repeat("x", 20_000) },
 		"matches the signature":   func(s *signOnTest) { s.key = keyOf(2) },
 		"http.oidc.client.secret": func(s *signOnTest) { s.secret = "other" },
@@ -235,6 +239,30 @@ func TestSignOnAudiences(t *testing.T) {
 			maps.Copy(s.claims, claims)
 			s.finish()
 			s.want(s.who(), "User:ann@example")
+		})
+	}
+}
+
+func TestSignOnWithAnAccessTokenChecksTheAddress(t *testing.T) {
+	for verified, want := range map[bool]string{true: "User:ann@example", false: "nobody"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSignOnTest(t)
+			rules := config.OAuth{Issuer: "https://id.example", Audience: []string{config.AnyValue}, SubjectClaim: "email", Refresh: time.Hour}
+			listener := auth.New(auth.Options{Clock: clock.System{}, Security: config.Security{Mechanisms: []string{config.OAuthBearer}, OAuth: rules},
+				Fetch: func(context.Context) ([]byte, error) {
+					return json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: s.key.Public()}}})
+				}})
+			var err error
+			s.node.opts.SignOn, err = signon.New(signon.Options{Clock: clock.System{}, Transport: s, Tokens: rules, Listeners: []*auth.Authenticator{listener},
+				Client: config.SignOn{ClientID: "console", ClientSecret: "hunter2", AccessToken: true}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			s.begin("topics")
+			s.accessToken = s.idToken()
+			s.claims["email_verified"] = verified // only in the ID token
+			s.finish()
+			s.want(s.who(), want)
 		})
 	}
 }

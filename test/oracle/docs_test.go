@@ -63,6 +63,7 @@ var notCompared = []string{
 	"**Quotas** throttle a client for at most 30 seconds at a time, and removing the quota ends the throttling. A producer that is further over its quota gets REQUEST_TIMED_OUT. In Apache Kafka, throttle time has no limit.",
 	"**Connections** are closed when their user is removed or their token's signing key is revoked; in Apache Kafka, they stay open until they reauthenticate.",
 	"**Quotas** of IP addresses accept no host names, and connections above the rate are closed at once; Apache Kafka resolves names, and closes these connections when the address may connect again.",
+	"**Deny ACLs** ignore the letter case of user names on nodes with GSSAPI, because Active Directory does.",
 	"**CreateAcls** refuses the operation TWO_PHASE_COMMIT (INVALID_REQUEST), because transactions with two-phase commit are not supported.",
 	"**Delegation tokens**: a token's connections are closed when it expires, and a token is revoked when its owner or creator is removed. `allow.everyone.if.no.acl.found` does not apply to other users' tokens. An owner must have the type User. A new secret invalidates tokens; Apache Kafka gives them new HMACs. Their number and size are [limited](security.md#delegation-tokens).",
 	"**SASL**: Kerberos (GSSAPI) needs AES keys, and its settings cannot change at run time. `sasl.enabled.mechanisms` is SCRAM-SHA-256,SCRAM-SHA-512 by default; in Apache Kafka GSSAPI. Clients that do not authenticate within `connections.handshake.max.ms` are disconnected.",

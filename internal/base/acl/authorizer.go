@@ -9,6 +9,9 @@ type Authorizer struct {
 	// (allow.everyone.if.no.acl.found). Unlike in Kafka, that excludes delegation tokens and their
 	// owners: everyone could log in as a super user.
 	AllowUncovered bool
+	// DenyAnyCase extends a user's denials to the names that differ from it only in letter case.
+	// Nodes with Kerberos set it: Active Directory gives bob a ticket as BOB if he types that.
+	DenyAnyCase bool
 }
 
 // Allows reports whether the request is allowed by the ACLs in s, or by the node's settings for
@@ -16,6 +19,9 @@ type Authorizer struct {
 func (a *Authorizer) Allows(s *Set, q Request) bool {
 	if _, super := a.IsSuper(s, &q); super {
 		return true
+	}
+	if a.DenyAnyCase && s.deniedSpelling(q) != "" {
+		return false
 	}
 	groups := s.matching(&q)
 	result, _ := decide(&q, &groups)

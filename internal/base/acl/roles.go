@@ -84,6 +84,7 @@ func (s *Set) WithMembers(added, removed []Member) *Set {
 	if s != nil {
 		*next = *s
 	}
+	next.spellings = new(spellings)
 	changed := map[string]map[string]bool{}
 	rolesOf := func(principal string) map[string]bool {
 		if changed[principal] == nil {

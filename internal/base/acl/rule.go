@@ -350,6 +350,10 @@ func (a *Authorizer) Why(s *Set, question Rule, claimed ...string) (allowed bool
 		return allowed, RolePrefix + superRole + " is in super.users" + s.whyRole(&q, superRole), nil
 	case super:
 		return allowed, q.Principal + " is in super.users", nil
+	case result != Denied && a.DenyAnyCase && s.deniedSpelling(q) != "":
+		question.Principal = s.deniedSpelling(q)
+		_, reason, by = new(Authorizer).Why(s.WithSuperUsers(nil), question)
+		return allowed, reason + "; with Kerberos, denials ignore the letter case of user names", by
 	case result >= Denied && rule.Principal != q.Principal && rule.Principal != AnyPrincipal:
 		return allowed, rule.String() + s.whyRole(&q, RoleName(rule.Principal)), &rule
 	case result >= Denied:

@@ -407,7 +407,7 @@ configuration.`,
 				for _, user := range acl.Principals(nodes[0].Value(metadata.SuperUsersKey)) { // the value includes the cluster-wide super users
 					authorizer.SuperUsers[user] = true
 				}
-				if len(claimed) == 0 && nodes[0].Value(config.RolesClaimKey) != "" {
+				if len(claimed) == 0 && cmp.Or(nodes[0].Value(config.RolesClaimKey), nodes[0].Value(config.SignOnRolesKey)) != "" {
 					output.Note(cmd, "the roles in an OAuth token can change this; name them with --role")
 				}
 				for _, role := range claimed {
@@ -429,6 +429,13 @@ configuration.`,
 // an ACL without ALLOW or DENY.
 func printDecisions(cmd *cobra.Command, asJSON bool, questions []acl.Rule, rules *acl.Set, a *acl.Authorizer, claimed []string) error {
 	rows := lists.Map(questions, func(q acl.Rule) api.DecisionView { return api.DecisionOf(a, rules, q, claimed...) })
+	withKerberos := *a // nodes do not report the mechanisms of single listeners
+	withKerberos.DenyAnyCase = true
+	for i, q := range questions {
+		if allowed, reason, _ := withKerberos.Why(rules, q, claimed...); rows[i].Allowed && !allowed {
+			output.Note(cmd, "a node with a GSSAPI listener refuses this: %s", reason)
+		}
+	}
 	if asJSON {
 		return output.JSON(cmd.OutOrStdout(), rows)
 	}

@@ -136,7 +136,8 @@ func noteEmptyRole(ctx context.Context, cmd *cobra.Command, a admin.Client, role
 	if err := acl.CheckRole(role); err != nil {
 		output.Note(cmd, "this applies to nobody, because %v", err)
 	} else if members, err := a.Members(ctx, role); err == nil && len(members) == 0 {
-		output.Note(cmd, "the role %s has no members; `chronik role add %s USER` adds one. Roles from OAuth tokens need none",
+		output.Note(cmd, "the role %s has no members; `chronik role add %s USER` adds one. Roles from OAuth tokens need none, "+
+			"but do not apply to delegation tokens",
 			role, shell.Word(role))
 	}
 }

@@ -20,6 +20,8 @@ func TestRoleCommands(t *testing.T) {
 			{Args: "acl why alice read orders --role interns", Want: "DENY Role:interns READ on topic orders, and the token of User:alice"},
 			{Args: "acl why alice read orders --role billing,interns", Want: `no ACL names the role "billing,interns"`},
 			{Args: "acl deny interns write orders", Want: "the role is Role:interns"},
+			{Args: "acl allow INTERNS write orders"},
+			{Args: "acl why INTERNS write orders", Want: "a node with a GSSAPI listener refuses this: DENY User:interns"},
 			{Args: "acl deny role:billing write orders", Want: "the role is Role:billing"},
 			{Args: "role list Role:billing", Want: "User:alice; User:bob"},
 			{Args: "user add bob", Stdin: "of bob\n", Want: "bob has the role billing"},

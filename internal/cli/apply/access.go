@@ -78,6 +78,7 @@ func (p *plan) planAccess(ctx context.Context, user *login) (planRemovals func()
 			return nil, err
 		}
 	}
+	p.noteDenials(ctx, have, added, removed)
 	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, added.superUsers, false)
 	p.addMembers(create, added.members, admin.Client.AddMembers) // first, because an ACL for their role may end the user's access
 	p.addACLs(create, added.rules, admin.Client.CreateACLs)

@@ -165,6 +165,9 @@ func (f *applyFlags) apply(ctx context.Context, cmd *cobra.Command, c *cluster, 
 	if p.unchecked && f.dryRun {
 		output.Note(cmd, schema.NoDryRun)
 	}
+	for _, note := range p.notes {
+		output.Note(cmd, "%s", output.Printable(note))
+	}
 	p.countLosses(ctx)
 	changes := p.changes()
 	difference := cmd.OutOrStdout()

@@ -119,6 +119,9 @@ func (w *watcher) apply(ctx context.Context) error {
 	if err := joinSome(p.check(ctx)); err != nil {
 		return err
 	}
+	for _, note := range p.notes {
+		w.Logger.Warn("check the file for a misspelled name", "file", w.File, "note", note)
+	}
 	err, done := p.run(ctx), 0
 	for _, c := range p.changes() {
 		if c.Done {

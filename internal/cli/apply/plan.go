@@ -85,6 +85,7 @@ type plan struct {
 
 	steps []step
 	kept  []string // objects that only --prune would delete
+	notes []string // warnings that do not stop the run
 	unmet []error  // demands of the file that no step can meet
 	// unchecked means that the registry cannot check the changes of schemas.
 	unchecked bool

@@ -47,6 +47,20 @@ func compareMembers(have []acl.Member, want map[string]state.Role, rules []acl.R
 	return added, removed
 }
 
+// noteDenials warns about the denials that the plan adds or changes, if they may match nobody.
+func (p *plan) noteDenials(ctx context.Context, have, added, removed access) {
+	changed := new(acl.Set).With(added.rules, nil).DeniedPrincipals()
+	for _, m := range added.members {
+		changed = append(changed, m.Principal)
+	}
+	for _, m := range removed.members {
+		changed = append(changed, acl.RolePrefix+m.Role)
+	}
+	before := new(acl.Set).With(have.rules, nil).WithMembers(have.members, nil)
+	after := before.With(added.rules, removed.rules).WithMembers(added.members, removed.members)
+	p.notes = append(p.notes, p.DenialNotes(ctx, after, changed)...)
+}
+
 // addMembers adds one step for each role, so that a failure stops the changes of later roles.
 func (p *plan) addMembers(action string, members []acl.Member, send func(admin.Client, context.Context, ...acl.Member) ([]error, error)) {
 	for len(members) > 0 {

@@ -42,3 +42,19 @@ acls:
 		})
 	})
 }
+
+func TestApplyNotesDenialsOfNobody(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		file := func(who string) string {
+			return "roles: {interns: {members: ian}}\nacls: {" + who + ", deny: read, topics: payroll}"
+		}
+		const dry = "apply - --dry-run"
+		harness.RunSteps(t, openNode(t), []harness.Step{
+			{Stdin: file("role: Interns"), Args: dry, Code: 5, Want: "the role Interns has no members (did you mean Role:interns?)"},
+			{Stdin: file("user: interns"), Args: dry, Code: 5, Want: "no user interns (did you mean Role:interns?)"},
+			{Stdin: file("principal: 'Group:interns'"), Args: dry, Code: 5, Want: "Group:interns apply to nobody"},
+			{Stdin: file("role: interns"), Args: "apply -", Want: "applied\nchronik: the cluster has no user ian"},
+			{Stdin: "roles: {}", Args: "apply - --prune --yes", Want: "the role interns has no members"},
+		})
+	})
+}

@@ -111,6 +111,7 @@ func SuperUsersChange(op kmsg.IncrementalAlterConfigOp, principals []string) Con
 func (c Config) Authorizer() *acl.Authorizer {
 	uncovered := strings.TrimSpace(c.Value("allow.everyone.if.no.acl.found"))
 	a := &acl.Authorizer{SuperUsers: map[string]bool{}, AllowUncovered: strings.EqualFold(uncovered, "true")}
+	a.DenyAnyCase = strings.Contains(strings.ToUpper(c.Value("sasl.enabled.mechanisms")), config.GSSAPI)
 	for _, s := range c.Synonyms(metadata.SuperUsersKey)[metadata.SuperUsersKey] {
 		for _, principal := range acl.Principals(s.Value) {
 			a.SuperUsers[principal] = a.SuperUsers[principal] || s.Source != config.FromAllBrokers

@@ -146,7 +146,7 @@ func (b *Broker) startBackground(ctx context.Context) error {
 // started. openMetadata adds the store, and completeHandlers all the rest.
 func (b *Broker) newHandlers(audit *auditlog.Log) {
 	b.handlers = &kafkaapi.Handlers{
-		Authorizer: kafkaapi.NewAuthorizer(b.cfg.Access), Audit: audit,
+		Authorizer: kafkaapi.NewAuthorizer(b.cfg), Audit: audit,
 		NodeID: b.id, Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
 		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, LeaseValid: b.leaseValid, Stale: b.stale,
 		Volume: func() (int64, int64, error) { return b.store.Volume() },

@@ -194,7 +194,11 @@ func (a *API) createRules(ctx context.Context, r *web.Request, body *api.RuleSel
 		}
 		v.Rules = append(v.Rules, api.RuleOf(rule))
 	}
-	return v, admin.First(r.Admin().CreateACLs(ctx, rules...))
+	if err := admin.First(r.Admin().CreateACLs(ctx, rules...)); err != nil {
+		return v, err
+	}
+	v.Notes = r.Admin().NewDenialNotes(ctx, rules)
+	return v, nil
 }
 
 func (a *API) deleteRules(ctx context.Context, r *web.Request, body *api.RuleSelection) (v api.ResultView, err error) {

@@ -139,3 +139,30 @@ func TestRolesAfterReauthentication(t *testing.T) {
 		c.awaitAudit(t, `"roles":["interns","staff"]`)
 	})
 }
+
+func TestRolesOfADelegationTokensOwner(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newRoleCluster(t, 1)
+		addr, _ := c.Nodes[0].Serves()
+		seed := kgo.SeedBrokers(strings.TrimPrefix(addr[0], "sasl://"))
+		super := c.Nodes[0].Client(t, seed, kgo.SASL(oauth.Auth{Token: c.token(t, "admins")}.AsMechanism()))
+		create := func(owner string, want error) {
+			t.Helper()
+			req := &kmsg.CreateDelegationTokenRequest{OwnerPrincipalType: new("User"), OwnerPrincipalName: &owner}
+			code := nodetest.Ask[*kmsg.CreateDelegationTokenResponse](t, super, 1, req).ErrorCode
+			if err := kerr.ErrorForCode(code); !errors.Is(err, want) {
+				t.Errorf("a token for %s: %v, want %v", owner, err, want)
+			}
+		}
+		create("alice", nil) // a super user
+		c.ChangeEverywhere(t, "POST /v1/users", `{"name": "job", "password": "a long password of the job"}`)
+		create("job", nil)
+		create("ian", kerr.DelegationTokenAuthorizationFailed)
+		c.ChangeEverywhere(t, "POST /v1/roles", `{"role": "interns", "users": ["ian"]}`)
+		create("ian", nil)
+		c.ChangeEverywhere(t, "DELETE /v1/acls", `{"user": "Role:interns"}`)
+		create("eve", nil)
+		c.Nodes[0].WantJSON(t, `POST /v1/acls {"user": "Role:Interns", "permission": "deny", "operations": ["all"], "topics": ["orders"]}`,
+			"201 did you mean Role:interns?")
+	})
+}

@@ -30,12 +30,12 @@ type Ask struct {
 }
 
 // NewAuthorizer returns the authorizer of a configuration, nil if there is no access control.
-func NewAuthorizer(c config.Access) *acl.Authorizer {
-	if !c.Control {
+func NewAuthorizer(c *config.Config) *acl.Authorizer {
+	if !c.Access.Control {
 		return nil
 	}
-	a := &acl.Authorizer{SuperUsers: map[string]bool{}, AllowUncovered: c.AllowUncovered}
-	for _, user := range c.SuperUsers {
+	a := &acl.Authorizer{SuperUsers: map[string]bool{}, AllowUncovered: c.Access.AllowUncovered, DenyAnyCase: c.OffersKerberos()}
+	for _, user := range c.Access.SuperUsers {
 		a.SuperUsers[user] = true
 	}
 	return a

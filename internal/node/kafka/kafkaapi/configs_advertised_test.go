@@ -64,7 +64,7 @@ func TestAdvertisedAtRunTime(t *testing.T) {
 func TestAdvertisedRightAndAudit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acl=true")
-		c.Authorizer, c.conn.Principal = NewAuthorizer(c.Static.Access), "User:eve"
+		c.Authorizer, c.conn.Principal = NewAuthorizer(c.Static), "User:eve"
 		for _, step := range []struct {
 			granted acl.Operation
 			want    *kafka.Error

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,6 +13,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/auth"
 )
 
 // RoleResource is chronik's own type of configuration resource, because Kafka's protocol has no
@@ -95,4 +97,38 @@ func (a *access) checkDelegation() error {
 	}
 	return kafka.ErrDelegationTokenRequestNotAllowed.With("a delegation token cannot have the roles of an OAuth token (%s); "+
 		"log in another way, or let a super user create the token", config.RolesClaimKey)
+}
+
+// checkOwnersRoles refuses a delegation token for another user who may have a role with a DENY at
+// an OAuth issuer, because the token would lack that role. An operator states the owner's roles by
+// storing them in the cluster. An owner with a password can log in without the issuer's anyway.
+func (h *Handlers) checkOwnersRoles(t metadata.Token) error {
+	if h.Authorizer == nil || t.Owner == t.Requester || !h.Static.TakesRolesFromTokens() {
+		return nil
+	}
+	acls := h.Store.Image().ACLs()
+	owner := auth.Principal(t.Owner)
+	_, super := h.Authorizer.IsSuper(acls, &acl.Request{Principal: owner})
+	if super || len(acls.RolesOf(owner, nil)) > 0 || h.hasPassword(t.Owner) {
+		return nil
+	}
+	for _, principal := range acls.DeniedPrincipals() {
+		if strings.HasPrefix(principal, acl.RolePrefix) {
+			return kafka.ErrDelegationTokenAuthorizationFailed.With("a delegation token of %s would lack the roles from OAuth tokens, "+
+				"and escape denials such as that of %s; first store all of the owner's roles with `chronik role add`", owner, principal)
+		}
+	}
+	return nil
+}
+
+func (h *Handlers) hasPassword(user string) bool {
+	for i := range h.Static.Kafka {
+		if _, ok := h.Static.SecurityOf(i).Users[user]; ok {
+			return true
+		}
+	}
+	return slices.ContainsFunc([]string{config.ScramSHA256, config.ScramSHA512}, func(mechanism string) bool {
+		_, ok := h.Store.Image().ScramCredential(user, mechanism)
+		return ok
+	})
 }

@@ -18,7 +18,7 @@ import (
 func TestSuperUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "acl=true")
-		c.Authorizer = NewAuthorizer(c.Static.Access)
+		c.Authorizer = NewAuthorizer(c.Static)
 		password := func(user, mechanism string, iterations int32) error {
 			credential := metadata.ScramCredential{Salt: []byte("s"), StoredKey: []byte("k"), ServerKey: []byte("v"), Iterations: iterations}
 			errs, err := c.Store.ChangeScramCredentials(t.Context(), metadata.ChangeScramCredentials{Changes: []metadata.ScramChange{{

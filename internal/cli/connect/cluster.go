@@ -200,10 +200,15 @@ func (c *ClusterFlags) Get(ctx context.Context, path string, response any) error
 	if err != nil {
 		return err
 	}
+	return AskAny(nodes, func(n Node) error { return n.Get(ctx, path, response) })
+}
+
+// AskAny calls ask for one node after the other, until one answers or refuses the request.
+func AskAny(nodes []Node, ask func(Node) error) error {
 	var errs []error
 	var refused *api.StatusError
 	for _, n := range nodes {
-		err := n.Get(ctx, path, response)
+		err := ask(n)
 		if err == nil {
 			return nil
 		}

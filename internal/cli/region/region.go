@@ -68,7 +68,7 @@ and accepts no writes until it is promoted. Only its super users
 		var chosen *api.BackupView
 		err := wait.Until(cmd, func() (err error) {
 			var all api.BackupsView
-			if err := c.Get(cmd.Context(), "/v1/backups", &all); err != nil {
+			if err := takeover.List(cmd, c, &all); err != nil {
 				return err
 			}
 			chosen, err = takeover.Choose(&all, args)
@@ -166,6 +166,9 @@ func printRegion(w io.Writer, v *api.RegionView) error {
 	}
 	if v.Promotes {
 		lines = append(lines, "promotion in progress")
+	}
+	if v.Progress != "" {
+		lines = append(lines, "progress  "+v.Progress)
 	}
 	for _, p := range v.Problems {
 		lines = append(lines, "problem   "+p)
@@ -291,7 +294,7 @@ func printPromotion(w io.Writer, v *api.RegionView) error {
 
 // awaitPromotion returns when this cluster accepts writes, or with the reason why it will not.
 func awaitPromotion(cmd *cobra.Command, c *connect.ClusterFlags) error {
-	late := time.After(takeover.Patience)
+	var progress takeover.Progress
 	for polls := 1; ; polls++ {
 		var v api.RegionView
 		err := c.Get(cmd.Context(), "/v1/region", &v)
@@ -304,11 +307,7 @@ func awaitPromotion(cmd *cobra.Command, c *connect.ClusterFlags) error {
 		}
 		select {
 		case <-time.After(takeover.Poll):
-		case <-late:
-			output.Note(cmd, "the promotion has not finished yet; it continues by itself")
-			if err == nil {
-				_ = printRegion(cmd.ErrOrStderr(), &v)
-			}
+			progress.Print(cmd, c)
 		case <-cmd.Context().Done():
 			return errors.New("the promotion continues; run the command again to see its result")
 		}
@@ -318,7 +317,7 @@ func awaitPromotion(cmd *cobra.Command, c *connect.ClusterFlags) error {
 // printPromoted prints the result of the last promotion.
 func printPromoted(cmd *cobra.Command, c *connect.ClusterFlags, wait bool) error {
 	var all api.BackupsView
-	if err := c.Get(cmd.Context(), "/v1/backups", &all); err != nil {
+	if err := takeover.List(cmd, c, &all); err != nil {
 		return err
 	}
 	for i := range all.Clusters {

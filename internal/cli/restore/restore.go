@@ -52,7 +52,7 @@ the restored records.`,
 
 func restore(cmd *cobra.Command, c *connect.ClusterFlags, args []string, dryRun, noWait bool) error {
 	var all api.BackupsView
-	if err := c.Get(cmd.Context(), "/v1/backups", &all); err != nil {
+	if err := takeover.List(cmd, c, &all); err != nil {
 		return err
 	}
 	chosen, err := takeover.Choose(&all, args)
@@ -96,11 +96,15 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, args []string, dryRun,
 
 // awaitRestore returns the result once the cluster is restored.
 func awaitRestore(cmd *cobra.Command, c *connect.ClusterFlags, directory string) (*api.RestoreView, error) {
-	ctx, late := cmd.Context(), time.After(takeover.Patience)
+	ctx := cmd.Context()
+	answered := time.Now()
+	var progress takeover.Progress
 	for polls := 1; ; polls++ {
 		var all api.BackupsView
-		if err := c.Get(ctx, "/v1/backups", &all); err != nil && ctx.Err() == nil {
-			return nil, err
+		if err := takeover.List(cmd, c, &all); err == nil {
+			answered = time.Now()
+		} else if ctx.Err() == nil && time.Since(answered) > c.Timeout { // a node may restart meanwhile
+			return nil, fmt.Errorf("%w\nThe restore continues once the nodes run and reach the bucket; run the command again to see its result", err)
 		}
 		for i := range all.Clusters {
 			b := &all.Clusters[i]
@@ -115,8 +119,7 @@ func awaitRestore(cmd *cobra.Command, c *connect.ClusterFlags, directory string)
 		}
 		select {
 		case <-time.After(takeover.Poll):
-		case <-late:
-			output.Note(cmd, "the restore has not finished yet; if it fails, it is repeated, and the log of the controller's node has the cause")
+			progress.Print(cmd, c)
 		case <-ctx.Done():
 			return nil, errors.New("the restore continues; run the command again to see its result")
 		}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -28,8 +27,6 @@ const (
 	Settle = 10
 	// Patience is the wait after which the command prints where to look for the cause of the delay.
 	Patience = 15 * time.Second
-	// planPatience is the minimum timeout for a plan, because the node must list the bucket.
-	planPatience = 5 * time.Minute
 )
 
 // Choose returns the backup of the cluster that the user named, or else of the only other cluster
@@ -74,14 +71,6 @@ func Choose(all *api.BackupsView, args []string) (*api.BackupView, error) {
 		return nil, exit.Usagef("%s has backups of several clusters; name one:\n%s", all.Bucket, strings.Join(names, "\n"))
 	}
 	return others[0], nil
-}
-
-// Plan returns what a restore from a directory would do.
-func Plan(cmd *cobra.Command, c *connect.ClusterFlags, directory string) (*api.RestoreView, error) {
-	defer func(before time.Duration) { c.Timeout = before }(c.Timeout)
-	c.Timeout = max(c.Timeout, planPatience)
-	plan := &api.RestoreView{}
-	return plan, c.Get(cmd.Context(), "/v1/backups?directory="+url.QueryEscape(directory), plan)
 }
 
 // AddNoWait adds the flag --no-wait, which decides the argument wait of [Report].
@@ -129,7 +118,7 @@ func awaitSaved(cmd *cobra.Command, c *connect.ClusterFlags, directory string) e
 	ctx, late, owner := cmd.Context(), time.After(Patience), ""
 	for {
 		var all api.BackupsView
-		if err := c.Get(ctx, "/v1/backups", &all); err != nil && ctx.Err() == nil {
+		if err := List(cmd, c, &all); err != nil && ctx.Err() == nil {
 			return err
 		}
 		if i := slices.IndexFunc(all.Clusters, func(b api.BackupView) bool { return b.Directory == directory }); i >= 0 {

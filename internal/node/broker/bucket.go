@@ -166,6 +166,7 @@ func (b *Broker) openBackups(ctx context.Context) error {
 		Store: b.controller, Bucket: b.bucket, Static: b.cfg, Guard: guard, Groups: b.local, Schemas: startedLater{b},
 		Clock: b.deps.Clock, Logger: b.logger("backup"),
 	})
+	b.onClose(b.restores.Close)
 	b.backups = backup.New(backup.Options{
 		NodeID: b.id, Store: b.controller, Bucket: b.bucket, Static: b.cfg, Config: b.live, Peers: b.endpoint(),
 		Guard: guard, Node: b.local, Restorer: b.restores, Clock: b.deps.Clock, Logger: b.logger("backup"),

@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -18,13 +18,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-const (
-	// listedMax limits the listing of a partition with many objects. After this many objects, the
-	// listing skips ahead, and lists only about as many of the newest ones.
-	listedMax = 1000
-	// findsAtOnce is the number of partitions whose objects are read at a time.
-	findsAtOnce = 32
-)
+// findsAtOnce is the number of listings or reads that run at a time.
+const findsAtOnce = 32
 
 // listing holds the objects of a partition that were found in the bucket.
 type listing struct {
@@ -33,13 +28,10 @@ type listing struct {
 	tier  metadata.Tier   // the partition's uploaded range according to the metadata backup
 	epoch kafka.LeaderEpoch
 
-	present   []metadata.OffsetRange // the ranges of the objects that begin within tier
+	present   []metadata.OffsetRange // the offsets of the objects that begin within tier, merged
 	beyond    []segment              // the objects that end after tier
-	manifests []bucket.Object
-	jumped    bool // the listing has left out objects
-	// open means that the last range in present has no end yet. The listing has just skipped ahead,
-	// the range covers the skipped objects, and the next listed object will end it.
-	open bool
+	manifests []bucket.Object        // the newest ones, newest first; at most manifestsMax
+	savedAt   time.Time              // when the manifest of tier was stored; zero if it is missing
 
 	name    string // the topic's name
 	written int64  // the time of the newest manifest, in milliseconds since 1970
@@ -54,21 +46,10 @@ type segment struct {
 
 // Find compares the objects of a directory with a backup.
 func Find(ctx context.Context, b bucket.Bucket, q Search) (*Found, error) {
-	listed := map[kafka.TopicPartition]*listing{}
-	for topic := range q.Image.Topics() {
-		for p := range topic.Partitions.All() {
-			if !p.Tier.Empty() {
-				listed[topic.TopicPartition(p.Index)] = newListing(q.Image, topic.TopicPartition(p.Index))
-			}
-		}
+	all, err := listPartitions(ctx, b, q)
+	if err != nil {
+		return nil, err
 	}
-	for after, more := "", true; more; more = after != "" {
-		var err error
-		if after, err = listFrom(ctx, b, q, listed, after); err != nil {
-			return nil, err
-		}
-	}
-	all := slices.SortedFunc(maps.Values(listed), func(a, b *listing) int { return a.id.Compare(b.id) })
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(findsAtOnce)
 	for _, l := range all {
@@ -118,59 +99,6 @@ func newListing(img *metadata.Image, id kafka.TopicPartition) *listing {
 		l.epoch, l.tier = p.LeaderEpoch, img.TierOf(id)
 	}
 	return l
-}
-
-// partitionsMax exceeds any real partition count. It keeps a stray object from creating a topic
-// with billions of partitions.
-const partitionsMax = 1_000_000
-
-// listFrom lists the objects after a key. It returns the key after which to continue, if any.
-func listFrom(ctx context.Context, b bucket.Bucket, q Search, listed map[kafka.TopicPartition]*listing, after string) (string, error) {
-	for o, err := range b.List(ctx, format.ClusterPrefix(q.Directory), after) {
-		if err != nil {
-			return "", err
-		}
-		name, ok := format.ParseKey(o.Key)
-		id := name.Partition
-		if !ok || o.Key <= after || id.Partition < 0 || id.Partition >= partitionsMax {
-			continue
-		}
-		l := listed[id]
-		if l == nil {
-			if q.Image.HasDroppedTier(id.Topic) || q.Image.TopicByID(id.Topic) == nil && q.Image.WasDeleted(id.Topic) {
-				continue
-			}
-			l = newListing(q.Image, id)
-			listed[id] = l
-		}
-		if name.Manifest {
-			l.manifests = append(l.manifests, o)
-		} else if to := l.add(segment{name, o.Key, o.Size}); to > 0 {
-			return fmt.Sprintf("%s%020d", format.PartitionPrefix(q.Directory, id), to), nil
-		}
-	}
-	return "", nil
-}
-
-// add notes an object. It returns the offset at which the listing should continue, or 0.
-func (l *listing) add(s segment) kafka.Offset {
-	if l.open {
-		l.present[len(l.present)-1].End, l.open = s.Start, false
-	}
-	if s.End > l.tier.End {
-		l.beyond = append(l.beyond, s)
-	}
-	if s.Start >= l.tier.End {
-		return 0
-	}
-	l.present = append(l.present, metadata.OffsetRange{Start: s.Start, End: s.End})
-	to := l.tier.End - (s.End - l.present[0].Start)
-	if l.jumped || len(l.present) < listedMax || to <= s.End {
-		return 0
-	}
-	l.jumped, l.open = true, true
-	l.present = append(l.present, metadata.OffsetRange{Start: s.End, End: to})
-	return to
 }
 
 // findMissing adds to l.found.Missing the offset ranges that are in the bucket according to the
@@ -259,10 +187,8 @@ func (l *listing) continueTier(ctx context.Context, b bucket.Bucket, q Search) e
 // backup lists (l.tier), and sets l.name and l.written from them.
 func (l *listing) laterManifests(ctx context.Context, b bucket.Bucket, directory string) (later []*format.Manifest, err error) {
 	saved := format.ManifestKey(directory, l.id, l.tier.Manifest)
-	slices.SortFunc(l.manifests, func(a, b bucket.Object) int { return b.Modified.Compare(a.Modified) })
-	at := slices.IndexFunc(l.manifests, func(o bucket.Object) bool { return o.Key == saved })
-	for _, o := range l.manifests[:min(len(l.manifests), manifestsMax)] {
-		if o.Key == saved || at >= 0 && o.Modified.Before(l.manifests[at].Modified) {
+	for _, o := range l.manifests {
+		if o.Key == saved || o.Modified.Before(l.savedAt) {
 			continue
 		}
 		m, err := readManifest(ctx, b, o.Key)

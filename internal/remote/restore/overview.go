@@ -60,7 +60,11 @@ func (s *Service) Overview(ctx context.Context) (*Overview, error) {
 
 // Plan returns what a restore from the directory would do.
 func (s *Service) Plan(ctx context.Context, directory string) (*Result, error) {
-	c := ownership.NewChain(s.o.Bucket, directory)
+	return s.plan(ctx, s.o.Bucket, directory)
+}
+
+func (s *Service) plan(ctx context.Context, b bucket.Bucket, directory string) (*Result, error) {
+	c := ownership.NewChain(b, directory)
 	entry, err := c.Latest(ctx, nil)
 	if err != nil {
 		return nil, err

@@ -44,11 +44,16 @@ type Schemas interface {
 
 // Service plans restores, and begins them.
 type Service struct {
-	o Options
+	o     Options
+	plans plans
 }
 
 // New returns a Service.
-func New(o Options) *Service { return &Service{o: o} }
+func New(o Options) *Service {
+	s := &Service{o: o}
+	s.plans.mu.byDirectory = map[string]*planning{}
+	return s
+}
 
 // Continue takes over the directory of another cluster, whose newest backup is last, and restores
 // from it. It implements backup.Restorer.

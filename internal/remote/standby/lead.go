@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/restore"
@@ -39,11 +40,11 @@ func (l *leader) poll(ctx context.Context, img *metadata.Image) error {
 		return nil
 	}
 	if l.from == nil || l.from.Directory() != directory {
-		l.from, l.listed, l.refused = restore.NewFollower(s.o.Store, s.o.Bucket, directory), false, ""
+		l.from, l.listed, l.refused = restore.NewFollower(s.o.Store, &s.tally, directory), false, ""
 		l.from.Keeps, l.from.Static, l.from.Clock = keeps(s.o.Store, s.o.Static), s.o.Static, s.o.Clock
 	}
 	l.from.Cut, l.final = s.currentCut()
-	if err := l.from.Read(ctx); err != nil {
+	if err := l.read(ctx); err != nil {
 		return err
 	}
 	failed, err := l.from.Copy(ctx)
@@ -66,6 +67,7 @@ func (l *leader) poll(ctx context.Context, img *metadata.Image) error {
 	if l.refused != "" {
 		status.Problems = append(status.Problems, l.refused)
 	}
+	status.Progress = progress(img, nodes, status.Behind)
 	l.publish(status)
 	if err := l.groups(ctx, nodes); err != nil {
 		return err
@@ -74,6 +76,35 @@ func (l *leader) poll(ctx context.Context, img *metadata.Image) error {
 		return err
 	}
 	return l.promote(ctx, img, nodes)
+}
+
+// slowRead is the time after which the status shows the progress of leader.read.
+const slowRead = time.Second
+
+// read reads the followed cluster's backups. Once in a promotion, it also lists all objects.
+func (l *leader) read(ctx context.Context) error {
+	setReading := func(since time.Time) {
+		l.s.mu.Lock()
+		defer l.s.mu.Unlock()
+		l.s.mu.reading = since
+	}
+	l.s.tally.Reset()
+	setReading(l.s.o.Clock.Now())
+	defer setReading(time.Time{})
+	return l.from.Read(ctx)
+}
+
+// progress returns Status.Progress while the nodes append the records.
+func progress(img *metadata.Image, nodes []*NodeStatus, behindBytes int64) string {
+	if img.Promotes() == "" {
+		return ""
+	}
+	all := len(mirrored(img))
+	text := fmt.Sprintf("loading records: %d of %s complete", all-len(incomplete(img, nodes)), human.Count(all, "partition"))
+	if behindBytes > 0 {
+		text += fmt.Sprintf(", %s left", human.Size(behindBytes))
+	}
+	return text
 }
 
 // sameFor is how long all logs must match the followed cluster's before the discarding of diverged

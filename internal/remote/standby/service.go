@@ -60,14 +60,16 @@ type Uploads interface {
 // standby.
 type Service struct {
 	o     Options
-	every atomic.Int64 // time.Duration between the followed cluster's last two publications (packs); 0 if unknown
+	tally restore.Tally // the bucket, as the controller's node reads the backups
+	every atomic.Int64  // time.Duration between the followed cluster's last two publications (packs); 0 if unknown
 	mu    struct {
 		sync.Mutex
-		node   NodeStatus // as of the last poll for new records
-		status *Status    // the whole cluster's status, on the controller's node; nil elsewhere
-		failed map[string]string
-		cut    *backup.Cut // the transactions that may be committed here; see currentCut
-		final  bool
+		node    NodeStatus // as of the last poll for new records
+		status  *Status    // the whole cluster's status, on the controller's node; nil elsewhere
+		failed  map[string]string
+		cut     *backup.Cut // the transactions that may be committed here; see currentCut
+		final   bool
+		reading time.Time // when leader.read began; zero outside of it
 	}
 }
 
@@ -83,7 +85,7 @@ const (
 // New returns a Service; Run starts it.
 func New(o Options) *Service {
 	o.Poll = cmp.Or(o.Poll, defaultPoll)
-	s := &Service{o: o}
+	s := &Service{o: o, tally: restore.Tally{Bucket: o.Bucket}}
 	s.mu.failed = map[string]string{}
 	if o.Peers != nil {
 		statusRPC.Handle(o.Peers, s.serveStatus)

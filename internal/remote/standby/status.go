@@ -85,6 +85,8 @@ type Status struct {
 	// none, so it is true just after they start. Meanwhile Published is false, even if the other
 	// cluster publishes.
 	Unread bool `json:"unread,omitempty"`
+	// Progress says what a restore or promotion is doing; empty without one.
+	Progress string `json:"progress,omitempty"`
 }
 
 // Behind compares a partition with the same partition in the followed cluster.
@@ -123,11 +125,23 @@ func (s *Service) serveStatus(_ context.Context, _ peer.Identity, request []byte
 	for _, what := range slices.Sorted(maps.Keys(s.mu.failed)) {
 		failing = append(failing, fmt.Sprintf("node %d cannot copy the %s: %s", s.o.NodeID, what, s.mu.failed[what]))
 	}
+	img := s.o.Store.Image()
+	searching := img.Promotes() != "" && !s.mu.reading.IsZero() && s.o.Clock.Now().Sub(s.mu.reading) > slowRead
+	if s.mu.status == nil && searching {
+		return json.Marshal(&Status{
+			Follows: img.Follows(), Cluster: img.Promotes(), Promotes: img.Promotes(), Unread: true,
+			Problems: failing, Progress: s.tally.Progress(),
+		})
+	}
 	if s.mu.status == nil {
 		return nil, kafka.ErrNotController.With("%s",
 			strings.Join(append([]string{fmt.Sprintf("node %d does not control the cluster, or has not read the backups yet", s.o.NodeID)}, failing...), "; "))
 	}
 	status := *s.mu.status
+	status.Promotes = cmp.Or(img.Promotes(), status.Promotes) // the last poll may be older than the request
+	if searching {
+		status.Progress = s.tally.Progress()
+	}
 	status.Problems = slices.Concat(status.Problems, failing)
 	return json.Marshal(&status)
 }

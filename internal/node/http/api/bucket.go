@@ -81,6 +81,12 @@ type RestoreView struct {
 	Saving bool `json:"saving"`
 }
 
+// PlanProgress is the response to GET /v1/backups?directory=D&progress=true until the plan is
+// ready.
+type PlanProgress struct {
+	Progress string `json:"progress"`
+}
+
 // DroppedOffsetsView names the topics in which the offsets of a group are not restored.
 type DroppedOffsetsView struct {
 	Group  string   `json:"group"`
@@ -142,6 +148,8 @@ type RegionView struct {
 	Fenced   string     `json:"fenced,omitempty"`
 	Saved    *time.Time `json:"saved"` // when the other cluster last saved its metadata
 	Promotes bool       `json:"promotes"`
+	// Progress says what a restore or promotion is doing; absent without one.
+	Progress string `json:"progress,omitempty"`
 	// Published is true if the followed cluster publishes its new records
 	// (region.publish.interval.ms).
 	Published bool `json:"published"`

@@ -91,15 +91,11 @@ func (a *API) getBackups(r *web.Request) (any, error) {
 	if a.Backups == nil {
 		return nil, errNoBucket
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Minute) // a plan lists the objects of all partitions
-	defer cancel()
 	if directory := r.URL.Query().Get("directory"); directory != "" {
-		plan, err := a.Restores.Plan(ctx, directory)
-		if err != nil {
-			return nil, web.Errorf(http.StatusBadGateway, "%v", err)
-		}
-		return restoreView(plan), nil
+		return a.getPlan(r, directory)
 	}
+	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Minute)
+	defer cancel()
 	o, err := a.Restores.Overview(ctx)
 	if err != nil {
 		return nil, web.Errorf(http.StatusBadGateway, "%v", err)
@@ -118,6 +114,32 @@ func (a *API) getBackups(r *web.Request) (any, error) {
 			Partitions: e.Partitions, HasObjects: s.Objects, Restoring: s.Entry.Restoring != 0, Restored: restored})
 	}
 	return v, nil
+}
+
+// planPart is how long a request with progress=true waits for the plan of a restore.
+const planPart = 5 * time.Second
+
+func (a *API) getPlan(r *web.Request, directory string) (any, error) {
+	inParts, err := strconv.ParseBool(cmp.Or(r.URL.Query().Get("progress"), "false"))
+	if err != nil {
+		return nil, web.Errorf(http.StatusBadRequest, "progress: want true or false")
+	}
+	var plan *restore.Result
+	var progress string
+	if inParts {
+		ctx, cancel := context.WithTimeout(r.Context(), planPart)
+		defer cancel()
+		plan, progress, err = a.Restores.AwaitPlan(ctx, directory)
+	} else {
+		plan, err = a.Restores.Plan(r.Context(), directory)
+	}
+	switch {
+	case err != nil:
+		return nil, web.Errorf(http.StatusBadGateway, "%v", err)
+	case plan == nil:
+		return api.PlanProgress{Progress: progress}, nil
+	}
+	return restoreView(plan), nil
 }
 
 // getProtection reports, for each topic, how much of it is backed up in the bucket.
@@ -196,7 +218,7 @@ func (a *API) getRegion(r *web.Request) (any, error) {
 	}
 	v := api.RegionView{Follows: s.Follows, Cluster: s.Cluster, Saved: api.MillisOrNull(s.Saved), Promotes: s.Promotes != "",
 		Published: s.Published, Unread: s.Unread, LagBytes: s.Behind, Problems: append([]string{}, s.Problems...),
-		Partitions: []api.RegionPartitionView{}}
+		Partitions: []api.RegionPartitionView{}, Progress: s.Progress}
 	if s.Published && s.Applied > 0 {
 		v.LagSeconds = new(api.LagSeconds(a.Now(), s.Applied))
 	}

@@ -1,0 +1,107 @@
+package takeover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/http/api"
+)
+
+const (
+	// planPatience is the minimum timeout for a plan. Nodes of older releases report no progress.
+	planPatience = 5 * time.Minute
+	// progressEvery is the time between two messages about a running restore or promotion.
+	progressEvery = 10 * time.Second
+	// reasonsMax limits the reasons for waiting in one such message.
+	reasonsMax = 3
+)
+
+// askPatiently is like connect.AskAny, but waits up to patience for each response.
+func askPatiently(cmd *cobra.Command, c *connect.ClusterFlags, patience time.Duration, ask func(connect.Node) error) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), c.Timeout)
+	defer cancel()
+	nodes, err := c.Find(ctx)
+	if err != nil {
+		return err
+	}
+	return connect.AskAny(nodes, func(n connect.Node) error {
+		n.Patience = patience
+		return ask(n)
+	})
+}
+
+// List reads which clusters have backups in the bucket.
+func List(cmd *cobra.Command, c *connect.ClusterFlags, all *api.BackupsView) error {
+	return askPatiently(cmd, c, c.Timeout, func(n connect.Node) error {
+		return n.Get(cmd.Context(), "/v1/backups", all)
+	})
+}
+
+// Plan returns what a restore from a directory would do. It waits for as long as the node searches
+// the bucket, and prints the progress.
+func Plan(cmd *cobra.Command, c *connect.ClusterFlags, directory string) (plan *api.RestoreView, err error) {
+	path := "/v1/backups?progress=true&directory=" + url.QueryEscape(directory)
+	err = askPatiently(cmd, c, max(c.Timeout, planPatience), func(n connect.Node) error {
+		for {
+			var response struct {
+				api.RestoreView
+				api.PlanProgress
+			}
+			if err := n.Get(cmd.Context(), path, &response); err != nil {
+				return err
+			}
+			if response.Progress == "" {
+				plan = &response.RestoreView
+				return nil
+			}
+			output.Note(cmd, "%s", response.Progress)
+		}
+	})
+	return plan, err
+}
+
+// Progress prints, at an interval, how far a restore or promotion is. The zero value is ready.
+type Progress struct{ last time.Time }
+
+// Print prints the progress if that is due.
+func (p *Progress) Print(cmd *cobra.Command, c *connect.ClusterFlags) {
+	if p.last.IsZero() {
+		p.last = time.Now()
+	}
+	if time.Since(p.last) < progressEvery {
+		return
+	}
+	p.last = time.Now()
+	var v api.RegionView
+	if err := c.Get(cmd.Context(), "/v1/region", &v); err != nil {
+		output.Note(cmd, "not finished yet: %v", err)
+		return
+	}
+	output.Note(cmd, "%s", describeProgress(&v))
+}
+
+func describeProgress(v *api.RegionView) string {
+	reasons := slices.Clone(v.Problems)
+	if v.Fenced != "" {
+		reasons = append(reasons, v.Fenced)
+	}
+	for _, p := range v.Partitions {
+		if p.Waits != "" {
+			reasons = append(reasons, fmt.Sprintf("%s/%d: %s", p.Topic, p.Partition, p.Waits))
+		}
+	}
+	if more := len(reasons) - reasonsMax; more > 0 {
+		reasons = append(reasons[:reasonsMax], fmt.Sprintf("and %d more; see 'chronik region status'", more))
+	}
+	head := cmp.Or(v.Progress, "not finished yet; a step that fails is repeated, and 'chronik health' shows the cause")
+	return strings.Join(append([]string{head}, reasons...), "\n  ")
+}

@@ -221,8 +221,12 @@ func (s *Service) enable(ctx context.Context) error {
 	if len(values) == 0 || s.Fenced() != nil {
 		return nil
 	}
-	return s.o.Store.SetConfig(ctx, metadata.SetConfig{Resource: all, Base: img.Offset(), Values: values,
+	err := s.o.Store.SetConfig(ctx, metadata.SetConfig{Resource: all, Base: img.Offset(), Values: values,
 		Reason: "set in the configuration of node " + strconv.Itoa(int(s.o.NodeID))}, false)
+	if errors.Is(err, kafka.ErrInvalidUpdateVersion) { // another node was first; its change starts the next step
+		return nil
+	}
+	return err
 }
 
 const (

@@ -41,7 +41,8 @@ const (
 // or by a copy with the same cluster ID.
 type history struct {
 	directory string
-	err       error // why this cluster must not use the directory
+	err       error     // why this cluster must not use the directory
+	listed    time.Time // when the backups and claims were last listed; see unchanged.go
 
 	claim    *claim          // the newest claim; nil if there is none
 	claimed  metadata.Offset // offset of the claim's record; 0 if from another history
@@ -92,14 +93,19 @@ func (s *Guard) check(ctx context.Context, c *Chain, maxAge time.Duration) (*Ent
 	} else if checked.After(since) && !checked.After(began) {
 		return s.Known(c.Directory), nil
 	}
-	last, err := c.Newest(ctx, s.Known(c.Directory))
+	unchanged, err := s.unchanged(ctx, c, &h, checked)
+	last := h.backup
+	if err == nil && !unchanged {
+		h.listed = began
+		last, err = c.Newest(ctx, s.Known(c.Directory))
+	}
 	if err != nil {
 		return nil, err
 	}
 	before := h.err
 	if last != nil && (last.Owner() != s.o.Store.Image().ClusterID() || last.Restoring != 0) {
 		h = history{directory: c.Directory}
-	} else if err := s.judge(ctx, c, &h, last); err != nil {
+	} else if err := s.judge(ctx, c, &h, last, unchanged); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
@@ -120,6 +126,7 @@ func (s *Guard) added(ctx context.Context, c *Chain, written *Entry, own bool) e
 	s.mu.Lock()
 	s.learnLocked(c.Directory, written)
 	h, lost := &s.mu.history, s.ownedLocked()
+	h.listed = time.Time{} // the number may have been free because it was pruned
 	if own && lost == nil && written.Restoring == 0 {
 		h.backup, h.foreign, h.certain = written, "", true
 	}
@@ -150,11 +157,13 @@ func needsOperator(err error) bool {
 }
 
 // judge updates h from the bucket's newest claim and backup. last is the newest backup, which must
-// have this cluster's ID, or nil.
-func (s *Guard) judge(ctx context.Context, c *Chain, h *history, last *Entry) error {
-	newest, err := c.claims(s.o.Store.Image().ClusterID()).newest(ctx, h.claim)
-	if err != nil {
-		return err
+// have this cluster's ID, or nil. If unchanged is set, h has the newest claim already.
+func (s *Guard) judge(ctx context.Context, c *Chain, h *history, last *Entry, unchanged bool) (err error) {
+	newest := h.claim
+	if !unchanged {
+		if newest, err = c.claims(s.o.Store.Image().ClusterID()).newest(ctx, h.claim); err != nil {
+			return err
+		}
 	}
 	if h.claim != nil && (newest == nil || newest.Number < h.claim.Number) || h.backup != nil && (last == nil || last.Number < h.backup.Number) {
 		h.complete = false // objects are gone: a mount has vanished, or the bucket was rolled back

@@ -228,6 +228,7 @@ func (s *Guard) Note(ctx context.Context, err error) {
 	s.mu.Unlock()
 	switch {
 	case ctx.Err() != nil, needsOperator(err): // announce logs the errors that need an operator
+	case errors.Is(cmp.Or(err, before), ErrOvertaken): // another node has done the work
 	case err != nil && before != nil && before.Error() == err.Error():
 	case err != nil && errors.Is(s.Problem(), ErrFenced):
 		s.o.Logger.Error("this cluster is fenced from the bucket", "error", err)

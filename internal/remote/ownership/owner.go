@@ -135,7 +135,7 @@ func (s *Guard) Review(ctx context.Context, c *Chain, maxAge time.Duration) (las
 		return last, true, nil
 	}
 	err = s.Fenced()
-	if errors.Is(err, errNotCompared) { // Custody calls Wake once the nodes have compared their buckets
+	if errors.Is(err, ErrNotCompared) { // Custody calls Wake once the nodes have compared their buckets
 		return nil, false, nil
 	}
 	return last, err == nil, err

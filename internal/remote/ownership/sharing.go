@@ -86,8 +86,8 @@ type (
 )
 
 var (
-	// errNotCompared means that too few brokers have answered so far.
-	errNotCompared = errors.New("it is not known yet whether the other nodes have the same bucket")
+	// ErrNotCompared means that too few brokers have answered so far.
+	ErrNotCompared = errors.New("it is not known yet whether the other nodes have the same bucket")
 	errMinority    = errors.New("its bucket differs from that of most voters")
 )
 
@@ -171,7 +171,7 @@ func (s *Sharing) Run(ctx context.Context) {
 		}
 		select {
 		case <-again:
-			if pause = pace.Backoff(pause, probePauseMax, 1); errors.Is(s.Majority(), errNotCompared) {
+			if pause = pace.Backoff(pause, probePauseMax, 1); errors.Is(s.Majority(), ErrNotCompared) {
 				pause = min(pause, retryPause)
 			}
 		case <-s.wake:
@@ -336,7 +336,7 @@ func (s *Sharing) Majority() error {
 	case len(voters) == 0 || sharing > len(voters)/2:
 		return nil
 	case len(voters)-differing > len(voters)/2:
-		return errNotCompared
+		return ErrNotCompared
 	}
 	return fmt.Errorf("broker %d writes nothing, because %w: %s", s.o.NodeID, errMinority, problem)
 }

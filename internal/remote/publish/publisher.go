@@ -360,6 +360,8 @@ func (r *Publisher) note(ctx context.Context, publish bool, err error) {
 	r.mu.Unlock()
 	switch {
 	case errors.Is(err, ownership.ErrFenced): // fence logs this error
+	case errors.Is(err, ownership.ErrRestoring): // a restore begins or ends
+	case errors.Is(err, ownership.ErrNotCompared) && r.now().Sub(r.began) < retryPause: // the nodes are starting
 	case err != nil && !publish:
 		r.log.Debug("cannot delete packs", "error", err)
 	case err != nil:

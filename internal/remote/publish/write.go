@@ -115,6 +115,9 @@ func (r *Publisher) warn(x *progress, err error) {
 	if errors.Is(err, errAwaitsCopy) { // Protection already reports this condition
 		return
 	}
+	if r.o.Metadata.Image().Partition(x.id) == nil { // the topic was deleted during the round
+		return
+	}
 	if suppressed, ok := r.quiet.Allow("log "+x.id.String(), r.now()); ok {
 		r.log.Warn("cannot publish a partition; retrying", "topic", x.p.Topic(), "partition", x.id.Partition, "error", err, "suppressed", suppressed)
 	}

@@ -22,6 +22,7 @@ import (
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/storage/store"
 )
 
@@ -343,6 +344,9 @@ func (m *Manager) work(ctx context.Context) {
 
 // finishLocked records the result of a pass.
 func (m *Manager) finishLocked(ctx context.Context, t *task, err error) {
+	if m.o.Metadata.Image().Partition(t.p.ID()) == nil { // the topic was deleted during the pass
+		err = nil
+	}
 	now, before := m.now(), t.status.Err
 	t.status.Err = err
 	t.waiting = t.waitingSince()
@@ -360,6 +364,9 @@ func (m *Manager) finishLocked(ctx context.Context, t *task, err error) {
 	pause := pace.Backoff(passRetryMin, m.o.Config.Load().RemoteTaskInterval, t.failures)
 	t.failures++
 	t.retryAt = now.Add(pause/2 + spread(t.p.ID(), max(pause/2, 1)))
+	if t.failures == 1 && (errors.Is(err, ownership.ErrNotCompared) || errors.Is(err, kafka.ErrUnknownTopicID)) {
+		return // the node has just started, or is about to learn of the deletion
+	}
 	m.stats.failures.Add(1)
 	kind := t.p.ID().String()
 	if e := (*bucket.Error)(nil); errors.As(err, &e) {

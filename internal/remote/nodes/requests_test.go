@@ -29,7 +29,7 @@ func monthlyCost(t *testing.T, name string, b *buckettest.Mem, work func()) (dol
 		perMinute[op] = float64(b.Calls(op)-before[op]) / time.Since(began).Minutes()
 		dollars += perMinute[op] * 30 * 24 * 60 * price / 1e6
 	}
-	t.Logf("%s: $%.2f a month; requests a minute: %.6v", name, dollars, perMinute)
+	t.Logf("%s: $%.2f a month; requests a minute: %v", name, dollars, perMinute)
 	return dollars
 }
 

@@ -83,7 +83,7 @@ func TestRestoreMillionObjects(t *testing.T) {
 		lost.Stop(t)
 		b.searches.Store(0)
 
-		disk := vfstest.NewMem(1)
+		disk := vfstest.NewMem(0)
 		n := start(disk)
 		path := "/v1/backups?progress=true&directory=" + directory
 		first := nodetest.ViewOf[api.PlanProgress](t, n, path)

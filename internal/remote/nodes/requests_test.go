@@ -36,7 +36,7 @@ func monthlyCost(t *testing.T, name string, b *buckettest.Mem, work func()) (dol
 // Three nodes get six records a second, half of them in transactions, and the commits of three
 // groups. docs/reference/recovery.md has the counts that this test logs.
 func TestRequestsOfTrickle(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		ctx := testkit.Context(t, time.Hour)
 		c := nodetest.NewCluster(t, 3, "bucket=file:///unused", "backup.enable=true")
 		plain := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))

@@ -40,6 +40,12 @@ sum() { cat "$@" | sha256sum | cut -d' ' -f1; }
 log=$(mktemp) # suites install at the same time
 trap 'cat "$log" >>"$cache/install.log"; rm -f "$log"' EXIT
 
+# have succeeds if all these programs are installed. It waits for the apt_install of other suites,
+# because apt unpacks a program before its libraries and configuration are ready.
+have() {
+  (flock --shared 8 && type -P "$@" >/dev/null) 8>"$store/apt.lock"
+}
+
 apt_install() { # package
   [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || return 1
   export DEBIAN_FRONTEND=noninteractive
@@ -51,30 +57,30 @@ apt_install() { # package
 }
 
 # A cache that is restored on a new machine has the libraries, but not what runs them.
-jdk() { type -P javac >/dev/null || apt_install default-jdk-headless; }
-nodejs() { type -P npm >/dev/null || apt_install nodejs npm; }
+jdk() { have javac || apt_install default-jdk-headless; }
+nodejs() { have npm || apt_install nodejs npm; }
 
 kcat() {
-  type -P kcat >/dev/null || apt_install kcat
+  have kcat || apt_install kcat
 }
 strace() { # counts bytes sent by sendfile
-  type -P strace >/dev/null || apt_install strace
+  have strace || apt_install strace
 }
 rpm() { # installs chronik's .rpm
-  type -P rpm >/dev/null || apt_install rpm
+  have rpm || apt_install rpm
 }
 kerberos() { # MIT's KDC and tools, and the GSSAPI plug-in of librdkafka. Without a realm, the package starts no server.
-  { [ -x /usr/sbin/krb5kdc ] && [ -x /usr/sbin/kadmin.local ] && compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null; } ||
+  { compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null && have /usr/sbin/krb5kdc /usr/sbin/kadmin.local; } ||
     apt_install --no-install-recommends krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit
 }
 nftables() { # drops and rejects packets, for `make hosts`
-  type -P nft >/dev/null || apt_install --no-install-recommends nftables
+  have nft || apt_install --no-install-recommends nftables
 }
 iproute() { # connects network namespaces
-  type -P ip >/dev/null || apt_install iproute2
+  have ip || apt_install iproute2
 }
 podman() {
-  { type -P podman && type -P crun && [ -x /usr/lib/podman/aardvark-dns ] && [ -x /usr/sbin/iptables ]; } >/dev/null ||
+  have podman crun /usr/lib/podman/aardvark-dns /usr/sbin/iptables ||
     apt_install --no-install-recommends podman crun netavark aardvark-dns iptables nftables
 }
 compose_version=2.40.1
@@ -87,17 +93,17 @@ install_compose() {
   )
 }
 qemu() {
-  type -P qemu-aarch64 >/dev/null || apt_install --no-install-recommends qemu-user
+  have qemu-aarch64 || apt_install --no-install-recommends qemu-user
 }
 chromium() { # runs the console's tests
-  type -P chromium >/dev/null || apt_install --no-install-recommends chromium fonts-liberation
+  have chromium || apt_install --no-install-recommends chromium fonts-liberation
 }
 axe() { nodejs && provide axe "$(sum test/console/axe/package.json test/console/axe/package-lock.json)"; } # checks the console's accessibility
 install_axe() { npm_ci test/console/axe "$1"; }
 oidc() { nodejs && provide oidc "$(sum test/console/provider/package.json test/console/provider/package-lock.json)"; } # for single sign-on
 install_oidc() { npm_ci test/console/provider "$1"; }
 shellcheck() {
-  type -P shellcheck >/dev/null || apt_install shellcheck
+  have shellcheck || apt_install shellcheck
 }
 ruff() { provide ruff "ruff==$ruff_version"; }
 ruff_version=0.14.0
@@ -142,7 +148,7 @@ install_junit() { maven test/examples "$1"; }
 pytest() { provide pytest "$(sum test/examples/requirements.txt)"; }
 install_pytest() { venv "$1" && "$1/bin/python" -m pip install -q --timeout 60 --disable-pip-version-check -r test/examples/requirements.txt; }
 maven() { # directory of the pom.xml, destination
-  command -v mvn || apt_install maven || return 1
+  have mvn || apt_install maven || return 1
   flock "$store/maven.lock" mvn -q -B -f "$1/pom.xml" dependency:copy-dependencies -DoutputDirectory="$2"
 }
 
@@ -175,6 +181,9 @@ kubernetes() { provide kubernetes "${kubernetes_packages[*]}"; }
 install_kubernetes() { command -v micromamba && micromamba create -y -q -p "$1" -c conda-forge "${kubernetes_packages[@]}"; }
 
 [ $# -gt 0 ] || set -- kcat strace rpm python js java avro gomodules versitygw tables iceberg chromium axe oidc
+for client; do
+  declare -F -- "$client" >/dev/null || { echo "clients: unknown name '$client'; see the functions in scripts/clients.sh" >&2; exit 2; }
+done
 case " $* " in *" versitygw "*) versitygw & compiling=$! ;; esac # while others download
 installed() { if [ "$1" = versitygw ]; then wait "$compiling"; else "$1"; fi; }
 for client; do

@@ -2,6 +2,10 @@
 # cover.sh PROFILE: prints the share of statements that the tests have run in each wing of internal/,
 # without generated code and the tests' own helpers.
 set -euo pipefail
+if [ $# != 1 ] || ! grep -q '^mode: ' "$1"; then
+  echo "usage: cover.sh PROFILE, where PROFILE is a file written by go test -coverprofile" >&2
+  exit 2
+fi
 awk '
   NR == 1 || $1 ~ /\.pb\.go:|^chronik\/internal\/testing\// { next }
   { statements[$1] = $2; runs[$1] += $3 } # each test binary lists a block again

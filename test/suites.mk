@@ -35,7 +35,7 @@ listing = for stage in $(1); do echo "$$stage:"; sed -nE "s/^([a-z0-9-]+):.* $(M
 
 # $(call suites,NAMES,STAGES) is the command that runs the named suites and stages, which must be among STAGES.
 comma := ,
-suites = $(call checked,$(subst $(comma), ,$(1)),$(2))
+suites = $(call checked,$(strip $(subst $(comma), ,$(1))),$(2))
 checked = $(if $(filter list,$(1)),$(call listing,$(2)),\
   $(if $(filter-out $(2) $(call members,$(2)),$(or $(1),none)),\
     { echo "Name one of these stages or suites:"; $(call listing,$(2)); exit 2; } >&2,\

@@ -169,6 +169,9 @@ func (b *Broker) completeHandlers(context.Context) error {
 	if b.bucket != nil {
 		h.Bucket = &kafkaapi.Bucket{Tier: b.uploads, Undo: b.undo, Owner: b.backups, Publisher: b.publisher}
 	}
+	if b.tables != nil {
+		h.Tables = b.tables
+	}
 	if b.admin != nil {
 		_, h.HTTPPort, _ = config.SplitHostPort(b.admin.Addr().String())
 	}

@@ -163,6 +163,21 @@ func Directory(img *metadata.Image, t *metadata.Topic) string {
 	return img.BucketDirectory() + "/tables/" + name[:min(len(name), nameMax)] + "-" + t.ID.Hex()
 }
 
+// Stored returns the Directory of a topic's table; "" if the topic never had one. The table may be
+// turned off. If the bucket cannot be listed, only the topic's configuration decides.
+func (s *Service) Stored(ctx context.Context, t *metadata.Topic) string {
+	directory := Directory(s.o.Metadata.Image(), t)
+	if Enabled(t) {
+		return directory
+	}
+	for _, err := range s.o.Bucket.List(ctx, directory+"/", "") {
+		if err == nil {
+			return directory
+		}
+	}
+	return ""
+}
+
 // Load returns the last version of a topic's table.
 func (s *Service) Load(ctx context.Context, t *metadata.Topic) (*iceberg.Table, error) {
 	return iceberg.LoadHinted(ctx, s.o.Bucket, Directory(s.o.Metadata.Image(), t))

@@ -74,6 +74,9 @@ func (a *API) deleteTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v
 				return r.Client.May(acl.DescribeConfigs, acl.Group, group)
 			})
 		}
+		if r.Flags["purge"] {
+			v.Deleted.Notes = append(a.Kafka.PurgeNotes(ctx, purged), v.Deleted.Notes...)
+		}
 		if !a.Kafka.Config.Load().DeleteTopics {
 			return v, kafka.ErrTopicDeletionDisabled.With("delete.topic.enable is false on this broker")
 		}

@@ -63,6 +63,8 @@ type Handlers struct {
 	ReloadStores func(listener int, validateOnly bool) error
 	// Validator checks the records of topics with schema validation.
 	Validator *validate.Validator
+	// Tables is nil on a node that cannot write Iceberg tables.
+	Tables Tables
 	// Authorizer decides what clients may do; nil allows everything. See NewAuthorizer.
 	Authorizer *acl.Authorizer
 	Audit      *auditlog.Log  // nil without an audit log

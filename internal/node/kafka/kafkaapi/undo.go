@@ -134,6 +134,7 @@ func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic, tim
 // purge permanently deletes a topic, which may already be deleted but restorable. The notes say
 // where copies of its records remain.
 func (h *Handlers) purge(ctx context.Context, id kafka.TopicID) (notes []string, err error) {
+	topic := h.Store.Image().TopicOrKept(id)
 	if h.Store.Image().TopicByID(id) != nil {
 		if err := h.deleteOne(ctx, id); err != nil {
 			return nil, err
@@ -144,10 +145,7 @@ func (h *Handlers) purge(ctx context.Context, id kafka.TopicID) (notes []string,
 			return nil, err
 		}
 	}
-	if len(h.Store.Image().ForksOf(id)) > 0 {
-		notes = append(notes, "records stay in the bucket for as long as forks or restored topics share them")
-	}
-	return notes, nil
+	return h.PurgeNotes(ctx, topic), nil
 }
 
 // purgeSaveMillis limits how long a purge waits for a metadata backup that no longer has its

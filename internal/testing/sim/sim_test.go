@@ -30,6 +30,7 @@ var scenarios = []scenario{
 	{"TestSuccession", RunSuccession, 2, 1},
 	{"TestBackups", RunBackups, 2, 1},
 	{"TestUndo", RunUndo, 3, 1},
+	{"TestErasure", RunErasure, 24, 2},
 	{"TestLink", RunLink, 3, 1},
 	{"TestMistakes", RunMistakes, 1, 12},
 	{"TestTables", RunTables, 4, 1},
@@ -48,6 +49,7 @@ func TestRegion(t *testing.T)        { runSeeds(t) }
 func TestSuccession(t *testing.T)    { runSeeds(t) }
 func TestBackups(t *testing.T)       { runSeeds(t) }
 func TestUndo(t *testing.T)          { runSeeds(t) }
+func TestErasure(t *testing.T)       { runSeeds(t) }
 func TestLink(t *testing.T)          { runSeeds(t) }
 func TestMistakes(t *testing.T)      { runSeeds(t) }
 func TestTables(t *testing.T)        { runSeeds(t) }

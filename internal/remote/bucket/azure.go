@@ -38,6 +38,7 @@ type azureBucket struct {
 	login     azureLogin
 
 	listsFromStart atomic.Bool // the store has ignored startFrom
+	softDeletes    atomic.Bool // the store has said that it keeps a deleted blob
 }
 
 func openAzure(c Config, container config.AzureContainer, name, prefix string) (Bucket, error) {
@@ -93,6 +94,10 @@ func (a *azureBucket) send(ctx context.Context, q azureRequest) (*http.Response,
 	}
 	credential.authorize(r, a.container.Account)
 	response, err := a.transport.send(r.WithContext(ctx))
+	if err == nil && response.StatusCode < http.StatusMultipleChoices && isWebPage(response) {
+		_ = response.Body.Close()
+		return nil, notFromStore(response)
+	}
 	if err != nil || response.StatusCode < http.StatusMultipleChoices {
 		return response, err
 	}
@@ -187,6 +192,8 @@ func (a *azureBucket) explain(e *Error, r *azureRefusal) {
 	case r.code == "BlobModifiedWhileReading": // a race with another request
 	case r.code == "BlobNotFound":
 		e.Kind, e.Err = ErrNotFound, nil
+	case r.status == http.StatusNotFound && r.code == "":
+		e.Advice = "check bucket.endpoint, and any proxy in front of the store"
 	case r.code == "BlobAlreadyExists", r.code == "ConditionNotMet" && e.Op == "create":
 		e.Kind, e.Err = ErrExists, nil
 	case r.code == "ConditionNotMet":

@@ -138,7 +138,7 @@ func TestAzureErrors(t *testing.T) {
 		kind   error
 		advice string
 	}{
-		{404, "", 0, ErrMisconfigured, "bucket.endpoint"},
+		{404, "", 0, ErrUnavailable, "bucket.endpoint"},
 		{307, "", 0, ErrMisconfigured, "bucket.endpoint"},
 		{403, "AuthenticationFailed", time.Hour, ErrMisconfigured, "set the clock"},
 		{403, "KeyBasedAuthenticationNotPermitted", 0, ErrNotPermitted, "allows shared keys"},

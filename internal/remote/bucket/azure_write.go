@@ -133,10 +133,14 @@ func (a *azureBucket) Delete(ctx context.Context, keys ...string) error {
 	deleting.SetLimit(deletesInFlight)
 	for _, key := range keys {
 		deleting.Go(func() error {
-			if _, err := a.call(ctx, "delete", key, azureRequest{method: http.MethodDelete}); !errors.Is(err, ErrNotFound) {
-				return err
+			header, err := a.call(ctx, "delete", key, azureRequest{method: http.MethodDelete})
+			if errors.Is(err, ErrNotFound) {
+				return nil
 			}
-			return nil
+			if header.Get("X-Ms-Delete-Type-Permanent") == "false" {
+				a.softDeletes.Store(true)
+			}
+			return err
 		})
 	}
 	return deleting.Wait()

@@ -59,7 +59,7 @@ func (s *s3Bucket) check(ctx context.Context) error {
 	if s.checked {
 		return nil
 	}
-	google := strings.HasSuffix(s.client.EndpointURL().Hostname(), ".googleapis.com")
+	google := s.atGoogle()
 	err := s.probe(ctx, google)
 	// Behind a proxy or a private endpoint, Google Cloud Storage cannot be recognized by its host
 	// name, so try its conditions too.
@@ -70,6 +70,10 @@ func (s *s3Bucket) check(ctx context.Context) error {
 	}
 	s.checked = err == nil
 	return err
+}
+
+func (s *s3Bucket) atGoogle() bool {
+	return strings.HasSuffix(s.client.EndpointURL().Hostname(), ".googleapis.com")
 }
 
 // conditionFails reports whether a store has ignored or refused the condition of a write.
@@ -155,19 +159,7 @@ func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 		report(Step{Note: "the bucket keeps deleted objects as earlier versions, and charges for them: add a lifecycle rule that " +
 			"expires them, above all below transit/ if topics have chronik.replication.via=bucket"})
 	}
-	step("list it", 0, func() error {
-		found := false
-		for o, err := range b.List(ctx, checkPrefix, "") {
-			if err != nil {
-				return err
-			}
-			found = found || o.Key == small
-		}
-		if !found {
-			return &Error{Op: "list", Bucket: b.Name(), Key: small, Kind: ErrNotFound, Advice: "use a store that lists new objects at once"}
-		}
-		return nil
-	})
+	step("list it", 0, func() error { return checkListed(ctx, b, small) })
 	if step("upload", size, func() error { return b.Create(ctx, large, io.LimitReader(&repeated{block: randomBlock()}, size), size) }) {
 		step("download", size, func() error { return fetchBlocks(ctx, b, large, size) })
 	}
@@ -179,6 +171,9 @@ func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 	if step("delete the objects", 0, func() error { return checkDelete(ctx, b, small, large) }) {
 		step("delete a missing object", 0, func() error { return b.Delete(ctx, small) })
 	}
+	if note := softDeleteNote(b); note != "" {
+		report(Step{Note: note})
+	}
 	step("find unfinished uploads", 0, func() error {
 		_, err := b.Sweep(ctx, checkPrefix, time.Now().Add(-24*time.Hour))
 		return err
@@ -186,6 +181,39 @@ func Check(ctx context.Context, b Bucket, size int64, report func(Step)) {
 	if s, ok := b.(store); ok {
 		s.shared().checkEncryption(ctx, report)
 	}
+}
+
+// checkListed checks that a new test object is listed at once.
+func checkListed(ctx context.Context, b Bucket, key string) error {
+	found := false
+	for o, err := range b.List(ctx, checkPrefix, "") {
+		if err != nil {
+			return err
+		}
+		found = found || o.Key == key
+	}
+	if !found {
+		return &Error{Op: "list", Bucket: b.Name(), Key: key, Kind: ErrNotFound, Advice: "use a store that lists new objects at once"}
+	}
+	return nil
+}
+
+// softDeleteNote returns a note if the store keeps deleted objects, or may. Azure says so with each
+// deletion. Google's responses do not show it.
+func softDeleteNote(b Bucket) string {
+	const effect = "purged records can be recovered, and short-lived objects (packs/, transit/) are billed for that long"
+	switch b := b.(type) {
+	case *azureBucket:
+		if b.softDeletes.Load() {
+			return "the storage account keeps deleted blobs for a time (soft delete): " + effect + "; turn off soft delete for blobs"
+		}
+	case *s3Bucket:
+		if b.transport.google.Load() || b.atGoogle() {
+			return "by default, Google Cloud Storage keeps deleted objects for 7 days (soft delete): " + effect +
+				"; this check cannot read the policy, which `gcloud storage buckets update --clear-soft-delete gs://" + b.name + "` turns off"
+		}
+	}
+	return ""
 }
 
 // keepsVersions reports whether an object has a version, which needs no further permission. Another

@@ -2,6 +2,8 @@ package bucket
 
 import (
 	"net/http"
+	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -16,5 +18,23 @@ func TestCheckNotesVersioning(t *testing.T) {
 		if noted != want {
 			t.Errorf("version %q: noted %v", version, noted)
 		}
+	}
+}
+
+func TestCheckNotesSoftDelete(t *testing.T) {
+	for _, soft := range []bool{false, true} {
+		withAzure(t, func(t *testing.T, azure *azureMock) {
+			azure.hook = func(w http.ResponseWriter, _ *http.Request) bool {
+				w.Header().Set("x-ms-delete-type-permanent", strconv.FormatBool(!soft))
+				return false
+			}
+			for _, b := range []Bucket{azure.open(t, Config{}), (&mock{google: soft}).open(t, elsewhere)} {
+				notes := ""
+				Check(t.Context(), b, 10, func(s Step) { notes += s.Note })
+				if strings.Contains(notes, "soft delete") != soft {
+					t.Errorf("%s, soft delete %v: %q", b.Name(), soft, notes)
+				}
+			}
+		})
 	}
 }

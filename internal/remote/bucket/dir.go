@@ -281,7 +281,7 @@ func (d *dir) error(op, key string, err error) error {
 		if gone := d.present(); gone != nil {
 			return d.error(op, key, gone)
 		}
-	case errors.Is(err, syscall.ENOTDIR) && key != "" && op != "create" && op != "replace":
+	case errors.Is(err, syscall.ENOTDIR) && key != "" && op != "create" && op != "replace" && d.present() == nil:
 		e.Kind, e.Err = ErrNotFound, nil
 	case errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.EISDIR):
 		e.Kind = ErrMisconfigured

@@ -188,6 +188,14 @@ func untrusted(err error) bool {
 // credentialCodes are the error codes for unknown, wrong or expired credentials.
 var credentialCodes = []string{"InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "TokenRefreshRequired", "InvalidSecurity"}
 
+// temporaryCodes are retried whatever their HTTP status: a body that was damaged on its way, and
+// the timeouts and throttling that AWS's SDKs retry.
+var temporaryCodes = []string{
+	"BadDigest", "IncompleteBody", "XAmzContentSHA256Mismatch", "RequestTimeout", "RequestTimeoutException",
+	"BandwidthLimitExceeded", "LimitExceededException", "PriorRequestNotComplete", "RequestLimitExceeded", "RequestThrottled",
+	"RequestThrottledException", "SlowDown", "ThrottledException", "Throttling", "TooManyRequestsException",
+}
+
 // explain sets the kind and the advice for an error response.
 func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 	e.Err = &refusal{r}
@@ -214,15 +222,17 @@ func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 	switch code := r.StatusCode; {
 	case code == http.StatusUnauthorized || slices.Contains(credentialCodes, r.Code):
 		e.Kind, e.Advice = ErrNotPermitted, "check the credentials, and the clock of this machine"
+	case slices.Contains(temporaryCodes, r.Code):
 	case code < http.StatusMultipleChoices: // the response has ended before its result
 	case code == http.StatusForbidden:
 		e.Kind, e.Advice = ErrNotPermitted, fmt.Sprintf("allow %s on %s", permissions[e.Op], s.Name())
-	case code == http.StatusNotFound:
+	case r.Code == minio.NoSuchKey && e.Op != "list":
 		e.Kind, e.Err = ErrNotFound, nil
+	case code == http.StatusNotFound:
+		e.Advice = "check bucket.endpoint, and any proxy in front of the store"
 	case code == http.StatusPreconditionFailed:
 		e.Kind, e.Err = ErrChanged, nil
-	case code == http.StatusConflict, code == http.StatusTooManyRequests, code == http.StatusRequestTimeout, r.Code == "RequestTimeout", r.Code == "BadDigest",
-		r.Code == "IncompleteBody", r.Code == "XAmzContentSHA256Mismatch":
+	case code == http.StatusConflict, code == http.StatusTooManyRequests, code == http.StatusRequestTimeout:
 	case code == http.StatusInsufficientStorage:
 		e.Advice = "free space in the store"
 	case code == http.StatusNotImplemented:

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"io"
 	"iter"
 	"net/http"
@@ -28,9 +29,24 @@ func (s *s3Bucket) stat(ctx context.Context, op, key string) (info minio.ObjectI
 	}
 	err = s.try(ctx, op, key, func() error {
 		info, err = s.client.StatObject(ctx, s.name, full, minio.StatObjectOptions{})
+		if status(err) == http.StatusNotFound {
+			return s.whyNotFound(ctx, full)
+		}
 		return err
 	})
 	return info, err
+}
+
+// whyNotFound returns the error behind a 404 for HEAD. That response has no body, so it looks the
+// same for a missing object, a missing bucket and a proxy without a route. A GET has the code.
+func (s *s3Bucket) whyNotFound(ctx context.Context, full string) error {
+	body, _, err := s.get(ctx, full, 0, 1, "")
+	if err == nil {
+		_ = body.Close()
+	} else if !errors.Is(err, io.EOF) {
+		return err
+	}
+	return errors.New("the object exists, but the response to HEAD was 404")
 }
 
 // List also omits keys that a store returns although they are not greater than after. Otherwise

@@ -69,6 +69,8 @@ func TestRefusalsAreExplained(t *testing.T) {
 			{404, "NoSuchBucket", "", ErrMisconfigured, "create the bucket history"},
 			{501, "NotImplemented", "", ErrMisconfigured, "bucket.conditional.writes=false"},
 			{400, "InvalidRequest", "", ErrMisconfigured, "400 InvalidRequest: as the test wants"},
+			{400, "Throttling", "", ErrUnavailable, "400 Throttling"},
+			{403, "RequestThrottled", "", ErrUnavailable, "403 RequestThrottled"},
 			{507, "StorageFull", "", ErrUnavailable, "free space in the store"},
 		} {
 			b := openStub(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -105,10 +107,10 @@ func TestOverwritingStoreIsRefused(t *testing.T) {
 				w.Header().Set("ETag", `"1"`)
 			case http.MethodDelete:
 				w.WriteHeader(http.StatusNoContent)
-			case http.MethodHead:
+			case http.MethodHead, http.MethodGet:
 				w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 				if !exists {
-					w.WriteHeader(http.StatusNotFound)
+					refuse(w, http.StatusNotFound, "NoSuchKey")
 				}
 			}
 		}
@@ -143,8 +145,8 @@ func TestNoNewChecksums(t *testing.T) {
 			}
 			w.Header().Set("ETag", `"1"`)
 			switch {
-			case r.Method == http.MethodHead:
-				w.WriteHeader(http.StatusNotFound)
+			case r.Method == http.MethodHead || r.Method == http.MethodGet:
+				refuse(w, http.StatusNotFound, "NoSuchKey")
 			case r.Method == http.MethodPost:
 				_, _ = io.WriteString(w, "<Result><Bucket>b</Bucket><UploadId>1</UploadId></Result>")
 			}

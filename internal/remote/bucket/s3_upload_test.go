@@ -45,8 +45,8 @@ func TestPacedContent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		content := random(2_000_000)
 		b := openObject(t, func(w http.ResponseWriter, r *http.Request) {
-			if r.Method == http.MethodHead {
-				w.WriteHeader(http.StatusNotFound)
+			if r.Method == http.MethodHead || r.Method == http.MethodGet {
+				refuse(w, http.StatusNotFound, "NoSuchKey")
 				return
 			}
 			got, err := io.ReadAll(r.Body)

@@ -1,13 +1,10 @@
 package bucket
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
@@ -66,10 +63,12 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The response to a GET without a query is an object's content, which may happen to look like
-	// an error.
-	if response.StatusCode == http.StatusOK && (r.Method == http.MethodPost || r.URL.RawQuery != "") {
-		revealError(response)
+	// Requests for credentials also pass here. They are not signed, and their responses not S3's.
+	if strings.HasPrefix(r.Header.Get("Authorization"), "AWS") {
+		if err := checkResponse(r, response); err != nil {
+			_ = response.Body.Close()
+			return nil, err
+		}
 	}
 	if writer := response.Header.Get(googlePrefix + "Meta-" + writerKey); writer != "" {
 		response.Header.Set(amazonPrefix+"Meta-"+writerKey, writer)
@@ -109,33 +108,6 @@ func regionalHost(r *http.Request) (host, region string) {
 	return before + "." + region + ".amazonaws.com", region
 }
 
-// lateStatus maps the code of an error in a response with the status 200 to its real status. It has
-// the errors that a retry of the same request would not cure.
-var lateStatus = map[string]int{
-	"PreconditionFailed": http.StatusPreconditionFailed, "ConditionalRequestConflict": http.StatusConflict,
-	"AccessDenied": http.StatusForbidden, "NoSuchUpload": http.StatusNotFound, "NoSuchBucket": http.StatusNotFound,
-	"InvalidPart": http.StatusBadRequest, "InvalidPartOrder": http.StatusBadRequest, "EntityTooSmall": http.StatusBadRequest,
-}
-
-// revealError corrects the status of a response whose body is an error. S3 sends the status 200
-// before it knows the result of a slow operation.
-func revealError(response *http.Response) {
-	var head bytes.Buffer
-	body := response.Body
-	var result struct {
-		XMLName xml.Name `xml:"Error"`
-		Code    string
-	}
-	// Decode ends at the first element if its name is not Error.
-	if xml.NewDecoder(io.TeeReader(io.LimitReader(body, 1<<20), &head)).Decode(&result) == nil {
-		response.StatusCode = cmp.Or(lateStatus[result.Code], http.StatusInternalServerError)
-	}
-	response.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(&head, body), body}
-}
-
 // send sends a request, and cancels it if it stalls.
 func (t *transport) send(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
@@ -165,10 +137,19 @@ func (t *transport) send(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
+// retryAfterMillis are the headers in which Azure and AWS ask for a pause, in milliseconds.
+var retryAfterMillis = []string{"Retry-After-Ms", "X-Ms-Retry-After-Ms", "X-Amz-Retry-After"}
+
 func (t *transport) note(h http.Header) {
 	now := t.clock.Now()
 	if at, err := http.ParseTime(h.Get("Date")); err == nil {
 		t.skew.Store(int64(now.Sub(at)))
+	}
+	for _, name := range retryAfterMillis {
+		if millis, err := strconv.ParseInt(h.Get(name), 10, 32); err == nil {
+			t.retryAt.Store(now.Add(time.Duration(millis) * time.Millisecond).UnixNano())
+			return
+		}
 	}
 	value := h.Get("Retry-After")
 	if value == "" {

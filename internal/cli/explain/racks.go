@@ -35,8 +35,8 @@ func printRacks(w io.Writer, v *api.RacksView) error {
 		return p.Err
 	}
 	rate := func(bytes float64) string { return human.Size(bytes) + "/s" }
-	p.Printf("between the racks %s: %s in the last minute, $%.0f a month at $%v per GB",
-		strings.Join(v.Racks, ", "), rate(v.Total.Charged()), v.Total.Dollars(), api.DollarsPerGB)
+	p.Printf("between the racks %s: %s in the last minute, $%.0f a month at %s",
+		strings.Join(v.Racks, ", "), rate(v.Total.Charged()), v.Total.Dollars(v.Cloud), v.Cloud.Price())
 	for _, why := range v.Missing {
 		p.Printf("  missing: %s", why)
 	}

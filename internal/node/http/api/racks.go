@@ -1,7 +1,36 @@
 package api
 
-// DollarsPerGB is the price of traffic between zones that estimates assume, that of AWS.
-const DollarsPerGB = 0.02
+import "fmt"
+
+// Cloud is the provider whose price for traffic between zones applies: "AWS", "Google Cloud" or
+// "Azure". It is empty if the provider is not known.
+type Cloud string
+
+// The providers with a known price.
+const (
+	AWS    Cloud = "AWS"
+	Google Cloud = "Google Cloud"
+	Azure  Cloud = "Azure"
+)
+
+// DollarsPerGB returns the list price of traffic between zones; that of AWS for an unknown cloud.
+func (c Cloud) DollarsPerGB() float64 {
+	switch c {
+	case Azure:
+		return 0
+	case Google:
+		return 0.0093 // $0.01 per GiB, which only the sender pays
+	}
+	return 0.02 // the sender and the receiver each pay $0.01
+}
+
+// Price returns the price and its origin as text.
+func (c Cloud) Price() string {
+	if c == "" {
+		return fmt.Sprintf("$%v per GB (assuming AWS)", c.DollarsPerGB())
+	}
+	return fmt.Sprintf("$%v per GB (%s)", c.DollarsPerGB(), c)
+}
 
 // RacksView is the response to GET /v1/racks: the traffic between racks in the last minute.
 type RacksView struct {
@@ -9,6 +38,8 @@ type RacksView struct {
 	Total  RackTraffic  `json:"total"`  // of all topics that the client may see
 	Topics []TopicRacks `json:"topics"` // those with the most traffic between racks first
 	More   bool         `json:"more"`   // there are further topics
+	// Cloud is "AWS", "Google Cloud" or "Azure", if the racks' names or the bucket show it.
+	Cloud Cloud `json:"cloud,omitempty"`
 	// Missing names the nodes whose traffic is not included, each with the reason.
 	Missing []string `json:"missing"`
 }
@@ -41,7 +72,9 @@ func (t RackTraffic) AllConsumers() float64 { return t.Consumers + t.ConsumersWi
 func (t RackTraffic) Charged() float64 { return t.Replication + t.Producers + t.AllConsumers() }
 
 // Dollars returns the price of 30 days of this traffic.
-func (t RackTraffic) Dollars() float64 { return t.Charged() * 30 * 86400 / 1e9 * DollarsPerGB }
+func (t RackTraffic) Dollars(in Cloud) float64 {
+	return t.Charged() * 30 * 86400 / 1e9 * in.DollarsPerGB()
+}
 
 // TopicRacks is the traffic of one topic between racks.
 type TopicRacks struct {

@@ -5,14 +5,10 @@ import (
 )
 
 func racksPage(r *request) (*page, error) {
-	var view struct {
-		api.RacksView
-		Price float64
-	}
-	if err := r.get(link(v1("racks"), "limit", pageRows), &view.RacksView); err != nil {
+	var view api.RacksView
+	if err := r.get(link(v1("racks"), "limit", pageRows), &view); err != nil {
 		return nil, err
 	}
-	view.Price = api.DollarsPerGB
 	return &page{
 		Title: "Traffic between racks", Subtitle: "What crossed from one rack to another in the last minute, and what would reduce it.",
 		Template: "racks", Data: &view, Command: command("explain", "--racks"),

@@ -18,8 +18,14 @@ const adviceMin = 100_000
 
 // advice returns what would reduce the traffic of a topic, for each cause that matters. It begins
 // with the failures that the nodes have reported.
-func (a *API) advice(img *metadata.Image, t *api.TopicRacks) []string {
+func (a *API) advice(img *metadata.Image, cloud api.Cloud, t *api.TopicRacks) []string {
 	all := api.OrEmpty(slices.Sorted(slices.Values(t.Advice)))
+	if cloud.DollarsPerGB() == 0 {
+		if t.Traffic.ViaBucket > 0 {
+			all = append(all, "set chronik.replication.via=network: "+string(cloud)+" charges for requests to the bucket, but not for traffic between zones")
+		}
+		return all
+	}
 	add := func(rate float64, text string) {
 		if rate >= adviceMin && text != "" {
 			all = append(all, text)

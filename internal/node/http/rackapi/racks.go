@@ -67,6 +67,7 @@ func (a *API) getRacks(r *web.Request) (any, error) {
 	}
 	reports, silent := web.AskLive(r, "/v1/racks?"+q.Encode(), local)
 	v := api.RacksView{Racks: racksOf(img), Missing: web.MissingNodes(silent)}
+	v.Cloud = cloudOf(v.Racks, a.Kafka.Static)
 	for b := range img.Brokers() {
 		if b.Rack == "" && len(v.Racks) > 0 {
 			v.Missing = append(v.Missing, fmt.Sprintf("node %d has no rack, so its replication is not counted and never takes the bucket: set its key rack", b.ID))
@@ -78,7 +79,7 @@ func (a *API) getRacks(r *web.Request) (any, error) {
 	}
 	v.Topics, v.More = v.Topics[:min(limit, len(v.Topics))], len(v.Topics) > limit
 	for i := range v.Topics {
-		v.Topics[i].Advice = a.advice(img, &v.Topics[i])
+		v.Topics[i].Advice = a.advice(img, v.Cloud, &v.Topics[i])
 	}
 	return v, nil
 }

@@ -22,8 +22,9 @@ func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
 	}
 	if f, ok := a.Relay.Fallback(); ok && f.Last.Sub(f.Since) >= fallbackMin {
 		t := api.RackTraffic{Replication: float64(f.Bytes) / f.Last.Sub(f.Since).Seconds()}
-		b.Add(health.Finding{Kind: &health.Transit, Since: f.Since, Why: fmt.Sprintf("%v; %s/s cost $%.2f a day at $%v per GB",
-			f.Cause, human.Size(t.Replication), t.Dollars()/30, api.DollarsPerGB)})
+		cloud := cloudOf(racksOf(a.Metadata.Image()), a.Kafka.Static)
+		b.Add(health.Finding{Kind: &health.Transit, Since: f.Since, Why: fmt.Sprintf("%v; %s/s cost $%.2f a day at %s",
+			f.Cause, human.Size(t.Replication), t.Dollars(cloud)/30, cloud.Price())})
 	}
 }
 

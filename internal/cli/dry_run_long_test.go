@@ -32,7 +32,6 @@ type rehearsal struct {
 	stdin   string
 	args    string // SOURCE stands for the address of the stage's other cluster
 	refused string // part of the error of both runs; "" if both succeed
-	waits   bool   // the real run would wait until the cause is removed, so only the dry run is made
 }
 
 // stage is a cluster with rehearsals, which run in order.
@@ -366,9 +365,9 @@ var stages = []stage{
 		}
 	}), withBrokenBucket},
 	{"a new cluster with a read-only bucket", readOnlyAfterALoss, []rehearsal{
-		{args: "restore", refused: cannotWrite, waits: true},
+		{args: "restore", refused: cannotWrite},
 		{args: "region follow"},
-		{args: "region promote", refused: cannotWrite, waits: true},
+		{args: "region promote", refused: cannotWrite},
 	}},
 	{"a replaced cluster with a read-only bucket", func(t testing.TB) (addr, _ string) {
 		bucket := t.TempDir()
@@ -449,9 +448,6 @@ func (r rehearsal) run(t testing.TB, addr, source string) {
 	before := state()
 	_, jobs, _ := harness.Run(t, "topic", "describe", "jobs") // a retry that fails may leave an aborted transaction
 	for _, flag := range []string{" --dry-run", ""} {
-		if flag == "" && r.waits {
-			break
-		}
 		code, out, errs := harness.RunWith(t, r.stdin, testkit.Words(strings.ReplaceAll(r.args, "SOURCE", source)+flag)...)
 		if fails := code != exit.OK && code != exit.Differs; fails != (r.refused != "") || !strings.Contains(errs, r.refused) {
 			t.Errorf("chronik %s%s: exit code %d, want the refusal %q:\n%s%s", r.args, flag, code, r.refused, out, errs)

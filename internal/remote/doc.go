@@ -7,6 +7,7 @@
 //   - backup, restore: the metadata and the offsets of groups in the bucket; reading them back
 //   - publish, standby: the newest records for a second region; the cluster that follows them
 //   - coverage: the rules between tier and publish: what may be uploaded, what is still needed
+//   - carryover: the settings from the nodes' files that a restored cluster needs, too
 //   - undo: deleted topics and records that come back into the running cluster
 //   - transit: records for followers in other racks, which take the bucket instead of the network
 //   - link: topics that are copied from another Kafka cluster; it needs no bucket

@@ -187,6 +187,18 @@ func (c *Config) check() error {
 // Given returns the settings given at start, by key.
 func (c *Config) Given() map[string]Setting { return c.set }
 
+// GivenValues returns the distinct values that a key was given at start, for the whole node or for
+// single listeners, sorted.
+func (c *Config) GivenValues(name string) (values []string) {
+	for _, settings := range append(slices.Collect(maps.Values(c.ofListener)), c.set) {
+		if s, ok := settings[name]; ok {
+			values = append(values, strings.TrimSpace(s.Value))
+		}
+	}
+	slices.Sort(values)
+	return slices.Compact(values)
+}
+
 // Ignored returns the settings given at start that have no effect, sorted by name.
 func (c *Config) Ignored() []Ignored {
 	list := slices.Clone(c.ignored)

@@ -245,6 +245,9 @@ the result.`,
 			return err
 		}
 		if !v.Promotes {
+			if err := c.CheckBrokers(cmd, metadata.PromoteKey, v.Cluster); err != nil { // this tries a write to the bucket
+				return err
+			}
 			if err := c.SetBrokers(cmd, metadata.PromoteKey, v.Cluster); err != nil {
 				return err
 			}

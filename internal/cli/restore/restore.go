@@ -75,9 +75,11 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, args []string, dryRun,
 		case err != nil, dryRun && all.Directory == chosen.Directory: // if this directory is chosen, the restore has already begun
 			return err
 		case len(plan.Failed) > 0:
-			return fmt.Errorf("nothing was restored:\n%s\nDelete what is in the way, or restore into another new cluster", strings.Join(plan.Failed, "\n"))
-		case dryRun:
-			return c.CheckBrokers(cmd, metadata.BucketDirectoryKey, chosen.Directory)
+			return fmt.Errorf("nothing was restored:\n%s\nCorrect that and run the command again, or restore into another new cluster", strings.Join(plan.Failed, "\n"))
+		}
+		// A restore that has begun cannot be called off, and needs to write to the bucket.
+		if err := c.CheckBrokers(cmd, metadata.BucketDirectoryKey, chosen.Directory); err != nil || dryRun {
+			return err
 		}
 		if err := c.SetBrokers(cmd, metadata.BucketDirectoryKey, chosen.Directory); err != nil {
 			return err

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -100,55 +99,6 @@ func (t *Text) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// WriteReport writes a report, deletes the node's earlier reports, and returns the new key. If the
-// node is known to have exactly one earlier report, last is its key, which saves listing the
-// bucket; otherwise last is empty.
-func WriteReport(ctx context.Context, b bucket.Bucket, directory string, r *Report, last string) (key string, err error) {
-	r.Version = ownership.Version
-	content, err := compress(r)
-	if err != nil {
-		return "", err
-	}
-	prefix := ownership.NodePrefix(directory, r.Node)
-	key = ownership.ReportKey(directory, r.Node, r.Written)
-	old := []string{last}
-	if !strings.HasPrefix(last, prefix) || last >= key {
-		old = nil // delete later reports too, in case the clock was set back
-		for o, err := range b.List(ctx, prefix, "") {
-			if err != nil {
-				return "", err
-			}
-			if o.Key != key && ownership.IsReport(o.Key) {
-				old = append(old, o.Key)
-			}
-		}
-	}
-	if err := bucket.Write(ctx, b, key, content); err != nil {
-		return "", err
-	}
-	if len(old) == 0 {
-		return key, nil
-	}
-	return key, b.Delete(ctx, old...)
-}
-
-// Reports returns the newest report of each node.
-func Reports(ctx context.Context, b bucket.Bucket, directory string) ([]*Report, error) {
-	newest, err := ownership.NewestReports(ctx, b, directory)
-	if err != nil {
-		return nil, err
-	}
-	var all []*Report
-	for _, key := range newest {
-		r, err := ReadReport(ctx, b, key)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, r)
-	}
-	return SortedReports(all), nil
-}
-
 // SortedReports sorts reports by their times, and returns them.
 func SortedReports(all []*Report) []*Report {
 	slices.SortFunc(all, func(a, b *Report) int { return cmp.Or(cmp.Compare(a.Written, b.Written), cmp.Compare(a.Node, b.Node)) })
@@ -156,7 +106,7 @@ func SortedReports(all []*Report) []*Report {
 }
 
 // ErrDamaged means that a report cannot be decoded.
-var ErrDamaged = errors.New("it is damaged; delete it to continue without the offsets of its groups")
+var ErrDamaged = errors.New("it is damaged")
 
 // ReadReport reads the report with a key.
 func ReadReport(ctx context.Context, b bucket.Bucket, key string) (*Report, error) {
@@ -227,7 +177,7 @@ type reported struct {
 	logs      []Log
 	former    map[place]time.Time // for entries of logs that another node now leads, since when
 	left      map[Text]time.Time  // for entries of groups that another node now coordinates, since when
-	key       string              // the last report's key; empty if this node may have other reports
+	stored    []int64             // the times of this node's reports in the bucket; nil if they are not known
 	cuts      [2]bool             // Cuts and Unpublished of the last report
 	postponed bool                // the node could not report its logs and groups
 }
@@ -273,13 +223,14 @@ func (s *Service) report(ctx context.Context, directory string) error {
 			return err
 		}
 	}
-	earlier := last.key
-	last.key = ""
-	key, err := WriteReport(ctx, s.o.Bucket, directory, r, earlier)
+	earlier := last.stored
+	last.stored = nil
+	stored, err := WriteReport(ctx, s.o.Bucket, directory, r, earlier)
 	if err != nil {
 		return err
 	}
-	last.at, last.took, last.groups, last.sum, last.key = began, s.o.Clock.Now().Sub(began), r.Groups, sum, key
+	last.at, last.took, last.groups, last.sum = began, s.o.Clock.Now().Sub(began), r.Groups, sum
+	last.stored = stored
 	last.logs, last.cuts = r.Logs, cuts
 	return nil
 }

@@ -173,7 +173,7 @@ func (c *copying) replace() *copying {
 	c.bucket.SetFaults(buckettest.Faults{Away: true}) // the stop saves nothing
 	c.Stop(c.t)
 	c.bucket.SetFaults(buckettest.Faults{})
-	next := newCopying(c.t, c.bucket)
+	next := newCopying(c.t, c.bucket, "http.admin.tokens=") // the lost node may have had some
 	next.state, next.bytes, next.rng = c.state, c.bytes, c.rng
 	result := runRestore(c.ctx, c.t, next.Node, c.Image().BucketDirectory())
 	lost := len(result.Lost) > 0 && (len(result.Lost) > 1 || result.Lost[0].Topic != "private")

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/carryover"
 )
 
 const (
@@ -44,6 +46,8 @@ type Entry struct {
 	Transactions string `json:"transactions,omitempty"`
 	// Retention is the default for topics that do not configure retention; nil if it is unknown.
 	Retention *Retention `json:"retention,omitempty"`
+	// Settings are those in the configuration file of the node that wrote the backup.
+	Settings carryover.Settings `json:"settings,omitzero"`
 	// Claim is the ID of the claim on the directory (claim.go) that was the last change to the
 	// image; empty if the last change was something else.
 	Claim string `json:"claim,omitempty"`
@@ -52,6 +56,9 @@ type Entry struct {
 	Restoring int64  `json:"restoring,omitempty"`
 	Bytes     int    `json:"bytes"`  // the size of the snapshot
 	Sum       string `json:"sha256"` // the checksum of the snapshot
+
+	// damaged is set if the header is damaged, and the fields but Number are an earlier backup's.
+	damaged error
 }
 
 // Owner is the cluster that may use the directory.
@@ -89,7 +96,7 @@ func (c *Chain) Newest(ctx context.Context, known *Entry) (*Entry, error) {
 		}
 	}
 	switch {
-	case known != nil && number == known.Number:
+	case known != nil && number == known.Number && known.damaged == nil:
 		return known, nil
 	case known != nil && number == 0: // list from the start: not all stores can continue a listing after a key
 		last, err := c.Newest(ctx, nil)
@@ -102,7 +109,7 @@ func (c *Chain) Newest(ctx context.Context, known *Entry) (*Entry, error) {
 	case number == 0:
 		return nil, nil
 	}
-	return c.Entry(ctx, number)
+	return c.entryOrEarlier(ctx, number)
 }
 
 // Latest is like Newest, but returns an error if there is no backup.
@@ -120,19 +127,19 @@ func (c *Chain) Origin(ctx context.Context, e *Entry) (*Entry, error) {
 	if e.Restoring == 0 {
 		return e, nil
 	}
-	return c.Entry(ctx, e.Restoring)
+	return c.entryOrEarlier(ctx, e.Restoring)
 }
 
 // Entry reads the description of a backup without its snapshot.
 func (c *Chain) Entry(ctx context.Context, number int64) (*Entry, error) {
 	head := make([]byte, 16<<10)
 	n, err := c.Bucket.ReadAt(ctx, c.Key(number), head, 0)
-	if n == 0 && err != nil {
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
 	e, _, err := decodeEntry(head[:n])
 	if err == nil && e.Number != number {
-		err = fmt.Errorf("it has the number %d", e.Number)
+		err = fmt.Errorf("%w: it has the number %d", errDamaged, e.Number)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("backup %s/%s: %w", c.Bucket.Name(), c.Key(number), err)
@@ -149,8 +156,8 @@ func (c *Chain) Read(ctx context.Context, number int64) (*Entry, *metadata.Image
 	e, snapshot, err := decodeEntry(content)
 	var img *metadata.Image
 	if err == nil {
-		if len(snapshot) != e.Bytes || sum(snapshot) != e.Sum {
-			err = errors.New("it is damaged: its checksum does not match")
+		if len(snapshot) != e.Bytes || sum(snapshot) != e.Sum || e.Number != number {
+			err = fmt.Errorf("%w: its checksum or number does not match", errDamaged)
 		} else {
 			img, err = metadata.DecodeSnapshot(snapshot)
 		}
@@ -164,17 +171,17 @@ func (c *Chain) Read(ctx context.Context, number int64) (*Entry, *metadata.Image
 func decodeEntry(b []byte) (e *Entry, rest []byte, err error) {
 	line, rest, ok := bytes.Cut(b, []byte("\n"))
 	if !ok {
-		return nil, nil, errors.New("the backup is truncated: its header line is incomplete")
+		return nil, nil, fmt.Errorf("%w: its header line is incomplete", errDamaged)
 	}
 	e = &Entry{}
 	if err := json.Unmarshal(line, e); err != nil {
-		return nil, nil, err
+		return nil, nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	switch {
-	case e.Version != Version:
+	case e.Version > Version:
 		return nil, nil, UnsupportedVersion(e.Version)
-	case len(e.Owners) == 0 || e.Number <= 0 || e.Bytes < 0:
-		return nil, nil, errors.New("its header lacks the backup's number or owner")
+	case e.Version != Version || len(e.Owners) == 0 || e.Owner() != e.Cluster || e.Number <= 0 || e.Bytes < 0:
+		return nil, nil, fmt.Errorf("%w: its header lacks the backup's version, number or owner", errDamaged)
 	}
 	return e, rest, nil
 }
@@ -184,6 +191,9 @@ func decodeEntry(b []byte) (e *Entry, rest []byte, err error) {
 func (c *Chain) Add(ctx context.Context, e Entry, img *metadata.Image) (*Entry, error) {
 	snapshot := img.EncodeSnapshot()
 	e.Version, e.Offset, e.Topics, e.Partitions = Version, img.Offset(), img.TopicCount(), img.PartitionCount()
+	if img.Level() < carryover.Level {
+		e.Settings = nil
+	}
 	e.Bytes, e.Sum = len(snapshot), sum(snapshot)
 	if topic := img.Topic(kafka.TransactionStateTopic); topic != nil {
 		e.Transactions = topic.ID.Hex()

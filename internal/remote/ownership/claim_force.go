@@ -129,13 +129,13 @@ func (s *Guard) takeBack(ctx context.Context, c *Chain, last *Entry) (*Entry, er
 // or a report recently. A running cluster's nodes write a report in each interval, once any restore
 // has ended.
 func (s *Guard) abandoned(ctx context.Context, c *Chain, last *Entry) error {
-	all, err := NewestReports(ctx, c.Bucket, c.Directory)
+	all, err := ListReports(ctx, c.Bucket, c.Directory)
 	if err != nil {
 		return err
 	}
 	written, silence := last.Written, 2*s.o.Config.Load().BackupInterval
 	for _, key := range all {
-		at, err := reportTime(key)
+		at, err := ReportTime(key)
 		if err != nil {
 			return fmt.Errorf("report %s: %w", key, err)
 		}

@@ -102,6 +102,9 @@ func (s *Guard) check(ctx context.Context, c *Chain, maxAge time.Duration) (*Ent
 	if err != nil {
 		return nil, err
 	}
+	if err := last.doubt(s.o.Store.Image().ClusterID()); err != nil {
+		return nil, err
+	}
 	before := h.err
 	if last != nil && (last.Owner() != s.o.Store.Image().ClusterID() || last.Restoring != 0) {
 		h = history{directory: c.Directory}

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/carryover"
 )
 
 // Options configure a Guard.
@@ -278,6 +279,7 @@ func (s *Guard) TakeOver(ctx context.Context, c *Chain, last *Entry, next Entry)
 // Add writes the next backup. It fails if another cluster has written a backup with that number.
 func (s *Guard) Add(ctx context.Context, c *Chain, e Entry) error {
 	e.Retention = RetentionOf(s.o.Config.Load())
+	e.Settings = carryover.Of(s.o.Config.Load())
 	img := s.o.Store.Image()
 	if h := s.history(); h.claim != nil && h.claimed == img.Offset() {
 		e.Claim = h.claim.ID

@@ -30,19 +30,17 @@ func IsReport(key string) bool {
 	return ok && len(written) == 20 && strings.Trim(written, "0123456789") == ""
 }
 
-// NewestReports returns the key of the newest report of each node.
-func NewestReports(ctx context.Context, b bucket.Bucket, directory string) (map[string]string, error) {
-	newest := map[string]string{}
+// ListReports returns the keys of all reports, by node and then by time.
+func ListReports(ctx context.Context, b bucket.Bucket, directory string) (keys []string, err error) {
 	for o, err := range b.List(ctx, directory+reportsElement, "") {
 		if err != nil {
 			return nil, err
 		}
 		if IsReport(o.Key) {
-			// keys are listed in order of time
-			newest[o.Key[:strings.LastIndexByte(o.Key, '/')]] = o.Key
+			keys = append(keys, o.Key)
 		}
 	}
-	return newest, nil
+	return keys, nil
 }
 
 // ReportKey returns the key of a report; written is in milliseconds since 1970.
@@ -50,7 +48,7 @@ func ReportKey(directory string, node kafka.BrokerID, written int64) string {
 	return fmt.Sprintf("%s%020d%s", NodePrefix(directory, node), written, reportSuffix)
 }
 
-// reportTime returns the time in a key that IsReport accepts.
-func reportTime(key string) (int64, error) {
+// ReportTime returns the time in a key that IsReport accepts.
+func ReportTime(key string) (int64, error) {
 	return strconv.ParseInt(strings.TrimSuffix(key[strings.LastIndexByte(key, '/')+1:], reportSuffix), 10, 64)
 }

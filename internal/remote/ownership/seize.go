@@ -43,6 +43,9 @@ func (c *Chain) NextClaim(ctx context.Context, cluster string) (*Entry, int64, e
 // which is then zero. It fails if another cluster owns the directory.
 func (c *Chain) ends(ctx context.Context, cluster string) (*Entry, claim, error) {
 	last, err := c.Newest(ctx, nil)
+	if err == nil && last != nil {
+		err = last.damaged
+	}
 	if err != nil {
 		return nil, claim{}, err
 	}

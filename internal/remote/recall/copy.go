@@ -1,6 +1,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,6 +76,52 @@ func OpenCopy(ctx context.Context, b bucket.Bucket, directory string, id kafka.T
 	return c, nil
 }
 
+// SalvageCopy is like OpenCopy, but does without a manifest that is missing or damaged.
+func SalvageCopy(ctx context.Context, b bucket.Bucket, directory string, id kafka.TopicPartition, tier metadata.Tier) (*Copy, error) {
+	c, err := OpenCopy(ctx, b, directory, id, tier)
+	if errors.As(err, new(*Unreadable)) {
+		return listCopy(ctx, b, directory, id, tier)
+	}
+	return c, err
+}
+
+// listCopy finds the objects of a log's copy by their keys, if the bucket has lost a manifest.
+// Rewrites and failed uploads may have left several objects with an offset: the last one of the
+// latest leader counts. Offsets without an object are [Unreadable].
+func listCopy(ctx context.Context, b bucket.Bucket, directory string, id kafka.TopicPartition, tier metadata.Tier) (*Copy, error) {
+	type listed struct {
+		format.Name
+		bucket.Object
+	}
+	var all []listed // by their first offsets, as keys are
+	for o, err := range b.List(ctx, format.PartitionPrefix(directory, id), "") {
+		if err != nil {
+			return nil, err
+		}
+		if name, ok := format.ParseKey(o.Key); ok && !name.Manifest && name.Start < tier.End {
+			all = append(all, listed{name, o})
+		}
+	}
+	c := &Copy{bucket: b, id: id, start: tier.Start}
+	var covering []listed
+	for at := tier.Start; at < tier.End; {
+		for ; len(all) > 0 && all[0].Start <= at; all = all[1:] {
+			covering = append(covering, all[0])
+		}
+		covering = slices.DeleteFunc(covering, func(o listed) bool { return o.End <= at })
+		next := format.Object{Key: format.ManifestKey(directory, id, tier.Manifest), Start: at, End: tier.End}
+		if len(covering) > 0 {
+			o := slices.MaxFunc(covering, func(a, b listed) int { return cmp.Or(cmp.Compare(a.Epoch, b.Epoch), a.Modified.Compare(b.Modified)) })
+			next = format.Object{Key: o.Key, Start: at, End: min(o.End, tier.End), Bytes: o.Size, Size: o.Size}
+		} else if len(all) > 0 {
+			next.End = all[0].Start
+		}
+		c.Objects = append(c.Objects, next)
+		at = next.End
+	}
+	return c, nil
+}
+
 // object returns the first object that ends after an offset, which is below the end of the copy.
 func (c *Copy) object(offset kafka.Offset) *format.Object {
 	return &c.Objects[sort.Search(len(c.Objects)-1, func(i int) bool { return c.Objects[i].End > offset })]
@@ -96,19 +143,10 @@ func (c *Copy) Epochs(from, to kafka.Offset) (epochs []kafka.EpochOffset) {
 // Read returns about maxBytes of the copy from an offset on.
 func (c *Copy) Read(ctx context.Context, from kafka.Offset, maxBytes int64) (part *log.CompactedRange, err error) {
 	o := c.object(from)
-	object := bucket.NewReader(ctx, c.bucket, o.Key)
-	if c.key != o.Key {
-		if c.index, err = format.Open(object, o.Size); err == nil {
-			c.key = o.Key
-		}
-	}
 	part = &log.CompactedRange{From: from, Deletes: c.Deletes}
-	if err == nil {
-		part.Batches, part.Next, err = c.index.Read(object, max(from, c.start), max(maxBytes, format.IndexStep))
-	}
-	if err != nil {
+	if part.Batches, part.Next, err = c.read(ctx, o, max(from, c.start), max(maxBytes, format.IndexStep)); err != nil {
 		c.key = ""
-		return nil, unreadable(ctx, o.Key, o.End, err)
+		return nil, err
 	}
 	part.Next = min(part.Next, o.End)
 	part.Batches = between(part.Batches, from, part.Next)
@@ -117,10 +155,37 @@ func (c *Copy) Read(ctx context.Context, from kafka.Offset, maxBytes int64) (par
 		var end kafka.Offset
 		part.Batches, end = withoutProducers(part.Batches, abortedIn(o, c.index, from, part.Next))
 		if n := len(part.Epochs); end < part.Next && part.Next == c.Objects[len(c.Objects)-1].End && n > 0 {
-			part.Batches = append(part.Batches, placeholder(part.Next-1, part.Epochs[n-1].Epoch, o.MaxTimestamp)...)
+			part.Batches = append(part.Batches, Placeholder(part.Next-1, part.Epochs[n-1].Epoch, o.MaxTimestamp)...)
 		}
 	}
 	return part, nil
+}
+
+// read returns verified batches of an object. Damage costs only the interval of the index that it
+// is in, not the rest of the object.
+func (c *Copy) read(ctx context.Context, o *format.Object, from kafka.Offset, maxBytes int64) (batches []byte, next kafka.Offset, err error) {
+	object := bucket.NewReader(ctx, c.bucket, o.Key)
+	if c.key != o.Key {
+		if c.index, err = format.Open(object, o.Size); err != nil {
+			return nil, 0, unreadable(ctx, o.Key, o.End, err)
+		}
+		c.key = o.Key
+	}
+	if o.Epochs == nil { // listCopy does not know them
+		o.Epochs = c.index.Epochs
+	}
+	batches, next, err = c.index.Read(object, from, maxBytes)
+	if err != nil && !bucket.IsError(err) {
+		batches, next, err = c.index.Read(object, from, 0)
+	}
+	if err == nil {
+		return batches, next, nil
+	}
+	end := o.End
+	if i := c.index.Find(from) + 1; i < len(c.index.Intervals) && !bucket.IsError(err) {
+		end = min(end, c.index.Intervals[i].Offset)
+	}
+	return nil, 0, unreadable(ctx, o.Key, end, err)
 }
 
 // between returns the verified batches with offsets in [from, to).
@@ -159,10 +224,10 @@ func withoutProducers(batches []byte, aborted []log.AbortedTransaction) (_ []byt
 	return kept, end
 }
 
-// placeholder returns a commit marker without a producer, to end a log whose last batches were
+// Placeholder returns a commit marker without a producer, to end a log whose last batches were
 // removed. Consumers advance to the log end only over a batch, and some only over one with a
 // record.
-func placeholder(offset kafka.Offset, epoch kafka.LeaderEpoch, millis int64) record.Batch {
+func Placeholder(offset kafka.Offset, epoch kafka.LeaderEpoch, millis int64) record.Batch {
 	m := record.Batch(record.AppendEndTransaction(nil, -1, -1, record.EndTransaction{Type: record.ControlCommit}, millis))
 	m.SetBaseOffset(offset)
 	m.SetLeaderEpoch(epoch)

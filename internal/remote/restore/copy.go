@@ -88,7 +88,7 @@ func (c *copier) config(ctx context.Context) error {
 		}
 		want := c.from.img.Config(resource)
 		if resource == brokers {
-			want = withRetention(want, c.from.retention, c.static)
+			want = c.from.clusterSettings(c.static)
 		}
 		if err := c.setConfig(ctx, resource, cmp.Or(resource.Name, "all brokers"), want); err != nil {
 			return err

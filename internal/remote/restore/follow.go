@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/carryover"
 	"chronik/internal/remote/ownership"
 )
 
@@ -37,12 +37,11 @@ type Follower struct {
 
 	store     metadata.Store
 	chain     *ownership.Chain
-	from      *source                   // nil before the first Read
-	found     *Found                    // objects that are newer than the backup; nil until a promotion has searched for them
-	reports   map[string]*backup.Report // by key
-	damaged   []string                  // errors of damaged reports
-	copied    int64                     // the number of the last backup whose metadata were copied completely
-	committed map[backup.Text]string    // for each group, the offsets that Groups last returned
+	from      *source // nil before the first Read
+	found     *Found  // objects that are newer than the backup; nil until a promotion has searched for them
+	reports   backup.ReportReader
+	copied    int64                  // the number of the last backup whose metadata were copied completely
+	committed map[backup.Text]string // for each group, the offsets that Groups last returned
 	awaited   map[kafka.TopicPartition]awaited
 	// lacks is the function of that name, except in tests.
 	lacks func(context.Context, bucket.Bucket, string, kafka.TopicPartition, metadata.Tier, kafka.Offset) (string, error)
@@ -51,7 +50,7 @@ type Follower struct {
 // NewFollower returns a Follower of the cluster that uses the given directory in the bucket.
 func NewFollower(store metadata.Store, b bucket.Bucket, directory string) *Follower {
 	return &Follower{Clock: clock.System{}, store: store, chain: ownership.NewChain(b, directory), lacks: lacks,
-		reports: map[string]*backup.Report{}, committed: map[backup.Text]string{}, Keeps: func(string) bool { return false }}
+		committed: map[backup.Text]string{}, Keeps: func(string) bool { return false }}
 }
 
 // Directory returns the directory that is followed.
@@ -97,12 +96,13 @@ func (f *Follower) Read(ctx context.Context) error {
 			from.retention = f.from.retention
 		}
 	}
-	all, err := f.readReports(ctx)
+	all, err := f.reports.Read(ctx, f.chain.Bucket, f.chain.Directory)
 	if err != nil {
 		return err
 	}
 	next := *from
 	next.limited, next.cut = true, f.Cut
+	next.damagedReports = f.reports.Damaged
 	next.report(all)
 	if err := f.find(ctx, &next); err != nil {
 		return err
@@ -112,42 +112,15 @@ func (f *Follower) Read(ctx context.Context) error {
 	return nil
 }
 
-// readReports returns the newest report of each node.
-func (f *Follower) readReports(ctx context.Context) ([]*backup.Report, error) {
-	keys, err := ownership.NewestReports(ctx, f.chain.Bucket, f.chain.Directory)
-	if err != nil {
-		return nil, err
-	}
-	known := map[string]*backup.Report{}
-	var damaged []string
-	for _, key := range keys {
-		r := f.reports[key]
-		if r == nil {
-			r, err = backup.ReadReport(ctx, f.chain.Bucket, key)
-			// The report was replaced meanwhile. The next Read finds the newer one.
-			if errors.Is(err, bucket.ErrNotFound) {
-				continue
-			}
-			if errors.Is(err, backup.ErrDamaged) { // the other reports still count, also for a promotion
-				damaged = append(damaged, err.Error())
-				continue
-			}
-			if err != nil {
-				return nil, err
-			}
-		}
-		known[key] = r
-	}
-	slices.Sort(damaged)
-	f.reports, f.damaged = known, damaged
-	return backup.SortedReports(slices.Collect(maps.Values(known))), nil
-}
-
 // Copy makes this cluster's metadata match the last backup that was read, and returns the items
 // that could not be copied. It does nothing if that backup was copied before.
 func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 	if f.from == nil || f.copied == f.from.entry.Number || f.from.entry.Cluster == f.store.Image().ClusterID() && f.from.entry.Restoring == 0 {
 		return nil, nil
+	}
+	// This standby may have copied the backup before it was damaged. An earlier one undoes that.
+	if img := f.store.Image(); f.from.damaged != "" && !img.Restores() && ownership.HasTiers(img) {
+		return []string{"the newest metadata: " + f.from.damaged + " is damaged"}, nil
 	}
 	c := &copier{
 		store: Gate{f.store, f.stillFollows}, from: f.from, result: &Result{},
@@ -218,7 +191,7 @@ func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) [
 
 // Damaged returns an error message for each damaged report. The offsets of the groups in these
 // reports are unknown.
-func (f *Follower) Damaged() []string { return f.damaged }
+func (f *Follower) Damaged() []string { return f.reports.Damaged }
 
 // SharesLeft returns why the backup's share groups are not copied to this cluster; nil if they are.
 func (f *Follower) SharesLeft() []string { return f.from.sharesLeft(f.store.Image()) }
@@ -244,6 +217,10 @@ type Outcome struct {
 	Logs    map[kafka.TopicPartition]backup.Log // the logs of this cluster
 	Packs   map[kafka.TopicPartition][]Packed   // the replaced cluster's newest records, as it has published them
 	Aborted []string                            // see Result.Aborted
+	// Skipped are the offsets in Logs that lack the replaced cluster's records. The list is known
+	// to be complete only for the partitions in Watched: a node forgets it when it restarts.
+	Skipped map[kafka.TopicPartition]Ranges
+	Watched map[kafka.TopicPartition]bool
 	// Partial are the topics with transactions that may be committed in only some partitions.
 	Partial []string
 	// Decided is the time before which all acknowledged transactions are complete, in milliseconds
@@ -262,11 +239,16 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 	}
 	from := *f.from
 	from.packs = done.Packs
-	r := from.result(f.chain.Directory, target{img: f.store.Image(), static: f.Static, logs: done.Logs})
+	if f.store.Image().Restores() && len(done.Watched) < len(done.Logs) {
+		if err := from.surveyPacks(ctx, f.chain); err != nil {
+			return err
+		}
+	}
+	r := from.result(f.chain.Directory, target{img: f.store.Image(), static: f.Static, logs: done.Logs, skipped: done.Skipped, watched: done.Watched})
 	if err := (&copier{store: f.store, from: f.from, result: r}).superUsers(ctx); err != nil {
 		return err
 	}
-	r.Failed, r.Finished = slices.Concat(r.Failed, done.Failed, f.damaged), done.Finished
+	r.Failed, r.Finished = slices.Concat(r.Failed, done.Failed), done.Finished
 	r.Aborted = lists.Set(done.Aborted)
 	from.accountTransactions(r, done)
 	if err := writeResult(ctx, f.chain, f.store.Image().ClusterID(), r); err != nil {
@@ -276,6 +258,7 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 }
 
 func (f *Follower) add(ctx context.Context, e ownership.Entry) error {
+	e.Settings = carryover.Of(cmp.Or(f.Static, config.Default()))
 	written, err := f.chain.Add(ctx, e, f.store.Image())
 	if err == nil && (written.Cluster != e.Cluster || written.Written != e.Written) {
 		err = fmt.Errorf("backup %d was written by cluster %s meanwhile", e.Number, written.Cluster)

@@ -241,7 +241,8 @@ func TestRestoreWithLaterBackup(t *testing.T) {
 // The last report of a node counts, even if its clock was set back.
 func TestReportAfterClockChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, last := mem(), ""
+		store := mem()
+		var last []int64
 		for _, written := range []int64{2000, 1000} {
 			var err error
 			last, err = backup.WriteReport(t.Context(), store, "a", &backup.Report{Node: 1, Written: written}, last)

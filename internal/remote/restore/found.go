@@ -143,6 +143,11 @@ func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte
 	if err != nil {
 		return nil, err
 	}
+	if img.Restores() {
+		if err := from.completeFound(ctx, f.chain, found, img.Level()); err != nil {
+			return nil, err
+		}
+	}
 	content, err := json.Marshal(found)
 	if err != nil {
 		return nil, err
@@ -180,11 +185,12 @@ func (s *source) extend(found *Found) {
 		if topic == nil {
 			continue
 		}
-		if !topic.Tiered() {
+		copied := s.img.Copies(topic)
+		if !topic.Tiered() && !copied {
 			s.enableTier(topic)
 		}
 		s.addPartitions(topic, t.Partition+1)
-		tier := metadata.Tier{Start: t.Start, End: t.End, Objects: t.Objects, Bytes: t.Bytes, LeaderEpoch: t.LeaderEpoch}
+		tier := metadata.Tier{Start: t.Start, End: t.End, Objects: t.Objects, Bytes: t.Bytes, LeaderEpoch: t.LeaderEpoch, Copy: copied}
 		tier.Manifest = ownership.ParseTopicID(t.Manifest)
 		if old := s.img.Partition(topic.TopicPartition(t.Partition)).Tier; old != nil {
 			if old.End >= t.End { // a later backup has arrived

@@ -74,8 +74,17 @@ func (s *Service) plan(ctx context.Context, b bucket.Bucket, directory string) (
 		return nil, err
 	}
 	img := s.o.Store.Image()
+	if img.Level() >= metadata.RestoreLevel {
+		if err := from.surveyPacks(ctx, c); err != nil {
+			return nil, err
+		}
+	}
 	r := from.result(directory, target{img: img, static: s.o.Static})
-	if img.Follows() != "" && !img.Restores() { // a standby replaces conflicting topics and schemas
+	r.Notes = append(r.Notes, from.surveyNotes()...)
+	if isStandby(img) { // a standby replaces conflicting topics and schemas
+		if len(r.Lost) > 0 {
+			r.Notes = append(r.Notes, "these are the losses of the bucket: this cluster keeps the records that it has already copied")
+		}
 		return r, nil
 	}
 	for topic := range from.topics() {
@@ -100,12 +109,17 @@ func (s *Service) describe(ctx context.Context, directory, cluster string) (*Sav
 	if saved.Source, err = c.Origin(ctx, entry); err != nil {
 		return nil, err
 	}
-	for _, err := range s.o.Bucket.List(ctx, directory+"/topics/", "") {
-		if err != nil {
-			return nil, err
+	for _, element := range []string{"/topics/", "/packs/"} {
+		for _, err := range s.o.Bucket.List(ctx, directory+element, "") {
+			if err != nil {
+				return nil, err
+			}
+			saved.Objects = true
+			break
 		}
-		saved.Objects = true
-		break
+		if saved.Objects || saved.Source.Topics > 0 {
+			break
+		}
 	}
 	saved.Restored, saved.Unsaved, err = Takeover(ctx, s.o.Bucket, directory, cluster)
 	return saved, err
@@ -159,13 +173,13 @@ func (s *Service) schemasTaken(ctx context.Context, img, saved *metadata.Image, 
 	const name = metadata.SchemasTopic
 	own, theirs := img.Topic(name), saved.Topic(name)
 	switch {
-	case own == nil, directory == img.BucketDirectory():
+	case directory == img.BucketDirectory():
 		return nil, nil
 	case theirs != nil && !theirs.HoldsSchemas(): // the saved copies date from before another registry took over the topic
 		return nil, nil
 	}
 	records, found, err := backup.ReadSchemas(ctx, s.o.Bucket, directory)
-	if err != nil || !found {
+	if err != nil || !found || own == nil { // a damaged copy is named before the restore begins
 		return nil, err
 	}
 	if !own.HoldsSchemas() {

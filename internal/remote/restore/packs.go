@@ -122,6 +122,11 @@ func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, 
 		read[o.Node] = true
 		final.Inherited.Limit(pack)
 		for _, e := range pack.Ends {
+			// A node that does not know the log's end, such as a former leader, says "there may be
+			// more" with one more offset. If that record exists, the leader's next report has it.
+			if e.HighWatermark == e.End+1 {
+				e.HighWatermark = e.End
+			}
 			published[e.Partition] = append(published[e.Partition], Packed{Start: e.Start, End: e.End, Log: backup.Log{
 				LeaderEpoch: e.LeaderEpoch, Start: e.LogStart, End: e.HighWatermark}, Written: pack.Written})
 		}

@@ -12,15 +12,15 @@ import (
 func TestReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, b := t.Context(), mem()
-		last := map[kafka.BrokerID]string{}
+		last := map[kafka.BrokerID][]int64{}
 		report := func(node kafka.BrokerID, written int64, epoch kafka.LeaderEpoch, end, offset kafka.Offset) {
 			t.Helper()
-			key, err := backup.WriteReport(ctx, b, "directory", &backup.Report{Node: node, Written: written, Logs: []backup.Log{{Topic: "t", LeaderEpoch: epoch, End: end}},
+			stored, err := backup.WriteReport(ctx, b, "directory", &backup.Report{Node: node, Written: written, Logs: []backup.Log{{Topic: "t", LeaderEpoch: epoch, End: end}},
 				Groups: []backup.Group{{ID: "g", Offsets: []backup.Offset{{Topic: "orders", Offset: offset, Committed: written}}}}}, last[node])
 			if err != nil {
 				t.Fatal(err)
 			}
-			last[node] = key
+			last[node] = stored
 		}
 		report(2, 50, 7, 70, 60)
 		report(1, 90, 5, 100, 90)

@@ -8,11 +8,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/share"
@@ -40,6 +38,10 @@ type source struct {
 	cut       *backup.Cut                       // the transactions that are completely in the bucket; nil if unknown
 	uncut     bool                              // the cluster was not writing cuts (see Cut) when it was lost
 	silent    bool                              // at that time, some node was not publishing, and uploaded without waiting for cuts
+
+	damaged        string      // the key of a newer backup than saved, which is damaged; or empty
+	damagedReports []string    // see backup.ReportReader
+	inPacks        *packSurvey // nil unless surveyPacks was called
 }
 
 // Packed describes a partition's newest records, which are in packs (package publish), according to
@@ -67,6 +69,9 @@ func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Off
 			last = p
 		}
 	}
+	if s.inPacks != nil && end < last.End { // the packs may have more than they promise
+		end = min(s.inPacks.intact[id].reach(end), last.End)
+	}
 	if last.Log.End > l.End && last.Log.LeaderEpoch >= l.LeaderEpoch {
 		l, written = last.Log, last.Written
 	}
@@ -78,11 +83,16 @@ func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Off
 
 // readBackup reads a backup, without the reports of the nodes.
 func readBackup(ctx context.Context, c *ownership.Chain, number int64) (*source, error) {
-	entry, img, err := c.Read(ctx, number)
+	entry, img, err := c.ReadIntact(ctx, number)
 	if err != nil {
 		return nil, err
 	}
 	s := &source{entry: entry, saved: entry, img: img, retention: entry.Retention}
+	if entry.Number != number {
+		s.damaged = c.Key(number)
+		s.notes = append(s.notes, fmt.Sprintf("the backup %s is damaged, so backup %d is used: "+
+			"later changes of topics, configuration, users and ACLs are lost", s.damaged, entry.Number))
+	}
 	s.rewindToPins()
 	if len(entry.Owners) == 1 {
 		return s, nil
@@ -99,10 +109,12 @@ func readSource(ctx context.Context, c *ownership.Chain, number int64) (*source,
 	if err != nil {
 		return nil, err
 	}
-	all, err := backup.Reports(ctx, c.Bucket, c.Directory)
+	var reports backup.ReportReader
+	all, err := reports.Read(ctx, c.Bucket, c.Directory)
 	if err != nil {
 		return nil, err
 	}
+	s.damagedReports = reports.Damaged
 	s.report(all)
 	return s, nil
 }
@@ -149,6 +161,9 @@ func (s *Service) inspect(ctx context.Context, c *ownership.Chain, number int64)
 	if err != nil {
 		return nil, err
 	}
+	if err := from.completeFound(ctx, c, found, at); err != nil {
+		return nil, err
+	}
 	from.extend(found)
 	from.packs, err = Published(ctx, c.Bucket, c.Directory, from.saved.Owner(), at)
 	if err != nil || at >= metadata.RestoreLevel || s.o.Store.Image().Follows() != "" {
@@ -189,7 +204,7 @@ func (s *Service) beginRestore(ctx context.Context, c *ownership.Chain) error {
 	if err != nil || last.Restoring == 0 {
 		return err
 	}
-	from, err := c.Entry(ctx, last.Restoring)
+	from, err := c.Origin(ctx, last)
 	if err != nil {
 		return err
 	}
@@ -288,24 +303,5 @@ func (s *source) groups(img *metadata.Image, keep func(kafka.TopicPartition, *ba
 			all = append(all, g)
 		}
 	}
-	return all
-}
-
-// withRetention returns the other cluster's cluster-wide settings, plus its default retention where
-// that is longer or larger than this node's static default. Otherwise this cluster would delete the
-// only copy of old records.
-func withRetention(dynamic map[string]string, there *ownership.Retention, static *config.Config) map[string]string {
-	if there == nil {
-		return dynamic
-	}
-	all, here := map[string]string{}, ownership.RetentionOf(cmp.Or(static, config.Default()))
-	for key, limit := range map[string]struct{ there, here int64 }{
-		"log.retention.ms": {there.Millis, here.Millis}, "log.retention.bytes": {there.Bytes, here.Bytes},
-	} {
-		if limit.here >= 0 && (limit.there < 0 || limit.there > limit.here) {
-			all[key] = strconv.FormatInt(max(limit.there, -1), 10)
-		}
-	}
-	maps.Copy(all, dynamic)
 	return all
 }

@@ -63,15 +63,19 @@ type target struct {
 	static *config.Config // nil for the defaults
 	// logs are the cluster's logs once they are complete; nil for a plan.
 	logs map[kafka.TopicPartition]backup.Log
+	// skipped and watched are those of the Outcome.
+	skipped map[kafka.TopicPartition]Ranges
+	watched map[kafka.TopicPartition]bool
 }
 
 // result returns the result of a restore, or of its dry run.
 func (s *source) result(directory string, to target) *Result {
-	r := &Result{Version: ownership.Version, Directory: directory, Backup: s.saved.Number, Saved: s.saved.Written, Lost: []Lost{}, Notes: slices.Clone(s.notes)}
+	r := &Result{Version: ownership.Version, Directory: directory, Backup: s.saved.Number, Saved: s.saved.Written, Lost: []Lost{}, Notes: slices.Concat(s.notes, s.damagedReports)}
 	if to.logs != nil {
 		r.Ends = []backup.Log{}
 	}
 	ends := map[place]kafka.Offset{} // the end of each partition whose records are restored
+	missing := s.found.missingRanges()
 	for topic := range s.topics() {
 		if to.logs != nil && s.img.HasTier(topic) && to.img.TopicByID(topic.ID) == nil {
 			continue // the topic was not restored, so its objects stay in the bucket untouched
@@ -79,7 +83,7 @@ func (s *source) result(directory string, to target) *Result {
 		r.Topics++
 		before := r.Records
 		for p := range topic.Partitions.All() {
-			if end := s.account(r, topic, p, to); s.img.HasTier(topic) {
+			if end := s.account(r, topic, p, to, missing[topic.TopicPartition(p.Index)]); s.img.HasTier(topic) {
 				ends[place{topic.ID.Hex(), p.Index}] = end
 			}
 		}
@@ -87,12 +91,13 @@ func (s *source) result(directory string, to target) *Result {
 			r.Empty = append(r.Empty, topic.Name)
 		}
 	}
-	s.accountObjects(r, ends, to)
+	s.accountObjects(r, ends)
 	s.accountNewer(r)
 	s.accountGroups(r, ends)
 	r.Failed = append(r.Failed, s.sharesLeft(to.img)...)
 	r.Failed = append(r.Failed, s.rolesLeft(to.img)...)
 	s.accountNodes(r)
+	s.accountSettings(r, to)
 	r.Notes = append(r.Notes, s.replicaNotes(to)...)
 	if to.logs == nil && len(s.packs) > 0 && s.saved.Transactions != "" {
 		r.Notes = append(r.Notes, "transactions that were committed in the last seconds "+
@@ -106,10 +111,12 @@ func (s *source) result(directory string, to target) *Result {
 }
 
 // account adds a partition's restored and lost records to r, and returns the partition's end.
-func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition, to target) kafka.Offset {
+// missing are the offsets of its segment objects that cannot be read.
+func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition, to target, missing Ranges) kafka.Offset {
 	id, tier := topic.TopicPartition(p.Index), tierOf(p)
 	end, l, written := s.end(id, tier)
 	first := min(l.Start, end)
+	gaps := s.gaps(id, missing, max(tier.End, first), end, to)
 	if own, ok := to.logs[id]; ok && s.img.HasTier(topic) {
 		tier, first, end = to.img.TierOf(id), own.Start, own.End
 		if end > 0 {
@@ -120,16 +127,66 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 	start := tier.Start
 	if tier.Empty() {
 		start = max(start, first)
+	} else if deleted := s.deletedBelow(id); to.logs == nil { // the restore repeats later deletions
+		start = max(start, min(deleted, end))
 	}
 	r.Records += int64(max(0, end-start))
 	if !s.img.Uploads(topic) && end > tier.End {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster",
 			topic.Name, p.Index, max(start, tier.End)))
 	}
-	if from := max(end, l.Start); l.End > from {
-		r.Lost = append(r.Lost, Lost{topic.Name, p.Index, from, l.End, written})
+	lost := Ranges(nil).With(max(end, l.Start), l.End)
+	for _, gap := range gaps.within(start, end) {
+		r.Records -= int64(gap.End - gap.Start)
+		lost = lost.With(gap.Start, min(gap.End, l.End)) // beyond l.End are this cluster's abort markers
+		if gap.End < end || gap.Start < tier.End {
+			r.noteMissing(topic.Name, p.Index, gap, "the restored log has a gap there, and may have keys that these records deleted")
+		}
+	}
+	if !tier.Copy {
+		for _, hole := range missing.within(start, tier.End) {
+			r.Records -= int64(hole.End - hole.Start)
+			lost = lost.With(hole.Start, hole.End)
+			r.noteMissing(topic.Name, p.Index, hole, "consumers wait there until they arrive, or these records are deleted; see `chronik tier verify`")
+		}
+	}
+	for _, x := range lost {
+		r.Lost = append(r.Lost, Lost{topic.Name, p.Index, x.Start, x.End, written})
 	}
 	return end
+}
+
+func (r *Result) noteMissing(topic string, partition int32, x metadata.OffsetRange, effect string) {
+	r.Notes = append(r.Notes, fmt.Sprintf("the bucket lacks the objects of %s/%d with the offsets %d to %d, or they are damaged: %s",
+		topic, partition, x.Start, x.End-1, effect))
+}
+
+// gaps returns the offsets that the restored log on the disks lacks. The offsets from packed up to
+// end should be in packs. What the nodes have seen beats the forecast: an object may have arrived
+// late, or be damaged where the survey has not looked.
+func (s *source) gaps(id kafka.TopicPartition, missing Ranges, packed, end kafka.Offset, to target) Ranges {
+	if to.watched[id] {
+		return to.skipped[id]
+	}
+	var gaps Ranges
+	if s.img.TierOf(id).Copy {
+		gaps = missing
+	}
+	if s.inPacks != nil {
+		gaps = gaps.With(packed, end).without(s.inPacks.intact[id])
+	}
+	for _, x := range to.skipped[id] {
+		gaps = gaps.With(x.Start, x.End)
+	}
+	return gaps
+}
+
+// deletedBelow returns a partition's log start according to the packs.
+func (s *source) deletedBelow(id kafka.TopicPartition) (start kafka.Offset) {
+	for _, p := range s.packs[id] {
+		start = max(start, p.Log.Start)
+	}
+	return start
 }
 
 func tierOf(p *metadata.Partition) metadata.Tier {
@@ -139,8 +196,8 @@ func tierOf(p *metadata.Partition) metadata.Tier {
 	return *p.Tier
 }
 
-// accountObjects adds the skipped and the missing objects to r.
-func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to target) {
+// accountObjects adds the skipped objects to r.
+func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset) {
 	if s.found == nil {
 		return
 	}
@@ -151,21 +208,6 @@ func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset, to targe
 		}
 		if r.Skipped = append(r.Skipped, o); !o.Stale {
 			r.lose(Lost{o.Name, o.Partition, o.From, o.To, s.saved.Written})
-		}
-	}
-	for _, o := range s.found.Missing {
-		if to.logs != nil { // a former standby may use an earlier range of the objects than the backup lists
-			tier := to.img.TierOf(kafka.TopicPartition{Topic: ownership.ParseTopicID(o.Topic), Partition: o.Partition})
-			o.From, o.To = max(o.From, tier.Start), min(o.To, tier.End)
-		}
-		if name := s.nameOf(o.Topic, o.Name); o.From < o.To {
-			r.Records -= int64(o.To - o.From)
-			r.lose(Lost{name, o.Partition, o.From, o.To, s.saved.Written})
-			effect := "consumers wait there until they arrive, or these records are deleted; see `chronik tier verify`"
-			if s.img.TierOf(kafka.TopicPartition{Topic: ownership.ParseTopicID(o.Topic), Partition: o.Partition}).Copy {
-				effect = "the restored log has a gap there, and may have keys that these records deleted"
-			}
-			r.Notes = append(r.Notes, fmt.Sprintf("the bucket lacks the objects of %s/%d with the offsets %d to %d: %s", name, o.Partition, o.From, o.To-1, effect))
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 // can diverge only when the leader epoch changes, so other entries need no comparison.
 func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, before kafka.LeaderEpoch) error {
 	end, here := p.LogEnd(), p.LastEpoch()
-	if end <= p.LocalStart() || here == kafka.NoLeaderEpoch || e.LeaderEpoch <= here {
+	if end <= p.LocalStart() || here == kafka.NoLeaderEpoch || e.LeaderEpoch <= here || r.losses.afterGap(p) {
 		return nil
 	}
 	if before == kafka.NoLeaderEpoch {
@@ -79,6 +79,9 @@ func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
 	l := p.RemoteLog()
 	if tier := r.s.o.Store.Image().TierOf(p.ID()); tier.Copy {
+		if offset < tier.End && r.s.o.Store.Image().Restores() { // the log was just loaded from there
+			return kafka.NoLeaderEpoch, nil
+		}
 		l.Tier = &tier
 	}
 	if !l.Tier.Empty() && l.Tier.Start <= offset && offset < l.Tier.End {
@@ -101,6 +104,9 @@ func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (k
 				return 0, fmt.Errorf("read %s: %w", o.Key, errors.Join(err, errShort))
 			}
 			if err := e.Check(b); err != nil {
+				if r.isDamaged(entryName(o.Key, e)) {
+					continue
+				}
 				return 0, fmt.Errorf("read %s: %w", o.Key, err)
 			}
 			before, _ := split(b, offset+1)

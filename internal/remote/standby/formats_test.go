@@ -13,6 +13,7 @@ func TestFormats(t *testing.T) {
 	golden.JSON[NodeStatus](t, "status of a node with a gap")
 	golden.JSON[NodeStatus](t, "status of a node with aborted transactions")
 	golden.JSON[Partition](t, "partition with its start")
+	golden.JSON[NodeStatus](t, "status of a node with skipped records")
 	golden.JSON[Status](t, "status")
 	golden.JSON[Status](t, "status with progress")
 	golden.JSON[NodeStatus](t, "status of a node with the time of transactions")

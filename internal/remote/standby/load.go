@@ -41,12 +41,10 @@ type load struct {
 	complete kafka.Offset // the log has every tombstone below this offset
 	stuck    time.Time    // when the log last grew
 	end      kafka.Offset // the log's end at the time stuck
-	skipped  bool         // an object was skipped, so the log lacks the leader epochs of its offsets
 	codecs   record.Codecs
 
 	// The result of the last poll.
 	moved   bool
-	lost    []string          // keys of objects that were skipped
 	commits []record.Decision // the decisions in the commit markers that were appended
 	err     error
 }
@@ -72,7 +70,7 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 		if l.end != p.LogEnd() {
 			l.end, l.stuck = p.LogEnd(), r.s.o.Clock.Now()
 		}
-		loads[id], l.moved, l.lost, l.commits = l, false, nil, l.commits[:0]
+		loads[id], l.moved, l.commits = l, false, l.commits[:0]
 		group.Go(func() error {
 			l.err = r.loadSome(ctx, img.Follows(), p, l)
 			return nil
@@ -81,7 +79,8 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 	_ = group.Wait() // the errors are in loads
 	r.loads = loads
 	for id, l := range loads {
-		if moved, r.lost = moved || l.moved, append(r.lost, l.lost...); l.moved {
+		if l.moved {
+			moved = true
 			all[id].found = false // p.found was computed for the previous log end
 		}
 		for _, name := range l.commits {
@@ -111,8 +110,8 @@ func (r *reader) unloaded() (bytes int64) {
 	return bytes
 }
 
-// loadSome appends the next batches of a log's copy in the bucket. A promotion waits for an
-// unreadable object, but after missingFor it skips that object.
+// loadSome appends the next batches of a log's copy in the bucket. It stops at an unreadable
+// object, which a promotion may skip (gaps.go).
 func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load) error {
 	for range loadReads {
 		end := p.LogEnd()
@@ -120,11 +119,7 @@ func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load
 			return nil
 		}
 		next, err := r.next(ctx, directory, p, l)
-		if gone := (*recall.Unreadable)(nil); errors.As(err, &gone) && r.final && r.s.o.Clock.Now().Sub(l.stuck) > missingFor {
-			r.s.o.Logger.Error("skipping records that cannot be read from the backup", "topic", p.Topic(), "partition", p.ID().Partition, "error", err)
-			next, err, l.lost = &log.CompactedRange{From: end, Next: gone.End}, nil, append(l.lost, gone.Key)
-			l.end, l.skipped = gone.End, true // stuck is not reset, so the next unreadable object is skipped without another wait
-		}
+		p.unreadable, _ = errors.AsType[*recall.Unreadable](err)
 		if err != nil || next == nil {
 			return err
 		}
@@ -163,8 +158,12 @@ func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*
 		return &log.CompactedRange{From: end, Next: l.tier.End}, nil
 	}
 	if l.copy == nil {
+		open := recall.OpenCopy
+		if r.final {
+			open = recall.SalvageCopy
+		}
 		var err error
-		if l.copy, err = recall.OpenCopy(ctx, r.s.o.Bucket, directory, p.ID(), l.tier); err != nil {
+		if l.copy, err = open(ctx, r.s.o.Bucket, directory, p.ID(), l.tier); err != nil {
 			return nil, err
 		}
 	}
@@ -179,7 +178,7 @@ func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*
 			"topic", p.Topic(), "partition", p.ID().Partition, "logEnd", int64(end))
 		return nil, r.truncate(ctx, p, p.LocalStart())
 	}
-	if err := l.compare(p); err != nil {
+	if err := l.compare(p); err != nil && !r.losses.afterGap(p) {
 		return nil, err
 	}
 	return l.copy.Read(ctx, end, int64(r.s.o.Memory.Scale(loadBytes)))
@@ -189,7 +188,7 @@ func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*
 // offset of the log.
 func (l *load) compare(p *led) error {
 	last := p.LogEnd() - 1
-	if last < max(p.LocalStart(), l.tier.Start) || l.skipped {
+	if last < max(p.LocalStart(), l.tier.Start) {
 		return nil
 	}
 	epochs := l.copy.Epochs(last, last+1)

@@ -62,7 +62,7 @@ func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map
 	first := len(objects)
 	missing := map[kafka.TopicPartition]bool{}
 	for id, p := range all {
-		if p.found && r.usable(p) {
+		if (p.found || r.losses.repeats(p)) && r.usable(p) {
 			missing[id] = true
 		}
 	}
@@ -203,12 +203,16 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 		first, last := run[0], run[len(run)-1]
 		b := make([]byte, last.Position+last.Length-first.Position)
 		if n, err := r.s.o.Bucket.ReadAt(ctx, o.Key, b, first.Position); n < len(b) {
+			if r.final && (errors.Is(err, bucket.ErrNotFound) || !bucket.IsError(err)) { // it was lost after its index was read
+				r.damaged[o.Key] = r.isDamaged(o.Key)
+			}
 			return fmt.Errorf("read %s: %w", o.Key, errors.Join(err, errShort))
 		}
 		for _, e := range run {
 			own := b[e.Position-first.Position:][:e.Length]
 			p := all[e.Partition]
 			if err := e.Check(own); err != nil { // the other partitions continue
+				r.isDamaged(entryName(o.Key, e))
 				p.waits = fmt.Sprintf("the pack %s is damaged: %v", o.Key, err)
 				left += e.Length
 				continue

@@ -137,11 +137,20 @@ func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeS
 	}
 	done := restore.Outcome{Logs: map[kafka.TopicPartition]backup.Log{}, Packs: packs, Failed: slices.Concat(l.failed, damagedPacks(nodes)),
 		Finished: l.s.o.Clock.Now().UnixMilli()}
+	done.Skipped = map[kafka.TopicPartition]restore.Ranges{}
+	done.Watched = map[kafka.TopicPartition]bool{}
 	for id, p := range leaders(nodes) {
+		if p.Watched {
+			done.Watched[id] = true
+		}
 		done.Logs[id] = backup.Log{LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, p.LocalStart), End: p.End}
 	}
 	for _, n := range nodes {
 		done.Aborted, done.Partial = append(done.Aborted, n.Aborted...), append(done.Partial, n.Partial...)
+		for _, o := range n.Skipped {
+			id := kafka.TopicPartition{Topic: ownership.ParseTopicID(o.Topic), Partition: o.Partition}
+			done.Skipped[id] = done.Skipped[id].With(o.From, o.To)
+		}
 		if n.Decided != nil && (done.Decided == nil || *n.Decided < *done.Decided) {
 			done.Decided = n.Decided
 		}
@@ -185,6 +194,9 @@ func (v *saver) poll(ctx context.Context, img *metadata.Image) error {
 			return err
 		}
 		o.Logger.Info("the records of the replaced cluster are saved in the bucket", "directory", directory)
+	}
+	if err := restore.EmptyFirstDirectory(ctx, o.Bucket, img); err != nil {
+		return fmt.Errorf("erase the topics that were purged before the restore: %w", err)
 	}
 	v.done = directory
 	return nil

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 	"chronik/internal/remote/ownership"
+	"chronik/internal/remote/recall"
 	"chronik/internal/remote/restore"
 	"chronik/internal/storage/log"
 )
@@ -62,6 +63,7 @@ type reader struct {
 	partial  map[string]bool                              // topics whose transactions may be committed in only some partitions
 	chosen   *restore.FinalPacks                          // the packs that the promotion uses; nil until they are read
 	tiered   bool                                         // learnTiered has run for the final packs
+	losses   losses
 }
 
 // brokenLog is a log that differs from the followed cluster's log.
@@ -79,6 +81,9 @@ type led struct {
 	ahead bool           // the log's next records are in uploaded segments (the tier)
 	done  bool           // nothing is left to do for the promotion
 	waits string
+
+	ends       []format.PackEnd   // what each node's newest pack says about the partition
+	unreadable *recall.Unreadable // why the log's copy could not be loaded further; or nil
 }
 
 func (p *led) feed() replica.Feed { return p.Feed(p.epoch) }
@@ -94,6 +99,7 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 		r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
 		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]marker{}
 		r.partial, r.loads = map[string]bool{}, nil
+		r.losses = newLosses()
 		r.s.setCut(nil, false)
 	}
 	if img.Follows() == "" {
@@ -244,6 +250,9 @@ func (r *reader) led() map[kafka.TopicPartition]*led {
 	for _, p := range r.s.o.Replicas.Partitions() {
 		if _, epoch, leads := p.Leader(); leads && p.Source() == Source {
 			all[p.ID()] = &led{Partition: p, epoch: epoch}
+			if !r.final || p.LogEnd() == p.LocalStart() {
+				r.losses.watched[p.ID()] = true
+			}
 		}
 	}
 	return all
@@ -296,7 +305,8 @@ func (r *reader) claims(ctx context.Context, objects []format.PackObject, all ma
 	for _, pack := range packs {
 		for _, e := range pack.Ends {
 			if p := all[e.Partition]; p != nil {
-				p.found = p.found || e.End > p.LogEnd() && e.Start <= max(p.LogEnd(), p.claim.LogStart)
+				p.ends = append(p.ends, e)
+				p.found = p.promised()
 			}
 		}
 	}
@@ -313,6 +323,7 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 		n.Gap = r.gap.text
 	}
 	if r.final {
+		n.Skipped = r.losses.list()
 		n.Damaged, n.Aborted = slices.Clone(r.lost), r.abortedTopics()
 		if n.Partial = slices.Sorted(maps.Keys(r.partial)); r.decided.states || r.decided.cut != nil {
 			n.Decided = new(r.decided.complete(r.publishedUntil(r.s.o.Store.Image())))
@@ -324,7 +335,7 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 	for id, p := range all {
 		row := Partition{Topic: id.Topic[:], Index: id.Partition, LeaderEpoch: p.epoch,
 			End: p.LogEnd(), HighWatermark: p.HighWatermark(), Known: p.claim.HighWatermark,
-			Complete: p.done, Waits: p.waits}
+			Complete: p.done, Watched: r.final && r.losses.watched[id], Waits: p.waits}
 		if b := r.broken[id]; b != nil && b.epoch == p.epoch {
 			row.Waits, row.Differs = b.err.Error(), true
 		} else {

@@ -17,6 +17,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
 )
 
 // NodeStatus is one node's view of the followed cluster.
@@ -42,6 +43,8 @@ type NodeStatus struct {
 	Decided *int64   `json:"decided,omitempty"`
 	// Gap names a partition whose missing records have kept Applied from advancing for a long time.
 	Gap string `json:"gap,omitempty"`
+	// Skipped are the offsets where a promotion went on without the replaced cluster's records.
+	Skipped []restore.Objects `json:"skipped,omitempty"`
 }
 
 // Partition is the state of a mirrored partition at its leader.
@@ -64,6 +67,8 @@ type Partition struct {
 	// records that this node has. LocalStart is the first offset in the local files.
 	Start      kafka.Offset `json:"start,omitempty"`
 	LocalStart kafka.Offset `json:"localStart,omitempty"`
+	// Watched is true if this node has led the partition since before it could skip any records.
+	Watched bool `json:"watched,omitempty"`
 }
 
 // Status describes how this cluster follows another one.

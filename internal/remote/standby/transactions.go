@@ -22,6 +22,9 @@ const commitWait = 30 * time.Second
 // complete prepares the partitions that this node leads for a promotion, once all published records
 // are appended: it ends open transactions, and waits until the in-sync replicas have everything.
 func (r *reader) complete(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) error {
+	if err := r.passLosses(ctx, all); err != nil {
+		return err
+	}
 	var markers map[kafka.Producer]bool
 	for id, p := range all {
 		if p.ahead {
@@ -61,6 +64,7 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 			if err := p.endTransaction(t.Producer, commit, r.s.o.Clock.Now()); err != nil {
 				return err
 			}
+			r.losses.note(p, p.LogEnd()-1, p.LogEnd()) // the replaced cluster may have had a record there
 			r.s.o.Logger.Info("ended an open transaction of the replaced cluster", "topic", p.Topic(),
 				"partition", id.Partition, "producer", t.Producer, "committed", commit)
 		}
@@ -270,7 +274,7 @@ func (r *reader) read(ctx context.Context, o format.PackObject, e *format.PackEn
 		return nil, fmt.Errorf("read %s: %w", o.Key, errors.Join(err, errShort))
 	}
 	if err := e.Check(b); err != nil {
-		if !r.isDamaged(fmt.Sprint(o.Key, "@", e.Position)) {
+		if !r.isDamaged(entryName(o.Key, e)) {
 			return nil, fmt.Errorf("read %s: %w", o.Key, err)
 		}
 		r.s.o.Logger.Error("records in a pack are damaged", "object", o.Key, "error", err)

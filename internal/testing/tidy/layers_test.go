@@ -21,7 +21,7 @@ var wings = []struct {
 	{"storage", "wal log store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds"},
 	{"coord", "coordinator share sharestore group txn schemas nodes"},
-	{"remote", "bucket format recall ownership backup restore coverage tier publish standby undo transit link nodes"},
+	{"remote", "bucket format carryover recall ownership backup restore coverage tier publish standby undo transit link nodes"},
 	{"views", "search table"},
 	{"node", "http/api observe/history observe/traffic observe/telemetry observe/timeline observe/health records " +
 		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/kafkaapi admin retention kafka/listener " +

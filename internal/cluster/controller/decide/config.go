@@ -146,7 +146,8 @@ func (s State) checkResource(r metadata.Resource) error {
 }
 
 // checkDirectory refuses to change the cluster's directory in the bucket while topics have records
-// in that directory.
+// in that directory. Purged topics do not keep a cluster from leaving its first directory, which it
+// then empties, nor from returning there if another cluster wins the race for a restore.
 func (s State) checkDirectory(c metadata.SetConfig, before string) error {
 	value, named := c.Values[metadata.BucketDirectoryKey]
 	after := kafka.OrEmpty(value)
@@ -156,8 +157,25 @@ func (s State) checkDirectory(c metadata.SetConfig, before string) error {
 	if c.Resource.Type != metadata.BrokerResource || c.Resource.Name != "" {
 		return nil
 	}
-	return kafka.ErrInvalidConfig.With("%s cannot change while topics use the bucket: "+
-		"delete them first, or restore into another new cluster", metadata.BucketDirectoryKey)
+	refuse := func(topic string) error {
+		return kafka.ErrInvalidConfig.With("%s cannot change while topics use the bucket: "+
+			"erase them first, as with `chronik topic delete --purge %s`, or restore into another new cluster", metadata.BucketDirectoryKey, topic)
+	}
+	for topic := range s.Image.Topics() {
+		if s.Image.HasTier(topic) {
+			return refuse(topic.Name)
+		}
+	}
+	for d := range s.Image.DroppedTiers() {
+		if d.Kept != nil {
+			return refuse(d.Name)
+		}
+	}
+	if before != "" && after != "" {
+		return kafka.ErrInvalidConfig.With("%s cannot change until the objects of deleted topics are removed, "+
+			"which takes an hour: restore into a new cluster instead", metadata.BucketDirectoryKey)
+	}
+	return nil
 }
 
 // checkConfig checks only that a record can hold the key and value; the caller has validated the

@@ -1,0 +1,59 @@
+package restore
+
+import (
+	"cmp"
+	"maps"
+	"strconv"
+
+	"chronik/internal/base/config"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/carryover"
+	"chronik/internal/remote/ownership"
+)
+
+var allBrokers = metadata.Resource{Type: metadata.BrokerResource}
+
+// differences compares the old nodes' configuration files with this node's, which may be nil.
+func (s *source) differences(static *config.Config) carryover.Differences {
+	return carryover.Compare(s.saved.Settings, s.img.Config(allBrokers), cmp.Or(static, config.Default()))
+}
+
+// clusterSettings returns the cluster-wide settings with which this cluster behaves as the other.
+func (s *source) clusterSettings(static *config.Config) map[string]string {
+	all := s.differences(static).Carry
+	maps.Copy(all, withRetention(s.img.Config(allBrokers), s.retention, static))
+	return all
+}
+
+// accountSettings adds the settings that differ to r. A missing one stops a restore. It does not
+// stop a promotion: that cluster already serves the records, and a failover must not wait.
+func (s *source) accountSettings(r *Result, to target) {
+	d := s.differences(to.static)
+	r.Notes = append(r.Notes, d.Notes...)
+	if isStandby(to.img) {
+		r.Notes = append(r.Notes, d.Missing...)
+	} else {
+		r.Failed = append(r.Failed, d.Missing...)
+	}
+}
+
+func isStandby(img *metadata.Image) bool { return img.Follows() != "" && !img.Restores() }
+
+// withRetention returns the other cluster's cluster-wide settings, plus its default retention where
+// that is longer or larger than this node's static default. Otherwise this cluster would delete the
+// only copy of old records.
+func withRetention(dynamic map[string]string, there *ownership.Retention, static *config.Config) map[string]string {
+	if there == nil {
+		return dynamic
+	}
+	all, here := map[string]string{}, ownership.RetentionOf(cmp.Or(static, config.Default()))
+	for key, limit := range map[string]struct{ there, here int64 }{
+		"log.retention.ms": {there.Millis, here.Millis}, "log.retention.bytes": {there.Bytes, here.Bytes},
+	} {
+		if limit.here >= 0 && (limit.there < 0 || limit.there > limit.here) {
+			all[key] = strconv.FormatInt(max(limit.there, -1), 10)
+		}
+	}
+	maps.Copy(all, dynamic)
+	return all
+}

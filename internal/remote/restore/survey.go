@@ -1,0 +1,185 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
+	"chronik/internal/remote/recall"
+)
+
+// Backups and the newest packs say which records the bucket should have. A survey finds out which
+// ones it has, so that a dry run shows the losses that the restore will have.
+
+const (
+	// A survey reads the records themselves only up to these totals, of segments and of packs.
+	// Beyond them it would take as long as the restore.
+	surveyBytesMax   = 256 << 20
+	surveyObjectsMax = 256
+
+	surveysAtOnce   = 16
+	surveyReadBytes = 2 << 20
+)
+
+// packSurvey is what a cluster's packs contain.
+type packSurvey struct {
+	intact  map[kafka.TopicPartition]Ranges
+	damaged []string // keys
+	shallow bool     // only the indexes were read
+}
+
+// surveyPacks sets s.inPacks. It needs memory for partitions and gaps, not for packs.
+func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain) error {
+	final, err := packsOf(ctx, c.Bucket, c.Directory, s.saved.Owner(), true)
+	if err != nil {
+		return err
+	}
+	var size int64
+	for _, o := range final.Packs {
+		size += o.Size
+	}
+	survey := &packSurvey{intact: map[kafka.TopicPartition]Ranges{}, shallow: size > surveyBytesMax}
+	var mu sync.Mutex
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(surveysAtOnce)
+	for _, o := range final.Objects() {
+		reads.Go(func() error {
+			pack, damaged, err := readIntact(ctx, c.Bucket, o, survey.shallow)
+			if errors.Is(err, bucket.ErrNotFound) {
+				return nil
+			} else if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if damaged {
+				survey.damaged = append(survey.damaged, o.Key)
+			}
+			final.Inherited.Limit(pack)
+			for _, e := range pack.Entries {
+				if !slices.ContainsFunc(s.packs[e.Partition], func(p Packed) bool { return OtherHistory(e.LeaderEpoch, p.Log.LeaderEpoch) }) {
+					survey.intact[e.Partition] = survey.intact[e.Partition].With(e.Start, e.End)
+				}
+			}
+			return nil
+		})
+	}
+	s.inPacks = survey
+	return reads.Wait()
+}
+
+// OtherHistory reports whether a pack's entry is from before a jump of the leader epochs, as after
+// `chronik tier claim`. The log may have other records at its offsets.
+func OtherHistory(entry, latest kafka.LeaderEpoch) bool {
+	return latest-entry >= metadata.PromotedEpochs
+}
+
+// readIntact returns a pack's index without the entries that are damaged.
+func readIntact(ctx context.Context, b bucket.Bucket, o format.PackObject, shallow bool) (pack *format.Pack, damaged bool, err error) {
+	pack, err = format.OpenPack(bucket.NewReader(ctx, b, o.Key), o.Size)
+	if err != nil && !bucket.IsError(err) {
+		return &format.Pack{}, true, ctx.Err()
+	}
+	if err != nil || shallow || pack.Bytes == 0 {
+		return pack, false, err
+	}
+	batches := make([]byte, pack.Bytes)
+	if _, err := b.ReadAt(ctx, o.Key, batches, 0); err != nil {
+		return nil, false, err
+	}
+	entries := len(pack.Entries)
+	pack.Entries = slices.DeleteFunc(pack.Entries, func(e format.PackEntry) bool { return e.Check(batches[e.Position:][:e.Length]) != nil })
+	return pack, len(pack.Entries) < entries, nil
+}
+
+// uploaded returns the partitions that have segment objects, and whether a survey reads them.
+func (s *source) uploaded() (all []kafka.TopicPartition, small bool) {
+	var objects, size int64
+	for topic := range s.topics() {
+		for p := range topic.Partitions.All() {
+			if !p.Tier.Empty() {
+				all = append(all, topic.TopicPartition(p.Index))
+				objects += int64(p.Tier.Objects)
+				size += p.Tier.Bytes
+			}
+		}
+	}
+	return all, objects <= surveyObjectsMax && size <= surveyBytesMax
+}
+
+// surveySegments adds the offsets that cannot be read from segment objects to found.Missing.
+func (s *source) surveySegments(ctx context.Context, c *ownership.Chain, found *Found) error {
+	all, small := s.uploaded()
+	if !small {
+		return nil
+	}
+	unreadable := make([][]Objects, len(all))
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(surveysAtOnce)
+	for i, id := range all {
+		reads.Go(func() (err error) {
+			unreadable[i], err = unreadableIn(ctx, c, id, s.img.TierOf(id))
+			return err
+		})
+	}
+	err := reads.Wait()
+	found.Missing = append(found.Missing, slices.Concat(unreadable...)...)
+	return err
+}
+
+// unreadableIn reads a partition's uploaded records as a restore does.
+func unreadableIn(ctx context.Context, c *ownership.Chain, id kafka.TopicPartition, tier metadata.Tier) (all []Objects, err error) {
+	objects, err := recall.SalvageCopy(ctx, c.Bucket, c.Directory, id, tier)
+	if err != nil {
+		return nil, err
+	}
+	for at := tier.Start; at < min(tier.End, objects.Objects[len(objects.Objects)-1].End); {
+		part, err := objects.Read(ctx, at, surveyReadBytes)
+		switch gone, ok := errors.AsType[*recall.Unreadable](err); {
+		case ok:
+			all = append(all, Objects{Topic: id.Topic.Hex(), Partition: id.Partition, From: at, To: gone.End})
+			at = gone.End
+		case err != nil:
+			return nil, err
+		default:
+			at = part.Next
+		}
+	}
+	return all, nil
+}
+
+// missingRanges returns f.Missing by partition. f may be nil.
+func (f *Found) missingRanges() map[kafka.TopicPartition]Ranges {
+	if f == nil {
+		return nil
+	}
+	all := map[kafka.TopicPartition]Ranges{}
+	for _, o := range f.Missing {
+		id := kafka.TopicPartition{Topic: ownership.ParseTopicID(o.Topic), Partition: o.Partition}
+		all[id] = all[id].With(o.From, o.To)
+	}
+	return all
+}
+
+// surveyNotes returns what a dry run has to say about its own survey.
+func (s *source) surveyNotes() (notes []string) {
+	if s.inPacks == nil {
+		return nil
+	}
+	for _, key := range slices.Sorted(slices.Values(s.inPacks.damaged)) {
+		notes = append(notes, fmt.Sprintf("%s is damaged", key))
+	}
+	if _, small := s.uploaded(); !small || s.inPacks.shallow {
+		notes = append(notes, "the backup is too large for a dry run to read all records: it has looked for missing objects, but not for damage in them")
+	}
+	return notes
+}

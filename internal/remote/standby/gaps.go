@@ -1,0 +1,213 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/remote/format"
+	"chronik/internal/remote/recall"
+	"chronik/internal/remote/restore"
+	"chronik/internal/storage/log"
+)
+
+// A missing or damaged object costs only its own records. During a promotion, a log that cannot
+// continue first looks for its next records in the older packs, which repeat the last segments. If
+// they are nowhere, it leaves a gap, and continues with the next intact records.
+
+// losses is what a reader knows about lost objects.
+type losses struct {
+	since   time.Time // when the promotion first met a segment object that it cannot read
+	stalled map[kafka.TopicPartition]*stalledLog
+	skipped map[kafka.TopicPartition]restore.Ranges
+	// watched is true for the logs that had skipped nothing when this reader first saw them.
+	watched map[kafka.TopicPartition]bool
+}
+
+// stalledLog is a log that has lacked its next records during the promotion.
+type stalledLog struct {
+	entries []packedRange // all that the promotion's packs have of the log
+	repeats bool          // the log also takes records from packs that should not be needed
+}
+
+type packedRange struct {
+	key string
+	format.PackEntry
+}
+
+// entryName names a pack's entry for reader.isDamaged.
+func entryName(key string, e *format.PackEntry) string { return fmt.Sprint(key, "@", e.Position) }
+
+func newLosses() losses {
+	return losses{stalled: map[kafka.TopicPartition]*stalledLog{}, skipped: map[kafka.TopicPartition]restore.Ranges{}, watched: map[kafka.TopicPartition]bool{}}
+}
+
+// afterGap reports whether a log ends with a gap, whose leader epochs it lacks.
+func (l *losses) afterGap(p *led) bool {
+	gaps := l.skipped[p.ID()]
+	return len(gaps) > 0 && gaps[len(gaps)-1].End == p.LogEnd()
+}
+
+func (l *losses) note(p *led, from, to kafka.Offset) {
+	l.skipped[p.ID()] = l.skipped[p.ID()].With(from, to)
+}
+
+// repeats reports whether a log takes its next records from any pack that has them.
+func (l *losses) repeats(p *led) bool {
+	s := l.stalled[p.ID()]
+	return s != nil && s.repeats && slices.ContainsFunc(s.entries, func(e packedRange) bool { return follows(p, &e.PackEntry) })
+}
+
+// list returns NodeStatus.Skipped.
+func (l *losses) list() (all []restore.Objects) {
+	for _, id := range slices.SortedFunc(maps.Keys(l.skipped), kafka.TopicPartition.Compare) {
+		for _, x := range l.skipped[id] {
+			all = append(all, restore.Objects{Topic: id.Topic.Hex(), Partition: id.Partition, From: x.Start, To: x.End})
+		}
+	}
+	return all
+}
+
+// passLosses lets the logs continue that are stalled at a lost object.
+func (r *reader) passLosses(ctx context.Context, all map[kafka.TopicPartition]*led) error {
+	stalled := maps.Clone(all)
+	maps.DeleteFunc(stalled, func(_ kafka.TopicPartition, p *led) bool {
+		unreadable := p.unreadable != nil && p.unreadable.End > p.LogEnd()
+		return !r.usable(p) || !unreadable && (p.ahead || !p.behind())
+	})
+	if err := r.findEntries(ctx, stalled); err != nil {
+		return err
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(stalled), kafka.TopicPartition.Compare) {
+		if err := r.passLoss(stalled[id], r.losses.stalled[id]); err != nil {
+			r.failed(stalled[id], err)
+		}
+	}
+	return nil
+}
+
+// findEntries searches all packs for the logs that are stalled for the first time.
+func (r *reader) findEntries(ctx context.Context, stalled map[kafka.TopicPartition]*led) error {
+	found := map[kafka.TopicPartition]*stalledLog{}
+	for id := range stalled {
+		if r.losses.stalled[id] == nil {
+			found[id] = &stalledLog{}
+		}
+	}
+	if len(found) == 0 {
+		return nil
+	}
+	for _, o := range r.objects {
+		pack, err := r.openOrEmpty(ctx, o)
+		if err != nil {
+			return err
+		}
+		for _, e := range pack.Entries {
+			if s := found[e.Partition]; s != nil && !restore.OtherHistory(e.LeaderEpoch, stalled[e.Partition].claim.LeaderEpoch) {
+				s.entries = append(s.entries, packedRange{o.Key, e})
+			}
+		}
+	}
+	maps.Copy(r.losses.stalled, found)
+	return nil
+}
+
+// passLoss takes one step for a stalled log.
+func (r *reader) passLoss(p *led, s *stalledLog) error {
+	end := p.LogEnd()
+	s.entries = slices.DeleteFunc(s.entries, func(e packedRange) bool {
+		return e.End <= end || e.LeaderEpoch < p.LastEpoch() || r.damaged[e.key] || r.wrong[entryName(e.key, &e.PackEntry)] >= restore.WrongMax
+	})
+	next := p.claim.End
+	if p.ahead {
+		next = p.unreadable.End
+	}
+	continues := false
+	for _, e := range s.entries {
+		if follows(p, &e.PackEntry) {
+			continues = true
+		} else {
+			next = min(next, e.Start)
+		}
+	}
+	s.repeats = s.repeats || continues
+	switch {
+	case p.ahead:
+		return r.passSegment(p, next)
+	case continues || next == p.claim.End || !p.promised():
+		// Packs that never continued the log are no evidence of a loss. They may wait for a copy
+		// that was not finished, without which a compacted log would have the wrong state.
+		return nil
+	}
+	delete(r.late, p.ID()) // more records follow
+	return r.skip(p, next)
+}
+
+// promised reports whether the followed cluster has counted the log's next records as published.
+func (p *led) promised() bool {
+	return slices.ContainsFunc(p.ends, func(e format.PackEnd) bool {
+		return e.End > p.LogEnd() && e.Start <= max(p.LogEnd(), p.claim.LogStart)
+	})
+}
+
+// passSegment skips unreadable records of a log's copy. Unlike the promotion's packs, whose list is
+// fixed, segment objects may still arrive in a replicated bucket, so it first waits for missingFor.
+func (r *reader) passSegment(p *led, next kafka.Offset) error {
+	now := r.s.o.Clock.Now()
+	if r.losses.since.IsZero() {
+		r.losses.since = now
+	}
+	if !r.isDamaged(fmt.Sprint(p.unreadable.Key, "@", p.LogEnd())) || now.Sub(r.losses.since) <= missingFor {
+		p.waits = fmt.Sprintf("%v; its records are skipped unless it arrives within a minute", p.unreadable)
+		return nil
+	}
+	r.lost = append(r.lost, p.unreadable.Key)
+	return r.skip(p, next)
+}
+
+// skip continues a log at a later offset. It aborts the open transactions, with markers in the gap:
+// their own markers may be lost, and a producer's next commit would then include aborted records.
+// A gap with too few offsets for these markers grows by whole entries of packs.
+func (r *reader) skip(p *led, to kafka.Offset) error {
+	producers, err := p.Producers()
+	if err != nil {
+		return err
+	}
+	gap := log.CompactedRange{From: p.LogEnd()}
+	at := gap.From
+	for _, t := range producers {
+		if t.TransactionStart == kafka.NoOffset {
+			continue
+		}
+		r.aborted[p.Topic()] = true
+		abort := record.EndTransaction{Type: record.ControlAbort}
+		marker := record.Batch(record.AppendEndTransaction(nil, t.ID, t.Epoch, abort, r.s.o.Clock.Now().UnixMilli()))
+		marker.SetBaseOffset(at)
+		marker.SetLeaderEpoch(p.LastEpoch())
+		gap.Batches = append(gap.Batches, marker...)
+		at++
+	}
+	for _, e := range r.losses.stalled[p.ID()].entries {
+		if to < at && e.Start <= to {
+			to = max(to, e.End)
+		}
+	}
+	gap.Next = max(to, at)
+	if at < to && to >= p.claim.End { // the log may end here
+		gap.Batches = append(gap.Batches, recall.Placeholder(to-1, max(p.LastEpoch(), 0), r.s.o.Clock.Now().UnixMilli())...)
+	}
+	if err := p.feed().Append(gap); err != nil {
+		return err
+	}
+	r.s.o.Logger.Error("skipping records that cannot be read from the backup", "topic", p.Topic(), "partition", p.ID().Partition,
+		"from", int64(gap.From), "to", int64(gap.Next-1))
+	r.losses.note(p, gap.From, gap.Next)
+	if r.decided.states {
+		r.partial[p.Topic()] = true
+	}
+	return nil
+}

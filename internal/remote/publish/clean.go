@@ -188,6 +188,7 @@ func keysOf(packs []format.PackObject) (keys []string) {
 }
 
 func (r *Publisher) delete(ctx context.Context, keys []string) error {
+	r.audit.forget(keys)
 	for part := range slices.Chunk(keys, deleteMax) {
 		if err := r.o.Backups.Fenced(); err != nil {
 			return err

@@ -3,7 +3,9 @@ package publish
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -110,7 +112,7 @@ func (r *Publisher) Await(ctx context.Context, id kafka.TopicPartition, before t
 
 // answerStatus lists the partitions that this node has published.
 func (r *Publisher) answerStatus() *answer {
-	a := &answer{Partitions: map[string][]int32{}, Ages: map[string]int64{}, Obstacles: map[string]string{}, Error: r.Problem()}
+	a := &answer{Partitions: map[string][]int32{}, Ages: map[string]int64{}, Obstacles: r.losses(), Error: r.Problem()}
 	if err := r.Failure(); err != nil {
 		a.Error = err.Error()
 	}
@@ -169,7 +171,11 @@ func (r *Publisher) Protection(ctx context.Context) (all []Protection) {
 // published returns the state of a topic according to the leaders of its partitions.
 func published(topic *metadata.Topic, answers map[kafka.BrokerID]*answer, overdue time.Duration) Protection {
 	have, slowest := map[int32]bool{}, &answer{}
-	for _, a := range answers {
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		a := answers[node]
+		if why := a.Obstacles[topic.ID.Hex()]; why != "" {
+			return Protection{Topic: topic.Name, State: Behind, Age: Unconfirmed, Why: why}
+		}
 		for _, index := range a.Partitions[topic.ID.Hex()] {
 			have[index] = true
 		}

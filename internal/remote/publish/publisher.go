@@ -71,6 +71,8 @@ type Uploads interface {
 	Pace(ctx context.Context, n int64) error
 	// Obstacle returns why the uploads of a topic keep failing; nil if they do not.
 	Obstacle(kafka.TopicID) error
+	// CheckCopy returns the key of an object that a log's copy has lost, and starts its repair.
+	CheckCopy(context.Context, kafka.TopicPartition, metadata.Tier) (missing string, err error)
 
 	// The following methods keep uploads from overtaking packs and cuts; see package coverage.
 
@@ -133,6 +135,8 @@ type Publisher struct {
 	releasedAt  time.Time // when the leaders were last asked to release packs
 	sweepAt     time.Time
 	orphans     map[string]*orphan // by the key prefix of their writer
+
+	audit audit
 
 	mu struct {
 		sync.Mutex

@@ -57,6 +57,7 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 			groups = append(groups, g)
 		}
 	}
+	r.audit.begin(packs, empty)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.over, r.current = nil, time.UnixMilli(last)

@@ -53,7 +53,7 @@ type answer struct {
 	Groups     []backup.Group     `json:"groups,omitempty"`
 	// Ages has the results of Publisher.Ages, in milliseconds, by topic ID.
 	Ages map[string]int64 `json:"ages,omitempty"`
-	// Obstacles are the errors of Uploads.Obstacle, by topic ID.
+	// Obstacles are the errors of Uploads.Obstacle and the lost objects (audit.go), by topic ID.
 	Obstacles map[string]string `json:"obstacles,omitempty"`
 	Error     string            `json:"error,omitempty"`
 	// Extents and More answer the step release; see released.
@@ -92,6 +92,7 @@ func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *ans
 // take runs one step towards a backup.Cut on this node, or answers a request for its status.
 func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer, error) {
 	if s.Name == stepStatus {
+		r.findLosses(ctx)
 		return r.answerStatus(), nil
 	}
 	if s.Name == stepRelease {

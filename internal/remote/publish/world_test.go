@@ -270,3 +270,7 @@ func (r *testReplica) Bounds(epoch kafka.LeaderEpoch) (replica.Snapshot, error) 
 	}
 	return s, nil
 }
+
+func (n *testNode) CheckCopy(context.Context, kafka.TopicPartition, metadata.Tier) (string, error) {
+	return "", nil
+}

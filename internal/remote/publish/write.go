@@ -169,6 +169,9 @@ func (r *Publisher) write(ctx context.Context, img *metadata.Image, millis int64
 	r.mu.packs++
 	r.mu.bytes += int64(r.writer.Len())
 	r.mu.Unlock()
+	if r.writer.Len() > 0 {
+		r.audit.expect(key, int64(len(content)))
+	}
 	superseded := r.empty && !saysLess(ends, r.ends)
 	r.empty, r.ends = r.writer.Len() == 0, ends
 	if superseded {

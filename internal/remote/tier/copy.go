@@ -206,12 +206,7 @@ func (m *Manager) mend(ctx context.Context, id kafka.TopicPartition) error {
 		return kafka.ErrKafkaStorageError.With("cannot list the objects of %s: %v", id, err)
 	}
 	for missing != "" && m.o.Metadata.Image().TierOf(id).Manifest == tier.Manifest {
-		m.mu.Lock()
-		if t := m.mu.tasks[id]; t != nil {
-			t.doubted.Store(true)
-		}
-		m.mu.Unlock()
-		if status := m.hurry(id); !clock.Sleep(ctx, m.o.Clock, flushPoll) {
+		if status := m.doubt(id); !clock.Sleep(ctx, m.o.Clock, flushPoll) {
 			return kafka.ErrRequestTimedOut.With("the bucket has lost %s, which is not replaced yet; %s", missing, status.reason())
 		}
 	}
@@ -219,6 +214,26 @@ func (m *Manager) mend(ctx context.Context, id kafka.TopicPartition) error {
 		return m.mend(ctx, id)
 	}
 	return nil
+}
+
+// CheckCopy is like mend for a copy that is not empty, but returns the missing key without waiting.
+func (m *Manager) CheckCopy(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier) (missing string, err error) {
+	missing, _, err = m.missing(ctx, id, tier)
+	if err != nil || missing == "" || !sameRange(m.o.Metadata.Image().TierOf(id), tier) {
+		return "", err
+	}
+	m.doubt(id)
+	return missing, nil
+}
+
+// doubt makes the next pass over a partition check its copy, and starts that pass.
+func (m *Manager) doubt(id kafka.TopicPartition) Status {
+	m.mu.Lock()
+	if t := m.mu.tasks[id]; t != nil {
+		t.doubted.Store(true)
+	}
+	m.mu.Unlock()
+	return m.hurry(id)
 }
 
 // continueRewrite uploads the next object of the replacement for the log's copy, or commits it.

@@ -171,7 +171,8 @@ func (b *Broker) warnWaiting() {
 	switch {
 	case 2*len(connected) > len(voters):
 		b.log.Warn("the start waits for the controller, although most voters are connected: check that they can connect "+
-			"to this node, that large packets pass (MTU), and that no other process has this node.id or a copy of this data directory",
+			"to this node, that large packets pass (MTU), and that no other process has this node.id or a copy of this data directory; "+
+			"if most voters have lost their data, see `chronik recover --help`",
 			"voters", voters, "connected", connected)
 	case b.peers != nil:
 		b.log.Warn("the start waits for the controller: start a majority of the voters; if they run, check that "+

@@ -151,7 +151,8 @@ func (b *Broker) checkAdvertised(ctx context.Context) {
 			return
 		}
 		b.log.Warn("advertised address is unreachable from this node; check --advertise, DNS and the firewall, or omit --advertise to "+
-			"advertise the address that a client dialled", "advertised", addr, "listener", l.Given, "error", err)
+			"advertise the address that a client dialled; this is expected in a container whose port is published under another number",
+			"advertised", addr, "listener", l.Given, "error", err)
 	}
 }
 

@@ -19,7 +19,7 @@ func (b *browser) openRow() {
 
 func TestRowsOpenInPlace(t *testing.T) {
 	b := asAdmin(t)
-	b.site.v1(t, "POST /v1/topics", `{"name": "parcels", "partitions": 1}`)
+	b.site.v1(t, "POST /v1/topics", `{"name": "parcels", "partitions": 1, "config": {"retention.ms": "-1"}}`)
 	t.Cleanup(func() { b.site.v1(t, "DELETE /v1/topics/parcels", "") })
 	write := func(city string) {
 		b.site.v1(t, "POST /v1/topics/parcels/records", fmt.Sprintf(`{"key_base64": "AQAAAAAAAAE=", "timestamp": 1798099200000,
@@ -67,7 +67,7 @@ func TestRowsOpenInPlace(t *testing.T) {
 
 func TestTimesOfRecords(t *testing.T) {
 	b := asAdmin(t)
-	b.site.v1(t, "POST /v1/topics", `{"name": "stamps", "partitions": 1}`)
+	b.site.v1(t, "POST /v1/topics", `{"name": "stamps", "partitions": 1, "config": {"retention.ms": "-1"}}`)
 	t.Cleanup(func() { b.site.v1(t, "DELETE /v1/topics/stamps", "") })
 	b.site.v1(t, "POST /v1/topics/stamps/records", `{"value": "early", "timestamp": 1798099200000} {"value": "late", "timestamp": 1798106400000}`)
 	check(t, b.tab.setZone("Asia/Kolkata"))

@@ -9,6 +9,7 @@
 # `clients.sh azurite` installs the emulator of Azure Blob Storage (npm), for `make buckets`.
 # `clients.sh prometheus` installs Prometheus (conda-forge, or else Debian), for `make monitoring`.
 # `clients.sh kerberos` installs MIT's KDC (Debian), for `make kerberos`.
+# `clients.sh keycloak samba` installs Keycloak (Maven) and Samba's domain controller (Debian), for `make providers`.
 # `clients.sh iproute podman compose` installs ip, Podman (Debian) and Docker Compose (conda-forge, or else Go module), for `make containers`.
 # `clients.sh qemu` installs the emulator of arm64 programs (Debian), for `make arm64`.
 # `clients.sh streams flink` installs Kafka Streams with Kafka Connect, and Flink, for `make streams`.
@@ -72,6 +73,28 @@ rpm() { # installs chronik's .rpm
 kerberos() { # MIT's KDC and tools, and the GSSAPI plug-in of librdkafka. Without a realm, the package starts no server.
   { compgen -G '/usr/lib/*/sasl2/libgssapiv2.so*' >/dev/null && have /usr/sbin/krb5kdc /usr/sbin/kadmin.local; } ||
     apt_install --no-install-recommends krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit
+}
+samba() { # pinned to the series of each Debian release, whose archive drops superseded builds
+  local series plan
+  case $(cat /etc/debian_version) in
+    12.*) series=4.17 ;;
+    13.*) series=4.22 ;;
+    *) echo "Samba is pinned only for Debian 12 and 13" >>"$log" && return 1 ;;
+  esac
+  local samba_packages=(--no-install-recommends samba{,-ad-dc,-ad-provision}"=2:$series.*" ldb-tools)
+  apt-get -s install "${samba_packages[@]}" >/dev/null 2>&1 || flock "$store/apt.lock" apt-get update -q >>"$log" 2>&1
+  plan=$(apt-get -s install --reinstall "${samba_packages[@]}" 2>>"$log" | grep ^Inst) && provide samba "$plan"
+}
+install_samba() { # The packages are only unpacked, because their installation would start a file server.
+  mkdir -p "$1/packages/partial" &&
+    apt_install --download-only --reinstall -o "Dir::Cache::archives=$1/packages" "${samba_packages[@]}" || return 1
+  for package in "$1"/packages/*.deb; do dpkg-deb -x "$package" "$1" || return 1; done
+  rm -r "$1/packages"
+}
+keycloak() { jdk && provide keycloak "$(sum test/providers/pom.xml)"; }
+install_keycloak() {
+  maven test/providers "$1" && tar -xzf "$1"/*.tar.gz -C "$1" --strip-components=1 && rm "$1"/*.tar.gz &&
+    JAVA_OPTS="-Xmx1g -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" "$1/bin/kc.sh" build --db=dev-mem
 }
 nftables() { # drops and rejects packets, for `make hosts`
   have nft || apt_install --no-install-recommends nftables

@@ -214,6 +214,10 @@ fake: build ## ecosystem: responses compared with those of franz-go's kfake
 older-releases: build ## scheduled: live upgrades from all releases but the newest, and back. Long: ROUNDS (10) times
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run OlderRelease ./test/cluster $(if $(LONG),-rounds $(ROUNDS)) $(QUIETLY)
 
+providers: build ## scheduled: the guides to Keycloak and Active Directory (Samba), with real servers in a private network (needs root)
+	$(REQUIRE) iproute kerberos kcat keycloak samba
+	$(RUN_TESTS) -timeout $(TIMEOUT) ./test/providers $(QUIETLY)
+
 ARM64_TEST = GOARCH=arm64 $(FAST_GO) test -exec qemu-aarch64 -tags synctests -short -json -count=$(COUNT) -timeout $(TIMEOUT)
 WITH_FORMATS = $$(grep -rl --include='*_test.go' '"chronik/test/golden"' ./internal | xargs -n 1 dirname | sort -u)
 arm64: build ## scheduled: under QEMU, the tests of formats and storage, and a node that opens data written on amd64

@@ -24,8 +24,6 @@ import (
 // still have its next records.
 
 const (
-	// loadBytes is how much of an object is read at once, unless a batch is larger.
-	loadBytes = 8 << 20
 	// loadReads limits the reads for one partition in one poll of the bucket, so that loading does
 	// not delay the new records of other partitions.
 	loadReads = 16
@@ -35,9 +33,8 @@ const (
 
 // load tracks the loading of one log from its copy in the bucket, during one leader epoch.
 type load struct {
-	epoch    kafka.LeaderEpoch
+	recall.Loader
 	tier     metadata.Tier
-	copy     *recall.Copy // reads the tier; nil until its manifest was read
 	complete kafka.Offset // the log has every tombstone below this offset
 	stuck    time.Time    // when the log last grew
 	end      kafka.Offset // the log's end at the time stuck
@@ -61,18 +58,18 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 			continue
 		}
 		l := r.loads[id]
-		if l == nil || l.epoch != p.epoch {
-			l = &load{epoch: p.epoch, end: kafka.NoOffset}
+		if l == nil || l.Epoch != p.epoch {
+			l = &load{end: kafka.NoOffset}
+			l.Loader = recall.Loader{Bucket: r.s.o.Bucket, Directory: img.Follows(), Memory: r.s.o.Memory, Epoch: p.epoch, Inspect: l.noteCommits}
 		}
-		if l.tier != tier {
-			l.tier, l.copy = tier, nil
-		}
+		l.tier = tier
+		l.Salvage = r.final
 		if l.end != p.LogEnd() {
 			l.end, l.stuck = p.LogEnd(), r.s.o.Clock.Now()
 		}
 		loads[id], l.moved, l.commits = l, false, l.commits[:0]
 		group.Go(func() error {
-			l.err = r.loadSome(ctx, img.Follows(), p, l)
+			l.err = r.loadSome(ctx, p, l)
 			return nil
 		})
 	}
@@ -98,38 +95,26 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 // unloaded returns about how many bytes the logs still have to load.
 func (r *reader) unloaded() (bytes int64) {
 	for _, l := range r.loads {
-		if l.copy == nil {
-			continue
-		}
-		for _, o := range l.copy.Objects {
-			if o.End > l.end {
-				bytes += o.Bytes
-			}
-		}
+		bytes += l.BytesAfter(l.end)
 	}
 	return bytes
 }
 
 // loadSome appends the next batches of a log's copy in the bucket. It stops at an unreadable
 // object, which a promotion may skip (gaps.go).
-func (r *reader) loadSome(ctx context.Context, directory string, p *led, l *load) error {
+func (r *reader) loadSome(ctx context.Context, p *led, l *load) error {
 	for range loadReads {
 		end := p.LogEnd()
 		if end >= l.tier.End {
 			return nil
 		}
-		next, err := r.next(ctx, directory, p, l)
+		next, err := r.appendNext(ctx, p, l)
 		p.unreadable, _ = errors.AsType[*recall.Unreadable](err)
 		if err != nil || next == nil {
 			return err
 		}
-		if err := l.noteCommits(next.Batches); err != nil {
-			return err
-		}
-		if err := p.feed().Append(*next); err != nil {
-			return err
-		}
-		if l.moved = true; len(next.Batches) > 0 {
+		l.moved = true
+		if len(next.Batches) > 0 {
 			l.end, l.stuck = next.Next, r.s.o.Clock.Now()
 		}
 		// Wait for the replicas, so that reading does not run ahead of the disks. Errors only end
@@ -150,48 +135,41 @@ func (l *load) noteCommits(batches []byte) error {
 	return nil
 }
 
-// next returns the batches of the log's copy in the bucket that continue the log; nil if the newest
-// records (packs) will continue it instead, or if the log is being emptied.
-func (r *reader) next(ctx context.Context, directory string, p *led, l *load) (*log.CompactedRange, error) {
-	end := p.LogEnd()
+// appendNext appends the next batches of the log's copy in the bucket, and returns them; nil if the
+// newest records (packs) will continue the log instead, or if it is being emptied.
+func (r *reader) appendNext(ctx context.Context, p *led, l *load) (*log.CompactedRange, error) {
 	if l.tier.Empty() {
-		return &log.CompactedRange{From: end, Next: l.tier.End}, nil
+		return l.Append(ctx, p.Partition, l.tier)
 	}
-	if l.copy == nil {
-		open := recall.OpenCopy
-		if r.final {
-			open = recall.SalvageCopy
-		}
-		var err error
-		if l.copy, err = open(ctx, r.s.o.Bucket, directory, p.ID(), l.tier); err != nil {
-			return nil, err
-		}
+	c, err := l.Open(ctx, p.ID(), l.tier)
+	if err != nil {
+		return nil, err
 	}
+	end := p.LogEnd()
 	switch {
 	case end == p.LocalStart():
-		l.complete = l.copy.Deletes
-		p.feed().Load(l.copy.Deletes)
-	case l.copy.Deletes > max(end, l.complete) && p.found && r.s.o.Clock.Now().Sub(l.stuck) < restartAfter:
+		l.complete = c.Deletes
+	case c.Deletes > max(end, l.complete) && p.found && r.s.o.Clock.Now().Sub(l.stuck) < restartAfter:
 		return nil, nil
-	case l.copy.Deletes > max(end, l.complete):
+	case c.Deletes > max(end, l.complete):
 		r.s.o.Logger.Info("loading a compacted log from its start, because the backup no longer has tombstones that this copy has missed",
 			"topic", p.Topic(), "partition", p.ID().Partition, "logEnd", int64(end))
 		return nil, r.truncate(ctx, p, p.LocalStart())
 	}
-	if err := l.compare(p); err != nil && !r.losses.afterGap(p) {
+	if err := l.compare(p, c); err != nil && !r.losses.afterGap(p) {
 		return nil, err
 	}
-	return l.copy.Read(ctx, end, int64(r.s.o.Memory.Scale(loadBytes)))
+	return l.Append(ctx, p.Partition, l.tier)
 }
 
 // compare returns FENCED_LEADER_EPOCH if the copy in the bucket has a different record at the last
 // offset of the log.
-func (l *load) compare(p *led) error {
+func (l *load) compare(p *led, c *recall.Copy) error {
 	last := p.LogEnd() - 1
 	if last < max(p.LocalStart(), l.tier.Start) {
 		return nil
 	}
-	epochs := l.copy.Epochs(last, last+1)
+	epochs := c.Epochs(last, last+1)
 	if len(epochs) == 0 {
 		return nil
 	}

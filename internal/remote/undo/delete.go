@@ -43,7 +43,7 @@ type Options struct {
 // Service deletes, forks and restores topics. It has no goroutine.
 type Service struct {
 	o     Options
-	loads sync.Map // kafka.TopicPartition -> the *load of its last step
+	loads sync.Map // kafka.TopicPartition -> the *recall.Loader of its last step
 }
 
 // New returns a Service that handles the calls of other nodes.

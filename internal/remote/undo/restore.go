@@ -13,7 +13,6 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/recall"
 	"chronik/internal/remote/tier"
-	"chronik/internal/storage/log"
 )
 
 // Latest is the value of the restore time that means "the newest state".
@@ -203,20 +202,12 @@ func (kept) Refusal(_ *metadata.Image, topic string) error {
 }
 
 const (
-	// loadBytes is how much of an object is read in one step, unless a batch is larger.
-	loadBytes = 8 << 20
 	// stepMax limits how long one call of Load waits for replicas and coordinators.
 	stepMax = 30 * time.Second
 	// loadKept is how long the manifests of a load stay in memory. No last call of Load comes if
 	// the topic is purged or its leader changes, and a load that goes on reads them again.
 	loadKept = 5 * time.Minute
 )
-
-// load tracks the loading of one restored log, during one leader epoch.
-type load struct {
-	epoch kafka.LeaderEpoch
-	copy  *recall.Copy
-}
 
 // Load implements tier.Loader. It appends a restored topic's records to the local log,
 // unless the topic has tiered storage.
@@ -228,18 +219,12 @@ func (s *Service) Load(ctx context.Context, id kafka.TopicPartition, epoch kafka
 	tier, feed := s.o.Store.Image().TierOf(id), p.Feed(epoch)
 	end := p.LogEnd()
 	if end < tier.End {
-		part, err := s.next(ctx, id, tier, epoch, end)
+		part, err := s.loader(id, epoch).Append(ctx, p, tier)
 		if gone := (*recall.Unreadable)(nil); errors.As(err, &gone) {
 			return false, fmt.Errorf("restore partition %d: %w; put an intact copy there. Or remove the object, purge the new topic by its ID %s, "+
 				"and restore again, which leaves out the offsets below %d", id.Partition, err, id.Topic, gone.End)
 		} else if err != nil {
 			return false, fmt.Errorf("restore partition %d: %w", id.Partition, err)
-		}
-		if end == p.LocalStart() {
-			feed.Load(part.Deletes)
-		}
-		if err := feed.Append(*part); err != nil {
-			return false, err
 		}
 		end = part.Next
 	}
@@ -259,21 +244,14 @@ func (s *Service) Load(ctx context.Context, id kafka.TopicPartition, epoch kafka
 	return err == nil, err
 }
 
-// next returns the batches in the bucket that continue a restored log.
-func (s *Service) next(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier, epoch kafka.LeaderEpoch, end kafka.Offset) (*log.CompactedRange, error) {
-	if tier.Empty() {
-		return &log.CompactedRange{From: end, Next: tier.End}, nil
-	}
+// loader returns the Loader of a partition's last step, or a new one.
+func (s *Service) loader(id kafka.TopicPartition, epoch kafka.LeaderEpoch) *recall.Loader {
 	last, _ := s.loads.Load(id)
-	l, _ := last.(*load)
-	if l == nil || l.epoch != epoch {
-		c, err := recall.OpenCopy(ctx, s.o.Bucket, s.o.Store.Image().BucketDirectory(), id, tier)
-		if err != nil {
-			return nil, err
-		}
-		l = &load{epoch, c}
-		s.loads.Store(id, l)
-		s.o.Clock.AfterFunc(loadKept, func() { s.loads.Delete(id) })
+	if l, ok := last.(*recall.Loader); ok && l.Epoch == epoch {
+		return l
 	}
-	return l.copy.Read(ctx, end, int64(s.o.Memory.Scale(loadBytes)))
+	l := &recall.Loader{Bucket: s.o.Bucket, Directory: s.o.Store.Image().BucketDirectory(), Memory: s.o.Memory, Epoch: epoch}
+	s.loads.Store(id, l)
+	s.o.Clock.AfterFunc(loadKept, func() { s.loads.Delete(id) })
+	return l
 }

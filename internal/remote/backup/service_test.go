@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
@@ -12,6 +13,7 @@ import (
 	"chronik/internal/remote/ownership"
 	"chronik/internal/testing/backuptest"
 	"chronik/internal/testing/buckettest"
+	"chronik/internal/testing/clustertest"
 )
 
 func mem() *buckettest.Mem { return buckettest.NewMem(clock.System{}, 1) }
@@ -37,4 +39,25 @@ func newService(store metadata.Store, b bucket.Bucket, report reportFunc) *Servi
 		NodeID: 1, Store: store, Bucket: b, Config: live, Clock: clock.System{}, Logger: log,
 	}, &backuptest.Custodian{})
 	return New(Options{NodeID: 1, Store: store, Bucket: b, Config: live, Guard: guard, Node: report, Clock: clock.System{}, Logger: log})
+}
+
+// outpaced is the metadata of a node whose change of settings another node has just made.
+type outpaced struct{ *backuptest.Store }
+
+func (s outpaced) SetConfig(_ context.Context, cmd metadata.SetConfig, _ bool) error {
+	s.Apply(clustertest.Configured("", map[string]string{metadata.BackupKey: "true"}))
+	return s.Execute(cmd)
+}
+
+// Nodes that start together race to copy backup.enable to the metadata. The losers have not failed.
+func TestRaceToEnable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := outpaced{backuptest.NewStore("own", metadata.BackupLevel, 1)}
+		s := newService(store, mem(), nil)
+		s.o.Static = &config.Config{Backup: true}
+		mustDo(t, s.Confirm(t.Context()), s.enable(t.Context()))
+		if !store.Image().BacksUp() {
+			t.Error("backups are off")
+		}
+	})
 }

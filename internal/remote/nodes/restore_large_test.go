@@ -28,6 +28,7 @@ import (
 // of these objects takes 100 ms.
 type crowded struct {
 	bucket.Bucket
+	clock    clock.Clock
 	objects  uint32
 	searches atomic.Int32
 }
@@ -46,7 +47,7 @@ func (b *crowded) List(ctx context.Context, prefix, after string) iter.Seq2[buck
 			padded = true
 			b.searches.Add(1)
 			for i := range b.objects {
-				if i%1000 == 0 && !clock.Sleep(ctx, clock.System{}, 100*time.Millisecond) {
+				if i%1000 == 0 && !clock.Sleep(ctx, b.clock, 100*time.Millisecond) {
 					yield(bucket.Object{}, ctx.Err())
 					return
 				}
@@ -65,7 +66,7 @@ func (b *crowded) List(ctx context.Context, prefix, after string) iter.Seq2[buck
 func TestRestoreMillionObjects(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		ctx := testkit.Context(t, time.Hour)
-		b := &crowded{Bucket: buckettest.NewMem(clock.System{}, 0), objects: 1_000_000}
+		b := &crowded{Bucket: buckettest.NewMem(clock.System{}, 0), clock: clock.System{}, objects: 1_000_000}
 		if testing.Short() {
 			b.objects = 120_000
 		}

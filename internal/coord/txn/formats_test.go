@@ -50,5 +50,7 @@ func TestFormats(t *testing.T) {
 	}
 	written := &kmsg.WriteTxnMarkersResponse{Markers: []kmsg.WriteTxnMarkersResponseMarker{{ProducerID: 1 << 40}}}
 	golden.Encoding(t, "response to WriteTxnMarkers", markersRPC.Response, written)
+	golden.Encoding(t, "InheritOwners", inheritRPC.Request, &[]Owner{{[]byte("id"), 1 << 40, 7, 6, 60_000, true}})
+	golden.Check(t, "method InheritOwners", []byte{byte(inheritRPC.Method)})
 	golden.Check(t, "methods", []byte{byte(addRPC.Method), byte(markersRPC.Method)})
 }

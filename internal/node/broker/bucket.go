@@ -228,6 +228,7 @@ func (b *Broker) startPublisher(ctx context.Context) error {
 	b.publisher.Check(ctx)
 	b.cuts.Store(b.publisher)
 	b.background.Go(b.publisher.Run)
+	b.background.Go(func(ctx context.Context) { b.backups.SaveOffsets(ctx, b.publisher) })
 	return nil
 }
 
@@ -284,7 +285,7 @@ func (b *Broker) startStandby(context.Context) error {
 	}
 	b.standby = standby.New(standby.Options{
 		NodeID: b.id, Store: b.controller, Bucket: b.bucket, Remote: b.remote, Static: b.cfg, Memory: b.cfg.Memory, Peers: b.endpoint(),
-		Replicas: b.replicas, Groups: b.local, Backups: b.backups, Uploads: b.uploads,
+		Replicas: b.replicas, Groups: b.local, Transactions: b.txns, Backups: b.backups, Uploads: b.uploads,
 		Poll: b.deps.MirrorPoll, Clock: b.deps.Clock, Logger: b.logger("region"),
 	})
 	b.background.Go(b.standby.Run)

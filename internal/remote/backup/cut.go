@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/coord/txn"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 	"chronik/internal/remote/ownership"
@@ -27,6 +28,8 @@ type Cut struct {
 	// these packs later than the cut.
 	Packs  map[kafka.BrokerID]int64 `json:"packs"`
 	Groups []Group                  `json:"groups"` // the offsets that transactions commit, as of the cut
+	// Producers are the owners of the transactional IDs as of the cut, from metadata.InheritLevel on.
+	Producers []txn.Owner `json:"producers,omitempty"`
 }
 
 // Has reports whether a transaction is in the cut, which may be nil.

@@ -16,7 +16,9 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Log](t, "log with its name")
 	golden.JSON[Report](t, "report with decisions")
 	golden.JSON[Report](t, "report with unpublished")
+	golden.JSON[Report](t, "report with older groups")
 	golden.JSON[Cut](t, "cut")
+	golden.JSON[Cut](t, "cut with producers and topic IDs")
 	golden.Check(t, "key of a cut", []byte(CutKey("directory", "cluster", 7)))
 	golden.JSON[Group](t, "group that is not UTF-8", Text("\xff"))
 }

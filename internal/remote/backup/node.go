@@ -74,6 +74,9 @@ func (n *Node) OffsetsWithin(ctx context.Context, set record.Decisions) (groups 
 
 func offsetOf(v *group.OffsetView) Offset {
 	o := Offset{Topic: v.Topic, Partition: v.Partition, Offset: v.Offset, Metadata: Text(v.Metadata), Committed: v.Committed.UnixMilli(), Decision: v.Decision}
+	if !v.TopicID.IsZero() {
+		o.TopicID = v.TopicID.Hex()
+	}
 	if v.Before != nil {
 		o.Before = new(offsetOf(v.Before))
 	}
@@ -86,7 +89,7 @@ func groupOf(v *group.View) Group {
 		g.Offsets = append(g.Offsets, offsetOf(&o))
 	}
 	for _, s := range v.Shares {
-		g.Shares = append(g.Shares, Offset{Topic: s.Topic, Partition: s.Partition,
+		g.Shares = append(g.Shares, Offset{Topic: s.Topic, TopicID: s.TopicID.Hex(), Partition: s.Partition,
 			Offset: s.State.End, State: s.State.AppendTo(nil), Committed: max(s.Written.UnixMilli(), 0)})
 	}
 	return g
@@ -279,18 +282,7 @@ func (n *Node) commit(ctx context.Context, c *group.Commit) error {
 	if len(c.Topics) == 0 {
 		return nil
 	}
-	codes, err := n.Groups.Commit(c).Wait(ctx)
-	if err != nil {
-		return err
-	}
-	for i, partitions := range codes {
-		for j, code := range partitions {
-			if err := kafka.ByCode(code); err != nil {
-				return fmt.Errorf("partition %s/%d: %w", c.Topics[i].Name, c.Topics[i].Partitions[j].Partition, err)
-			}
-		}
-	}
-	return nil
+	return n.Groups.CommitAll(ctx, c)
 }
 
 var sharesRPC = peer.RPC[*Group, peer.None]{Method: peer.CopyShares, Request: peer.JSON[Group](), Response: peer.Empty}

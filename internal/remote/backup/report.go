@@ -37,7 +37,12 @@ type Report struct {
 	// write them, but this node does not publish: it then uploads transactions that are in no cut.
 	Cuts        bool `json:"cuts,omitempty"`
 	Unpublished bool `json:"unpublished,omitempty"`
+	// GroupsAt is the time of the offsets in Groups, if newer ones wait for records (offsets.go).
+	GroupsAt int64 `json:"groupsAt,omitempty"`
 }
+
+// Complete returns the time up to which the report has everything, in milliseconds since 1970.
+func (r *Report) Complete() int64 { return cmp.Or(r.GroupsAt, r.Written) }
 
 // Log describes the log of a partition at its leader.
 type Log struct {
@@ -59,6 +64,7 @@ type Group struct {
 // Offset is a committed offset.
 type Offset struct {
 	Topic     string       `json:"topic"`
+	TopicID   string       `json:"topicId,omitempty"` // hexadecimal; empty in the reports of older releases
 	Partition int32        `json:"partition"`
 	Offset    kafka.Offset `json:"offset"`
 	Metadata  Text         `json:"metadata,omitempty"`
@@ -179,6 +185,7 @@ type reported struct {
 	left      map[Text]time.Time  // for entries of groups that another node now coordinates, since when
 	stored    []int64             // the times of this node's reports in the bucket; nil if they are not known
 	cuts      [2]bool             // Cuts and Unpublished of the last report
+	complete  int64               // its Report.Complete; 0 if the node has written none in this cluster
 	postponed bool                // the node could not report its logs and groups
 }
 
@@ -203,6 +210,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 		return err
 	}
 	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: began.UnixMilli(), Logs: s.withFormer(local.Logs, began)}
+	r.GroupsAt = s.settleGroups(&local, began)
 	r.Groups = slices.Concat(local.Groups, s.unreported(&local, began))
 	img, interval := s.o.Store.Image(), s.PublishInterval()
 	r.Cuts, r.Unpublished = img.Cuts(interval), interval == 0 && img.Cuts(time.Second)
@@ -232,6 +240,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	last.at, last.took, last.groups, last.sum = began, s.o.Clock.Now().Sub(began), r.Groups, sum
 	last.stored = stored
 	last.logs, last.cuts = r.Logs, cuts
+	last.complete = r.Complete()
 	return nil
 }
 
@@ -273,7 +282,7 @@ func (s *Service) recall(ctx context.Context, directory string) error {
 			own = *r
 		}
 	}
-	s.reported = reported{directory: directory, groups: own.Groups, logs: own.Logs}
+	s.reported = reported{directory: directory, groups: own.Groups, logs: own.Logs, complete: own.Complete()}
 	return nil
 }
 

@@ -53,6 +53,7 @@ func (s *Service) SaveUpTo(ctx context.Context, at metadata.Offset) error {
 
 // SaveReport writes the ends of this node's logs and the offsets of its groups.
 func (s *Service) SaveReport(ctx context.Context) error {
+	s.settleNow(ctx)
 	return s.atOnce(ctx, bucket.ErrExists, func(c *ownership.Chain) error {
 		s.reported.at = time.Time{}
 		if err := s.report(ctx, c.Directory); err != nil || !s.reported.postponed {

@@ -52,7 +52,8 @@ type Restorer interface {
 // the Guard, because whoever relies on a backup must also know who owns the directory.
 type Service struct {
 	*ownership.Guard
-	o Options
+	o       Options
+	settled settled
 
 	// Used only within Guard.Exclusively.
 	reported reported
@@ -73,6 +74,7 @@ const (
 // New returns a Service; Run starts it.
 func New(o Options) *Service {
 	s := &Service{Guard: o.Guard, o: o}
+	s.settled.at = o.Clock.Now()
 	if o.Peers != nil {
 		saveReportRPC.Handle(o.Peers, s.answerSaveReport)
 	}

@@ -125,3 +125,22 @@ func TestMembersOutliveARestore(t *testing.T) {
 		check(kerr.UnknownMemberID)
 	})
 }
+
+// A producer that was replaced in the lost cluster stays fenced, even if it is the first to return.
+func TestFencingOutlivesARestore(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		f := newFailing(t)
+		zombie, owner := f.survivor(kgo.TransactionalID("app")), f.survivor(kgo.TransactionalID("app"))
+		f.must(transact(f.ctx, zombie, "saved", 0, 0))
+		f.must(transact(f.ctx, owner, "saved", 0, 1))
+		f.lose(func() {})
+		repeat := func(client *kgo.Client, value string) {
+			for try := 0; try < 3 && transact(f.ctx, client, value, 0, 0) != nil; try++ {
+				_ = client.EndTransaction(f.ctx, kgo.TryAbort) // the topic tells
+			}
+		}
+		repeat(zombie, "zombie")
+		repeat(owner, "owner")
+		f.wantCommitted(map[string]int{"saved": 2, "owner": 1})
+	})
+}

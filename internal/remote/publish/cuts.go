@@ -128,8 +128,7 @@ func (c *cutter) findLast(ctx context.Context) error {
 func (c *cutter) cut(ctx context.Context, round string, began time.Time, begun map[kafka.BrokerID]*answer) error {
 	r := c.r
 	next := &backup.Cut{Number: c.last.Number + 1, Began: began.UnixMilli(), Packs: map[kafka.BrokerID]int64{}}
-	var err error
-	if next.Decided, err = c.decide(ctx, round, begun); err != nil {
+	if err := c.decide(ctx, round, begun, next); err != nil {
 		return err
 	}
 	if err := c.publish(ctx, round, begun, next); err != nil {
@@ -141,7 +140,8 @@ func (c *cutter) cut(ctx context.Context, round string, began time.Time, begun m
 	return nil
 }
 
-func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.BrokerID]*answer) (record.Decisions, error) {
+// decide runs the decide step and adds its results to next.
+func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.BrokerID]*answer, next *backup.Cut) error {
 	answers := c.each(ctx, &step{Name: stepDecide, Round: round}, stepMax)
 	for node, a := range begun {
 		// The node's begin step failed or was late, so it may have noted its log ends after other
@@ -152,7 +152,7 @@ func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.Broke
 	}
 	states := c.r.o.Metadata.Image().Topic(kafka.TransactionStateTopic)
 	if states == nil {
-		return nil, fmt.Errorf("topic %s was deleted", kafka.TransactionStateTopic)
+		return fmt.Errorf("topic %s was deleted", kafka.TransactionStateTopic)
 	}
 	all := make(record.Decisions, states.Partitions.Len())
 	for _, a := range answers {
@@ -163,9 +163,13 @@ func (c *cutter) decide(ctx context.Context, round string, begun map[kafka.Broke
 		}
 	}
 	if i := slices.IndexFunc(all, record.Decision.IsZero); i >= 0 {
-		return nil, lacking(states, int32(i), answers)
+		return lacking(states, int32(i), answers)
 	}
-	return all, nil
+	next.Decided = all
+	for _, node := range slices.Sorted(maps.Keys(answers)) {
+		next.Producers = append(next.Producers, answers[node].Producers...)
+	}
+	return nil
 }
 
 // publish runs the publish step and adds its results to next. It fails unless a leader has answered
@@ -183,28 +187,16 @@ func (c *cutter) publish(ctx context.Context, round string, begun map[kafka.Brok
 		}
 		return s
 	})
-	have := map[kafka.TopicPartition]bool{}
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		a := answers[node]
-		for topic, partitions := range a.Partitions {
-			for _, index := range partitions {
-				have[kafka.TopicPartition{Topic: ownership.ParseTopicID(topic), Partition: index}] = true
-			}
-		}
-		if next.Groups = append(next.Groups, a.Groups...); a.Pack != 0 {
+		next.Groups = append(next.Groups, a.Groups...)
+		if a.Pack != 0 {
 			next.Packs[node] = a.Pack
 		}
 	}
-	var layout []kafka.TopicPartition
-	for topic := range img.Topics() {
-		if !img.Uploads(topic) && topic.Name != kafka.OffsetsTopic || topic.Loading() { // no client writes while a topic loads
-			continue
-		}
-		for p := range topic.Partitions.All() {
-			if layout = append(layout, topic.TopicPartition(p.Index)); !have[topic.TopicPartition(p.Index)] {
-				return lacking(topic, p.Index, answers)
-			}
-		}
+	layout, err := answered(img, answers, kafka.OffsetsTopic)
+	if err != nil {
+		return err
 	}
 	if !slices.Equal(layout, c.layout) { // a restore ignores the packs of partitions that its metadata backup lacks
 		if err := o.Backups.SaveMetadata(ctx); err != nil {
@@ -213,6 +205,31 @@ func (c *cutter) publish(ctx context.Context, round string, begun map[kafka.Brok
 		c.layout = layout
 	}
 	return nil
+}
+
+// answered returns the partitions of the uploaded topics and of one internal topic. It fails unless
+// the answers list them all.
+func answered(img *metadata.Image, answers map[kafka.BrokerID]*answer, internal string) (layout []kafka.TopicPartition, err error) {
+	have := map[kafka.TopicPartition]bool{}
+	for _, a := range answers {
+		for topic, partitions := range a.Partitions {
+			for _, index := range partitions {
+				have[kafka.TopicPartition{Topic: ownership.ParseTopicID(topic), Partition: index}] = true
+			}
+		}
+	}
+	for topic := range img.Topics() {
+		if !img.Uploads(topic) && topic.Name != internal || topic.Loading() { // no client writes while a topic loads
+			continue
+		}
+		for p := range topic.Partitions.All() {
+			if !have[topic.TopicPartition(p.Index)] {
+				return nil, lacking(topic, p.Index, answers)
+			}
+			layout = append(layout, topic.TopicPartition(p.Index))
+		}
+	}
+	return layout, nil
 }
 
 // lacking says why no node has answered for a partition.

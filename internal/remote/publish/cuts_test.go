@@ -14,6 +14,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/txn"
 	"chronik/internal/remote/backup"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/clustertest"
@@ -85,6 +86,8 @@ func (c *coordinator) endpoint(n *testNode) *peertest.Endpoint {
 }
 
 func (n *testNode) Hold(context.Context, string) error { return nil }
+
+func (n *testNode) Owners(context.Context, string) ([]txn.Owner, error) { return nil, nil }
 
 func (n *testNode) Decided(context.Context, string) ([]record.Decision, error) {
 	if committed, _ := n.w.cuts.counts(); n.Broker == 1 {
@@ -321,4 +324,7 @@ func TestFormats(t *testing.T) {
 	golden.Check(t, "release and cut steps", []byte(stepRelease+" "+stepCut))
 	golden.JSON[step](t, "step with extents")
 	golden.JSON[answer](t, "answer with extents")
+	golden.Check(t, "await step", []byte(stepAwait))
+	golden.JSON[step](t, "step with an age")
+	golden.JSON[answer](t, "answer with producers")
 }

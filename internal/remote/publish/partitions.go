@@ -28,7 +28,8 @@ type progress struct {
 	compactedIn *string
 	// confirmed is the time before which all committed records are published; zero if it is not
 	// known.
-	confirmed time.Time
+	confirmed    time.Time
+	confirmedEnd kafka.Offset // the end of these records
 
 	state coverage.PackState
 	// The records from start to end are in the tier or in packs, which earlier leaders may have

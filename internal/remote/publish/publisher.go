@@ -7,6 +7,7 @@ import (
 	"iter"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -113,6 +114,8 @@ type Publisher struct {
 	began    time.Time
 	wake     chan struct{} // starts a round of publishing early when a backup.Cut needs one
 	wakeCuts chan struct{} // starts a cut early when a node stops
+
+	awaited atomic.Pointer[[]kafka.TopicPartition] // the partitions of the last AwaitAll; a backup has them all
 
 	// Used only by the goroutine of Run.
 	place place // the directory and cluster that the following fields belong to
@@ -295,7 +298,8 @@ func (r *Publisher) confirm(began time.Time, complete bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, id := range r.published {
-		r.mu.partitions[id].confirmed = began
+		x := r.mu.partitions[id]
+		x.confirmed, x.confirmedEnd = began, x.end
 	}
 	if complete {
 		r.mu.confirmed = began

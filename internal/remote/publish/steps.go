@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/coord/txn"
 	"chronik/internal/remote/backup"
 )
 
@@ -16,6 +17,7 @@ import (
 type Transactions interface {
 	Hold(ctx context.Context, round string) error
 	Decided(ctx context.Context, round string) ([]record.Decision, error)
+	Owners(ctx context.Context, round string) ([]txn.Owner, error)
 }
 
 // Groups is the part of backup.Node that a backup.Cut needs.
@@ -29,6 +31,7 @@ const (
 	stepDecide  = "decide"
 	stepPublish = "publish"
 	stepEnd     = "end"
+	stepAwait   = "await"   // not a step of a cut; see AwaitAll
 	stepStatus  = "status"  // not a step of a cut; see Protection
 	stepRelease = "release" // not a step of a cut; see release.go
 	stepCut     = "cut"     // asks the controller's node for a whole cut; see stop.go
@@ -40,12 +43,15 @@ type step struct {
 	Round   string           `json:"round,omitempty"`   // the same for all steps of a cut
 	Decided record.Decisions `json:"decided,omitempty"` // set in the step publish
 	Error   string           `json:"error,omitempty"`   // set in the step end: why there is no cut
+	Age     int64            `json:"age,omitempty"`     // set in the step await: how long ago its time is, in milliseconds
+	Hurry   bool             `json:"hurry,omitempty"`   // set in the step await
 	Extents []extent         `json:"extents,omitempty"` // set in the step release
 }
 
 // answer is a node's result for a step. Its other fields are valid even if Error is set.
 type answer struct {
-	Decided []record.Decision `json:"decided,omitempty"`
+	Decided   []record.Decision `json:"decided,omitempty"`
+	Producers []txn.Owner       `json:"producers,omitempty"`
 	// Partitions lists, by hexadecimal topic ID, the partitions that the node has published, and
 	// those of __consumer_offsets that Groups covers.
 	Partitions map[string][]int32 `json:"partitions,omitempty"`
@@ -113,6 +119,11 @@ func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer
 		err = r.o.Transactions.Hold(ctx, s.Round)
 	case s.Name == stepDecide:
 		a.Decided, err = r.o.Transactions.Decided(ctx, s.Round)
+		if err == nil {
+			a.Producers, err = r.o.Transactions.Owners(ctx, s.Round)
+		}
+	case s.Name == stepAwait:
+		err = r.answerAwait(ctx, s, a)
 	case s.Name == stepPublish:
 		err = r.publishCut(ctx, s, a)
 	case s.Name == stepCut:

@@ -99,7 +99,7 @@ func (r *Publisher) unsaved() (left unsaved) {
 func (r *Publisher) logEnds() map[kafka.TopicPartition]kafka.Offset {
 	ends := map[kafka.TopicPartition]kafka.Offset{}
 	for p := range r.o.Partitions {
-		if Publishes(p.Config()) {
+		if Publishes(p.Config()) || decides(p.Topic()) {
 			ends[p.ID()] = p.LogEnd()
 		}
 	}

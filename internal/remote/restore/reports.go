@@ -3,9 +3,11 @@ package restore
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -116,6 +118,31 @@ func (s *source) accountTransactions(r *Result, done Outcome) {
 			"the last ones %s if the clocks of its nodes differed, or if a partition was not published for 10 minutes, "+
 			"and the offsets of groups may not match them", metadata.CutLevel, partly)
 	}
+}
+
+// offsetsOf returns a group's offsets, without those in another topic of the same name. The report
+// of a node that was down can be older than the deletion of a topic, and any report can be newer
+// than the metadata.
+func (s *source) offsetsOf(group backup.Text) map[place]backup.Offset {
+	offsets := maps.Clone(s.known.offsets[group])
+	maps.DeleteFunc(offsets, func(_ place, o backup.Offset) bool {
+		topic := s.img.Topic(o.Topic)
+		return topic != nil && o.TopicID != "" && o.TopicID != topic.ID.Hex()
+	})
+	return offsets
+}
+
+// restarts says which of the replaced cluster's clients cannot keep running with the cluster img.
+func (s *source) restarts(img *metadata.Image) []string {
+	switch {
+	case img.Level() < metadata.InheritLevel && s.img.NextProducerID() > 0:
+		return []string{fmt.Sprintf("restart idempotent and transactional producers: they can keep running only from cluster level %d on",
+			metadata.InheritLevel)}
+	case s.img.Topic(kafka.TransactionStateTopic) != nil:
+		return []string{"each running producer with a transactional.id gets one abortable error. " +
+			"Restart applications that do not abort and go on, or that hang, as librdkafka can when it sends offsets"}
+	}
+	return nil
 }
 
 // splitShares moves a share group's states from Offsets to Shares. If the group ID was reused for

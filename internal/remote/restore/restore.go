@@ -129,7 +129,7 @@ func (s *source) report(all []*backup.Report) {
 	s.reporters, s.silent = map[kafka.BrokerID]int64{}, false
 	for _, r := range all {
 		if !replaced(r) {
-			s.reporters[r.Node] = r.Written
+			s.reporters[r.Node] = r.Complete()
 			s.silent = s.silent || r.Unpublished && (s.cut == nil || r.Written > s.cut.Began)
 		}
 	}
@@ -286,7 +286,7 @@ func (s *Service) restoreGroups(ctx context.Context, from *source, r *Result) er
 func (s *source) groups(img *metadata.Image, keep func(kafka.TopicPartition, *backup.Offset) bool) (all []backup.Group) {
 	for _, id := range slices.Sorted(maps.Keys(s.known.offsets)) {
 		g := backup.Group{ID: id}
-		for at, o := range s.known.offsets[id] {
+		for at, o := range s.offsetsOf(id) {
 			topic := img.Topic(at.topic)
 			if topic != nil && s.img.TopicByID(topic.ID) != nil && keep(topic.TopicPartition(at.partition), &o) {
 				g.Offsets = append(g.Offsets, o)

@@ -99,6 +99,7 @@ func (s *source) result(directory string, to target) *Result {
 	s.accountNodes(r)
 	s.accountSettings(r, to)
 	r.Notes = append(r.Notes, s.replicaNotes(to)...)
+	r.Notes = append(r.Notes, s.restarts(to.img)...)
 	if to.logs == nil && len(s.packs) > 0 && s.saved.Transactions != "" {
 		r.Notes = append(r.Notes, "transactions that were committed in the last seconds "+
 			"are aborted unless they are published completely; the result names their topics")
@@ -255,7 +256,7 @@ func (s *source) accountNewer(r *Result) {
 func (s *source) accountGroups(r *Result, ends map[place]kafka.Offset) {
 	for _, id := range slices.Sorted(maps.Keys(s.known.offsets)) {
 		var dropped []string
-		for at := range s.known.offsets[id] {
+		for at := range s.offsetsOf(id) {
 			restored := false
 			if topic := s.img.Topic(at.topic); topic != nil {
 				_, restored = ends[place{topic.ID.Hex(), at.partition}]
@@ -264,7 +265,7 @@ func (s *source) accountGroups(r *Result, ends map[place]kafka.Offset) {
 				dropped = append(dropped, at.topic)
 			}
 		}
-		if len(dropped) < len(s.known.offsets[id]) {
+		if len(dropped) < len(s.offsetsOf(id)) {
 			r.Groups++
 		}
 		if slices.Sort(dropped); len(dropped) > 0 {

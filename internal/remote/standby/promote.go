@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
@@ -155,7 +156,28 @@ func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeS
 			done.Decided = n.Decided
 		}
 	}
+	if err := l.inheritProducers(ctx); err != nil {
+		done.Failed = append(done.Failed, fmt.Sprintf("transactional IDs: %v; restart their producers, so that older instances are fenced", err))
+	}
 	return l.from.Finish(ctx, done)
+}
+
+// inheritMax limits how long a promotion waits for the transaction coordinators.
+const inheritMax = 30 * time.Second
+
+// inheritProducers gives the transactional IDs the owners that they have in the promotion's cut.
+func (l *leader) inheritProducers(ctx context.Context) error {
+	if l.from.Cut == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, inheritMax)
+	defer cancel()
+	for {
+		err := l.s.o.Transactions.Inherit(ctx, l.from.Cut.Producers)
+		if err == nil || !clock.Sleep(ctx, l.s.o.Clock, promotePoll) {
+			return err
+		}
+	}
 }
 
 const (

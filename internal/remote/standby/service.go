@@ -19,6 +19,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/txn"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/restore"
@@ -26,17 +27,18 @@ import (
 
 // Options configure a Service.
 type Options struct {
-	NodeID   kafka.BrokerID
-	Store    metadata.Store
-	Bucket   bucket.Bucket
-	Remote   replica.Remote // reads the followed cluster's uploaded segments in Bucket
-	Static   *config.Config // the node's configuration without dynamic keys
-	Memory   memory.Limit   // a memory limit lowers readBytes
-	Replicas *replica.Manager
-	Peers    peer.Endpoint // nil on a node without peers
-	Groups   Groups
-	Backups  *backup.Service
-	Uploads  Uploads
+	NodeID       kafka.BrokerID
+	Store        metadata.Store
+	Bucket       bucket.Bucket
+	Remote       replica.Remote // reads the followed cluster's uploaded segments in Bucket
+	Static       *config.Config // the node's configuration without dynamic keys
+	Memory       memory.Limit   // a memory limit lowers readBytes
+	Replicas     *replica.Manager
+	Peers        peer.Endpoint // nil on a node without peers
+	Groups       Groups
+	Transactions Transactions
+	Backups      *backup.Service
+	Uploads      Uploads
 	// Poll is the longest time between two polls of the bucket; 0 means 5 s.
 	Poll   time.Duration
 	Clock  clock.Clock
@@ -48,6 +50,11 @@ type Groups interface {
 	// Follow stores offsets of a group on its coordinator if they are newer than the coordinator's
 	// offsets and the group has no members.
 	Follow(ctx context.Context, g backup.Group) error
+}
+
+// Transactions is the part of txn.Service that a Service uses.
+type Transactions interface {
+	Inherit(context.Context, []txn.Owner) error
 }
 
 // Uploads is the part of tier.Manager that a Service uses.

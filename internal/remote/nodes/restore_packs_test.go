@@ -104,7 +104,7 @@ func TestRestorePacks(t *testing.T) {
 }
 
 // A restored log that begins at the end of the tier knows its producers: a batch that one of them
-// repeats is not stored again.
+// repeats is not stored again. Only its first new batch may skip sequence numbers.
 func TestRestoreProducers(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		set := []string{"bucket=file://" + nodetest.Dir(t), "backup.interval.ms=1000"}
@@ -132,7 +132,7 @@ func TestRestoreProducers(t *testing.T) {
 			sequence int32
 			offset   int64
 			err      error
-		}{{2, 2, nil}, {4, -1, kerr.OutOfOrderSequenceNumber}, {3, 3, nil}, {2, 2, nil}} {
+		}{{2, 2, nil}, {4, 3, nil}, {6, -1, kerr.OutOfOrderSequenceNumber}, {5, 4, nil}, {2, 2, nil}} {
 			at, err := sendSequence(ctx, found, client, c.sequence)
 			if at != c.offset || err != c.err {
 				t.Errorf("sequence number %d: offset %d, %v, want %d, %v", c.sequence, at, err, c.offset, c.err)

@@ -127,9 +127,12 @@ func (f *Failure) Error() string {
 	return fmt.Sprintf("%s, user %q: %s", f.Mechanism, f.User, f.Reason)
 }
 
-// wrongCredentials is the answer to every failed authentication with a password. Programs look for
-// these words of Kafka.
-const wrongCredentials = "Authentication failed: Invalid username or password"
+// The answers to every failed authentication with a password. Programs look for these words of
+// Kafka.
+const (
+	wrongCredentials = "Authentication failed: Invalid username or password"
+	wrongScram       = "Authentication failed during authentication due to invalid credentials with SASL mechanism "
+)
 
 func refuse(user, reason string) *Failure {
 	return &Failure{User: user, Reason: reason, Answer: wrongCredentials}

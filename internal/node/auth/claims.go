@@ -16,6 +16,8 @@ type ClaimKeys struct{ Subject, Roles, Required string }
 
 var listenerClaimKeys = ClaimKeys{config.SubjectClaimKey, config.RolesClaimKey, config.RequiredClaimsKey}
 
+var errRequired = errors.New("requires the claim")
+
 // readClaims returns the user and the roles in the claims of a valid token.
 func (v *tokenVerifier) readClaims(claims map[string]any) (user string, roles []string, err error) {
 	user, _ = claims[v.conf.SubjectClaim].(string)
@@ -26,8 +28,8 @@ func (v *tokenVerifier) readClaims(claims map[string]any) (user string, roles []
 		want := v.conf.Required[name]
 		have := claimTexts(name, findClaim(claims, name))
 		if !slices.ContainsFunc(have, func(value string) bool { return slices.Contains(want, value) }) {
-			return "", nil, fmt.Errorf("user %.100q: %s requires the claim %s to be one of %q, but the token has %.200s",
-				user, v.settings.Required, name, want, fmt.Sprintf("%q", have))
+			return "", nil, fmt.Errorf("user %.100q: %s %w %s to be one of %q, but the token has %.200s",
+				user, v.settings.Required, errRequired, name, want, fmt.Sprintf("%q", have))
 		}
 	}
 	if err := CheckVerified(claims, user); err != nil {

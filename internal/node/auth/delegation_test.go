@@ -70,7 +70,7 @@ func TestDelegationRefused(t *testing.T) {
 			{"key", scram.Auth{User: "alice", Pass: "secret", IsToken: true}, "unknown or expired"},
 		} {
 			_, err := loginAs(t.Context(), u.lagging(tc.secret), tc.who)
-			if f, ok := errors.AsType[*Failure](err); !ok || !strings.Contains(f.Reason, tc.reason) || f.Answer != wrongCredentials {
+			if f, ok := errors.AsType[*Failure](err); !ok || !strings.Contains(f.Reason, tc.reason) || f.Answer != wrongScram+f.Mechanism {
 				t.Errorf("%v, want %s", err, tc.reason)
 			}
 		}

@@ -109,6 +109,10 @@ func TestPasswords(t *testing.T) {
 				config.ScramSHA256: scramClient(t, config.ScramSHA256, tc.user, tc.password, tc.id),
 				config.ScramSHA512: scramClient(t, config.ScramSHA512, tc.user, tc.password, tc.id),
 			} {
+				answer := wrongScram + mechanism
+				if mechanism == config.Plain {
+					answer = wrongCredentials
+				}
 				s, err := login(a, mechanism, client)
 				var f *Failure
 				switch {
@@ -118,7 +122,7 @@ func TestPasswords(t *testing.T) {
 					}
 				case !errors.As(err, &f) || !strings.Contains(f.Reason, tc.reason) || f.User != tc.user || f.Mechanism != mechanism || s.Principal() != "" || !s.Failed():
 					t.Errorf("%s %+v: %v, principal %q", mechanism, tc, err, s.Principal())
-				case tc.id == "" && f.Answer != wrongCredentials, strings.Contains(f.Error()+f.Answer, tc.password):
+				case tc.id == "" && f.Answer != answer, strings.Contains(f.Error()+f.Answer, tc.password):
 					t.Errorf("%s %+v: answer %q, error %v", mechanism, tc, f.Answer, f)
 				}
 			}

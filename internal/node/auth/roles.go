@@ -94,7 +94,7 @@ func CheckTokenWithAny(ctx context.Context, listeners []*Authenticator, token st
 				return user, grant, nil
 			}
 			reasons = append(reasons, err.Error())
-			final = final || errors.Is(err, ErrRolesClaim) || errors.Is(err, errUnverified)
+			final = final || errors.Is(err, ErrRolesClaim) || errors.Is(err, errUnverified) || errors.Is(err, errRequired)
 		}
 		if final {
 			break

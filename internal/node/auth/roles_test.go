@@ -55,3 +55,22 @@ func TestListenerWithRolesDecides(t *testing.T) {
 		}
 	})
 }
+
+// A token that lacks a required claim must not get in through another listener, without its roles.
+func TestRequiredClaimKeepsDenials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		i := newIssuer(t)
+		now := time.Now()
+		strict := i.authenticator(&now, func(o *config.OAuth) {
+			o.RolesClaim = "groups"
+			o.Required = config.RequiredClaims{"hd": {"example.com"}}
+		})
+		token := i.token(map[string]any{
+			"iss": "https://issuer", "aud": "kafka", "sub": "bob", "groups": "interns", "iat": now.Unix(), "exp": now.Unix() + 60,
+		})
+		_, grant, err := CheckTokenWithAny(t.Context(), []*Authenticator{i.authenticator(&now, nil), strict}, token)
+		if !strings.Contains(fmt.Sprint(err), "requires the claim hd") {
+			t.Errorf("roles %v, error %v", grant.Roles(), err)
+		}
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 )
 
@@ -216,5 +217,8 @@ func (s *Session) name(err error) error {
 		f = refuse("", err.Error())
 	}
 	f.Mechanism = s.mechanism
+	if f.Answer == wrongCredentials && (s.mechanism == config.ScramSHA256 || s.mechanism == config.ScramSHA512) {
+		f.Answer = wrongScram + s.mechanism
+	}
 	return f
 }

@@ -42,6 +42,8 @@ type decoder struct {
 	end   int // the output length at which decoding gives up
 	wraps bool
 	trial encoder // encodes the JSON again, to find out whether a union's value needs a wrapper
+	// onUnion, if set, is called for each value of a union.
+	onUnion func(branch)
 }
 
 func (d *decoder) value(dst []byte, n *node) []byte {
@@ -78,6 +80,9 @@ func (d *decoder) value(dst []byte, n *node) []byte {
 
 func (d *decoder) union(dst []byte, n *node) []byte {
 	i := int(d.Varint())
+	if d.onUnion != nil {
+		d.onUnion(branch{n, i})
+	}
 	out := d.value(dst, n.branches[i])
 	if !d.wraps || len(out) > d.end {
 		return out

@@ -1,6 +1,7 @@
 package protobuf
 
 import (
+	"bytes"
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -44,6 +45,20 @@ func (s *Schema) Edit(indexes, message, text []byte, name string) (edited []byte
 	}
 	edited, err = s.editEncoded(message, before, after)
 	return edited, true, err
+}
+
+// CheckType is for the JSON of a message that was written with another schema, such as an earlier
+// version. It returns an error if the text would become this schema's first message although the
+// original looks like another one. The indexes cannot settle that, because messages may have moved.
+func (s *Schema) CheckType(indexes, message, text []byte) (err error) {
+	defer schema.Recover(&err)
+	c, invalid := s.file.check(indexes, message, true)
+	chosen, withoutType, err := s.typed(text, "")
+	if err != nil || invalid != nil || chosen == c.root || !bytes.Equal(withoutType, text) {
+		return err
+	}
+	return fmt.Errorf("%w: the original has another schema, and its %s would become %s; name the message, as in %q: %q",
+		schema.ErrAmbiguous, c.root.FullName(), chosen.FullName(), typeKey, typePrefix+c.root.FullName())
 }
 
 var encoding = proto.MarshalOptions{Deterministic: true, AllowPartial: true}

@@ -75,8 +75,16 @@ func Keep(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message
 // fields of a Protobuf message. If done is false and there is no error, use Encode.
 func Edit(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string, printed []byte) (done bool, err error) {
 	f, ok := Unframe(&record.Record{Key: printed, Value: printed, Headers: r.Headers}, p)
-	if !ok || f.ID != id {
-		return Keep(r, p, id, s, text, message, printed), nil
+	if !ok {
+		return false, nil
+	}
+	if f.ID != id {
+		done = Keep(r, p, id, s, text, message, printed)
+		if messages, isProtobuf := s.(*protobuf.Schema); isProtobuf && !done && message == "" {
+			indexes, old := f.Message()
+			err = messages.CheckType(indexes, old, text)
+		}
+		return done, err
 	}
 	if Keep(new(*r), p, id, s, text, message, printed) {
 		*p.of(r) = printed
@@ -84,11 +92,14 @@ func Edit(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message
 	}
 	old := f.Data
 	var payload []byte
-	if messages, isProtobuf := s.(*protobuf.Schema); isProtobuf {
+	switch s := s.(type) {
+	case *protobuf.Schema:
 		var indexes []byte
 		indexes, old = f.Message()
-		payload, ok, err = messages.Edit(indexes, old, text, message)
-	} else {
+		payload, ok, err = s.Edit(indexes, old, text, message)
+	case *avro.Schema:
+		payload, err = s.Edit(old, text)
+	default:
 		payload, err = s.AppendPayload(nil, text, message)
 	}
 	if !ok || err != nil {

@@ -51,3 +51,45 @@ func TestEditChangesOnlyWhatWasEdited(t *testing.T) {
 		}
 	}
 }
+
+func TestEditChangesTypeOnlyOnRequest(t *testing.T) {
+	messages := &schema.Source{Type: schema.Protobuf, Text: `syntax = "proto3";
+		message Paid { string id = 1; } message Refunded { string id = 1; string reason = 2; }`}
+	union := &schema.Source{Type: schema.Avro, Text: `["null",
+		{"type": "record", "name": "Paid", "fields": [{"name": "id", "type": "string"}]},
+		{"type": "record", "name": "Refunded", "fields": [{"name": "id", "type": "string"},
+			{"name": "reason", "type": "string", "default": ""}]}]`}
+	const sameID, otherID = "\x00\x00\x00\x00\x07", "\x00\x00\x00\x00\x06"
+	const refundedMessage = otherID + "\x02\x02\x0a\x01a\x12\x01r"
+	const refundedRecord = sameID + "\x04\x02a\x02r"
+	for _, c := range []struct {
+		source         *schema.Source
+		original, text string
+		want           string // the payload; empty if the edit is ambiguous
+	}{
+		{messages, refundedMessage, `{"id":"x"}`, ""},
+		{messages, refundedMessage, `{"id":"a","reason":"r"}`, refundedMessage[len(otherID):]},
+		{messages, refundedMessage, `{"@type":"Refunded","id":"x"}`, "\x02\x02\x0a\x01x"},
+		{messages, refundedMessage, `{"@type":"Paid","id":"x"}`, "\x00\x0a\x01x"},
+		{messages, otherID + "\x00\x0a\x01a", `{"id":"x"}`, "\x00\x0a\x01x"},
+		{union, refundedRecord, `{"id":"x"}`, ""},
+		{union, refundedRecord, `{"id":"x","reason":"r"}`, "\x04\x02x\x02r"},
+		{union, refundedRecord, `{"Refunded":{"id":"x"}}`, "\x04\x02x\x00"},
+		{union, refundedRecord, `{"Paid":{"id":"x"}}`, "\x02\x02x"},
+		{union, sameID + "\x02\x02a", `{"id":"x"}`, "\x02\x02x"},
+		{union, sameID + "\x00", `{"id":"x"}`, "\x02\x02x"},
+	} {
+		s, err := Parse(c.source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var r record.Record
+		done, err := Edit(&r, Value, ID{Number: 7}, s, []byte(c.text), "", []byte(c.original))
+		if !done && err == nil {
+			err = Encode(&r, Value, ID{Number: 7}, s, []byte(c.text), "")
+		}
+		if errors.Is(err, schema.ErrAmbiguous) != (c.want == "") || strings.TrimPrefix(string(r.Value), sameID) != c.want {
+			t.Errorf("%q edited to %s: %q, %v; want %q", c.original, c.text, r.Value, err, c.want)
+		}
+	}
+}

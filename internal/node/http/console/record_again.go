@@ -57,7 +57,7 @@ func produceAgain(r *request) (*form, error) {
 			each.Help = "Leave it empty for that of the original. With another key or topic, the key then decides."
 		case each.Name == "schema":
 			each.Help = "Only for a value that is encoded: SUBJECT, SUBJECT@VERSION or an ID. " +
-				`Another Protobuf schema drops unknown fields, and takes its first message unless the value has "@type".`
+				`Another Protobuf schema drops unknown fields, and needs "@type" in the value for any message but its first.`
 		case each.Name == "headers" && !editable:
 			each.Help = "Those of the original are too large to edit, and are kept. These are added, one on each line."
 		case each.Value == api.TypeEmpty && each.Kind == "select":

@@ -260,8 +260,15 @@ If the level cannot be raised, the command prints the reason and exits with 1.
 			} else if err := printReleases(cmd.OutOrStdout(), v); err != nil {
 				return err
 			}
-			if err := raiseLevel(ctx, c, dryRun); err != nil {
+			var warning string
+			if v == nil || v.Level < metadata.StaticLevel {
+				warning = minInsyncWarning(cmd, c)
+			}
+			if err := raiseLevel(cmd.Context(), c, dryRun); err != nil {
 				return err
+			}
+			if warning != "" {
+				output.Note(cmd, "%s", warning)
 			}
 			said := "the cluster is at level %d\n"
 			if dryRun && (v == nil || v.Level < compat.Newest) {
@@ -318,6 +325,8 @@ func releaseOf(b *api.BrokerView) string {
 
 // raiseLevel requests the level of this release from the controller.
 func raiseLevel(ctx context.Context, c *connect.ClusterFlags, dryRun bool) error {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
 	client, err := c.Open()
 	if err != nil {
 		return err

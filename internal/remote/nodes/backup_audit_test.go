@@ -23,8 +23,8 @@ func TestStatusNoticesLostObjects(t *testing.T) {
 				c.order(2)
 				all := c.remains()
 				left := all.without(part, text)
-				for key := range all.objects {
-					if left.objects[key] == nil {
+				for key := range all.byKey {
+					if left.byKey[key] == nil {
 						c.must(c.bucket.Delete(c.ctx, key))
 					}
 				}

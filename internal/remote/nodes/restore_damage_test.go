@@ -23,24 +23,24 @@ import (
 // remains are the objects of a lost cluster.
 type remains struct {
 	directory string
-	objects   map[string][]byte
+	byKey     map[string][]byte
 	lost      time.Time
 }
 
 func (c *copying) remains() remains {
-	r := remains{directory: c.Image().BucketDirectory(), objects: map[string][]byte{}, lost: time.Now()}
+	r := remains{directory: c.Image().BucketDirectory(), byKey: map[string][]byte{}, lost: time.Now()}
 	for o, err := range c.bucket.List(c.ctx, r.directory+"/", "") {
 		c.must(err)
-		r.objects[o.Key], _ = bucket.ReadAll(c.ctx, c.bucket, o.Key, 1<<20) // it may be replaced by now
+		r.byKey[o.Key], _ = bucket.ReadAll(c.ctx, c.bucket, o.Key, 1<<20) // it may be replaced by now
 	}
-	maps.DeleteFunc(r.objects, func(_ string, content []byte) bool { return content == nil })
+	maps.DeleteFunc(r.byKey, func(_ string, content []byte) bool { return content == nil })
 	return r
 }
 
 // without returns the remains without the objects that have a part in their key, and a text.
 func (r remains) without(part, text string) remains {
-	r.objects = maps.Clone(r.objects)
-	maps.DeleteFunc(r.objects, func(key string, content []byte) bool {
+	r.byKey = maps.Clone(r.byKey)
+	maps.DeleteFunc(r.byKey, func(key string, content []byte) bool {
 		return strings.Contains(key, part) && bytes.Contains(content, []byte(text))
 	})
 	return r
@@ -50,7 +50,7 @@ func (r remains) without(part, text string) remains {
 func (r remains) start(t *testing.T, set ...string) *copying {
 	time.Sleep(time.Until(r.lost) + time.Second)
 	b := buckettest.NewMem(clock.System{}, 0)
-	for key, content := range r.objects {
+	for key, content := range r.byKey {
 		if err := bucket.Write(t.Context(), b, key, content); err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func wantIntact(t *testing.T, damaged, intact remains) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := damaged.start(t)
 		result := c.restoreExactly(damaged.directory)
-		all := bytes.Join(slices.Collect(maps.Values(intact.objects)), nil)
+		all := bytes.Join(slices.Collect(maps.Values(intact.byKey)), nil)
 		var want []string
 		for at := range smallOrders + 1 {
 			there := bytes.Contains(all, []byte(orderAt(at)))
@@ -158,13 +158,13 @@ func wantIntact(t *testing.T, damaged, intact remains) {
 // report say exactly which do not.
 func TestRestoreWithEachObjectLost(t *testing.T) {
 	whole := smallBackup(t)
-	keys := slices.Sorted(maps.Keys(whole.objects))
+	keys := slices.Sorted(maps.Keys(whole.byKey))
 	for i, key := range keys {
 		kind := strings.Split(key, "/")[1]
 		if replaced := i+1 < len(keys) && strings.Contains(keys[i+1], "/"+kind+"/"); replaced && kind != "packs" && kind != "topics" {
 			continue
 		}
-		content := whole.objects[key]
+		content := whole.byKey[key]
 		flipped := bytes.Clone(content)
 		flipped[max(bytes.Index(content, []byte("<order")), 0)] ^= 1
 		for how, left := range map[string][]byte{"missing": nil, "flipped": flipped, "cut off": content[:len(content)-5]} {
@@ -175,7 +175,7 @@ func TestRestoreWithEachObjectLost(t *testing.T) {
 				t.Log(key)
 				damaged := whole.without(key, "")
 				if left != nil {
-					damaged.objects[key] = left
+					damaged.byKey[key] = left
 				}
 				wantIntact(t, damaged, whole.without(key, ""))
 			})
@@ -187,7 +187,7 @@ func TestRestoreWithSeveralObjectsLost(t *testing.T) {
 	copied := smallBackup(t)
 	tiered := smallBackup(t, "remote.storage.enable=true")
 	early := copied.without("/packs/", orderAt(4))
-	backups := slices.DeleteFunc(slices.Sorted(maps.Keys(copied.objects)), func(key string) bool { return !strings.Contains(key, "/backups/") })
+	backups := slices.DeleteFunc(slices.Sorted(maps.Keys(copied.byKey)), func(key string) bool { return !strings.Contains(key, "/backups/") })
 	for _, key := range backups[len(backups)-2:] {
 		early = early.without(key, "")
 	}

@@ -38,6 +38,7 @@ func TestShownNumbersAreFound(t *testing.T) {
 			o.find("65", 1)
 			o.find("NOT key=65", len(shown))
 			o.find("key=258", 0)
+			o.find(`key="01 02"`, 1)
 			for query, name := range map[string]display.Name{"key=258": display.Int16, `key="01 02"`: display.Hex} {
 				if res := o.within(Search{Query: query, Since: NoTime, Limit: 9, Decoders: Decoders{Key: name}}); len(res.Records) != 1 {
 					t.Errorf("%s as %s: %d records", query, name, len(res.Records))
@@ -45,6 +46,18 @@ func TestShownNumbersAreFound(t *testing.T) {
 			}
 			o.index()
 			o.wantIndexed()
+		}
+	})
+}
+
+func TestRangeOfBinaryNumbersGetsHint(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOrdered(t, RegistryEmpty)
+		for query, want := range map[string]int{"key:>5": 1, "key:47*": 1, "key:47": 0, "amount:>5": 0, "value:>5": 0, "time*": 0} {
+			res := o.within(Search{Query: query, Since: NoTime, Limit: 9, Decoders: Decoders{Key: display.Int64}})
+			if len(res.Hints) != want {
+				t.Errorf("%s: hints %q, want %d", query, res.Hints, want)
+			}
 		}
 	})
 }

@@ -2,6 +2,7 @@ package query
 
 import (
 	"bytes"
+	"regexp"
 
 	"chronik/internal/base/record/decoder"
 	"chronik/internal/views/search/text"
@@ -15,7 +16,7 @@ import (
 func (p *parser) orBinary(c condition, name *fieldOf, given string) condition {
 	all := withBinary{or: or{c}}
 	add := func(field text.FieldName, with decoder.Name) {
-		for _, data := range with.Spellings(given) {
+		for _, data := range spellings(with, given) {
 			all.or = append(all.or, newEqual(field, string(data)))
 			all.addNeedle(data)
 		}
@@ -33,6 +34,35 @@ func (p *parser) orBinary(c condition, name *fieldOf, given string) condition {
 		return c
 	}
 	return all
+}
+
+// listedBytes matches what the console lists for binary data of no known type, such as ff 01 02. A
+// single byte is left out, because it looks like a decimal number.
+var listedBytes = regexp.MustCompile(`^[[:xdigit:]]{2}( [[:xdigit:]]{2})+$`)
+
+// spellings returns the binary data that a list with a decoder shows as the given text.
+func spellings(with decoder.Name, given string) [][]byte {
+	if with.UsesSchemas() && listedBytes.MatchString(given) {
+		if all := decoder.Hex.Spellings(given); !decoder.IsText(all[0]) {
+			return all
+		}
+	}
+	return with.Spellings(given)
+}
+
+// doubtPartial adds a hint for a range or prefix on a key or value that the user reads as binary.
+func (p *parser) doubtPartial(given string) {
+	var with decoder.Name
+	switch {
+	case !p.name.known():
+	case p.name.forms[0] == text.Key:
+		with = p.decoders.Key
+	case p.name.forms[0] == text.Value:
+		with = p.decoders.Value
+	}
+	if with.Size() > 0 || with == decoder.Hex {
+		p.hint("%q does not apply to data decoded as %s; only whole values can be found", given, with)
+	}
 }
 
 // withBinary is a condition for a text, followed by its alternatives for binary data.

@@ -283,6 +283,7 @@ func (p *parser) value() (condition, error) {
 		case given == "*":
 			return p.name.on(func(field text.FieldName) condition { return exists(field) }), nil
 		case strings.ContainsAny(given[:1], "<>"), strings.Contains(given, ".."):
+			p.doubtPartial(given)
 			return p.numbers(start, given)
 		}
 	}
@@ -293,6 +294,9 @@ func (p *parser) value() (condition, error) {
 	}
 	if last, _ := utf8.DecodeLastRuneInString(word); prefix && len(text.Words(string(last))) == 0 {
 		return nil, p.fail(start+len(word), "an asterisk must follow a letter or digit: time*")
+	}
+	if prefix {
+		p.doubtPartial(given)
 	}
 	return p.words(start, word, prefix)
 }

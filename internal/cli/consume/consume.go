@@ -161,6 +161,7 @@ func (p *consumeFlags) printer(cmd *cobra.Command) (func(io.Writer, output.Decod
 	if err != nil {
 		return nil, err
 	}
+	p.decoders.NoteUnused(p.format)
 	return p.decoders.Before(cmd, p.raw, print)
 }
 

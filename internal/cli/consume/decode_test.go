@@ -21,8 +21,10 @@ func TestDecoderFlags(t *testing.T) {
 			"--format key-value --key-decoder hex --value-decoder int16":  "0100000000000001\t-256\n616263\t28523\n",
 			"--format json --key-decoder int64 --value-decoder hex":       `"key_json":72057594037927937,"value_json":"ff00"}`,
 			"--format key-value --key-decoder int64 --value-decoder text": "like others of the wrong size: int64 needs 8 bytes, not 3",
-			"--key-decoder long":        "want one of auto registry text hex int16",
-			"--raw --value-decoder hex": "--raw and --value-decoder exclude each other",
+			"--format %k --key-decoder hex":                               "--key-decoder has no effect",
+			"--format %s --value-decoder hex":                             "--value-decoder has no effect",
+			"--key-decoder long":                                          "want one of auto registry text hex int16",
+			"--raw --value-decoder hex":                                   "--raw and --value-decoder exclude each other",
 		} {
 			_, out, errs := harness.Run(t, strings.Fields("consume t --partition 0 --from=-2 "+flags)...)
 			if !strings.Contains(out+errs, want) {

@@ -55,6 +55,17 @@ func (d *Decoders) UseSchemas() (keys, values bool) {
 	return decoder.Name(d.key.name).UsesSchemas(), decoder.Name(d.value.name).UsesSchemas()
 }
 
+// NoteUnused prints a note for each chosen decoder whose result the format does not print.
+func (d *Decoders) NoteUnused(format string) {
+	keys, values := Decodes(format)
+	if d.Choice().Key != "" && !keys {
+		Note(d.cmd, "--key-decoder has no effect: only --format key-value, json and %%J print decoded keys")
+	}
+	if d.Choice().Value != "" && !values {
+		Note(d.cmd, "--value-decoder has no effect: in a pattern, only %%j prints decoded values")
+	}
+}
+
 // Before checks the flags, and wraps a function that prints records so that it uses the decoders.
 // raw is the flag --raw.
 func (d *Decoders) Before(cmd *cobra.Command, raw bool, print func(io.Writer, Decoded) error) (func(io.Writer, Decoded) error, error) {

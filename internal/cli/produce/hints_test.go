@@ -56,6 +56,8 @@ func TestWarningsOfAnImport(t *testing.T) {
 			{Args: "produce new --format json", Stdin: old, Want: warning}, // creates the topic
 			{Args: "produce new --format json", Stdin: old, Want: warning},
 			{Args: "produce new", Stdin: "[\n  1\n]\n", Want: "JSON that spans several lines"},
+			{Args: "produce new --format json", Stdin: `{"value": "a", "value_json": 1}`, Want: "edits to value_json are ignored without --schema"},
+			{Args: "produce new --format json", Stdin: `{"key": "a", "key_json": 1}`, Want: "edits to key_json are ignored without --key-schema"},
 		})
 	})
 }

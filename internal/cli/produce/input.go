@@ -207,6 +207,7 @@ func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name 
 	records := newJSONRecords(text, p.maxRecord)
 	records.encodesKeys, records.encodesValues = p.schemas[serde.Key].name != "", p.schemas[serde.Value].name != ""
 	doubted, hinted := false, false
+	noteIgnored := p.ignoredJSON(cmd)
 	for {
 		r, line, err := records.next()
 		at := place{name, line}
@@ -227,8 +228,25 @@ func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name 
 			output.Note(cmd, "%v has no key and no value, so its record is empty. %s", at, plainJSONHint)
 		}
 		p.printed = records.printed
+		noteIgnored(at)
 		if err := send(r, at); err != nil {
 			return err
+		}
+	}
+}
+
+// ignoredJSON returns a function that prints a note for the first key_json and the first value_json
+// that are not used. Someone who has masked a field there would otherwise copy it unawares.
+func (p *produceFlags) ignoredJSON(cmd *cobra.Command) func(place) {
+	flags := [2]string{serde.Key: "--key-schema", serde.Value: "--schema"}
+	var noted [2]bool
+	return func(at place) {
+		for part, flag := range flags {
+			if noted[part] || !p.printed[part].json || p.schemas[part].name != "" {
+				continue
+			}
+			noted[part] = true
+			output.Note(cmd, "%v: producing the original bytes; edits to %v_json are ignored without %s", at, serde.Part(part), flag)
 		}
 	}
 }

@@ -89,7 +89,7 @@ func Seize(ctx context.Context, b bucket.Bucket, img *metadata.Image, node kafka
 		} else {
 			_, err = c.Add(ctx, Entry{
 				Number: last.Number + 1, Cluster: img.ClusterID(), Owners: last.Owners, Written: now.UnixMilli(),
-				Claim: id, Retention: last.Retention,
+				Claim: id, Retention: last.Retention, Settings: last.Settings,
 			}, img)
 		}
 		if err != nil {

@@ -153,3 +153,37 @@ func TestLateErasureIsReported(t *testing.T) {
 		}
 	})
 }
+
+// Packs are deleted out of order, so a quiet topic may keep the pack with a value after the pack
+// with its tombstone is gone. Here that value follows the 16 objects that a restore loads at once.
+func TestOldPackRevivesNoDeletedKey(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCopying(t, nil, "backup.enable=true")
+		c.create("orders", "segment.ms=86400000")
+		c.create("state", "max.compaction.lag.ms=3000", "segment.bytes=1048576")
+		large := func(key int) *kgo.Record {
+			return &kgo.Record{Topic: "state", Key: fmt.Append(nil, key), Value: make([]byte, 600_000)}
+		}
+		for key := range 16 {
+			nodetest.MustProduce(t, c.client, large(key))
+		}
+		c.order(0)
+		nodetest.MustProduce(t, c.client, large(16), &kgo.Record{Topic: "state", Key: []byte("alice"), Value: []byte(secret)})
+		c.awaitProtected()
+		nodetest.MustProduce(t, c.client, &kgo.Record{Topic: "state", Key: []byte("alice")})
+		for range 30 {
+			nodetest.MustProduce(t, c.client, &kgo.Record{Topic: "state", Key: []byte("<later>"), Value: []byte("y")})
+			time.Sleep(time.Second)
+		}
+		c.flushTopic("state")
+		time.Sleep(30 * time.Second)
+		r := c.remains().without("/packs/", "<later>")
+		next := r.start(t)
+		next.restoreExactly(r.directory)
+		for _, restored := range read(c.ctx, t, next.Node, "state") {
+			if string(restored.Key) == "alice" {
+				t.Errorf("offset %d has the deleted key, with the value %q", restored.Offset, restored.Value)
+			}
+		}
+	})
+}

@@ -185,6 +185,14 @@ func (r *reader) usable(p *led) bool {
 	return b == nil || b.epoch != p.epoch
 }
 
+// loadsCompacted reports whether a log is loading a part of its copy that has lost its tombstones.
+// It must then take nothing from packs: an old one may have a deleted value, while the later one
+// with the tombstone is gone.
+func (r *reader) loadsCompacted(p *led) bool {
+	l := r.loads[p.ID()]
+	return l != nil && p.unreadable == nil && p.LogEnd() < min(l.complete, l.tier.End)
+}
+
 // applyPack appends those entries of a pack that have the next records of a local log.
 func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kafka.TopicPartition]*led) (appended bool, left int64, err error) {
 	pack, err := r.open(ctx, o)
@@ -235,7 +243,7 @@ func (r *reader) applyPack(ctx context.Context, o format.PackObject, all map[kaf
 		if !r.lacks(p, e) {
 			continue
 		}
-		if next, ok := expected[p]; r.holds(p) || !follows(p, e) && !(ok && e.Start <= next) {
+		if next, ok := expected[p]; r.holds(p) || r.loadsCompacted(p) || !follows(p, e) && !(ok && e.Start <= next) {
 			left += e.Length
 			continue
 		}

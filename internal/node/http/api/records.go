@@ -234,7 +234,7 @@ type ProducedView struct {
 	// refused, in which case nothing was written.
 	Records []ProducedRecord `json:"records,omitempty"`
 	// Warnings name timestamps that look like seconds, or for which retention will soon delete the
-	// records.
+	// records, and fields that were ignored.
 	Warnings []string `json:"warnings,omitempty"`
 }
 

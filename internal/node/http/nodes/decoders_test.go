@@ -90,6 +90,14 @@ func TestWarningsAboutTimestamps(t *testing.T) {
 	})
 }
 
+func TestIgnoredEditIsNamed(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := startWithRegistry(t)
+		n.WantJSON(t, `POST /v1/topics/jobs/records {"value_base64": "AAAAAAEC", "value_json": 2}`, "200 value_json was ignored")
+		n.WantJSON(t, `POST /v1/topics/jobs/records {"key_base64": "AAAAAAEC", "key_json": 2}`, "200 the parameter key_schema")
+	})
+}
+
 func TestTableNamesTheSettingForOtherValues(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		n := nodetest.Start(t, "bucket=file://"+nodetest.Dir(t), "http.admin.tokens="+nodetest.TokenFile(t))

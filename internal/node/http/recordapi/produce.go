@@ -38,6 +38,7 @@ type produceOptions struct {
 	dryRun    bool
 	schemas   [2]producer.SchemaRef // the schemas of the key and of the value
 	encoders  [2]*producer.Encoder
+	unused    [2]bool // a record had key_json or value_json, but no schema to encode it with
 }
 
 // schemaParameters are the names of the parameters for each part of a record.
@@ -46,7 +47,7 @@ var schemaParameters = [2]struct{ schema, message string }{
 }
 
 func postRecords(q *writeRequest) (any, error) {
-	req, err := q.produceRequest()
+	req, warnings, err := q.produceRequest()
 	var results []producer.Result
 	if err == nil {
 		results, err = q.Produce(req)
@@ -66,7 +67,7 @@ func postRecords(q *writeRequest) (any, error) {
 		return nil, err
 	}
 	status, view := producedView(results, req.DryRun)
-	view.Warnings = q.timestampWarnings(req.Topic, results)
+	view.Warnings = append(warnings, q.timestampWarnings(req.Topic, results)...)
 	if status >= http.StatusServiceUnavailable {
 		if cause := q.NoController(); cause != "" {
 			view.Error += "; " + cause
@@ -115,11 +116,11 @@ func producedView(results []producer.Result, dryRun bool) (status int, view api.
 }
 
 // produceRequest reads the parameters and the body.
-func (q *writeRequest) produceRequest() (req producer.Request, err error) {
+func (q *writeRequest) produceRequest() (req producer.Request, warnings []string, err error) {
 	req = producer.Request{Topic: q.r.PathValue("topic"), Create: true}
 	o, err := parseProduceOptions(q.r.URL.RawQuery)
 	if err != nil {
-		return req, err
+		return req, nil, err
 	}
 	o.size = q.Size()
 	for part, ref := range o.schemas {
@@ -128,23 +129,35 @@ func (q *writeRequest) produceRequest() (req producer.Request, err error) {
 		}
 		ref.Topic, ref.Part = req.Topic, serde.Part(part)
 		if o.encoders[part], err = q.Encoder(ref); err != nil {
-			return req, schemaRefusal(schemaParameters[part].schema, err)
+			return req, nil, schemaRefusal(schemaParameters[part].schema, err)
 		}
 	}
 	body, err := io.ReadAll(q.body)
 	if _, limited := errors.AsType[*web.Refusal](err); limited {
-		return req, err
+		return req, nil, err
 	} else if err != nil {
-		return req, web.Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("read the body: %v", err))
+		return req, nil, web.Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("read the body: %v", err))
 	}
 	req.Records, err = o.records(body, time.Now().UnixMilli())
 	if errors.Is(err, kafka.ErrMessageTooLarge) {
-		return req, web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With("%s", *kafka.Message(err)))
+		return req, nil, web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With("%s", *kafka.Message(err)))
 	} else if err != nil {
-		return req, web.Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("%v", err))
+		return req, nil, web.Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("%v", err))
 	}
 	req.DryRun = o.dryRun
-	return req, nil
+	return req, o.warnings(), nil
+}
+
+// warnings names the fields that had no effect. Whoever masks a secret in the value_json of an
+// export would otherwise copy the secret unawares.
+func (o *produceOptions) warnings() (all []string) {
+	for part, field := range [2]string{serde.Key: "key_json", serde.Value: "value_json"} {
+		if o.unused[part] {
+			all = append(all, fmt.Sprintf("%s was ignored, and the original bytes were used; to apply edits to it, add the parameter %s",
+				field, schemaParameters[part].schema))
+		}
+	}
+	return all
 }
 
 // schemaRefusal returns the response to an error of the registry.
@@ -327,6 +340,11 @@ type printed [2]struct {
 // complete applies the request's query parameters to a record: headers, key, partition and schemas.
 // A null key or value is not encoded with a schema.
 func (o *produceOptions) complete(r *producer.Record, was printed) error {
+	for part, p := range was {
+		if p.json && o.encoders[part] == nil {
+			o.unused[part] = true
+		}
+	}
 	if r.Headers = append(r.Headers, o.headers...); o.key != nil {
 		r.Key = o.key
 	}

@@ -21,61 +21,123 @@ var update = flag.Bool("update", false, "write docs/reference/compatibility.md")
 
 // notCompared are differences that the requests do not show.
 var notCompared = []string{
-	"**Timeouts** in requests are raised to at least one second, to leave time for the change to be committed.",
+	"**Timeouts**: if a request specifies a timeout of less than one second, chronik uses one second, so that it has " +
+		"time to commit the requested change.",
 	"**Topics** beyond `partitions.max` partitions return INVALID_PARTITIONS; Apache Kafka has no such limit.",
 	"**CreatePartitions** of `__consumer_offsets` or `__transaction_state` returns POLICY_VIOLATION, because groups and transactions would lose their state; Apache Kafka accepts it.",
 	"**Tiered storage** needs no plug-ins: the broker setting `bucket` enables it ([more](../features/tiering.md)). Segments are uploaded as soon as they are closed: `remote.copy.lag.ms` and `remote.copy.lag.bytes` have no effect.",
-	"**Features**: there is no `metadata.version`. Its counterpart is the [cluster level](../operate/upgrade.md), the feature `chronik.level`, which determines the other features. `group.version` is always 1. Level 1 adds `transaction.version` 2, and level 11 adds `share.version` 2 and `streams.version` 1.",
+	"**Features**: chronik has no `metadata.version`. Its equivalent is the [cluster level](../operate/upgrade.md), " +
+		"which clients see as the feature `chronik.level`. The cluster level determines the versions of the other features. " +
+		"`group.version` is always 1. From cluster level 1, `transaction.version` is 2. From cluster level 11, " +
+		"`share.version` is 2 and `streams.version` is 1.",
 	"**UnregisterBroker** refuses a broker that is running (INVALID_REQUEST), because it would register again.",
 	"**cordoned.log.dirs** can only be set dynamically ([more](nodes.md#cordon-a-node)); Apache Kafka also accepts it in server.properties. Assignments and reassignments that add a replica to a cordoned broker return INVALID_REPLICA_ASSIGNMENT; Apache Kafka 4.3.1 accepts them.",
-	"**AlterPartitionReassignments** accepts the expected partition epoch in the tagged field 10000 (INT32), which `chronik topic alter --replicas` sets. A mismatch returns INVALID_UPDATE_VERSION. Apache Kafka ignores the field.",
-	"**AlterPartitionReassignments** [pins a partition](nodes.md#placed-replicas), so that automatic balancing leaves it alone, unless the request has the tagged field 10000. The empty tagged field 10001 unpins the partition instead of moving it; Apache Kafka ignores it. To list a topic's pinned partitions, ask DescribeConfigs for `chronik.placed.partitions`.",
-	"**Produce**, **InitProducerId**, **CreateAcls** and **DeleteTopics** accept an extra tagged field, 10001, which `--dry-run` uses to validate a change without applying it. Apache Kafka ignores it.",
-	"**ListOffsets** accepts an empty tagged field, 10000, which caps the result at the first record that a share group [still protects from retention](queues.md#retention). Apache Kafka ignores it.",
-	"**AddRaftVoter** ignores the voter's listeners: the broker has registered its address. The controller chooses the quorum's " +
-		"voters automatically until you add or remove one yourself.",
-	"**Transactions**: while the markers of a transaction are written, the producer's next request waits for up to 100 ms; Apache Kafka returns CONCURRENT_TRANSACTIONS at once.",
-	"**InitProducerId** with an old epoch returns PRODUCER_FENCED even while a transaction is open; Apache Kafka aborts the transaction.",
+	"**AlterPartitionReassignments** accepts an extra tagged field, 10000 (INT32), in which the client states the " +
+		"partition epoch that it expects. If the partition's current epoch is different, chronik returns " +
+		"INVALID_UPDATE_VERSION. `chronik topic alter --replicas` sends this field. Apache Kafka ignores it.",
+	"**AlterPartitionReassignments** also [pins the partition](nodes.md#placed-replicas) to the brokers that you chose, " +
+		"so that automatic balancing does not move it. A request that carries an expected partition epoch (tagged field " +
+		"10000) does not pin the partition. To unpin a partition without moving it, send the request with an empty tagged " +
+		"field 10001, which Apache Kafka ignores. To list a topic's pinned partitions, ask DescribeConfigs for " +
+		"`chronik.placed.partitions`.",
+	"**Produce**, **InitProducerId**, **CreateAcls** and **DeleteTopics** accept an extra tagged field, 10001, which " +
+		"tells the broker to validate the request without applying it. chronik's CLI sends this field when you pass " +
+		"`--dry-run`. Apache Kafka ignores the field.",
+	"**ListOffsets** accepts an extra, empty tagged field, 10000. If the request has this field, the returned offset is " +
+		"no higher than that of the first record that chronik is [keeping from retention for a share " +
+		"group](queues.md#retention). Apache Kafka ignores the field.",
+	"**AddRaftVoter** ignores the listeners in the request, because the new voter is a broker that has already " +
+		"registered its address with the cluster. The controller chooses the quorum's voters automatically until you add or " +
+		"remove a voter yourself.",
+	"**Transactions**: if a producer sends its next request while the commit or abort markers of its previous " +
+		"transaction are still being written, chronik holds the request for up to 100 ms. Apache Kafka returns " +
+		"CONCURRENT_TRANSACTIONS immediately.",
+	"**InitProducerId**: if a request has an outdated producer epoch, chronik returns PRODUCER_FENCED, even if the " +
+		"transactional ID has an open transaction. Apache Kafka aborts that open transaction.",
 	"**A commit** after the transaction's timeout returns PRODUCER_FENCED; with EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE, which stops a Kafka Streams application (KAFKA-20785).",
-	"**min.insync.replicas** is not set in the brokers' dynamic defaults; Apache Kafka sets it when it enables eligible leader replicas.",
-	"**min.insync.replicas** has one default for the cluster: if the brokers differ, [the highest](nodes.md#minimum-in-sync-replicas) applies.",
-	"**A refused configuration change** still applies its valid settings, and the error says so " +
-		"([exceptions](../internals/decisions/refused-configuration.md)); Apache Kafka applies none.",
+	"**min.insync.replicas**: when Apache Kafka enables eligible leader replicas, it automatically adds this setting to " +
+		"the cluster-wide dynamic broker configuration. chronik does not add it.",
+	"**min.insync.replicas** has a single default for the whole cluster. If the brokers are configured with different " +
+		"values, they all use [the highest](nodes.md#minimum-in-sync-replicas).",
+	"**Configuration changes**: if a request has both valid and invalid settings, chronik returns an error but still " +
+		"applies the valid ones, and the error message says so " +
+		"([exceptions](../internals/decisions/refused-configuration.md)). Apache Kafka applies none of the settings.",
 	"**A listener's keystore and truststore** can be [reloaded](security.md#key-stores), but a new path or password needs a restart; " +
 		"Apache Kafka changes them dynamically.",
-	"**Metadata** keeps listing a fenced broker for 9 s, but only to librdkafka-based clients, whose transactional producers need that to find a group's new coordinator; Apache Kafka does so for all clients.",
-	"**Fetch** of a [backlog](sizing.md#catch-up-reads) may be delayed within `fetch.max.wait.ms` while producers write; Apache Kafka responds at once.",
-	"**Produce** drops bytes after the end of a gzip, lz4 or snappy stream; Apache Kafka ignores them, too, but stores them.",
-	"**Produce** rejects batches with gaps in their offset deltas (INVALID_RECORD) and those larger than 256 MiB after decompression, and reports at most 128 invalid records per batch; Apache Kafka renumbers the records and has no such limits.",
-	"**Produce** appends all batches for a partition that a request names twice, and answers for each; Apache Kafka appends only the last one.",
-	"**Requests that describe groups or fetch their offsets** may repeat the same group, or the same offset with metadata, at most 100 times (INVALID_REQUEST beyond that); Apache Kafka has no limit.",
+	"**Metadata** responses to librdkafka-based clients keep listing a broker for 9 s after it is fenced, because " +
+		"librdkafka's transactional producers need that entry to find a group's new coordinator. Responses to other clients " +
+		"omit the broker immediately. Apache Kafka keeps listing the broker for all clients.",
+	"**Fetch**: when a consumer is [catching up on a backlog](sizing.md#catch-up-reads) while producers are writing, " +
+		"chronik may delay the fetch response, by at most `fetch.max.wait.ms`. Apache Kafka responds immediately.",
+	"**Produce**: if a batch has trailing bytes after the end of its gzip, lz4 or snappy stream, chronik stores the " +
+		"batch without them. Apache Kafka also accepts the batch, but stores the trailing bytes with it.",
+	"**Produce** rejects a batch that has gaps in its offset deltas (INVALID_RECORD); Apache Kafka renumbers the " +
+		"records. chronik also has two limits that Apache Kafka does not: it rejects a batch that is larger than 256 MiB " +
+		"after decompression, and its response lists at most 128 invalid records per batch.",
+	"**Produce**: if one request lists the same partition twice, chronik appends the batches of both entries and returns " +
+		"a result for each. Apache Kafka appends only the last entry's batch.",
+	"**Requests that describe groups or fetch their offsets** may list the same group at most 100 times. Likewise, one " +
+		"request may ask for the same committed offset at most 100 times, if that offset was committed with metadata. Beyond " +
+		"these limits, chronik returns INVALID_REQUEST; Apache Kafka has no limit.",
 	"**group.initial.rebalance.delay.ms** is 100 by default ([why](../internals/decisions/group-initial-rebalance-delay.md)); in Apache Kafka 3000.",
-	"**Streams groups** remember a shutdown request across a coordinator failover; Apache Kafka forgets it. They return one " +
-		"partition list for all threads with the same endpoint; Apache Kafka returns one per thread. They let an existing member " +
-		"rejoin a full group; Apache Kafka refuses it. A topic that two subtopologies read returns STREAMS_INVALID_TOPOLOGY.",
-	"**Regular expressions** of consumer groups (KIP-848) take effect with the first response; Apache Kafka resolves new ones asynchronously, and their topics arrive with the next heartbeat.",
-	"**Regular expressions** of consumer groups (KIP-848) match an internal topic only if they name it (`^__consumer_offsets$`); with Apache Kafka's coordinator `.*` also consumes `__consumer_offsets`.",
-	"**Partitions** that are created after a group subscribed to their topic have the committed offset 0, so that consumers with `auto.offset.reset=latest` skip no records; Apache Kafka commits none ([more](../internals/format/consumer-offsets.md#new-partitions)).",
+	"**Streams groups**: if a member asks to shut down the application, chronik remembers the request across a " +
+		"coordinator failover; Apache Kafka forgets it. If several stream threads have the same endpoint, chronik returns " +
+		"one partition list for that endpoint; Apache Kafka returns one per thread. If a group has reached its maximum size, " +
+		"chronik still lets an existing member rejoin; Apache Kafka refuses the member. If two subtopologies read the same " +
+		"topic, chronik returns STREAMS_INVALID_TOPOLOGY.",
+	"**Regular expressions**: when a member of a KIP-848 consumer group subscribes with a new pattern, chronik finds the " +
+		"matching topics in time for the first heartbeat response. Apache Kafka resolves the pattern asynchronously, so the " +
+		"member gets those topics with the next heartbeat.",
+	"**Regular expressions**: in a KIP-848 consumer group, a subscription pattern matches an internal topic only if the " +
+		"pattern names that topic, as `^__consumer_offsets$` does. In Apache Kafka, a group that subscribes to `.*` also " +
+		"consumes `__consumer_offsets`.",
+	"**New partitions**: if a partition is created after a group has subscribed to its topic, chronik commits offset 0 " +
+		"in that partition for the group. Consumers with `auto.offset.reset=latest` therefore do not skip the partition's " +
+		"first records. Apache Kafka commits no offset ([more](../internals/format/consumer-offsets.md#new-partitions)).",
 	"**Share groups** keep their state in `__consumer_offsets`: there is no share coordinator and no topic `__share_group_state`. An acknowledgement that is not committed within 5 seconds returns REQUEST_TIMED_OUT, and may still take effect.",
-	"**Committed offsets** expire `offsets.retention.minutes` after the records that they point to have expired, not after the group's last use. A retention time in the commit itself (OffsetCommit 2 to 4) applies as in Kafka.",
-	"**InitProducerId** works from the start; Apache Kafka returns COORDINATOR_LOAD_IN_PROGRESS to the first requests after its start.",
-	"**Access control** applies rules for `*` also to groups and transactional IDs whose names begin with a star; Apache Kafka ignores them there. Host names in rules are rejected, because only addresses match.",
-	"**Quotas** throttle a client for at most 30 seconds at a time, and removing the quota ends the throttling. A producer that is further over its quota gets REQUEST_TIMED_OUT. In Apache Kafka, throttle time has no limit.",
-	"**Connections** are closed when their user is removed or their token's signing key is revoked; in Apache Kafka, they stay open until they reauthenticate.",
-	"**Quotas** of IP addresses accept no host names, and connections above the rate are closed at once; Apache Kafka resolves names, and closes these connections when the address may connect again.",
+	"**Committed offsets**: chronik keeps a committed offset until the records that it points to have expired, and then " +
+		"for another `offsets.retention.minutes`. Apache Kafka counts that period from when the group was last used. If the " +
+		"commit request specifies its own retention time (OffsetCommit versions 2 to 4), that time applies as in Apache " +
+		"Kafka.",
+	"**InitProducerId** succeeds even on a broker that has just started; an Apache Kafka broker answers the first such " +
+		"requests with COORDINATOR_LOAD_IN_PROGRESS.",
+	"**Access control**: an ACL for the wildcard resource `*` covers every group or transactional ID, including one " +
+		"whose own name begins with `*`. Apache Kafka does not apply wildcard ACLs to such names. chronik also rejects an " +
+		"ACL whose host is a host name, because ACLs are matched only against the client's IP address.",
+	"**Quotas** throttle a client for at most 30 seconds at a time; in Apache Kafka, throttle time has no limit. If a " +
+		"producer is so far over its quota that it would have to wait longer, it gets REQUEST_TIMED_OUT. Removing a quota " +
+		"ends any throttling that is in progress.",
+	"**Connections**: when you remove a user, chronik closes that user's connections. It also closes a connection that " +
+		"logged in with a token if the key that signed the token is revoked. In Apache Kafka, such connections stay open " +
+		"until they reauthenticate.",
+	"**Quotas** on the connection rate must name an IP address; Apache Kafka also accepts a host name, and resolves it. " +
+		"When a new connection exceeds the quota, chronik closes it immediately. Apache Kafka holds the connection until the " +
+		"quota allows that address to connect again, and closes it then.",
 	"**Deny ACLs** ignore the letter case of user names on nodes with GSSAPI, because Active Directory does.",
 	"**CreateAcls** refuses the operation TWO_PHASE_COMMIT (INVALID_REQUEST), because transactions with two-phase commit are not supported.",
-	"**Delegation tokens**: a token's connections are closed when it expires, and a token is revoked when its owner or creator is removed. `allow.everyone.if.no.acl.found` does not apply to other users' tokens. An owner must have the type User. A new secret invalidates tokens; Apache Kafka gives them new HMACs. Their number and size are [limited](security.md#delegation-tokens).",
-	"**SASL**: Kerberos (GSSAPI) needs AES keys, and its settings cannot change at run time. `sasl.enabled.mechanisms` is SCRAM-SHA-256,SCRAM-SHA-512 by default; in Apache Kafka GSSAPI. Clients that do not authenticate within `connections.handshake.max.ms` are disconnected.",
-	"**PLAIN** and **SCRAM** have the same users: those of the cluster and those in `sasl.jaas.config`; in Apache Kafka, each mechanism has its own.",
+	"**Delegation tokens**: when a token expires, chronik closes the connections that logged in with it. Removing a user " +
+		"revokes the tokens that the user owns or created. `allow.everyone.if.no.acl.found` does not give a user access to " +
+		"other users' tokens. A token's owner must be a principal of type User. Changing `delegation.token.secret.key` " +
+		"invalidates existing tokens; Apache Kafka gives them new HMACs. chronik also " +
+		"[limits](security.md#delegation-tokens) the number and size of tokens.",
+	"**SASL**: `sasl.enabled.mechanisms` defaults to SCRAM-SHA-256,SCRAM-SHA-512, whereas Apache Kafka defaults to " +
+		"GSSAPI. Kerberos (GSSAPI) works only with AES keys, and you cannot change the Kerberos settings while a node is " +
+		"running. With any mechanism, the node disconnects a client that does not authenticate within " +
+		"`connections.handshake.max.ms`.",
+	"**PLAIN** and **SCRAM** share one set of users. A user can log in with either mechanism, whether the user is stored " +
+		"in the cluster or listed in `sasl.jaas.config`. In Apache Kafka, each mechanism has its own users.",
 	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
 	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, where `*` accepts any value; Apache Kafka checks them only if they are set.",
-	"**Client telemetry** needs no plug-in, and is advertised while the cluster has a " +
-		"[subscription](monitoring.md#client-metrics). A client that matches no subscription is not throttled. A client instance ID " +
-		"stays valid across reconnects, and only one principal can use it. Subscriptions are matched against the client at every " +
-		"request. Metrics that are too large after decompression return TELEMETRY_TOO_LARGE. To request all metrics from franz-go, the " +
-		"node sends an empty prefix instead of `*`.",
-	"**APIs** that are not in the [table of APIs](kafka-api.md) are not supported: they are requests between brokers. An unsupported API or version returns UNSUPPORTED_VERSION if the response has a field for an error, otherwise the connection is closed; Apache Kafka always closes it.",
+	"**Client telemetry** needs no plug-in. Nodes advertise the telemetry APIs while the cluster has at least one " +
+		"[client metrics subscription](monitoring.md#client-metrics). On every telemetry request, the node checks again " +
+		"which subscriptions match the client. If none matches, the node does not throttle the client's telemetry requests. " +
+		"A client instance ID stays valid across reconnects, and only one principal can use it. If a client pushes metrics " +
+		"that are too large after decompression, it gets TELEMETRY_TOO_LARGE. When a subscription asks for all metrics, the " +
+		"node sends franz-go clients an empty metric name prefix instead of `*`.",
+	"**APIs**: chronik supports only those in the [table of APIs](kafka-api.md). The others are requests that Apache " +
+		"Kafka's brokers send to each other. If a client uses an unsupported API or version, chronik returns " +
+		"UNSUPPORTED_VERSION, or closes the connection if that API's response has no error field. Apache Kafka always closes " +
+		"the connection.",
 }
 
 // TestDocs checks that docs/reference/compatibility.md is current. The page is generated from the

@@ -10,22 +10,25 @@ import (
 // generated from it. [Different] sends the requests that only these rows need.
 var Known = []pair.Difference{
 	{Asked: `^Metadata .*"auto-made"`, Field: `Topics.(ErrorCode: 3, not 0|Partitions: .*|TopicID: .*|.*)`,
-		Why: "**Metadata** that creates a topic returns it with its leader; Apache Kafka returns UNKNOWN_TOPIC_OR_PARTITION, and the client retries."},
+		Why: "**Metadata**: when a request auto-creates a topic, the response already includes the new topic and its partition " +
+			"leaders. Apache Kafka returns UNKNOWN_TOPIC_OR_PARTITION, and the client retries."},
 	{Asked: `^CreateTopics .*"one.name"`, Field: `Topics.(ErrorCode: 0, not 17|NumPartitions: 1, not -1|ReplicationFactor: 1, not -1|TopicID: .*)`,
-		Why: "**CreateTopics** refuses two names in one request that differ only in '.' and " +
-			"'_' (INVALID_TOPIC_EXCEPTION), as in separate requests; Apache Kafka creates both."},
+		Why: "**CreateTopics**: topic names that differ only in '.' and '_', such as `a.b` and `a_b`, collide. chronik returns " +
+			"INVALID_TOPIC_EXCEPTION whether the two names come in one request or in separate ones. Apache Kafka creates both " +
+			"topics if they come in one request."},
 	{Asked: `^CreatePartitions .*"Count":10010`, Field: `Topics.ErrorCode: -1, not .*`,
 		Why: "**CreatePartitions** of more than 10,000 partitions in one request returns POLICY_VIOLATION, " +
 			"as CreateTopics does; Apache Kafka returns UNKNOWN_SERVER_ERROR."},
 	{Asked: `^IncrementalAlterConfigs .*"no.such.broker.key"`, Field: `Resources.ErrorCode: 0, not 40`,
 		Why: "**Configuration**: unknown broker settings return INVALID_CONFIG; Apache Kafka stores them for plugins."},
 	{Asked: `^DescribeConfigs .*"ResourceName":"compacted-not".*"retention.ms".*"IncludeSynonyms":true`, Field: `Resources.Configs.ConfigSynonyms: .*`,
-		Why: "**DescribeConfigs** includes broker settings of lower precedence in a topic setting's synonyms (log.retention.hours for " +
-			"retention.ms); Apache Kafka omits them."},
+		Why: "**DescribeConfigs**: the synonyms that chronik lists for a topic setting include the lower-precedence broker " +
+			"settings. For example, the synonyms of `retention.ms` include `log.retention.hours`. Apache Kafka omits these."},
 	{Asked: `^DescribeConfigs .*"ConfigNames":\["advertised.listeners"`, Field: `Resources.Configs.ReadOnly: (false, not true|true, not false)`,
-		Why: "**DescribeConfigs** returns a broker's `listeners`, `log.dirs` and `broker.id`, derived from chronik's own settings, as " +
-			"read-only; Apache Kafka lets clients change the listeners. Changing `advertised.listeners`, which is read-only in Apache Kafka, " +
-			"needs the permissions ALTER and ALTER_CONFIGS on the cluster."},
+		Why: "**DescribeConfigs** reports a broker's `listeners`, `log.dirs` and `broker.id` as read-only; chronik derives their " +
+			"values from its own settings. In Apache Kafka, clients can change `listeners`. For `advertised.listeners` it is the " +
+			"other way around: the setting is read-only in Apache Kafka, but in chronik a client can change it if it has the " +
+			"ALTER and ALTER_CONFIGS permissions on the cluster."},
 }
 
 // Different sends the requests with intended differences.

@@ -19,8 +19,10 @@ var Known = []pair.Difference{
 	{Asked: `^Fetch .*"PartitionMaxBytes":700`, Field: `Topics.Partitions.RecordBatches: \[.*"and \d+ bytes"\], not .*`,
 		Why: "**Fetch** returns only whole batches; Apache Kafka truncates the last one at the maximum size, and clients discard it."},
 	{Asked: `^Fetch v\d+ .*"ReplicaID":5`, Field: `: "no answer: connection closed", not .*|Brokers: null, not .*`,
-		Why: "**Fetch** with the ID of a broker that is not a replica returns NOT_LEADER_OR_FOLLOWER with the " +
-			"leader's address; Apache Kafka closes the connection or omits the address, depending on the version."},
+		Why: "**Fetch**: if the request's replica ID names a broker that has no replica of the partition, chronik returns " +
+			"NOT_LEADER_OR_FOLLOWER with the leader's address. Apache Kafka closes the connection or omits the address, " +
+			"depending on the request version."},
 	{Asked: `^Fetch .*"MinBytes":100000,"MaxBytes":1048576`, Field: `Waited: true, not false`,
-		Why: "**Fetch** returns fewer than `fetch.min.bytes` at once if nothing was written for four times `fetch.max.wait.ms`; Apache Kafka waits."},
+		Why: "**Fetch**: if nothing has been written for four times `fetch.max.wait.ms`, chronik immediately returns the " +
+			"available records, even if they total less than `fetch.min.bytes`. Apache Kafka waits for more data."},
 }

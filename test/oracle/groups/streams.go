@@ -26,8 +26,8 @@ var KnownStreams = []pair.Difference{
 		Why: "**StreamsGroupHeartbeat** resends the assignment if a member reports tasks that differ from it; " +
 			"Apache Kafka sends it once, even if that response is lost."},
 	{Asked: `^StreamsGroupDescribe .*"status3"`, Field: `Groups\.Topology\.Subtopologies\.\w+\.NumPartitions: 0, not 2`,
-		Why: "**StreamsGroupDescribe** has the partition counts of internal topics whenever the group is ready; " +
-			"Apache Kafka returns 0 after a group's first heartbeat."},
+		Why: "**StreamsGroupDescribe** returns the partition counts of a streams group's internal topics whenever the group is " +
+			"ready. Just after a group's first heartbeat, Apache Kafka still reports these counts as 0."},
 }
 
 type streamsRequest = kmsg.StreamsGroupHeartbeatRequest

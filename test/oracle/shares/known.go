@@ -6,9 +6,11 @@ import "chronik/test/oracle/pair"
 // generated from it.
 var Known = []pair.Difference{
 	{Asked: `^ShareGroupHeartbeat v1 "fresh" "a" epoch 0`, Field: `Assignment.TopicPartitions: null, not .*`,
-		Why: "**ShareGroupHeartbeat** assigns a topic that is new to the group in the first response; Apache Kafka does so with a later heartbeat."},
+		Why: "**ShareGroupHeartbeat**: when a member subscribes to a topic that is new to its share group, chronik assigns the " +
+			"topic's partitions in the first heartbeat response. Apache Kafka assigns them in a later one."},
 	{Asked: `^ShareGroupHeartbeat v1 "members" "a" epoch older`, Field: `Assignment: null, not .*`,
-		Why: "**ShareGroupHeartbeat** with the previous epoch returns the assignment again, because the member has missed a response; Apache Kafka omits it."},
+		Why: "**ShareGroupHeartbeat**: if a member sends its previous member epoch, it must have missed a response, so chronik " +
+			"sends the member's assignment again. Apache Kafka responds without the assignment."},
 
 	{Asked: `^ShareFetch v2 "read_uncommitted`, Field: `Topics.Partitions.(AcquiredRecords: .*, not \["0-0 #1","2-2 #1","4-4 #1"\]|Records: .*, not "\[0-0 2-2 4-4\]")`, Why: markers},
 	{Asked: `^ShareFetch v2 "read_committed`, Field: `Topics.Partitions.(AcquiredRecords: .*, not \["0-0 #1"\]|Records: .*, not "\[0-0\]")`, Why: markers},
@@ -20,8 +22,9 @@ var Known = []pair.Difference{
 	{Asked: `^Share(Fetch|Acknowledge) .*"unsubscribed"`, Field: `Topics.Partitions.ErrorCode: (-1, not 0|3, not 121)`,
 		Why: "**ShareFetch** also serves a topic to which no member of the group has subscribed; Apache Kafka returns UNKNOWN_SERVER_ERROR."},
 	{Asked: `^Share(Fetch|Acknowledge) `, Field: `Topics.Partitions.CurrentLeader.Leader(ID|Epoch): 0, not -1`,
-		Why: "**ShareFetch** and **ShareAcknowledge** return -1 as the leader if an error has no leader hint; Apache Kafka returns 0, which " +
-			"franz-go mistakes for a move to broker 0."},
+		Why: "**ShareFetch** and **ShareAcknowledge**: when an error response does not point the client to a new leader, chronik " +
+			"sets the leader ID in the response to -1. Apache Kafka sets it to 0, which franz-go takes to mean that broker 0 is " +
+			"now the leader."},
 
 	{Asked: `^DescribeShareGroupOffsets `, Field: `Groups.Topics.Partitions.StartOffset: (0, not [18]|5, not 6|2, not 10|(2|6|7|10), not 15)`,
 		Why: "**DescribeShareGroupOffsets** returns a start offset that reflects the latest acknowledgement; Apache Kafka's is one " +
@@ -33,7 +36,8 @@ var Known = []pair.Difference{
 	{Asked: `^DescribeShareGroupOffsets .*"offsets"`, Field: `Groups.Topics.Partitions.Lag: -84, not 0`,
 		Why: "**DescribeShareGroupOffsets** returns the lag 0 for a start offset beyond the partition's end; in Apache Kafka it is negative."},
 	{Asked: `^DescribeShareGroupOffsets .*"GroupID":""`, Field: `Groups.(ErrorCode: -1, not 0|Topics: null, not .*"StartOffset":-1.*)`,
-		Why: "**DescribeShareGroupOffsets** treats the empty ID as that of an unknown group; Apache Kafka returns UNKNOWN_SERVER_ERROR if the request names a topic."},
+		Why: "**DescribeShareGroupOffsets** answers a request with an empty group ID as it would for a group that does not exist. " +
+			"Apache Kafka returns UNKNOWN_SERVER_ERROR if such a request names a topic."},
 }
 
 const (
@@ -41,6 +45,7 @@ const (
 		"Apache Kafka sends both, and members acknowledge the markers as gaps."
 	exactErrors = "**ShareFetch** returns UNKNOWN_TOPIC_ID for an unknown topic, UNKNOWN_TOPIC_OR_PARTITION for an unknown share group, " +
 		"and INVALID_REQUEST for an unknown acquire mode; Apache Kafka returns UNKNOWN_SERVER_ERROR."
-	firstStart = "**share.auto.offset.reset**: the start offset is stored with the first fetch, so that a new leader cannot skip records; " +
-		"Apache Kafka stores it with the first acknowledgement."
+	firstStart = "**share.auto.offset.reset**: chronik persists a share group's start offset when the group first fetches from a " +
+		"partition, so that a leader change cannot make the group skip records. Apache Kafka persists the offset only at the " +
+		"first acknowledgement."
 )

@@ -273,6 +273,41 @@ func TestGapCommitsNoAbortedRecords(t *testing.T) {
 	})
 }
 
+// A dry run must not promise the transactions that the restore aborts for lack of a cut.
+func TestDryRunForecastsAborts(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		c := newCopying(t, nil)
+		c.turn(true)
+		c.create("orders", "segment.ms=86400000")
+		producer := c.Client(t, kgo.TransactionalID("tx"), kgo.DefaultProduceTopic("orders"))
+		var committed []int64
+		commit := func() remains {
+			c.must(producer.BeginTransaction())
+			c.must(producer.ProduceSync(c.ctx, kgo.StringRecord("order")).FirstErr())
+			c.must(producer.EndTransaction(c.ctx, kgo.TryCommit))
+			committed = append(committed, time.Now().UnixMilli())
+			time.Sleep(20 * time.Second)
+			c.must(c.Backups.SaveAll(c.ctx))
+			return c.remains()
+		}
+		first := commit()
+		whole := commit()
+		stale := whole.without("/cuts/", "")
+		maps.Copy(stale.byKey, first.byKey)
+		for kept, r := range []remains{whole.without("/cuts/", ""), stale, whole} {
+			next := r.start(t)
+			plan, err := next.Restores.Plan(c.ctx, r.directory)
+			c.must(err)
+			next.restoreExactly(r.directory)
+			promised, _ := slices.BinarySearch(committed, plan.Reported)
+			warns := strings.Contains(strings.Join(plan.Notes, "\n"), "will be aborted")
+			if got := len(next.served()); got != kept || promised != kept || warns != (kept < len(committed)) {
+				t.Errorf("%d transactions promised and %d restored, want %d; notes %q", promised, got, kept, plan.Notes)
+			}
+		}
+	})
+}
+
 // A topic that a client has created in the new cluster is out of the way once it is purged, and its
 // records do not stay in the directory that the cluster leaves.
 func TestRestoreAfterPurge(t *testing.T) {

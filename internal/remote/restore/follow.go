@@ -240,7 +240,7 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 	from := *f.from
 	from.packs = done.Packs
 	if f.store.Image().Restores() && len(done.Watched) < len(done.Logs) {
-		if err := from.surveyPacks(ctx, f.chain); err != nil {
+		if err := from.surveyPacks(ctx, f.chain, time.UnixMilli(done.Finished)); err != nil {
 			return err
 		}
 	}

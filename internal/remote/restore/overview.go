@@ -75,7 +75,7 @@ func (s *Service) plan(ctx context.Context, b bucket.Bucket, directory string) (
 	}
 	img := s.o.Store.Image()
 	if img.Level() >= metadata.RestoreLevel {
-		if err := from.surveyPacks(ctx, c); err != nil {
+		if err := from.surveyPacks(ctx, c, s.o.Clock.Now()); err != nil {
 			return nil, err
 		}
 	}

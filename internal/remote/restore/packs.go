@@ -195,16 +195,22 @@ func ChoosePacks(ctx context.Context, b bucket.Bucket, img *metadata.Image, now 
 	if err != nil {
 		return err
 	}
-	if final.Inherited == nil {
-		if final.Cut, final.Damaged, err = final.listing.NewestCut(ctx, b, nil, now); err != nil {
-			return err
-		}
+	if err := final.chooseCut(ctx, b, now); err != nil {
+		return err
 	}
 	content, err := json.Marshal(final)
 	if err != nil {
 		return err
 	}
 	return bucket.Ensure(ctx, b, key, content)
+}
+
+// chooseCut sets f.Cut and f.Damaged. Inherited packs already have their cut.
+func (f *FinalPacks) chooseCut(ctx context.Context, b bucket.Bucket, now time.Time) (err error) {
+	if f.Inherited == nil {
+		f.Cut, f.Damaged, err = f.listing.NewestCut(ctx, b, nil, now)
+	}
+	return err
 }
 
 // packsOf returns the packs with a cluster's newest records. If inherit is set, and the cluster has

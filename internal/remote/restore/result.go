@@ -101,8 +101,7 @@ func (s *source) result(directory string, to target) *Result {
 	r.Notes = append(r.Notes, s.replicaNotes(to)...)
 	r.Notes = append(r.Notes, s.restarts(to.img)...)
 	if to.logs == nil && len(s.packs) > 0 && s.saved.Transactions != "" {
-		r.Notes = append(r.Notes, "transactions that were committed in the last seconds "+
-			"are aborted unless they are published completely; the result names their topics")
+		s.forecastAborts(r)
 	}
 	slices.Sort(r.Empty)
 	slices.SortStableFunc(r.Lost, func(a, b Lost) int {

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 	"chronik/internal/remote/ownership"
@@ -33,21 +35,25 @@ const (
 // packSurvey is what a cluster's packs contain.
 type packSurvey struct {
 	intact  map[kafka.TopicPartition]Ranges
-	damaged []string // keys
-	shallow bool     // only the indexes were read
+	cut     *backup.Cut // the one that a restore would use; may be nil
+	damaged []string    // keys
+	shallow bool        // only the indexes were read
 }
 
 // surveyPacks sets s.inPacks. It needs memory for partitions and gaps, not for packs.
-func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain) error {
+func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, now time.Time) error {
 	final, err := packsOf(ctx, c.Bucket, c.Directory, s.saved.Owner(), true)
 	if err != nil {
+		return err
+	}
+	if err := final.chooseCut(ctx, c.Bucket, now); err != nil {
 		return err
 	}
 	var size int64
 	for _, o := range final.Packs {
 		size += o.Size
 	}
-	survey := &packSurvey{intact: map[kafka.TopicPartition]Ranges{}, shallow: size > surveyBytesMax}
+	survey := &packSurvey{intact: map[kafka.TopicPartition]Ranges{}, cut: final.Cut, damaged: final.Damaged, shallow: size > surveyBytesMax}
 	var mu sync.Mutex
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(surveysAtOnce)
@@ -168,6 +174,43 @@ func (f *Found) missingRanges() map[kafka.TopicPartition]Ranges {
 		all[id] = all[id].With(o.From, o.To)
 	}
 	return all
+}
+
+// forecastAborts adds to a dry run which committed transactions the restore will abort. These are
+// usually the last seconds', but no cuts are written for as long as a partition is offline.
+func (s *source) forecastAborts(r *Result) {
+	switch {
+	case s.inPacks == nil || s.uncut || !s.transactsAfter(s.inPacks.cut):
+		r.Notes = append(r.Notes, "transactions that were committed in the last seconds "+
+			"are aborted unless they are published completely; the result names their topics")
+	case s.inPacks.cut == nil:
+		r.Reported = 0
+		r.Notes = append(r.Notes, "the bucket has no usable list of complete transactions (cut), so all transactions that are not in "+
+			"uploaded segments will be aborted; if this is a copy of the bucket, bring it up to date first")
+	default:
+		began := s.inPacks.cut.Began
+		r.Reported = min(r.Reported, began)
+		r.Notes = append(r.Notes, fmt.Sprintf("any transaction that was committed after %s will be aborted, because the bucket "+
+			"may have only part of it; the result names their topics", time.UnixMilli(began).UTC().Format(time.RFC3339)))
+	}
+}
+
+// transactsAfter reports whether the packs have states of transactions that are newer than a cut,
+// which may be nil.
+func (s *source) transactsAfter(c *backup.Cut) bool {
+	ends := map[int32]kafka.Offset{}
+	if c != nil {
+		for _, d := range c.Decided {
+			ends[d.Partition] = d.Offset
+		}
+	}
+	states := ownership.ParseTopicID(s.saved.Transactions)
+	for id, packs := range s.packs {
+		if id.Topic == states && slices.ContainsFunc(packs, func(p Packed) bool { return p.Log.End > ends[id.Partition] }) {
+			return true
+		}
+	}
+	return false
 }
 
 // surveyNotes returns what a dry run has to say about its own survey.

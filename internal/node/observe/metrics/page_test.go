@@ -31,7 +31,8 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Connections and requests", "", "connections_ request fetch_ received_ sent_ sendfile_ memory_"},
 	{"Consumer groups", "Each group's metrics come from its coordinator.", "group"},
 	{"Queues", "A [share group's](../features/queues.md) coordinator reports `chronik_queue_*`. It also reports the consumer\ngroup metrics, " +
-		"treating the first unfinished offset as committed. Partition leaders report `chronik_share_*`.", "queue_ share_"},
+		"in which a share group's committed offset is that of its first unfinished record.\n" +
+		"Partition leaders report `chronik_share_*`.", "queue_ share_"},
 	{"Transactions", "", "transaction"},
 	{"Security", "", "authentications_ http_ tls_ certificate_ cluster_connections audit_"},
 	{"Storage", "", "disk_ store_ wal_"},
@@ -40,7 +41,8 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 	{"Tiered storage", "Most of these metrics exist only with a [bucket](../features/tiering.md).", "bucket_ tier_"},
 	{"Backups", "These metrics exist after [`chronik backup on`](../operate/recovery.md#back-up-all-topics).", "backup_"},
 	{"Second region", "A standby reports `chronik_region_lag_*` and `chronik_region_failing`. Every node with a bucket " +
-		"reports\n`chronik_region_refusing`. The other metrics exist on a primary that publishes its records. See\n[Second " +
+		"reports\n`chronik_region_refusing`. The other metrics exist on a primary cluster that uploads\n" +
+		"its records for a standby. See\n[Second " +
 		"region](region.md#replication-lag) for normal values.", "region_"},
 	{"Links", "Each node reports the partitions that it leads, for each link. See\n[Links](migration.md#link-status).", "link_"},
 	{"Tables", "A [table's](../features/tables.md) metrics come from the node that commits it.", "table_"},
@@ -106,9 +108,10 @@ The [alerts and the dashboard](../operate/monitoring.md#alerts) use these, and m
 
 ## Labels
 
-Clients choose group IDs, which can be any bytes. In a label, a byte that is not UTF-8 appears as
-U+FFFD and two hexadecimal digits, and an ID of more than 512 bytes ends in a hash. ´/v1/groups´ has
-the exact bytes in ´group_base64´.
+A group ID can contain any bytes, so a node may have to alter the ID to use it as a label value. It
+replaces each byte that is not valid UTF-8 with the character U+FFFD, followed by the byte's two
+hexadecimal digits. It also truncates an ID of more than 512 bytes, and appends a hash. To see the
+exact bytes of an ID that is not UTF-8, read ´group_base64´ in ´/v1/groups´.
 `
 
 // TestMetricsPage fails if docs/reference/metrics.md is out of date.

@@ -64,12 +64,17 @@ chronik help configuration    # all settings
 | 4 | a clean shutdown was interrupted, by a second signal or by ´shutdown.max.ms´; or a node got SIGTERM or SIGINT before it was ready |
 | 5 | ´chronik apply --dry-run´ found a difference |
 
-If a command gets only a partial result, it prints what it has, reports what is missing,
-and exits with 1.
+If a command gets only a partial result, it prints what it has, reports what is missing, and exits
+with 1.
+
+If you pass a flag that has no effect, such as ´--key-separator´ with ´produce --format json´, the
+command prints a warning on standard error and continues. ´chronik bench´ exits with an error
+instead, so that you do not attribute a measurement to a flag that did nothing.
 
 ## Durations, sizes and times
 
-Commands, configuration files, ´apply´, the HTTP API and the console all accept the same formats.
+You write durations, sizes and times the same way in commands, configuration files, the files for
+´chronik apply´, the HTTP API and the console.
 
 | kind | examples | notes |
 | --- | --- | --- |
@@ -80,22 +85,22 @@ Commands, configuration files, ´apply´, the HTTP API and the console all accep
 
 Three kinds of values are rejected, because they are probably mistakes:
 
-- a time that looks like seconds or microseconds since 1970, unless it is the timestamp of a record
-  that you produce;
+- a numeric time that looks like seconds or microseconds since 1970 rather than milliseconds, such
+  as ´1798099200´ (this check does not apply to the timestamps of records that you produce);
 - an offset more than a million past the end of every partition;
 - a reset of a group's offsets to a time more than a day ahead.
 
-Settings are stored as plain numbers. Units do not work over the Kafka protocol, so you cannot use
-them with ´kafka-configs´.
-
-If a flag would have no effect, the command warns on standard error; ´bench´ fails instead.
+When you give a setting a value with a unit, chronik stores it as a plain number: ´retention.ms=7d´
+becomes ´604800000´. Units do not work over the Kafka protocol, so with tools such as
+´kafka-configs´ you must pass the plain number.
 
 ## Questions
 
-´topic alter´, ´topic delete´, ´link resume´, ´link delete´ and ´region discard´ ask before they delete
-records, if standard input and standard error are terminals. ´group delete´ and ´group config´ ask
-before they let retention delete a queue's unfinished records. ´--yes´ skips the prompt. ´apply´ has
-[its own rule](apply.md#deletions).
+If standard input and standard error are terminals, these commands ask for confirmation before they
+delete records: ´topic alter´, ´topic delete´, ´link resume´, ´link delete´ and ´region discard´.
+The commands ´group delete´ and ´group config´ also ask if the change would let retention delete
+records that a share group has not finished processing. Pass ´--yes´ to skip the prompt.
+´chronik apply´ has [its own rules for confirming deletions](apply.md#deletions).
 
 ## Waiting in scripts
 
@@ -103,14 +108,15 @@ With ´--wait´, the commands ´cluster status´, ´health´, ´backup status´,
 ´region follow´, ´region status´ and ´queue dead´ check once a second until their condition holds, and
 print only the final result. Every 10 s they report on standard error what they are waiting for.
 
-They keep trying while nodes are unreachable, but fail at once on errors such as a wrong password.
-There is no time limit unless you set ´--wait-timeout´, after which they exit with 1. ´--timeout´
-applies to each check.
+With ´--wait´, a command keeps trying while nodes are unreachable, but fails at once on errors such
+as a wrong password. To limit the total wait, set ´--wait-timeout´: the command exits with 1 when
+that time is up. By default there is no limit, because ´--timeout´ applies only to each single
+check.
 
 ## Connection flags
 
-Commands that connect to a cluster take these flags. The tables below repeat one only if it means
-something different for that command.
+Every command that connects to a cluster takes the following flags. The command tables further down
+this page omit these flags, except where a flag has a different meaning for a particular command.
 `
 
 func commandsPage(t *testing.T) string {

@@ -70,8 +70,9 @@ extension ´.properties´ or by its content. Listeners, advertised addresses, da
 voters, rack and keystores are mapped to chronik's settings. You can add chronik's own settings to
 the same file, where they take precedence.
 
-At startup, the node logs the settings that it ignores. In this file, they include
-´unclean.leader.election.enable=true´; run an unclean election by hand with ´chronik cluster elect --unclean´.
+At startup, the node logs the settings that it ignores. If ´server.properties´ has
+´unclean.leader.election.enable=true´, the node ignores that setting too. When you need an unclean
+election, run ´chronik cluster elect --unclean´ yourself.
 
 The node does not start if the file
 
@@ -119,20 +120,23 @@ Broker settings come from these sources, highest precedence first:
 | the [variables of Kafka's images](containers.md#variables) | ´KAFKA_NUM_PARTITIONS=6´ |
 | the file in ´--config FILE´ or ´CHRONIK_CONFIG´: TOML, or [server.properties](#apache-kafkas-serverproperties) | ´num.partitions = 6´ |
 
-In TOML, use dotted names or tables. A name that is also a prefix of other names needs
-quotes: ´"log.sync" = "interval"´.
+In a TOML file, you can write setting names as dotted keys, such as ´num.partitions = 6´, or group
+them in TOML tables. If a setting's whole name is also the beginning of other settings' names, put
+it in quotes: ´"log.sync" = "interval"´.
 
 Choose topic settings when you create a topic, or later with ´chronik topic alter´ or any Kafka client. The
 broker setting in the *default from* column provides the default for all topics.
 
-Settings marked † exist only in chronik. chronik recognizes every Apache Kafka 4.3 setting, with
-the same type and range. Each one works as in Kafka or is [ignored](#keys-without-effect), unless
-its value is rejected as described below.
+Settings marked † exist only in chronik. chronik also recognizes every Apache Kafka 4.3 setting,
+with the same type and range. A Kafka setting either works as it does in Kafka, or is accepted and
+[ignored](#keys-without-effect). However, chronik rejects some values, as the next section
+describes.
 
 ## Rejected settings
 
-- A node refuses to start with an unknown setting or an invalid value, and says where it is set. An
-  unrelated ´CHRONIK_…´ variable only causes a warning.
+- If a setting is unknown or has an invalid value, the node refuses to start, and the error says
+  where you set it. If an environment variable starts with ´CHRONIK_´ but is unrelated to any
+  setting, the node only logs a warning.
 - A value that requests an unsupported feature, such as ´unclean.leader.election.enable=true´, is
   rejected with the reason. (In ´server.properties´, that particular setting is ignored instead.)
 - If a client changes several settings at once and one is rejected, the others still apply, and the

@@ -35,17 +35,19 @@ var notCompared = []string{
 	"**AlterPartitionReassignments** accepts an extra tagged field, 10000 (INT32), in which the client states the " +
 		"partition epoch that it expects. If the partition's current epoch is different, chronik returns " +
 		"INVALID_UPDATE_VERSION. `chronik topic alter --replicas` sends this field. Apache Kafka ignores it.",
-	"**AlterPartitionReassignments** also [pins the partition](nodes.md#placed-replicas) to the brokers that you chose, " +
-		"so that automatic balancing does not move it. A request that carries an expected partition epoch (tagged field " +
-		"10000) does not pin the partition. To unpin a partition without moving it, send the request with an empty tagged " +
-		"field 10001, which Apache Kafka ignores. To list a topic's pinned partitions, ask DescribeConfigs for " +
-		"`chronik.placed.partitions`.",
+	"**AlterPartitionReassignments**: when you reassign a partition, chronik also [pins the " +
+		"partition](nodes.md#placed-replicas) to the brokers that you chose, so that automatic balancing does not move " +
+		"it again. Two chronik-specific tagged fields change this behavior, and Apache Kafka ignores both. If the " +
+		"request has field 10000 (the expected partition epoch), chronik moves the partition without pinning it. If the " +
+		"request has an empty field 10001, chronik unpins the partition without moving it. To list a topic's pinned " +
+		"partitions, ask DescribeConfigs for `chronik.placed.partitions`.",
 	"**Produce**, **InitProducerId**, **CreateAcls** and **DeleteTopics** accept an extra tagged field, 10001, which " +
 		"tells the broker to validate the request without applying it. chronik's CLI sends this field when you pass " +
 		"`--dry-run`. Apache Kafka ignores the field.",
-	"**ListOffsets** accepts an extra, empty tagged field, 10000. If the request has this field, the returned offset is " +
-		"no higher than that of the first record that chronik is [keeping from retention for a share " +
-		"group](queues.md#retention). Apache Kafka ignores the field.",
+	"**ListOffsets** accepts an extra, empty tagged field, 10000. chronik can [protect records from deletion until " +
+		"a share group has processed them](queues.md#retention), and this field caps the result at the first protected " +
+		"record. For example, if records are protected from offset 100 on, a request with the field returns at most " +
+		"100. Apache Kafka ignores the field.",
 	"**AddRaftVoter** ignores the listeners in the request, because the new voter is a broker that has already " +
 		"registered its address with the cluster. The controller chooses the quorum's voters automatically until you add or " +
 		"remove a voter yourself.",
@@ -54,7 +56,9 @@ var notCompared = []string{
 		"CONCURRENT_TRANSACTIONS immediately.",
 	"**InitProducerId**: if a request has an outdated producer epoch, chronik returns PRODUCER_FENCED, even if the " +
 		"transactional ID has an open transaction. Apache Kafka aborts that open transaction.",
-	"**A commit** after the transaction's timeout returns PRODUCER_FENCED; with EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE, which stops a Kafka Streams application (KAFKA-20785).",
+	"**A commit** of a transaction that has already timed out gets PRODUCER_FENCED from chronik. If the producer " +
+		"uses EndTxn v5, Apache Kafka 4.3 returns INVALID_TXN_STATE instead, and that error stops a Kafka Streams " +
+		"application (KAFKA-20785).",
 	"**min.insync.replicas**: when Apache Kafka enables eligible leader replicas, it automatically adds this setting to " +
 		"the cluster-wide dynamic broker configuration. chronik does not add it.",
 	"**min.insync.replicas** has a single default for the whole cluster. If the brokers are configured with different " +
@@ -62,8 +66,9 @@ var notCompared = []string{
 	"**Configuration changes**: if a request has both valid and invalid settings, chronik returns an error but still " +
 		"applies the valid ones, and the error message says so " +
 		"([exceptions](../internals/decisions/refused-configuration.md)). Apache Kafka applies none of the settings.",
-	"**A listener's keystore and truststore** can be [reloaded](security.md#key-stores), but a new path or password needs a restart; " +
-		"Apache Kafka changes them dynamically.",
+	"**A listener's keystore and truststore**: chronik can [reload](security.md#key-stores) these files while it " +
+		"runs, but you must restart the node to change a file's path or password. Apache Kafka can also change the path " +
+		"and password without a restart.",
 	"**Metadata** responses to librdkafka-based clients keep listing a broker for 9 s after it is fenced, because " +
 		"librdkafka's transactional producers need that entry to find a group's new coordinator. Responses to other clients " +
 		"omit the broker immediately. Apache Kafka keeps listing the broker for all clients.",
@@ -76,9 +81,10 @@ var notCompared = []string{
 		"after decompression, and its response lists at most 128 invalid records per batch.",
 	"**Produce**: if one request lists the same partition twice, chronik appends the batches of both entries and returns " +
 		"a result for each. Apache Kafka appends only the last entry's batch.",
-	"**Requests that describe groups or fetch their offsets** may list the same group at most 100 times. Likewise, one " +
-		"request may ask for the same committed offset at most 100 times, if that offset was committed with metadata. Beyond " +
-		"these limits, chronik returns INVALID_REQUEST; Apache Kafka has no limit.",
+	"**Requests that describe groups or fetch their offsets**: chronik limits duplicate entries within one request. " +
+		"It returns INVALID_REQUEST if a request repeats the same group more than 100 times. It does the same if a " +
+		"request asks more than 100 times for one partition's committed offset, and that offset was committed with a " +
+		"metadata string. Apache Kafka has no such limits.",
 	"**group.initial.rebalance.delay.ms** is 100 by default ([why](../internals/decisions/group-initial-rebalance-delay.md)); in Apache Kafka 3000.",
 	"**Streams groups**: if a member asks to shut down the application, chronik remembers the request across a " +
 		"coordinator failover; Apache Kafka forgets it. If several stream threads have the same endpoint, chronik returns " +
@@ -113,7 +119,9 @@ var notCompared = []string{
 	"**Quotas** on the connection rate must name an IP address; Apache Kafka also accepts a host name, and resolves it. " +
 		"When a new connection exceeds the quota, chronik closes it immediately. Apache Kafka holds the connection until the " +
 		"quota allows that address to connect again, and closes it then.",
-	"**Deny ACLs** ignore the letter case of user names on nodes with GSSAPI, because Active Directory does.",
+	"**Deny ACLs**: on a node with Kerberos (GSSAPI) enabled, a deny ACL matches user names case-insensitively, so " +
+		"an ACL that denies `bob` also denies `BOB`. The reason is that Active Directory lets the same user log in " +
+		"under either spelling.",
 	"**CreateAcls** refuses the operation TWO_PHASE_COMMIT (INVALID_REQUEST), because transactions with two-phase commit are not supported.",
 	"**Delegation tokens**: when a token expires, chronik closes the connections that logged in with it. Removing a user " +
 		"revokes the tokens that the user owns or created. `allow.everyone.if.no.acl.found` does not give a user access to " +
@@ -126,14 +134,18 @@ var notCompared = []string{
 		"`connections.handshake.max.ms`.",
 	"**PLAIN** and **SCRAM** share one set of users. A user can log in with either mechanism, whether the user is stored " +
 		"in the cluster or listed in `sasl.jaas.config`. In Apache Kafka, each mechanism has its own users.",
-	"**SCRAM** works with librdkafka before 2.6.1, which repeats a part of the nonce (librdkafka#4895); Apache Kafka 4 refuses it.",
-	"**OAUTHBEARER** requires `sasl.oauthbearer.expected.issuer` and `sasl.oauthbearer.expected.audience`, where `*` accepts any value; Apache Kafka checks them only if they are set.",
+	"**SCRAM**: librdkafka versions before 2.6.1 wrongly repeat a part of the nonce when they log in " +
+		"(librdkafka#4895). chronik accepts these logins; Apache Kafka 4 rejects them.",
+	"**OAUTHBEARER**: in chronik, you must set both `sasl.oauthbearer.expected.issuer` and " +
+		"`sasl.oauthbearer.expected.audience`. To accept any issuer or any audience, set that setting to `*`. In Apache " +
+		"Kafka, both settings are optional, and leaving one unset skips that check.",
 	"**Client telemetry** needs no plug-in. Nodes advertise the telemetry APIs while the cluster has at least one " +
 		"[client metrics subscription](monitoring.md#client-metrics). On every telemetry request, the node checks again " +
-		"which subscriptions match the client. If none matches, the node does not throttle the client's telemetry requests. " +
-		"A client instance ID stays valid across reconnects, and only one principal can use it. If a client pushes metrics " +
-		"that are too large after decompression, it gets TELEMETRY_TOO_LARGE. When a subscription asks for all metrics, the " +
-		"node sends franz-go clients an empty metric name prefix instead of `*`.",
+		"which subscriptions match the client. If none matches, the node does not throttle the client's telemetry " +
+		"requests. A client instance ID stays valid across reconnects, and only one principal can use it. If a client " +
+		"pushes metrics that are too large after decompression, it gets TELEMETRY_TOO_LARGE. A subscription asks for " +
+		"all metrics with the name prefix `*`, but franz-go takes `*` literally and would push nothing. The node " +
+		"therefore sends franz-go clients an empty prefix instead.",
 	"**APIs**: chronik supports only those in the [table of APIs](kafka-api.md). The others are requests that Apache " +
 		"Kafka's brokers send to each other. If a client uses an unsupported API or version, chronik returns " +
 		"UNSUPPORTED_VERSION, or closes the connection if that API's response has no error field. Apache Kafka always closes " +

@@ -23,6 +23,7 @@ var Known = []pair.Difference{
 			"NOT_LEADER_OR_FOLLOWER with the leader's address. Apache Kafka closes the connection or omits the address, " +
 			"depending on the request version."},
 	{Asked: `^Fetch .*"MinBytes":100000,"MaxBytes":1048576`, Field: `Waited: true, not false`,
-		Why: "**Fetch**: if nothing has been written for four times `fetch.max.wait.ms`, chronik immediately returns the " +
-			"available records, even if they total less than `fetch.min.bytes`. Apache Kafka waits for more data."},
+		Why: "**Fetch**: when all fetched partitions are idle, chronik immediately returns the available records, even if they total less " +
+			"than `fetch.min.bytes`. Idle means that the last write was at least 4 × `fetch.max.wait.ms` ago, for example 2 " +
+			"s ago if the setting is 500 ms. Apache Kafka waits for more data."},
 }

@@ -23,8 +23,9 @@ var KnownStreams = []pair.Difference{
 	{Asked: `^StreamsGroupHeartbeat .*"MemberID":"changed"`, Field: `.*`,
 		Why: "**A streams group** without members accepts a changed topology; Apache Kafka returns INVALID_REQUEST until the group is deleted."},
 	{Asked: `^StreamsGroupHeartbeat .*"MemberID":"deaf","MemberEpoch":2`, Field: `Tasks: .*`,
-		Why: "**StreamsGroupHeartbeat** resends the assignment if a member reports tasks that differ from it; " +
-			"Apache Kafka sends it once, even if that response is lost."},
+		Why: "**StreamsGroupHeartbeat**: if the tasks that a member reports differ from its assignment, chronik sends the " +
+			"assignment again. Apache Kafka sends each assignment only once, even if the member never receives that " +
+			"response."},
 	{Asked: `^StreamsGroupDescribe .*"status3"`, Field: `Groups\.Topology\.Subtopologies\.\w+\.NumPartitions: 0, not 2`,
 		Why: "**StreamsGroupDescribe** returns the partition counts of a streams group's internal topics whenever the group is " +
 			"ready. Just after a group's first heartbeat, Apache Kafka still reports these counts as 0."},

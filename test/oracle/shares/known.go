@@ -32,9 +32,11 @@ var Known = []pair.Difference{
 	{Asked: `^DescribeShareGroupOffsets .*"latest`, Field: `Groups.Topics.Partitions.(StartOffset: -1, not 5|Lag: -1, not 0)`, Why: firstStart},
 	{Asked: `^DescribeShareGroupOffsets .*"by_duration`, Field: `Groups.Topics.Partitions.(StartOffset: -1, not 0|Lag: -1, not 10)`, Why: firstStart},
 	{Asked: `^DescribeShareGroupOffsets .*"offsets","Topics":null`, Field: `Groups.Topics.Partitions: .*, not .*"StartOffset":7\},.*"Partition":1,"StartOffset":-1\}\]`,
-		Why: "**DescribeShareGroupOffsets** lists all partitions of a group's topics; Apache Kafka omits those that were neither assigned nor reset."},
+		Why: "**DescribeShareGroupOffsets** lists all partitions of a share group's topics. Apache Kafka lists a partition " +
+			"only if it has been assigned to a member, or if the group's offset in it has been reset."},
 	{Asked: `^DescribeShareGroupOffsets .*"offsets"`, Field: `Groups.Topics.Partitions.Lag: -84, not 0`,
-		Why: "**DescribeShareGroupOffsets** returns the lag 0 for a start offset beyond the partition's end; in Apache Kafka it is negative."},
+		Why: "**DescribeShareGroupOffsets**: if a share group's start offset is beyond the end of the partition, chronik " +
+			"reports a lag of 0. Apache Kafka reports a negative lag."},
 	{Asked: `^DescribeShareGroupOffsets .*"GroupID":""`, Field: `Groups.(ErrorCode: -1, not 0|Topics: null, not .*"StartOffset":-1.*)`,
 		Why: "**DescribeShareGroupOffsets** answers a request with an empty group ID as it would for a group that does not exist. " +
 			"Apache Kafka returns UNKNOWN_SERVER_ERROR if such a request names a topic."},

@@ -6,6 +6,7 @@ import "chronik/test/oracle/pair"
 // generated from it.
 var Known = []pair.Difference{
 	{Asked: `^ListTransactions .*"DurationFilterMillis":3600000`, Field: `TransactionStates: .*`,
-		Why: "**ListTransactions** filtered by duration returns only open transactions; " +
-			"Apache Kafka also returns transactional IDs with no open transaction, as if one had started in 1970."},
+		Why: "**ListTransactions**: if the request filters by duration, chronik returns only open transactions. Apache Kafka " +
+			"also returns transactional IDs that have no open transaction, because it treats them as having a transaction " +
+			"that started in 1970."},
 }

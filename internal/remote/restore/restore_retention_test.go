@@ -15,11 +15,11 @@ func TestWithRetention(t *testing.T) {
 		dynamic map[string]string
 		want    string
 	}{
-		{nil, ownership.Retention{5, 5}, nil, "map[]"},
-		{&ownership.Retention{5, -1}, ownership.Retention{5, -1}, nil, "map[]"},
-		{&ownership.Retention{-1, 6}, ownership.Retention{5, 5}, nil, "map[log.retention.bytes:6 log.retention.ms:-1]"},
-		{&ownership.Retention{4, 4}, ownership.Retention{5, -1}, nil, "map[]"},
-		{&ownership.Retention{-1, -1}, ownership.Retention{5, -1}, map[string]string{"log.retention.ms": "3"}, "map[log.retention.ms:3]"},
+		{nil, ownership.Retention{Millis: 5, Bytes: 5}, nil, "map[]"},
+		{&ownership.Retention{Millis: 5, Bytes: -1}, ownership.Retention{Millis: 5, Bytes: -1}, nil, "map[]"},
+		{&ownership.Retention{Millis: -1, Bytes: 6}, ownership.Retention{Millis: 5, Bytes: 5}, nil, "map[log.retention.bytes:6 log.retention.ms:-1]"},
+		{&ownership.Retention{Millis: 4, Bytes: 4}, ownership.Retention{Millis: 5, Bytes: -1}, nil, "map[]"},
+		{&ownership.Retention{Millis: -1, Bytes: -1}, ownership.Retention{Millis: 5, Bytes: -1}, map[string]string{"log.retention.ms": "3"}, "map[log.retention.ms:3]"},
 	} {
 		static := *config.Default()
 		static.Topic.RetentionMillis, static.Topic.RetentionBytes = tc.here.Millis, tc.here.Bytes

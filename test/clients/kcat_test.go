@@ -118,7 +118,7 @@ func TestKcatJSON(t *testing.T) {
 		return string(out)
 	}
 	original, copied := prefix+"-original", prefix+"-copy"
-	chronik("", "topic", "create", original, copied, "--partitions", "2")
+	chronik("", "topic", "create", original, copied, "--partitions", "2", "--config", "retention.ms=-1")
 	chronik(`{"key":"k","value":"v \"\u00fc\" \n\u0001","headers":["a","1","b","","a",null],"partition":1,"timestamp":1764576000123}
 {"key":null,"value":null,"partition":1,"timestamp":5}
 {"key":"","value":"","partition":1,"timestamp":1764576000125}

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
+	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
 const (
@@ -124,8 +125,10 @@ func (v *Liveness) review(c *BrokerState, now time.Time, img *metadata.Image, b 
 	if p.checked == check {
 		return
 	}
-	moves := len(State{Image: img, Damaged: v.Damaged()}.moved(b, again)) > 0
-	if moves && again.Stuck && p.last.Lease == metadata.LeaseHeld {
+	changes := State{Image: img, Damaged: v.Damaged()}.moved(b, again)
+	moves := len(changes) > 0
+	replaced := slices.ContainsFunc(changes, changesLeader) && s.fault != metadata.FaultDiskFull
+	if (replaced || moves && again.Stuck) && p.last.Lease == metadata.LeaseHeld { // as in judge
 		p.yield = true
 		return
 	}
@@ -137,6 +140,8 @@ func (v *Liveness) review(c *BrokerState, now time.Time, img *metadata.Image, b 
 		c.Stuck = again.Stuck
 	}
 }
+
+func changesLeader(r *pb.Record) bool { return r.GetPartitionChanged().GetNextLeaderEpoch() }
 
 // checked is the state in which the partitions of a demoted broker were last checked.
 type checked struct {

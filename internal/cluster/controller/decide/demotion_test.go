@@ -308,3 +308,29 @@ func TestDemotionOfTheController(t *testing.T) {
 		}
 	}
 }
+
+// A demoted broker goes on leading while nobody else can. Once others can, it must yield again.
+func TestLateHandoverWaitsForTheLease(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	partition := w.create()
+	w.do(BrokerState{ID: 2, Epoch: AnyEpoch, Fenced: Set})
+	w.do(BrokerState{ID: 3, Epoch: AnyEpoch, Fenced: Set})
+	w.run(2*time.Second, reports{1: hangs})
+	w.run(time.Second, nil)
+	w.want("after the stall", faults{1: metadata.FaultDiskHung})
+	grow := metadata.UpdateISR{Partition: kafka.TopicPartition{Topic: kafka.TopicID{1}}}
+	grow.LeaderEpoch = partition().LeaderEpoch
+	grow.Base = partition().PartitionEpoch
+	for b := range w.s.Image.Brokers() {
+		grow.ISR = append(grow.ISR, metadata.ISRMember{Broker: b.ID, Epoch: b.Epoch})
+	}
+	w.do(grow)
+	w.run(time.Second, reports{1: func(hb *metadata.Heartbeat) { hb.Lease = metadata.LeaseHeld }})
+	if leader := partition().Leader; leader != 1 {
+		t.Errorf("broker %d leads while broker 1 has its lease", leader)
+	}
+	w.run(500*time.Millisecond, nil)
+	if p := partition(); p.Leader != 2 || slices.Contains(p.ISR, 1) {
+		t.Errorf("leader %d and ISR %v after broker 1 has yielded", p.Leader, p.ISR)
+	}
+}

@@ -82,10 +82,13 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 	return d, nil
 }
 
-// relieveSlow removes demoted replicas from the ISR if the others suffice for acks=all again.
+// relieveSlow removes demoted followers from the ISR if the others suffice for acks=all again. A
+// demoted leader must give up its lease first, so it is left to Liveness.review.
 func (s State) relieveSlow(ch *partitionChange) {
 	fast := *ch
-	fast.next.ISR = slices.DeleteFunc(slices.Clone(ch.next.ISR), func(id kafka.BrokerID) bool { return s.fitness(id) == slow })
+	fast.next.ISR = slices.DeleteFunc(slices.Clone(ch.next.ISR), func(id kafka.BrokerID) bool {
+		return id != ch.next.Leader && s.fitness(id) == slow
+	})
 	if len(fast.next.ISR) > 0 && !s.Image.UnderMinInsync(ch.topic, &fast.next) {
 		ch.next.ISR = fast.next.ISR
 	}

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# screenshot.sh [FILE]: takes the README's picture of the console with bin/chronik, in about three
+# screenshot.sh [FILE [PAGE]]: takes a picture of the console with bin/chronik, in about three
 # minutes. The picture shows latencies, so the machine should be idle. It needs Chromium (or
 # CHRONIK_BROWSER), and the default ports.
 set -euo pipefail
@@ -28,6 +28,6 @@ flags=(--headless --disable-gpu --disable-quic --no-first-run --disable-backgrou
   --disable-component-update --disable-sync --hide-scrollbars "--window-size=1280,860")
 [ "$(id -u)" != 0 ] || flags+=(--no-sandbox) # Chromium has no sandbox for root
 "$browser" "${flags[@]}" --user-data-dir="$dir/browser" --screenshot="$dir/shot.png" \
-  http://127.0.0.1:6092/console/ >"$dir/log" 2>&1 || { cat "$dir/log" >&2; exit 1; }
+  "http://127.0.0.1:6092/console/${2:-}" >"$dir/log" 2>&1 || { cat "$dir/log" >&2; exit 1; }
 cp "$dir/shot.png" "$picture"
 echo "wrote $picture"

@@ -90,6 +90,7 @@ func (c *Controller) restore(j *journal, r *recovered) error {
 		hardState: r.hardState, savedCommit: r.hardState.GetCommit(),
 		lastIndex: r.last(), found: max(r.last(), refill.reach()), process: &c.process,
 		marked: found.exists(), refill: refill, deletions: newDeletions(c.o.StoredTopics),
+		roll:     rollCall{ticks: rollCallTicks},
 		barrier:  newBarrier(),
 		liveness: decide.NewLiveness(c.o.Liveness),
 		snapshot: snapshotting{grown: r.bytes, size: r.size, index: r.meta.GetIndex(), due: r.crowded, positions: r.positions},

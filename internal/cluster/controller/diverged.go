@@ -2,6 +2,7 @@ package controller
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -10,6 +11,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/transport"
@@ -58,11 +60,11 @@ func (l *loop) contradiction(m *raftpb.Message) string {
 	var named []entryID
 	switch m.GetType() {
 	case raftpb.MsgApp:
+		if index := l.forkedAt(m); index > 0 {
+			return fmt.Sprintf("the controller has another entry %d of the same term", index)
+		}
 		if m.GetIndex() > uint64(l.image.Offset()) {
 			return ""
-		}
-		if i := slices.IndexFunc(m.GetEntries(), l.appliedOther); i >= 0 {
-			return fmt.Sprintf("the controller has another entry %d than was committed here", m.GetEntries()[i].GetIndex())
 		}
 		named = lists.Map(m.GetEntries(), func(e *raftpb.Entry) entryID { return entryID{e.GetTerm(), e.GetIndex()} })
 		named = append(named, entryID{m.GetLogTerm(), m.GetIndex()})
@@ -90,15 +92,48 @@ func (l *loop) contradicts(e entryID) bool {
 	return e.term > l.imageTerm // the entry is in a snapshot, and terms never decrease
 }
 
-// appliedOther reports whether this node has applied other data with the index and term of e. That
+// forkedAt returns the index of an entry that has other data here than in a leader's append,
+// although its term is the same; 0 if there is none. Raft would take the two logs for equal. It
 // takes two leaders in one term, which a voter allows if it has lost its vote.
-func (l *loop) appliedOther(e *raftpb.Entry) bool {
-	term, err := l.storage.Term(e.GetIndex())
-	if e.GetIndex() > uint64(l.image.Offset()) || err != nil || term != e.GetTerm() {
-		return false
+func (l *loop) forkedAt(m *raftpb.Message) uint64 {
+	if sum := l.previousSum(m); sum != nil && len(m.GetContext()) > 0 && !bytes.Equal(sum, m.GetContext()) {
+		return m.GetIndex()
 	}
-	own, err := l.storage.Entries(e.GetIndex(), e.GetIndex()+1, math.MaxUint64)
-	return err == nil && !bytes.Equal(own[0].GetData(), e.GetData())
+	for _, e := range m.GetEntries() {
+		if own := l.storedEntry(entryID{e.GetTerm(), e.GetIndex()}); own != nil && !bytes.Equal(own.GetData(), e.GetData()) {
+			return e.GetIndex()
+		}
+	}
+	return 0
+}
+
+// namePrevious adds the checksum of the preceding entry to an append, in a field that Raft leaves
+// empty there.
+func (l *loop) namePrevious(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgApp && l.image.Level() >= markLevel {
+		m.Context = l.previousSum(m)
+	}
+}
+
+// previousSum returns the checksum of this node's entry before an append; nil if it has none.
+func (l *loop) previousSum(m *raftpb.Message) []byte {
+	e := l.storedEntry(entryID{m.GetLogTerm(), m.GetIndex()})
+	if e == nil {
+		return nil
+	}
+	return binary.LittleEndian.AppendUint32(nil, crc32c.Sum(e.GetData()))
+}
+
+// storedEntry returns a durable entry; nil if this node lacks it, or has it only in a snapshot.
+func (l *loop) storedEntry(id entryID) *raftpb.Entry {
+	if term, err := l.storage.Term(id.index); err != nil || term != id.term {
+		return nil
+	}
+	entries, err := l.storage.Entries(id.index, id.index+1, math.MaxUint64)
+	if err != nil {
+		return nil
+	}
+	return entries[0]
 }
 
 // lostTopic returns a topic that a newer snapshot lacks without having deleted it, or nil.

@@ -40,8 +40,8 @@
 // store.go has the commands of metadata.Store, and command.go runs and retries them. election.go
 // elects a new controller as soon as the old one is known to be dead. commit_votes.go keeps
 // elections possible during a change of the voters. mark.go notices that the WAL has lost entries,
-// and refill.go gets them back. old_copy.go and diverged.go stop a node after a loss that the mark
-// could not show.
+// and refill.go gets them back. For a loss that the mark cannot show, roll_call.go keeps the node
+// from winning an election, and old_copy.go and diverged.go stop a node afterwards.
 //
 // Start reading at controller.go, then loop.go and propose.go.
 // docs/internals/format/metadata-wal.md describes the format.

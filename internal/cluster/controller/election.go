@@ -87,9 +87,8 @@ func (l *loop) peerEvent(e peer.Event) {
 		l.hasten()
 	case e.Kind == peer.Up:
 		delete(l.election.dead, id)
-		if l.known == raft.None {
-			l.hasten()
-		}
+		l.showLog(id)
+		l.hasten()
 	}
 }
 

@@ -69,6 +69,7 @@ type loop struct {
 	election election
 	member   voterChanges
 	transfer transfer
+	roll     rollCall
 	refill   refill
 	diverged divergence
 
@@ -148,6 +149,7 @@ func (l *loop) onTick() {
 		return
 	}
 	l.node.Tick()
+	l.tickRollCall()
 	if to != raft.None && l.mayGrant() { // the transferee did not take over in time
 		l.transfer.retry = now.Add(transferPause)
 	}

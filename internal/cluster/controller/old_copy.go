@@ -33,7 +33,11 @@ func oldCopy(dir, proof string) error {
 // index no higher than what this member has acknowledged. If that index is beyond the log's end,
 // the directory is an old copy, and Raft would panic.
 func (l *loop) mayStep(m *raftpb.Message) bool {
-	if l.err != nil || l.diverges(m) || l.takeNotice(m) || l.abstains(m) {
+	if l.err != nil || l.diverges(m) || l.takeNotice(m) {
+		return false
+	}
+	l.notePreVote(m)
+	if l.abstains(m) {
 		return false
 	}
 	l.askForRefill(m)

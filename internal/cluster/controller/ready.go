@@ -57,6 +57,7 @@ func (l *loop) observe() {
 	}
 	if status.Lead != raft.None || l.known != raft.None {
 		l.leaderSeen = l.o.Clock.Now()
+		l.roll.ticks = 0
 	}
 	lost := status.Lead == raft.None && l.known != raft.None && status.RaftState != raft.StateFollower
 	if status.Lead != l.known || status.GetTerm() != l.knownTerm {
@@ -73,6 +74,8 @@ func (l *loop) send(m *raftpb.Message) {
 		return
 	}
 	l.nameCommitted(m)
+	l.refill.nameFloor(m)
+	l.namePrevious(m)
 	data, err := proto.Marshal(m)
 	if err != nil {
 		l.o.Logger.Error("cannot encode a Raft message", "type", m.GetType(), "error", err)

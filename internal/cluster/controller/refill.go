@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"math"
 	"path"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -29,8 +28,7 @@ type refill struct {
 	// node votes for nobody until a leader has refilled it, or until it has seen where the logs of
 	// all other voters end.
 	unbounded bool
-	ends      map[uint64]mark // what the other voters' pre-votes have shown, by Raft ID
-	votedUpTo uint64          // the last term in which this node may have cast a vote that it has lost
+	votedUpTo uint64 // the last term in which this node may have cast a vote that it has lost
 	warned    time.Time
 	rejected  uint64 // the index of the last append that was rejected since the last tick
 
@@ -145,51 +143,51 @@ func (o *Options) compareMark(r *recovered, m mark) (refill, error) {
 }
 
 // abstains reports whether a message must be dropped, because it would let this node lead or vote
-// on the strength of a log that has lost entries. The node still asks for pre-votes, which bind
-// nobody, and show the others where its log ends.
+// on the strength of a log that may have lost entries. The node still asks for pre-votes, which
+// bind nobody, and show the others where its log ends.
 func (l *loop) abstains(m *raftpb.Message) bool {
 	f := &l.refill
 	switch m.GetType() {
 	case raftpb.MsgPreVoteResp:
-		return f.active() && !m.GetReject()
+		return !m.GetReject() && (f.active() || l.premature(l.stored))
 	case raftpb.MsgTimeoutNow:
 		return f.active()
 	case raftpb.MsgPreVote, raftpb.MsgVote:
 		candidate := entryID{m.GetLogTerm(), m.GetIndex()}
-		if f.unbounded && m.GetType() == raftpb.MsgPreVote {
-			if f.ends == nil {
-				f.ends = map[uint64]mark{}
-			}
-			f.ends[m.GetFrom()] = mark{term: m.GetTerm() - 1, last: candidate} // a pre-vote names the next term
-			l.boundRefill()
-		}
-		return f.unbounded || candidate.before(f.floor) || m.GetTerm() <= f.votedUpTo
+		return f.unbounded || candidate.before(f.floor) || m.GetTerm() <= f.votedUpTo || l.premature(candidate)
 	}
 	return false
 }
 
-// boundRefill takes the place of a lost mark, once all other voters have shown their logs. Any
-// committed entry is in one of these, and any vote was for one of their terms.
+// nameFloor makes a pre-vote show how far the log had come before its loss. Otherwise two damaged
+// voters would convince each other that the entry was never committed.
+func (f refill) nameFloor(m *raftpb.Message) {
+	if m.GetType() == raftpb.MsgPreVote && (entryID{m.GetLogTerm(), m.GetIndex()}).before(f.floor) {
+		m.LogTerm = &f.floor.term
+		m.Index = &f.floor.index
+	}
+}
+
+// boundRefill limits a loss once all other voters have shown their logs. Any committed entry is in
+// one of these, and any vote was for one of their terms. That takes the place of a lost mark, and
+// ends the wait for an entry that only this node had.
 func (l *loop) boundRefill() {
 	f := &l.refill
-	var newest mark
-	for _, id := range slices.Concat(l.confState.GetVoters(), l.confState.GetVotersOutgoing()) {
-		end, heard := f.ends[id]
-		if !heard && id != l.id {
-			return
+	if !f.active() || len(l.unheard()) > 0 {
+		return
+	}
+	newest := l.newestShown()
+	if !f.unbounded {
+		if newest.last != (entryID{}) && newest.last.before(f.floor) { // an empty WAL knows no voters
+			f.floor = newest.last
 		}
-		newest.term = max(newest.term, end.term)
-		if newest.last.before(end.last) {
-			newest.last = end.last
-		}
+		return
 	}
 	*f = refill{floor: newest.last, votedUpTo: newest.term}
 	if newest.term > l.node.BasicStatus().GetTerm() { // so that this node's own campaign is for a later term
-		_ = l.node.Step(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: &l.id, To: &l.id, Term: &newest.term})
+		l.respond([]*raftpb.Message{{Type: raftpb.MsgAppResp.Enum(), From: &l.id, To: &l.id, Term: &newest.term}})
 	}
-	if l.known == raft.None {
-		l.hasten()
-	}
+	l.hasten()
 }
 
 // endRefill lets this node vote and lead as usual, once it has everything again.

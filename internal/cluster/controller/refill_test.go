@@ -362,3 +362,105 @@ func TestOtherEntryOfTheSameTermContradicts(t *testing.T) {
 		})
 	})
 }
+
+// An append that does not repeat the other entry reveals it by its checksum.
+func TestOtherPreviousEntryContradicts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 36, 3)
+		defer f.close()
+		f.startAll()
+		f.formed()
+		noError(t, f.leader().create("precious", time.Minute))
+		f.converged()
+		f.machines[0].inLoop(func(l *loop) {
+			m := &raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(uint64(l.image.Offset())), LogTerm: new(l.imageTerm)}
+			l.namePrevious(m)
+			if proof := l.contradiction(m); len(m.GetContext()) == 0 || proof != "" {
+				t.Errorf("the checksum %x of the same entry proves %q", m.GetContext(), proof)
+				return
+			}
+			m.Context[0]++
+			if l.contradiction(m) == "" {
+				t.Error("another checksum proves nothing")
+			}
+		})
+	})
+}
+
+// An older copy, mark included, elects nobody while an intact voter is a little late.
+func TestOlderCopyAwaitsLateVoter(t *testing.T) {
+	for _, late := range []time.Duration{0, 600 * time.Millisecond, 4 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t, 38, 3)
+			defer f.close()
+			restored, intact, behind := f.machines[0], f.machines[1], f.machines[2]
+			restored.fs = commitOnTwo(t, f, func(m *machine) { m.kill(nil) })
+			restored.start()
+			behind.start()
+			time.Sleep(late)
+			intact.start()
+			f.allHave("precious")
+		})
+	}
+}
+
+// A start waits neither for a voter that was down before, nor for longer than the others need.
+func TestStartAwaitsOnlyLiveVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 39, 3)
+		defer f.close()
+		commitOnTwo(t, f, func(m *machine) { m.kill(nil) })
+		f.machines[0].start()
+		f.machines[1].start()
+		f.eventually("a registration", electionTicks*tickInterval, f.machines[0].registered)
+	})
+}
+
+// Of two voters, one loses an entry that the other never had. The entry was not committed, so they
+// go on without it.
+func TestLostUncommittedEntryBlocksNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 40, 2)
+		defer f.close()
+		f.startAll()
+		f.formed()
+		damaged, other := f.machines[0], f.machines[1]
+		f.leads(damaged)
+		f.converged()
+		earlier := damaged.fs.Clone()
+		other.kill(nil)
+		if damaged.create("uncommitted", 100*time.Millisecond) == nil {
+			t.Fatal("one of two voters has committed an entry")
+		}
+		damaged.kill(nil)
+		walDamages["cut"](t, damaged.fs, earlier)
+		if in, err := Inspect(damaged.fs, walDir); err != nil || in.Loss == nil {
+			t.Fatalf("the WAL has lost nothing: %v", err)
+		}
+		f.startAll()
+		f.formed()
+	})
+}
+
+// Two voters that have both lost a committed entry do not take that for proof that it was
+// uncommitted.
+func TestTwoDamagedVotersElectNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 41, 3)
+		defer f.close()
+		commitOnTwo(t, f, func(m *machine) { m.kill(nil) })
+		for _, m := range f.machines[:2] {
+			found, err := readMark(m.fs, walDir)
+			noError(t, err)
+			found.last.index += 5 // as if the WAL had lost these entries
+			noError(t, vfs.ReplaceFile(m.fs, markFile, found.encode()))
+		}
+		f.startAll()
+		time.Sleep(time.Minute)
+		for _, m := range f.machines {
+			if m.registered() {
+				t.Errorf("node %d has registered", m.id)
+			}
+		}
+	})
+}

@@ -1,7 +1,6 @@
 package decide
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -44,6 +43,9 @@ type OfflinePartition struct {
 	Silent []kafka.BrokerID
 	// Earlier are former candidates, which no commit has passed since; see offline.first.
 	Earlier []kafka.BrokerID
+	// Stranded means that no candidate has been live for silentWait. The earlier ones are then
+	// recorded in the LastKnownELR, in case all candidates return with empty disks.
+	Stranded bool
 }
 
 // offline is what Liveness knows of the partitions without a leader.
@@ -59,10 +61,11 @@ type offline struct {
 	first *metadata.Image
 }
 
-// waiting is a partition that has a live candidate, but no leader.
+// waiting is a partition without a leader.
 type waiting struct {
-	id    kafka.TopicPartition
-	since time.Time
+	id       kafka.TopicPartition
+	stranded bool // it has no live candidate either
+	since    time.Time
 }
 
 // search brings o.waiting up to date.
@@ -70,15 +73,21 @@ func (o *offline) search(now time.Time, s State) {
 	if o.searched == s.Image.Offset() {
 		return
 	}
-	before := make(map[kafka.TopicPartition]time.Time, len(o.waiting))
+	before := make(map[kafka.TopicPartition]waiting, len(o.waiting))
 	for _, w := range o.waiting {
-		before[w.id] = w.since
+		before[w.id] = w
 	}
 	o.searched, o.waiting = s.Image.Offset(), nil
 	for topic, p := range s.Image.Partitions() {
-		if p.Leader == kafka.NoLeader && (s.anyLive(p.ISR) || s.anyLive(p.ELR) || p.Recovering()) {
-			id := topic.TopicPartition(p.Index)
-			o.waiting = append(o.waiting, waiting{id, cmp.Or(before[id], now)})
+		if p.Leader != kafka.NoLeader {
+			continue
+		}
+		w := waiting{id: topic.TopicPartition(p.Index), stranded: !s.anyLive(p.Candidates()) && !p.Recovering(), since: now}
+		if old, ok := before[w.id]; ok && old.stranded == w.stranded {
+			w.since = old.since
+		}
+		if !w.stranded || o.first != nil {
+			o.waiting = append(o.waiting, w)
 		}
 	}
 }
@@ -117,7 +126,9 @@ func (v *Liveness) electOffline(commands []any, now time.Time, img *metadata.Ima
 	var c ElectOffline
 	for _, w := range v.offline.window() {
 		silent := lists.Filter(img.Partition(w.id).Replicas, func(b kafka.BrokerID) bool { return now.Sub(w.since) >= v.patience(now, b) })
-		c.Partitions = append(c.Partitions, OfflinePartition{ID: w.id, Silent: silent, Earlier: v.offline.earlier(img, w.id)})
+		c.Partitions = append(c.Partitions, OfflinePartition{
+			ID: w.id, Silent: silent, Earlier: v.offline.earlier(img, w.id), Stranded: w.stranded && now.Sub(w.since) >= silentWait,
+		})
 	}
 	if len(s.electOffline(c).Records) == 0 {
 		v.offline.last = now
@@ -153,6 +164,12 @@ func (s State) electOffline(c ElectOffline) Decision {
 			continue
 		}
 		ch := change(s.Image.TopicByID(offline.ID.Topic), p, comparedReason)
+		if offline.Stranded && s.Image.Level() >= metadata.ProofLevel {
+			ch.reason = "no record was committed since the replicas left the ISR"
+			ch.crashed = lists.Without(offline.Earlier, p.Candidates())
+			records = ch.appendRecord(records, s.Image)
+			continue
+		}
 		ch.silent, ch.earlier = offline.Silent, offline.Earlier
 		ch.elect(s)
 		if slices.Contains(p.ISR, ch.next.Leader) || slices.Contains(p.Trusted(), ch.next.Leader) {

@@ -282,3 +282,31 @@ func TestOlderDivergedCopyDoesNotWin(t *testing.T) {
 		r.crashAll(order...)
 	}
 }
+
+// All three crash, and two return with empty disks. The third was the first to leave the ISR, but
+// nothing was committed without it. A later controller knows that too.
+func TestFirstToLeaveOutlivesTheCandidates(t *testing.T) {
+	for _, witnessed := range []bool{true, false} {
+		o := newOutage(t, metadata.ProofLevel, "commit")
+		if witnessed {
+			o.first = o.s.Image
+		}
+		o.restart(1)
+		o.fence(2, 3)
+		o.wait(silentWait)
+		o.wantLeader(kafka.NoLeader)
+		o.first = nil
+		o.disks[2]++
+		o.disks[3]++
+		o.restart(2, 3)
+		for id, end := range map[kafka.BrokerID]kafka.Offset{1: 100, 2: 0, 3: 0} {
+			o.do(o.reportOf(id, 0, end))
+		}
+		o.wait(silentWait)
+		if witnessed {
+			o.wantLeader(1)
+		} else {
+			o.wantLeader(kafka.NoLeader)
+		}
+	}
+}

@@ -279,10 +279,12 @@ type trace struct {
 	alarm func(line string) // called with log lines that match alarms
 }
 
+const replicasDiffer = "replicas have different committed records"
+
 // alarms are log messages that mean a violated invariant, with the file that logs each message.
 var alarms = map[string]string{
-	"rejected truncation of committed records":  "../../cluster/replica/follower_guard.go", // invariant 6
-	"replicas have different committed records": "../../cluster/replica/compare.go",        // invariant 5
+	"rejected truncation of committed records": "../../cluster/replica/follower_guard.go", // invariant 6
+	replicasDiffer: "../../cluster/replica/compare.go", // invariant 5
 }
 
 func newTrace() *trace { return &trace{began: time.Now()} }

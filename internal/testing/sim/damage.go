@@ -47,8 +47,12 @@ func RunDamage(seed uint64) Report {
 		older: map[int][]vfstest.Files{}, unchecked: map[int][]string{}, topics: map[string]string{},
 	}
 	c := newCluster(d.drawPlan(seed))
-	// These alarms say that a node has noticed a damaged peer, which is its job here.
-	c.trace.alarm = func(string) {}
+	alarm := c.trace.alarm
+	c.trace.alarm = func(line string) {
+		if !strings.Contains(line, replicasDiffer) { // noticing that is a node's job here
+			alarm(line)
+		}
+	}
 	if c.bucket != nil {
 		c.bucket.SetFaults(buckettest.Faults{DelayMax: 20 * time.Millisecond})
 	}
@@ -72,7 +76,7 @@ func RunDamage(seed uint64) Report {
 
 func (d *damager) drawPlan(seed uint64) *plan {
 	p := &plan{
-		seed: seed, nodes: 3, partitions: 3, direct: true, changes: true, followed: true, wallClocks: true,
+		seed: seed, nodes: 3, partitions: 3, changes: true, followed: true, wallClocks: true,
 		walDirs: d.rng.IntN(4) == 0, tiered: d.rng.IntN(4) == 0,
 		delayMin: 50 * time.Microsecond, delayMax: 500 * time.Microsecond,
 	}
@@ -200,9 +204,6 @@ func (d *damager) restart(nodes []*node) {
 		if victim {
 			delay = []time.Duration{0, delay, 4 * delay}[d.rng.IntN(3)]
 		}
-		if d.forgotSilently(n) { // Raft's elections wait for nobody; electWithoutIntact covers the other order
-			delay = spread + 5*time.Second
-		}
 		rng := rand.New(rand.NewPCG(d.rng.Uint64(), 0))
 		starts.Go(func() {
 			time.Sleep(delay)
@@ -230,6 +231,11 @@ func (d *damager) halt(nodes []*node) (crashed bool) {
 	}
 	way := d.rng.IntN(4)
 	var stops sync.WaitGroup
+	if way >= 2 && len(nodes) > 3 {
+		// Two victims could otherwise acknowledge records that no intact node has.
+		d.halt(d.victims)
+		nodes = d.intact
+	}
 	for _, i := range d.rng.Perm(len(nodes)) {
 		n, rng := nodes[i], rand.New(rand.NewPCG(d.rng.Uint64(), 0))
 		if way < 2 {

@@ -413,7 +413,7 @@ func (o *cleanOutput) finish() (err error) {
 	}
 	s.closeIntervalLocked()
 	b := s.appendIndexLocked(nil)
-	s.index = indexState{written: len(s.index.tail), open: s.index.open}
+	s.index = indexState{written: len(s.index.tail), open: s.index.open, lastCRC: lastCRCOf(s.index.tail)}
 	if o.index, err = o.write(s.indexFile.path, b); err != nil {
 		return err
 	}

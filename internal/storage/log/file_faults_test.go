@@ -84,6 +84,7 @@ func newHistory(t *testing.T, compacted, listed bool) *history {
 	}
 	h.visible, _ = readCommitted(t, l)
 	h.o.Checkpoint, h.files, h.epochs, h.deletes = &c, readDirectory(t, h.o), l.Epochs(), l.DeletesRemovedBelow()
+	h.o.LastEpoch = &h.epochs[len(h.epochs)-1].Epoch
 	return h
 }
 
@@ -246,7 +247,7 @@ func (h *history) checkFault(t *testing.T, f fault) {
 	}
 	// Nothing proves that these files existed, or were newer.
 	unprovable := f.what == "older" && ext != dataSuffix && ext != indexSuffix && f.file != epochsName ||
-		f.what == "deleted" && (ext == snapshotSuffix || f.file == listName || f.file == cleanerName && h.files[listName] == nil)
+		f.what == "deleted" && (ext == snapshotSuffix && !h.listsSnapshot(f.file) || f.file == cleanerName && h.files[listName] == nil)
 	damaged := h.check(t, o, what)
 	if !reported && (damaged || !unprovable && h.files[f.file] != nil && ext != abortedSuffix) {
 		t.Errorf("%s: the verification reports nothing", what)
@@ -259,8 +260,13 @@ func (h *history) checkFault(t *testing.T, f fault) {
 	}
 }
 
-// TestSetsOfFaults applies several faults at once. In a compacted log, the list of segments is
-// spared: without it and a segment's index, nothing tells the segment's loss from a gap.
+// listsSnapshot reports whether the log has a list, and a snapshot is at the start of a segment.
+func (h *history) listsSnapshot(name string) bool {
+	return h.files[listName] != nil && h.files[strings.TrimSuffix(name, snapshotSuffix)+dataSuffix] != nil
+}
+
+// TestSetsOfFaults applies several faults at once. A compacted log gets no older segments: those of
+// the same reach are valid, but have other records.
 func TestSetsOfFaults(t *testing.T) {
 	for _, h := range []*history{newHistory(t, false, false), newHistory(t, false, true), newHistory(t, true, true)} {
 		for seed := range testkit.Seeds(t, 150, 30) {
@@ -268,7 +274,7 @@ func TestSetsOfFaults(t *testing.T) {
 			all, share := h.faults(rng), rng.Float64()
 			var set []fault
 			for _, f := range all {
-				spared := h.o.Config.Gaps == GapsExpected && (f.file == listName || f.what == "older")
+				spared := h.o.Config.Gaps == GapsExpected && f.what == "older" && f.file != listName
 				if !spared && (seed%2 == 0 && f.what == "deleted" && rng.Float64() < share || seed%2 == 1 && f.what != "flipped" && rng.IntN(len(all)) < 5) {
 					set = append(set, f)
 				}
@@ -286,11 +292,7 @@ func TestSetsOfFaults(t *testing.T) {
 func TestSegmentWithoutAnyFile(t *testing.T) {
 	for _, h := range []*history{newHistory(t, false, false), newHistory(t, true, true)} {
 		for _, base := range segmentBases(slices.Collect(maps.Keys(h.files))) {
-			var set []fault
-			for _, suffix := range []string{dataSuffix, indexSuffix, abortedSuffix, snapshotSuffix} {
-				set = append(set, fault{file: fileName(base, suffix)})
-			}
-			o := h.with(t, set...)
+			o := h.with(t, withoutSegment(base)...)
 			if !Suspect(o) || len(problems(t, o)) == 0 || !h.check(t, o, h.name) || !Suspect(o) {
 				t.Errorf("%s: the loss of segment %d is not noticed", h.name, base)
 			}

@@ -44,9 +44,12 @@ func TestFormats(t *testing.T) {
 	same("damage", err, ranges, damage)
 	same("damage's generation", err, generation, uint64(81))
 
-	segments := segmentList{listHead{82, true, true, 1 << 33}, []listed{{100, 150, 1 << 32, 7, true}, {200, 1 << 34, 61, 0, false}}, 1 << 35}
+	segments := segmentList{listHead{82, true, true, 1 << 33}, []listed{{100, 150, 1 << 32, 7, true, false}, {200, 1 << 34, 61, 0, false, false}}, 1 << 35}
 	decoded, err := decodeList(golden.Check(t, "segments", segments.encode()))
 	same("segments", err, decoded, segments)
+	segments.segments[1].snapshot = true
+	decoded, err = decodeList(golden.Check(t, "segments with a snapshot", segments.encode()))
+	same("segments with a snapshot", err, decoded, segments)
 
 	s := swapPlan{base: 100, end: 1 << 36, size: 12345, generation: 80, aborted: true, others: []kafka.Offset{200, 300}}
 	plan, err := decodeSwap(golden.Check(t, "swap", s.encode()))

@@ -17,14 +17,16 @@ import (
 // 199 are a hole if any of this holds:
 //
 //   - The index of a segment between them is left, or that of segment 0 describes more bytes.
-//   - The list of segments says that a batch ends between them (segment_list.go), or was written
-//     before segment 200 began: the directory is then an older copy.
+//   - The list of segments says that a batch ends between them (segment_list.go).
+//   - The file that would tell is lost. The list was written before segment 200 began, or is
+//     missing although the checkpoint knows it. Or a log has no record of gaps, but has lost small
+//     files, as its missing leader epochs show.
 //   - The log was never compacted and has received no gaps (cleanerState.gaps), and its topic is
 //     not compacted. The last condition is for earlier releases, which did not record received
 //     gaps.
 //
 // A hole becomes a segment without a file, which is damaged as a whole. An index without entries
-// marks it for later starts. A hole of the last kind is only presumed; see holes_accept.go.
+// marks it for later starts. Holes of the last two kinds are only presumed; see holes_accept.go.
 
 // Gaps says whether the topic's configuration explains gaps that the log has no record of.
 type Gaps int8
@@ -115,6 +117,9 @@ func (v *survey) measure(s *segment, next kafka.Offset) (reach kafka.Offset, sho
 	if isListed && e.reach == s.reach && e.proven {
 		s.proof.listed, s.proof.sum = true, e.aborted
 	}
+	if isListed && e.reach == s.reach && e.snapshot {
+		v.checkSnapshot(next)
+	}
 	if s.reach > 0 || s.size == 0 {
 		return max(s.reach, s.base), short, nil
 	}
@@ -123,6 +128,14 @@ func (v *survey) measure(s *segment, next kafka.Offset) (reach kafka.Offset, sho
 		return min(v.absent[i], next), "", nil
 	}
 	return next, "", nil
+}
+
+// checkSnapshot notes that a listed snapshot is missing. After a crash, the list may be from before
+// its removal.
+func (v *survey) checkSnapshot(offset kafka.Offset) {
+	if v.l.o.ReadOnly && !v.l.o.Unclean && offset > v.c.LogStart && !v.has(fileName(offset, snapshotSuffix)) {
+		v.l.derivedFault(v.l.snapshotPath(offset), "file missing")
+	}
 }
 
 // measure sets s.reach, unless the last batches are damaged. See survey.measure. isListed says that
@@ -170,10 +183,10 @@ func (l *Log) measure(s *segment, next kafka.Offset, isListed bool) (short strin
 // measureRest adds the batches that have no index entry to kept, up to the first damaged one.
 // longer says that the index describes more bytes than the file has.
 func (l *Log) measureRest(s *segment, file vfs.File, kept *segment, next kafka.Offset, longer bool) (short string, err error) {
-	r := batchReader{scanner: newScanner(s.data.path, file, kept.size, s.size, kept.end)}
+	r := l.readUnindexed(place{s, kept.size, kept.end}, file, s.size, noLimit)
 	defer r.close()
-	b, _, err := r.nextVerified()
-	for ; err == nil && b != nil; b, _, err = r.nextVerified() {
+	b, _, err := r.nextProven()
+	for ; err == nil && b != nil; b, _, err = r.nextProven() {
 		kept.addLocked(b, crcOfBatch(b), l.mu.config.IndexIntervalBytes)
 	}
 	if err != nil && corruptionOf(err) == nil {
@@ -253,13 +266,15 @@ func (v *survey) judge(gap offsets, first bool, short string) error {
 	case slices.ContainsFunc(bases, func(base kafka.Offset) bool { return v.has(fileName(base, indexSuffix)) }):
 	case slices.ContainsFunc(v.list.segments, func(e listed) bool { return e.reach > max(gap.from, v.c.LogStart) && e.reach <= gap.to }):
 		reason = "file missing or too short: the list of segments has these offsets"
-	case !first && v.list.predates(gap):
-		reason = "file missing, and the list of segments is an older copy"
+	case v.list.below < gap.to && (gap.to <= v.c.Listed || !first && v.list.below > 0):
+		reason = witnessLost
 	case l.mu.cleaner.gaps:
 		return nil
 	case v.has(epochsName): // it is synced with the first sealed segment, so its absence shows a loss
 		l.mu.unexplained = append(l.mu.unexplained, gap)
 		return nil
+	case len(segmentBases(v.names)) > 0:
+		reason = witnessLost
 	}
 	if l.o.ReadOnly {
 		return l.holeError(gap, reason)
@@ -328,7 +343,11 @@ func (l *Log) distrust(s *segment, reason string) error {
 	return nil
 }
 
-const neverCompacted = "no segment has them, and the topic is not compacted"
+// The reasons of presumed holes. The file "damage" stores them.
+const (
+	neverCompacted = "no segment has them, and the topic is not compacted"
+	witnessLost    = "no segment has them, and the file that would explain a gap is lost"
+)
 
 // explainGaps decides the gaps that Open could not, once the topic's configuration is known.
 func (l *Log) explainGaps() {

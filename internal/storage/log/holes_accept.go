@@ -2,10 +2,14 @@ package log
 
 import "slices"
 
-// Presumed reports whether the range is a hole only because the topic is not compacted. No file
-// shows that the log ever had these records, so it may be a gap that an earlier release received
-// without recording it.
-func (d Damage) Presumed() bool { return d.Length == 0 && d.Reason == neverCompacted }
+// Presumed reports whether the range is a hole only because nothing explains it. No file shows that
+// the log ever had these records, so it may be a gap: one that an earlier release received without
+// recording it, or one whose record is lost.
+func (d Damage) Presumed() bool { return d.Length == 0 && d.Reason == neverCompacted || d.Unrecorded() }
+
+// Unrecorded reports whether the range is a presumed hole because the record of the log's gaps is
+// lost. Compaction may have left it.
+func (d Damage) Unrecorded() bool { return d.Length == 0 && d.Reason == witnessLost }
 
 // AcceptGap turns a presumed hole into a gap, durably. Reads then skip it. The caller has made sure
 // that no replica has records there, and serializes AcceptGap with appends and other changes.

@@ -106,6 +106,30 @@ type indexState struct {
 	written int      // number of entries in the file
 	tail    []entry  // the entries after those in the file, not written yet
 	open    interval // the bytes after the last entry, which have no entry yet
+	// lastCRC is the checksum in the last entry of the file; 0 if it is not known. It tells the
+	// file from an older copy, which may come with an older copy of the segment that matches it.
+	lastCRC uint32
+}
+
+// writtenEnd returns the position at which the entries in the file end.
+func (x *indexState) writtenEnd() int64 {
+	if len(x.tail) > 0 {
+		return int64(x.tail[0].position)
+	}
+	return x.open.start
+}
+
+// endsWith reports whether an entry can be the last one in the file.
+func (x *indexState) endsWith(e *entry) bool {
+	return e.end() == x.writtenEnd() && (x.lastCRC == 0 || e.crc == x.lastCRC)
+}
+
+// lastCRCOf returns the checksum in the last of the entries; 0 if there are none.
+func lastCRCOf(entries []entry) uint32 {
+	if len(entries) == 0 {
+		return 0
+	}
+	return entries[len(entries)-1].crc
 }
 
 // closeIntervalLocked adds an index entry for the bytes at the segment's end that have none yet.
@@ -171,6 +195,7 @@ func (l *Log) flushIndex(s *segment, buf []byte) ([]byte, error) {
 		s.changes++
 	}
 	s.index.written += n
+	s.index.lastCRC = lastCRCOf(s.index.tail[:n])
 	s.index.tail = append(s.index.tail[:0], s.index.tail[n:]...)
 	l.mu.Unlock()
 	return buf, nil

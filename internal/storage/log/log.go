@@ -382,6 +382,8 @@ type Options struct {
 	// If Checkpoint is nil, the end is found in the files, trusting every valid batch. That is for
 	// tools, and for a partition that was never checkpointed and is not replayed.
 	Checkpoint *Checkpoint
+	// LastEpoch is a leader epoch that no batch below the checkpoint exceeds; nil if none is known.
+	LastEpoch *kafka.LeaderEpoch
 	// Unclean says that the last process did not shut down cleanly. Then the files after the
 	// checkpoint are synced and dropped from the page cache before they are read.
 	Unclean bool
@@ -401,6 +403,9 @@ type Checkpoint struct {
 	EndOffset  kafka.Offset // the log's end offset, which corresponds to Position
 	LogStart   kafka.Offset
 	Generation uint64 // incremented by every truncation and reset
+	// Listed is the offset below which the file "segments" lists the segments; 0 if it lists none.
+	// It exposes a list that is missing, or an older copy.
+	Listed kafka.Offset
 }
 
 // Placement describes where an append was written.

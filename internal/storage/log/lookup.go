@@ -1,6 +1,7 @@
 package log
 
 import (
+	"fmt"
 	"sort"
 
 	"chronik/internal/base/kafka"
@@ -218,6 +219,7 @@ func lastBefore(n int, before func(int) bool) int {
 func (l *Log) load(s *segment) error {
 	l.mu.Lock()
 	loaded, size := s.loaded, s.size
+	reach := s.reach
 	l.mu.Unlock()
 	if loaded {
 		return nil
@@ -232,14 +234,35 @@ func (l *Log) load(s *segment) error {
 	if last.end() != size {
 		return l.rebuildIndex(s, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: "the index is missing, or ends before its segment"})
 	}
+	if endsEarly(s, &last, reach) {
+		return l.rebuildIndex(s, &Corruption{File: s.indexFile.path, Offset: s.base, Reason: otherCopy})
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !s.loaded {
 		s.loaded = true
-		s.index = indexState{written: written, open: interval{start: size}}
+		s.index = indexState{written: written, open: interval{start: size}, lastCRC: last.crc}
 		s.maxTimestamp, s.maxOffset = last.maxTimestamp, s.base+kafka.Offset(last.maxOffset)
 	}
 	return nil
+}
+
+// endsEarly reports whether the last index interval of a segment has intact batches that end below
+// reach. Both files are then older copies, of the same size.
+func endsEarly(s *segment, last *entry, reach kafka.Offset) bool {
+	if reach == 0 || last.length == 0 {
+		return false
+	}
+	file, err := s.data.acquire()
+	if err != nil {
+		return false // the read that follows reports it
+	}
+	defer s.data.release()
+	if lastHeader(s, file, last).next >= reach {
+		return false
+	}
+	end, err := s.data.log.verifyInterval(s, file, last, nil)
+	return err == nil && end < reach
 }
 
 // rebuildIndex rebuilds an index from its segment and checks the CRCs of the batches.
@@ -251,21 +274,25 @@ func (l *Log) rebuildIndex(s *segment, why *Corruption) error {
 	// never loaded ends where the segment does.
 	to := s.size
 	if s.loaded {
-		to = s.index.open.start
-		if len(s.index.tail) > 0 {
-			to = int64(s.index.tail[0].position)
-		}
+		to = s.index.writtenEnd()
 		if s.rebuilt >= 3 {
 			l.mu.Unlock()
 			return why
 		}
 	}
 	bytes := l.mu.config.IndexIntervalBytes
+	var reach kafka.Offset
+	if to == s.size {
+		reach = s.reach
+	}
 	l.mu.Unlock()
 	l.o.Logger.Warn("rebuilding an index from its segment", "partition", l.o.Name, "index", why.File, "reason", why.Reason)
 	built, err := l.buildIndex(s, to, bytes)
 	if err != nil {
 		return err
+	}
+	if built.end < reach {
+		return &Corruption{File: s.data.path, Offset: s.base, Reason: fmt.Sprintf("it ends at offset %d, not at %d: %s", built.end, reach, otherCopy)}
 	}
 	built.closeIntervalLocked()
 	if l.o.ReadOnly {
@@ -278,6 +305,7 @@ func (l *Log) rebuildIndex(s *segment, why *Corruption) error {
 	s.rebuilt++
 	s.changes++
 	s.index.written = len(built.index.tail)
+	s.index.lastCRC = lastCRCOf(built.index.tail)
 	if l.o.ReadOnly { // keep the entries in memory
 		s.index.written, s.index.tail = 0, append(built.index.tail, s.index.tail...)
 	}
@@ -314,10 +342,13 @@ func (l *Log) buildIndex(s *segment, to, intervalBytes int64) (*segment, error) 
 		return nil, err
 	}
 	defer s.data.release()
-	r := batchReader{scanner: newScanner(s.data.path, file, 0, to, s.base)}
+	l.mu.Lock()
+	limit := s.end
+	l.mu.Unlock()
+	r := l.readUnindexed(place{s, 0, s.base}, file, to, limit)
 	defer r.close()
 	for {
-		b, _, err := r.nextVerified()
+		b, _, err := r.nextProven()
 		if err != nil {
 			return nil, err
 		}

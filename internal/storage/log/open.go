@@ -44,6 +44,10 @@ func (l *Log) open() error {
 		l.mu.transactions = l.mu.transactions || path.Ext(name) == abortedSuffix
 	}
 	slices.Sort(l.mu.snapshots)
+	epochs, err := l.readEpochs() // first, because they are the witness for batches without an index
+	if err != nil {
+		return err
+	}
 	if err := l.openSealed(names); err != nil {
 		return err
 	}
@@ -57,7 +61,7 @@ func (l *Log) open() error {
 	if err := l.openDamage(names); err != nil {
 		return err
 	}
-	if err := l.openEpochs(); err != nil {
+	if err := l.openEpochs(epochs); err != nil {
 		return err
 	}
 	if err := l.openCleaner(); err != nil {
@@ -230,7 +234,7 @@ func (l *Log) openActive(s *segment, position int64) error {
 	case err != nil:
 		return err
 	case written > 0:
-		s.index = indexState{written: written, open: interval{start: last.end()}}
+		s.index = indexState{written: written, open: interval{start: last.end()}, lastCRC: last.crc}
 		s.maxTimestamp, s.maxOffset = last.maxTimestamp, s.base+kafka.Offset(last.maxOffset)
 		if s.end, err = l.verifyInterval(s, file, &last, nil); err != nil {
 			if err = l.openDamaged(s, &last, position, err); err != nil {
@@ -242,10 +246,10 @@ func (l *Log) openActive(s *segment, position int64) error {
 	if !discover && s.size < position {
 		l.noteShortIndex(s, broken == nil)
 	}
-	r := batchReader{scanner: newScanner(s.data.path, file, s.size, position, s.end)}
+	r := l.readUnindexed(place{s, s.size, s.end}, file, position, l.mu.end)
 	defer r.close()
 	for {
-		b, at, err := r.nextVerified()
+		b, at, err := r.nextProven()
 		if discover && errors.As(err, &broken) {
 			l.o.Logger.Warn("ignoring the bytes after the end of the log", "partition", l.o.Name,
 				"file", broken.File, "position", broken.Position, "offset", broken.Offset, "reason", broken.Reason)
@@ -360,89 +364,4 @@ func beginsWithBatch(s *segment, file vfs.File, e *entry) error {
 	defer sc.close()
 	_, _, err := sc.next()
 	return err
-}
-
-// openEpochs reads the history of leader epochs. If the file is missing or damaged, the history is
-// rebuilt from the batches as far as possible.
-func (l *Log) openEpochs() error {
-	b, err := l.readFile(l.epochsPath())
-	if err != nil {
-		return err
-	}
-	if b != nil && l.neverWritten(b) {
-		b = nil
-	}
-	generation := l.mu.generation
-	if b != nil {
-		if l.mu.epochs, generation, err = decodeEpochs(b); err != nil {
-			l.o.Logger.Warn("rebuilding the leader epochs from the batches", "partition", l.o.Name, "file", l.epochsPath(), "reason", err)
-		}
-	}
-	rebuild := b == nil || err != nil || l.o.Checkpoint == nil
-	if b == nil && len(l.mu.segments) > 1 && !l.o.Unclean {
-		l.derivedFault(l.epochsPath(), "file missing or empty")
-	}
-	if !rebuild && l.epochsOutdated() {
-		l.derivedFault(l.epochsPath(), "the file lacks the leader epoch of the last batch")
-		l.o.Logger.Warn("rebuilding outdated leader epochs from the batches", "partition", l.o.Name, "file", l.epochsPath())
-		rebuild = true
-		if generation != l.mu.generation { // it may also have epochs that were truncated since
-			l.mu.epochs.truncateEnd(l.mu.segments[0].base)
-		}
-	}
-	if rebuild && len(l.mu.segments) > 0 {
-		// Without a checkpoint there may be batches after the last epoch in the file.
-		first := l.mu.segments[0].base
-		if len(l.mu.epochs) > 0 {
-			first = max(first, l.mu.epochs.last().Offset)
-		}
-		found := l.mu.epochs
-		if _, err := l.applyFrom(&producers{end: first, epochs: &found}, first, l.mu.end); err != nil {
-			return err
-		}
-		l.mu.epochs = found
-	}
-	l.mu.epochsLost = rebuild
-	dirty := rebuild || generation != l.mu.generation
-	// The last process may have sealed the first segment, and died before it synced the file of
-	// writeFirstEpoch.
-	if l.o.Unclean && len(l.mu.segments) > 0 && l.mu.segments[0].base == 0 && l.mu.synced.Segment > 0 && len(l.mu.epochs) == 1 {
-		dirty = true
-	}
-	// Drop the epochs that begin at or after the log's end: the file may be newer than the
-	// checkpoint, or older than the last truncation. The store adds these epochs from its
-	// checkpoint and WAL.
-	end := l.mu.end
-	if l.o.Checkpoint == nil {
-		end++
-	}
-	if c := l.o.Checkpoint; c != nil && generation < c.Generation && c.LogStart == c.EndOffset {
-		l.mu.epochs = nil // the file is from before a reset, or from an earlier log of the same name
-	}
-	dirty = l.mu.epochs.truncateEnd(end) || dirty
-	dirty = l.mu.epochs.truncateStart(l.mu.logStart) || dirty
-	l.mu.epochsDirty = l.mu.epochsDirty || dirty
-	damaged := rebuild && b != nil && l.o.Checkpoint != nil
-	l.mu.unsaved = l.mu.unsaved || damaged || rebuild && len(l.mu.segments) > 1
-	return nil
-}
-
-// epochsOutdated reports whether the history contradicts the last batch, as an older copy of the
-// file does. If the batch's header is what has changed, the rebuild finds the damage.
-func (l *Log) epochsOutdated() bool {
-	for _, s := range slices.Backward(l.mu.segments) {
-		if s.end <= l.mu.logStart || len(s.damaged) > 0 {
-			return false
-		}
-		if s.size == 0 {
-			continue
-		}
-		e, err := l.searchIndex(s, func(entry) bool { return true })
-		if err != nil {
-			return false
-		}
-		e.length = uint32(s.size - int64(e.position))
-		return l.mu.epochs.contradicts(s, &e, l.mu.logStart)
-	}
-	return false
 }

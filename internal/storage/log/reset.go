@@ -171,7 +171,7 @@ func (l *Log) reset(offset kafka.Offset) error {
 	l.mu.segments, l.mu.snapshots = nil, nil
 	l.mu.cutting = false
 	l.mu.logStart, l.mu.end = offset, offset
-	l.mu.generation++
+	l.nextGenerationLocked()
 	l.mu.swaps++
 	l.mu.synced = Checkpoint{Segment: offset, EndOffset: offset}
 	l.mu.epochs, l.mu.epochsDirty = nil, true

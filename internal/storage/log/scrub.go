@@ -225,8 +225,25 @@ func (c *scrub) read(first, n, written int, end kafka.Offset) error {
 		c.ends = append(c.ends, end)
 	}
 	c.next = first + n
-	return nil
+	if c.next < written {
+		return nil
+	}
+	return c.checkLast(written)
 }
+
+// checkLast compares the last gathered entry, which ends the index file, with the log's state. A
+// segment that was replaced together with its index would otherwise pass every check.
+func (c *scrub) checkLast(written int) error {
+	c.l.mu.Lock()
+	defer c.l.mu.Unlock()
+	x := &c.s.index
+	if x.written != written || x.endsWith(&c.entries[len(c.entries)-1]) {
+		return nil
+	}
+	return &Corruption{File: c.s.indexFile.path, Offset: c.s.base, Reason: otherCopy}
+}
+
+const otherCopy = "the file was replaced by another copy"
 
 // fitting returns the end and the size of the index intervals that fit in limit bytes, from an
 // entry on. The first interval always fits.

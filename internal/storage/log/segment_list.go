@@ -21,6 +21,9 @@ import (
 // ends at 200 or later. Compaction may merge segment 100 into segment 0, but it keeps the header of
 // the last batch of each segment that it writes. Retention moves the log's start above 200. A
 // truncation starts a new generation, in which the file is ignored.
+//
+// A list that is lost together with a segment would hide that loss. So the checkpoint, which is
+// outside the log's directory, records how far the list reaches (Checkpoint.Listed).
 const (
 	listName      = "segments"
 	listFixed     = 40
@@ -29,6 +32,7 @@ const (
 	listGaps         = 1 // flag of the file
 	listTransactions = 2 // flag of the file
 	listProven       = 1 // flag of an entry
+	listSnapshot     = 2 // flag of an entry
 )
 
 var listFormat = vfs.Format{Magic: "chronSEG", Version: 1, HeaderSize: listFixed, Order: binary.BigEndian}
@@ -59,6 +63,8 @@ type listed struct {
 	// set.
 	aborted uint32
 	proven  bool
+	// snapshot says that there is a producer snapshot at the start of the next segment.
+	snapshot bool
 }
 
 func flagIf(set bool, flag uint16) uint16 {
@@ -81,7 +87,7 @@ func (list *segmentList) encode() []byte {
 		b = be.AppendUint64(b, uint64(e.reach))
 		b = be.AppendUint64(b, uint64(e.size))
 		b = be.AppendUint32(b, e.aborted)
-		b = be.AppendUint32(b, uint32(flagIf(e.proven, listProven)))
+		b = be.AppendUint32(b, uint32(flagIf(e.proven, listProven)|flagIf(e.snapshot, listSnapshot)))
 	}
 	return listFormat.Seal(b)
 }
@@ -96,7 +102,10 @@ func decodeList(b []byte) (list segmentList, err error) {
 	list.generation, list.deletesBelow, list.below = c.Uint64(), c.Offset(), c.Offset()
 	var reach kafka.Offset
 	for range c.Count(uint64(n), listEntrySize) {
-		e := listed{base: c.Offset(), reach: c.Offset(), size: c.Int64(), aborted: c.Uint32(), proven: c.Uint32()&listProven != 0}
+		e := listed{base: c.Offset(), reach: c.Offset(), size: c.Int64(), aborted: c.Uint32()}
+		flags := c.Uint32()
+		e.proven = flags&listProven != 0
+		e.snapshot = flags&listSnapshot != 0
 		c.Require(e.base >= reach && e.reach > e.base)
 		list.segments, reach = append(list.segments, e), e.reach
 	}
@@ -115,15 +124,13 @@ func (list *segmentList) find(base kafka.Offset) (listed, bool) {
 	return list.segments[i], true
 }
 
-// predates reports whether the list is an older copy that says nothing about a gap.
-func (list *segmentList) predates(gap offsets) bool { return list.below > 0 && list.below < gap.to }
-
 func (l *Log) listPath() string { return path.Join(l.o.Dir, listName) }
 
 // openList reads the list, without the entries that the checkpoint does not vouch for.
 func (l *Log) openList(names []string) (segmentList, error) {
 	c := l.o.Checkpoint
 	if !slices.Contains(names, listName) {
+		l.checkListed(0, "file missing")
 		return segmentList{}, nil
 	}
 	b, err := l.readFile(l.listPath())
@@ -136,18 +143,32 @@ func (l *Log) openList(names []string) (segmentList, error) {
 		l.derivedFault(l.listPath(), err.Error())
 		l.o.Logger.Warn("rebuilding a damaged list of segments", "partition", l.o.Name, "file", l.listPath(), "reason", err)
 	}
-	if c == nil || c.Generation != list.generation {
-		list.segments, list.deletesBelow, list.below = nil, 0, 0
+	switch {
+	case c != nil && list.generation == c.Generation:
+	case c != nil && list.generation == c.Generation+1 && l.o.Unclean:
+		// Recovery opens the log in the state that its last truncation has left, with the
+		// generation before it. The list was written after that truncation.
+		list.deletesBelow = 0
+	default:
+		list = segmentList{listHead: listHead{gaps: list.gaps, transactions: list.transactions}}
 	}
 	list.segments = slices.DeleteFunc(list.segments, func(e listed) bool { return e.reach > c.Segment })
+	l.checkListed(list.below, "the file is an older copy")
 	return list, nil
+}
+
+// checkListed notes a list that ends before the checkpoint says it does.
+func (l *Log) checkListed(below kafka.Offset, reason string) {
+	if c := l.o.Checkpoint; c != nil && below < min(c.Listed, c.Segment) {
+		l.derivedFault(l.listPath(), reason)
+	}
 }
 
 // listState tracks whether the file is up to date. Guarded by Log.mu.
 type listState struct {
 	file    []byte    // content of the file; nil if there is none
 	written listStamp // the state that the file was last compared with
-	proofs  uint64    // counts the transaction indexes that were proven
+	proofs  uint64    // counts the transaction indexes that were proven, and the snapshots that were lost
 }
 
 // listStamp changes whenever the content of the list may change.
@@ -168,7 +189,7 @@ func (l *Log) listDue() bool {
 	allowed := l.o.ListsSegments != nil && l.o.ListsSegments()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	exists := l.mu.list.file != nil
+	exists := l.mu.list.file != nil || l.mu.synced.Listed > 0
 	// The checkpoint says all that there is to know about a single segment, unless its producer
 	// snapshot may outlive the knowledge that it has transactions.
 	needed := len(l.mu.segments) > 1 || l.mu.transactions && len(l.mu.snapshots) > 0
@@ -210,6 +231,7 @@ func (l *Log) writeList() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.list.file, l.mu.list.written = content, stamp
+	l.mu.synced.Listed = list.below
 	return nil
 }
 
@@ -238,6 +260,7 @@ func (l *Log) listEntry(s *segment) (e listed, ok bool, err error) {
 	if s.abortedLoaded {
 		e.aborted, e.proven = abortedSum(s.aborted), s.proof.below <= s.base
 	}
+	_, e.snapshot = slices.BinarySearch(l.mu.snapshots, s.end)
 	end, damaged := s.end, len(s.damaged) > 0
 	l.mu.Unlock()
 	if e.reach == 0 && e.size > 0 && !damaged {

@@ -389,5 +389,6 @@ func (l *Log) scrubSnapshot(o kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.snapshots = slices.DeleteFunc(l.mu.snapshots, func(other kafka.Offset) bool { return other == o })
+	l.mu.list.proofs++
 	return nil
 }

@@ -91,7 +91,7 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 	if offset >= end {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.mu.generation++
+		l.nextGenerationLocked()
 		l.mu.cleaner.cut(end)
 		keep := offset
 		if l.mu.recovering { // the log was opened at StateAt(offset), so only the epochs that began there remain to remove
@@ -134,6 +134,12 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 	l.takeSnapshotLocked() // this snapshot has the new generation
 	l.mu.Unlock()
 	return at.offset, nil
+}
+
+// nextGenerationLocked starts a generation, in which the last list of segments does not count.
+func (l *Log) nextGenerationLocked() {
+	l.mu.generation++
+	l.mu.synced.Listed = 0
 }
 
 // cutAt returns the batch boundary at which a truncation to offset cuts the log: the start of the
@@ -257,7 +263,7 @@ func (l *Log) truncate(at place, cut *segment) error {
 		s.abortedDirty = s.abortedDirty || len(s.aborted) < n
 	}
 	l.mu.end = at.offset
-	l.mu.generation++
+	l.nextGenerationLocked()
 	l.mu.swaps++
 	if c := &l.mu.synced; c.EndOffset > at.offset {
 		c.Segment, c.Position, c.EndOffset = s.base, at.position, at.offset

@@ -217,6 +217,40 @@ func TestStartWithoutAnyFiles(t *testing.T) {
 	})
 }
 
+// TestCheckpointKnowsOfList: a segment that is lost together with the list of segments is damage,
+// also if recovery starts from a state in the WAL.
+func TestCheckpointKnowsOfList(t *testing.T) {
+	dir := path.Join("data", partitionsDir, id(1).String())
+	for _, end := range []string{"stop", "crash", "crash after a deletion"} {
+		synctest.Test(t, func(t *testing.T) {
+			fs := filledStore(t, true)
+			s := openStore(t, fs, nil)
+			s.FollowLevel(func() compat.Level { return listLevel })
+			p := s.Partition(id(1))
+			p.SetHighWatermark(p.LogEnd())
+			err := errors.Join(p.Scrub(), s.Checkpoint())
+			if end == "crash after a deletion" {
+				err = errors.Join(err, p.SetLogStart(background, 1))
+			}
+			if end != "stop" {
+				fs = fs.Kill()
+			}
+			_ = s.Close() // it fails after a kill
+			for _, name := range []string{log.SegmentName(0), "00000000000000000000.index", "segments"} {
+				err = errors.Join(err, fs.Remove(path.Join(dir, name)))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			s = openUnconfigured(t, fs, nil)
+			defer s.Close()
+			if damage := s.Partition(id(1)).Damaged(); len(damage) != 1 || !damage[0].Unrecorded() {
+				t.Errorf("%s: damage %+v", end, damage)
+			}
+		})
+	}
+}
+
 // TestSegmentsAreListedFromTheirLevel: an idle log gets its list once the level allows it. Then the
 // loss of a segment is known as soon as the store is open, before the topic's configuration is.
 func TestSegmentsAreListedFromTheirLevel(t *testing.T) {

@@ -297,6 +297,9 @@ func (p *Partition) cleanFailed(err error) {
 	}
 	s.failIfSync(err)
 	s.clean.failures.Add(1)
+	if errors.As(err, new(*log.Corruption)) && len(p.Damaged()) == 0 { // only a scrub tells which ranges are damaged
+		err = errors.Join(err, p.Scrub())
+	}
 	if len(p.Damaged()) > 0 { // cleanable skips the log until it is repaired, which may take only a moment
 		s.o.Logger.Error("compaction failed; the log grows until its damage is repaired", "partition", p.name(), "error", err)
 		return

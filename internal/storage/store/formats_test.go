@@ -45,6 +45,7 @@ func TestFormats(t *testing.T) {
 		t.Errorf("decoded checkpoint: %+v, %v", got, err)
 	}
 	c.stamp = [16]byte{10, 15: 11}
+	c.partitions[0].synced.Listed = 1 << 32
 	if got, err := decodeCheckpoint(golden.Check(t, "checkpoint with a stamp", c.encode())); err != nil || !reflect.DeepEqual(*got, c) {
 		t.Errorf("decoded checkpoint: %+v, %v", got, err)
 	}

@@ -85,6 +85,9 @@ type partitionState struct {
 	created wal.LSN // LSN of the creation: older records belong to an earlier partition with the same ID
 	synced  log.Checkpoint
 	epoch   kafka.EpochOffset // the last leader epoch
+	// rebased means that synced comes from a WAL record, not from the checkpoint. Only the log's
+	// files know the leader epoch of that state.
+	rebased bool
 }
 
 // newState returns the state of a new partition. The LSN of the creation serves as the first value
@@ -391,6 +394,9 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 		ListsSegments: p.s.listsSegments,
 		// Without synced bytes, the files may be left over from a failed append.
 		Unclean: p.s.unclean && !p.synced || st.synced.Position == 0, Rewrites: rewrites,
+	}
+	if last := st.epoch.Epoch; last != kafka.NoLeaderEpoch && !st.rebased {
+		o.LastEpoch = &last
 	}
 	l, err := log.Open(o)
 	if vfs.Unreadable(err) { // try again: a single error does not prove damage

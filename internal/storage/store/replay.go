@@ -287,11 +287,8 @@ type plan struct {
 	// not replayed: they were truncated, or are part of the synced state.
 	generation uint64
 	deleted    bool
-	appends    bool // there are appends to replay
-	referenced bool // some appends are stored by reference: only the segments have their bytes
-	// rebased means that replay starts from a state in a WAL record, not in the checkpoint. Only
-	// the log's files know the leader epoch of that state.
-	rebased    bool
+	appends    bool           // there are appends to replay
+	referenced bool           // some appends are stored by reference: only the segments have their bytes
 	changed    bool           // there are operations other than appends and epochs
 	last       log.Checkpoint // the end of the last append
 	unlogged   *unloggedEntry // set if the log's files continue beyond the WAL's records
@@ -340,6 +337,7 @@ func (pl *plan) learn(lsn wal.LSN, op *operation) {
 	if lsn < pl.created {
 		return
 	}
+	op.base.Listed = pl.synced.Listed // the WAL lacks it, but the log was synced before the operation
 	switch op.kind {
 	case opCreate:
 		if lsn > pl.created {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -258,15 +259,15 @@ const (
 
 var checkpointFormat = vfs.Format{Magic: "CHRNCKPT", Version: 1, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian}
 
-// stampedFormat adds the stamp.
+// stampedFormat adds the stamp, and log.Checkpoint.Listed for each partition.
 var stampedFormat = vfs.Format{Magic: checkpointFormat.Magic, Version: 2, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian}
 
 func (c *checkpoint) encode() []byte {
 	format := &checkpointFormat
-	if c.stamp != [16]byte{} {
+	if c.stamp != [16]byte{} || slices.ContainsFunc(c.partitions, func(e checkpointEntry) bool { return e.synced.Listed > 0 }) {
 		format = &stampedFormat
 	}
-	b := make([]byte, 0, checkpointHeadSize+len(c.stamp)+len(c.partitions)*checkpointEntrySize+4)
+	b := make([]byte, 0, checkpointHeadSize+len(c.stamp)+len(c.partitions)*(checkpointEntrySize+8)+4)
 	b = append(b, format.Magic...)
 	b = binary.LittleEndian.AppendUint32(b, uint32(format.Version))
 	if format == &stampedFormat {
@@ -287,6 +288,9 @@ func (c *checkpoint) encode() []byte {
 		b = appendState(b, e.synced)
 		b = binary.LittleEndian.AppendUint32(b, uint32(e.epoch.Epoch))
 		b = binary.LittleEndian.AppendUint64(b, uint64(e.epoch.Offset))
+		if format == &stampedFormat {
+			b = binary.LittleEndian.AppendUint64(b, uint64(e.synced.Listed))
+		}
 	}
 	return format.Seal(b)
 }
@@ -313,6 +317,9 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	for i := range c.partitions {
 		e := &c.partitions[i]
 		e.id, e.created, e.synced, e.epoch = in.TopicPartition(), wal.LSN(in.Uint64()), readState(&in), in.EpochOffset()
+		if format == &stampedFormat {
+			e.synced.Listed = in.Offset()
+		}
 	}
 	if in.Done() != nil {
 		return nil, errors.New("the checkpoint's number of partitions does not match its file size")

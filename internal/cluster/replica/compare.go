@@ -394,11 +394,13 @@ func difference(a, b *rangeCopy) (first, end kafka.Offset) {
 //  1. A copy that lacks the record is wrong, since only compaction may leave gaps.
 //  2. A record of an older leader epoch is wrong: the later leader had all committed records, so
 //     the old record should have been truncated. Two replicas must agree on the newer record.
-//  3. Within one epoch, a majority of all replicas decides.
+//  3. Within one epoch, a majority of all replicas decides. So it does if the batches differ only
+//     in their epochs, which their CRCs do not cover.
 func wrongCopies(copies []rangeCopy, at kafka.Offset, replicas int) (wrong []kafka.BrokerID, why string) {
 	var missing, older, fewer []kafka.BrokerID
 	confirmed := false
 	votes := map[log.Fingerprint]int{}
+	contents := map[log.Fingerprint]bool{}
 	newest := kafka.NoLeaderEpoch
 	batchOf := func(c *rangeCopy) (log.Fingerprint, bool) {
 		i := slices.IndexFunc(c.batches, func(f log.Fingerprint) bool { return f.Base <= at && at < f.Next })
@@ -415,6 +417,8 @@ func wrongCopies(copies []rangeCopy, at kafka.Offset, replicas int) (wrong []kaf
 		}
 		votes[f]++
 		newest = max(newest, f.Epoch)
+		f.Epoch = kafka.NoLeaderEpoch
+		contents[f] = true
 	}
 	if len(missing) == len(copies) {
 		return nil, "none of them has records there; all copies are kept"
@@ -433,6 +437,8 @@ func wrongCopies(copies []rangeCopy, at kafka.Offset, replicas int) (wrong []kaf
 		}
 	}
 	switch {
+	case len(older) > 0 && len(contents) == 1 && len(fewer) < len(copies):
+		return fewer, "most replicas have the records in another leader epoch"
 	case len(older) > 0 && confirmed:
 		return older, "the records are of an older leader epoch"
 	case len(older) > 0:

@@ -34,6 +34,7 @@ const (
 	askIntact   compareAction = 4 // asks how far the records in [from, to) are intact; sent by a follower
 	askPiece    compareAction = 5 // like askRecords, with what a compacted range needs; from pieceLevel on
 	askAborted  compareAction = 6 // asks for the aborted transactions in [from, to); from pieceLevel on
+	askEpochs   compareAction = 7 // asks for the leader epochs of the records up to to; from pieceLevel on
 )
 
 type compareRequest struct {
@@ -71,7 +72,7 @@ func decodeCompareRequest(b []byte) (*compareRequest, error) {
 	q.from, q.to, q.first, q.end = c.Offset(), c.Offset(), c.Offset(), c.Offset()
 	copy(q.sum[:], c.Bytes(sha256.Size))
 	q.reason = string(c.Rest())
-	if c.Err() != nil || q.action > askAborted {
+	if c.Err() != nil || q.action > askEpochs {
 		return nil, errCompareMessage
 	}
 	return q, nil
@@ -145,6 +146,8 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 		return encodePiece(&piece), err
 	case askIntact:
 		return p.answerIntact(q.from, q.to)
+	case askEpochs:
+		return p.answerEpochs(q.from, q.to)
 	}
 	if err := p.checkFollower(q.epoch); err != nil {
 		return nil, err
@@ -270,7 +273,7 @@ func (p *Partition) Audit() Audit {
 		defer found.Unlock()
 		a.Repaired, a.Repairs = found.last, found.repairs
 		a.Compared = append(a.Compared, found.compared...)
-		if h := found.hole; a.Missing == "" && a.Leads && h.end > p.disk.LogStart() {
+		if h := found.hole; a.Missing == "" && a.Leads && p.lacks(h) {
 			a.Missing = fmt.Sprintf("the log has no records at the offsets %d to %d, although the topic is not compacted", h.first, h.end-1)
 		}
 	}
@@ -278,7 +281,7 @@ func (p *Partition) Audit() Audit {
 }
 
 // Problems counts the replicas of this node that are damaged, and the partitions in which it has
-// found that another replica or the bucket has other records.
+// found that records are missing, or that another replica or the bucket has other ones.
 func (m *Manager) Problems() (damaged, different int) {
 	for _, p := range m.all() {
 		if p.damaged.Load() {
@@ -299,5 +302,8 @@ func (p *Partition) foundDifference() bool {
 	_, _, leads := p.Leader()
 	a.Lock()
 	defer a.Unlock()
-	return leads && slices.ContainsFunc(a.compared, func(c Comparison) bool { return c.Difference != "" })
+	return leads && (p.lacks(a.hole) || slices.ContainsFunc(a.compared, func(c Comparison) bool { return c.Difference != "" }))
 }
+
+// lacks reports whether a hole is still within the log.
+func (p *Partition) lacks(h hole) bool { return h.end > p.disk.LogStart() }

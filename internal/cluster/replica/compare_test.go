@@ -189,12 +189,23 @@ func TestReplicasAreCompared(t *testing.T) {
 // TestOneReplicaDoesNotOutvoteOthers: a newer leader epoch counts only if two replicas have it.
 func TestOneReplicaDoesNotOutvoteOthers(t *testing.T) {
 	of := func(broker kafka.BrokerID, epoch kafka.LeaderEpoch) rangeCopy {
-		return rangeCopy{broker: broker, batches: []log.Fingerprint{{Next: 1, Epoch: epoch}}}
+		return rangeCopy{broker: broker, batches: []log.Fingerprint{{Next: 1, Epoch: epoch, CRC: uint32(epoch)}}}
 	}
 	if wrong, why := wrongCopies([]rangeCopy{of(1, 2), of(2, 1), of(3, 1)}, 0, 3); len(wrong) > 0 {
 		t.Errorf("brokers %v are wrong: %s", wrong, why)
 	}
 	if wrong, why := wrongCopies([]rangeCopy{of(1, 2), of(2, 2), of(3, 1)}, 0, 3); !slices.Equal(wrong, []kafka.BrokerID{3}) {
+		t.Errorf("brokers %v are wrong: %s", wrong, why)
+	}
+}
+
+// TestChangedEpochIsOutvoted: the same batch in a newer leader epoch shows a flipped bit.
+func TestChangedEpochIsOutvoted(t *testing.T) {
+	var copies []rangeCopy
+	for i, epoch := range []kafka.LeaderEpoch{4, 6, 4} {
+		copies = append(copies, rangeCopy{broker: kafka.BrokerID(i + 1), batches: []log.Fingerprint{{Next: 1, Epoch: epoch, CRC: 7}}})
+	}
+	if wrong, why := wrongCopies(copies, 0, 3); !slices.Equal(wrong, []kafka.BrokerID{2}) {
 		t.Errorf("brokers %v are wrong: %s", wrong, why)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -25,8 +26,8 @@ import (
 // that record. Usually this log still knows the epochs of its damaged range, and takes the batches
 // that have them. But suppose that it has lost its epoch history, too, and knows only that its
 // intact records begin at offset 600 in epoch 7. Then it takes the earlier records from a replica
-// whose record 600 is of epoch 7. If no later record is left to compare, it takes only records on
-// which all other replicas agree.
+// whose record 600 is of epoch 7. If no later record is left to compare, it takes the records of a
+// replica that has all committed ones, or else only those that no other replica contradicts.
 
 // pieceLevel is the cluster level from which replicas ask with askPiece. Below it, a compacted
 // range cannot be copied.
@@ -98,8 +99,8 @@ func (c *copier) replace(offset kafka.Offset) error {
 // fill adds the next piece of [from, to). The error says why each replica has not supplied one.
 func (c *copier) fill(r *log.Replacement, from, to kafka.Offset) error {
 	var reasons []string
-	for _, id := range c.others {
-		piece, err := c.fetch(id, from, to)
+	for o := range c.offers(from, to) {
+		id, piece, err := o.broker, o.piece, o.err
 		if err == nil {
 			err = c.prove(id, piece, from, to)
 		}
@@ -206,6 +207,9 @@ func (c *copier) prove(id kafka.BrokerID, piece *log.Piece, from, to kafka.Offse
 		keepWhile(piece, from, func(b record.Batch, _ kafka.Offset) bool { return b.BaseOffset() < later[0].Offset })
 	case doubtful && first.LeaderEpoch() >= own:
 		keepWhile(piece, from, sameEpoch)
+		if c.p.hasCommitted(id) {
+			return nil
+		}
 		// With no later record to compare, only a history that was read from its file counts.
 		known := first.LeaderEpoch() == own && len(later) > 0 && later[0].Offset == c.p.disk.LogEnd() && !c.log.EpochsRebuilt()
 		return c.agree(id, piece, kafka.EpochOffset{Epoch: own, Offset: from}, to, known)
@@ -230,6 +234,14 @@ func (c *copier) hasStartOf(id kafka.BrokerID, e kafka.EpochOffset) bool {
 	return b != nil && b.LeaderEpoch() == e.Epoch && c.log.EpochForOffset(b.BaseOffset()) == e.Epoch
 }
 
+// hasCommitted reports whether another replica has all committed records: it is in sync, or is
+// eligible and has not crashed since.
+func (p *Partition) hasCommitted(id kafka.BrokerID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.meta != nil && (slices.Contains(p.mu.meta.ISR, id) || slices.Contains(p.mu.meta.Trusted(), id))
+}
+
 // agree shortens a piece of one leader epoch to the part that no other replica contradicts. start
 // is its first offset, with the lowest epoch that this replica may have had there. Unless the
 // piece's epoch is known, every replica must answer.
@@ -240,22 +252,66 @@ func (c *copier) agree(source kafka.BrokerID, piece *log.Piece, start kafka.Epoc
 			continue
 		}
 		theirs, err := c.fetch(id, from, to)
+		limit := to // where the replica contradicts the piece
 		switch {
-		case errors.Is(err, errLacks), err != nil && known:
+		case errors.Is(err, errLacks):
+			limit, err = c.laterEpochAt(id, epoch, from, to)
+		case err == nil:
+			length := len(theirs.Batches)
+			keepWhile(theirs, from, func(b record.Batch, _ kafka.Offset) bool { return b.LeaderEpoch() == epoch || b.LeaderEpoch() < own })
+			if len(theirs.Batches) < length {
+				limit = theirs.Next
+			}
+		}
+		if err != nil && known {
 			continue
-		case err != nil:
+		}
+		if err != nil {
 			return fmt.Errorf("this replica has lost the leader epoch of the record, and broker %d has not confirmed it", id)
 		}
-		length := len(theirs.Batches)
-		keepWhile(theirs, from, func(b record.Batch, _ kafka.Offset) bool { return b.LeaderEpoch() == epoch || b.LeaderEpoch() < own })
-		if len(theirs.Batches) < length {
-			keepWhile(piece, from, func(b record.Batch, _ kafka.Offset) bool { return b.NextOffset() <= theirs.Next })
-		}
+		keepWhile(piece, from, func(b record.Batch, _ kafka.Offset) bool { return b.NextOffset() <= limit })
 		if piece.Next <= from {
 			return fmt.Errorf("this replica has lost the leader epoch of the record, and broker %d has another one", id)
 		}
 	}
 	return nil
+}
+
+// laterEpochAt returns the first offset in [from, to) at which another replica had records of a
+// leader epoch above the given one; to if there is none. A replica that has lost its records may
+// still know their epochs. A history that is incomplete names only too early ones.
+func (c *copier) laterEpochAt(id kafka.BrokerID, epoch kafka.LeaderEpoch, from, to kafka.Offset) (kafka.Offset, error) {
+	if c.p.node.metadata.Image().Level() < pieceLevel {
+		return to, nil
+	}
+	b, err := c.ask(id, &compareRequest{action: askEpochs, id: c.p.id, from: from, to: to})
+	if err != nil {
+		return to, err
+	}
+	in := cursor.LittleEndian(b)
+	epochs := log.ReadEpochs(&in, math.MaxUint32)
+	if in.Done() != nil {
+		return to, errCompareMessage
+	}
+	for _, e := range epochs {
+		if e.Epoch > epoch {
+			return max(e.Offset, from), nil
+		}
+	}
+	return to, nil
+}
+
+// answerEpochs returns the leader epochs that begin below to, unless the log ends before from.
+func (p *Partition) answerEpochs(from, to kafka.Offset) ([]byte, error) {
+	l, err := p.disk.Log()
+	if err != nil {
+		return nil, err
+	}
+	var epochs []kafka.EpochOffset
+	if end := p.disk.LogEnd(); from < end {
+		epochs = l.EpochsIn(0, min(to, end))
+	}
+	return log.AppendEpochs(nil, epochs), nil
 }
 
 // damagedUpTo returns the first offset from an offset on that is in none of the ascending ranges.

@@ -8,26 +8,25 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
 )
 
 // Releases before 0.14.0 did not record which gaps a log had received. Suppose that all replicas
 // have copied the same gap, from a link or from a leader that had lost a segment. Each of them now
 // presumes a hole (log.Damage.Presumed), none can supply the records, and none could be elected. So
 // a presumed hole becomes a gap once every other replica has answered that it has no records there.
-// The comparison of the replicas then reports it. A loss that a file proves stays damage.
+// The comparison of the replicas then reports it. A loss that a file proves stays damage. The same
+// holds for a gap whose record is lost, such as the list of segments.
 
 // acceptGaps turns the presumed holes that all replicas share into gaps. It reports whether there
 // were any.
 func (p *Partition) acceptGaps(ctx context.Context, others []kafka.BrokerID) (accepted bool, err error) {
 	damage := p.disk.Damaged()
-	if !slices.ContainsFunc(damage, log.Damage.Presumed) || len(others) == 0 && !p.hasReceivedGaps(damage) {
-		return false, nil
-	}
 	for _, d := range damage {
 		if !d.Presumed() {
 			continue
 		}
-		if !p.noneHas(ctx, others, d) {
+		if !p.mayBeGap(d, damage, len(others) == 0) || !p.noneHas(ctx, others, d) {
 			break // the repair of this range comes first
 		}
 		if err := p.disk.AcceptGap(ctx, d); err != nil {
@@ -58,20 +57,30 @@ func (p *Partition) noneHas(ctx context.Context, others []kafka.BrokerID, d log.
 	return true
 }
 
-// hasReceivedGaps reports whether the only replica of a partition has a sign that its presumed
-// holes are gaps: it is fed from another cluster, or the first batches of an intact range have
-// gaps, too. Otherwise it has probably lost a segment, which consumers must not skip.
-func (p *Partition) hasReceivedGaps(damage []log.Damage) bool {
+// mayBeGap reports whether a presumed hole can be a gap, by what this replica knows. unasked says
+// that there is no other replica to confirm it.
+func (p *Partition) mayBeGap(d log.Damage, damage []log.Damage, unasked bool) bool {
 	p.mu.Lock()
-	alone, fed := p.mu.meta != nil && len(p.mu.meta.Replicas) == 1, p.mu.source != nil
+	alone := p.mu.meta != nil && len(p.mu.meta.Replicas) == 1
+	fed := p.mu.source != nil
 	p.mu.Unlock()
 	l, err := p.disk.Log()
-	if err != nil || !alone {
+	switch {
+	case err != nil, unasked && !alone:
 		return false
-	}
-	if fed {
+	case unasked && fed:
 		return true
+	case d.Unrecorded() && p.Config().CleanupPolicy.Compact:
+		// The range may have had tombstones that the other replicas have removed by now. Unless
+		// this replica has compacted past it, it may still have the values that they deleted.
+		return l.FirstDirty() >= d.End
 	}
+	return !unasked || p.hasInnerGaps(l, damage)
+}
+
+// hasInnerGaps reports whether the first batches of an intact range have gaps, too. Otherwise the
+// only replica of a partition has probably lost a segment, which consumers must not skip.
+func (p *Partition) hasInnerGaps(l store.Reader, damage []log.Damage) bool {
 	from := p.disk.LogStart()
 	for _, d := range slices.Concat(damage, []log.Damage{{First: p.disk.LogEnd()}}) {
 		batches, _, err := l.Fingerprints(from, d.First, compareBatches)

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
@@ -23,8 +25,8 @@ func dense(from, to kafka.Offset) (all []record.Batch) {
 
 // withOldGaps returns replicas that lack the offsets 50 to 99 and 150 to 199 between segments,
 // without a record of that, as release 0.13.0 leaves them. Their last offset is 249, and they also
-// lack the offsets from 220 up to resume.
-func withOldGaps(t *testing.T, replicas int, resume kafka.Offset) *compared {
+// lack the offsets from 220 up to resume, and the lost files.
+func withOldGaps(t *testing.T, replicas int, resume kafka.Offset, lost ...string) *compared {
 	c := newCompared(t, smallSegments(), slices.Repeat([][]record.Batch{dense(0, 50)}, replicas)...)
 	for i, d := range c.disks {
 		for _, r := range []log.CompactedRange{
@@ -35,7 +37,9 @@ func withOldGaps(t *testing.T, replicas int, resume kafka.Offset) *compared {
 				t.Fatal(err)
 			}
 		}
-		c.reopen(i, func() { c.remove(i, func(name string) bool { return path.Base(name) == "cleaner" }) })
+		c.reopen(i, func() {
+			c.remove(i, func(name string) bool { return path.Base(name) == "cleaner" || slices.Contains(lost, path.Base(name)) })
+		})
 		if a := c.parts[i].Audit(); len(a.Damaged) != 2 || !a.Repairing {
 			t.Fatalf("broker %d does not presume two holes: %+v", i+1, a)
 		}
@@ -77,6 +81,57 @@ func TestSharedHolesAreNoDamage(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSharedHoleIsAProblem: equal replicas with a hole fail `cluster status --check`.
+func TestSharedHoleIsAProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompared(t, smallSegments(), dense(0, 50), dense(0, 50))
+		for _, d := range c.disks {
+			if _, err := d.AppendCompacted(&log.CompactedRange{From: 50, Next: 150, Batches: slices.Concat(dense(100, 150)...)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.parts[0].mu.progress.highWatermark = 150
+		if c.run(); c.parts[0].Audit().Missing == "" || !c.parts[0].foundDifference() {
+			t.Errorf("the hole is not reported: %+v", c.parts[0].Audit())
+		}
+	})
+}
+
+// TestOldGapsWithoutEpochs: the loss of the leader epochs does not prove that old gaps had records.
+func TestOldGapsWithoutEpochs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := withOldGaps(t, 2, 220, "leader-epochs")
+		for i := range 2 {
+			if c.repair(i); c.parts[i].Audit().Repairing {
+				t.Errorf("broker %d: %+v", i+1, c.parts[i].Audit())
+			}
+		}
+	})
+}
+
+// TestUnrecordedGapMayHideTombstones: a compacted log has lost a segment and its list of segments.
+// The other replica has removed a tombstone there, and the value that this replica still has.
+func TestUnrecordedGapMayHideTombstones(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		topic := smallSegments()
+		topic.CleanupPolicy = config.CleanupPolicy{Compact: true}
+		c := newCompared(t, topic, dense(0, 200), nil)
+		c.atLevel()
+		compacted := log.CompactedRange{Next: 200, Deletes: 150, Batches: slices.Concat(dense(150, 200)...)}
+		if _, err := c.disks[1].AppendCompacted(&compacted); err != nil {
+			t.Fatal(err)
+		}
+		c.stores[0].FollowLevel(func() compat.Level { return pieceLevel })
+		c.reopen(0, func() {
+			prefix := strings.TrimSuffix(c.segment(0, 1), "log")
+			c.remove(0, func(name string) bool { return strings.HasPrefix(name, prefix) || path.Base(name) == "segments" })
+		})
+		if c.repair(0); len(c.disks[0].Damaged()) != 1 || !strings.Contains(c.lines.String(), "has removed tombstones") {
+			t.Errorf("%+v\n%s", c.parts[0].Audit(), &c.lines)
+		}
+	})
 }
 
 // TestProvenLossStaysDamage: all replicas lack a segment, but one still has its index.

@@ -38,7 +38,7 @@ type release struct {
 	generation int32        // of the tier that was compared
 	below      kafka.Offset // the bucket has all of this replica's records below this offset
 	retry      time.Time    // when the comparison continues; zero if no deletion waits for it
-	lacks      string       // what the object at below lacks; "" if nothing is known
+	lacks      string       // what the object at below lacks, or why it cannot be read; "" if nothing is known
 }
 
 // Intact returns an error while the replica is damaged and others exist that may have what it
@@ -84,6 +84,9 @@ func (p *Partition) inBucket(to kafka.Offset) kafka.Offset {
 			r.below = end
 		}
 	}
+	if err != nil && !errors.Is(err, ErrPending) { // an unavailable bucket is only pending
+		r.lacks = fmt.Sprintf("the records from offset %d on cannot be compared with the bucket (see chronik tier verify): %v", r.below, err)
+	}
 	old := p.release.Load()
 	switch {
 	case errors.Is(err, ErrPending):
@@ -95,7 +98,7 @@ func (p *Partition) inBucket(to kafka.Offset) kafka.Offset {
 		r.lacks = old.lacks
 	}
 	if r.lacks != "" && (old == nil || old.lacks != r.lacks) {
-		p.node.log.Error("keeping local segments, because the bucket lacks some of their content", "topic", p.topic, "partition", p.id.Partition, "reason", r.lacks)
+		p.node.log.Error("keeping local segments, because the bucket may lack some of their content", "topic", p.topic, "partition", p.id.Partition, "reason", r.lacks)
 	}
 	p.release.Store(&r)
 	return min(to, r.below)

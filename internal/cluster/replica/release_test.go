@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 type oneObject struct {
 	Remote // methods that no test uses panic
 	object RemoteObject
+	err    error
 	asked  int
 }
 
@@ -24,13 +26,14 @@ func (r *oneObject) Object(RemoteLog, kafka.Offset, bool) (RemoteObject, error) 
 	if r.asked++; r.asked == 1 {
 		return RemoteObject{}, ErrPending
 	}
-	return r.object, nil
+	return r.object, r.err
 }
 
 // TestSegmentsStayUnlessBucketHasThem: neither a leader nor a follower deletes records of which the
-// bucket lacks a batch or an aborted transaction.
+// bucket lacks a batch, an aborted transaction or the manifest.
 func TestSegmentsStayUnlessBucketHasThem(t *testing.T) {
-	for lacks, want := range map[string]string{"nothing": "", "batch": "bytes of the offsets 0 to 299", "abort": "was aborted"} {
+	reports := map[string]string{"nothing": "", "batch": "bytes of the offsets 0 to 299", "abort": "was aborted", "manifest": "no such manifest"}
+	for lacks, want := range reports {
 		synctest.Test(t, func(t *testing.T) {
 			topic := smallSegments()
 			topic.RetentionBytes = 1
@@ -40,13 +43,16 @@ func TestSegmentsStayUnlessBucketHasThem(t *testing.T) {
 				l, _ := c.disks[i].Log()
 				o := RemoteObject{End: 300, Bytes: int64(len(slices.Concat(history...))), Epochs: l.EpochsIn(0, 300)}
 				o.Aborted, _ = l.AbortedTransactions(0, 300)
+				var err error
 				switch lacks {
+				case "manifest":
+					err = errors.New("no such manifest")
 				case "batch":
 					o.Bytes -= int64(len(history[7]))
 				case "abort":
 					o.Aborted = o.Aborted[1:]
 				}
-				p.node.remote = &oneObject{object: o}
+				p.node.remote = &oneObject{object: o, err: err}
 				p.tier.Store(&metadata.Tier{End: 300})
 				c.disks[i].SetTier(0, 300)
 				c.disks[i].SetHighWatermark(300)

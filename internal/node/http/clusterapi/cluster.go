@@ -71,7 +71,7 @@ func (a *API) getCluster(r *web.Request) (any, error) {
 	}
 	if different > 0 {
 		v.ReplicaProblems = append(v.ReplicaProblems,
-			fmt.Sprintf("node %d has found different records in %s (see chronik audit)", a.NodeID, human.Count(different, "partition")))
+			fmt.Sprintf("node %d has found different or missing records in %s (see chronik audit)", a.NodeID, human.Count(different, "partition")))
 	}
 	return v, nil
 }

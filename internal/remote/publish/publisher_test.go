@@ -65,6 +65,22 @@ func TestUncleanElection(t *testing.T) {
 	})
 }
 
+// TestDamagedLeaderPublishesNothing: its log may lack records, or the outcome of transactions. It
+// publishes once it is repaired.
+func TestDamagedLeaderPublishesNothing(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.leader(0).damaged.Store(true)
+		w.produce(0, 20, 0)
+		if w.pass(time.Minute); w.packed() != 0 {
+			t.Errorf("a damaged leader has published %d records", w.packed())
+		}
+		w.leader(0).damaged.Store(false)
+		if w.pass(time.Minute); w.packed() != 20 {
+			t.Errorf("%d records are published after the repair, want 20", w.packed())
+		}
+	})
+}
+
 // TestFenced: once another cluster owns the directory, a node refuses records and writes nothing
 // more, until publishing ends.
 func TestFenced(t *testing.T) {

@@ -253,8 +253,9 @@ func (n *testNode) stop() {
 // testReplica is a replica of a partition.
 type testReplica struct {
 	*clustertest.Replica
-	n    *testNode
-	high atomic.Int64
+	n       *testNode
+	high    atomic.Int64
+	damaged atomic.Bool
 }
 
 func (r *testReplica) Config() *config.Topic { return r.n.w.topic.Load() }
@@ -275,4 +276,9 @@ func (n *testNode) CheckCopy(context.Context, kafka.TopicPartition, metadata.Tie
 	return "", nil
 }
 
-func (r *testReplica) Intact() error { return nil }
+func (r *testReplica) Intact() error {
+	if r.damaged.Load() {
+		return kafka.ErrKafkaStorageError.With("the replica is damaged")
+	}
+	return nil
+}

@@ -239,7 +239,7 @@ func (c *cleaner) finish() error {
 	if err := l.writeCleaner(); err != nil {
 		return err
 	}
-	return l.writeDerived()
+	return unlessPostponed(l.writeList())
 }
 
 // keyHash is the hash of a key: 128 bits of its SHA-256, so that collisions are infeasible, even on

@@ -76,11 +76,16 @@ func (l *Log) findHoles(names []string, list segmentList) error {
 		return err
 	}
 	for i, s := range present {
-		next := startOf(i + 1)
+		next, size := startOf(i+1), s.size
 		reach, short, err := v.measure(s, next)
-		if err == nil && reach > next {
+		if err != nil {
+			return err
+		}
+		if reach > next {
 			err = v.overlap(present[i:], reach)
-		} else if err == nil {
+		} else if by, replaced := v.replacedBy(s, offsets{reach, next}, s.size < size); replaced {
+			err = l.distrustReplaced(s, by)
+		} else {
 			err = v.judge(offsets{reach, next}, false, short)
 		}
 		if err != nil {

@@ -16,19 +16,35 @@ var ErrNotMended = errors.New("not mended")
 // checksum in the index proves that the batches are the original bytes, so any replica may supply
 // them. Nothing else changes. A crash leaves the range damaged or mended.
 func (l *Log) Mend(d Damage, batches []byte) error {
+	s := l.damagedSegment(d)
+	if s == nil || !d.Mendable || int64(len(batches)) != d.Length {
+		return l.notMended(d.First, d.End)
+	}
+	if err := l.mend(d, batches); err != nil {
+		return err
+	}
+	// The scrub that found the damage had to skip the transaction index.
+	return l.scrubAborted(s, func(int64) error { return nil })
+}
+
+// damagedSegment returns the segment that has a damaged range; nil if the range is outdated.
+func (l *Log) damagedSegment(d Damage) *segment {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.IndexFunc(l.mu.segments, func(s *segment) bool { return slices.Contains(s.damaged, d) }); i >= 0 {
+		return l.mu.segments[i]
+	}
+	return nil
+}
+
+func (l *Log) mend(d Damage, batches []byte) error {
 	l.maintenance <- struct{}{}
 	defer func() { <-l.maintenance }()
 	if err := l.usable(false); err != nil {
 		return err
 	}
-	l.mu.Lock()
-	i := slices.IndexFunc(l.mu.segments, func(s *segment) bool { return slices.Contains(s.damaged, d) })
-	var s *segment
-	if i >= 0 {
-		s = l.mu.segments[i]
-	}
-	l.mu.Unlock()
-	if s == nil || !d.Mendable || int64(len(batches)) != d.Length {
+	s := l.damagedSegment(d)
+	if s == nil {
 		return l.notMended(d.First, d.End)
 	}
 	if err := l.overwrite(s, d, batches); err != nil {
@@ -38,7 +54,7 @@ func (l *Log) Mend(d Damage, batches []byte) error {
 		return err
 	}
 	l.mu.Lock()
-	i = slices.Index(s.damaged, d)
+	i := slices.Index(s.damaged, d)
 	if i >= 0 {
 		s.damaged = slices.Delete(slices.Clone(s.damaged), i, i+1)
 	}

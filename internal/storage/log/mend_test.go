@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"path"
+	"strings"
 	"testing"
 	"time"
 
@@ -174,5 +175,61 @@ func TestEmptiedSegmentIsNoGap(t *testing.T) {
 	}
 	if end, err := l.TruncateTo(s.base + 3); end != s.base || err != nil {
 		t.Errorf("after a truncation into it, the log ends at %d, want %d: %v", end, s.base, err)
+	}
+}
+
+// A transaction index can be rebuilt only from intact batches, so that follows their repair.
+func TestMendRebuildsTransactionIndex(t *testing.T) {
+	fs := vfstest.NewMem(0)
+	o, _, all := filled(t, fs)
+	l := openFresh(t, o)
+	s := l.mu.segments[0]
+	if err := errors.Join(fs.Corrupt(s.data.path, 100, 1), fs.Corrupt(s.abortedPath(), 30, 1)); err != nil {
+		t.Fatal(err)
+	}
+	d := scrubbed(t, l)[0]
+	if err := l.Mend(d, all[:d.Length]); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := l.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	if found := problems(t, o); len(found) > 0 {
+		t.Error(found)
+	}
+}
+
+// An index is rebuilt in place, so a power loss can leave the end of a longer one.
+func TestScrubRebuildsMixedIndex(t *testing.T) {
+	o, _, _ := filled(t, vfstest.NewMem(0))
+	name := strings.TrimSuffix(SegmentName(0), path.Ext(SegmentName(0))) + indexSuffix
+	longer := readDirectory(t, o)[name]
+	overwrite(t, o, name, nil)
+	o.Config.IndexIntervalBytes *= 3
+	l := openFresh(t, o)
+	scrubbed(t, l)
+	shorter := readDirectory(t, o)[name]
+	overwrite(t, o, name, append(shorter, longer[len(shorter):]...))
+	if len(problems(t, o)) == 0 {
+		t.Fatal("the mixed index is valid")
+	}
+	if damage := scrubbed(t, openFresh(t, o)); len(damage) > 0 {
+		t.Errorf("damage: %+v", damage)
+	}
+	if found := problems(t, o); len(found) > 0 {
+		t.Error(found)
+	}
+}
+
+// A compaction must not make the log forget that it has rebuilt files to write.
+func TestRebuiltFilesOutlastCompaction(t *testing.T) {
+	h := newHistory(t, true, true)
+	l := openFresh(t, h.with(t, fault{"zeroed", epochsName, make([]byte, 100)}))
+	l.OnHighWatermark(l.LogEnd())
+	limits := CleanLimits{Committed: l.LogEnd(), Durable: *h.o.Checkpoint, Now: 1, MaxLag: 1 << 60}
+	before := l.FirstDirty()
+	mustClean(t, l, &CleanOptions{CleanLimits: limits, MapBytes: 1 << 16, MapLoad: 0.9, IOBytes: 1 << 16})
+	if l.FirstDirty() == before || !l.Outdated() {
+		t.Errorf("compacted from %d to %d; files wait for a sync: %v", before, l.FirstDirty(), l.Outdated())
 	}
 }

@@ -58,6 +58,7 @@ type segment struct {
 	size          int64        // bytes that belong to the log
 	end           kafka.Offset // the offset at which the segment ends, exclusive
 	reach         kafka.Offset // the offset after the last batch; 0 if it is not known
+	replacedBy    *listed      // for an old copy, the entry that shows its age
 	index         indexState
 	tornBytes     int64        // bytes after the end of a log that was opened without a checkpoint
 	rebuilt       int          // number of index rebuilds

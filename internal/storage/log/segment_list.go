@@ -209,6 +209,9 @@ func (l *Log) writeList() error {
 		if s.base >= stamp.synced {
 			break
 		}
+		if n := len(list.segments); n > 0 && s.base < list.segments[n-1].reach {
+			continue // the entry of an old copy covers it
+		}
 		e, ok, err := l.listEntry(s)
 		if err != nil {
 			return err
@@ -262,7 +265,11 @@ func (l *Log) listEntry(s *segment) (e listed, ok bool, err error) {
 	}
 	_, e.snapshot = slices.BinarySearch(l.mu.snapshots, s.end)
 	end, damaged := s.end, len(s.damaged) > 0
+	replacedBy := s.replacedBy
 	l.mu.Unlock()
+	if damaged && replacedBy != nil {
+		return *replacedBy, true, nil
+	}
 	if e.reach == 0 && e.size > 0 && !damaged {
 		e.reach, err = l.reachOf(s)
 	}
@@ -316,6 +323,11 @@ func (l *Log) writeDerived() error {
 	} else {
 		err = l.writeList()
 	}
+	return unlessPostponed(err)
+}
+
+// unlessPostponed returns nil for an error after which a derived file can be written later.
+func unlessPostponed(err error) error {
 	if vfs.Temporary(err) && (!vfs.IsSync(err) || vfs.TooManyOpen(err)) {
 		return nil
 	}

@@ -143,8 +143,8 @@ func (l *Log) oldestUnsyncedLocked() *segment {
 		if s.base == l.mu.synced.Segment {
 			position = l.mu.synced.Position
 		}
-		// A truncation leaves an index interval open, which a sync of only the data keeps.
-		if s.size > position || s.changes != s.changesSynced || s.abortedDirty || s.index.open.length > 0 {
+		// A truncation or a rebuild leaves the index incomplete, also after a sync of only the data.
+		if s.size > position || s.changes != s.changesSynced || s.abortedDirty || s.index.open.length > 0 || len(s.index.tail) > 0 {
 			return s
 		}
 	}

@@ -183,3 +183,29 @@ func overwrite(t *testing.T, o Options, name string, content []byte) {
 		t.Fatal(err)
 	}
 }
+
+// TestSegmentsFromBeforeCompaction puts back segments that compaction has merged since: all of
+// them, or each one alone, with and without their indexes.
+func TestSegmentsFromBeforeCompaction(t *testing.T) {
+	h := newHistory(t, true, true)
+	tried := 0
+	for _, earlier := range h.earlier {
+		for _, suffixes := range [][]string{{dataSuffix}, {dataSuffix, indexSuffix}} {
+			var all []fault
+			for _, base := range segmentBases(slices.Sorted(maps.Keys(earlier))) {
+				var one []fault
+				for _, suffix := range suffixes {
+					name := fileName(base, suffix)
+					one = append(one, fault{"older", name, earlier[name]})
+				}
+				all = append(all, one...)
+				h.check(t, h.with(t, one...), fmt.Sprint("segment ", base, suffixes))
+				tried++
+			}
+			h.check(t, h.with(t, all...), fmt.Sprint("all segments", suffixes))
+		}
+	}
+	if tried == 0 {
+		t.Fatal("no earlier segments")
+	}
+}

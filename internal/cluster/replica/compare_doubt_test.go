@@ -1,0 +1,71 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
+)
+
+// The majority may be one wrong replica and its copy.
+func TestOutvotedRecordsAreKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for outvoted := range 3 {
+			copies := slices.Repeat([][]record.Batch{{numbered(0, 1, 2, "foreign")}}, 3)
+			copies[outvoted] = []record.Batch{numbered(0, 1, 2, "genuine")}
+			c := newCompared(t, smallSegments(), copies...)
+			c.run()
+			for i, s := range c.stores {
+				kept, err := s.Kept()
+				if err != nil || (len(kept) == 1 && kept[0].End == 2) != (i == outvoted) {
+					t.Errorf("broker %d is outvoted; broker %d keeps %+v, %v", outvoted+1, i+1, kept, err)
+				}
+			}
+		}
+	})
+}
+
+// loseFirstSegment removes a replica's first segment, and returns where the next one begins.
+func (c *compared) loseFirstSegment(i int) kafka.Offset {
+	first := c.segment(i, 0)
+	c.reopen(i, func() { c.remove(i, func(name string) bool { return strings.HasSuffix(name, first) }) })
+	return c.disks[i].Damaged()[0].End
+}
+
+func TestRepairIsFollowedByComparison(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompared(t, smallSegments(), dense(0, 200), dense(0, 200))
+		c.atLevel()
+		c.loseFirstSegment(1)
+		c.repair(1)
+		for i, p := range c.parts {
+			if p.audited().again.IsZero() {
+				t.Errorf("broker %d would not compare the replicas", i+1)
+			}
+		}
+	})
+}
+
+// All replicas have lost the first segment, so the leader is alone, and commits nothing.
+func TestDamageIsDeletedAboveHighWatermark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompared(t, smallSegments(), dense(0, 200), dense(0, 200), dense(0, 200))
+		end := c.loseFirstSegment(0)
+		p := c.parts[0]
+		apply(t, p, &metadata.Partition{Replicas: []kafka.BrokerID{1, 2, 3}, ISR: []kafka.BrokerID{1}, Leader: 1, LeaderEpoch: 10, PartitionEpoch: 5})
+		p.mu.Lock()
+		p.mu.progress.highWatermark = 0
+		p.mu.Unlock()
+		if _, err := p.DeleteRecords(t.Context(), end+1); !errors.Is(err, kafka.ErrOffsetOutOfRange) {
+			t.Errorf("a deletion beyond the damage: %v", err)
+		}
+		if low, err := p.DeleteRecords(t.Context(), end); err != nil || low != end || len(p.disk.Damaged()) > 0 {
+			t.Errorf("low watermark %d, %v; damage %+v", low, err, p.disk.Damaged())
+		}
+	})
+}

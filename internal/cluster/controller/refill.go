@@ -232,9 +232,14 @@ func (l *loop) warnRefill() {
 		return
 	}
 	f.warned = now
-	l.o.Logger.Warn("this node may have lost committed metadata, and waits for a voter that has them: start all other voters; " +
-		"if they are lost for good, see `chronik recover --help`; if all voters run, none has the entries: " +
-		"remove " + markName(l.o.Dir) + " and restart this node, to go on without them")
+	advice := "start all other voters; if they are lost for good, see `chronik recover --help`"
+	switch {
+	case l.image.Offset() == 0:
+		advice = "start all other voters; if they all run or are lost for good, see `chronik recover --help`"
+	case !f.unbounded:
+		advice += "; if all voters run, none has the entries: remove " + markName(l.o.Dir) + " and restart this node, to go on without them"
+	}
+	l.o.Logger.Warn("this node may have lost committed metadata, and waits for a voter that has them: " + advice)
 }
 
 // askForRefill handles a leader's heartbeat during a refill.

@@ -404,14 +404,40 @@ func TestOlderCopyAwaitsLateVoter(t *testing.T) {
 	}
 }
 
-// A start waits neither for a voter that was down before, nor for longer than the others need.
-func TestStartAwaitsOnlyLiveVoters(t *testing.T) {
+// The older copy and the third node both remember the intact voter as fenced.
+func TestOlderCopyAwaitsFencedVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t, 39, 3)
+		defer f.close()
+		restored, intact, behind := f.machines[0], f.machines[1], f.machines[2]
+		f.startAll()
+		f.formed()
+		noError(t, intact.stop())
+		time.Sleep(30 * time.Second)
+		behind.kill(nil)
+		restored.kill(nil)
+		earlier := restored.fs.Clone()
+		restored.start()
+		intact.start()
+		noError(t, f.leader().create("precious", time.Minute))
+		restored.kill(nil)
+		intact.kill(nil)
+		restored.fs = earlier
+		restored.start()
+		behind.start()
+		time.Sleep(2 * time.Second)
+		intact.start()
+		f.eventually("the topic", time.Minute, func() bool { return behind.controller().Image().Topic("precious") != nil })
+	})
+}
+
+// A start waits no longer than the other voters need.
+func TestStartAwaitsOnlyMissingVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 39, 3)
 		defer f.close()
 		commitOnTwo(t, f, func(m *machine) { m.kill(nil) })
-		f.machines[0].start()
-		f.machines[1].start()
+		f.startAll()
 		f.eventually("a registration", electionTicks*tickInterval, f.machines[0].registered)
 	})
 }

@@ -20,8 +20,8 @@ const rollCallTicks = 5 * electionTicks
 // Suppose that node 3 is stopped first, and nodes 1 and 2 commit entry 50. Node 1 is then restored
 // from a backup, and all three start together. If node 2 takes a second longer than the others,
 // they would elect a leader without entry 50. So both wait until a pre-vote has shown where the log
-// of node 2 ends, and then vote for no shorter one. They do not wait for a voter that was fenced,
-// or a restart would take longer whenever another node is down.
+// of node 2 ends, and then vote for no shorter one. They also wait if their metadata show node 2 as
+// fenced, because those may be outdated.
 type rollCall struct {
 	ticks int             // how long it goes on; 0 after a leader was known
 	ends  map[uint64]mark // what the other voters' last pre-votes have shown, by Raft ID
@@ -40,10 +40,11 @@ func (l *loop) unheard() []uint64 {
 	})
 }
 
-// awaited returns the brokers that the roll call waits for.
+// awaited returns the brokers that the roll call waits for. A new cluster does not wait for voters
+// that have never registered.
 func (l *loop) awaited() (ids []kafka.BrokerID) {
 	for _, id := range l.unheard() {
-		if b := l.image.Broker(brokerOf(l.image, id)); b != nil && !b.Fenced {
+		if b := l.image.Broker(brokerOf(l.image, id)); b != nil && b.Epoch != 0 {
 			ids = append(ids, b.ID)
 		}
 	}

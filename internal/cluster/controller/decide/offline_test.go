@@ -175,7 +175,8 @@ func TestLossOutlastsTheHistory(t *testing.T) {
 	o.fence(3)
 	o.do(o.reportOf(1, elected, 1000))
 	o.wait(silentWait)
-	if p := o.partition(); !p.MayHaveLost(elected) || p.LostFrom() != 90 {
+	// The missing replica has led since, so it may have other records anywhere.
+	if p := o.partition(); !p.MayHaveLost(elected) || p.LostFrom() != 0 {
 		t.Fatalf("after a second loss: %+v", p)
 	}
 }
@@ -308,5 +309,19 @@ func TestFirstToLeaveOutlivesTheCandidates(t *testing.T) {
 		} else {
 			o.wantLeader(kafka.NoLeader)
 		}
+	}
+}
+
+// Broker 1 has a long, uncommitted tail. Broker 2 has led since, and its committed records are at
+// lower offsets.
+func TestLossMayBeginBeforeTheElectedEnd(t *testing.T) {
+	o := newOutageWith(t, metadata.ProofLevel, map[string]string{metadata.MinInsyncReplicasKey: "1"})
+	o.fence(1, 3, 2)
+	o.back(1, 0, 60)
+	o.force()
+	o.wantLeader(1)
+	o.wantLoss(true)
+	if from := o.partition().LostFrom(); from != 0 {
+		t.Errorf("records may be lost only from offset %d", from)
 	}
 }

@@ -55,9 +55,7 @@ func (c *partitionChange) record(img *metadata.Image) *pb.Record {
 	m.NextLeaderEpoch = c.next.Leader != c.old.Leader || c.replicaLeaves() && c.next.Leader != kafka.NoLeader
 	if c.mayLose && img.Level() >= metadata.ProofLevel {
 		m.MayLose = true
-		if end, ok := img.ReportedEnd(c.old, c.next.Leader); ok && len(laterLogs(img, c.old, c.next.Leader)) == 0 {
-			m.LossOffset = int64(end.Offset) // otherwise the logs diverge somewhere before
-		}
+		m.LossOffset = int64(lossOffset(img, c.old, c.next.Leader))
 	}
 	if c.next.Reassignment != c.old.Reassignment && !c.next.Reassignment.Equal(c.old.Reassignment) {
 		m.Reassignment = metadata.ReassignmentMessage(c.next.Reassignment)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 
 	"chronik/internal/base/compat"
@@ -16,21 +17,32 @@ import (
 // not open at all, its directory is moved to damaged/, and all its records count as missing. In
 // both cases package replica fills the log from its leader, and then the moved files are deleted.
 
-// setAside moves the partition's directory to damaged/.
-func (p *Partition) setAside(why error) error {
-	fsys, dir := p.s.o.FS, path.Join(p.s.o.Dir, damagedDir)
+// moveFiles moves the partition's directory into dir, which is in the data directory, and returns
+// its new path.
+func (p *Partition) moveFiles(dir string) (string, error) {
+	fsys := p.s.o.FS
 	from, to := p.s.partitionDir(p.id), path.Join(dir, fmt.Sprintf("%s.%d", p.id, p.s.wal.Next()))
 	err := fsys.MkdirAll(dir)
 	if err == nil {
 		err = fsys.Rename(from, to)
 	}
-	for _, changed := range []string{dir, path.Dir(from), p.s.o.Dir} {
+	for _, changed := range slices.Compact([]string{dir, path.Dir(dir), p.s.o.Dir, path.Dir(from)}) {
 		if err == nil {
 			err = fsys.SyncDir(changed)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("set the files of partition %s aside; if the file system is damaged, check it with fsck: %w", p.name(), err)
+		return "", fmt.Errorf("set the files of partition %s aside; if the file system is damaged, check it with fsck: %w", p.name(), err)
+	}
+	return to, nil
+}
+
+// setAside moves the partition's directory to damaged/.
+func (p *Partition) setAside(why error) error {
+	from := p.s.partitionDir(p.id)
+	to, err := p.moveFiles(path.Join(p.s.o.Dir, damagedDir))
+	if err != nil {
+		return err
 	}
 	p.aside.Store(true)
 	p.s.o.Logger.Error("a partition's log does not open; its files were moved. "+

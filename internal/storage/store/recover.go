@@ -2,13 +2,11 @@ package store
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 
@@ -130,13 +128,15 @@ func (s *Store) removeUnknown(c *checkpoint) error {
 	if err := s.checkAnyFiles(names); err != nil {
 		return err
 	}
-	known := make(map[string]bool, len(s.mu.partitions))
-	for id := range s.mu.partitions {
-		known[id.String()] = true
-	}
 	for _, name := range names {
-		topic, _, ok := strings.Cut(name, "-")
-		if _, err := hex.DecodeString(topic); known[name] || !ok || err != nil || len(topic) != 32 {
+		id, ok := parsePartitionDir(name)
+		if !ok { // such as an operator's copy
+			continue
+		}
+		if p := s.mu.partitions[id]; p != nil {
+			if err := p.setUnknownAside(); err != nil {
+				return err
+			}
 			continue
 		}
 		s.o.Logger.Info("removing a leftover directory that belongs to no partition", "directory", name)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"path"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -21,7 +22,7 @@ func TestOperatorsFilesAreKept(t *testing.T) {
 			}
 		}
 		fs := vfstest.NewMem(0)
-		s := openStore(t, fs)
+		s := openStore(t, fs, nil)
 		filled, empty := create(t, s, 0), create(t, s, 1)
 		must(filled.StartEpoch(background, 0))
 		produce(t, filled, 0, 1000, "precious")
@@ -29,13 +30,13 @@ func TestOperatorsFilesAreKept(t *testing.T) {
 		must(s.Close())
 		segment, err := vfs.ReadFile(fs, path.Join(s.partitionDir(filled.id), log.SegmentName(0)))
 		must(err)
-		copies := []string{s.partitionDir(filled.id) + ".bak", s.partitionDir(filled.id) + "-backup", s.partitionDir(filled.id) + "0"}
+		copies := []string{s.partitionDir(filled.id) + ".bak", s.partitionDir(filled.id) + "-backup", s.partitionDir(filled.id) + "0", strings.TrimSuffix(s.partitionDir(filled.id), "0") + "07"}
 		for _, dir := range append(copies, s.partitionDir(empty.id)) {
 			must(fs.MkdirAll(dir))
 			must(vfs.ReplaceFile(fs, path.Join(dir, log.SegmentName(0)), segment))
 		}
 
-		s = openStore(t, fs)
+		s = openStore(t, fs, nil)
 		defer s.Close()
 		for _, p := range s.Partitions() {
 			_, err := p.Log()

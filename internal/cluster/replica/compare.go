@@ -330,7 +330,7 @@ func (c *comparison) settle(own rangeCopy, differ []rangeCopy) error {
 		at := slices.IndexFunc(all, func(d rangeCopy) bool { return d.broker == id })
 		end := all[at].wrongUpTo(first, end)
 		if id == own.broker {
-			if err := c.p.disk.MarkDamaged(first, end, reason); err != nil {
+			if err := c.p.markOutvoted(&own, first, end, reason); err != nil {
 				return err
 			}
 			continue

@@ -35,6 +35,7 @@ const (
 	askPiece    compareAction = 5 // like askRecords, with what a compacted range needs; from pieceLevel on
 	askAborted  compareAction = 6 // asks for the aborted transactions in [from, to); from pieceLevel on
 	askEpochs   compareAction = 7 // asks for the leader epochs of the records up to to; from pieceLevel on
+	noteRepair  compareAction = 8 // asks for a comparison once all replicas are in sync; from pieceLevel on
 )
 
 type compareRequest struct {
@@ -72,7 +73,7 @@ func decodeCompareRequest(b []byte) (*compareRequest, error) {
 	q.from, q.to, q.first, q.end = c.Offset(), c.Offset(), c.Offset(), c.Offset()
 	copy(q.sum[:], c.Bytes(sha256.Size))
 	q.reason = string(c.Rest())
-	if c.Err() != nil || q.action > askEpochs {
+	if c.Err() != nil || q.action > noteRepair {
 		return nil, errCompareMessage
 	}
 	return q, nil
@@ -148,6 +149,9 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 		return p.answerIntact(q.from, q.to)
 	case askEpochs:
 		return p.answerEpochs(q.from, q.to)
+	case noteRepair:
+		p.compareSoon()
+		return nil, nil
 	}
 	if err := p.checkFollower(q.epoch); err != nil {
 		return nil, err
@@ -179,7 +183,7 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 		return nil, err
 	}
 	if q.action == markDamaged && own.digest() == q.sum { // a different digest means that the range has changed since the comparison
-		if err := p.disk.MarkDamaged(q.first, q.end, q.reason); err != nil {
+		if err := p.markOutvoted(&own, q.first, q.end, q.reason); err != nil {
 			return nil, err
 		}
 	}

@@ -117,6 +117,9 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 		var replaced bool
 		replaced, incomplete = p.replaceDamaged(ctx, others)
 		mended = mended || replaced
+		if replaced {
+			defer p.requestComparison(ctx, others)
+		}
 	}
 	damage := p.disk.Damaged()
 	switch {
@@ -134,6 +137,7 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	if err := p.checkLeaderHas(ctx, leader, damage[0].First); err != nil {
 		return errors.Join(incomplete, err)
 	}
+	defer p.requestComparison(ctx, others)
 	err = p.cutDamage(leader, epoch, damage[0], func() error { return p.disk.Truncate(ctx, damage[0].First) })
 	if broken := (*log.Corruption)(nil); !errors.As(err, &broken) {
 		return err

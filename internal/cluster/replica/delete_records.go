@@ -33,7 +33,7 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kaf
 	if offset == DeleteBelowHighWatermark {
 		offset = highWatermark
 	}
-	if offset < 0 || offset > highWatermark {
+	if offset < 0 || offset > highWatermark && !p.commitDamaged(offset) {
 		return kafka.NoOffset, kafka.ErrOffsetOutOfRange.With("cannot delete records of %s-%d up to offset %d: the high watermark is %d",
 			p.topic, p.id.Partition, offset, highWatermark)
 	}
@@ -41,6 +41,26 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kaf
 		return kafka.NoOffset, err
 	}
 	return p.awaitLowWatermark(ctx, offset)
+}
+
+// commitDamaged raises the high watermark to an offset that is at most the end of a damaged range,
+// if this leader is alone in the ISR. It reports whether it did. If all replicas have lost the same
+// records, none can join the ISR, and the high watermark stands still until those are deleted.
+func (p *Partition) commitDamaged(offset kafka.Offset) bool {
+	damage := p.disk.Damaged()
+	if len(damage) == 0 || offset > min(damage[len(damage)-1].End, p.disk.DurableEnd()) {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.mu.leader || len(p.mu.meta.ISR) > 1 {
+		return false
+	}
+	if offset > p.mu.progress.highWatermark {
+		p.mu.progress.highWatermark = offset
+		p.advancedLocked()
+	}
+	return true
 }
 
 // deleteBelow raises the start of the log in the bucket and in this leader's files.

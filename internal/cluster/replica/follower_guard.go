@@ -89,7 +89,7 @@ func keep(log *slog.Logger, d disk, topic string, from kafka.Offset) error {
 	if err != nil {
 		return err
 	}
-	log.Error("the leader lacks records that may have been acknowledged; they are kept aside, and `chronik log dump FILE` prints them",
+	log.Error("other replicas lack records that may have been acknowledged; they are kept aside, and `chronik log dump FILE` prints them",
 		"topic", topic, "partition", k.Partition.Partition, "firstOffset", int64(k.First), "lastOffset", int64(k.End-1),
 		"file", k.Path, "until", k.Since.Add(store.KeptFor))
 	return nil

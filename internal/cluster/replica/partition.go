@@ -307,9 +307,13 @@ func (p *Partition) onDurable(end kafka.Offset) {
 // advanceLocked moves the high watermark of a led partition as far as the in-sync replicas allow,
 // and answers the requests that wait for it.
 func (p *Partition) advanceLocked() {
-	if !p.mu.progress.advance() {
-		return
+	if p.mu.progress.advance() {
+		p.advancedLocked()
 	}
+}
+
+// advancedLocked announces a leader's new high watermark.
+func (p *Partition) advancedLocked() {
 	highWatermark := p.mu.progress.highWatermark
 	p.disk.SetHighWatermark(highWatermark)
 	p.mu.watermarkEpoch = p.mu.leaderEpoch

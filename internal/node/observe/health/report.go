@@ -53,7 +53,7 @@ var (
 		"Consumers cannot read the damaged offsets. Restore the files, or move the consumers past them.", "chronik audit"}
 	Differs = Kind{"replicas_differ", api.HealthWarning, "{partitions} led by node {node} had replicas with different records", true,
 		"The wrong copy is repaired if most replicas agree. Compare the replicas again.", "chronik audit"}
-	RecordsKept = Kind{"records_kept", api.HealthWarning, "Node {node} has records of {partitions} that were lost in an election", true,
+	RecordsKept = Kind{"records_kept", api.HealthWarning, "Node {node} has records of {partitions} that the other replicas lack", true,
 		"Print the file, produce the records again if you need them, and delete it. The node deletes it after 7 days.", "chronik log dump FILE"}
 	Missing = Kind{"records_missing", api.HealthWarning, "Node {node} has found that records of {partitions} are missing", true,
 		"Produce the records again if you can. Deleting the records up to the end of the range ends this warning.", "chronik audit"}

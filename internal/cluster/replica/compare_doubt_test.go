@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -66,6 +67,19 @@ func TestDamageIsDeletedAboveHighWatermark(t *testing.T) {
 		}
 		if low, err := p.DeleteRecords(t.Context(), end); err != nil || low != end || len(p.disk.Damaged()) > 0 {
 			t.Errorf("low watermark %d, %v; damage %+v", low, err, p.disk.Damaged())
+		}
+	})
+}
+
+func TestFutureEpochIsDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		topic := smallSegments()
+		topic.Sync = config.SyncBackground
+		c := newCompared(t, topic, dense(0, 1), []record.Batch{numbered(0, 1, 2, "genuine"), numbered(2, 17, 1, "flipped")})
+		apply(t, c.parts[1], &metadata.Partition{Replicas: []kafka.BrokerID{1, 2}, Leader: kafka.NoLeader, LeaderEpoch: 10, PartitionEpoch: 5})
+		kept, err := c.stores[1].Kept()
+		if d := c.disks[1]; d.LogEnd() != 2 || d.LastRecordEpoch() != 1 || len(kept) != 1 {
+			t.Errorf("the log ends at %d in epoch %d; kept %+v, %v", d.LogEnd(), d.LastRecordEpoch(), kept, err)
 		}
 	})
 }

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 
@@ -70,6 +72,35 @@ func (m *Manager) guardRemoval(id kafka.TopicPartition) error {
 		return nil
 	}
 	return keepLost(m.log, d, image.TopicByID(id.Topic).Name, p)
+}
+
+// dropFutureEpochs removes the records of a leader epoch that the partition has not reached, and
+// keeps them aside. With sync=background, recovery takes the epochs of the last batches from their
+// headers, where no checksum covers them. After a flipped bit, this log would win every comparison,
+// but could neither lead nor follow. The caller holds p.ordered.
+func (p *Partition) dropFutureEpochs(ctx context.Context, m *metadata.Partition) error {
+	trusted := slices.Contains(m.ISR, p.node.broker) || slices.Contains(m.Trusted(), p.node.broker)
+	if trusted || p.Config().Sync != config.SyncBackground || p.Source() != nil || p.disk.LastRecordEpoch() <= m.LeaderEpoch {
+		return nil
+	}
+	l, err := p.disk.Log()
+	if err != nil {
+		return err
+	}
+	epochs := l.EpochsIn(0, p.disk.LogEnd())
+	i := slices.IndexFunc(epochs, func(e kafka.EpochOffset) bool { return e.Epoch > m.LeaderEpoch })
+	if i < 0 {
+		return nil
+	}
+	from := max(epochs[i].Offset, p.disk.LogStart())
+	if err := keep(p.node.log, p.disk, p.topic, from); err != nil {
+		return err
+	}
+	if err := p.disk.Truncate(ctx, from); err != nil {
+		return fmt.Errorf("truncate the records of the unknown leader epoch %d: %w", epochs[i].Epoch, err)
+	}
+	p.truncated()
+	return nil
 }
 
 // keepLost keeps the records aside that an election without this log has lost.

@@ -48,6 +48,9 @@ func (p *Partition) apply(ctx context.Context, m *metadata.Partition) error {
 		return err
 	}
 	defer p.ordered.Free()
+	if err := p.dropFutureEpochs(ctx, m); err != nil {
+		return err
+	}
 	if err := p.continueTier(ctx, m); err != nil {
 		return err
 	}

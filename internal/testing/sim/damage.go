@@ -232,8 +232,9 @@ func (d *damager) halt(nodes []*node) (crashed bool) {
 	way := d.rng.IntN(4)
 	var stops sync.WaitGroup
 	if way >= 2 && len(nodes) > 3 {
-		// Two victims could otherwise acknowledge records that no intact node has.
+		// Two victims could otherwise be a partition's last in-sync replicas.
 		d.halt(d.victims)
+		time.Sleep(5 * time.Second) // until they are fenced
 		nodes = d.intact
 	}
 	for _, i := range d.rng.Perm(len(nodes)) {

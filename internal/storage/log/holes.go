@@ -379,22 +379,42 @@ func (l *Log) explainGaps() {
 	}
 }
 
-// markHole writes an index without entries for a hole that has no index. The caller holds
+// markHole leaves an index without a segment, by which later starts know a hole. The caller holds
 // l.maintenance.
 func (l *Log) markHole(s *segment) error {
 	l.mu.Lock()
-	hole := s.size == 0 && len(s.damaged) > 0
+	hole, sealed := s.size == 0 && len(s.damaged) > 0, l.sealedLocked(s)
 	l.mu.Unlock()
 	if !hole {
 		return nil
 	}
-	if _, err := l.o.FS.Stat(s.indexFile.path); !notExist(err) {
-		return err
-	}
 	if err := l.writeDamage(); err != nil { // it says whether the hole is only presumed
 		return err
 	}
-	return l.markLost(s.base)
+	_, err := l.o.FS.Stat(s.indexFile.path)
+	if notExist(err) {
+		err = l.markLost(s.base)
+	}
+	if err != nil || !sealed {
+		return err
+	}
+	return l.removeIfEmpty(s)
+}
+
+// removeIfEmpty removes the file of a hole if it has no bytes, because it would pass for a gap.
+func (l *Log) removeIfEmpty(s *segment) error {
+	info, err := l.o.FS.Stat(s.data.path)
+	if notExist(err) || err == nil && info.Size > 0 {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	s.data.forget()
+	if err := l.o.FS.Remove(s.data.path); err != nil {
+		return err
+	}
+	return l.o.FS.SyncDir(l.o.Dir)
 }
 
 func (l *Log) markLost(base kafka.Offset) error {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"testing"
 
 	"chronik/internal/base/kafka"
@@ -207,5 +208,20 @@ func TestSegmentsFromBeforeCompaction(t *testing.T) {
 	}
 	if tried == 0 {
 		t.Fatal("no earlier segments")
+	}
+}
+
+// TestAllFilesEmptied: the holes outlast the start that writes the list of segments again.
+func TestAllFilesEmptied(t *testing.T) {
+	h := newHistory(t, true, true)
+	var set []fault
+	for name := range h.files {
+		if !strings.HasPrefix(name, fileName(h.o.Checkpoint.Segment, "")) {
+			set = append(set, fault{"emptied", name, []byte{}})
+		}
+	}
+	o := h.with(t, set...)
+	if !h.check(t, o, "emptied") || len(problems(t, o)) == 0 {
+		t.Error("the holes pass for gaps")
 	}
 }

@@ -184,6 +184,9 @@ func printStatus(cmd *cobra.Command, v *api.ClusterView, errs []error) error {
 	if err := printBucketProblems(w, v.BucketProblems); err != nil {
 		return err
 	}
+	if text := health.VotersInOneRack(v); text != "" {
+		output.Note(cmd, "%s; see 'chronik health'", text)
+	}
 	for _, b := range v.Brokers {
 		if b.AwaitsRestore { // no fault for --check: scripts wait for the new cluster, and then restore it
 			output.Note(cmd, "node %d keeps Kafka clients waiting until 'chronik restore' has finished (restore.await=true)", b.ID)

@@ -29,7 +29,7 @@
 //
 //   - Membership changes are proposed one at a time, by a leader that knows what is committed
 //     (membership.go). After each, a majority of the voters is up and has the metadata
-//     (membership_plan.go, voters.go).
+//     (membership_plan.go, voters.go, voters_racks.go).
 //
 //   - A voter that has lost entries votes only for a log that is as up to date as its own was, and
 //     does not lead until it has them again (refill.go).

@@ -62,7 +62,7 @@ func newPlanner(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]b
 // without a reachable majority. Other changes are still tried, because they may replace the
 // unreachable voters.
 func (p *planner) votes() {
-	for i, step := range []func() bool{p.replacement, p.removal, p.addition, p.growth, p.departure} {
+	for i, step := range []func() bool{p.replacement, p.removal, p.addition, p.growth, p.departure, p.spreading} {
 		if !step() {
 			continue
 		}

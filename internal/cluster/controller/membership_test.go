@@ -20,7 +20,7 @@ import (
 
 // TestPlanMembership: each row has an image, a membership and the next change. Disks are named by
 // broker and letter: 2b is the second disk of broker 2. A trailing "-" means fenced, "!" that it
-// must not vote, "+" that it must vote, "~" that it drains, ">" to broker 5.
+// must not vote, "+" that it must vote, "~" that it drains, ">" to broker 5. "@x" is its rack.
 func TestPlanMembership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, c := range []struct {
@@ -74,6 +74,16 @@ func TestPlanMembership(t *testing.T) {
 			{"a voter that is lost is replaced", "1a 2a 3a", "1a 2a-- 3a 4a", "1a 2a 3a", "4a", "1a 3a 4a", "+4a -2a: 1a 3a 4a"},
 			{"a voter that is lost stays without a replacement", "1a 2a 3a", "1a 2a-- 3a", "1a 2a 3a", "", "1a 3a", ""},
 			{"a live voter is never replaced", "1a 2a 3a", "1a 2a 3a 4a 5a", "1a 2a 3a", "4a 5a", "1a 4a 5a", ""},
+			{"a vote moves to a rack without one", "1a", "1a@x 2a@x 3a@y 4a@y 5a@z", "1a 2a 3a", "4a 5a", "1a 2a 3a 4a 5a", "+5a -2a: 1a 3a 5a"},
+			{"spread voters stay", "1a", "1a@x 2a@x 3a@y 4a@y 5a@z", "1a 3a 5a", "2a 4a", "1a 2a 3a 4a 5a", ""},
+			{"two racks cannot be even", "1a", "1a@x 2a@x 3a@y 4a@y", "1a 2a 3a", "4a", "1a 2a 3a 4a", ""},
+			{"one vote moves at a time", "1a", "1a@x 2a@x 3a@x 4a@y 5a@z", "1a 2a 3a", "4a 5a", "1a 2a 3a 4a 5a", "+4a -3a: 1a 2a 4a"},
+			{"five voters in three racks", "1a", "1a@x 2a@x 3a@x 4a@y 5a@z 6a@z", "1a 2a 3a 4a 5a", "6a", "1a 2a 3a 4a 5a 6a", "+6a -3a: 1a 2a 4a 5a 6a"},
+			{"the voter that is down gives its vote", "1a", "1a-@x 2a@x 3a@y 5a@z", "1a 2a 3a", "5a", "2a 3a 5a", "+5a -1a: 2a 3a 5a"},
+			{"a voter that must vote keeps its vote", "1a", "1a@x 2a+@x 3a@y 5a@z", "1a 2a 3a", "5a", "1a 2a 3a 5a", "+5a -1a: 2a 3a 5a"},
+			{"no vote moves to a broker that lags", "1a", "1a@x 2a@x 3a@y 5a@z", "1a 2a 3a", "5a", "1a 2a 3a", "waits"},
+			{"or drains, must not vote or has no rack", "1a", "1a@x 2a@x 3a@y 4a 5a~@z 6a!@z", "1a 2a 3a", "4a 5a 6a", "1a 2a 3a 4a 5a 6a", ""},
+			{"voters without a rack stay", "1a", "1a 2a 3a@y 5a@z", "1a 2a 3a", "5a", "1a 2a 3a 5a", ""},
 			{"the last voter is not removed", "1a", "2a", "1a", "", "1a", "+learner 2a"},
 			{"the last voter stays without brokers", "1a", "", "1a", "", "1a", ""},
 		} {
@@ -122,8 +132,9 @@ func imageOfDisks(formed, brokers string) *metadata.Image {
 	for _, d := range strings.Fields(brokers) {
 		id, directory := diskOf(d)
 		registered[id] = true
+		_, rack, _ := strings.Cut(d, "@")
 		e.Records = append(e.Records, &pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: metadata.BrokerMessage(&metadata.Broker{
-			ID: id, Directory: directory, Incarnation: [16]byte{1}, ClusterAddress: "node" + d, Fenced: strings.Contains(d, "-")})}})
+			ID: id, Rack: rack, Directory: directory, Incarnation: [16]byte{1}, ClusterAddress: "node" + d, Fenced: strings.Contains(d, "-")})}})
 	}
 	for _, v := range voters {
 		if !registered[v.ID] {

@@ -75,6 +75,7 @@ func (c *Checker) Check(f Facts) api.HealthView {
 	if !v.OwnTopics {
 		reported = append(f.withDemoted(reported), f.differentSettings()...)
 		reported = append(reported, f.fewInternalReplicas()...)
+		reported = append(reported, f.unspreadVoters()...)
 	}
 	v.Problems = append(v.Problems, reported...)
 	c.date(v.Problems, f.Now, v.OwnTopics)

@@ -1,0 +1,50 @@
+package health
+
+import (
+	"fmt"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/node/http/api"
+)
+
+// VotersInOneRack says which rack the quorum cannot do without; "" if there is none, or if all
+// nodes are in that rack. It is no fault for `chronik cluster status --check`, because a cluster in
+// two racks always has such a rack.
+func VotersInOneRack(v *api.ClusterView) string {
+	voters := map[string][]kafka.BrokerID{}
+	for _, b := range v.Brokers {
+		if b.Voter {
+			voters[b.Rack] = append(voters[b.Rack], b.ID)
+		}
+	}
+	for _, b := range v.Brokers {
+		if b.Rack != "" && 2*len(voters[b.Rack]) >= len(v.Voters) && hasOtherRack(v, b.Rack) {
+			return fmt.Sprintf("rack %s has %d of the %d voters (%s), so its loss would leave no controller",
+				b.Rack, len(voters[b.Rack]), len(v.Voters), list(voters[b.Rack]))
+		}
+	}
+	return ""
+}
+
+func hasOtherRack(v *api.ClusterView, rack string) bool {
+	for _, b := range v.Brokers {
+		if b.Rack != "" && b.Rack != rack {
+			return true
+		}
+	}
+	return false
+}
+
+// unspreadVoters returns a problem if the loss of one rack would cost the quorum.
+func (f *Facts) unspreadVoters() []api.HealthProblem {
+	why := VotersInOneRack(&f.Cluster)
+	if why == "" {
+		return nil
+	}
+	return []api.HealthProblem{{
+		Kind: "voters_in_one_rack", Severity: api.HealthWarning, Summary: "The voters do not survive the loss of one rack", Why: why,
+		Next: "Run nodes in at least three racks, and have an odd number of voters. The controller then spreads the voters, " +
+			"except to nodes that are down, demoted or draining, and against broker.voter.",
+		Command: "chronik cluster status",
+	}}
+}

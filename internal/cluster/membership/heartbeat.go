@@ -146,7 +146,8 @@ func (a *Agent) logFence(answer metadata.HeartbeatAnswer) {
 func (a *Agent) logLease(s *state, err error) {
 	valid := a.LeaseValid()
 	if s.leased && !valid && !s.fenced {
-		a.o.Logger.Warn("lease expired without a response to a heartbeat; this broker rejects reads and acks=1 until it gets one",
+		a.o.Logger.Warn("lease expired without a response to a heartbeat; this broker rejects acks=1, "+
+			"and serves only partitions whose whole ISR still follows it",
 			"broker", a.id, "lease", a.o.Lease, "error", err)
 	}
 	s.leased = valid

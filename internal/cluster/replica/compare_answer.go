@@ -125,11 +125,12 @@ func decodeRangeCopy(b []byte) (rangeCopy, error) {
 	return theirs, nil
 }
 
-// ServeComparisons begins to answer leaders that compare their replicas with this node's, and
-// replicas that are damaged.
-func (m *Manager) ServeComparisons() {
+// ServePeers begins to answer leaders that compare their replicas with this node's, replicas that
+// are damaged, and nodes without a lease.
+func (m *Manager) ServePeers() {
 	if m.node.peers != nil {
 		compareRPC.Handle(m.node.peers, m.serveComparison)
+		vouchRPC.Handle(m.node.peers, m.serveVouch)
 	}
 }
 

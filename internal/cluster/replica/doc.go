@@ -36,6 +36,8 @@
 //     never by the high watermark. A damaged leader orders no truncation, and a follower destroys
 //     no record that may be committed (follower_guard.go).
 //   - A waiting request is answered only for the leader epoch in which its records were appended.
+//   - A leader without a lease serves reads only while its whole maximal in-sync set has promised
+//     not to lead (vouch.go).
 //
 // Start reading at partition.go, then progress.go, partition_sessions.go, follower.go and
 // manager.go.

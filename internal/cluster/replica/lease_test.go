@@ -49,7 +49,7 @@ func TestLease(t *testing.T) {
 // A leader without a lease may lack the batches that its successor has taken from a producer.
 func TestNoSequenceErrorWithoutLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newCompared(t, config.Default().Topic, nil).parts[0]
+		p := newCompared(t, config.Default().Topic, nil, nil).parts[0]
 		send := func(sequence int32) error {
 			b := record.NewBuilder()
 			b.ProducerID, b.ProducerEpoch, b.BaseSequence = 7, 0, sequence

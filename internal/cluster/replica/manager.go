@@ -40,7 +40,7 @@ type Options struct {
 	// streams need the manager.
 	Streams Streams
 	// Lease reports whether this node may serve as a leader without a quorum: fetches and acks=1.
-	// If nil, the lease is always valid.
+	// If nil, the lease is always valid. vouch.go says what a leader serves without it.
 	Lease func() bool
 	// Stale reports whether this node has lost touch with the controller. It then also refuses
 	// acks=all, so that clients look for the new leaders. If nil, it never has.
@@ -50,8 +50,8 @@ type Options struct {
 	BrokerEpoch func() kafka.BrokerEpoch
 	// LagMax is replica.lag.time.max.ms; 10 s if 0.
 	LagMax time.Duration
-	// Peers carries the comparisons of replicas; see ServeComparisons. nil: replicas are not
-	// compared.
+	// Peers carries the calls between replicas; see ServePeers. nil: replicas are not compared, and
+	// do not vouch.
 	Peers peer.Endpoint
 	// Sources write the records of other clusters to partitions, in place of clients.
 	Sources []Source
@@ -176,9 +176,13 @@ func (m *Manager) Run(ctx context.Context) {
 	for _, p := range m.all() {
 		p.leave(kafka.ErrNotLeaderOrFollower.With("broker %d is shutting down", m.o.Broker))
 	}
+	for _, p := range m.all() { // the next process does not know what this one has promised
+		_ = p.keepPromise(context.Background()) // fails only if its context ends
+	}
 }
 
-// staleInterval is how long requests may still wait after this node has become stale.
+// staleInterval is how long requests may still wait after this node has become stale. A node
+// without a lease asks its peers as often.
 const staleInterval = 250 * time.Millisecond
 
 // reviewLoop checks several times per LagMax which replicas are in sync, and whether this node
@@ -193,6 +197,7 @@ func (m *Manager) reviewLoop() {
 		case <-t.C():
 			m.review(false)
 		case <-staleCheck.C():
+			m.askPeers()
 		case <-m.ctx.Done():
 			return
 		}
@@ -340,8 +345,9 @@ type node struct {
 	background  *background
 	configs     config.TopicSet
 	peers       peer.Endpoint // see Options.Peers
-	differences atomic.Int64  // number of differences found between replicas
-	expired     atomic.Int64  // number of records that were already past retention when produced; see Expired
+	peerStates  peerStates
+	differences atomic.Int64 // number of differences found between replicas
+	expired     atomic.Int64 // number of records that were already past retention when produced; see Expired
 	expiredLog  clock.LogLimit[expiredKey]
 }
 

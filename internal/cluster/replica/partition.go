@@ -67,6 +67,7 @@ type guarded struct {
 	leader      bool         // this node leads, and the start of leaderEpoch is durable
 	follower    bool         // this node follows leaderID in leaderEpoch
 	resigned    time.Time    // when this node last stopped leading the partition
+	promised    time.Time    // this follower does not lead before then; see vouch.go
 	resigning   bool         // an append failed: no further appends in this epoch
 	source      Source       // feeds the partition in leaderEpoch; nil if clients write it
 	nextSource  Source       // the source that will feed the partition in the next leader epoch
@@ -195,7 +196,7 @@ func (p *Partition) MayLead() bool {
 }
 
 // Snapshot returns the current offsets. It returns NOT_LEADER_OR_FOLLOWER if this node does not
-// lead or its lease has expired, and the errors of KIP-320 if epoch is neither NoLeaderEpoch nor
+// lead or may have been replaced, and the errors of KIP-320 if epoch is neither NoLeaderEpoch nor
 // the current one.
 func (p *Partition) Snapshot(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	s, _, err := p.snapshot(epoch)
@@ -206,7 +207,7 @@ func (p *Partition) Snapshot(epoch kafka.LeaderEpoch) (Snapshot, error) {
 func (p *Partition) snapshot(epoch kafka.LeaderEpoch) (Snapshot, kafka.Offset, error) {
 	p.mu.Lock()
 	err := p.checkLeaderLocked(epoch)
-	if err == nil && !p.node.leased() {
+	if err == nil && !p.mayReadLocked() {
 		err = p.leaseError()
 	}
 	if err == nil {
@@ -234,9 +235,10 @@ func (p *Partition) Bounds(epoch kafka.LeaderEpoch) (Snapshot, error) {
 	return p.offsetsLocked(), nil
 }
 
-// CheckCurrent returns NOT_LEADER_OR_FOLLOWER if this node has lost touch with the controller.
+// CheckCurrent returns NOT_LEADER_OR_FOLLOWER if this node has lost touch with the controller,
+// and the ISR does not vouch for it.
 func (p *Partition) CheckCurrent() error {
-	if p.node.stale() {
+	if p.node.stale() && !p.Vouched() {
 		return errStale
 	}
 	return nil

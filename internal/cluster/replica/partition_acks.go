@@ -73,7 +73,7 @@ func (p *Partition) awaitLocked(acks Acks, a Appended, deadline time.Time, to Ac
 		return nil, kafka.ErrNotLeaderOrFollower
 	case reached >= a.EndOffset:
 		return nil, nil
-	case p.replaceableLocked() && p.node.stale(): // failWaiting misses pipelined requests
+	case p.abandonedLocked(): // failWaiting misses pipelined requests
 		return nil, errStale
 	case acks == AcksAll && p.mu.progress.underMinInsync():
 		return nil, p.notEnoughLocked()
@@ -115,15 +115,17 @@ var errStale error = kafka.ErrNotLeaderOrFollower.With("this broker has no conta
 // replaceableLocked reports whether another broker could have become the leader.
 func (p *Partition) replaceableLocked() bool { return len(p.mu.progress.replicas) > 1 }
 
-// failWaiting answers the requests that wait at a node that has lost touch with the controller.
-// Their clients would otherwise wait for a timeout before they look for another leader.
+// failWaiting answers the requests that wait at a node that has lost touch with the controller,
+// unless the ISR vouches for it. Their clients would otherwise wait for a timeout before they look
+// for another leader.
 func (p *Partition) failWaiting() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.replaceableLocked() {
-		p.mu.committed.fail(errStale)
-		p.mu.durable.fail(errStale)
+	if p.vouchedLocked() {
+		return
 	}
+	p.mu.committed.fail(errStale)
+	p.mu.durable.fail(errStale)
 	p.signalLocked()
 }
 

@@ -93,7 +93,7 @@ func (p *Partition) admit(r AppendRequest) (kafka.LeaderEpoch, error) {
 		return 0, p.mu.gone
 	case !p.mu.leader, p.mu.resigning, r.LeaderEpoch != kafka.NoLeaderEpoch && r.LeaderEpoch != p.mu.leaderEpoch:
 		return 0, kafka.ErrNotLeaderOrFollower
-	case p.replaceableLocked() && p.node.stale():
+	case p.abandonedLocked():
 		return 0, errStale
 	case r.Acks == AcksLeader && !p.node.leased(): // Confirm would refuse, and each retry be stored
 		return 0, p.leaseError()
@@ -136,7 +136,7 @@ func (p *Partition) readmit(r AppendRequest, epoch kafka.LeaderEpoch) (kafka.Lea
 // ends leadership: the disk of another replica may work, and no offset is assigned twice in an
 // epoch.
 func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
-	if isProducerStateError(err) && !p.node.leased() {
+	if isProducerStateError(err) && !p.node.leased() && !p.Vouched() {
 		return p.leaseError()
 	}
 	if !errors.Is(err, store.ErrAppendFailed) {
@@ -152,7 +152,7 @@ func (p *Partition) appendError(epoch kafka.LeaderEpoch, err error) error {
 }
 
 // isProducerStateError reports whether an error rejects a batch because it does not match its
-// producer's state. Only a leader with a valid lease may return such an error.
+// producer's state. Only a leader that cannot have been replaced may return such an error.
 //
 // Suppose that a deposed leader has a producer's sequence numbers up to 9, its successor has stored
 // 10 to 19, and the producer sends 20 to the old leader. On OUT_OF_ORDER_SEQUENCE_NUMBER, the

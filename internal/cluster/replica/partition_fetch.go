@@ -121,7 +121,7 @@ func (p *Partition) readable(r FetchRequest) (s Snapshot, led bool, err error) {
 	p.mu.Lock()
 	follows := p.mu.follower && r.AnyReplica && !p.leftBehindLocked()
 	if !follows {
-		if err = p.checkLeaderLocked(r.LeaderEpoch); err == nil && r.Isolation != ReadToEnd && !p.node.leased() {
+		if err = p.checkLeaderLocked(r.LeaderEpoch); err == nil && r.Isolation != ReadToEnd && !p.mayReadLocked() {
 			err = p.leaseError()
 		}
 	} else {
@@ -286,7 +286,7 @@ type ReadReplica struct {
 func (p *Partition) ReadReplicas(dst []ReadReplica, from kafka.Offset) []ReadReplica {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.mu.leader || from < p.LogStart() {
+	if !p.mu.leader || from < p.LogStart() || p.node.stale() { // stale followers send consumers back
 		return dst
 	}
 	for _, id := range p.mu.progress.committed {

@@ -90,6 +90,9 @@ func (p *Partition) redescribe(m *metadata.Partition) {
 
 // lead starts a leader epoch. The caller holds p.ordered.
 func (p *Partition) lead(ctx context.Context, m *metadata.Partition) error {
+	if err := p.keepPromise(ctx); err != nil {
+		return err
+	}
 	if p.Source() != nil {
 		if err := p.discard(ctx, m); err != nil {
 			return err

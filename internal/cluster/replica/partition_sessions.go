@@ -2,6 +2,7 @@ package replica
 
 import (
 	"slices"
+	"time"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
@@ -134,6 +135,7 @@ type session struct {
 	logStart    kafka.Offset // the follower's log start; guarded by Partition.mu
 	deletes     kafka.Offset // the follower has missed no deletion below this offset; see gaps.go
 	fresh       kafka.Offset // the log end at the start of the session
+	vouches     time.Time    // until when the follower has promised not to lead; guarded by Partition.mu
 }
 
 // Follow decides how a follower continues from its log end. Earlier acknowledgements and the

@@ -24,6 +24,7 @@ type Status struct {
 	Durable       kafka.Offset // the end of the records that are on this node's disk
 	HighWatermark kafka.Offset
 	LeaseValid    bool // the lease is valid; see Options.Lease
+	Vouched       bool // see Partition.Vouched
 	Damaged       []log.Damage
 	// KeepsAll means that the topic's configuration has keys unknown to this release, so nothing is
 	// deleted or compacted.
@@ -76,7 +77,7 @@ func (p *Partition) Status() Status {
 	s := Status{
 		Leads: p.mu.leader, Follows: p.mu.follower, Leader: p.mu.leaderID, LeaderEpoch: o.LeaderEpoch,
 		LogStart: o.LogStart, LogEnd: o.LogEnd, Durable: p.disk.DurableEnd(), HighWatermark: o.HighWatermark,
-		LeaseValid: valid, Damaged: damaged, KeepsAll: p.Config().KeepsAll, Expired: expired,
+		LeaseValid: valid, Vouched: p.vouchedLocked(), Damaged: damaged, KeepsAll: p.Config().KeepsAll, Expired: expired,
 	}
 	if e := p.mu.tierEnd; e != nil {
 		s.Continues = fmt.Sprintf("broker %d continues this log at offset %d, "+

@@ -103,7 +103,7 @@ type replicaLog struct {
 	leaseValid func() bool
 }
 
-func (l replicaLog) LeaseValid() bool { return l.leaseValid() }
+func (l replicaLog) LeaseValid() bool { return l.leaseValid() || l.partition.Vouched() }
 
 func (l replicaLog) Append(batches []byte) (kafka.Offset, error) {
 	done, err := l.partition.Append(replica.AppendRequest{

@@ -87,7 +87,7 @@ func (r *Retention) held(ctx context.Context, id kafka.TopicPartition, end kafka
 	switch {
 	case topic == nil || topic.Internal || img.Level() < metadata.QueuesLevel:
 		return end
-	case !r.o.LeaseValid(): // this node's metadata may lack a share group; without a lease, it accepts no new records either
+	case !r.o.LeaseValid(): // this node's metadata may lack a share group
 		return 0
 	case img.Restores() || img.TierOf(topic.TopicPartition(0)).Loading: // a restore copies the groups after the records
 		return 0

@@ -211,7 +211,7 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 	if err := b.admitBucket(ctx, keeper); err != nil {
 		return err
 	}
-	b.replicas.ServeComparisons()
+	b.replicas.ServePeers()
 	if b.streams != nil {
 		b.startRelay(ctx)
 		b.replicas.SetStreams(b.streams)

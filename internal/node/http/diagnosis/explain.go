@@ -371,8 +371,11 @@ func leaderWaits(s *replica.Status) []string {
 	if s.Proposal != nil {
 		w = append(w, fmt.Sprintf("the controller has not yet responded to the proposed in-sync set %s (%s)", brokers(s.Proposal.ISR), s.Proposal.Reason))
 	}
-	if !s.LeaseValid {
-		w = append(w, "reads and acks=1 wait: the controller has not responded to the leader's heartbeats for broker.lease.ms")
+	const noLease = "the controller has not responded to the leader's heartbeats for broker.lease.ms"
+	if !s.LeaseValid && s.Vouched {
+		w = append(w, "acks=1 waits: "+noLease)
+	} else if !s.LeaseValid {
+		w = append(w, "reads and acks=1 wait: "+noLease)
 	}
 	if s.Waiting != "" {
 		w = append(w, fmt.Sprintf("offsets %d to %d are not committed: %s", s.HighWatermark, s.LogEnd-1, s.Waiting))

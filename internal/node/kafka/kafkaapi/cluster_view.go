@@ -24,7 +24,9 @@ type view struct {
 	listener string
 	local    Address // the address that the client dialled
 
-	stale bool // the result of Handlers.stale; set only for Metadata responses
+	// vouched is Handlers.vouched while this node is stale, else nil. It is set only for Metadata
+	// responses.
+	vouched func(*metadata.Topic, int32) bool
 }
 
 func (h *Handlers) view(conn *Conn) view {

@@ -6,8 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/coord/coordinator"
 )
 
 // When a broker fails, its clients ask another broker for the new leader, often before the
@@ -63,15 +66,45 @@ func (h *Handlers) stale() bool {
 	return h.LeaseValid != nil && !h.LeaseValid() && h.cutOff(h.Store.Image())
 }
 
+// vouched reports whether a partition's leader serves it without a controller.
+func (h *Handlers) vouched(topic *metadata.Topic, index int32) bool {
+	p := topic.Partitions.At(index)
+	return p != nil && h.Replicas != nil && h.Replicas.Vouched(topic.TopicPartition(index), p.Leader, p.LeaderEpoch)
+}
+
+// coordinatorVouched is like vouched, for the partition of an internal topic that has a key.
+func (h *Handlers) coordinatorVouched(name, key string) bool {
+	topic := h.Store.Image().Topic(name)
+	return topic != nil && topic.Partitions.Len() > 0 && h.vouched(topic, coordinator.PartitionFor(key, topic.Partitions.Len()))
+}
+
+// allVouched reports whether a stale node's response gives its client all that it has asked for.
+func (h *Handlers) allVouched(response kmsg.Response) bool {
+	switch resp := response.(type) {
+	case *kmsg.FindCoordinatorResponse:
+		failed := func(c kmsg.FindCoordinatorResponseCoordinator) bool { return c.ErrorCode != 0 }
+		return resp.ErrorCode == 0 && !slices.ContainsFunc(resp.Coordinators, failed)
+	case *kmsg.MetadataResponse:
+		img := h.Store.Image()
+		return len(resp.Topics) > 0 && !slices.ContainsFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool {
+			topic := img.Topic(kafka.OrEmpty(t.Topic))
+			unsure := func(p kmsg.MetadataResponseTopicPartition) bool { return !h.vouched(topic, p.Partition) }
+			return topic == nil || slices.ContainsFunc(t.Partitions, unsure)
+		})
+	}
+	return false
+}
+
 // locating wraps the handler of a request with which clients look for a leader or a coordinator.
-// A stale node names none, and closes the connection after its response. Clients would otherwise
-// keep asking it: they prefer a broker to which they are already connected.
+// A stale node names only those that serve without a controller. If the client needs others, the
+// node closes the connection after its response. Clients would otherwise keep asking it: they
+// prefer a broker to which they are already connected.
 func locating(handle handler) handler {
 	return func(h *Handlers, ctx context.Context, r *Request) Reply {
 		reply := handle(h, ctx, r)
 		return func(ctx context.Context) Response {
 			response := reply(ctx)
-			response.Close = response.Close || h.stale()
+			response.Close = response.Close || h.stale() && !h.allVouched(response.Message)
 			return response
 		}
 	}

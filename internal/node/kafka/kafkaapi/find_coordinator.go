@@ -69,7 +69,7 @@ func (h *Handlers) coordinator(ctx context.Context, barrier *barrierOnce, r *Req
 	if at.err != nil {
 		return fail(at.err)
 	}
-	if h.stale() {
+	if h.stale() && !h.coordinatorVouched(at.topic, key) {
 		return fail(kafka.ErrCoordinatorNotAvailable.With("broker %d has no contact with the controller: ask another broker", h.NodeID))
 	}
 	// Do not name an unreachable coordinator: connecting to it could take the client a long time.
@@ -103,6 +103,7 @@ func (a *access) mayFind(keyType int8, key string) error {
 
 // coordinators looks up coordinators of one type. err is set if this type has no coordinators.
 type coordinators struct {
+	topic    string
 	leaderOf func(key string) kafka.BrokerID
 	find     func(ctx context.Context, key string) (kafka.BrokerID, error)
 	err      error
@@ -111,12 +112,12 @@ type coordinators struct {
 func (h *Handlers) coordinators(keyType int8) coordinators {
 	switch keyType {
 	case groupCoordinator:
-		return coordinators{leaderOf: h.Groups.LeaderOf, find: h.Groups.Coordinator}
+		return coordinators{topic: kafka.OffsetsTopic, leaderOf: h.Groups.LeaderOf, find: h.Groups.Coordinator}
 	case transactionCoordinator:
 		if err := h.checkTransactions(); err != nil {
 			return coordinators{err: err}
 		}
-		return coordinators{leaderOf: h.Txns.LeaderOf, find: h.Txns.Coordinator}
+		return coordinators{topic: kafka.TransactionStateTopic, leaderOf: h.Txns.LeaderOf, find: h.Txns.Coordinator}
 	case shareCoordinator:
 		return coordinators{err: kafka.ErrInvalidRequest.With("there are no share coordinators: the coordinator of a share group keeps its state")}
 	}

@@ -44,7 +44,9 @@ func (h *Handlers) metadata(ctx context.Context, r *Request, req *kmsg.MetadataR
 		return anyLedBy(img, all, requested.names, unreachable)
 	})
 	v := h.view(r.Conn)
-	v.stale = h.stale()
+	if h.stale() {
+		v.vouched = h.vouched
+	}
 	for b := range v.img.Brokers() {
 		// This node lists itself even while fenced. After all nodes have failed, the only other
 		// broker that it knows may stay down, and a client that is given only that broker never
@@ -325,12 +327,12 @@ func (v *view) metadataTopic(topic *metadata.Topic, version int16) kmsg.Metadata
 	t.Topic, t.TopicID, t.IsInternal = &topic.Name, topic.ID, topic.Internal
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, topic.Partitions.Len())
 	for p := range topic.Partitions.All() {
-		t.Partitions = append(t.Partitions, v.metadataPartition(p, version))
+		t.Partitions = append(t.Partitions, v.metadataPartition(topic, p, version))
 	}
 	return t
 }
 
-func (v *view) metadataPartition(p *metadata.Partition, version int16) kmsg.MetadataResponseTopicPartition {
+func (v *view) metadataPartition(topic *metadata.Topic, p *metadata.Partition, version int16) kmsg.MetadataResponseTopicPartition {
 	mp := kmsg.NewMetadataResponseTopicPartition()
 	mp.Partition, mp.LeaderEpoch = p.Index, int32(p.LeaderEpoch)
 	mp.Replicas, mp.ISR, mp.OfflineReplicas = brokerIDs(p.Replicas), brokerIDs(p.ISR), v.offline(p.Replicas)
@@ -345,7 +347,7 @@ func (v *view) metadataPartition(p *metadata.Partition, version int16) kmsg.Meta
 		}
 		return mp
 	}
-	if v.stale && len(p.Replicas) > 1 { // an only replica cannot have been replaced
+	if v.vouched != nil && len(p.Replicas) > 1 && !v.vouched(topic, p.Index) { // an only replica cannot have been replaced
 		mp.Leader, mp.ErrorCode = int32(kafka.NoLeader), kafka.ErrLeaderNotAvailable.Code
 		return mp
 	}

@@ -75,7 +75,7 @@ func (v Vitals) Check(b *Builder, now time.Time, img *metadata.Image, leased boo
 	links := v.brokenLinks(img)
 	switch {
 	case v.Stale || self != nil && !self.Fenced && !leased:
-		b.Add(Finding{Kind: &NoLease, Why: Join("its lease has ended, so it serves no reads", links)})
+		b.Add(Finding{Kind: &NoLease, Why: Join("its lease has ended, so it serves only partitions whose whole ISR still follows it, and no acks=1", links)})
 	case links != "":
 		b.Add(Finding{Kind: &brokenLink, Why: links})
 	}

@@ -110,8 +110,11 @@ func (c *cluster) addNodes() {
 		if p.schemas {
 			member = append(member, fmt.Sprintf("schemas=%s:%d", c.nodeIP(id), schemasPort))
 		}
+		if rack := p.rack(id); rack != "" {
+			member = append(member, "broker.rack="+rack)
+		}
 		if p.zones() {
-			member = append(member, p.zoneKeys(id)...)
+			member = append(member, p.zoneKeys()...)
 		}
 		if p.changes {
 			member = append(member, fmt.Sprintf("http=%s:%d", c.nodeIP(id), httpPort), "http.changes=on")

@@ -46,6 +46,7 @@ const (
 	faultJump
 	faultCorrupt
 	faultOneByOne
+	faultRack
 )
 
 func (k faultKind) String() string { return faultKinds[k].name }
@@ -80,6 +81,7 @@ var faultKinds = [...]struct {
 	faultJump:          {"clock jumps", 3, (*nemesis).jump},
 	faultCorrupt:       {"bit flip", 3, (*nemesis).corrupt},
 	faultOneByOne:      {"majority in sequence", 5, (*nemesis).oneByOne},
+	faultRack:          {"loss of a rack", 0, (*nemesis).loseRack}, // see addRackFault
 }
 
 // nemesis injects the faults of a plan.

@@ -196,6 +196,7 @@ type plan struct {
 	upgrades bool            // the nodes begin with an older release
 	highest  compat.Level    // the highest level of nodes that do not run the older release; 0 for the newest
 	set      []string        // configuration of every node
+	racks    []string        // by node; nil unless the scenario chooses them
 	syncTime []time.Duration // duration of an fsync by node
 
 	delayMin, delayMax time.Duration // of a message
@@ -290,6 +291,7 @@ func drawPlan(seed uint64) *plan {
 		p.publishes = true
 		p.set = append(p.set, "region.publish.interval.ms=1000")
 	}
+	p.addRackFault()
 	p.groups = []groupKind{classicGroup, consumerGroup, migratingGroup}
 	return p
 }

@@ -25,6 +25,8 @@ var scenarios = []scenario{
 	{"TestSimulation", Run, 1, 1},
 	{"TestLiveness", RunLiveness, 1, 24},
 	{"TestPlaced", RunPlaced, 6, 1},
+	{"TestRacks", RunRacks, 3, 4},
+	{"TestNoController", RunNoController, 4, 3},
 	{"TestRolling", RunRolling, 4, 1},
 	{"TestBackground", RunBackground, 4, 2},
 	{"TestDamage", RunDamage, 1, 12},
@@ -46,6 +48,8 @@ var scenarios = []scenario{
 func TestSimulation(t *testing.T)    { runSeeds(t) }
 func TestLiveness(t *testing.T)      { runSeeds(t) }
 func TestPlaced(t *testing.T)        { runSeeds(t) }
+func TestRacks(t *testing.T)         { runSeeds(t) }
+func TestNoController(t *testing.T)  { runSeeds(t) }
 func TestRolling(t *testing.T)       { runSeeds(t) }
 func TestBackground(t *testing.T)    { runSeeds(t) }
 func TestDamage(t *testing.T)        { runSeeds(t) }

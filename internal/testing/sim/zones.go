@@ -2,7 +2,6 @@ package sim
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -24,9 +23,9 @@ func (p *plan) bucketTime() time.Duration {
 	return 3 * time.Second
 }
 
-// zoneKeys returns the configuration of a node in a rack. Of five nodes, some share a rack.
-func (p *plan) zoneKeys(id int) []string {
-	keys := []string{fmt.Sprintf("broker.rack=rack%d", (id-1)%3+1), "replication.via=bucket"}
+// zoneKeys returns the configuration of the nodes if they are in zones.
+func (p *plan) zoneKeys() []string {
+	keys := []string{"replication.via=bucket"}
 	if bucket := "bucket=file:///bucket"; !slices.Contains(p.set, bucket) {
 		keys = append(keys, bucket)
 	}

@@ -59,7 +59,7 @@ is interrupted, run it again. See docs/operate/lost-majority.md.`,
 	flags.BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	flags.BoolVar(&o.asJSON, "json", false, "print JSON")
 	flags.BoolVar(&o.WithoutBucket, "without-bucket", false, "neither read the bucket nor fence the lost nodes from it")
-	flags.BoolVar(&o.DiscardBackup, "discard-backup", false, "give up records that only the backup in the bucket has")
+	flags.BoolVar(&o.DiscardBackup, "discard-backup", false, "give up records and offsets that only the backup in the bucket has")
 	start.AddConfigFlags(cmd)
 	return cmd
 }

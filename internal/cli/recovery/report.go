@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/survivors"
 )
@@ -38,12 +39,24 @@ func printPlan(w io.Writer, r *survivors.Report) error {
 	if omitted > 0 {
 		fmt.Fprintf(&b, "and %s of internal topics, in sync\n", human.Count(omitted, "partition"))
 	}
+	if err := printOffsets(&b, r.BackupOffsets); err != nil {
+		return err
+	}
 	b.WriteString("\n" + caveats)
 	for _, note := range r.Notes {
 		fmt.Fprintf(&b, "note: %s\n", note)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+func printOffsets(b *strings.Builder, offsets []survivors.GroupOffset) error {
+	if len(offsets) == 0 {
+		return nil
+	}
+	b.WriteString("\n")
+	rows := lists.Map(offsets, func(o survivors.GroupOffset) []string { return output.Row(o.Group, o.Topic, o.Partition, o.Offset) })
+	return output.Table(b, []string{"GROUP", "TOPIC", "PARTITION", "OFFSET IN THE BACKUP"}, rows)
 }
 
 // loss says which acknowledged records of a partition may be lost.

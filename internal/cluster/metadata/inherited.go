@@ -8,15 +8,16 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// Clients that outlive a restore or promotion remember more than the new cluster does: sequence
-// numbers, transactions and group memberships from the last seconds. The checks that would reject
-// them make exceptions, which depend on the methods here and so apply in no other cluster.
+// Clients that outlive a restore, a promotion or a recovery from a lost majority remember more than
+// the new cluster does: sequence numbers, transactions and group memberships from the last seconds.
+// The checks that would reject them make exceptions, which depend on the methods here and so apply
+// in no other cluster.
 
 // InheritLevel is the level from which a restore or promotion records which producer IDs precede
 // it.
 const InheritLevel compat.Level = 13
 
-// ownProducersKey has the first producer ID after the last restore or promotion.
+// ownProducersKey has the first producer ID after the last restore, promotion or recovery.
 const ownProducersKey = "producers"
 
 // ProducersInherited returns the change after which all producer IDs so far count as inherited.
@@ -27,7 +28,7 @@ func (img *Image) ProducersInherited() *pb.ConfigChanged {
 	}
 }
 
-// Inherited reports whether a producer got its ID before this cluster was restored or promoted.
+// Inherited reports whether a producer's ID precedes the last restore, promotion or recovery.
 func (img *Image) Inherited(id kafka.ProducerID) bool {
 	value := img.Config(recoveryResource)[ownProducersKey]
 	if value == "" || id < 0 {
@@ -45,6 +46,12 @@ func (img *Image) LostBetween(id kafka.ProducerID, earlier, later kafka.LeaderEp
 
 // IsSuccessor reports whether this cluster has replaced another one, or is preparing to.
 func (img *Image) IsSuccessor() bool { return img.BucketDirectory() != img.clusterID }
+
+// ClientsMayBeAhead reports whether running clients may know of groups and coordinators that this
+// cluster has never had.
+func (img *Image) ClientsMayBeAhead() bool {
+	return img.IsSuccessor() || img.Lineage().Recoveries() > 0
+}
 
 // Unrestored reports whether this cluster is being restored, or is still empty and has neither
 // replaced nor begun to follow another one.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -45,11 +46,15 @@ func (l Lineage) Replaces(other Lineage) bool {
 	return l.Cluster() == other.Cluster() && l.Recoveries() > other.Recoveries()
 }
 
-// recoveryResource holds the lineage and ownProducersKey, from level 13 on. Only a recovery, a
+// recoveryResource holds the keys below and ownProducersKey, from level 13 on. Only a recovery, a
 // restore or a promotion writes it, and other clusters do not copy it.
 var recoveryResource = Resource{Type: 102}
 
-const lineageKey = "lineage"
+const (
+	lineageKey   = "lineage"
+	givenUpKey   = "lost"      // from level 14 on
+	recoveredKey = "recovered" // from level 14 on
+)
 
 // Lineage returns the cluster's lineage; it is empty before the cluster is formed.
 func (img *Image) Lineage() Lineage {
@@ -61,6 +66,24 @@ func LineageChanged(l Lineage) *pb.ConfigChanged {
 	return &pb.ConfigChanged{
 		ResourceType: int32(recoveryResource.Type),
 		Set:          []*pb.ConfigEntry{{Key: lineageKey, Value: string(l)}},
+	}
+}
+
+// GivenUp returns the addresses of the nodes that the last recovery has given up, and its time.
+func (img *Image) GivenUp() (addresses []string, at time.Time) {
+	keys := img.Config(recoveryResource)
+	millis, _ := strconv.ParseInt(keys[recoveredKey], 10, 64) // 0 without a recovery
+	return strings.Fields(keys[givenUpKey]), time.UnixMilli(millis)
+}
+
+// GivenUpChanged returns the change that sets the result of GivenUp.
+func GivenUpChanged(addresses []string, at time.Time) *pb.ConfigChanged {
+	return &pb.ConfigChanged{
+		ResourceType: int32(recoveryResource.Type),
+		Set: []*pb.ConfigEntry{
+			{Key: givenUpKey, Value: strings.Join(addresses, " ")},
+			{Key: recoveredKey, Value: strconv.FormatInt(at.UnixMilli(), 10)},
+		},
 	}
 }
 

@@ -28,7 +28,7 @@ type Limits struct {
 	OffsetsRetentionCheck time.Duration // interval between checks; 0 disables the checks
 	OffsetMetadataMax     int           // size limit of a committed offset's metadata, in UTF-16 code units
 	RecordMaxBytes        int           // size limit of one record, from max.message.bytes of __consumer_offsets
-	// Successor is metadata.Image.IsSuccessor: clients may have joined their groups elsewhere.
+	// Successor is metadata.Image.ClientsMayBeAhead: clients may have joined groups elsewhere.
 	Successor bool
 	// ShareEpochs is true from share.EpochLevel on.
 	ShareEpochs bool
@@ -228,7 +228,7 @@ func (m *Machine) notOfType(id, groupType string) *kafka.Error {
 // GROUP_ID_NOT_FOUND, Java and librdkafka consumers stop for good.
 func (m *Machine) checkRestored(id string, memberEpoch int32) error {
 	if memberEpoch > epochJoin && m.groups[id] == nil && m.limits().Successor {
-		return kafka.ErrUnknownMemberID.With("the cluster was restored or promoted: join group %s again", id)
+		return kafka.ErrUnknownMemberID.With("the cluster was restored, promoted or recovered: join group %s again", id)
 	}
 	return nil
 }

@@ -97,7 +97,7 @@ func (s *Service) limits() Limits {
 		OffsetsRetention: c.OffsetsRetention, OffsetsRetentionCheck: c.OffsetsRetentionCheck,
 		OffsetMetadataMax: c.OffsetMetadataMaxBytes, RecordMaxBytes: s.bounds().record, Consumer: s.consumerLimits,
 		DataRetention: s.dataRetention, MaxIdle: s.maxIdle, HasRecord: s.opts.HasRecord, Share: s.shareLimits,
-		Successor:   s.opts.Store.Image().IsSuccessor(),
+		Successor:   s.opts.Store.Image().ClientsMayBeAhead(),
 		ShareEpochs: s.opts.Store.Image().Level() >= share.EpochLevel,
 	}
 }

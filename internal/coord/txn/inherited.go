@@ -23,6 +23,9 @@ import (
 // fenced. Suppose that the cut has epoch 7. A client with epoch 9 has just gone on after the cut,
 // and is stranded. A client with epoch 3 was replaced, and gets PRODUCER_FENCED as before. An ID
 // that the cut lacks goes to the first client that asks, as it does after it has expired.
+//
+// After a recovery from a lost majority, the surviving log takes the place of the cut. It can have
+// open transactions, which their producers may still end, but not extend.
 
 // Owner is the producer that had a transactional ID at a cut.
 type Owner struct {
@@ -97,10 +100,24 @@ func (m *Machine) stranded(id string, p kafka.Producer) bool {
 	return t == nil || m.unclaimed(t) && (p.ID != t.producer.ID || p.Epoch >= t.producer.Epoch || p.Epoch == t.lastEpoch)
 }
 
+// abortOvertaken aborts the open transaction of an ID if its producer may have gone on in the lost
+// cluster, so that p is stranded. A later epoch shows that. With one epoch for all transactions, a
+// request that adds partitions may just as well begin the next one.
+func (m *Machine) abortOvertaken(tx *coordinator.Tx, id string, p kafka.Producer, adds bool) {
+	t := m.byID[id]
+	if t == nil || t.status != Ongoing {
+		return
+	}
+	later := p.ID > t.producer.ID || p.ID == t.producer.ID && p.Epoch > t.producer.Epoch
+	if (later || adds && p == t.producer) && m.ancestry().Inherited(p.ID) {
+		m.abort(tx, t, "its end may have been lost in a recovery")
+	}
+}
+
 // checkInherited returns the error that makes a stranded producer abort, or that makes a producer
 // wait for the end of a restore or promotion. It returns nil for all other producers.
 func (m *Machine) checkInherited(id string, p kafka.Producer, v2 bool) error {
-	const lost = "the cluster was restored or promoted: abort the transaction of %s, and repeat it"
+	const lost = "the cluster was restored, promoted or recovered: abort the transaction of %s, and repeat it"
 	switch {
 	case m.ancestry().Follows() != "" && m.byID[id].idle():
 		return kafka.ErrCoordinatorLoadInProgress.With("this cluster has not replaced the one that it follows yet")
@@ -160,6 +177,8 @@ func (m *Machine) endInherited(tx *coordinator.Tx, r *End, p *coordinator.Promis
 		return false
 	case v2 && t != nil && t.status == CompleteCommit && r.Producer == kafka.Producer{ID: t.producer.ID, Epoch: t.producer.Epoch - 1}:
 		return false // the commit is restored, and only its response was lost
+	case t != nil && t.status == CompleteCommit && t.requested && r.Commit && r.Producer == t.producer:
+		return false // this coordinator has committed the transaction
 	case v2 && !r.Commit && m.stranded(r.ID, r.Producer):
 		// Only InitProducerId has the client's timeout. The longest one aborts nothing too early.
 		timeout := int32(min(m.limits().MaxTimeout.Milliseconds(), math.MaxInt32))

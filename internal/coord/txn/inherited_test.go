@@ -108,3 +108,17 @@ func TestBlockFromBeforeARestoreIsDropped(t *testing.T) {
 		}
 	}
 }
+
+// After a recovery, the coordinator can have open transactions of inherited producers.
+func TestOpenTransactionOfARecoveredCluster(t *testing.T) {
+	for _, v := range []Version{V1, V2} {
+		r := newRig(t)
+		p := r.in(Ongoing, v)
+		r.m.ancestry = func() ancestry { return successor{} }
+		for _, what := range []string{"commit", "its retry"} {
+			_, err := r.end("x", p, v, true)
+			r.want(what, err, nil)
+			r.mark()
+		}
+	}
+}

@@ -24,6 +24,7 @@ func (r *Init) named() bool { return r.Producer.ID != kafka.NoProducerID }
 // Init assigns the next producer epoch to the client, after aborting any open transaction. A client
 // that was replaced by another gets PRODUCER_FENCED.
 func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka.Producer]) {
+	m.abortOvertaken(tx, r.ID, r.Producer, false)
 	if m.initInherited(tx, r, p) {
 		return
 	}
@@ -122,6 +123,7 @@ type Add struct {
 // transaction if necessary. With VerifyOnly, it answers TRANSACTION_ABORTABLE if a partition is
 // missing.
 func (m *Machine) Add(tx *coordinator.Tx, r *Add, p *coordinator.Promise[struct{}]) {
+	m.abortOvertaken(tx, r.ID, r.Producer, !r.VerifyOnly)
 	if err := m.checkInherited(r.ID, r.Producer, r.Version >= V2 && !r.VerifyOnly); err != nil {
 		coordinator.Refuse(tx, p, err)
 		return
@@ -200,6 +202,7 @@ type End struct {
 // End commits or aborts a transaction. It answers with the producer that the client has to use
 // next, once the outcome is committed. The markers are written after that.
 func (m *Machine) End(tx *coordinator.Tx, r *End, p *coordinator.Promise[kafka.Producer]) {
+	m.abortOvertaken(tx, r.ID, r.Producer, false)
 	if m.endInherited(tx, r, p) {
 		return
 	}
@@ -208,7 +211,8 @@ func (m *Machine) End(tx *coordinator.Tx, r *End, p *coordinator.Promise[kafka.P
 		coordinator.Refuse(tx, p, unknownID(r.ID))
 		return
 	}
-	if t.preparing() && (r.Version >= V2 || r.Producer == t.producer && r.Commit == (t.status == PrepareCommit)) {
+	retry := r.Producer == t.producer && r.Commit == (t.status == PrepareCommit)
+	if t.preparing() && (r.Version >= V2 || retry || m.ancestry().Inherited(r.Producer.ID)) {
 		deferUntilComplete(m, tx, t, &r.deadline, p, func(tx *coordinator.Tx) { m.End(tx, r, p) })
 		return
 	}

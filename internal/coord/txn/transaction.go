@@ -77,8 +77,8 @@ type transaction struct {
 	// uncommitted, a repeated request does not get another epoch.
 	uncommitted int
 	deferred    []*deferred
-	// requested is true if the client is known to have asked for the last outcome. It only chooses
-	// between two errors, and is not in the log.
+	// requested is true if the client is known to have asked for the last outcome. It is not in the
+	// log, so a new coordinator gives the more cautious answer.
 	requested bool
 }
 

@@ -44,6 +44,7 @@ import (
 	"chronik/internal/node/observe/lag"
 	"chronik/internal/node/observe/timeline"
 	"chronik/internal/node/protection"
+	"chronik/internal/node/survivors"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/link"
@@ -151,6 +152,7 @@ type Broker struct {
 	txns         *txn.Service
 	markers      *txn.Writer
 	producerIDs  *txn.ProducerIDs
+	rivals       *survivors.Rivals
 	balancer     *rebalance.Balancer // nil on a node without a cluster listener
 	bucket       bucket.Bucket       // nil without a bucket, as are remote and tables
 	remote       *recall.Reader

@@ -59,6 +59,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 		API: cluster, Transactions: b.txns, Balancer: b.balancer, Certificates: certificates, Budgets: b.budgets,
 		Checks: []diagnosis.Check{
 			bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth, b.clockCheck(), b.checkLostMetadata,
+			b.checkRivals,
 		},
 		ClusterProblems: groups.DeadLetterProblems,
 		Explainers:      []diagnosis.Explainer{bucket.Explain, racks.Explain, links.Explain},

@@ -52,6 +52,7 @@ var services = []struct {
 	{startingListeners, (*Broker).startTables},
 	{startingListeners, (*Broker).startSearch},
 	{startingListeners, (*Broker).startTokenSweep},
+	{startingListeners, (*Broker).watchRivals},
 	// The backup service and the services from here to startLinks are stopped together; see
 	// Broker.background.
 	{startingListeners, (*Broker).startBackground},

@@ -3,6 +3,7 @@ package survivors_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
@@ -223,6 +225,34 @@ func TestBackupHasMoreRecords(t *testing.T) {
 		c.start(1)
 		c.wantRecords(1, "orders", 10)
 		c.flush(1, "orders")
+	})
+}
+
+// The survivor has all records, and the offset of one group, but has missed a later commit.
+func TestBackupHasLaterOffsets(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, append(withBucket(), "backup.enable=true")...)
+		commit := func(offset int64) {
+			var offsets kadm.Offsets
+			offsets.AddOffset("orders", 0, offset, -1)
+			c.must(c.admin().CommitAllOffsets(c.ctx(), "billing", offsets))
+			time.Sleep(6 * backupInterval)
+		}
+		commit(4)
+		c.crash(1)
+		commit(7)
+		c.crash(2, 3)
+		time.Sleep(2 * backupInterval)
+		if _, err := c.command(2, survivors.Request{DryRun: true}); err != nil {
+			t.Errorf("a survivor that has the commit: %v", err)
+		}
+		c.wantRefused(1, survivors.Request{DryRun: true}, "offsets of the group billing")
+		c.wantRefused(1, naming(), "offsets of the group billing")
+		report, err := c.command(1, survivors.Request{DiscardBackup: true})
+		c.must(err)
+		if got := fmt.Sprint(report.BackupOffsets); got != "[{billing orders 0 7}]" {
+			t.Errorf("the report lists the offsets %s", got)
+		}
 	})
 }
 

@@ -4,7 +4,7 @@
 // [Recover] runs on each survivor. The one with the lowest ID leads: it collects a survey of each
 // data directory (survey.go) over the cluster port (exchange.go), checks that no other node answers
 // (probe.go), decides on the new metadata (plan.go, partition.go), and has each survivor store
-// that decision (install.go).
+// that decision (install.go). [Rivals] runs in the nodes of the recovered cluster.
 //
 // Invariants:
 //

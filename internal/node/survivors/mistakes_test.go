@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"net"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
 
 	"chronik/internal/cluster/peer"
+	"chronik/internal/node/http/api"
 	"chronik/internal/node/survivors"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/vfstest"
@@ -132,11 +134,28 @@ func TestRunSeparately(t *testing.T) {
 		_, err = c.together(naming(1, 2), 1, 2)
 		wantError(t, err, "cannot be merged")
 		c.start(1, 2)
+		c.awaitRival(1, "node 2 at .* was recovered separately")
+		c.awaitRival(2, "node 1 at .* was recovered separately")
 		c.Disks[2] = vfstest.NewMem(0)
 		wantError(t, c.process(3).Start(c.ctx()), "two clusters")
 		c.Stop(1)
+		c.awaitRival(1, "")
 		c.replace(2, 3)
 		c.awaitWhole(1)
+	})
+}
+
+// awaitRival waits until a node's health reports another cluster for this reason; "" for none.
+func (c *cluster) awaitRival(id int, why string) {
+	c.T.Helper()
+	nodetest.AwaitJSON(c.T, c.node(id), "/v1/health", func(v api.HealthView) bool {
+		got := ""
+		for _, p := range v.Problems {
+			if p.Kind == "split_cluster" {
+				got = p.Why
+			}
+		}
+		return regexp.MustCompile("^" + why + "$").MatchString(got)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"chronik/internal/base/human"
@@ -61,7 +62,9 @@ func (r *recovery) plan(ctx context.Context, all surveys, final bool) (*decision
 		cmd.Claim = &metadata.Claim{ID: kafka.NewUUID(), Number: remains.Claim}
 	}
 	cmd.Holders = chooser{all: all, remains: remains, settings: settings}.choose(d)
-	report.Notes = slices.Concat(remains.Notes, r.notes(remains.Image, report))
+	cmd.GivenUp = lists.Set(lists.Map(report.Lost, func(n LostNode) string { return n.Address }))
+	report.BackupOffsets = backupOffsets(remains, report.Partitions)
+	report.Notes = slices.Concat(remains.Notes, r.notes(remains.Image, d))
 	d.Image.Image, err = decide.Recover(remains.Image, cmd)
 	return d, err
 }
@@ -87,20 +90,27 @@ func (r *recovery) readBucket(ctx context.Context, all surveys, final bool) (*re
 	}.Read(ctx, final)
 }
 
-// checkBackup refuses a plan that destroys the last copy of records: the recovered cluster replaces
-// the backup by its own logs.
+// checkBackup refuses a plan that destroys the last copy of records or offsets: the recovered
+// cluster replaces the backup by its own logs and groups.
 func (r *recovery) checkBackup(report *Report) error {
-	ahead := lists.Filter(report.Partitions, func(p Partition) bool { return p.BackupEnd > p.End })
-	if len(ahead) == 0 || r.DiscardBackup {
+	var lost []string
+	if ahead := lists.Filter(report.Partitions, func(p Partition) bool { return p.BackupEnd > p.End }); len(ahead) > 0 {
+		names := lists.Map(ahead, func(p Partition) string { return fmt.Sprintf("%s/%d", p.Topic, p.Partition) })
+		lost = append(lost, fmt.Sprintf("records of %s that no survivor has", human.List(names, 5)))
+	}
+	if groups := lists.Set(lists.Map(report.BackupOffsets, func(o GroupOffset) string { return o.Group })); len(groups) > 0 {
+		lost = append(lost, fmt.Sprintf("offsets of the %s %s that the survivors may lack", human.Plural(len(groups), "group"), human.List(groups, 5)))
+	}
+	if len(lost) == 0 || r.DiscardBackup {
 		return nil
 	}
-	names := lists.Map(ahead, func(p Partition) string { return fmt.Sprintf("%s/%d", p.Topic, p.Partition) })
-	return fmt.Errorf("the backup in the bucket has records of %s that no survivor has, and a recovery would delete them: "+
-		"run `chronik restore` on empty nodes instead, or give them up with --discard-backup", human.List(names, 5))
+	return fmt.Errorf("the backup in the bucket has %s, and a recovery would delete them: "+
+		"run `chronik restore` on empty nodes instead, or give them up with --discard-backup", strings.Join(lost, ", and "))
 }
 
 // notes returns the consequences of a plan that the list of partitions does not show.
-func (r *recovery) notes(img *metadata.Image, report *Report) (notes []string) {
+func (r *recovery) notes(img *metadata.Image, d *decision) (notes []string) {
+	report := d.Report
 	loses := map[string]bool{}
 	open := false
 	for _, p := range report.Partitions {
@@ -115,7 +125,12 @@ func (r *recovery) notes(img *metadata.Image, report *Report) (notes []string) {
 	note(img.Level() < report.Level, fmt.Sprintf("the cluster level rises from %d to %d, so all nodes need this release", img.Level(), report.Level))
 	note(r.WithoutBucket, "the lost nodes can write to the bucket until this cluster has claimed it; "+
 		"if `chronik cluster status` reports that it is fenced, run `chronik tier claim`")
+	note(!d.Seize, "if a lost node still has its data, name it in --survivors; recovered separately, it becomes a second cluster with this ID")
 	note(loses[kafka.OffsetsTopic], "groups may lose committed offsets")
+	note(len(report.BackupOffsets) > 0, "to keep the offsets from the backup, stop these groups' consumers before you start the nodes, "+
+		"and then set the offsets with `chronik group reset-offsets`")
+	note(img.Topic(kafka.TransactionStateTopic) != nil, "each running producer with a transactional.id gets an abortable error; "+
+		"restart applications that do not abort and go on")
 	note(loses[metadata.SchemasTopic], "schemas may be lost unless the bucket has them")
 	note(loses[kafka.TransactionStateTopic], "transactions may be committed in only some of their partitions")
 	note(open, "transactions are open; after their timeout, run `chronik txn find-hanging`")

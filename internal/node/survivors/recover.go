@@ -27,7 +27,7 @@ type Request struct {
 	DryRun    bool
 	// WithoutBucket neither reads nor claims the bucket.
 	WithoutBucket bool
-	// DiscardBackup allows a recovery although the backup has records that no survivor has.
+	// DiscardBackup allows a recovery although the backup has more than the survivors.
 	DiscardBackup bool
 	// Confirm shows the plan before the first change. An error ends the recovery.
 	Confirm func(*Report) error
@@ -116,7 +116,8 @@ func (r *recovery) lead(ctx context.Context, own *survey) (*Report, error) {
 	if d, err = r.plan(ctx, all, true); err != nil {
 		return nil, err
 	}
-	if !slices.Equal(d.Report.Partitions, confirmed.Partitions) || d.Report.Metadata != confirmed.Metadata {
+	same := slices.Equal(d.Report.Partitions, confirmed.Partitions) && slices.Equal(d.Report.BackupOffsets, confirmed.BackupOffsets)
+	if !same || d.Report.Metadata != confirmed.Metadata {
 		return nil, errors.New("the bucket or a survivor has changed since the plan was shown; nothing was changed: run the command again")
 	}
 	return r.carryOut(ctx, all, d)

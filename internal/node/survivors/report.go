@@ -16,7 +16,9 @@ type Report struct {
 	Metadata   string       `json:"metadata,omitempty"`
 	Level      compat.Level `json:"level,omitempty"`
 	Partitions []Partition  `json:"partitions,omitempty"`
-	Notes      []string     `json:"notes,omitempty"`
+	// BackupOffsets are the offsets of groups that the bucket has, and the survivors may lack.
+	BackupOffsets []GroupOffset `json:"backup_offsets,omitempty"`
+	Notes         []string      `json:"notes,omitempty"`
 }
 
 // State says how far a recovery has come.
@@ -34,6 +36,14 @@ type LostNode struct {
 	Node    kafka.BrokerID `json:"node"`
 	Address string         `json:"address"`
 	Error   string         `json:"error"` // of the attempt to reach it
+}
+
+// GroupOffset is the committed offset of a group, or the start offset of a share group.
+type GroupOffset struct {
+	Group     string       `json:"group"`
+	Topic     string       `json:"topic"`
+	Partition int32        `json:"partition"`
+	Offset    kafka.Offset `json:"offset"`
 }
 
 // Partition is what becomes of a partition.

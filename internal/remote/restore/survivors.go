@@ -3,6 +3,8 @@ package restore
 import (
 	"context"
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -100,6 +102,21 @@ func unusable(found *Found) (notes []string) {
 		}
 	}
 	return notes
+}
+
+// Groups returns the offsets that a restore would commit, by group and sorted.
+func (r *Remains) Groups() iter.Seq2[string, []backup.Offset] {
+	return func(yield func(string, []backup.Offset) bool) {
+		if r.from == nil {
+			return
+		}
+		for _, group := range slices.Sorted(maps.Keys(r.from.known.offsets)) {
+			deleted := func(o backup.Offset) bool { return r.Image.Topic(o.Topic) == nil }
+			if !yield(string(group), slices.DeleteFunc(r.from.offsetsOf(group), deleted)) {
+				return
+			}
+		}
+	}
 }
 
 // Ends returns the offset up to which a restore would have a partition, and the highest offset that

@@ -33,6 +33,7 @@ type Recovery struct {
 	Level     compat.Level
 	Time      time.Time
 	Survivors []*metadata.Broker // fenced, and sorted by ID
+	GivenUp   []string           // the cluster addresses of the other nodes
 	// Holders lists for each partition the survivors that have the log which continues. The first
 	// one becomes the leader.
 	Holders map[kafka.TopicPartition][]kafka.BrokerID
@@ -42,12 +43,16 @@ type Recovery struct {
 // Recover returns the first image of the recovered cluster. img is the newest that is known of the
 // old one. No controller runs at that time; the survivors store the result as a snapshot.
 func Recover(img *metadata.Image, r Recovery) (*metadata.Image, error) {
+	skip := &pb.Record{Kind: &pb.Record_ProducerIdsAllocated{
+		ProducerIdsAllocated: &pb.ProducerIDsAllocated{Next: int64(img.NextProducerID()) + recoveryProducerIDs},
+	}}
+	skipped, _ := img.Apply(img.Offset()+1, &pb.Entry{Records: []*pb.Record{skip}})
 	records := []*pb.Record{
 		levelRaised(r.Level, nil),
 		{Kind: &pb.Record_ConfigChanged{ConfigChanged: metadata.LineageChanged(r.Lineage)}},
-		{Kind: &pb.Record_ProducerIdsAllocated{
-			ProducerIdsAllocated: &pb.ProducerIDsAllocated{Next: int64(img.NextProducerID()) + recoveryProducerIDs},
-		}},
+		{Kind: &pb.Record_ConfigChanged{ConfigChanged: metadata.GivenUpChanged(r.GivenUp, r.Time)}},
+		skip,
+		{Kind: &pb.Record_ConfigChanged{ConfigChanged: skipped.ProducersInherited()}}, // including those of the lost nodes
 	}
 	records = append(records, r.members(img)...)
 	for topic, p := range img.Partitions() {

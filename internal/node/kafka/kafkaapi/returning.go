@@ -134,7 +134,7 @@ func (h *Handlers) watchForHang(c *Conn, req *kmsg.AddOffsetsToTxnRequest) {
 	if c == nil || !c.staleness.librdkafka.Load() {
 		return
 	}
-	if h.Store.Image().IsSuccessor() || h.coordinators(groupCoordinator).leaderOf(req.Group) == h.NodeID {
+	if h.Store.Image().ClientsMayBeAhead() || h.coordinators(groupCoordinator).leaderOf(req.Group) == h.NodeID {
 		c.staleness.watch.Store(h.offsetSenders.add(req.TransactionalID, req.Group))
 	}
 }
@@ -142,7 +142,7 @@ func (h *Handlers) watchForHang(c *Conn, req *kmsg.AddOffsetsToTxnRequest) {
 // dialsLostNode reports whether a client that has found the coordinator of a transactional ID
 // should get unknownNode instead.
 func (h *Handlers) dialsLostNode(c *Conn, transactionalID string) bool {
-	return c != nil && h.Store.Image().IsSuccessor() && c.staleness.asksAgain(transactionalID)
+	return c != nil && h.Store.Image().ClientsMayBeAhead() && c.staleness.asksAgain(transactionalID)
 }
 
 // asksAgain returns true the first time that franz-go repeats a FindCoordinator.

@@ -1,0 +1,89 @@
+package survivors_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/testing/nodetest"
+)
+
+// librdkafka and Java stop for good on the usual answers to a gap in the sequence numbers, and to a
+// member of an unknown group. franz-go hides both, so the test sends the requests itself.
+func TestClientsOfTheLostNodesContinue(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		client := c.Client()
+		id, _, err := client.ProducerID(c.ctx())
+		c.must(err)
+		c.must(c.admin().FindGroupCoordinators(c.ctx(), "late").Error())
+		produce := func(sequence int32) error {
+			return kerr.ErrorForCode(c.node(1).ProduceAs(t, c.Client(), "orders", kafka.ProducerID(id), sequence).ErrorCode)
+		}
+		c.must(produce(0))
+		c.crash(1, 2, 3)
+
+		c.recover(1)
+		c.start(1)
+		c.must(produce(5))
+		if err := produce(9); !errors.Is(err, kerr.OutOfOrderSequenceNumber) {
+			t.Errorf("a second gap: %v", err)
+		}
+		resp, err := (&kmsg.ConsumerGroupHeartbeatRequest{Group: "late", MemberID: "m", MemberEpoch: 3, RebalanceTimeoutMillis: -1}).RequestWith(c.ctx(), c.Client())
+		c.must(err)
+		if resp.ErrorCode != kerr.UnknownMemberID.Code {
+			t.Errorf("a member of a group that the survivor lacks: %v", kerr.ErrorForCode(resp.ErrorCode))
+		}
+	})
+}
+
+// The survivor stops during a transaction, or between two. The producer goes on without it.
+func TestTransactionalProducerIsAhead(t *testing.T) {
+	for _, open := range []bool{false, true} {
+		t.Run(fmt.Sprint("open=", open), func(t *testing.T) {
+			nodetest.RunWithBothProducers(t, func(t *testing.T) {
+				c := newCluster(t, 3)
+				c.create("paid", []int32{2, 3, 1})
+				producer := c.Client(kgo.TransactionalID("t"))
+				transact := func(value string, before func()) error {
+					c.must(producer.BeginTransaction())
+					err := producer.ProduceSync(c.ctx(), &kgo.Record{Topic: "paid", Value: []byte(value)}).FirstErr()
+					if before(); err == nil {
+						err = producer.EndTransaction(c.ctx(), kgo.TryCommit)
+					}
+					if err != nil {
+						c.must(producer.EndTransaction(c.ctx(), kgo.TryAbort))
+					}
+					return err
+				}
+				nothing := func() {}
+				c.must(transact("kept", nothing))
+				if open {
+					c.must(transact("undecided", func() { c.crash(1) }))
+				} else {
+					c.crash(1)
+				}
+				c.must(transact("lost", nothing))
+				c.must(transact("lost", nothing))
+				c.crash(2, 3)
+
+				c.recover(1)
+				c.start(1)
+				for aborts := 0; transact("new", nothing) != nil; aborts++ {
+					if aborts == 2 {
+						t.Fatal("the producer does not continue")
+					}
+				}
+				consumer := c.Client(kgo.ConsumeTopics("paid"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+				if got := fmt.Sprint(nodetest.ConsumeSet(t, consumer, 2)); got != "map[kept:1 new:1]" {
+					t.Errorf("committed records: %s", got)
+				}
+			})
+		})
+	}
+}

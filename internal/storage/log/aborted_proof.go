@@ -251,8 +251,8 @@ func mergeAborted(list, more []AbortedTransaction) []AbortedTransaction {
 	return slices.CompactFunc(all, func(a, b AbortedTransaction) bool { return a.LastOffset == b.LastOffset })
 }
 
-// scrubAborted proves the transaction index of a segment, so that a lost file is written again even
-// if nobody reads the segment.
+// scrubAborted proves the transaction index of a segment, so that a lost or changed file is written
+// again even if nobody reads the segment.
 func (l *Log) scrubAborted(s *segment, pace func(bytes int64) error) error {
 	l.mu.Lock()
 	wanted := l.mu.transactions && len(s.damaged) == 0
@@ -263,9 +263,13 @@ func (l *Log) scrubAborted(s *segment, pace func(bytes int64) error) error {
 	if err := l.loadAborted(s); err != nil {
 		return err
 	}
-	_, err := l.o.FS.Stat(s.abortedPath())
+	b, err := l.readFile(s.abortedPath())
+	if err != nil {
+		return err
+	}
+	stored, broken := decodeAborted(b, s.base)
 	l.mu.Lock()
-	if notExist(err) && len(s.aborted) > 0 {
+	if b != nil && broken != nil || !slices.Equal(stored, s.aborted) {
 		s.abortedDirty, l.mu.unsaved = true, true
 	}
 	proven, size := s.proof.below <= s.base, s.size

@@ -58,7 +58,7 @@ func (l *Log) Scrub(o *ScrubOptions) error {
 			return err
 		}
 	}
-	return l.scrubSnapshots()
+	return errors.Join(l.scrubSnapshots(), l.scrubList())
 }
 
 // checkPresent reports the segment if its file was deleted or replaced while it was open.

@@ -167,8 +167,9 @@ func (l *Log) checkListed(below kafka.Offset, reason string) {
 // listState tracks whether the file is up to date. Guarded by Log.mu.
 type listState struct {
 	file    []byte    // content of the file; nil if there is none
+	lost    bool      // the scrub has found other content, or no file
 	written listStamp // the state that the file was last compared with
-	proofs  uint64    // counts the transaction indexes that were proven, and the snapshots that were lost
+	proofs  uint64    // counts the transaction indexes that were proven, and the files that were lost
 }
 
 // listStamp changes whenever the content of the list may change.
@@ -203,6 +204,7 @@ func (l *Log) writeList() error {
 	}
 	l.mu.Lock()
 	stamp, written := l.listStampLocked(), l.mu.list.file
+	lost := l.mu.list.lost
 	l.mu.Unlock()
 	list := segmentList{listHead: stamp.listHead, below: stamp.synced}
 	for _, s := range l.allSegments() {
@@ -223,7 +225,7 @@ func (l *Log) writeList() error {
 		}
 	}
 	content := list.encode()
-	if !bytes.Equal(content, written) {
+	if lost || !bytes.Equal(content, written) {
 		if err := l.writeCleaner(); err != nil { // the list says that this file exists
 			return err
 		}
@@ -234,7 +236,31 @@ func (l *Log) writeList() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.list.file, l.mu.list.written = content, stamp
+	l.mu.list.lost = false
 	l.mu.synced.Listed = list.below
+	return nil
+}
+
+// scrubList writes the list again if its file was lost or changed while the log was open.
+func (l *Log) scrubList() error {
+	l.maintenance <- struct{}{}
+	defer func() { <-l.maintenance }()
+	l.mu.Lock()
+	written := l.mu.list.file
+	writable := l.usableLocked(false) == nil && !l.o.ReadOnly
+	l.mu.Unlock()
+	if written == nil || !writable {
+		return nil
+	}
+	b, err := l.readFile(l.listPath())
+	if err != nil || bytes.Equal(b, written) {
+		return err
+	}
+	l.o.Logger.Warn("rewriting a list of segments that was lost or changed; check the disk", "partition", l.o.Name, "file", l.listPath())
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.list.lost = true
+	l.mu.list.proofs++
 	return nil
 }
 

@@ -225,3 +225,26 @@ func TestAllFilesEmptied(t *testing.T) {
 		t.Error("the holes pass for gaps")
 	}
 }
+
+// TestScrubRewritesDerivedFiles damages the list of segments and the transaction indexes while the
+// log is open.
+func TestScrubRewritesDerivedFiles(t *testing.T) {
+	h := newHistory(t, false, true)
+	o := h.with(t)
+	l := openFresh(t, o)
+	readCommitted(t, l)
+	_, before := l.Sync()
+	for name := range h.files {
+		if name == listName || path.Ext(name) == abortedSuffix {
+			overwrite(t, o, name, make([]byte, 50))
+		}
+	}
+	scrubbed(t, l)
+	_, after := l.Sync()
+	if err := errors.Join(before, after, l.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if left := problems(t, o); len(left) > 0 {
+		t.Errorf("left after a scrub: %v", left)
+	}
+}

@@ -15,9 +15,9 @@ import (
 
 // uploadedTopic starts a node with the topic orders, of which two records are in one object. It
 // returns the node's address and the object's file.
-func uploadedTopic(t testing.TB, bucket string) (addr, object string) {
+func uploadedTopic(t testing.TB, bucket string, args ...string) (addr, object string) {
 	t.Helper()
-	_, addr = harness.StartWithBucket(t, bucket)
+	_, addr = harness.StartWithBucket(t, bucket, args...)
 	harness.RunSteps(t, addr, []harness.Step{
 		{Args: "topic create orders -p 1 -c remote.storage.enable=true"},
 		{Stdin: "first\n", Args: "produce orders"},
@@ -29,6 +29,28 @@ func uploadedTopic(t testing.TB, bucket string) (addr, object string) {
 		t.Fatalf("objects %v", objects)
 	}
 	return addr, objects[0]
+}
+
+// TestTierVerifyOfDamagedReplica: the objects are intact, but a damaged replica may have written
+// them.
+func TestTierVerifyOfDamagedReplica(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		data := t.TempDir()
+		addr, _ := uploadedTopic(t, t.TempDir(), "--data", data)
+		harness.RunSteps(t, addr, []harness.Step{{Args: "topic create other"}, {Args: "tier verify"}})
+		segments, _ := filepath.Glob(data + "/partitions/*/00000000000000000000.log")
+		if len(segments) != 1 {
+			t.Fatalf("segments %v", segments)
+		}
+		if err := os.Remove(segments[0]); err != nil {
+			t.Fatal(err)
+		}
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "audit --now", Code: 1},
+			{Args: "tier verify", Code: 1, Want: "orders/0 on node 1: the replica is damaged"},
+			{Args: "tier verify other"},
+		})
+	})
 }
 
 func TestTierVerify(t *testing.T) {

@@ -134,6 +134,8 @@ type Broker struct {
 	files      openFiles
 	newData    bool // this process created the data directory
 
+	filesChecked chan struct{} // closed after checkFilesEarly's check; nil if the check was put off
+
 	handlers     *kafkaapi.Handlers
 	calls        *inproc.Node
 	server       *listener.Server

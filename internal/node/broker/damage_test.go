@@ -49,3 +49,51 @@ func TestFetchFindsDamage(t *testing.T) {
 		}
 	})
 }
+
+// TestLostFilesAreFoundWithoutUse: a node reports a partition that nobody reads. With many
+// partitions and no cluster, it checks them after its start.
+func TestLostFilesAreFoundWithoutUse(t *testing.T) {
+	for _, partitions := range []int32{1, 1001} {
+		nodetest.RunAlone(t, func(t *testing.T) {
+			cfg := nodetest.Load(t, nodetest.Dir(t), "log.scrub.bytes.per.second=0")
+			n := nodetest.StartNode(t, cfg, nodetest.Disk(t))
+			client := n.Client(t)
+			nodetest.CreateTopic(t, kadm.NewClient(client), "payments", partitions)
+			client.Close()
+			nodetest.ProduceTo(t, n, "payments", 0, 3)
+			id := n.Image().Topic("payments").TopicPartition(0)
+			n.Stop(t)
+			if err := nodetest.Disk(t).Remove(path.Join(cfg.DataDir, "partitions", id.String(), fmt.Sprintf("%020d.log", 0))); err != nil {
+				t.Fatal(err)
+			}
+			n = nodetest.StartNode(t, cfg, nodetest.Disk(t))
+			damaged := func() bool { return n.Partition(t, "payments").Audit().Repairing }
+			if partitions == 1 && !damaged() {
+				t.Error("the node has started before its check")
+			}
+			testkit.Eventually(t, "the damage is known", damaged)
+		})
+	}
+}
+
+// TestMemberChecksFilesFirst: a member of a cluster knows its damage before its replicas start,
+// however many partitions it has.
+func TestMemberChecksFilesFirst(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		const last = 1000
+		c := nodetest.NewCluster(t, 1, "log.scrub.bytes.per.second=0")
+		client := c.Client()
+		nodetest.CreateTopic(t, kadm.NewClient(client), "payments", last+1)
+		client.Close()
+		nodetest.ProduceTo(t, c.Nodes[0], "payments", last, 3)
+		id := c.Nodes[0].Image().Topic("payments").TopicPartition(last)
+		c.Stop(0)
+		if err := c.Disks[0].Remove(path.Join("/data/partitions", id.String(), fmt.Sprintf("%020d.log", 0))); err != nil {
+			t.Fatal(err)
+		}
+		c.Start(0)
+		if damaged := c.Nodes[0].Replicas.Damaged(); len(damaged) != 1 {
+			t.Errorf("damaged replicas at the end of the start: %v", damaged)
+		}
+	})
+}

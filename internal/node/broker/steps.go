@@ -86,7 +86,9 @@ func (b *Broker) openStorage(ctx context.Context) (err error) {
 	if err := b.checkWALDir(); err != nil {
 		return err
 	}
-	b.store, err = store.Open(ctx, b.storeOptions())
+	o := b.storeOptions()
+	o.ChecksLater = true
+	b.store, err = store.Open(ctx, o)
 	if err != nil {
 		return b.locked(err)
 	}
@@ -98,6 +100,7 @@ func (b *Broker) openStorage(ctx context.Context) (err error) {
 		return b.store.Close()
 	})
 	b.run(ctx, b.store.Run)
+	b.checkFilesEarly(ctx)
 	return nil
 }
 
@@ -197,6 +200,9 @@ func (b *Broker) voterLost() time.Duration {
 }
 
 func (b *Broker) startReplicas(ctx context.Context) error {
+	if err := b.awaitFiles(ctx); err != nil {
+		return err
+	}
 	keeper := &tier.Keeper{Broker: b.id, Metadata: b.controller}
 	b.replicas = replica.NewManager(replica.Options{
 		Metadata: b.controller, Store: b.store, Broker: b.id, Config: b.cfg, Codecs: b.codecs,
@@ -303,6 +309,7 @@ func (b *Broker) serve(ctx context.Context) error {
 	b.onStop(b.server.Shutdown)
 	b.protection.WarnOpen(b.controller.Image())
 	b.background.Go(b.checkAdvertised)
+	b.checkFilesLate(ctx)
 	return nil
 }
 

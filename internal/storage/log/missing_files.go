@@ -12,7 +12,7 @@ import (
 
 // Suspect reports whether a closed log must be opened to learn if it lacks synced records: files
 // are missing or too short, or damage was recorded. It changes nothing. It reads no file of a log
-// with one segment, and only the list of an intact log that is listed and not compacted.
+// with one segment, and only the list of an intact log that is listed.
 func Suspect(o Options) bool {
 	c := o.Checkpoint
 	if c.EndOffset <= c.LogStart {
@@ -40,15 +40,15 @@ func Suspect(o Options) bool {
 	return l.openSealed(names) != nil || len(l.mu.unexplained) > 0
 }
 
-// asListed reports whether the list of a log that was never compacted covers all its sealed
-// segments, and their files have the listed sizes.
+// asListed reports whether the list covers all sealed segments of a log, and their files have the
+// listed sizes. An older copy of the same size is found when the log is opened, before any use.
 func asListed(fsys vfs.FS, dir string, c *Checkpoint) bool {
 	b, err := vfs.ReadFile(fsys, path.Join(dir, listName))
 	if err != nil {
 		return false
 	}
 	list, err := decodeList(b)
-	if err != nil || list.gaps || list.generation != c.Generation {
+	if err != nil || list.generation != c.Generation {
 		return false
 	}
 	reach := c.LogStart
@@ -57,12 +57,12 @@ func asListed(fsys vfs.FS, dir string, c *Checkpoint) bool {
 			continue
 		}
 		info, err := fsys.Stat(path.Join(dir, SegmentName(e.base)))
-		if err != nil || info.Size != e.size || e.base > reach {
+		if err != nil || info.Size != e.size || e.base > reach && !list.gaps {
 			return false
 		}
 		reach = e.reach
 	}
-	return reach == c.Segment
+	return reach == c.Segment || list.gaps && reach < c.Segment && list.below >= c.Segment
 }
 
 // checkPresent returns the damage of a segment whose path no longer leads to its synced bytes. An

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -85,18 +86,30 @@ func (p *Partition) DropAside() error {
 	return err
 }
 
-// checkDirectories opens the logs that may lack records, so that they count as damaged before the
-// node can be elected. All other logs stay closed.
+// checkDirectories finds the files that were set aside, and the logs that lack records.
 func (s *Store) checkDirectories() error {
 	aside, err := s.asideOf()
 	if err != nil {
 		return err
 	}
-	return inParallel(s.Partitions(), func(p *Partition) error {
-		if len(aside) > 0 {
+	if len(aside) > 0 {
+		for _, p := range s.Partitions() {
 			p.aside.Store(len(aside[p.id.String()]) > 0)
 		}
-		p.checkFiles()
+	}
+	if !s.o.ChecksLater {
+		s.CheckFiles(context.Background())
+	}
+	return nil
+}
+
+// CheckFiles opens the logs that may lack records, so that they count as damaged before the node
+// can be elected. All other logs stay closed. It ends early if ctx does.
+func (s *Store) CheckFiles(ctx context.Context) {
+	_ = inParallel(s.Partitions(), func(p *Partition) error { // no call fails
+		if ctx.Err() == nil {
+			p.checkFiles()
+		}
 		return nil
 	})
 }
@@ -129,7 +142,7 @@ func (p *Partition) checkFiles() {
 	if c.EndOffset <= c.LogStart || !log.Suspect(log.Options{FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Files: p.s.files, Checkpoint: &c}) {
 		return
 	}
-	if _, err := p.opened(); err != nil {
+	if _, err := p.opened(); err != nil && !p.deleting.Load() {
 		p.s.o.Logger.Error("cannot open a partition with missing files; retrying when it is used", "partition", p.name(), "error", err)
 	}
 }

@@ -43,6 +43,8 @@ type Options struct {
 	LastCut func() time.Time
 	// LostBetween is log.Options.LostBetween.
 	LostBetween func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool
+	// ChecksLater says that the caller calls CheckFiles, which Open does otherwise.
+	ChecksLater bool
 	// OpenFiles is the maximum number of open segments and indexes; 0: files.open.max.
 	OpenFiles int
 	// RecoverySyncs is the largest number of logs that recovery syncs before Open returns. With

@@ -60,6 +60,13 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} has not finished an operation for {{ $value | humanize }} s."
+      - alert: ChronikWritesFailing
+        expr: chronik_writes_failing > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Writes to {{ $labels.instance }} fail or hang."
   # The cluster serves, but has lost a reserve.
   - name: chronik-reserves
     rules:
@@ -72,6 +79,13 @@ groups:
           severity: warning
         annotations:
           summary: "Broker {{ $labels.broker }} of {{ $labels.job }} is demoted: {{ $labels.fault }}."
+      - alert: ChronikNodeOverloaded
+        expr: chronik_overloaded > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is much slower than the other nodes because of its load."
       - alert: ChronikBrokersFenced
         expr: max by (job, namespace) (chronik_brokers_fenced) > 0
         for: 10m

@@ -25,7 +25,7 @@ var keySubjects = []keySubject{
 		`kafka advertise http http.*`},
 	{"Cluster", "See [Three machines](../deploy/linux.md#three-machines).",
 		`cluster.voters cluster.join cluster.listen cluster.advertise broker.lease.ms
-		broker.heartbeat.interval.ms auto.leader.rebalance.enable leader.imbalance.*`},
+		broker.heartbeat.interval.ms broker.demotion.enable auto.leader.rebalance.enable leader.imbalance.*`},
 	{"Creating topics", "", `auto.create.topics.enable num.partitions default.replication.factor
 		delete.topic.enable partitions.max`},
 	{"Durability", "", `sync min.insync.replicas unclean.* log.sync.interval.ms replica.lag.* chronik.replication.via`},

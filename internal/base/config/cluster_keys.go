@@ -54,6 +54,9 @@ var clusterKeys = []Key{
 			"node's connections close. An unresponsive controller is replaced after about half this time.").own(),
 	duration("broker.heartbeat.interval.ms", Int, 500, 10, func(c *Config) *time.Duration { return &c.HeartbeatInterval },
 		"The interval at which a node sends heartbeats to the controller to keep its leaderships, in milliseconds; at most half of broker.lease.ms."),
+	boolean(DemotionKey, true, func(c *Config) *bool { return &c.Demotion },
+		"Whether the controller may demote this broker when it is sick, so that other brokers lead its partitions. With false, a "+
+			"demotion ends at once. See docs/operate/sick-nodes.md.").own().dynamic().level(14),
 	duration("replica.lag.time.max.ms", Long, 10_000, 100, func(c *Config) *time.Duration { return &c.ReplicaLagMax },
 		"How long a replica may lag before it is removed from the ISR, in milliseconds."),
 	boolean("auto.leader.rebalance.enable", true, func(c *Config) *bool { return &c.LeaderRebalance },
@@ -103,6 +106,9 @@ var rebalanceKeys = []Key{
 		"The rate at which a broker receives data for its out-of-sync replicas that are "+
 			"listed in follower.replication.throttled.replicas, in bytes per second (KIP-73).").dynamic().hidden(),
 }
+
+// DemotionKey is the key that turns the demotion of sick brokers off.
+const DemotionKey = "broker.demotion.enable"
 
 const cordonKey = "cordoned.log.dirs"
 

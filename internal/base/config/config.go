@@ -52,6 +52,7 @@ type Config struct {
 	BrokerLease            time.Duration
 	HeartbeatInterval      time.Duration
 	ReplicaLagMax          time.Duration
+	Demotion               bool
 	LeaderRebalance        bool
 	LeaderRebalanceSeconds int64
 

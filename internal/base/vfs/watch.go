@@ -15,8 +15,10 @@ type Progress struct {
 	// Latency is the mean duration of the slowest kind of call (read, write, sync or other) in the
 	// last few seconds; 0 if nothing was synced.
 	Latency time.Duration
-	// BytesPerSecond is the rate of reads and writes in the same time.
-	BytesPerSecond int64
+	// BytesPerSecond is the rate of reads and writes in the same time, without reads that the page
+	// cache has served. ReadBytesPerSecond is the part of the reads.
+	BytesPerSecond     int64
+	ReadBytesPerSecond int64
 }
 
 const (
@@ -24,6 +26,8 @@ const (
 	windowSeconds = 4
 	// callsMin is the least divisor of a mean, so that one rare call does not speak for the disk.
 	callsMin = 4
+	// A read that takes less than cachedReadMax has not waited for a busy disk.
+	cachedReadMax = time.Millisecond
 )
 
 // callKind separates calls whose durations differ on a healthy disk, so that many writes to the
@@ -56,7 +60,7 @@ type second struct {
 	number int64 // seconds since Watch.base
 	calls  [callKinds]int64
 	took   [callKinds]time.Duration
-	bytes  int64
+	bytes  [callKinds]int64
 }
 
 // call is a running call.
@@ -96,7 +100,9 @@ func (w *Watch) end(c call) {
 	}
 	s.calls[c.kind]++
 	s.took[c.kind] += now - c.began
-	s.bytes += int64(c.bytes)
+	if c.kind != readCall || now-c.began >= cachedReadMax {
+		s.bytes[c.kind] += int64(c.bytes)
+	}
 }
 
 // Progress returns the disk's state. It does not call the disk.
@@ -113,8 +119,8 @@ func (w *Watch) Progress() Progress {
 		if s.number < int64(now/time.Second)-windowSeconds {
 			continue
 		}
-		sum.bytes += s.bytes
 		for kind := range callKinds {
+			sum.bytes[kind] += s.bytes[kind]
 			sum.calls[kind] += s.calls[kind]
 			sum.took[kind] += s.took[kind]
 		}
@@ -127,6 +133,7 @@ func (w *Watch) Progress() Progress {
 		p.Latency = max(p.Latency, mean, time.Nanosecond)
 	}
 	window := windowSeconds*time.Second + now%time.Second
-	p.BytesPerSecond = int64(float64(sum.bytes) / window.Seconds())
+	p.BytesPerSecond = int64(float64(sum.bytes[readCall]+sum.bytes[writeCall]) / window.Seconds())
+	p.ReadBytesPerSecond = int64(float64(sum.bytes[readCall]) / window.Seconds())
 	return p
 }

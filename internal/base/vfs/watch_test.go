@@ -92,3 +92,18 @@ func TestFastWritesDoNotHideSlowSyncs(t *testing.T) {
 		}
 	})
 }
+
+func TestCachedReadsAreNoLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWatched(t)
+		b := make([]byte, 4000)
+		_, _ = w.file.WriteAt(b, 0)
+		_ = w.file.Datasync()
+		_, _ = w.file.ReadAt(b, 0)
+		w.faults.Add(vfstest.Rule{Op: vfstest.OpRead, Delay: time.Second})
+		_, _ = w.file.ReadAt(b[:2000], 0)
+		if p := w.Progress(); p.BytesPerSecond != 1500 || p.ReadBytesPerSecond != 500 {
+			t.Errorf("got %+v, want 1500 bytes per second, and 500 of them read", p)
+		}
+	})
+}

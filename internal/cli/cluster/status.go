@@ -43,6 +43,7 @@ With --check, the exit code is 1 unless all of these hold:
   - there is a controller, and the view is not stale
   - every broker is live, not demoted, and responds over HTTP or Kafka
   - every partition has a leader, and all its replicas are in sync
+  - no node fails to write, as with a full, read-only or hung disk
   - no replica is known to be damaged, or to differ from the others
   - no node has a wrong bucket or is fenced from it
   - records are published, if region.publish.interval.ms is set
@@ -186,6 +187,9 @@ func printStatus(cmd *cobra.Command, v *api.ClusterView, errs []error) error {
 	}
 	if text := health.VotersInOneRack(v); text != "" {
 		output.Note(cmd, "%s; see 'chronik health'", text)
+	}
+	for _, problem := range v.ReplicaProblems {
+		output.Note(cmd, "%s", problem)
 	}
 	for _, b := range v.Brokers {
 		if b.AwaitsRestore { // no fault for --check: scripts wait for the new cluster, and then restore it

@@ -204,8 +204,11 @@ func (l *loop) logState(c decide.BrokerState) {
 	case len(c.Damaged) > 0 && c.Fenced == decide.Keep:
 		message = "broker reported damaged replicas; others take their place where possible"
 		attributes = append(attributes, "replicas", len(c.Damaged))
-	case c.Slow == decide.Set:
+	case c.Demoted == decide.Set:
 		message = "broker demoted; other brokers lead its partitions where possible"
+	case len(c.Failing) > 0:
+		message = "writes to replicas of a broker fail; they leave the ISR"
+		attributes = []any{"broker", c.ID, "replicas", len(c.Failing)}
 	default:
 		level = slog.LevelInfo
 	}

@@ -50,7 +50,7 @@ func TestHungDiskHistories(t *testing.T) {
 				}
 				l.setSyncAge(hung, 0)
 				resume()
-				l.eventually("a fast disk", time.Minute, func() bool { b := l.image().Broker(hung.id); return !b.Slow && !b.Fenced })
+				l.eventually("a fast disk", time.Minute, func() bool { b := l.image().Broker(hung.id); return !b.Demoted && !b.Fenced })
 			}
 		})
 	}

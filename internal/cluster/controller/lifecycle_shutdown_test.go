@@ -77,14 +77,14 @@ func TestSlowDisk(t *testing.T) {
 					return false
 				}
 			}
-			return img.Broker(slow.id).Slow && l.leader() != slow
+			return img.Broker(slow.id).Demoted && l.leader() != slow
 		})
 		if !l.agent(slow).LeaseValid() {
 			t.Error("the slow broker lost its lease")
 		}
 		set(0)
 		began := time.Now()
-		l.eventually("the recovery of the disk", 20*time.Second, func() bool { return !l.image().Broker(slow.id).Slow })
+		l.eventually("the recovery of the disk", 20*time.Second, func() bool { return !l.image().Broker(slow.id).Demoted })
 		if took := time.Since(began); took < 10*time.Second || took > 12*time.Second {
 			t.Errorf("the broker recovered after %v", took)
 		}

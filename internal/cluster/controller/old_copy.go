@@ -75,7 +75,7 @@ func (l *loop) servedBefore(img *metadata.Image) error {
 	if b == nil || b.Directory != l.o.Directory || uint64(b.Epoch) <= l.found || b.StateOffset <= metadata.Offset(b.Epoch) {
 		return nil
 	}
-	if b.Fenced && (b.Slow || b.InControlledShutdown) {
+	if b.Fenced && (b.Demoted || b.InControlledShutdown) {
 		return nil
 	}
 	if own := l.process.Load(); own != nil && b.Incarnation == *own {

@@ -65,7 +65,7 @@ func (l *loop) giveUpLeadership(reason string) bool {
 		}
 		id := brokerOf(l.image, p.id)
 		b := l.image.Broker(id)
-		slow := b != nil && b.Slow || p.match+caughtUpLag < l.lastIndex
+		slow := b != nil && b.Demoted || p.match+caughtUpLag < l.lastIndex
 		if s := (successor{p.id, id, b != nil && b.InControlledShutdown, slow, p.match}); !found || s.before(best) {
 			best, found = s, true
 		}

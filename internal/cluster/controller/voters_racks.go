@@ -34,7 +34,7 @@ func (p *planner) spreading() bool {
 	}
 	var to *metadata.Broker
 	for _, b := range p.lasting() {
-		if b.Rack != "" && !b.Slow && !b.InControlledShutdown && (to == nil || votes[b.Rack] < votes[to.Rack]) {
+		if b.Rack != "" && !b.Demoted && !b.InControlledShutdown && (to == nil || votes[b.Rack] < votes[to.Rack]) {
 			to = b
 		}
 	}

@@ -63,8 +63,9 @@ type state struct {
 	sent        uint64 // number of heartbeats sent
 	answered    uint64 // sequence number of the latest answered heartbeat
 	outstanding int
-	failing     bool // the last heartbeat failed
-	leased      bool // whether the lease was valid when last logged
+	failing     bool            // the last heartbeat failed
+	leased      bool            // whether the lease was valid when last logged
+	spared      metadata.Spared // as in the last response
 }
 
 // New returns an agent that sends no heartbeats before Run.
@@ -121,6 +122,13 @@ func (a *Agent) LeaseValid() bool {
 // clients elsewhere.
 func (a *Agent) Stale() bool {
 	return a.o.Clock.Now().Sub(a.base) >= time.Duration(a.staleAt.Load()) && !a.alone()
+}
+
+// Spared returns why the controller does not demote this broker in spite of a symptom.
+func (a *Agent) Spared() metadata.Spared {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.mu.spared
 }
 
 // current records that this node's metadata count as current until the given time.
@@ -255,6 +263,8 @@ type Options struct {
 	// Damaged returns the damaged replicas of this node; nil for none. It must not block. Call
 	// Agent.Changed when the result changes.
 	Damaged func() []kafka.TopicPartition
+	// Complete fills in the remaining evidence of a heartbeat; may be nil. It must not block.
+	Complete func(*metadata.Heartbeat)
 
 	Clock  clock.Clock
 	Logger *slog.Logger

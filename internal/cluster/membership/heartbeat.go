@@ -62,9 +62,13 @@ func (a *Agent) send(ctx context.Context) {
 	hb.SyncAge = disk.Stall
 	hb.DiskLatency = disk.Latency
 	hb.DiskBytesPerSecond = disk.BytesPerSecond
+	hb.DiskReadBytesPerSecond = disk.ReadBytesPerSecond
 	hb.Unreachable = a.o.Unreachable()
 	hb.Damaged = damaged
 	hb.DiskFull = a.o.DiskFull != nil && a.o.DiskFull()
+	if a.o.Complete != nil {
+		a.o.Complete(&hb)
+	}
 	sent := a.o.Clock.Now() // the lease counts from before the send, so that it never outlasts the controller's
 	a.sending.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, a.o.Lease)
@@ -112,6 +116,10 @@ func (a *Agent) take(s *state, sent time.Time, hb metadata.Heartbeat, answer met
 	if answer.Fenced != s.fenced {
 		a.logFence(answer)
 	}
+	if answer.Spared.Why != "" && s.spared.Why == "" {
+		a.o.Logger.Warn("this broker is slower than the others, or sick, but keeps its partitions", "broker", a.id, "reason", answer.Spared.Why)
+	}
+	s.spared = answer.Spared
 	s.fenced = answer.Fenced
 	s.mayShutDown = s.mayShutDown || hb.ShuttingDown && answer.MayShutDown
 	if answer.Yield {

@@ -396,7 +396,7 @@ func (f *fold) brokerFencing(meta EventMeta, m *pb.BrokerFencing) {
 		return
 	}
 	b := *old
-	b.Fenced, b.InControlledShutdown, b.Slow = m.GetFenced(), m.GetInControlledShutdown(), m.GetSlow()
+	b.Fenced, b.InControlledShutdown, b.Demoted = m.GetFenced(), m.GetInControlledShutdown(), m.GetSlow()
 	b.Fault = Fault(m.GetFault())
 	if b.SameState(old) {
 		return
@@ -410,7 +410,7 @@ func (f *fold) brokerFencing(meta EventMeta, m *pb.BrokerFencing) {
 // brokerStateEvents returns the events of a change of a broker's state.
 func brokerStateEvents(meta EventMeta, old, b *Broker) []Event {
 	var events []Event
-	if b.InControlledShutdown != old.InControlledShutdown || b.Slow != old.Slow || b.Fault != old.Fault {
+	if b.InControlledShutdown != old.InControlledShutdown || b.Demoted != old.Demoted || b.Fault != old.Fault {
 		events = append(events, BrokerStateChanged{meta, b})
 	}
 	switch {

@@ -91,6 +91,18 @@ func (img *Image) MovesStopped() bool {
 	return strings.EqualFold(strings.TrimSpace(value), "false")
 }
 
+// MayDemote reports whether the operator allows the demotion of a broker. atStart is the value that
+// the broker was started with. The controller does not leave the other values to the broker, which
+// may be too sick to apply them.
+func (img *Image) MayDemote(id kafka.BrokerID, atStart bool) bool {
+	for _, r := range [...]Resource{BrokerConfig(id), allBrokers} {
+		if value, set := img.Config(r)[config.DemotionKey]; set {
+			return isTrue(value)
+		}
+	}
+	return atStart
+}
+
 // EmptiedKey is the broker configuration key that marks a broker from which an operator has moved
 // all replicas.
 const EmptiedKey = "broker.emptied"

@@ -3,6 +3,7 @@ package metadata
 import (
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 )
 
@@ -12,19 +13,48 @@ const FaultLevel = 13
 // StallMax is the time after which an unfinished disk operation counts as hanging.
 const StallMax = 2 * time.Second
 
+// StallCertain is the time after which no load explains an unfinished disk operation.
+const StallCertain = 5 * time.Second
+
 // Fault is the reason why a broker is demoted. The numbers are part of the format.
 type Fault int32
 
 // The faults.
 const (
-	NoFault       Fault = 0 // the broker is not demoted, or was demoted below FaultLevel
+	NoFault       Fault = 0 // the broker is not demoted, or was demoted below the fault's level
 	FaultDiskFull Fault = 1
 	FaultDiskHung Fault = 2 // a disk operation has not finished within StallMax
 	FaultDiskSlow Fault = 3 // the disk's latency is many times that of the other brokers
 	FaultNetwork  Fault = 4 // the broker cannot exchange records with other live brokers
 	FaultNoLease  Fault = 5 // its heartbeats arrive, but it does not get or apply the answers
 	FaultFlapping Fault = 6 // it was fenced several times in a row
+
+	FaultCPU        Fault = 7  // it waits for a processor much longer than the other brokers
+	FaultDiskFailed Fault = 8  // its file system is read-only, or returns I/O errors
+	FaultOpenFiles  Fault = 9  // it has no file descriptors left
+	FaultBandwidth  Fault = 10 // records queue up on its links, although these carry little
 )
+
+// Level returns the lowest cluster level at which the metadata name the fault.
+func (f Fault) Level() compat.Level {
+	if f >= FaultCPU {
+		return 14
+	}
+	return FaultLevel
+}
+
+// Failure says why a broker cannot open its files for writing. The zero value means that it can.
+type Failure struct {
+	Fault Fault  // FaultDiskFailed or FaultOpenFiles
+	Text  string // a clause such as "its disk takes no writes: ..."
+}
+
+// Usage describes a broker's processors and network in the last few seconds.
+type Usage struct {
+	CPUDelay              time.Duration // the mean time for which the process waits for a processor
+	CPUPerSecond          time.Duration // the processor time that it uses
+	NetworkBytesPerSecond int64         // to and from clients and replicas
+}
 
 // Unreachable is a broker with which the sender of a heartbeat has no working connection.
 type Unreachable struct {
@@ -60,9 +90,14 @@ type Heartbeat struct {
 	// SyncAge is how long the oldest disk operation has been running; 0 if none is. Releases before
 	// 0.13.0 time only the syncs of their write-ahead logs.
 	SyncAge time.Duration
-	// DiskLatency and DiskBytesPerSecond describe the last few seconds; see vfs.Progress.
-	DiskLatency        time.Duration
-	DiskBytesPerSecond int64
+	// DiskLatency and the disk's rates describe the last few seconds; see vfs.Progress.
+	DiskLatency            time.Duration
+	DiskBytesPerSecond     int64
+	DiskReadBytesPerSecond int64
+	Usage                  Usage
+	Failure                Failure
+	// Congested are the brokers whose records reach the sender only after a long queue, sorted.
+	Congested []kafka.BrokerID
 	// Unreachable are the brokers that the sender cannot reach, sorted.
 	Unreachable []Unreachable
 	// DiskFull means that the broker's disk is nearly full. Like a slow disk, it makes other
@@ -70,6 +105,10 @@ type Heartbeat struct {
 	DiskFull bool
 	// Damaged are the broker's replicas with missing or changed bytes.
 	Damaged []kafka.TopicPartition
+	// Failing are the broker's replicas that hold up commits, because their writes fail.
+	Failing []kafka.TopicPartition
+	// DemotionOff means that the broker was started with config.DemotionKey set to false.
+	DemotionOff bool
 }
 
 // HeartbeatAnswer is the controller's answer. A quorum has confirmed that no other controller was
@@ -90,4 +129,11 @@ type HeartbeatAnswer struct {
 	// Offset is the metadata offset that the answer depends on. The lease is valid once the broker
 	// has applied it.
 	Offset Offset
+	Spared Spared
+}
+
+// Spared says why a broker with a symptom is not demoted. It is zero for all other brokers.
+type Spared struct {
+	Why        string
+	Overloaded bool // the broker's load explains the symptom
 }

@@ -127,7 +127,7 @@ func (w *chunkWriter) addImage(img *Image) {
 	w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Header{Header: header}})
 	for b := range img.Brokers() {
 		broker := &pb.SnapshotBroker{Registration: BrokerMessage(b), Epoch: int64(b.Epoch), SinceMs: b.Since.UnixMilli(),
-			StateOffset: int64(b.StateOffset), Reason: b.Reason, InControlledShutdown: b.InControlledShutdown, Slow: b.Slow,
+			StateOffset: int64(b.StateOffset), Reason: b.Reason, InControlledShutdown: b.InControlledShutdown, Slow: b.Demoted,
 			Fault: int32(b.Fault), AbsentAt: int64(b.AbsentAt)}
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Broker{Broker: broker}})
 	}

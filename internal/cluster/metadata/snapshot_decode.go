@@ -145,7 +145,7 @@ func (r *SnapshotReader) item(item *pb.SnapshotItem) error {
 		}
 		b := brokerOf(k.Broker.GetRegistration(), kafka.BrokerEpoch(k.Broker.GetEpoch()), timeOf(k.Broker.GetSinceMs()))
 		b.StateOffset, b.Reason = Offset(k.Broker.GetStateOffset()), k.Broker.GetReason()
-		b.InControlledShutdown, b.Slow = k.Broker.GetInControlledShutdown(), k.Broker.GetSlow()
+		b.InControlledShutdown, b.Demoted = k.Broker.GetInControlledShutdown(), k.Broker.GetSlow()
 		b.Fault = Fault(k.Broker.GetFault())
 		b.AbsentAt = Offset(k.Broker.GetAbsentAt())
 		r.img.brokers = r.img.brokers.with(b.ID, b)

@@ -131,10 +131,10 @@ type Broker struct {
 	// InControlledShutdown means that the broker leads only partitions that no other broker can
 	// lead, and enters no ISR.
 	InControlledShutdown bool
-	// Slow means that the broker is demoted, because it runs but cannot do a leader's work. Until
-	// it recovers, it is restricted as in a controlled shutdown. Fault says why.
-	Slow  bool
-	Fault Fault
+	// Demoted means that the broker runs, but cannot do a leader's work. Until it recovers, it is
+	// restricted as in a controlled shutdown. Fault says why. Records store it as "slow".
+	Demoted bool
+	Fault   Fault
 	// AbsentAt is the offset at which the controller noted that the fenced broker had been silent
 	// for a while; otherwise 0. See Image.AwaitedReports.
 	AbsentAt Offset
@@ -145,9 +145,9 @@ type Broker struct {
 	Reason      string
 }
 
-// SameState reports whether both brokers are in the same state: fenced, shutting down, slow.
+// SameState reports whether both brokers are in the same state: fenced, shutting down, demoted.
 func (b *Broker) SameState(other *Broker) bool {
-	return b.Fenced == other.Fenced && b.InControlledShutdown == other.InControlledShutdown && b.Slow == other.Slow && b.Fault == other.Fault
+	return b.Fenced == other.Fenced && b.InControlledShutdown == other.InControlledShutdown && b.Demoted == other.Demoted && b.Fault == other.Fault
 }
 
 // Voter is a voter of the controller's quorum.

@@ -28,6 +28,7 @@ type delivery struct {
 	listed     bool          // a ping has listed this connection
 	missingAt  time.Duration // when a ping first showed that frames are missing; 0 if none are
 	receivedAt int64         // link.receivedAt at that time
+	queue      queue
 }
 
 // sentFrames is one data connection in a ping.
@@ -89,7 +90,11 @@ func (n *Node) checkDelivery(from *Identity, ping []byte) {
 	var lost []*link
 	n.mu.Lock()
 	for _, l := range n.mu.links {
-		if l.carriesDataOf(from) && l.lostLocked(sent, now) {
+		if !l.carriesDataOf(from) {
+			continue
+		}
+		l.noteQueueLocked(sent, now)
+		if l.lostLocked(sent, now) {
 			lost = append(lost, l)
 		}
 	}

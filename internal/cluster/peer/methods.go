@@ -49,7 +49,8 @@ const (
 	WriteSchemas Method = 41 // call: to the leader of _schemas, to change the registry; from level 9 on
 	LogBounds    Method = 42 // call: to a partition leader, before a schema is deleted; from level 9 on
 
-	Vouch Method = 45 // call: a node without a lease asks who still follows it; from level 14 on
+	Vouch   Method = 45 // call: a node without a lease asks who still follows it; from level 14 on
+	Fitness Method = 46 // call: whether the node can write, and keeps up; any level, because older nodes refuse it
 
 	ClientCall Method = 50 // call: a Kafka request of an HTTP client; at any level, like PartitionBounds
 	ClientGet  Method = 51 // call: a GET of /v1 for an HTTP client; at any level, like PartitionBounds
@@ -115,6 +116,7 @@ var methods = map[Method]string{
 	ProbePeers:         "ProbePeers",
 	ReadClock:          "ReadClock",
 	Hurry:              "Hurry",
+	Fitness:            "Fitness",
 	ReadSchemas:        "ReadSchemas",
 	WriteSchemas:       "WriteSchemas",
 	LogBounds:          "LogBounds",

@@ -145,3 +145,37 @@ func TestOnlyDeathEndsTheLifeline(t *testing.T) {
 		a.expect(t, began, 50*time.Millisecond, "down", "refused")
 	})
 }
+
+func TestCongestionIsTheNetworksQueue(t *testing.T) {
+	for name, c := range map[string]struct {
+		bytesPerSecond int
+		readPause      time.Duration
+		want           int
+	}{
+		"narrow link": {bytesPerSecond: 10_000, want: 1},
+		"wide link":   {bytesPerSecond: 1_000_000},
+		"slow reader": {readPause: 130 * time.Millisecond},
+	} {
+		inLab(t, func(t *testing.T, l *lab) {
+			a, b, _ := l.three()
+			b.OnData(func(conn *Conn) {
+				for err := error(nil); err == nil; time.Sleep(c.readPause) {
+					_, err = conn.ReadFrame()
+				}
+			})
+			conn, _ := a.stream(t)
+			l.net.Impair(ips[1], ips[2], simnet.Defect{BytesPerSecond: c.bytesPerSecond})
+			for range 100 {
+				sendBytes(t, conn, 1000)
+				time.Sleep(50 * time.Millisecond)
+			}
+			if got := b.Congested(); len(got) != c.want {
+				t.Errorf("%s: the congested peers are %v", name, got)
+			}
+			time.Sleep(30 * time.Second)
+			if got := b.Congested(); len(got) > 0 {
+				t.Errorf("%s: after all frames have arrived, the congested peers are %v", name, got)
+			}
+		})
+	}
+}

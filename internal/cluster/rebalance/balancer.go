@@ -323,7 +323,7 @@ func (b *Balancer) next(cluster Cluster, plan Plan, limit int) []Move {
 func copies(img *metadata.Image, p *metadata.Partition) bool {
 	still := func(id kafka.BrokerID) bool { // a demoted broker stalls the move; one that is gone does not, as it will be replaced
 		broker := img.Broker(id)
-		return broker != nil && !broker.Fenced && broker.Slow && !slices.Contains(p.ISR, id)
+		return broker != nil && !broker.Fenced && broker.Demoted && !slices.Contains(p.ISR, id)
 	}
 	return p.Leader != kafka.NoLeader && !slices.ContainsFunc(p.Reassignment.Adding(), still)
 }

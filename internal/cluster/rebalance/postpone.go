@@ -104,7 +104,7 @@ func (c *Cluster) leaves(id kafka.BrokerID) bool {
 
 // serves reports whether a broker stays and is in good health.
 func (c *Cluster) serves(b *metadata.Broker) bool {
-	return !c.leaves(b.ID) && !b.Fenced && !b.InControlledShutdown && !b.Slow
+	return !c.leaves(b.ID) && !b.Fenced && !b.InControlledShutdown && !b.Demoted
 }
 
 // takes reports whether new replicas may be placed on a broker.
@@ -121,12 +121,12 @@ func (c *Cluster) gone(id kafka.BrokerID) bool {
 // moves can end that state.
 func (c *Cluster) full(id kafka.BrokerID) bool {
 	b, disk := c.Image.Broker(id), c.Disks[id]
-	return b != nil && b.Slow && disk.Used > disk.Capacity/100*diskTargetPercent
+	return b != nil && b.Demoted && disk.Used > disk.Capacity/100*diskTargetPercent
 }
 
 func demotedBroker(c Cluster) string {
 	for b := range c.Image.Brokers() {
-		if b.Slow && !c.leaves(b.ID) && !c.full(b.ID) {
+		if b.Demoted && !c.leaves(b.ID) && !c.full(b.ID) {
 			return fmt.Sprintf("broker %d is demoted (%s)", b.ID, b.Reason)
 		}
 	}

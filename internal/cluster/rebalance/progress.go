@@ -199,7 +199,7 @@ func whyStill(c Cluster, cfg *config.Config, tp kafka.TopicPartition, id kafka.B
 		return fmt.Sprintf("broker %d is down since %s; %s", id, since(b), replaced(fmt.Sprintf(" after %v (rebalance.lost.ms)", cfg.RebalanceLost)))
 	case b.InControlledShutdown:
 		return fmt.Sprintf("broker %d is shutting down since %s", id, since(b))
-	case b.Slow:
+	case b.Demoted:
 		return fmt.Sprintf("broker %d is demoted since %s (%s)", id, since(b), b.Reason)
 	case p.Recovering():
 		return fmt.Sprintf("there is no leader that broker %d could copy from: all in-sync replicas have crashed; see `chronik explain`", id)

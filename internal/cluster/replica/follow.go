@@ -252,7 +252,11 @@ func (m *Manager) settle(image *metadata.Image, id kafka.TopicPartition, reconfi
 		p.setBarred(m.o.Barred, image, topic)
 		err = p.apply(m.ctx, meta)
 	}
-	if err != nil && !errors.Is(err, errReadingProducers) && m.ctx.Err() == nil {
+	if errors.Is(err, errReadingProducers) || m.ctx.Err() != nil {
+		return
+	}
+	m.noteApplied(id, p, err)
+	if err != nil {
 		m.log.Error("cannot apply the metadata to a partition; retrying",
 			"partition", id, "error", err, "after", retryDelay)
 		m.retryLater(id)
@@ -278,6 +282,7 @@ func (m *Manager) forget(id kafka.TopicPartition, moved bool) {
 	delete(m.partitions.byID, id)
 	m.partitions.list = nil
 	m.partitions.Unlock()
+	m.node.failures.remove(id)
 	switch {
 	case p == nil:
 	case moved:

@@ -20,6 +20,7 @@ import (
 type followed struct {
 	highWatermark kafka.Offset
 	logStart      kafka.Offset
+	complete      bool // the log reached highWatermark when that was received
 }
 
 // startFollowing ends leadership in the store and starts replication. The caller holds p.ordered.
@@ -148,7 +149,16 @@ func (p *Partition) replicate(epoch kafka.LeaderEpoch, from kafka.Offset, batche
 			_, err = write(end)
 		}
 	}
+	p.noteAppend(err, true)
 	return diskError(err)
+}
+
+// KeepsUp reports whether a follower had all committed records when it last heard of its leader.
+// Such a replica can join the ISR within moments.
+func (p *Partition) KeepsUp() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.follower && p.mu.followed.complete && !p.failing.Load() && !p.damaged.Load()
 }
 
 // FollowerWatermark applies the leader's high watermark and log start.
@@ -159,6 +169,7 @@ func (p *Partition) FollowerWatermark(epoch kafka.LeaderEpoch, highWatermark, lo
 		return err
 	}
 	p.mu.followed.highWatermark = max(p.mu.followed.highWatermark, highWatermark)
+	p.mu.followed.complete = p.disk.LogEnd() >= p.mu.followed.highWatermark
 	p.mu.followed.logStart = max(p.mu.followed.logStart, logStart)
 	p.advanceFollowerLocked()
 	return nil

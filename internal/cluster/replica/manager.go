@@ -64,7 +64,8 @@ type Options struct {
 	// Refusal returns why clients cannot append to a topic at present; nil if they can. It must not
 	// block. May be nil.
 	Refusal func(*config.Topic) error
-	// DamageChanged is called when the result of Damaged changes. It must not block. May be nil.
+	// DamageChanged is called when the result of Damaged or Failing changes. It must not block. May
+	// be nil.
 	DamageChanged func()
 }
 
@@ -342,6 +343,7 @@ type node struct {
 	lagMax      time.Duration
 	onDamage    func()       // may be nil
 	damaged     atomic.Int64 // number of partitions with damaged bytes
+	failures    failures
 	background  *background
 	configs     config.TopicSet
 	peers       peer.Endpoint // see Options.Peers
@@ -362,7 +364,7 @@ func (n *node) stale() bool { return n.isStale != nil && n.isStale() }
 // demoted reports whether the controller keeps this broker out of in-sync sets.
 func (n *node) demoted() bool {
 	b := n.registered(n.broker)
-	return b != nil && b.Slow
+	return b != nil && b.Demoted
 }
 
 // damageChanged reports that the set of damaged replicas changed.

@@ -36,6 +36,7 @@ type Partition struct {
 	// streams.
 	streamed atomic.Bool
 	damaged  atomic.Bool // the log has damaged or missing bytes; see setDamaged
+	failing  atomic.Bool // the last append has failed; see noteAppend
 	// settled lets idle partitions skip checkLag. It holds the sum of log start and log end at the
 	// last checkLag that found nothing to do; once either offset moves, the sum differs. It may
 	// also hold one of the constants unsettled and notLeading.

@@ -37,6 +37,9 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 			res, err = p.write(&r, batches, epoch)
 		}
 	}
+	if !res.Duplicate {
+		p.noteAppend(err, false)
+	}
 	if err != nil {
 		return Appended{}, p.refuseAppend(&r, p.appendError(epoch, err))
 	}

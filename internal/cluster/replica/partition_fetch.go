@@ -140,7 +140,7 @@ func (p *Partition) readable(r FetchRequest) (s Snapshot, led bool, err error) {
 // leftBehindLocked reports whether this follower may get no more records for a long time. A
 // consumer that reads from it would see an idle partition, and never return to the leader.
 func (p *Partition) leftBehindLocked() bool {
-	return p.node.stale() || !p.mu.progress.inISR(p.node.broker) && p.node.demoted()
+	return p.node.stale() || !p.mu.progress.inISR(p.node.broker) && (p.node.demoted() || p.failing.Load())
 }
 
 // fetchCopy copies the records, because those above the high watermark may be truncated while a

@@ -342,7 +342,7 @@ func (p *Partition) tryLocked(pr *proposal) {
 func (p *Partition) eligibleLocked(b kafka.BrokerID) bool {
 	s, broker := p.sessionLocked(b), p.node.registered(b)
 	return s != nil && broker != nil && broker.Epoch == s.brokerEpoch &&
-		!broker.Fenced && !broker.InControlledShutdown && (!broker.Slow || p.mu.progress.underMinInsync())
+		!broker.Fenced && !broker.InControlledShutdown && (!broker.Demoted || p.mu.progress.underMinInsync())
 }
 
 // membersLocked pairs each member with the broker epoch in which it caught up, which is its

@@ -307,6 +307,9 @@ type counters struct {
 	connects, retries             atomic.Int64
 }
 
+// Bytes returns the sum of Stats.BytesSent and Stats.BytesReceived.
+func (s *Streams) Bytes() int64 { return s.stats.bytesSent.Load() + s.stats.bytesReceived.Load() }
+
 // Stats are counters since the start, of leaders and followers together unless noted.
 type Stats struct {
 	Inbound, Outbound       int     // connections from followers, connections to leaders

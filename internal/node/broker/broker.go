@@ -94,6 +94,8 @@ type Deps struct {
 	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and
 	// returns the limit; nil means no limit.
 	OpenFiles func(wanted int) (limit int, err error)
+	// CPUTime returns the processor time that the process has used; nil if that is unknown.
+	CPUTime func() time.Duration
 	// RecoverySyncs is the largest number of logs that crash recovery syncs before the start
 	// continues; see store.Options.
 	RecoverySyncs int
@@ -116,13 +118,15 @@ func (d *Deps) release() compat.Release {
 
 // Broker is a node.
 type Broker struct {
-	id   kafka.BrokerID
-	cfg  *config.Config // as given at start
-	live *config.Live
-	deps Deps
-	log  *slog.Logger
-	wall *wall.Clock // deps.Clock
-	disk *vfs.Watch  // times the calls of deps.FS
+	id      kafka.BrokerID
+	cfg     *config.Config // as given at start
+	live    *config.Live
+	deps    Deps
+	log     *slog.Logger
+	wall    *wall.Clock // deps.Clock
+	disk    *vfs.Watch  // times the calls of deps.FS
+	rawFS   vfs.FS      // deps.FS as given: its calls are neither timed nor retried
+	machine machine
 	// walDisk times the calls of walFS, which the WAL uses if it has a disk of its own.
 	walDisk *vfs.Watch
 	walFS   vfs.FS
@@ -226,11 +230,13 @@ func New(cfg *config.Config, deps Deps) *Broker {
 	deps.Clock = agreed
 	disk := vfs.NewWatch(deps.Clock)
 	walDisk := vfs.NewWatch(deps.Clock)
+	rawFS := deps.FS
 	walFS := vfs.Patient(walDisk.Wrap(deps.FS), deps.Clock, deps.Logger)
 	untimedFS := vfs.Patient(deps.FS, deps.Clock, deps.Logger)
 	deps.FS = vfs.Patient(disk.Wrap(deps.FS), deps.Clock, deps.Logger)
 	b := &Broker{id: kafka.BrokerID(cfg.NodeID), cfg: cfg, live: config.NewLive(cfg), deps: deps, log: deps.Logger, codecs: record.NewCodecs(cfg.Memory)}
 	b.wall = agreed
+	b.rawFS = rawFS
 	b.disk = disk
 	b.walDisk = walDisk
 	b.walFS = walFS

@@ -146,7 +146,7 @@ func (b *Broker) register(ctx context.Context) error {
 	cmd.ClusterAddress = b.peers.Self().Address
 	b.agent = membership.New(membership.Options{
 		Controller: b.controller, Registration: cmd, Lease: b.cfg.BrokerLease, Interval: b.cfg.HeartbeatInterval,
-		Disk: b.diskProgress, DiskFull: b.diskFull, Unreachable: b.unreachable, Damaged: b.damaged,
+		Disk: b.diskProgress, DiskFull: b.diskFull, Unreachable: b.unreachable, Damaged: b.damaged, Complete: b.completeHeartbeat,
 		Clock: b.deps.Clock, Logger: b.logger("lifecycle"), Fatal: b.fatal,
 	})
 	if err := b.agent.Register(ctx); err != nil {

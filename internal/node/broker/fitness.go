@@ -1,13 +1,16 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/node/observe/health"
 )
 
 // This file collects the evidence of whether this node can do its work, for the controller and for
@@ -32,9 +35,10 @@ func (b *Broker) disks() (data, wal vfs.Progress) {
 func (b *Broker) diskProgress() vfs.Progress {
 	data, wal := b.disks()
 	return vfs.Progress{
-		Stall:          max(data.Stall, wal.Stall),
-		Latency:        max(data.Latency, wal.Latency),
-		BytesPerSecond: data.BytesPerSecond + wal.BytesPerSecond,
+		Stall:              max(data.Stall, wal.Stall),
+		Latency:            max(data.Latency, wal.Latency),
+		BytesPerSecond:     data.BytesPerSecond + wal.BytesPerSecond,
+		ReadBytesPerSecond: data.ReadBytesPerSecond + wal.ReadBytesPerSecond,
 	}
 }
 
@@ -53,11 +57,70 @@ func (b *Broker) unreachable() []metadata.Unreachable {
 		entry := metadata.Unreachable{Broker: u.Broker}
 		if other := img.Broker(u.Broker); other != nil && !other.Fenced && !explained {
 			entry.Cause = fmt.Sprintf("%.*s", causeMax, u.Cause)
-			explained = !other.Slow
+			explained = !other.Demoted
 		}
 		list = append(list, entry)
 	}
 	return list
+}
+
+// completeHeartbeat adds the evidence that package membership does not collect itself.
+func (b *Broker) completeHeartbeat(hb *metadata.Heartbeat) {
+	hb.Failure, hb.Usage = b.machine.read()
+	hb.Congested = b.peers.Congested()
+	hb.DemotionOff = !b.cfg.Demotion
+	if replicas := b.opened.Load(); replicas != nil {
+		hb.Failing = b.holdingUp(replicas.Failing())
+	}
+}
+
+// failingMax keeps a heartbeat small. The other replicas follow when these have left the ISR.
+const failingMax = 1000
+
+// holdingUp returns those of this node's replicas that commits wait for, but need not.
+func (b *Broker) holdingUp(replicas []kafka.TopicPartition) []kafka.TopicPartition {
+	img := b.controller.Image()
+	replicas = slices.DeleteFunc(replicas, func(tp kafka.TopicPartition) bool {
+		p := img.Partition(tp)
+		return p == nil || !slices.Contains(p.ISR, b.id) || img.Needs(img.TopicByID(tp.Topic), p, b.id)
+	})
+	return replicas[:min(len(replicas), failingMax)]
+}
+
+// fitnessRPC is described in docs/internals/format/peer.md.
+var fitnessRPC = peer.RPC[[]byte, *health.Fitness]{Method: peer.Fitness, Request: peer.Raw, Response: peer.JSON[health.Fitness]()}
+
+// fitnessWait is short, because the nodes that matter are the least likely to respond.
+const fitnessWait = 500 * time.Millisecond
+
+func (b *Broker) serveFitness() {
+	if b.peers != nil {
+		fitnessRPC.Handle(b.peers, func(context.Context, peer.Identity, []byte) (*health.Fitness, error) { return new(b.fitness()), nil })
+	}
+}
+
+func (b *Broker) fitness() health.Fitness {
+	img := b.controller.Image()
+	return health.Fitness{KeepsUp: b.standsBy(img), Unwritable: b.vitals().Unwritable(img, b.id)}
+}
+
+// fitnessOf asks a node for its fitness. The result is zero if the node does not respond, or runs
+// an older release.
+func (b *Broker) fitnessOf(ctx context.Context, id kafka.BrokerID) health.Fitness {
+	if id == b.id {
+		return b.fitness()
+	}
+	if b.peers == nil {
+		return health.Fitness{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, fitnessWait)
+	defer cancel()
+	f, err := fitnessRPC.Call(ctx, b.peers, id, nil)
+	if err != nil {
+		b.log.Debug("cannot get the fitness of a node", "node", id, "error", err)
+		return health.Fitness{}
+	}
+	return *f
 }
 
 // leaseValid reports whether this node may serve reads and acks=1 as a leader. A single node always
@@ -70,7 +133,7 @@ func (b *Broker) stale() bool { return b.agent != nil && b.agent.Stale() }
 // replaced reports whether other nodes have taken over this node's partitions, as far as they can.
 func (b *Broker) replaced() bool {
 	own := b.controller.Image().Broker(b.id)
-	return b.stale() || own == nil || own.Slow || own.Fenced
+	return b.stale() || own == nil || own.Demoted || own.Fenced
 }
 
 // stuck reports whether requests may wait for a hanging disk, while other nodes could serve them.

@@ -12,6 +12,8 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/node/observe/health"
 )
 
 // Two mechanisms keep a rolling restart from taking partitions below min.insync.replicas. Suppose
@@ -33,17 +35,49 @@ type recovery struct {
 // and that the other nodes have connected. A replica that falls behind later does not count: a
 // burst of writes must not take all nodes out of a load balancer.
 //
-// A later demotion does not count either, so that a rolling restart can go on to the sick node. A
-// node that is demoted before it has caught up holds up the restart, since the next node is needed.
+// A demoted node stays out of the ISR until it is needed there. If it is only slow, it is therefore
+// enough for its replicas to have caught up; see health.Standby.
 func (b *Broker) InSync() error {
 	if err := b.Serving(); err != nil {
 		return err
 	}
 	img := b.controller.Image()
-	if err := b.recovery.check(img, b.id); err != nil {
+	if err := b.recovery.check(img, b.id, b.keepsUp(img)); err != nil {
 		return err
 	}
 	return b.checkConnected(img)
+}
+
+// keepsUp returns a function that reports whether a replica of this node has all committed records.
+func (b *Broker) keepsUp(img *metadata.Image) func(kafka.TopicPartition) bool {
+	var unreachable []peer.Unreachable
+	if b.peers != nil {
+		unreachable = b.peers.Unreachable()
+	}
+	return func(tp kafka.TopicPartition) bool {
+		leader := img.Partition(tp).Leader
+		if slices.ContainsFunc(unreachable, func(u peer.Unreachable) bool { return u.Broker == leader }) {
+			return false
+		}
+		p, err := b.replicas.Partition(tp)
+		return err == nil && p.KeepsUp()
+	}
+}
+
+// standsBy reports whether this node is demoted, but each of its replicas is in the ISR or can join
+// it within moments.
+func (b *Broker) standsBy(img *metadata.Image) bool {
+	failure, _ := b.machine.read()
+	if !health.Standby(img.Broker(b.id)) || failure.Fault != metadata.NoFault || b.Serving() != nil {
+		return false
+	}
+	keepsUp := b.keepsUp(img)
+	for topic, p := range img.Partitions() {
+		if p.Leader != kafka.NoLeader && lags(p, b.id) && !keepsUp(topic.TopicPartition(p.Index)) {
+			return false
+		}
+	}
+	return true
 }
 
 // checkConnected returns an error until each live node has connected to this one. Being in sync
@@ -55,7 +89,7 @@ func (b *Broker) checkConnected(img *metadata.Image) error {
 		return nil
 	}
 	for other := range img.Brokers() {
-		if other.ID != b.id && !other.Fenced && !other.Slow && !b.peers.Mutual(other.ID) {
+		if other.ID != b.id && !other.Fenced && !other.Demoted && !b.peers.Mutual(other.ID) {
 			return fmt.Errorf("not ready: this node and node %d are not connected in both directions", other.ID)
 		}
 	}
@@ -63,7 +97,7 @@ func (b *Broker) checkConnected(img *metadata.Image) error {
 	return nil
 }
 
-func (r *recovery) check(img *metadata.Image, id kafka.BrokerID) error {
+func (r *recovery) check(img *metadata.Image, id kafka.BrokerID, keepsUp func(kafka.TopicPartition) bool) error {
 	r.Lock()
 	defer r.Unlock()
 	if !r.listed {
@@ -74,9 +108,11 @@ func (r *recovery) check(img *metadata.Image, id kafka.BrokerID) error {
 			}
 		}
 	}
+	own := img.Broker(id)
+	standby := health.Standby(own)
 	r.behind = slices.DeleteFunc(r.behind, func(tp kafka.TopicPartition) bool {
 		p := img.Partition(tp)
-		return p == nil || !lags(p, id)
+		return p == nil || !lags(p, id) || standby && keepsUp(tp)
 	})
 	count := 0
 	for _, tp := range r.behind {
@@ -84,9 +120,8 @@ func (r *recovery) check(img *metadata.Image, id kafka.BrokerID) error {
 			count++
 		}
 	}
-	own := img.Broker(id)
-	if count > 0 && own != nil && own.Slow {
-		return fmt.Errorf("not ready: %d of this node's replicas stay out of sync while it is demoted (%s)", count, own.Reason)
+	if count > 0 && own != nil && own.Demoted {
+		return fmt.Errorf("not ready: %d of this node's replicas are out of sync, and it is demoted (%s)", count, own.Reason)
 	}
 	if count > 0 { // the error names no topics, because the client has not logged in
 		return fmt.Errorf("not ready: %d of this node's replicas are catching up", count)
@@ -127,7 +162,7 @@ func (b *Broker) BeginStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, awaitReplicasMax)
 	defer cancel()
 	for waited := time.Duration(0); ; waited += awaitReplicasPoll {
-		needed := neededUntilCaughtUp(b.controller.Image(), b.id, b.running())
+		needed := neededUntilCaughtUp(b.controller.Image(), b.id, b.awaited(ctx))
 		if needed == 0 {
 			return
 		}
@@ -156,6 +191,14 @@ func (b *Broker) running() (ids []kafka.BrokerID) {
 		}
 	}
 	return ids
+}
+
+// awaited returns the running brokers that are worth waiting for. A demoted one that keeps up is
+// not: it joins the ISR only when this node has left it.
+func (b *Broker) awaited(ctx context.Context) []kafka.BrokerID {
+	return slices.DeleteFunc(b.running(), func(id kafka.BrokerID) bool {
+		return health.Standby(b.controller.Image().Broker(id)) && b.fitnessOf(ctx, id).KeepsUp
+	})
 }
 
 // neededUntilCaughtUp counts the partitions that would have too few in-sync replicas without the

@@ -17,7 +17,7 @@ func TestRecovery(t *testing.T) {
 	check := func(what string, ready bool, partitions ...*pb.Partition) {
 		t.Helper()
 		img := clustertest.Image(clustertest.Formed("c", compat.Newest), clustertest.Created("t", kafka.TopicID{1}, nil, partitions...))
-		if err := r.check(img, self); (err == nil) != ready {
+		if err := r.check(img, self, nil); (err == nil) != ready {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
@@ -35,7 +35,7 @@ func TestRecovery(t *testing.T) {
 
 	voters := metadata.VoterMessages([]metadata.Voter{{ID: self, Directory: [16]byte{1}}})
 	formed := &pb.Record{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "c", Voters: voters}}}
-	if r.check(clustertest.Image(formed, clustertest.Registered(metadata.Broker{ID: self, Directory: [16]byte{2}})), self) == nil {
+	if r.check(clustertest.Image(formed, clustertest.Registered(metadata.Broker{ID: self, Directory: [16]byte{2}})), self, nil) == nil {
 		t.Error("a voter is ready before its new disk votes")
 	}
 }

@@ -92,6 +92,14 @@ func (b *Broker) sparingHungDisk(f web.Feature) web.Feature {
 func (b *Broker) vitals() health.Vitals {
 	v := health.Vitals{Stale: b.stale(), Disk: b.diskProgress()}
 	v.DataDisk, v.WALDisk = b.disks()
+	v.Failure, v.Usage = b.machine.read()
+	v.DiskFull = b.diskFull()
+	if b.replicas != nil {
+		v.WriteFailures = b.replicas.WriteFailures()
+	}
+	if b.agent != nil {
+		v.Spared = b.agent.Spared()
+	}
 	if b.peers != nil {
 		v.Unreachable = slices.DeleteFunc(b.peers.Unreachable(), func(u peer.Unreachable) bool {
 			s, _ := b.peers.Status(u.Broker)
@@ -121,7 +129,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 		n.Unreachable = b.peers.Unreachable
 	}
 	cluster := &clusterapi.API{
-		Node: n, Store: b.store, Replicas: b.replicas, Timeline: b.timeline, ReadVitals: b.vitals,
+		Node: n, Store: b.store, Replicas: b.replicas, Timeline: b.timeline, ReadVitals: b.vitals, FitnessOf: b.fitnessOf,
 		LeaseValid: b.leaseValid, BucketProblems: b.bucketAndRegionProblems, ApplyFile: b.applying.status,
 	}
 	n.PeerOnly = map[string]func() any{
@@ -144,6 +152,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 		b.admin.Attach(n, features...)
 		cluster.CountEvents()
 	}
+	b.serveFitness()
 	n.ServePeers()
 	b.calls.ServePeers()
 }

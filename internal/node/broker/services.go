@@ -42,6 +42,7 @@ var services = []struct {
 	{openingMetadata, (*Broker).compareClocks},
 	{openingPartitions, (*Broker).startReplicas}, // the bucket, replicas, replication
 	{openingPartitions, (*Broker).shareStaticConfig},
+	{openingPartitions, (*Broker).watchMachine},
 	{openingPartitions, (*Broker).startBounds},
 	{openingPartitions, (*Broker).openDeadLetters},
 	{openingPartitions, (*Broker).startGroups},

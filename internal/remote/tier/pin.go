@@ -49,7 +49,7 @@ func (r *pass) needsSpace() bool {
 	p := img.Partition(r.id)
 	return r.m.o.Disk.DiskFull() || p != nil && slices.ContainsFunc(p.Replicas, func(id kafka.BrokerID) bool {
 		b := img.Broker(id)
-		return b != nil && b.Slow
+		return b != nil && b.Demoted
 	})
 }
 

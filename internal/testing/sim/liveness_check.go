@@ -232,7 +232,7 @@ func (l *liveness) noteState() {
 		return
 	}
 	for b := range image.Brokers() {
-		l.trace.note("state: n%d fenced=%v slow=%v: %s", b.ID, b.Fenced, b.Slow, b.Reason)
+		l.trace.note("state: n%d fenced=%v demoted=%v: %s", b.ID, b.Fenced, b.Demoted, b.Reason)
 	}
 	for t, p := range image.Partitions() {
 		for _, c := range p.History {

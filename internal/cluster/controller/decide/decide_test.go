@@ -328,7 +328,7 @@ func parseState(t *testing.T, d *datadriven.TestData, id kafka.BrokerID) BrokerS
 	if d.MaybeScanArgs(t, "epoch", &epoch) {
 		c.Epoch = kafka.BrokerEpoch(epoch)
 	}
-	for name, into := range map[string]*Flag{"fenced": &c.Fenced, "shutting-down": &c.ShuttingDown, "slow": &c.Slow} {
+	for name, into := range map[string]*Flag{"fenced": &c.Fenced, "shutting-down": &c.ShuttingDown, "slow": &c.Demoted} {
 		var text string
 		if d.MaybeScanArgs(t, name, &text) {
 			*into = map[string]Flag{"set": Set, "unset": Clear}[text]

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
@@ -24,6 +25,8 @@ const (
 	// A process that returns from being fenced flapsMax times within flapWindow is demoted.
 	flapsMax   = 3
 	flapWindow = time.Minute
+	// sparedMemory keeps a symptom that comes and goes in a broker's health.
+	sparedMemory = 10 * time.Second
 )
 
 // history is what the controller remembers of the symptoms of one process.
@@ -32,6 +35,10 @@ type history struct {
 	sickSince time.Time      // it has had one or another symptom of its own since then
 	wellSince time.Time      // it has had no symptom since then; zero if it has one
 	yield     bool           // it must end its lease, so that it can be demoted
+
+	doubtSince time.Time // it has had a doubtful symptom that most others lack since then; or zero
+	spared     metadata.Spared
+	sparedAt   time.Time
 
 	demoted    symptom // why this controller has demoted it; zero after its probation
 	demotions  int     // the number of demotions in a row
@@ -51,11 +58,34 @@ func (h *history) note(now time.Time, s symptom) {
 		h.fault = s.fault
 	}
 	switch {
-	case s.fault != metadata.NoFault:
+	case s.sick():
 		h.wellSince = time.Time{}
 	case h.wellSince.IsZero():
 		h.wellSince = now
 	}
+	switch {
+	case !s.doubtful || !s.own && !s.overloaded:
+		h.doubtSince = time.Time{}
+	case h.doubtSince.IsZero():
+		h.doubtSince = now
+	}
+	if now.Sub(h.sparedAt) > sparedMemory {
+		h.spared = metadata.Spared{}
+	}
+}
+
+// lasts reports whether the broker's own symptom, or its overload, has lasted long enough to count.
+func (h *history) lasts(now time.Time, s symptom) bool {
+	if s.overloaded {
+		return now.Sub(h.doubtSince) >= s.patience
+	}
+	return s.own && now.Sub(h.sickSince) >= s.patience
+}
+
+// spare notes why the broker is not demoted, for its health report.
+func (h *history) spare(now time.Time, overloaded bool, format string, args ...any) {
+	h.spared = metadata.Spared{Why: fmt.Sprintf(format, args...), Overloaded: overloaded}
+	h.sparedAt = now
 }
 
 func (h *history) probation() time.Duration {
@@ -70,10 +100,19 @@ func (h *history) probation() time.Duration {
 func (v *Liveness) judge(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, s symptom) {
 	p := v.brokers[b.ID]
 	p.yield = false
+	v.brake.note(now, b, p.demoted)
+	allowed := img.MayDemote(b.ID, !p.last.DemotionOff)
 	switch {
-	case b.Slow:
+	case b.Demoted && !allowed:
+		p.restore(c, now, "is no longer demoted: "+config.DemotionKey+" is false")
+	case b.Demoted && v.brake.undoes(b):
+		p.restore(c, now, "is no longer demoted: its symptom has followed its work to another broker")
+	case b.Demoted:
 		v.review(c, now, img, b, s)
-	case !s.own || now.Sub(p.sickSince) < s.patience:
+	case !p.lasts(now, s):
+	case !allowed && s.own:
+		p.spare(now, false, "%s; %s is false", s.text, config.DemotionKey)
+	case s.doubtful && v.spares(now, img, b.ID, s):
 	case s.fault == metadata.FaultDiskFull: // the broker follows the metadata, and is no false alarm
 		v.demote(c, now, b, s)
 	case now.Sub(v.demotedAt) < demotionGap:
@@ -94,10 +133,18 @@ func (v *Liveness) demote(c *BrokerState, now time.Time, b *metadata.Broker, s s
 		v.demotedAt = now
 	}
 	p.demoted = s
-	c.Slow = Set
+	c.Demoted = Set
 	c.Fault = s.fault
 	c.Stuck = p.stuck(now, s)
 	c.Reason = fmt.Sprintf("broker %d: %s", b.ID, s.text)
+}
+
+// restore fills c with the end of a demotion.
+func (h *history) restore(c *BrokerState, now time.Time, text string) {
+	h.demoted = symptom{}
+	h.restoredAt = now
+	c.Demoted = Clear
+	c.Reason = fmt.Sprintf("broker %d %s", c.ID, text)
 }
 
 // review ends a demotion after the probation, or earlier if the broker is needed in place of one
@@ -105,11 +152,8 @@ func (v *Liveness) demote(c *BrokerState, now time.Time, b *metadata.Broker, s s
 // now, or that were created with it in their ISR.
 func (v *Liveness) review(c *BrokerState, now time.Time, img *metadata.Image, b *metadata.Broker, s symptom) {
 	p := v.brokers[b.ID]
-	if s.fault == metadata.NoFault && (now.Sub(p.wellSince) >= p.probation() || demotedSince(img, b)) {
-		p.demoted = symptom{}
-		p.restoredAt = now
-		c.Slow = Clear
-		c.Reason = fmt.Sprintf("broker %d is healthy again", b.ID)
+	if !s.sick() && (now.Sub(p.wellSince) >= p.probation() || demotedSince(img, b)) {
+		p.restore(c, now, "is healthy again")
 		return
 	}
 	again := BrokerState{Fault: b.Fault, Reason: b.Reason, Stuck: p.stuck(now, s)}
@@ -134,7 +178,7 @@ func (v *Liveness) review(c *BrokerState, now time.Time, img *metadata.Image, b 
 	}
 	p.checked = check
 	if moves || again.Fault != b.Fault {
-		c.Slow = Set
+		c.Demoted = Set
 		c.Fault = again.Fault
 		c.Reason = again.Reason
 		c.Stuck = again.Stuck
@@ -171,7 +215,7 @@ func (h *history) stuck(now time.Time, s symptom) bool {
 // demotedSince reports whether another broker was demoted after b, and still is.
 func demotedSince(img *metadata.Image, b *metadata.Broker) bool {
 	for other := range img.Brokers() {
-		if other.Slow && other.StateOffset > b.StateOffset {
+		if other.Demoted && other.StateOffset > b.StateOffset {
 			return true
 		}
 	}
@@ -191,6 +235,9 @@ func (v *Liveness) judgeReturn(c *BrokerState, now time.Time, img *metadata.Imag
 	}
 	steady := func(other *process) bool { return len(other.flaps) == 0 || now.Sub(other.returnedAt) > flapWindow }
 	switch {
+	case !img.MayDemote(b.ID, !p.last.DemotionOff):
+		p.demoted = symptom{}
+		return
 	case s.own && s.patience == 0:
 	case p.demoted.fault != metadata.NoFault:
 		s = p.demoted
@@ -211,7 +258,7 @@ func (v *Liveness) HandOver(now time.Time, img *metadata.Image, self kafka.Broke
 	if now.Sub(v.handOver) < time.Second {
 		return ""
 	}
-	why := hungDisk(now, syncAge, nil).text
+	why := hungDisk(now, syncAge, &process{}, nil).text
 	if !v.began.IsZero() {
 		why = v.betterVoter(now, img, self, syncAge)
 	}
@@ -229,15 +276,15 @@ func (v *Liveness) betterVoter(now time.Time, img *metadata.Image, self kafka.Br
 	}
 	for _, voter := range img.Voters() {
 		broker, other := img.Broker(voter.ID), v.brokers[voter.ID]
-		if voter.ID == self || broker == nil || broker.Directory != voter.Directory || broker.Fenced || broker.Slow ||
+		if voter.ID == self || broker == nil || broker.Directory != voter.Directory || broker.Fenced || broker.Demoted ||
 			other == nil || !other.heard || other.fault != metadata.NoFault {
 			continue
 		}
-		hung := hungDisk(now, max(syncAge, p.last.SyncAge), []*process{other})
+		hung := hungDisk(now, max(syncAge, p.last.SyncAge), p, []*process{other})
 		switch {
 		case hung.own:
 			return hung.text
-		case b != nil && b.Slow:
+		case b != nil && b.Demoted:
 			return b.Reason
 		case p.last.DiskFull:
 			return fullDisk(p).text

@@ -20,6 +20,7 @@ type ward struct {
 	now     time.Time
 	reports reports
 	yielded map[kafka.BrokerID]bool
+	spared  map[kafka.BrokerID]metadata.Spared
 }
 
 // reports change the heartbeats of brokers that are not healthy.
@@ -29,6 +30,7 @@ type faults map[kafka.BrokerID]metadata.Fault
 
 func newWard(t *testing.T, brokers kafka.BrokerID, level compat.Level) *ward {
 	w := &ward{t: t, v: NewLiveness(LivenessOptions{}), now: time.Unix(1_700_000_000, 0), yielded: map[kafka.BrokerID]bool{}}
+	w.spared = map[kafka.BrokerID]metadata.Spared{}
 	w.s = State{Image: metadata.Empty(), Limits: Limits{PartitionsPerRequest: 10, Partitions: 10}}
 	var voters []metadata.Voter
 	for id := kafka.BrokerID(1); id <= brokers; id++ {
@@ -88,6 +90,7 @@ func (w *ward) beat(b *metadata.Broker) bool {
 		w.t.Fatalf("answer %+v, %v", answer, err)
 	}
 	w.yielded[b.ID] = answer.Yield
+	w.spared[b.ID] = answer.Spared
 	return answer.Yield
 }
 
@@ -95,7 +98,7 @@ func (w *ward) want(when string, want faults) {
 	w.t.Helper()
 	got := faults{}
 	for b := range w.s.Image.Brokers() {
-		if b.Slow {
+		if b.Demoted {
 			got[b.ID] = b.Fault
 		}
 	}

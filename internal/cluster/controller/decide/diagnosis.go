@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -20,8 +21,10 @@ const (
 	slowLatency  = 20 * time.Millisecond
 	slowFactor   = 5
 	slowPatience = 6 * time.Second
-	// lightLoad is the throughput, in bytes per second, below which load does not explain latency.
-	lightLoad = 2 << 20
+	// A broker that waits for a processor for cpuDelayMin on average may seem to have a slow disk.
+	cpuDelayMin = 5 * time.Millisecond
+	// failurePatience spans two of a broker's attempts to open a file.
+	failurePatience = 2 * time.Second
 
 	// stallMemory is how long a disk does not count as healthy after a long operation. A heartbeat
 	// shows only one moment, at which a slow disk may just have begun its next operation.
@@ -48,7 +51,14 @@ type symptom struct {
 	own bool
 	// patience is how long the symptom must last before the broker is demoted.
 	patience time.Duration
+	// doubtful means that load can cause the symptom, too; see overload.go.
+	doubtful bool
+	// overloaded means that the symptom would be the broker's own, but the others have less to do.
+	overloaded bool
 }
+
+// sick reports whether there is a symptom that the broker's load does not explain.
+func (s symptom) sick() bool { return s.fault != metadata.NoFault && !s.overloaded }
 
 // diagnose returns the most urgent symptom of a broker, preferring one that is its own.
 func (v *Liveness) diagnose(now time.Time, img *metadata.Image, b *metadata.Broker) symptom {
@@ -56,8 +66,8 @@ func (v *Liveness) diagnose(now time.Time, img *metadata.Image, b *metadata.Brok
 	others := v.witnesses(now, img, b.ID)
 	var shared symptom
 	for _, s := range [...]symptom{
-		hungDisk(now, p.last.SyncAge, others), fullDisk(p), brokenLinks(now, img, b, p, others),
-		slowDisk(p, others), missingLease(b, p, others),
+		hungDisk(now, p.last.SyncAge, p, others), fullDisk(p), failure(p, others), brokenLinks(now, img, b, p, others),
+		stutteringDisk(now, p, others), slowDisk(p, others), congestion(img, b, p, others), missingLease(b, p, others),
 	} {
 		if s.own {
 			return s
@@ -92,15 +102,20 @@ func most(brokers []*process, healthy func(*process) bool) bool {
 	return 2*count > len(brokers)
 }
 
-func hungDisk(now time.Time, age time.Duration, others []*process) symptom {
+func hungDisk(now time.Time, age time.Duration, p *process, others []*process) symptom {
 	if age <= metadata.StallMax {
 		return symptom{}
 	}
-	return symptom{
+	s := symptom{
 		fault: metadata.FaultDiskHung,
 		text:  fmt.Sprintf("its disk has not finished an operation for %v", age.Round(time.Millisecond)),
-		own:   most(others, func(other *process) bool { return other.longestStall(now) < age/4 }),
 	}
+	healthy := func(other *process) bool { return other.longestStall(now) < age/4 }
+	if age < metadata.StallCertain {
+		return weigh(s, p, others, healthy)
+	}
+	s.own = most(others, healthy)
+	return s
 }
 
 // stall is the age of a broker's oldest disk operation in one heartbeat.
@@ -132,28 +147,52 @@ func fullDisk(p *process) symptom {
 	return symptom{fault: metadata.FaultDiskFull, text: "its disk is nearly full", own: true}
 }
 
-// slowDisk compares a disk with those that have about as much to do. If it is slow because of its
-// load, the next leader's would be, too.
+func failure(p *process, others []*process) symptom {
+	f := p.last.Failure
+	return symptom{
+		fault: f.Fault, text: f.Text, patience: failurePatience,
+		own: f.Fault != metadata.NoFault && most(others, func(other *process) bool { return other.last.Failure.Fault == metadata.NoFault }),
+	}
+}
+
+// slowDisk compares the latency of a disk with that of the others that are in use.
 func slowDisk(p *process, others []*process) symptom {
 	latency := p.last.DiskLatency
 	if latency < slowLatency {
 		return symptom{}
 	}
-	busy := slices.DeleteFunc(slices.Clone(others), func(other *process) bool {
-		return other.last.DiskLatency == 0 || 2*other.last.DiskBytesPerSecond+lightLoad < p.last.DiskBytesPerSecond
-	})
-	if !most(busy, func(other *process) bool { return other.last.DiskLatency*slowFactor <= latency }) {
-		return symptom{}
-	}
-	patience := slowPatience
-	if min(latency, p.last.SyncAge) >= crawlLatency {
-		patience = crawlPatience
-	}
-	return symptom{
-		fault: metadata.FaultDiskSlow, own: true, patience: patience,
+	s := symptom{
+		fault: metadata.FaultDiskSlow, patience: slowPatience,
 		text: fmt.Sprintf("its disk is slow: an operation takes %v, over %d times as long as on other nodes",
 			latency.Round(time.Millisecond), slowFactor),
 	}
+	if min(latency, p.last.SyncAge) >= crawlLatency {
+		s.patience = crawlPatience
+	}
+	active := lists.Filter(others, func(other *process) bool { return other.last.DiskLatency > 0 })
+	s = weigh(blameCPU(s, p, others), p, active, func(other *process) bool { return other.last.DiskLatency*slowFactor <= latency })
+	return s.ifDistinct()
+}
+
+// ifDistinct returns no symptom if most brokers have it: slowness is only ever relative.
+func (s symptom) ifDistinct() symptom {
+	if s.own || s.overloaded {
+		return s
+	}
+	return symptom{}
+}
+
+// blameCPU corrects the symptom of a slow disk if the broker is short of processor time. The time
+// of a call includes the wait for a processor after it.
+func blameCPU(s symptom, p *process, others []*process) symptom {
+	delay := p.last.Usage.CPUDelay
+	prompt := func(other *process) bool { return other.last.Usage.CPUDelay*slowFactor <= delay }
+	if delay >= cpuDelayMin && 3*delay >= p.last.DiskLatency && most(others, prompt) {
+		s.fault = metadata.FaultCPU
+		s.text = fmt.Sprintf("it is short of CPU: it waits %v for a processor, over %d times as long as other nodes",
+			delay.Round(time.Millisecond), slowFactor)
+	}
+	return s
 }
 
 func missingLease(b *metadata.Broker, p *process, others []*process) symptom {
@@ -204,7 +243,7 @@ func brokenLinks(now time.Time, img *metadata.Image, b *metadata.Broker, p *proc
 		return symptom{}
 	}
 	ends := slices.Sorted(maps.Keys(broken[b.ID]))
-	ends = slices.DeleteFunc(ends, func(id kafka.BrokerID) bool { return img.Broker(id).Slow })
+	ends = slices.DeleteFunc(ends, func(id kafka.BrokerID) bool { return img.Broker(id).Demoted })
 	if len(ends) == 0 {
 		return symptom{}
 	}

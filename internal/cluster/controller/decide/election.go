@@ -13,7 +13,7 @@ type fitness int
 
 const (
 	fit           fitness = iota
-	slow                  // demoted; see demotion.go
+	demoted               // see demotion.go
 	shuttingDown          // leads only partitions that no other broker can lead
 	damagedLeader         // leads with a damaged replica; stays until another can lead, but is never elected
 	unfit                 // fenced, not registered, or its replica is damaged
@@ -26,8 +26,8 @@ func (s State) fitness(id kafka.BrokerID) fitness {
 		return unfit
 	case b.InControlledShutdown:
 		return shuttingDown
-	case b.Slow:
-		return slow
+	case b.Demoted:
+		return demoted
 	}
 	return fit
 }
@@ -206,7 +206,7 @@ func (s State) electNamed(ch *partitionChange, leader kafka.BrokerID, unclean bo
 		return refuse(unavailable, "the replica on broker %d is damaged; only an unclean election can elect it, which may lose records", leader)
 	case f == shuttingDown:
 		return refuse(unavailable, "broker %d shuts down", leader)
-	case f == slow:
+	case f == demoted:
 		return refuse(unavailable, "broker %d is demoted", leader)
 	case slices.Contains(p.ISR, leader):
 	case slices.Contains(p.Trusted(), leader) && !s.anyLive(p.ISR):

@@ -23,6 +23,9 @@ func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Hea
 	}
 	p.heardAt, p.heard, p.last = now, true, hb
 	p.noteStall(now, hb.SyncAge)
+	p.stutter.note(now, hb.SyncAge)
+	p.diskLoad.note(now, hb.DiskBytesPerSecond)
+	p.readLoad.note(now, hb.DiskReadBytesPerSecond)
 	s := v.diagnose(now, img, b)
 	p.note(now, s)
 	if p.pending > 0 {
@@ -40,7 +43,7 @@ func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Hea
 		c.Reason = fmt.Sprintf("broker %d is ready", b.ID)
 		v.judgeReturn(&c, now, img, b, s)
 	}
-	if c.Fenced == Keep && c.ShuttingDown == Keep && c.Slow == Keep && len(c.Damaged) == 0 {
+	if c.Fenced == Keep && c.ShuttingDown == Keep && c.Demoted == Keep && len(c.Damaged)+len(c.Failing) == 0 {
 		return nil, nil
 	}
 	p.pending++
@@ -65,6 +68,7 @@ func (v *Liveness) change(c *BrokerState, img *metadata.Image, b *metadata.Broke
 			c.Damaged = append(c.Damaged, tp)
 		}
 	}
+	c.Failing = s.removable(hb)
 }
 
 // registered returns the broker if its registered process sent the heartbeat.
@@ -103,6 +107,9 @@ func (v *Liveness) Answer(applied, newest *metadata.Image, hb metadata.Heartbeat
 	}
 	a := metadata.HeartbeatAnswer{Offset: applied.Offset(), Fenced: p.fencing || now.Fenced || then.Fenced}
 	a.Yield = p.yield && !a.Fenced
+	if !a.Fenced && !now.Demoted {
+		a.Spared = p.spared
+	}
 	if !a.Fenced && !a.Yield {
 		a.Lease = v.o.Lease
 	}

@@ -52,7 +52,7 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 		case slices.Contains(p.ISR, m.Broker): // a replica that is already in the ISR may stay
 		case b.InControlledShutdown:
 			return refuse(kafka.ErrIneligibleReplica, "broker %d shuts down", m.Broker)
-		case b.Slow && !s.Image.UnderMinInsync(topic, p): // admit a slow broker only while the ISR is below min.insync.replicas
+		case b.Demoted && !s.Image.UnderMinInsync(topic, p): // admit a demoted broker only while the ISR is below min.insync.replicas
 			return refuse(kafka.ErrIneligibleReplica, "broker %d is demoted", m.Broker)
 		case s.Damaged.has(m.Broker, c.Partition):
 			return refuse(kafka.ErrIneligibleReplica, "the replica on broker %d is damaged", m.Broker)
@@ -60,7 +60,7 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 	}
 	ch := change(topic, p, reasonOr(c.Reason, "in-sync set changed by the leader"))
 	ch.next.ISR = slices.Sorted(slices.Values(isr))
-	s.relieveSlow(ch)
+	s.relieveDemoted(ch)
 	if ch.completeReassignment(); !slices.Contains(ch.next.ISR, ch.next.Leader) {
 		ch.elect(s)
 	}
@@ -82,12 +82,12 @@ func (s State) updateISR(c metadata.UpdateISR) (Decision, error) {
 	return d, nil
 }
 
-// relieveSlow removes demoted followers from the ISR if the others suffice for acks=all again. A
+// relieveDemoted removes demoted followers from the ISR if the others suffice for acks=all again. A
 // demoted leader must give up its lease first, so it is left to Liveness.review.
-func (s State) relieveSlow(ch *partitionChange) {
+func (s State) relieveDemoted(ch *partitionChange) {
 	fast := *ch
 	fast.next.ISR = slices.DeleteFunc(slices.Clone(ch.next.ISR), func(id kafka.BrokerID) bool {
-		return id != ch.next.Leader && s.fitness(id) == slow
+		return id != ch.next.Leader && s.fitness(id) == demoted
 	})
 	if len(fast.next.ISR) > 0 && !s.Image.UnderMinInsync(ch.topic, &fast.next) {
 		ch.next.ISR = fast.next.ISR

@@ -34,7 +34,7 @@ type LivenessOptions struct {
 
 // Liveness is the leading controller's view of the brokers' processes. Its methods return commands
 // for [State.Decide]; the caller reports their results to Done. Everything but the proofs of death
-// is reset with each leadership.
+// and the brake is reset with each leadership.
 //
 // A silent broker must stop leading before the controller replaces it, without any message between
 // them. So the broker counts its lease from when it sent a heartbeat, and the controller from when
@@ -55,6 +55,7 @@ type Liveness struct {
 
 	handOver  time.Time // time of the last attempt to hand over the leadership
 	demotedAt time.Time // time of the last demotion
+	brake     brake
 	balancing round
 	adding    round // the periodic task that adds replicas to internal topics
 	offline   offline
@@ -84,7 +85,9 @@ type process struct {
 	// its leaderships, as far as possible; 0 if it has not asked to shut down.
 	relieved metadata.Offset
 
-	stalls []stall // within stallMemory; the oldest is the longest
+	stalls             []stall // within stallMemory; the oldest is the longest
+	stutter            stutter
+	diskLoad, readLoad peak
 	history
 }
 
@@ -157,7 +160,7 @@ func (v *Liveness) Tick(now time.Time, img *metadata.Image, late time.Duration) 
 			commands = v.fence(commands, img, b, proof.reason(b))
 		} else if silence := now.Sub(p.heardAt); silence >= v.o.Lease {
 			reason := fmt.Sprintf("nothing was heard of broker %d for %v", b.ID, silence.Round(time.Millisecond))
-			if b.Slow { // the fault for which it was demoted has probably silenced it, too
+			if b.Demoted { // the fault for which it was demoted has probably silenced it, too
 				reason += "; before that, " + b.Reason
 			}
 			commands = v.fence(commands, img, b, reason)

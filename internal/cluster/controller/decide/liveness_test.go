@@ -193,7 +193,7 @@ func (l *livenessScript) status() string {
 			silence, last = l.now.Sub(p.heardAt), p.last
 		}
 		fmt.Fprintf(&out, "%d silence=%v fenced=%v shutting-down=%v slow=%v since=%v ready=%v sync=%v damaged=%d # %s\n", b.ID, silence, b.Fenced,
-			b.InControlledShutdown, b.Slow, b.Since.Sub(l.start), last.Ready, last.SyncAge, len(last.Damaged), b.Reason)
+			b.InControlledShutdown, b.Demoted, b.Since.Sub(l.start), last.Ready, last.SyncAge, len(last.Damaged), b.Reason)
 	}
 	return out.String()
 }

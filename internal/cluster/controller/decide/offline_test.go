@@ -134,7 +134,7 @@ var afterFsyncedOutage = map[string]func(*outage){
 		o.back(1, 0, 101)
 		o.back(2, 0, 100)
 		o.back(3, 0, 90)
-		o.do(BrokerState{ID: 1, Epoch: AnyEpoch, Slow: Set, Stuck: true})
+		o.do(BrokerState{ID: 1, Epoch: AnyEpoch, Demoted: Set, Stuck: true})
 		o.wantLeader(2)
 		o.wantLoss(true)
 	},

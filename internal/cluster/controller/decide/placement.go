@@ -87,7 +87,7 @@ func (s State) reluctance(b *metadata.Broker) int {
 		return 3
 	case s.Image.Draining(b.ID):
 		return 2
-	case b.InControlledShutdown || b.Slow:
+	case b.InControlledShutdown || b.Demoted:
 		return 1
 	}
 	return 0

@@ -19,13 +19,15 @@ type BrokerState struct {
 	Epoch        kafka.BrokerEpoch
 	Fenced       Flag
 	ShuttingDown Flag
-	Slow         Flag
-	// Fault is the reason for setting Slow.
+	Demoted      Flag
+	// Fault is the reason for setting Demoted.
 	Fault metadata.Fault
 	// Stuck means that the demoted broker cannot replicate; see replaceStuck.
 	Stuck bool
 	// Damaged are replicas of the broker that leave ISR and ELR.
 	Damaged []kafka.TopicPartition
+	// Failing are replicas of the broker that leave the ISR if the others suffice for acks=all.
+	Failing []kafka.TopicPartition
 	Reason  string
 	// Stopped means that the broker had announced its shutdown, so that its fencing is no reason
 	// for a warning.
@@ -62,21 +64,21 @@ func (s State) brokerState(c BrokerState) (Decision, error) {
 	next := *b
 	c.Fenced.apply(&next.Fenced)
 	c.ShuttingDown.apply(&next.InControlledShutdown)
-	c.Slow.apply(&next.Slow)
-	if next.Fenced { // a fenced broker reports a slow disk or a shutdown again when it returns
-		next.InControlledShutdown, next.Slow = false, false
+	c.Demoted.apply(&next.Demoted)
+	if next.Fenced { // a fenced broker reports its fault or a shutdown again when it returns
+		next.InControlledShutdown, next.Demoted = false, false
 	}
 	switch {
-	case !next.Slow:
+	case !next.Demoted:
 		next.Fault = metadata.NoFault
-	case c.Slow == Set && s.Image.Level() >= metadata.FaultLevel:
+	case c.Demoted == Set && s.Image.Level() >= c.Fault.Level():
 		next.Fault = c.Fault
 	}
 	c.Reason = reasonOr(c.Reason, fmt.Sprintf("broker %d %s", c.ID, stateName(&next)))
 	record := &pb.Record{
 		Reason: c.Reason,
 		Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{
-			Id: int32(c.ID), Fenced: next.Fenced, InControlledShutdown: next.InControlledShutdown, Slow: next.Slow,
+			Id: int32(c.ID), Fenced: next.Fenced, InControlledShutdown: next.InControlledShutdown, Slow: next.Demoted,
 			Fault: int32(next.Fault)}},
 	}
 	different := !next.SameState(b)
@@ -84,10 +86,11 @@ func (s State) brokerState(c BrokerState) (Decision, error) {
 		s.Image = s.imageAfter(record)
 	}
 	var d Decision
-	if different || next.InControlledShutdown || c.Slow == Set {
+	if different || next.InControlledShutdown || c.Demoted == Set {
 		d.Records = s.moved(&next, c)
 	}
 	d.Records = append(d.Records, s.dropDamaged(c.ID, c.Damaged, d.Records)...)
+	d.Records = append(d.Records, s.dropFailing(c.ID, c.Failing, d.Records)...)
 	if different {
 		d.Records = append(d.Records, record)
 	}
@@ -102,18 +105,18 @@ func stateName(b *metadata.Broker) string {
 		return "fenced"
 	case b.InControlledShutdown:
 		return "shuts down"
-	case b.Slow:
+	case b.Demoted:
 		return "is demoted"
 	}
 	return "unfenced"
 }
 
 // moved returns the partition changes that follow from a broker's new state. A broker that is
-// fenced, slow or shutting down leaves the in-sync sets. One that returns may be elected for
+// fenced, demoted or shutting down leaves the in-sync sets. One that returns may be elected for
 // partitions without a leader.
 func (s State) moved(b *metadata.Broker, c BrokerState) []*pb.Record {
 	returns := c.Fenced == Clear
-	leaves := b.Fenced || b.InControlledShutdown || b.Slow
+	leaves := b.Fenced || b.InControlledShutdown || b.Demoted
 	var records []*pb.Record
 	for topic, p := range s.Image.Partitions() {
 		inSync := leaves && slices.Contains(p.ISR, b.ID)
@@ -156,7 +159,7 @@ func (s State) replaceStuck(ch *partitionChange) {
 	ch.elect(s)
 }
 
-// leaves removes the broker from the ISR. A slow broker stays if acks=all would fail without it.
+// leaves removes the broker from the ISR. A demoted broker stays if acks=all would fail without it.
 func (s State) leaves(ch *partitionChange, b *metadata.Broker) {
 	if b.Fenced || b.InControlledShutdown {
 		ch.leave(b.ID)
@@ -173,12 +176,7 @@ func (s State) dropDamaged(id kafka.BrokerID, damaged []kafka.TopicPartition, be
 	if len(damaged) == 0 {
 		return nil
 	}
-	done := map[kafka.TopicPartition]bool{}
-	for _, r := range before {
-		if m := r.GetPartitionChanged(); m != nil {
-			done[kafka.TopicPartition{Topic: kafka.TopicID(m.GetTopicId()), Partition: m.GetIndex()}] = true
-		}
-	}
+	done := changedBy(before)
 	var records []*pb.Record
 	for _, tp := range damaged {
 		if !s.damageMatters(id, tp) || done[tp] {
@@ -192,6 +190,17 @@ func (s State) dropDamaged(id kafka.BrokerID, damaged []kafka.TopicPartition, be
 		records = ch.appendRecord(records, s.Image)
 	}
 	return records
+}
+
+// changedBy returns the partitions that the records change.
+func changedBy(records []*pb.Record) map[kafka.TopicPartition]bool {
+	changed := map[kafka.TopicPartition]bool{}
+	for _, r := range records {
+		if m := r.GetPartitionChanged(); m != nil {
+			changed[kafka.TopicPartition{Topic: kafka.TopicID(m.GetTopicId()), Partition: m.GetIndex()}] = true
+		}
+	}
+	return changed
 }
 
 func (s State) replaceDamaged(ch *partitionChange, id kafka.BrokerID) {

@@ -253,7 +253,16 @@ func (d *decoder) heartbeat(m *pb.Heartbeat) metadata.Heartbeat {
 		Incarnation: d.id("incarnation of a broker", m.GetIncarnation()), Applied: metadata.Offset(m.GetApplied()), Ready: m.GetReady(),
 		ShuttingDown: m.GetShuttingDown(), SyncAge: time.Duration(m.GetSyncAgeNs()), DiskFull: m.GetDiskFull(),
 		Lease: metadata.LeaseState(m.GetLease()), DiskLatency: time.Duration(m.GetDiskLatencyNs()),
-		DiskBytesPerSecond: m.GetDiskBytesPerSecond()}
+		DiskBytesPerSecond: m.GetDiskBytesPerSecond(), DiskReadBytesPerSecond: m.GetDiskReadBytesPerSecond(), DemotionOff: m.GetDemotionOff()}
+	h.Usage = metadata.Usage{CPUDelay: time.Duration(m.GetCpuDelayNs()), CPUPerSecond: time.Duration(m.GetCpuNsPerSecond()),
+		NetworkBytesPerSecond: m.GetNetworkBytesPerSecond()}
+	h.Failure = metadata.Failure{Fault: metadata.Fault(m.GetFailureFault()), Text: m.GetFailureText()}
+	for _, id := range m.GetCongested() {
+		h.Congested = append(h.Congested, kafka.BrokerID(id))
+	}
+	for _, p := range m.GetFailing() {
+		h.Failing = append(h.Failing, d.partition(p))
+	}
 	for _, u := range m.GetUnreachable() {
 		h.Unreachable = append(h.Unreachable, metadata.Unreachable{Broker: kafka.BrokerID(u.GetBroker()), Cause: u.GetCause()})
 	}

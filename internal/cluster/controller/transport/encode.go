@@ -183,7 +183,16 @@ func updateISRMessage(c metadata.UpdateISR) *pb.UpdateISR {
 func heartbeatMessage(h metadata.Heartbeat) *pb.Heartbeat {
 	m := &pb.Heartbeat{Broker: int32(h.Broker), Epoch: int64(h.Epoch), Incarnation: h.Incarnation[:], Applied: int64(h.Applied),
 		Ready: h.Ready, ShuttingDown: h.ShuttingDown, SyncAgeNs: int64(h.SyncAge), DiskFull: h.DiskFull,
-		Lease: int32(h.Lease), DiskLatencyNs: int64(h.DiskLatency), DiskBytesPerSecond: h.DiskBytesPerSecond}
+		Lease: int32(h.Lease), DiskLatencyNs: int64(h.DiskLatency), DiskBytesPerSecond: h.DiskBytesPerSecond,
+		DiskReadBytesPerSecond: h.DiskReadBytesPerSecond, CpuDelayNs: int64(h.Usage.CPUDelay), CpuNsPerSecond: int64(h.Usage.CPUPerSecond),
+		NetworkBytesPerSecond: h.Usage.NetworkBytesPerSecond, FailureFault: int32(h.Failure.Fault), FailureText: utf8Text(h.Failure.Text),
+		DemotionOff: h.DemotionOff}
+	for _, id := range h.Congested {
+		m.Congested = append(m.Congested, int32(id))
+	}
+	for _, tp := range h.Failing {
+		m.Failing = append(m.Failing, &pb.TopicPartition{TopicId: tp.Topic[:], Index: tp.Partition})
+	}
 	for _, u := range h.Unreachable {
 		m.Unreachable = append(m.Unreachable, &pb.Heartbeat_Unreachable{Broker: int32(u.Broker), Cause: utf8Text(u.Cause)})
 	}

@@ -265,3 +265,25 @@ func FuzzCommand(f *testing.F) {
 		}
 	})
 }
+
+func TestEvidenceOfSicknessIsEncoded(t *testing.T) {
+	command := Command{Command: metadata.Heartbeat{
+		DiskReadBytesPerSecond: 2, Usage: metadata.Usage{CPUDelay: 3, CPUPerSecond: 4, NetworkBytesPerSecond: 5},
+		Failure: metadata.Failure{Fault: metadata.FaultOpenFiles, Text: "no files"}, Congested: []kafka.BrokerID{6},
+		Damaged: []kafka.TopicPartition{{Partition: 7}}, Failing: []kafka.TopicPartition{{Partition: 8}}, DemotionOff: true,
+	}}
+	encoded, err := encodeCommand(command)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := decodeCommand(encoded); err != nil || !reflect.DeepEqual(got, command) {
+		t.Errorf("the heartbeat was decoded as %+v, %v", got, err)
+	}
+	answer := metadata.HeartbeatAnswer{Spared: metadata.Spared{Why: "load", Overloaded: true}}
+	if encoded, err = encodeAnswer(Answer{Value: answer}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := decodeAnswer(encoded); err != nil || got.Value != answer {
+		t.Errorf("the answer was decoded as %+v, %v", got, err)
+	}
+}

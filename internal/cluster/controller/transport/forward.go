@@ -119,7 +119,8 @@ func encodeAnswer(a Answer) ([]byte, error) {
 		m.Value = &pb.Answer_PartitionEpoch{PartitionEpoch: int32(v)}
 	case metadata.HeartbeatAnswer:
 		m.Value = &pb.Answer_Heartbeat{Heartbeat: &pb.HeartbeatAnswer{Fenced: v.Fenced, MayShutDown: v.MayShutDown, Term: v.Term,
-			LeaseNs: int64(v.Lease), Offset: int64(v.Offset), Yield: v.Yield}}
+			LeaseNs: int64(v.Lease), Offset: int64(v.Offset), Yield: v.Yield,
+			Spared: utf8Text(v.Spared.Why), Overloaded: v.Spared.Overloaded}}
 	case []error:
 		answer := &pb.ErrorsAnswer{}
 		for _, err := range v {
@@ -195,7 +196,8 @@ func decodeAnswer(data []byte) (Answer, error) {
 		a.Value = kafka.PartitionEpoch(v.PartitionEpoch)
 	case *pb.Answer_Heartbeat:
 		a.Value = metadata.HeartbeatAnswer{Fenced: v.Heartbeat.GetFenced(), MayShutDown: v.Heartbeat.GetMayShutDown(), Term: v.Heartbeat.GetTerm(),
-			Lease: time.Duration(v.Heartbeat.GetLeaseNs()), Offset: metadata.Offset(v.Heartbeat.GetOffset()), Yield: v.Heartbeat.GetYield()}
+			Lease: time.Duration(v.Heartbeat.GetLeaseNs()), Offset: metadata.Offset(v.Heartbeat.GetOffset()), Yield: v.Heartbeat.GetYield(),
+			Spared: metadata.Spared{Why: v.Heartbeat.GetSpared(), Overloaded: v.Heartbeat.GetOverloaded()}}
 	case *pb.Answer_Errors:
 		errs := lists.Map(v.Errors.GetResults(), func(r *pb.ErrorsAnswer_Result) error { return errorOf(r.GetErrorCode(), r.GetErrorText()) })
 		a.Value = errs

@@ -2354,22 +2354,31 @@ func (x *TopicPartition) GetIndex() int32 {
 }
 
 type Heartbeat struct {
-	state              protoimpl.MessageState   `protogen:"open.v1"`
-	Broker             int32                    `protobuf:"varint,1,opt,name=broker,proto3" json:"broker,omitempty"`
-	Epoch              int64                    `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Incarnation        []byte                   `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	Applied            int64                    `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
-	Ready              bool                     `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
-	ShuttingDown       bool                     `protobuf:"varint,6,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
-	SyncAgeNs          int64                    `protobuf:"varint,7,opt,name=sync_age_ns,json=syncAgeNs,proto3" json:"sync_age_ns,omitempty"`
-	Damaged            []*TopicPartition        `protobuf:"bytes,8,rep,name=damaged,proto3" json:"damaged,omitempty"`
-	DiskFull           bool                     `protobuf:"varint,9,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	Lease              int32                    `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
-	DiskLatencyNs      int64                    `protobuf:"varint,11,opt,name=disk_latency_ns,json=diskLatencyNs,proto3" json:"disk_latency_ns,omitempty"`
-	DiskBytesPerSecond int64                    `protobuf:"varint,12,opt,name=disk_bytes_per_second,json=diskBytesPerSecond,proto3" json:"disk_bytes_per_second,omitempty"`
-	Unreachable        []*Heartbeat_Unreachable `protobuf:"bytes,13,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	state                  protoimpl.MessageState   `protogen:"open.v1"`
+	Broker                 int32                    `protobuf:"varint,1,opt,name=broker,proto3" json:"broker,omitempty"`
+	Epoch                  int64                    `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Incarnation            []byte                   `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Applied                int64                    `protobuf:"varint,4,opt,name=applied,proto3" json:"applied,omitempty"`
+	Ready                  bool                     `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
+	ShuttingDown           bool                     `protobuf:"varint,6,opt,name=shutting_down,json=shuttingDown,proto3" json:"shutting_down,omitempty"`
+	SyncAgeNs              int64                    `protobuf:"varint,7,opt,name=sync_age_ns,json=syncAgeNs,proto3" json:"sync_age_ns,omitempty"`
+	Damaged                []*TopicPartition        `protobuf:"bytes,8,rep,name=damaged,proto3" json:"damaged,omitempty"`
+	DiskFull               bool                     `protobuf:"varint,9,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	Lease                  int32                    `protobuf:"varint,10,opt,name=lease,proto3" json:"lease,omitempty"`
+	DiskLatencyNs          int64                    `protobuf:"varint,11,opt,name=disk_latency_ns,json=diskLatencyNs,proto3" json:"disk_latency_ns,omitempty"`
+	DiskBytesPerSecond     int64                    `protobuf:"varint,12,opt,name=disk_bytes_per_second,json=diskBytesPerSecond,proto3" json:"disk_bytes_per_second,omitempty"`
+	Unreachable            []*Heartbeat_Unreachable `protobuf:"bytes,13,rep,name=unreachable,proto3" json:"unreachable,omitempty"`
+	DiskReadBytesPerSecond int64                    `protobuf:"varint,14,opt,name=disk_read_bytes_per_second,json=diskReadBytesPerSecond,proto3" json:"disk_read_bytes_per_second,omitempty"`
+	CpuDelayNs             int64                    `protobuf:"varint,15,opt,name=cpu_delay_ns,json=cpuDelayNs,proto3" json:"cpu_delay_ns,omitempty"`
+	CpuNsPerSecond         int64                    `protobuf:"varint,16,opt,name=cpu_ns_per_second,json=cpuNsPerSecond,proto3" json:"cpu_ns_per_second,omitempty"`
+	NetworkBytesPerSecond  int64                    `protobuf:"varint,17,opt,name=network_bytes_per_second,json=networkBytesPerSecond,proto3" json:"network_bytes_per_second,omitempty"`
+	FailureFault           int32                    `protobuf:"varint,18,opt,name=failure_fault,json=failureFault,proto3" json:"failure_fault,omitempty"`
+	FailureText            string                   `protobuf:"bytes,19,opt,name=failure_text,json=failureText,proto3" json:"failure_text,omitempty"`
+	Congested              []int32                  `protobuf:"varint,20,rep,packed,name=congested,proto3" json:"congested,omitempty"`
+	Failing                []*TopicPartition        `protobuf:"bytes,21,rep,name=failing,proto3" json:"failing,omitempty"`
+	DemotionOff            bool                     `protobuf:"varint,22,opt,name=demotion_off,json=demotionOff,proto3" json:"demotion_off,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *Heartbeat) Reset() {
@@ -2493,6 +2502,69 @@ func (x *Heartbeat) GetUnreachable() []*Heartbeat_Unreachable {
 	return nil
 }
 
+func (x *Heartbeat) GetDiskReadBytesPerSecond() int64 {
+	if x != nil {
+		return x.DiskReadBytesPerSecond
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetCpuDelayNs() int64 {
+	if x != nil {
+		return x.CpuDelayNs
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetCpuNsPerSecond() int64 {
+	if x != nil {
+		return x.CpuNsPerSecond
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetNetworkBytesPerSecond() int64 {
+	if x != nil {
+		return x.NetworkBytesPerSecond
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetFailureFault() int32 {
+	if x != nil {
+		return x.FailureFault
+	}
+	return 0
+}
+
+func (x *Heartbeat) GetFailureText() string {
+	if x != nil {
+		return x.FailureText
+	}
+	return ""
+}
+
+func (x *Heartbeat) GetCongested() []int32 {
+	if x != nil {
+		return x.Congested
+	}
+	return nil
+}
+
+func (x *Heartbeat) GetFailing() []*TopicPartition {
+	if x != nil {
+		return x.Failing
+	}
+	return nil
+}
+
+func (x *Heartbeat) GetDemotionOff() bool {
+	if x != nil {
+		return x.DemotionOff
+	}
+	return false
+}
+
 type HeartbeatAnswer struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Fenced      bool                   `protobuf:"varint,1,opt,name=fenced,proto3" json:"fenced,omitempty"`
@@ -2501,7 +2573,10 @@ type HeartbeatAnswer struct {
 	LeaseNs     int64                  `protobuf:"varint,4,opt,name=lease_ns,json=leaseNs,proto3" json:"lease_ns,omitempty"`
 	Offset      int64                  `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Only for a broker that has reported its lease.
-	Yield         bool `protobuf:"varint,6,opt,name=yield,proto3" json:"yield,omitempty"`
+	Yield bool `protobuf:"varint,6,opt,name=yield,proto3" json:"yield,omitempty"`
+	// Why a broker with a symptom is not demoted. Older brokers ignore it.
+	Spared        string `protobuf:"bytes,7,opt,name=spared,proto3" json:"spared,omitempty"`
+	Overloaded    bool   `protobuf:"varint,8,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2574,6 +2649,20 @@ func (x *HeartbeatAnswer) GetOffset() int64 {
 func (x *HeartbeatAnswer) GetYield() bool {
 	if x != nil {
 		return x.Yield
+	}
+	return false
+}
+
+func (x *HeartbeatAnswer) GetSpared() string {
+	if x != nil {
+		return x.Spared
+	}
+	return ""
+}
+
+func (x *HeartbeatAnswer) GetOverloaded() bool {
+	if x != nil {
+		return x.Overloaded
 	}
 	return false
 }
@@ -3767,7 +3856,7 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\"A\n" +
 	"\x0eTopicPartition\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x05R\x05index\"\xa8\x04\n" +
+	"\x05index\x18\x02 \x01(\x05R\x05index\"\xb2\a\n" +
 	"\tHeartbeat\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12 \n" +
@@ -3782,17 +3871,31 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	" \x01(\x05R\x05lease\x12&\n" +
 	"\x0fdisk_latency_ns\x18\v \x01(\x03R\rdiskLatencyNs\x121\n" +
 	"\x15disk_bytes_per_second\x18\f \x01(\x03R\x12diskBytesPerSecond\x12L\n" +
-	"\vunreachable\x18\r \x03(\v2*.chronik.metadata.v1.Heartbeat.UnreachableR\vunreachable\x1a;\n" +
+	"\vunreachable\x18\r \x03(\v2*.chronik.metadata.v1.Heartbeat.UnreachableR\vunreachable\x12:\n" +
+	"\x1adisk_read_bytes_per_second\x18\x0e \x01(\x03R\x16diskReadBytesPerSecond\x12 \n" +
+	"\fcpu_delay_ns\x18\x0f \x01(\x03R\n" +
+	"cpuDelayNs\x12)\n" +
+	"\x11cpu_ns_per_second\x18\x10 \x01(\x03R\x0ecpuNsPerSecond\x127\n" +
+	"\x18network_bytes_per_second\x18\x11 \x01(\x03R\x15networkBytesPerSecond\x12#\n" +
+	"\rfailure_fault\x18\x12 \x01(\x05R\ffailureFault\x12!\n" +
+	"\ffailure_text\x18\x13 \x01(\tR\vfailureText\x12\x1c\n" +
+	"\tcongested\x18\x14 \x03(\x05R\tcongested\x12=\n" +
+	"\afailing\x18\x15 \x03(\v2#.chronik.metadata.v1.TopicPartitionR\afailing\x12!\n" +
+	"\fdemotion_off\x18\x16 \x01(\bR\vdemotionOff\x1a;\n" +
 	"\vUnreachable\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x05R\x06broker\x12\x14\n" +
-	"\x05cause\x18\x02 \x01(\tR\x05cause\"\xaa\x01\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\"\xe2\x01\n" +
 	"\x0fHeartbeatAnswer\x12\x16\n" +
 	"\x06fenced\x18\x01 \x01(\bR\x06fenced\x12\"\n" +
 	"\rmay_shut_down\x18\x02 \x01(\bR\vmayShutDown\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x19\n" +
 	"\blease_ns\x18\x04 \x01(\x03R\aleaseNs\x12\x16\n" +
 	"\x06offset\x18\x05 \x01(\x03R\x06offset\x12\x14\n" +
-	"\x05yield\x18\x06 \x01(\bR\x05yield\"\"\n" +
+	"\x05yield\x18\x06 \x01(\bR\x05yield\x12\x16\n" +
+	"\x06spared\x18\a \x01(\tR\x06spared\x12\x1e\n" +
+	"\n" +
+	"overloaded\x18\b \x01(\bR\n" +
+	"overloaded\"\"\n" +
 	"\n" +
 	"RaiseLevel\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\x05R\x05level\"\x1f\n" +
@@ -3957,25 +4060,26 @@ var file_internal_cluster_metadata_metadatapb_command_proto_depIdxs = []int32{
 	53, // 45: chronik.metadata.v1.ClaimBucket.claim:type_name -> chronik.metadata.v1.BucketClaim
 	28, // 46: chronik.metadata.v1.Heartbeat.damaged:type_name -> chronik.metadata.v1.TopicPartition
 	43, // 47: chronik.metadata.v1.Heartbeat.unreachable:type_name -> chronik.metadata.v1.Heartbeat.Unreachable
-	0,  // 48: chronik.metadata.v1.HelloAnswer.state:type_name -> chronik.metadata.v1.HelloAnswer.State
-	54, // 49: chronik.metadata.v1.HelloAnswer.formation:type_name -> chronik.metadata.v1.ClusterFormed
-	55, // 50: chronik.metadata.v1.HelloAnswer.members:type_name -> chronik.metadata.v1.Voter
-	55, // 51: chronik.metadata.v1.HelloAnswer.current:type_name -> chronik.metadata.v1.Voter
-	54, // 52: chronik.metadata.v1.Form.formation:type_name -> chronik.metadata.v1.ClusterFormed
-	44, // 53: chronik.metadata.v1.ReportLogs.logs:type_name -> chronik.metadata.v1.ReportLogs.Log
-	45, // 54: chronik.metadata.v1.CreateTopics.Topic.assignment:type_name -> chronik.metadata.v1.BrokerList
-	46, // 55: chronik.metadata.v1.CreateTopics.Topic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	47, // 56: chronik.metadata.v1.CreateTopics.Topic.tiers:type_name -> chronik.metadata.v1.Tier
-	56, // 57: chronik.metadata.v1.CreateTopics.Topic.shares:type_name -> chronik.metadata.v1.Share
-	57, // 58: chronik.metadata.v1.CreateTopicsAnswer.Topic.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	58, // 59: chronik.metadata.v1.CreateTopicsAnswer.Topic.partitions:type_name -> chronik.metadata.v1.Partition
-	55, // 60: chronik.metadata.v1.DescribeQuorumAnswer.Member.member:type_name -> chronik.metadata.v1.Voter
-	59, // 61: chronik.metadata.v1.ReportLogs.Log.report:type_name -> chronik.metadata.v1.LogReport
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	28, // 48: chronik.metadata.v1.Heartbeat.failing:type_name -> chronik.metadata.v1.TopicPartition
+	0,  // 49: chronik.metadata.v1.HelloAnswer.state:type_name -> chronik.metadata.v1.HelloAnswer.State
+	54, // 50: chronik.metadata.v1.HelloAnswer.formation:type_name -> chronik.metadata.v1.ClusterFormed
+	55, // 51: chronik.metadata.v1.HelloAnswer.members:type_name -> chronik.metadata.v1.Voter
+	55, // 52: chronik.metadata.v1.HelloAnswer.current:type_name -> chronik.metadata.v1.Voter
+	54, // 53: chronik.metadata.v1.Form.formation:type_name -> chronik.metadata.v1.ClusterFormed
+	44, // 54: chronik.metadata.v1.ReportLogs.logs:type_name -> chronik.metadata.v1.ReportLogs.Log
+	45, // 55: chronik.metadata.v1.CreateTopics.Topic.assignment:type_name -> chronik.metadata.v1.BrokerList
+	46, // 56: chronik.metadata.v1.CreateTopics.Topic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	47, // 57: chronik.metadata.v1.CreateTopics.Topic.tiers:type_name -> chronik.metadata.v1.Tier
+	56, // 58: chronik.metadata.v1.CreateTopics.Topic.shares:type_name -> chronik.metadata.v1.Share
+	57, // 59: chronik.metadata.v1.CreateTopicsAnswer.Topic.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	58, // 60: chronik.metadata.v1.CreateTopicsAnswer.Topic.partitions:type_name -> chronik.metadata.v1.Partition
+	55, // 61: chronik.metadata.v1.DescribeQuorumAnswer.Member.member:type_name -> chronik.metadata.v1.Voter
+	59, // 62: chronik.metadata.v1.ReportLogs.Log.report:type_name -> chronik.metadata.v1.LogReport
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_command_proto_init() }

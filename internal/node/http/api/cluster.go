@@ -27,7 +27,8 @@ type ClusterView struct {
 	// BucketProblems says why nodes cannot use the bucket until an operator acts, as far as the
 	// responding node knows.
 	BucketProblems []string `json:"bucket_problems,omitempty"`
-	// ReplicaProblems says whether replicas of the node are damaged, or differ from other copies.
+	// ReplicaProblems says whether replicas of the node are damaged, or differ from other copies,
+	// and which nodes cannot write.
 	ReplicaProblems []string `json:"replica_problems,omitempty"`
 	// Stale is true if the responding node has no contact with a controller. The view is then the
 	// last that it knew, and brokers in the state live may be down.
@@ -75,7 +76,8 @@ type BrokerView struct {
 	// only on this broker.
 	OnlyCopies int `json:"only_copies"`
 	// Fault is present while a live broker is demoted: disk_full, disk_hung, disk_slow, network,
-	// no_lease or flapping; unknown below cluster level 13.
+	// no_lease, flapping, cpu, disk_failed, open_files or bandwidth; unknown if the cluster's
+	// level is too low to record it.
 	Fault string `json:"fault,omitempty"`
 	// Symptoms says why the broker cannot serve now, or why the responding node cannot reach it.
 	Symptoms string `json:"symptoms,omitempty"`

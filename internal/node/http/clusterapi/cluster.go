@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,6 +37,9 @@ type API struct {
 	LeaseValid func() bool // whether the node may serve reads and acks=1 as a leader
 	// ReadVitals must not block. It is nil while the node starts.
 	ReadVitals func() health.Vitals
+	// FitnessOf asks a node, and returns the zero value without a response. It is nil while the
+	// node starts.
+	FitnessOf func(context.Context, kafka.BrokerID) health.Fitness
 	// BucketProblems returns why nodes cannot use the bucket, as far as this node knows.
 	BucketProblems func() []string
 	// ApplyFile returns the digest of apply.file, and a finding that says why the file is not
@@ -61,10 +65,15 @@ func (a *API) Feature() web.Feature {
 }
 
 func (a *API) getCluster(r *web.Request) (any, error) {
+	var unwritable []string
+	var asking sync.WaitGroup
+	asking.Go(func() { unwritable = a.unwritable(r.Context()) })
 	v := a.View(a.Symptoms(r))
+	asking.Wait()
 	if a.Replicas == nil { // the node is starting
 		return v, nil
 	}
+	v.ReplicaProblems = unwritable
 	damaged, different := a.Replicas.Problems()
 	if damaged > 0 {
 		v.ReplicaProblems = append(v.ReplicaProblems, fmt.Sprintf("node %d has %s (see chronik audit)", a.NodeID, human.Count(damaged, "damaged replica")))

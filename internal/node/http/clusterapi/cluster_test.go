@@ -85,7 +85,7 @@ func TestOneVoterInMaintenanceAtATime(t *testing.T) {
 		f := webtest.NewMetadata(0)
 		f.Apply("", webtest.Registered(1), webtest.Registered(2), webtest.Registered(3), webtest.Registered(4), webtest.Voters(1, 2, 3))
 		reasons := func(id kafka.BrokerID) string {
-			return strings.Join(mayNotStop(f.Image(), []kafka.BrokerID{1, 2, 3}, id), "; ")
+			return strings.Join(mayNotStop(f.Image(), []kafka.BrokerID{1, 2, 3}, id, nil), "; ")
 		}
 		for id := range kafka.BrokerID(5) {
 			if got := reasons(id); got != "" {
@@ -111,7 +111,7 @@ func TestVoteOfALostDisk(t *testing.T) {
 	replaced.GetBrokerRegistered().Directory = append(make([]byte, 15), 1)
 	f.Apply("", webtest.Registered(1), replaced, webtest.Registered(3), webtest.Voters(1, 2, 3))
 	for id, may := range map[kafka.BrokerID]bool{1: false, 2: true, 3: false} {
-		if got := mayNotStop(f.Image(), []kafka.BrokerID{1, 2, 3}, id); (len(got) == 0) != may {
+		if got := mayNotStop(f.Image(), []kafka.BrokerID{1, 2, 3}, id, nil); (len(got) == 0) != may {
 			t.Errorf("node 2 has no vote yet, and node %d may be stopped: %v; want %v", id, got, may)
 		}
 	}
@@ -127,7 +127,7 @@ func TestNextRestartWaitsForRecovery(t *testing.T) {
 		return &pb.Record{Kind: &pb.Record_TopicCreated{TopicCreated: &pb.TopicCreated{Name: "orders", Id: id[:], Partitions: []*pb.Partition{metadata.PartitionMessage(p)}}}}
 	}
 	f.Apply("", webtest.Registered(1), webtest.Registered(2), webtest.Registered(3), created(behind))
-	reasons := func(id kafka.BrokerID) string { return strings.Join(mayNotStop(f.Image(), nil, id), "; ") }
+	reasons := func(id kafka.BrokerID) string { return strings.Join(mayNotStop(f.Image(), nil, id, nil), "; ") }
 	if got := reasons(3); !strings.Contains(got, "orders/0") {
 		t.Errorf("node 2 has not recovered, and node 3 may be stopped: %q", got)
 	}
@@ -145,7 +145,7 @@ func TestLastStoppedNodeRecoversFirst(t *testing.T) {
 	f.Apply("", webtest.Registered(1), webtest.Registered(2), webtest.Registered(3), webtest.Created("orders", 1))
 	f.Apply("", f.Changed("orders", 0, 1, 1, 3), &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{ResourceType: int32(metadata.TopicResource),
 		ResourceName: "orders", Set: []*pb.ConfigEntry{{Key: metadata.MinInsyncReplicasKey, Value: "1"}}}}})
-	reasons := func(id kafka.BrokerID) string { return strings.Join(mayNotStop(f.Image(), nil, id), "; ") }
+	reasons := func(id kafka.BrokerID) string { return strings.Join(mayNotStop(f.Image(), nil, id, nil), "; ") }
 	if got := reasons(3); got != "node 2 has not recovered: 1 of its replicas are not in sync yet" {
 		t.Errorf("node 3: %q", got)
 	}
@@ -190,19 +190,19 @@ func TestSickLeaderMayStop(t *testing.T) {
 	alone := f.Changed("orders", 0, 1, 1)
 	alone.GetPartitionChanged().Elr = &pb.BrokerList{Ids: []int32{2}}
 	f.Apply("", alone)
-	if len(mayNotStop(f.Image(), voters, 1)) == 0 {
+	if len(mayNotStop(f.Image(), voters, 1, nil)) == 0 {
 		t.Error("a healthy leader may stop while its followers catch up")
 	}
 	demotion := &pb.BrokerFencing{Id: 1, Slow: true, Fault: int32(metadata.FaultNetwork)}
 	f.Apply("", &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: demotion}})
-	if got := mayNotStop(f.Image(), voters, 1); len(got) > 0 {
+	if got := mayNotStop(f.Image(), voters, 1, nil); len(got) > 0 {
 		t.Errorf("the sick leader may not stop: %q", got)
 	}
-	if len(mayNotStop(f.Image(), voters, 3)) == 0 {
+	if len(mayNotStop(f.Image(), voters, 3, nil)) == 0 {
 		t.Error("a healthy voter may stop, although the quorum would depend on the sick one")
 	}
 	f.Apply("", &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{Id: 2, Fenced: true}}})
-	if len(mayNotStop(f.Image(), nil, 1)) == 0 {
+	if len(mayNotStop(f.Image(), nil, 1, nil)) == 0 {
 		t.Error("the sick leader may stop without a successor")
 	}
 }

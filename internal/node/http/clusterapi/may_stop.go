@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
+	"chronik/internal/node/observe/health"
 )
 
 // mayStopBarrier limits how long a node waits for a controller before the node refuses to answer.
@@ -30,10 +32,11 @@ func (a *API) getMayStop(r *web.Request) (any, error) {
 		return nil, web.WithoutCode(err)
 	}
 	voters, _ := web.Quorum(img, a.NodeID)
-	reasons := mayNotStop(img, voters, id)
+	standby := a.fitness(r.Context(), func(b *metadata.Broker) bool { return b.Demoted && !b.InControlledShutdown && b.ID != id })
+	reasons := mayNotStop(img, voters, id, standby)
 	// A demoted node that still cannot serve interrupts no partition by stopping. Only the node
 	// knows that: it stays demoted for a while after it has recovered.
-	if b := img.Broker(id); len(reasons) > 0 && b != nil && b.Slow && a.askSymptoms(r, id) != "" {
+	if b := img.Broker(id); len(reasons) > 0 && b != nil && b.Demoted && a.askSymptoms(r, id) != "" {
 		reasons = quorumNeeds(img, voters, id)
 	}
 	if len(reasons) > 0 {
@@ -44,9 +47,10 @@ func (a *API) getMayStop(r *web.Request) (any, error) {
 
 // mayNotStop returns the reasons against stopping a broker: the cluster would lose its quorum, a
 // leader, or in-sync replicas for acks=all. A broker that was stopped before must have recovered.
-func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) (reasons []string) {
+// standby has the fitness of the other demoted brokers.
+func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID, standby map[kafka.BrokerID]health.Fitness) (reasons []string) {
 	reasons = quorumNeeds(img, voters, id)
-	demoted := img.Broker(id) != nil && img.Broker(id).Slow
+	demoted := img.Broker(id) != nil && img.Broker(id).Demoted
 	unavailable, examples := 0, []string{}
 	recovering := map[kafka.BrokerID]int{}
 	for topic := range img.Topics() {
@@ -55,11 +59,11 @@ func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID)
 				continue
 			}
 			for _, other := range p.Settled(p.Replicas) {
-				if b := img.Broker(other); b != nil && (b.Fenced || !b.Slow) && !slices.Contains(p.ISR, other) {
+				if b := img.Broker(other); b != nil && (b.Fenced || !b.Demoted) && !slices.Contains(p.ISR, other) {
 					recovering[other]++
 				}
 			}
-			if !img.Needs(topic, p, id) {
+			if !img.Needs(topic, withStandby(p, standby), id) {
 				continue
 			}
 			if unavailable++; len(examples) < 3 {
@@ -74,6 +78,17 @@ func mayNotStop(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID)
 		reasons = append(reasons, fmt.Sprintf("node %d has not recovered: %d of its replicas are not in sync yet", other, recovering[other]))
 	}
 	return reasons
+}
+
+// withStandby returns p with the demoted replicas in its ISR that keep up, and so join it as soon
+// as they are needed. They need a leader to join, so the only member of an ISR has no standby.
+func withStandby(p *metadata.Partition, standby map[kafka.BrokerID]health.Fitness) *metadata.Partition {
+	if len(standby) == 0 || len(p.ISR) < 2 {
+		return p
+	}
+	with := *p
+	with.ISR = lists.Filter(p.Replicas, func(id kafka.BrokerID) bool { return slices.Contains(p.ISR, id) || standby[id].KeepsUp })
+	return &with
 }
 
 // checkCurrent returns an error unless the controller confirms this node's metadata.
@@ -106,13 +121,13 @@ func quorumNeeds(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID
 	return reasons
 }
 
-// votes reports whether the quorum can rely on a voter. A slow or nearly full disk still stores
-// metadata.
+// votes reports whether the quorum can rely on a voter. A node that is slow, or whose disk is
+// nearly full, still stores metadata.
 func votes(img *metadata.Image, b *metadata.Broker) bool {
 	if b == nil || b.Fenced || b.InControlledShutdown || img.LostVote(b) {
 		return false
 	}
-	return b.Fault == metadata.NoFault || b.Fault == metadata.FaultDiskSlow || b.Fault == metadata.FaultDiskFull
+	return b.Fault == metadata.NoFault || health.OnlySlows(b.Fault)
 }
 
 // replaceable reports whether a partition refuses acks=all already, and a healthy replica outside
@@ -120,14 +135,14 @@ func votes(img *metadata.Image, b *metadata.Broker) bool {
 func replaceable(img *metadata.Image, topic *metadata.Topic, p *metadata.Partition) bool {
 	return img.UnderMinInsync(topic, p) && slices.ContainsFunc(p.ELR, func(id kafka.BrokerID) bool {
 		b := img.Broker(id)
-		return b != nil && !b.Fenced && !b.InControlledShutdown && !b.Slow
+		return b != nil && !b.Fenced && !b.InControlledShutdown && !b.Demoted
 	})
 }
 
 // otherSickNodes names the other demoted brokers, which are often why a healthy one cannot stop.
 func otherSickNodes(img *metadata.Image, except kafka.BrokerID) (texts []string) {
 	for b := range img.Brokers() {
-		if b.Slow && b.ID != except {
+		if b.Demoted && b.ID != except {
 			texts = append(texts, fmt.Sprintf("node %d is demoted (%s)", b.ID, b.Reason))
 		}
 	}

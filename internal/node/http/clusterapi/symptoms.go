@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -74,6 +76,37 @@ func (a *API) Symptoms(r *web.Request) map[kafka.BrokerID]string {
 	return symptoms
 }
 
+// fitness asks the live brokers that pick selects, all at once.
+func (a *API) fitness(ctx context.Context, pick func(*metadata.Broker) bool) map[kafka.BrokerID]health.Fitness {
+	if a.FitnessOf == nil {
+		return nil
+	}
+	brokers := lists.Filter(slices.Collect(a.Metadata.Image().Brokers()), func(b *metadata.Broker) bool { return !b.Fenced && pick(b) })
+	told := make([]health.Fitness, len(brokers))
+	var asking sync.WaitGroup
+	for i, b := range brokers {
+		asking.Go(func() { told[i] = a.FitnessOf(ctx, b.ID) })
+	}
+	asking.Wait()
+	byID := map[kafka.BrokerID]health.Fitness{}
+	for i, b := range brokers {
+		byID[b.ID] = told[i]
+	}
+	return byID
+}
+
+// unwritable says which nodes cannot write, and why. It asks the other nodes, because a client may
+// reach only this node's HTTP port.
+func (a *API) unwritable(ctx context.Context) (texts []string) {
+	all := a.fitness(ctx, func(*metadata.Broker) bool { return true })
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		if why := all[id].Unwritable; why != "" {
+			texts = append(texts, fmt.Sprintf("node %d cannot write: %s", id, why))
+		}
+	}
+	return texts
+}
+
 func volumeSamples(out metrics.Samples, disk string, p vfs.Progress) {
 	const each = " for each disk: data, or wal, which is 0 without wal.dir."
 	out.Fraction("chronik_volume_stall_seconds", "chronik_disk_stall_seconds"+each, p.Stall.Seconds(), "disk", disk)
@@ -87,12 +120,17 @@ func (a *API) symptomSamples(out metrics.Samples, img *metadata.Image) {
 	out.Fraction("chronik_disk_stall_seconds", "How long the oldest unfinished disk operation is overdue.", vitals.Disk.Stall.Seconds())
 	out.Fraction("chronik_disk_latency_seconds",
 		"Mean latency of the slowest kind of disk operation in the last few seconds.", vitals.Disk.Latency.Seconds())
+	out.Gauge("chronik_writes_failing", "1 while writes to this node fail or hang: its disk is full, read-only or hung, "+
+		"it has no file descriptors, or appends to a partition fail.", metrics.Truth(vitals.Unwritable(img, a.NodeID) != ""))
+	out.Gauge("chronik_overloaded", "1 while this node is much slower than the others because of its load.", metrics.Truth(vitals.Spared.Overloaded))
+	out.Fraction("chronik_cpu_delay_seconds", "Mean time that this node has waited for a processor in the last few seconds.",
+		vitals.Usage.CPUDelay.Seconds())
 	volumeSamples(out, "data", vitals.DataDisk)
 	volumeSamples(out, "wal", vitals.WALDisk)
 	for b := range img.Brokers() {
 		label := strconv.Itoa(int(b.ID))
 		out.Gauge("chronik_broker_demoted", "1 while a broker is considered unhealthy, so that other brokers lead its partitions where possible.",
-			metrics.Truth(b.Slow), "broker", label, "fault", cmp.Or(health.FaultName(b), "none"))
+			metrics.Truth(b.Demoted), "broker", label, "fault", cmp.Or(health.FaultName(b), "none"))
 		if b.ID != a.NodeID {
 			lost := slices.ContainsFunc(vitals.Unreachable, func(u peer.Unreachable) bool { return u.Broker == b.ID })
 			out.Gauge("chronik_peer_unreachable", "1 while this node cannot exchange records with a peer that has not shut down.",

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/observe/health"
 )
 
@@ -38,9 +39,9 @@ func fromDisk[T any](vitals health.Vitals, read func() (T, error)) (T, error) {
 	}
 }
 
-func (a *API) checkDisk(b *health.Builder) (total, free int64) {
+func (a *API) checkDisk(b *health.Builder, vitals health.Vitals) (total, free int64) {
 	type volume struct{ total, free int64 }
-	v, err := fromDisk(a.Vitals(), func() (v volume, err error) {
+	v, err := fromDisk(vitals, func() (v volume, err error) {
 		v.total, v.free, err = a.Store.Volume()
 		return v, err
 	})
@@ -52,6 +53,9 @@ func (a *API) checkDisk(b *health.Builder) (total, free int64) {
 	switch {
 	case stats.DiskFull:
 		b.Add(health.Finding{Kind: &health.DiskFull, Why: why + "; appends are refused below disk.free.min.bytes"})
+	case errors.Is(err, errDiskSilent) && vitals.Starved():
+		b.Add(health.Finding{Kind: &health.CPUShort, Why: fmt.Sprintf("it waits %v for a processor", vitals.Usage.CPUDelay.Round(time.Millisecond))})
+	case errors.Is(err, errDiskSilent) && vitals.Hung(): // the vitals report it
 	case errors.Is(err, errDiskSilent):
 		b.Add(health.Finding{Kind: &health.DiskSlow, Why: why})
 	case v.free < v.total/diskLowShare:
@@ -72,7 +76,7 @@ func (a *API) checkDisk(b *health.Builder) (total, free int64) {
 // checkKept reports the records that replicas had to drop, also of topics that are gone.
 func (a *API) checkKept(b *health.Builder) {
 	all, err := fromDisk(a.Vitals(), a.Store.Kept)
-	if err != nil {
+	if err != nil && a.Vitals().Failure.Fault == metadata.NoFault { // otherwise the vitals name the cause
 		b.Add(health.Finding{Kind: &health.DiskSlow, Why: "the records that it keeps aside are unknown: " + err.Error()})
 	}
 	for _, k := range all {

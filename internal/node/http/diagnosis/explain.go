@@ -238,7 +238,7 @@ func (x *explainer) broker(id kafka.BrokerID) (sentence string, live bool) {
 	state := "fenced"
 	switch {
 	case b.Fenced:
-	case b.Slow:
+	case b.Demoted:
 		state = "demoted"
 	case x.stale:
 		return fmt.Sprintf("broker %d was last known as live", id), true
@@ -346,7 +346,7 @@ func (x *explainer) waits() []string {
 		add("not all replicas are in sync: %s", x.brokers(outOfSync))
 	}
 	for _, id := range p.ISR {
-		if b := x.img.Broker(id); b != nil && b.Slow {
+		if b := x.img.Broker(id); b != nil && b.Demoted {
 			sentence, _ := x.broker(id)
 			add("%s, but the in-sync set still needs it", sentence)
 		}

@@ -100,10 +100,13 @@ func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(top
 	img := a.Metadata.Image()
 	vitals := a.Vitals()
 	vitals.Check(b, a.Now(), img, a.LeaseValid())
+	if visible == nil {
+		a.checkSpared(ctx, b, vitals)
+	}
 	if a.Kafka.Authorizer == nil && img.ACLs().Len() > 0 {
 		b.Add(health.Finding{Kind: &health.IgnoresRules, Why: "it runs without access control, so its clients have full access to all data"})
 	}
-	report.DiskBytes, report.FreeBytes = a.checkDisk(b)
+	report.DiskBytes, report.FreeBytes = a.checkDisk(b, vitals)
 	if !vitals.Hung() { // these checks could wait for the disk
 		for _, p := range a.Replicas.Partitions() {
 			a.checkReplica(b, p)

@@ -109,12 +109,13 @@ func (h *Handlers) stillListed(c *Conn, b *metadata.Broker) bool {
 	return strings.Contains(c.SoftwareName+c.SoftwareVersion, "rdkafka") && wall.Now(h.Clock).Sub(b.Since) < fencedListedMax
 }
 
-// omitHung removes the brokers whose metadata stand still from a response, as if they were fenced,
-// unless the response refers clients to them. Clients send many requests to any listed broker.
+// omitHung removes the brokers whose metadata stand still, or that accept no connections, from a
+// response, as if they were fenced, unless the response refers clients to them. Clients send many
+// requests to any listed broker.
 func (h *Handlers) omitHung(c *Conn, img *metadata.Image, resp *kmsg.MetadataResponse) {
 	resp.Brokers = slices.DeleteFunc(resp.Brokers, func(listed kmsg.MetadataResponseBroker) bool {
 		b := img.Broker(kafka.BrokerID(listed.NodeID))
-		hung := b.Fault == metadata.FaultDiskHung || b.Fault == metadata.FaultNoLease
+		hung := b.Fault == metadata.FaultDiskHung || b.Fault == metadata.FaultNoLease || b.Fault == metadata.FaultOpenFiles
 		if !hung || b.ID == h.NodeID || listed.NodeID == resp.ControllerID || h.stillListed(c, b) {
 			return false
 		}

@@ -43,6 +43,7 @@ type connection struct {
 	reader   *wire.FrameReader
 	frame    wire.Frame
 	clientID string
+	shownID  atomic.Pointer[string] // clientID, for other goroutines
 	quotas   *quota.Client
 	session  *auth.Session // nil on a listener without SASL
 

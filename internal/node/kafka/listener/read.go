@@ -243,6 +243,7 @@ func (it *inflight) releaseDecoded() {
 func (c *connection) intern(id []byte) string {
 	if c.clientID != string(id) {
 		c.clientID = string(id)
+		c.shownID.Store(new(c.clientID))
 	}
 	return c.clientID
 }

@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -131,6 +132,38 @@ func (s *Server) Stats() Stats {
 		}
 	}
 	return st
+}
+
+// Bytes returns the sum of Stats.BytesIn and Stats.BytesOut.
+func (s *Server) Bytes() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sum := s.counters.closedIn.Load() + s.counters.closedOut.Load()
+	for _, c := range s.mu.connections {
+		sum += c.reader.BytesRead() + c.written.Load()
+	}
+	return sum
+}
+
+// Client is the connections with one client ID from one address.
+type Client struct {
+	ID   string
+	Host netip.Addr
+}
+
+// BytesByClient returns the bytes that the open connections have received and sent so far.
+func (s *Server) BytesByClient() map[Client]int64 {
+	bytes := map[Client]int64{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.mu.connections {
+		client := Client{Host: c.api.Remote}
+		if id := c.shownID.Load(); id != nil {
+			client.ID = *id
+		}
+		bytes[client] += c.reader.BytesRead() + c.written.Load()
+	}
+	return bytes
 }
 
 // Latency returns [APIStats.Latency] of one API key. Unlike Stats, it visits no connections.

@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/replica"
 	"chronik/internal/node/http/api"
 )
 
@@ -23,6 +24,12 @@ type Vitals struct {
 	DataDisk    vfs.Progress
 	WALDisk     vfs.Progress // zero without wal.dir
 	Unreachable []peer.Unreachable
+
+	DiskFull      bool // a disk is nearly full
+	Failure       metadata.Failure
+	WriteFailures []replica.WriteFailure
+	Usage         metadata.Usage
+	Spared        metadata.Spared
 }
 
 // Hung reports whether a call of the disk may never return.
@@ -41,7 +48,7 @@ func (v Vitals) brokenLinks(img *metadata.Image) string {
 	var ids []kafka.BrokerID
 	var cause error
 	for _, u := range v.Unreachable {
-		if b := img.Broker(u.Broker); b != nil && !b.Fenced && !b.Slow {
+		if b := img.Broker(u.Broker); b != nil && !b.Fenced && !b.Demoted {
 			ids = append(ids, u.Broker)
 			cause = u.Cause
 		}
@@ -67,8 +74,13 @@ func (v Vitals) Symptoms(img *metadata.Image) string {
 
 // Check adds the problems that the vitals of the builder's node show.
 func (v Vitals) Check(b *Builder, now time.Time, img *metadata.Image, leased bool) {
+	v.checkWrites(b, img)
 	if v.Hung() {
-		b.Add(Finding{Kind: &DiskSlow, Since: now.Add(-v.Disk.Stall), AtLeast: true, Why: v.Symptoms(img)})
+		kind := &DiskSlow
+		if v.hungForCertain() && needed(img, b.node) {
+			kind = &diskHung
+		}
+		b.Add(Finding{Kind: kind, Since: now.Add(-v.Disk.Stall), AtLeast: true, Why: v.Symptoms(img)})
 		return // it loses its lease, too, but not because of the network
 	}
 	self := img.Broker(b.node)
@@ -89,7 +101,7 @@ func Join(clauses ...string) string {
 // FaultName returns the name of a broker's fault in the API and the metrics; "" unless the broker
 // is demoted.
 func FaultName(b *metadata.Broker) string {
-	if !b.Slow {
+	if !b.Demoted {
 		return ""
 	}
 	if name, ok := faultNames[b.Fault]; ok {
@@ -105,31 +117,47 @@ var faultNames = map[metadata.Fault]string{
 	metadata.FaultNetwork:  "network",
 	metadata.FaultNoLease:  "no_lease",
 	metadata.FaultFlapping: "flapping",
+
+	metadata.FaultCPU:        "cpu",
+	metadata.FaultDiskFailed: "disk_failed",
+	metadata.FaultOpenFiles:  "open_files",
+	metadata.FaultBandwidth:  "bandwidth",
 }
 
 // diskFault reports whether a broker was demoted because of its disk.
 func diskFault(b *metadata.Broker) bool {
 	switch b.Fault {
-	case metadata.FaultDiskFull, metadata.FaultDiskHung, metadata.FaultDiskSlow:
+	case metadata.FaultDiskFull, metadata.FaultDiskHung, metadata.FaultDiskSlow, metadata.FaultDiskFailed:
 		return true
-	case metadata.NoFault: // below metadata.FaultLevel, only the reason is recorded
+	case metadata.NoFault: // below the fault's level, only the reason is recorded
 		return strings.Contains(b.Reason, "its disk")
 	}
 	return false
+}
+
+// Standby reports whether a broker is demoted for a fault that only slows it down. If it keeps up,
+// it can take the place of a replica that stops. One with a broken link, for example, cannot.
+func Standby(b *metadata.Broker) bool {
+	return b != nil && b.Demoted && (diskFault(b) && b.Fault == metadata.NoFault || OnlySlows(b.Fault))
+}
+
+// OnlySlows reports whether a broker with the fault still stores records and metadata.
+func OnlySlows(f metadata.Fault) bool {
+	return f == metadata.FaultDiskSlow || f == metadata.FaultDiskFull || f == metadata.FaultCPU || f == metadata.FaultBandwidth
 }
 
 // withDemoted adds a problem for each demoted node. If the node has reported its disk itself, only
 // the start time is taken from the metadata.
 func (f *Facts) withDemoted(reported []api.HealthProblem) []api.HealthProblem {
 	for b := range f.Image.Brokers() {
-		if !b.Slow {
+		if !b.Demoted {
 			continue
 		}
 		finding := Finding{Kind: &demoted, Since: b.Since, AtLeast: true, Why: b.Reason}
 		if diskFault(b) {
 			finding.Kind = &demotedForDisk
 			i := slices.IndexFunc(reported, func(p api.HealthProblem) bool {
-				return (p.Kind == DiskFull.name || p.Kind == WALDiskFull.name || p.Kind == DiskSlow.name) && p.Node != nil && *p.Node == b.ID
+				return (p.Kind == DiskFull.name || p.Kind == WALDiskFull.name || p.Kind == DiskSlow.name || p.Kind == diskFailed.name) && p.Node != nil && *p.Node == b.ID
 			})
 			if i >= 0 {
 				reported[i].Since = b.Since

@@ -36,7 +36,7 @@ var (
 	nodeFenced        = kind{"node_fenced", nodes, warning, "", "Node {node} was fenced"}
 	nodeLive          = kind{"node_live", nodes, ok, "", "Node {node} is live"}
 	nodeStopping      = kind{"node_stopping", nodes, ok, "", "Node {node} began to shut down"}
-	nodeSlow          = kind{"node_slow", nodes, warning, "", "Node {node} was demoted"}
+	nodeDemoted       = kind{"node_slow", nodes, warning, "", "Node {node} was demoted"}
 	nodeRecovered     = kind{"node_live", nodes, ok, "", "Node {node} may lead partitions again"}
 	nodeRemoved       = kind{"node_removed", nodes, ok, "", "Node {node} was removed"}
 	votersChanged     = kind{"voters", nodes, ok, "", "The voters are now {detail}"}
@@ -148,8 +148,8 @@ func stateKind(b *metadata.Broker) *kind {
 		return nil
 	case b.InControlledShutdown:
 		return &nodeStopping
-	case b.Slow:
-		return &nodeSlow
+	case b.Demoted:
+		return &nodeDemoted
 	}
 	return &nodeRecovered
 }

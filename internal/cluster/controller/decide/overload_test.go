@@ -1,0 +1,208 @@
+package decide
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+)
+
+type report = func(*metadata.Heartbeat)
+
+func both(all ...report) report {
+	return func(hb *metadata.Heartbeat) {
+		for _, r := range all {
+			r(hb)
+		}
+	}
+}
+
+func writes(rate int64) report {
+	return func(hb *metadata.Heartbeat) { hb.DiskBytesPerSecond += rate }
+}
+
+func reads(rate int64) report {
+	return func(hb *metadata.Heartbeat) {
+		hb.DiskBytesPerSecond += rate
+		hb.DiskReadBytesPerSecond = rate
+	}
+}
+
+func starves(used time.Duration) report {
+	return func(hb *metadata.Heartbeat) {
+		crawls(hb)
+		hb.Usage = metadata.Usage{CPUDelay: 80 * time.Millisecond, CPUPerSecond: used}
+	}
+}
+
+func queues(from ...kafka.BrokerID) report {
+	return func(hb *metadata.Heartbeat) { hb.Congested = from }
+}
+
+func lacksFiles(hb *metadata.Heartbeat) {
+	hb.Failure = metadata.Failure{Fault: metadata.FaultOpenFiles, Text: "it has no file descriptors left"}
+}
+
+func (w *ward) wantSpared(when string, id kafka.BrokerID, overloaded bool, text string) {
+	w.t.Helper()
+	if got := w.spared[id]; got.Overloaded != overloaded || !strings.Contains(got.Why, text) || text == "" && got.Why != "" {
+		w.t.Errorf("%s: broker %d is told %+v, want overloaded=%v and %q", when, id, got, overloaded, text)
+	}
+}
+
+func TestDemotionTellsLoadFromSickness(t *testing.T) {
+	busy := writes(16e6)
+	sends := func(hb *metadata.Heartbeat) { hb.Usage.NetworkBytesPerSecond = 100e6 }
+	for name, c := range map[string]struct {
+		reports  reports
+		want     faults
+		overload string // of broker 1
+	}{
+		"slow under equal load":   {reports{1: both(crawls, busy), 2: busy, 3: busy}, faults{1: metadata.FaultDiskSlow}, ""},
+		"a backlog on busy disks": {reports{1: both(crawls, busy, reads(4e6)), 2: busy, 3: busy}, nil, "reads 3.8 MiB/s"},
+		"catches up":              {reports{1: both(crawls, writes(25e6)), 2: busy, 3: busy}, nil, "moves 23.8 MiB/s"},
+		"stalls under its load":   {reports{1: both(hangs, busy)}, nil, "has not finished"},
+		"hangs under its load": {
+			reports{1: both(busy, func(hb *metadata.Heartbeat) { hb.SyncAge = metadata.StallCertain })}, faults{1: metadata.FaultDiskHung}, "",
+		},
+		"others take its CPU":   {reports{1: starves(50 * time.Millisecond)}, faults{1: metadata.FaultCPU}, ""},
+		"uses up its CPU":       {reports{1: starves(time.Second)}, nil, "short of CPU"},
+		"no descriptors":        {reports{1: lacksFiles}, faults{1: metadata.FaultOpenFiles}, ""},
+		"nobody has them":       {reports{1: lacksFiles, 2: lacksFiles, 3: lacksFiles}, nil, ""},
+		"sends slowly":          {reports{2: queues(1), 3: queues(1)}, faults{1: metadata.FaultBandwidth}, ""},
+		"receives slowly":       {reports{1: queues(3)}, faults{1: metadata.FaultBandwidth}, ""},
+		"fills its network":     {reports{1: sends, 2: queues(1), 3: queues(1)}, nil, "its network is slow"},
+		"all networks are full": {reports{1: queues(2), 2: queues(1), 3: queues(1, 2)}, nil, ""},
+	} {
+		w := newWard(t, 3, compat.Newest)
+		w.run(7*time.Second, c.reports)
+		w.want(name, c.want)
+		w.wantSpared(name, 1, c.overload != "", c.overload)
+		offset := w.s.Image.Offset()
+		w.run(20*time.Minute, c.reports)
+		if w.s.Image.Offset() != offset {
+			t.Errorf("%s: the metadata keep changing", name)
+		}
+		w.run(time.Minute, nil)
+		w.want(name+", afterwards", nil)
+		w.wantSpared(name+", afterwards", 1, false, "")
+	}
+}
+
+func TestDemotionRemembersTheLoadOfAStalledDisk(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	w.run(time.Second, reports{1: reads(10e6)})
+	w.run(2*time.Second, reports{1: hangs})
+	w.want("while it completes nothing", nil)
+}
+
+func TestDemotionIsUndoneIfTheSymptomFollows(t *testing.T) {
+	busy := writes(16e6)
+	on := func(id kafka.BrokerID) reports {
+		r := reports{1: busy, 2: busy, 3: busy}
+		r[id] = both(busy, crawls)
+		return r
+	}
+	for _, newController := range []bool{false, true} {
+		w := newWard(t, 3, compat.Newest)
+		w.run(7*time.Second, on(1))
+		w.want("at first", faults{1: metadata.FaultDiskSlow})
+		if newController {
+			w.v = NewLiveness(LivenessOptions{})
+			w.v.Elected(w.now, w.s.Image, kafka.NoLeader, time.Time{})
+		}
+		w.run(8*time.Second, on(2))
+		w.want("when the symptom has moved", nil)
+		w.wantSpared("when the symptom has moved", 2, true, "followed the work from broker 1 to 2")
+		offset := w.s.Image.Offset()
+		w.run(time.Hour, on(1))
+		if w.s.Image.Offset() != offset {
+			t.Error("a broker is demoted while the load lasts")
+		}
+		w.run(holdTime, nil)
+		w.run(7*time.Second, on(1))
+		w.want("long after the load", faults{1: metadata.FaultDiskSlow})
+	}
+}
+
+func TestDemotionHasABrake(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	for id := kafka.BrokerID(1); id <= 2; id++ { // idle disks: the work does not explain it
+		w.run(8*time.Second, reports{id: crawls})
+		w.want("one after the other", faults{id: metadata.FaultDiskSlow})
+	}
+	w.run(time.Minute, reports{3: crawls})
+	w.want("the third", nil)
+	w.wantSpared("the third", 3, false, "too many other brokers")
+	w.run(time.Second, reports{3: func(hb *metadata.Heartbeat) { hb.SyncAge = metadata.StallCertain }})
+	w.want("a certain fault", faults{3: metadata.FaultDiskHung})
+}
+
+func TestDemotionOfAStutteringDisk(t *testing.T) {
+	for stalls, want := range map[int]faults{1: nil, 4: {2: metadata.FaultDiskSlow}} {
+		w := newWard(t, 3, compat.Newest)
+		began := w.now
+		w.run(9*time.Second, reports{2: func(hb *metadata.Heartbeat) {
+			const period = 2500 * time.Millisecond
+			if since := w.now.Sub(began) + 100*time.Millisecond; since%period < 1500*time.Millisecond && int(since/period) < stalls {
+				hb.SyncAge = since % period
+			}
+		}})
+		w.want("after stalls of 1.5 s", want)
+	}
+}
+
+func TestDemotionObeysTheOperator(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	set := func(name, value string) {
+		w.do(metadata.SetConfig{
+			Resource: metadata.Resource{Type: metadata.BrokerResource, Name: name}, Values: map[string]*string{config.DemotionKey: &value},
+		})
+	}
+	sick := reports{2: hangs}
+	demoted := faults{2: metadata.FaultDiskHung}
+	w.run(4*time.Second, reports{2: both(hangs, func(hb *metadata.Heartbeat) { hb.DemotionOff = true })})
+	w.want("started with false", nil)
+	w.run(4*time.Second, sick)
+	w.want("by default", demoted)
+	set("", "false")
+	w.run(time.Second, sick)
+	w.want("off for the cluster", nil)
+	w.wantSpared("off for the cluster", 2, false, config.DemotionKey)
+	w.do(BrokerState{ID: 2, Epoch: AnyEpoch, Fenced: Set})
+	w.run(500*time.Millisecond, sick)
+	w.want("after its return", nil)
+	set("2", "true")
+	w.run(4*time.Second, sick)
+	w.want("on for the broker", demoted)
+	set("", "true")
+	set("2", "false")
+	w.run(time.Second, sick)
+	w.want("off for the broker", nil)
+}
+
+func TestDemotionNamesNoNewFaultAtLevel13(t *testing.T) {
+	w := newWard(t, 3, 13)
+	w.run(3*time.Second, reports{2: lacksFiles})
+	w.want("level 13", faults{2: metadata.NoFault})
+}
+
+func TestFailingReplicaLeavesTheISR(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	partition := w.create()
+	fails := func(hb *metadata.Heartbeat) { hb.Failing = []kafka.TopicPartition{{Topic: kafka.TopicID{1}}} }
+	w.run(time.Second, reports{1: fails})
+	if p := partition(); p.Leader != 2 || !slices.Equal(p.ISR, []kafka.BrokerID{2, 3}) {
+		t.Errorf("leader %d, ISR %v", p.Leader, p.ISR)
+	}
+	offset := w.s.Image.Offset()
+	w.run(time.Second, reports{1: fails, 2: fails, 3: fails})
+	if w.s.Image.Offset() != offset {
+		t.Errorf("the ISR is %v, below min.insync.replicas", partition().ISR)
+	}
+}

@@ -1,0 +1,112 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"chronik/internal/base/human"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
+)
+
+// The metadata show a partition as healthy while its leader and ISR stay the same. With one or two
+// nodes, or with one replica, they do so whatever the disk does. Only the node knows that it cannot
+// write.
+
+// Fitness is what other nodes need to know about a node's writes. Nodes send it as JSON.
+type Fitness struct {
+	// KeepsUp means that it is demoted, but its replicas can join the ISR within moments.
+	KeepsUp bool `json:"keeps_up"`
+	// Unwritable is the result of [Vitals.Unwritable].
+	Unwritable string `json:"unwritable,omitempty"`
+}
+
+// The kinds of problems with writes.
+var (
+	diskHung   = Kind{DiskSlow.name, api.HealthCritical, "The disk of node {node} hangs, and writes wait for it", false, DiskSlow.next, ""}
+	diskFailed = Kind{"disk_failed", api.HealthCritical, "The disk of node {node} takes no writes", false,
+		"Read the kernel's log. Stop the node, repair the file system or replace the disk, and start the node.", ""}
+	noFiles = Kind{"open_files", api.HealthCritical, "Node {node} cannot open files or accept connections", false,
+		"Raise the limit of open files of the process (ulimit -n) or of the machine (fs.file-max).", ""}
+	writesFail = Kind{"writes_failing", api.HealthCritical, "Node {node} cannot write {partitions}", true,
+		"Check the disk, and read the kernel's log. This notice ends with the next write that succeeds, or a minute after the last attempt.",
+		explainCommand}
+	copiesFail = Kind{"replica_failing", api.HealthWarning, "Node {node} cannot write its replicas of {partitions}", true,
+		"Check the disk, and read the kernel's log. The node tries again.", explainCommand}
+	// CPUShort takes the place of DiskSlow on a node that is [Vitals.Starved].
+	CPUShort = Kind{"cpu_short", api.HealthWarning, "Node {node} is short of CPU", false,
+		"Raise its CPU limit, or stop what else uses its processors.", ""}
+	// Overloaded and NotDemoted are the kinds for [Vitals.Spared].
+	Overloaded = Kind{"node_overloaded", api.HealthWarning, "Node {node} is overloaded", false,
+		"Limit the client with a quota, spread its partitions, or add capacity. Another node would be as slow with this work.", ""}
+	NotDemoted = Kind{"node_sick", api.HealthWarning, "Node {node} is sick, but is not demoted", false,
+		"Repair the node, or stop it.", "chronik cluster may-stop {node}"}
+)
+
+// starvedDelay is the wait for a processor that explains why a few calls of the disk take a second.
+const starvedDelay = 50 * time.Millisecond
+
+// Starved reports whether the node is so short of CPU that its disk would seem slow.
+func (v Vitals) Starved() bool { return !v.Hung() && v.Usage.CPUDelay >= starvedDelay }
+
+func (v Vitals) hungForCertain() bool { return v.Disk.Stall >= metadata.StallCertain }
+
+// Unwritable says why writes to the node fail or hang; "" if they do not. It names no topics.
+func (v Vitals) Unwritable(img *metadata.Image, id kafka.BrokerID) string {
+	switch {
+	case v.Failure.Fault != metadata.NoFault:
+		return v.Failure.Text
+	case v.hungForCertain():
+		return v.stall()
+	case v.DiskFull:
+		return "its disk is full, or about to be"
+	}
+	failing := 0
+	for _, f := range v.WriteFailures {
+		if commitsNeed(img.Partition(f.Partition), id) {
+			failing++
+		}
+	}
+	if failing == 0 {
+		return ""
+	}
+	return fmt.Sprintf("writes to %s fail (see /v1/health)", human.Count(failing, "partition"))
+}
+
+// checkWrites adds the problems of writes that fail.
+func (v Vitals) checkWrites(b *Builder, img *metadata.Image) {
+	switch v.Failure.Fault {
+	case metadata.FaultDiskFailed:
+		b.Add(Finding{Kind: &diskFailed, Why: v.Failure.Text})
+	case metadata.FaultOpenFiles:
+		b.Add(Finding{Kind: &noFiles, Why: v.Failure.Text})
+	}
+	for _, f := range v.WriteFailures {
+		p := img.Partition(f.Partition)
+		if p == nil {
+			continue
+		}
+		finding := Finding{Kind: &copiesFail, Topic: img.TopicByID(f.Partition.Topic).Name, Partition: p.Index, Since: f.Since, Why: f.Cause.Error()}
+		if commitsNeed(p, b.node) {
+			finding.Kind = &writesFail
+		}
+		b.Add(finding)
+	}
+}
+
+// commitsNeed reports whether acks=all waits for the broker's replica. p may be nil.
+func commitsNeed(p *metadata.Partition, id kafka.BrokerID) bool {
+	return p != nil && slices.Contains(p.ISR, id)
+}
+
+// needed reports whether the commits of any partition wait for the broker.
+func needed(img *metadata.Image, id kafka.BrokerID) bool {
+	for _, p := range img.Partitions() {
+		if commitsNeed(p, id) {
+			return true
+		}
+	}
+	return false
+}

@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/testing/sim/simnet"
@@ -271,6 +273,51 @@ var sickCases = []livenessCase{
 	}},
 	{"port-rejected-for-half", func(l *liveness) ailment { return l.rejectPort(l.inbound(l.others[:l.size/2]...)) }},
 	{"port-rejected", func(l *liveness) ailment { return l.rejectPort(l.inbound(l.others...)) }},
+	{"disk-stutters", func(l *liveness) ailment {
+		return l.handedOver(l.flap(l.hang(syncCalls, dataDir), 1500*time.Millisecond, time.Second))
+	}},
+	{"no-descriptors", func(l *liveness) ailment {
+		return l.handedOver(l.refuse("opens", vfstest.Rule{Op: vfstest.OpOpen | vfstest.OpCreate, Err: syscall.EMFILE}))
+	}},
+	{"appends-fail", func(l *liveness) ailment {
+		return l.refuse("writes to segments", vfstest.Rule{Path: "*.log", Op: vfstest.OpWrite, Err: syscall.EIO})
+	}},
+	{"little-bandwidth", func(l *liveness) ailment { return l.handedOver(l.narrow()) }},
+}
+
+func (l *liveness) refuse(calls string, r vfstest.Rule) ailment {
+	return ailment{text: fmt.Sprintf("%s fail: %v", calls, r.Err), local: true, begin: func() func() { return addRule(r, l.victim) }}
+}
+
+// narrow gives the victim's links less bandwidth than the producers need.
+func (l *liveness) narrow() ailment {
+	const producers, batchBytes, bytesPerSecond = 12, 16 << 10, 64 << 10
+	a := l.impair("its links have little bandwidth", l.bothWays(l.others...), simnet.Defect{BytesPerSecond: bytesPerSecond})
+	return ailment{text: a.text, local: true, begin: func() func() {
+		for i := range int32(producers) {
+			c := l.newLoyalClient(fmt.Sprint("bulk producer ", i))
+			l.startProbe(c, producePause, func() error {
+				_, err := c.store(produceRequest(partition{looseTopic, i % 2}, -1, noProducer.batch(0, strings.Repeat("b", batchBytes))))
+				return err
+			})
+		}
+		return a.begin()
+	}}
+}
+
+// handedOver requires the victim's demotion within resumeLimit. It is for faults under which each
+// single operation of the probes still succeeds in time.
+func (l *liveness) handedOver(a ailment) ailment {
+	begin := a.begin
+	a.begin = func() func() {
+		l.later(resumeLimit, func() {
+			if !l.newest().Broker(kafka.BrokerID(l.victim.id)).Demoted {
+				l.fail("liveness: n%d is not demoted after %v", l.victim.id, resumeLimit)
+			}
+		})
+		return begin()
+	}
+	return a
 }
 
 // counterpart returns the controller, or another node if that is the victim.

@@ -14,6 +14,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/broker"
 	"chronik/internal/remote/bucket"
@@ -36,6 +37,7 @@ type node struct {
 	ip      string
 	cfg     *config.Config
 	bucket  bucket.Bucket // replaces the cluster's bucket; nil to keep it
+	device  *device       // nil for a disk without a limit
 	gate    *gate
 	clock   *nodeClock
 	absent  atomic.Bool // the node has not been added yet
@@ -88,9 +90,13 @@ func (n *node) start() {
 	inc.faults = vfstest.NewFault(slow, clock.System{})
 	gated := vfstest.NewFault(inc.faults, clock.System{})
 	gated.Add(vfstest.Rule{Hook: func(vfstest.Operation, string) { n.gate.wait() }})
+	var disk vfs.FS = gated
+	if n.device != nil {
+		disk = deviceFS{gated, n.device}
+	}
 	s := sockets{n.gate, inc.process, &n.unresolved}
 	deps := broker.Deps{
-		FS: gated, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial, Lookup: n.lookup,
+		FS: disk, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial, Lookup: n.lookup,
 		Logger: slog.New(n.cluster.trace.handler(inc.String())), Fatal: inc.fatal,
 		RecoverySyncs: -(inc.number % 2), // every other process leaves the logs that it recovers closed
 		RelayMinBytes: 200,               // the workloads are small

@@ -24,6 +24,7 @@ type scenario struct {
 var scenarios = []scenario{
 	{"TestSimulation", Run, 1, 1},
 	{"TestLiveness", RunLiveness, 1, 24},
+	{"TestLoad", RunLoad, 2, 6},
 	{"TestPlaced", RunPlaced, 6, 1},
 	{"TestRacks", RunRacks, 3, 4},
 	{"TestNoController", RunNoController, 4, 3},
@@ -47,6 +48,7 @@ var scenarios = []scenario{
 
 func TestSimulation(t *testing.T)    { runSeeds(t) }
 func TestLiveness(t *testing.T)      { runSeeds(t) }
+func TestLoad(t *testing.T)          { runSeeds(t) }
 func TestPlaced(t *testing.T)        { runSeeds(t) }
 func TestRacks(t *testing.T)         { runSeeds(t) }
 func TestNoController(t *testing.T)  { runSeeds(t) }

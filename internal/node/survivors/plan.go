@@ -64,7 +64,7 @@ func (r *recovery) plan(ctx context.Context, all surveys, final bool) (*decision
 	cmd.Holders = chooser{all: all, remains: remains, settings: settings}.choose(d)
 	cmd.GivenUp = lists.Set(lists.Map(report.Lost, func(n LostNode) string { return n.Address }))
 	report.BackupOffsets = backupOffsets(remains, report.Partitions)
-	report.Notes = slices.Concat(remains.Notes, r.notes(remains.Image, d))
+	report.Notes = slices.Concat(remains.Notes, all.damageNotes(remains.Image), r.notes(remains.Image, d))
 	d.Image.Image, err = decide.Recover(remains.Image, cmd)
 	return d, err
 }

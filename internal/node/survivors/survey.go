@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller"
@@ -61,7 +62,8 @@ func (r *recovery) survey(ctx context.Context) (*survey, error) {
 	defer r.disk.Free()
 	in, err := controller.Inspect(r.FS, r.Metadata.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("read the metadata of node %d: %w", r.id, err)
+		return nil, fmt.Errorf("read the metadata of node %d: %w. If they are lost, recover without this node, and keep its data directory: "+
+			"`chronik log dump` prints the records of its segments", r.id, err)
 	}
 	self := r.Peers.Self()
 	s := &survey{
@@ -105,6 +107,24 @@ func (all surveys) newest() *survey {
 	return slices.MaxFunc(all, func(a, b *survey) int {
 		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Image.Offset(), b.Image.Offset()))
 	})
+}
+
+// damageNotes says what the survivors' own metadata may have lost. img is what the cluster gets.
+func (all surveys) damageNotes(img *metadata.Image) (notes []string) {
+	for _, s := range all {
+		if s.Abstains {
+			notes = append(notes, fmt.Sprintf("the metadata WAL of node %d or its mark is damaged, so committed changes of the metadata may be lost", s.Node))
+		}
+		unknown := lists.Filter(s.Logs, func(l replicaLog) bool {
+			return l.End > l.Start && img.TopicByID(l.ID.Topic) == nil && !img.WasDeleted(l.ID.Topic)
+		})
+		if len(unknown) > 0 {
+			names := lists.Map(unknown, func(l replicaLog) string { return "partitions/" + l.ID.String() })
+			notes = append(notes, fmt.Sprintf("node %d has records of topics that the metadata lack, and keeps them without serving them: %s",
+				s.Node, human.List(names, 5)))
+		}
+	}
+	return notes
 }
 
 func (all surveys) images() []*metadata.Image {

@@ -68,7 +68,7 @@ func (b *Broker) keepsUp(img *metadata.Image) func(kafka.TopicPartition) bool {
 // it within moments.
 func (b *Broker) standsBy(img *metadata.Image) bool {
 	failure, _ := b.machine.read()
-	if !health.Standby(img.Broker(b.id)) || failure.Fault != metadata.NoFault || b.Serving() != nil {
+	if !health.Standby(img.Broker(b.id)) || failure.Fault != metadata.NoFault || b.diskFull() || b.Serving() != nil {
 		return false
 	}
 	keepsUp := b.keepsUp(img)

@@ -215,7 +215,7 @@ func (c *scrub) read(first, n, written int, end kafka.Offset) error {
 			return err
 		}
 		if i > 0 {
-			// A power loss during a rebuild can leave valid entries of the old index after the new ones.
+			// A power loss during a rebuild can leave old, valid entries after the new ones.
 			if previous := c.entries[i-1]; previous.end() != int64(e.position) {
 				return fmt.Errorf("entry %d begins at byte %d, but the previous one ends at %d", first+i, e.position, previous.end())
 			}

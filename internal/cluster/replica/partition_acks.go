@@ -121,7 +121,7 @@ func (p *Partition) replaceableLocked() bool { return len(p.mu.progress.replicas
 func (p *Partition) failWaiting() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.vouchedLocked() {
+	if !p.replaceableLocked() || p.vouchedLocked() {
 		return
 	}
 	p.mu.committed.fail(errStale)

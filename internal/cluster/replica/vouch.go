@@ -103,6 +103,18 @@ func (s *peerStates) get(id kafka.BrokerID, now time.Time) peerState {
 	return peerState{}
 }
 
+// anyUnleased reports whether another node has recently answered that it has no lease either.
+func (s *peerStates) anyUnleased(now time.Time) bool {
+	s.Lock()
+	defer s.Unlock()
+	for _, state := range s.byID {
+		if now.Before(state.until) && !state.leased {
+			return true
+		}
+	}
+	return false
+}
+
 func (s *peerStates) set(id kafka.BrokerID, state peerState) {
 	s.Lock()
 	defer s.Unlock()
@@ -197,8 +209,11 @@ func (p *Partition) keepPromise(ctx context.Context) error {
 // have promised not to.
 func (p *Partition) vouchedLocked() bool {
 	pr := &p.mu.progress
-	if !p.mu.leader || !p.replaceableLocked() {
-		return p.mu.leader
+	if !p.mu.leader {
+		return false
+	}
+	if !p.replaceableLocked() { // a node that is cut off would miss a deletion or a new ACL for ever
+		return p.node.peerStates.anyUnleased(p.node.clock.Now())
 	}
 	if len(pr.committed) < 2 || pr.underMinInsync() { // below the minimum, members of the ELR can be elected
 		return false
@@ -223,7 +238,9 @@ func (p *Partition) mayReadLocked() bool { return p.node.leased() || p.vouchedLo
 
 // abandonedLocked reports whether this node has lost touch with both the controller and some of the
 // partition's ISR, so that clients should look for another leader.
-func (p *Partition) abandonedLocked() bool { return p.node.stale() && !p.vouchedLocked() }
+func (p *Partition) abandonedLocked() bool {
+	return p.replaceableLocked() && p.node.stale() && !p.vouchedLocked()
+}
 
 // Vouched reports whether this node leads the partition and can serve reads without a lease.
 func (p *Partition) Vouched() bool {

@@ -139,3 +139,19 @@ func TestVouchFormat(t *testing.T) {
 		}
 	}
 }
+
+// The only replica serves reads without a lease if the controller is gone for others, too.
+func TestOnlyReplicaNeedsAWitness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newStale(t, 1, 1)
+		p, only := c.parts[0], []kafka.BrokerID{1}
+		apply(t, p, &metadata.Partition{Replicas: only, ISR: only, Leader: 1, LeaderEpoch: 9, PartitionEpoch: 2})
+		if p.Vouched() {
+			t.Error("a node that is cut off serves reads")
+		}
+		c.ask(1, 2)
+		if !p.Vouched() {
+			t.Error("the node serves no reads, although another has no lease either")
+		}
+	})
+}

@@ -60,7 +60,7 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 // metricNotes follow the help text of a metric.
 var metricNotes = map[string]string{
 	"chronik_metadata_offset":           "It should be almost equal on all nodes.",
-	"chronik_lease_held":                "At 0, the node first delays these requests, and then sends its clients elsewhere.",
+	"chronik_lease_held":                "At 0, the node first delays these requests, and then sends its clients elsewhere, except for reads of partitions whose whole ISR still follows it.",
 	"chronik_broker_demoted":            "See [the faults](monitoring.md#sick-nodes).",
 	"chronik_controller_is_self":        "The sum over all nodes should be 1.",
 	"chronik_replica_differences_total": "The log has the offsets, and names the replica that is repaired.",

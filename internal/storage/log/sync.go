@@ -143,7 +143,7 @@ func (l *Log) oldestUnsyncedLocked() *segment {
 		if s.base == l.mu.synced.Segment {
 			position = l.mu.synced.Position
 		}
-		// A truncation or a rebuild leaves the index incomplete, also after a sync of only the data.
+		// A sync of only the data does not complete an index after a truncation or a rebuild.
 		if s.size > position || s.changes != s.changesSynced || s.abortedDirty || s.index.open.length > 0 || len(s.index.tail) > 0 {
 			return s
 		}

@@ -1,6 +1,8 @@
 # make run     run a cluster of three nodes on 127.0.0.1:9092-9094, with data in ./chronik-dev
-# make test    run the tests that need only Go
+# make test    run the main tests, which need only Go
 # make help    list the targets
+#
+# On two cores with an empty cache, the build takes 3 to 7 minutes, and the tests about as long again.
 SHELL := /bin/bash
 .SHELLFLAGS := -o pipefail -c
 export CGO_ENABLED := 0
@@ -14,7 +16,8 @@ ARCHITECTURES ?= amd64 arm64
 
 # The commit that `chronik version` prints. Outside a repository it is empty, and the build information of Go is used.
 COMMIT = $(shell git describe --always --abbrev=40 --dirty --exclude='*' 2>/dev/null)
-LDFLAGS = -X chronik/internal/cli.builtFrom=$(COMMIT)
+# Stack traces and profiles need no DWARF, which slows down the linker and adds 20 MB.
+LDFLAGS = -w -X chronik/internal/cli.builtFrom=$(COMMIT)
 
 .PHONY: help run build install package image test cover check vulncheck integration soak ci bench proto docs clean
 
@@ -26,7 +29,7 @@ run: build ## build, and run a cluster of three nodes on this machine
 
 build: ## build bin/chronik, a static binary
 	@mkdir -p bin
-	@test -e '$(BINARY)' || echo 'The first build downloads and compiles all libraries, which takes about 3 minutes on two cores.'
+	@test -e '$(BINARY)' || echo 'The first build downloads and compiles all libraries, which takes 3 to 7 minutes on two cores.'
 	$(FAST_GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o '$(BINARY)' ./cmd/chronik
 
 install: ## install the binary, manual, licences, completions and systemd unit below DESTDIR and PREFIX (/usr/local)
@@ -41,9 +44,9 @@ image: ## write the container image for ARCHITECTURES (amd64 arm64) to dist/chro
 
 include test/suites.mk
 
-test: ## run the tests that need only Go: computation, files, fake time, and three real nodes
+test: ## test storage, replication, the controller, the coordinators, three real nodes and each feature; needs only Go
 
-cover: ## print the test coverage of each wing of internal/; the profile is .run/cover.out
+cover: ## print the coverage of each wing of internal/ by all tests that need only Go; the profile is .run/cover.out
 	@mkdir -p .run
 	@$(GO_TEST) -tags synctests -short -json -timeout 30m -coverpkg=./internal/... -coverprofile=.run/cover.out $(UNITS) $(REPORT)
 	@scripts/cover.sh .run/cover.out

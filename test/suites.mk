@@ -75,11 +75,28 @@ REQUIRE = CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh
 # Tests that run an earlier release, which they build from the repository's history.
 UPGRADES = Release|Upgrade
 
+# `make test` may take as much CPU time again as the build. Nearly all of that goes into compiling
+# and linking, so it chooses packages; the suite units runs all of them. A new package in one of
+# these three wings joins both, and any other only units.
+CORE = $$($(GO) list ./internal/storage/... ./internal/cluster/... ./internal/coord/... | grep -vE '/nodes$$|/schemas/')
+# One test of each feature, on whole nodes. These names follow "Test".
+FEATURES = GroupRebalancesAndRestart Transactions QueueReadsCommittedRecords DeadLettersWithoutCopies \
+  SchemasSurviveRestart ValidationByID TieredTopic ForkAtTime RestoreFromBucket UndoTopic \
+  PromotionEndsTransactions TransitWhileTheBucketFails PurgeErasesTable Cutover Search \
+  CountsAndLatestValues ProduceOverHTTP ConsoleCountsAgree RolesOverHTTP MetricNames
+# Go reuses a result while the code, and the files and variables that the test has read, are the
+# same. It does not see what rapid reads before the tests begin. COUNT=1 runs them all again.
+AGAIN = $(or $(filter-out file,$(origin COUNT)),$(LONG),$(filter RAPID_%,$(.VARIABLES)))
+SHORT_TEST = $(FAST_GO) test -short -json -p 3 $(if $(AGAIN),-count=$(COUNT)) -timeout 30m
+
 # The three real nodes come first, because they mostly wait. -short runs fewer seeds of each history.
-test: build ## quick: the tests that need only Go
-	@echo 'Compiling and running the tests. Each package is printed as it ends.'
-	@CHRONIK_BIN='$(CURDIR)/bin/chronik' $(FAST_GO) test -tags synctests -short -json -p 3 -count=$(COUNT) -timeout 30m \
-	  ./test/smoke ./test/report ./test/oracle $(UNITS) $(REPORT)
+# Only whole nodes get the tag synctests, with which all that imports franz-go's client is compiled
+# a second time.
+test: build ## quick: storage, replication, the controller, the coordinators, three real nodes, and one test of each feature
+	@echo 'Testing three real nodes, storage, replication and the coordinators. Each package is printed as it ends.'
+	@CHRONIK_BIN='$(CURDIR)/bin/chronik' $(SHORT_TEST) ./test/smoke ./internal/testing/tidy $(CORE) $(REPORT)
+	@echo 'Testing each feature on whole nodes.'
+	@$(SHORT_TEST) -tags synctests -run '^Test($(call alternatives,$(FEATURES)))$$' ./internal/.../nodes $(REPORT)
 
 lint: build ## quick: gofmt, vet and staticcheck; the notices, the workflow, this file and the mutations' patches
 	@test -z "$$(gofmt -l tools/image chroniktest cmd internal test | tee /dev/stderr)"
@@ -113,8 +130,8 @@ endif
 # The integration suites start in this order, so the longest come first.
 
 # TestS3… and TestAzurite… need a server, and run in buckets.
-units: build ## seeds: the tests beside the code with all seeds, and those with real sockets, processes and allocation counts
-	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) -timeout $(TIMEOUT) $(UNITS) $(REPORT)
+units: build ## seeds: all tests beside the code, with all seeds, also those with real sockets, processes and allocation counts
+	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) -timeout $(TIMEOUT) ./test/report ./test/oracle $(UNITS) $(REPORT)
 
 simulation: ## seeds: whole clusters on fake time under faults, with fixed seeds (docs/internals/simulation.md). Long: also storage and streams, with new seeds, or from SEED on
 ifndef LONG

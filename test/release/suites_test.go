@@ -168,6 +168,26 @@ func TestEveryTestIsInASuite(t *testing.T) {
 	}
 }
 
+// go test passes if -run matches nothing, so a renamed test would leave `make test` unnoticed.
+func TestFeaturesNameTests(t *testing.T) {
+	commands := output(t, isolated("make", "--dry-run", "test"))
+	features := regexp.MustCompile(`-run '\^Test\((\S+)\)\$'`).FindSubmatch(commands)
+	if features == nil {
+		t.Fatalf("make test names no tests:\n%s", commands)
+	}
+	var untagged strings.Builder
+	for _, file := range tracked(t, "internal/*/nodes/*_test.go") {
+		if text := read(t, filepath.Join(root, file)); !strings.HasPrefix(text, "//go:build integration") {
+			untagged.WriteString(text)
+		}
+	}
+	for name := range strings.SplitSeq(string(features[1]), "|") {
+		if !strings.Contains(untagged.String(), "\nfunc Test"+name+"(") {
+			t.Errorf("FEATURES in test/suites.mk has %s, but no package nodes has Test%[1]s without the tag integration", name)
+		}
+	}
+}
+
 // selects reports whether a command line of go test names a directory, and lets a test through.
 func selects(command, dir, test string) bool {
 	words := strings.Fields(command)

@@ -257,6 +257,10 @@ type Audit struct {
 	Repaired  time.Time // time of the last repair; zero if there was none
 	Repairs   int
 	SetAside  bool // damaged files were moved to damaged/, and stay there until the replica is in sync
+	// Failure is the error of the last scrub, or of the last attempt to open the log. If it makes
+	// the replica Unreadable, that counts as Repairing too.
+	Failure    error
+	Unreadable bool
 	// Missing describes records that are missing from this log without known damage, or from the
 	// bucket; "" if there are none.
 	Missing string
@@ -269,6 +273,7 @@ type Audit struct {
 func (p *Partition) Audit() Audit {
 	a := Audit{Verified: p.disk.Scrubbed(), Damaged: p.disk.Damaged(), Repairing: p.damaged.Load(), SetAside: p.disk.Aside()}
 	_, _, a.Leads = p.Leader()
+	a.Unreadable, a.Failure = p.disk.Failure()
 	a.Missing = p.bucketLacks()
 	p.mu.Lock()
 	a.Alone = p.mu.meta != nil && len(p.mu.meta.Replicas) == 1

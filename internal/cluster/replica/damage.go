@@ -25,8 +25,17 @@ import (
 //     follower is then truncated below the damage, and fetches the rest again (refill).
 //
 // A hole that all replicas share may be no damage at all; see damage_gaps.go.
+//
+// A replica whose files cannot be read takes only the first step, and is checked again until they
+// can.
 
-// onDamaged is called by the store when it has found damaged bytes.
+// diskDamaged reports whether the store knows of damaged bytes, or cannot read the files.
+func (p *Partition) diskDamaged() bool {
+	unreadable, _ := p.disk.Failure()
+	return unreadable || len(p.disk.Damaged()) > 0
+}
+
+// onDamaged is called by the store when it has found damaged bytes or unreadable files.
 func (p *Partition) onDamaged() {
 	p.setDamaged(true)
 	p.node.damageChanged()
@@ -97,6 +106,7 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	if _, err := p.disk.Log(); err != nil { // only an open log knows its damage
 		return err
 	}
+	unreadable := p.disk.Recheck()
 	p.mu.Lock()
 	expendable, epoch, leader, refills := p.expendableLocked(), p.mu.leaderEpoch, p.mu.leaderID, p.mu.refill.active
 	var others []kafka.BrokerID
@@ -123,6 +133,8 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	}
 	damage := p.disk.Damaged()
 	switch {
+	case unreadable != nil: // a truncation could fail halfway
+		return unreadable
 	case len(damage) == 0 && refills:
 		p.limitRefill(ctx, leader)
 		return nil
@@ -164,11 +176,11 @@ func (p *Partition) endDamage(repaired bool) {
 	if repaired {
 		p.audited().repaired(p.node.clock.Now())
 	}
-	if len(p.disk.Damaged()) > 0 || !p.damaged.Load() {
+	if p.diskDamaged() || !p.damaged.Load() {
 		return
 	}
 	p.setDamaged(false)
-	if len(p.disk.Damaged()) > 0 { // more damage was found, and onDamaged may already have reported it
+	if p.diskDamaged() { // more damage was found, and onDamaged may already have reported it
 		p.setDamaged(true)
 	}
 	p.node.damageChanged()
@@ -290,12 +302,12 @@ func (p *Partition) dropAside() {
 // scrub searches the whole log for damage after a read has found some.
 func (p *Partition) scrub() {
 	if err := p.disk.Scrub(); err != nil {
-		p.node.log.Warn("scrub of a partition with a damaged batch failed", "topic", p.topic, "partition", p.id.Partition, "error", err)
+		p.node.log.Warn("cannot scrub a partition after a failed read", "topic", p.topic, "partition", p.id.Partition, "error", err)
 	}
 }
 
-// Damaged returns the replicas of this node with damaged bytes, sorted. It never blocks.
-// Options.DamageChanged reports changes.
+// Damaged returns the replicas of this node with damaged bytes or unreadable files, sorted. It
+// never blocks. Options.DamageChanged reports changes.
 func (m *Manager) Damaged() []kafka.TopicPartition {
 	if m.node.damaged.Load() == 0 { // avoids visiting thousands of partitions for each heartbeat
 		return nil

@@ -78,7 +78,15 @@ func (p *Partition) FollowPosition(epoch kafka.LeaderEpoch) (FollowPosition, err
 		return FollowPosition{}, err
 	}
 	defer p.ordered.Free()
-	return FollowPosition{LogEnd: p.disk.LogEnd(), LastEpoch: p.disk.LastRecordEpoch()}, nil
+	at := FollowPosition{LogEnd: p.disk.LogEnd(), LastEpoch: p.disk.LastRecordEpoch()}
+	// A log that does not open must not pass for one without records, which a leader would reset.
+	if at.LastEpoch == kafka.NoLeaderEpoch && at.LogEnd > p.disk.LogStart() {
+		if _, err := p.disk.Log(); err != nil {
+			return FollowPosition{}, err
+		}
+		at.LastEpoch = p.disk.LastRecordEpoch()
+	}
+	return at, nil
 }
 
 // AckPosition returns the durable end and the log start, for an Ack. It never blocks.

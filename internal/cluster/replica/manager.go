@@ -351,6 +351,7 @@ type node struct {
 	differences atomic.Int64 // number of differences found between replicas
 	expired     atomic.Int64 // number of records that were already past retention when produced; see Expired
 	expiredLog  clock.LogLimit[expiredKey]
+	proposalLog clock.LogLimit[int16] // by error code
 }
 
 const defaultLagMax = 10 * time.Second
@@ -421,6 +422,8 @@ type disk interface {
 	OnDamaged(func())
 	Damaged() []log.Damage
 	Scrub() error
+	Failure() (unreadable bool, err error)
+	Recheck() error
 	OnScrubbed(func(pace func(bytes int64) error))
 	Scrubbed() time.Time
 	MarkDamaged(first, end kafka.Offset, reason string) error

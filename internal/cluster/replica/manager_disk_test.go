@@ -78,6 +78,8 @@ func (d *testDisk) Damaged() []log.Damage                                { retur
 func (d *testDisk) Mirror(kafka.LeaderEpoch)                             {}
 func (d *testDisk) Aside() bool                                          { return false }
 func (d *testDisk) OnScrubbed(func(func(int64) error))                   {}
+func (d *testDisk) Failure() (bool, error)                               { return false, nil }
+func (d *testDisk) Recheck() error                                       { return nil }
 func (d *testDisk) Scrubbed() time.Time                                  { return time.Time{} }
 func (d *testDisk) MarkDamaged(kafka.Offset, kafka.Offset, string) error { return nil }
 func (d *testDisk) Keep(kafka.Offset) (store.Kept, error)                { return store.Kept{}, nil }

@@ -380,6 +380,8 @@ func (d *memDisk) OnDamaged(func())                   {}
 func (d *memDisk) Damaged() []log.Damage              { return d.damage }
 func (d *memDisk) Aside() bool                        { return d.aside }
 func (d *memDisk) OnScrubbed(func(func(int64) error)) {}
+func (d *memDisk) Failure() (bool, error)             { return false, nil }
+func (d *memDisk) Recheck() error                     { return nil }
 func (d *memDisk) Scrubbed() time.Time                { return time.Time{} }
 func (d *memDisk) BeginReplacement(kafka.Offset) (*log.Replacement, error) {
 	return nil, log.ErrOvertaken

@@ -137,7 +137,9 @@ func newPartition(id kafka.TopicPartition, topic string, d disk, c config.Topic,
 	d.OnDamaged(p.onDamaged)
 	d.LimitRetention(p.limitRetention)
 	d.OnScrubbed(func(pace func(int64) error) { p.compare(n.background.ctx, pace) })
-	p.setDamaged(len(d.Damaged()) > 0)
+	if p.diskDamaged() { // never clear the flag here: onDamaged may have set it meanwhile
+		p.setDamaged(true)
+	}
 	return p
 }
 

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
 )
 
 // Fetch reads as the leader or, if the request allows it, as a follower. It does not wait. The
@@ -67,6 +68,10 @@ func (p *Partition) fetch(r FetchRequest) (FetchResult, error) {
 		return p.fetchRemote(r, res, limit)
 	}
 	local, err := p.fetchSlice(r, res, limit)
+	if store.Inaccessible(err) { // with this code, the consumer looks for the next leader
+		p.ScrubIfCorrupt(err)
+		return FetchResult{}, kafka.ErrKafkaStorageError.With("%v", err)
+	}
 	if errors.Is(err, kafka.ErrCorruptMessage) { // the bucket may have an intact copy
 		if remote, failed := p.fetchRemote(r, res, limit); failed == nil {
 			return remote, nil

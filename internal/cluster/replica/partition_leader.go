@@ -403,9 +403,13 @@ func (p *Partition) answered(pr *proposal, err error) {
 		pr.unknown, pr.retry = true, now.Add(proposalRetry)
 	}
 	p.mu.Unlock()
-	if err != nil {
+	if err == nil {
+		return
+	}
+	// A damaged follower is refused until it is repaired, in each of maybe thousands of partitions.
+	if suppressed, ok := p.node.proposalLog.Allow(kafka.CodeOf(err), now); ok {
 		p.node.log.Info("cannot change the in-sync set", "topic", p.topic, "partition", p.id.Partition,
-			"proposed", pr.command.ISR, "reason", pr.command.Reason, "error", err)
+			"proposed", pr.command.ISR, "reason", pr.command.Reason, "error", err, "suppressed", suppressed)
 	}
 }
 

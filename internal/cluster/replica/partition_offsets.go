@@ -227,10 +227,11 @@ func (p *Partition) Seal() (kafka.Offset, error) { return p.disk.Seal() }
 // Mark is like Seal for uploads, but keeps the segment open; see log.Log.Mark.
 func (p *Partition) Mark(uploaded kafka.Offset) (kafka.Offset, error) { return p.disk.Mark(uploaded) }
 
-// ScrubIfCorrupt searches the log for damage if err comes from a read that found corruption, so
-// that another replica soon leads and this replica is repaired. It never blocks.
+// ScrubIfCorrupt searches the log for damage if err comes from a read that found corruption or
+// could not read a file, so that another replica soon leads and this replica is repaired. It never
+// blocks.
 func (p *Partition) ScrubIfCorrupt(err error) {
-	if errors.Is(err, kafka.ErrCorruptMessage) && !p.damaged.Load() {
+	if (errors.Is(err, kafka.ErrCorruptMessage) || store.Inaccessible(err)) && !p.damaged.Load() {
 		p.node.background.add(p, jobScrub)
 	}
 }

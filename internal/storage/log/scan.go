@@ -80,6 +80,8 @@ func (s *scanner) next() (record.Batch, int64, error) {
 // sane checks the magic, the length and the offsets in a batch header.
 func (s *scanner) sane(b record.Batch) error {
 	switch {
+	case b.Magic() == 0 && b.BaseOffset() == 0 && b.LastOffsetDelta() == 0 && b.MaxTimestamp() == 0:
+		return s.corrupt("zeros in place of a batch: the file was deleted, cut short or overwritten")
 	case b.Magic() != 2:
 		return s.corrupt("unknown batch magic %d", b.Magic())
 	case b.Size() < record.HeaderSize || int64(b.Size()) > s.end-s.position:

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"chronik/internal/base/kafka"
@@ -229,6 +230,9 @@ func (p *Partition) appendError(err error) error {
 	if vfs.TooManyOpen(err) {
 		return fmt.Errorf("%w (%w)", kafka.ErrKafkaStorageError.With("cannot append to partition %s: "+
 			"too many open files; raise the limit (ulimit -n)", p.name()), ErrAppendFailed)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errors.Join(err, p.restoreDir())
 	}
 	p.s.o.Logger.Error("append failed", "partition", p.name(), "error", err)
 	p.s.failIfSync(err)

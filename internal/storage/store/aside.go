@@ -142,9 +142,7 @@ func (p *Partition) checkFiles() {
 	if c.EndOffset <= c.LogStart || !log.Suspect(log.Options{FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Files: p.s.files, Checkpoint: &c}) {
 		return
 	}
-	if _, err := p.opened(); err != nil && !p.deleting.Load() {
-		p.s.o.Logger.Error("cannot open a partition with missing files; retrying when it is used", "partition", p.name(), "error", err)
-	}
+	_, _ = p.opened() // it records and logs a failure
 }
 
 // listLevel is the cluster level from which logs list their segments.

@@ -35,7 +35,7 @@
 //     set the configuration.
 //   - A failed sync is fatal: Options.Fatal. So is the loss of a directory (vanished.go).
 //   - Damaged bytes are not served. Reads and the scrub (scrub.go) find them, and report them
-//     alike.
+//     alike. Files that cannot be read are reported too, but left as they are (unreadable.go).
 //
 // Store.mu guards the partitions, Partition.mu a partition's fields, and two slots order a
 // partition's changes (partition.go). Start reading at store.go, append.go, then recover.go and

@@ -60,6 +60,7 @@ type Partition struct {
 	retentionLimit atomic.Pointer[func(to kafka.Offset) kafka.Offset]
 	onScrubbed     atomic.Pointer[func(pace func(bytes int64) error)]
 	scrubbed       atomic.Int64                   // time of the last complete scrub, nanoseconds since 1970; 0 if there was none
+	failure        atomic.Pointer[failure]        // nil unless the last scrub or opening has failed
 	checkpointed   atomic.Pointer[log.Checkpoint] // the log's state in the last durable checkpoint
 	aside          atomic.Bool                    // damaged files of the partition were moved to damaged/; see setAside
 	retained       atomic.Pointer[retained]       // caches when retention next has work in a closed log; see mayExpire
@@ -144,8 +145,8 @@ func (p *Partition) DurableEnd() kafka.Offset { return kafka.Offset(p.durable.Lo
 // sync=commit also from within Append. Set it before the first append.
 func (p *Partition) OnDurable(f func(end kafka.Offset)) { p.onDurable.Store(&f) }
 
-// OnDamaged sets the function that is called when damage was found. It must not block or call the
-// store.
+// OnDamaged sets the function that is called when damage was found, or the partition has become
+// unreadable. It must not block or call the store.
 func (p *Partition) OnDamaged(f func()) { p.onDamaged.Store(&f) }
 
 // LimitRetention sets the function that retention asks before it raises the log start to an offset.
@@ -312,6 +313,7 @@ func (p *Partition) opened() (*log.Log, error) {
 	l, err := p.openCurrent()
 	if err != nil {
 		p.s.failIfSync(err)
+		p.noteFailure(err, !passes(err))
 		return nil, err
 	}
 	p.use(l)
@@ -321,6 +323,7 @@ func (p *Partition) opened() (*log.Log, error) {
 // use publishes a log that has just been opened. The caller holds the slot p.opening.
 func (p *Partition) use(l *log.Log) {
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
+	p.endFailure(p.failure.Load())
 	p.log.Store(l)
 	p.late = nil
 	// Apply the updates again: before the log was stored above, other goroutines could neither

@@ -76,8 +76,8 @@ func (p *Partition) Epoch() kafka.EpochOffset {
 }
 
 // LastRecordEpoch returns the leader epoch of the last record, or NoLeaderEpoch if the log is
-// empty. It avoids opening the log, because ten thousand partitions start to follow, or are
-// followed, when a node starts.
+// empty or does not open. It avoids opening the log, because ten thousand partitions start to
+// follow, or are followed, when a node starts.
 func (p *Partition) LastRecordEpoch() kafka.LeaderEpoch {
 	end := p.LogEnd()
 	if end == p.LogStart() {
@@ -90,8 +90,7 @@ func (p *Partition) LastRecordEpoch() kafka.LeaderEpoch {
 		return epoch
 	}
 	l, err := p.opened()
-	if err != nil {
-		p.s.o.Logger.Error("cannot read leader epochs", "partition", p.name(), "error", err)
+	if err != nil { // opened has reported it
 		return kafka.NoLeaderEpoch
 	}
 	return l.EpochForOffset(end - 1)
@@ -172,8 +171,7 @@ func (p *Partition) FirstUnstable() kafka.Offset {
 		return kafka.NoOffset
 	}
 	l, err := p.opened()
-	if err != nil { // assume that no transaction is decided
-		p.s.o.Logger.Error("cannot read transactions", "partition", p.name(), "error", err)
+	if err != nil { // opened has reported it; assume that no transaction is decided
 		return p.LogStart()
 	}
 	return l.FirstUnstable()

@@ -225,12 +225,9 @@ func (p *Partition) scrub() {
 		}
 		return err
 	}}
-	err = l.Scrub(&o)
+	err = p.scrubLog(l, &o)
 	s.scrub.buf = o.Buf
 	if err != nil {
-		if !errors.Is(err, errScrubStopped) {
-			s.o.Logger.Warn("scrub of a partition failed", "partition", p.name(), "error", err)
-		}
 		return
 	}
 	if l.Outdated() { // an idle node may not write a checkpoint for long
@@ -269,7 +266,7 @@ func (p *Partition) Scrub() error {
 	if err != nil {
 		return storageError(err)
 	}
-	return l.Scrub(&log.ScrubOptions{Found: p.damaged, Pace: func(int64) error {
+	return p.scrubLog(l, &log.ScrubOptions{Found: p.damaged, Pace: func(int64) error {
 		if p.s.stopping() {
 			return errScrubStopped
 		}

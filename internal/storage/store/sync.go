@@ -177,6 +177,18 @@ func inParallel(list []*Partition, do func(*Partition) error) error {
 // a snapshot of the producers, so that opening the log reads little.
 func (p *Partition) syncDirty() error {
 	p.dirty.Store(false)
+	err := p.syncFiles()
+	if errors.Is(err, fs.ErrNotExist) && p.restoreDir() == nil {
+		err = p.syncFiles()
+	}
+	if err != nil && !p.deleting.Load() {
+		p.markDirty()
+		return fmt.Errorf("sync partition %s: %w", p.name(), err)
+	}
+	return nil
+}
+
+func (p *Partition) syncFiles() error {
 	err := p.syncLate()
 	if l := p.log.Load(); l != nil && err == nil && !p.deleting.Load() {
 		err = p.saveProducers(l)
@@ -190,11 +202,7 @@ func (p *Partition) syncDirty() error {
 			}
 		}
 	}
-	if err != nil && !p.deleting.Load() {
-		p.markDirty()
-		return fmt.Errorf("sync partition %s: %w", p.name(), err)
-	}
-	return nil
+	return err
 }
 
 // snapshotDue reports whether opening the log would read so much that a snapshot of its producers

@@ -119,13 +119,18 @@ func provenReplaced(fsys vfs.FS, name string, lock io.Closer) bool {
 	return err == nil && !bytes.HasPrefix(found, mark)
 }
 
-// causeOf returns the vanished directory that explains a fatal error, or else the error. A busy
-// node can miss a file before vanishedLoop's next check.
+// causeOf returns the vanished directory that explains a fatal error, or else the error with its
+// next step, if one is known. A busy node can miss a file before vanishedLoop's next check.
 func (s *Store) causeOf(err error) error {
 	if s.running.Load() && errors.Is(err, fs.ErrNotExist) {
 		if gone := s.vanished(); gone != nil {
 			return gone
 		}
+		return fmt.Errorf("%w. Files were deleted while the node was running. Start it again: "+
+			"it reports the records that are missing, and in a cluster copies them from other replicas", err)
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("%w. Give the node's user read and write access to all its files, and start it again", err)
 	}
 	return err
 }

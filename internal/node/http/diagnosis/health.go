@@ -148,7 +148,12 @@ func (a *API) checkReplica(b *health.Builder, p *replica.Partition) {
 		b.Add(f)
 	}
 	audit := p.Audit()
-	if len(audit.Damaged) > 0 || audit.Repairing {
+	switch {
+	case audit.Unreadable && audit.Alone:
+		add(health.Finding{Kind: &health.UnreadableAlone, Why: audit.Failure.Error()})
+	case audit.Unreadable:
+		add(health.Finding{Kind: &health.Unreadable, Why: audit.Failure.Error()})
+	case len(audit.Damaged) > 0 || audit.Repairing:
 		f := health.Finding{Kind: &health.Damaged, Why: "a replica has not regained all its records yet"}
 		if audit.Alone {
 			f.Kind = &health.DamagedAlone

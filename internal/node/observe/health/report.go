@@ -51,6 +51,10 @@ var (
 	DamagedAlone = Kind{"damage_without_replica", api.HealthCritical,
 		"{partitions} on node {node} {is} damaged, with no other replica", true,
 		"Consumers cannot read the damaged offsets. Restore the files, or move the consumers past them.", "chronik audit"}
+	Unreadable = Kind{"files_unreadable", api.HealthWarning, "Node {node} cannot read the files of {partitions}", true,
+		"Give the node's user read and write access to the files, or check the disk. The replicas then recover by themselves.", "chronik audit"}
+	UnreadableAlone = Kind{Unreadable.name, api.HealthCritical, "Node {node} cannot read the files of {partitions} with no other replica", true,
+		Unreadable.next, "chronik audit"}
 	Differs = Kind{"replicas_differ", api.HealthWarning, "{partitions} led by node {node} had replicas with different records", true,
 		"The wrong copy is repaired if most replicas agree. Compare the replicas again.", "chronik audit"}
 	RecordsKept = Kind{"records_kept", api.HealthWarning, "Node {node} has records of {partitions} that the other replicas lack", true,

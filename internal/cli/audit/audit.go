@@ -39,8 +39,10 @@ all running nodes start immediately, throttled by log.scrub.bytes.per.second,
 and the command shows their progress until they finish. A restart clears a
 node's history of checks and repairs.
 
-The exit code is 1 if a replica is damaged or differs, if records are missing
-from a topic that is not compacted, or if a node does not respond.`,
+The exit code is 1 if a replica is damaged, differs or cannot be verified, if
+records are missing from a topic that is not compacted, or if a node does not
+respond. A node that is fenced counts only if it has replicas of the audited
+topics. With --now, it is also 1 if a replica was repaired during the run.`,
 		Example: `  chronik audit
   chronik audit orders --json
   chronik audit orders --now`,
@@ -57,8 +59,10 @@ from a topic that is not compacted, or if a node does not respond.`,
 			topic = args[0]
 			path += "?topic=" + url.QueryEscape(topic)
 		}
+		var before []*api.AuditView
 		if now {
-			if err := auditNow(cmd, c, path, topic); err != nil {
+			var err error
+			if before, err = auditNow(cmd, c, path, topic); err != nil {
 				return err
 			}
 		}
@@ -68,7 +72,7 @@ from a topic that is not compacted, or if a node does not respond.`,
 				return missing
 			}
 			err := c.Print(cmd, views, func(w io.Writer) error { return printAudit(w, views) })
-			return errors.Join(err, missing, auditProblems(views))
+			return errors.Join(err, missing, auditProblems(views), notAudited(views, c.Reached), repairedSince(before, views))
 		})
 	}
 	return cmd
@@ -107,9 +111,12 @@ func damageOf(r *api.ReplicaView) string {
 	if r.Missing != "" {
 		all = append(all, r.Missing)
 	}
-	if r.Repairing && r.Alone {
+	switch {
+	case r.Failure != "":
+		all = append(all, "cannot be verified: "+r.Failure)
+	case r.Repairing && r.Alone:
 		all = append(all, "no other replica can repair it")
-	} else if r.Repairing {
+	case r.Repairing:
 		all = append(all, "being repaired")
 	}
 	return cmp.Or(strings.Join(all, ", "), "no")
@@ -139,12 +146,15 @@ func comparedOf(r *api.ReplicaView) string {
 	return strings.Join(all, "; ")
 }
 
-// auditProblems returns an error if a replica is damaged or differs.
+// auditProblems returns an error if a replica is damaged, differs or cannot be verified.
 func auditProblems(views []*api.AuditView) error {
+	var unverified error
 	damaged, different := 0, 0
 	for _, v := range views {
 		for _, r := range v.Replicas {
-			if len(r.Damaged) > 0 || r.Repairing || r.Missing != "" {
+			if r.Failure != "" {
+				unverified = cmp.Or(unverified, fmt.Errorf("%s/%d on node %d cannot be verified: %s", r.Topic, r.Partition, v.Node, r.Failure))
+			} else if len(r.Damaged) > 0 || r.Repairing || r.Missing != "" {
 				damaged++
 			}
 			for _, o := range r.Compared {
@@ -155,63 +165,141 @@ func auditProblems(views []*api.AuditView) error {
 		}
 	}
 	if damaged+different == 0 {
-		return nil
+		return unverified
 	}
-	return fmt.Errorf("%s damaged, %s different records", human.Count(damaged, "replica"), human.Count(different, "replica")+" with")
+	return errors.Join(unverified, fmt.Errorf("%s damaged, %s with different records", human.Count(damaged, "replica"), human.Count(different, "replica")))
 }
 
-// auditNow makes all running nodes verify and compare their replicas, and returns once they have
-// finished. path is the HTTP path of their audits.
-func auditNow(cmd *cobra.Command, c *connect.ClusterFlags, path, topic string) error {
-	views, err := audits(cmd, c, path)
-	if err != nil {
-		return err
-	}
-	request := config.AuditRequest(time.Now(), topic)
+// fencedOf returns the nodes that did not respond, and that the others know to be fenced.
+func fencedOf(views []*api.AuditView) (ids []kafka.BrokerID) {
 	for _, v := range views {
-		if err := c.AlterNode(cmd, int32(v.Node), map[string]string{config.AuditKey: request}); err != nil {
-			return fmt.Errorf("request the audit of node %d: %w", v.Node, err)
-		}
+		ids = append(ids, v.Fenced...)
 	}
-	if err := awaitAudit(cmd, c, path, request, len(views)); err != nil {
-		return err
-	}
-	for _, v := range views {
-		if err := c.AlterNode(cmd, int32(v.Node), map[string]string{config.AuditKey: ""}); err != nil {
-			return fmt.Errorf("end the audit of node %d: %w", v.Node, err)
-		}
+	slices.Sort(ids)
+	return slices.DeleteFunc(slices.Compact(ids), func(id kafka.BrokerID) bool { return viewOf(views, id) != nil })
+}
+
+// viewOf returns the response of a node; nil if there is none.
+func viewOf(views []*api.AuditView, id kafka.BrokerID) *api.AuditView {
+	if i := slices.IndexFunc(views, func(v *api.AuditView) bool { return v.Node == id }); i >= 0 {
+		return views[i]
 	}
 	return nil
 }
 
-// awaitAudit returns once the given number of nodes have completed the requested audit. It prints
-// the progress to standard error.
-func awaitAudit(cmd *cobra.Command, c *connect.ClusterFlags, path, request string, nodes int) error {
+// notAudited returns an error for each node that was not even asked: Kafka's metadata leave a
+// fenced node out, and one that was not reached has not told its HTTP address.
+func notAudited(views []*api.AuditView, reached map[kafka.BrokerID]bool) error {
+	ids := fencedOf(views)
+	for id, ok := range reached {
+		if !ok {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return errors.Join(lists.Map(slices.Compact(ids), func(id kafka.BrokerID) error {
+		return fmt.Errorf("node %d is down or cut off, so its replicas were not audited; start it, or remove it if it is lost", id)
+	})...)
+}
+
+// repairedSince returns an error if a replica was repaired between two rounds of responses. A
+// repair can be over before the audit that has caused it ends.
+func repairedSince(before, after []*api.AuditView) error {
+	type replica struct {
+		node      kafka.BrokerID
+		topic     string
+		partition int32
+	}
+	earlier := map[replica]time.Time{}
+	for _, v := range before {
+		for _, r := range v.Replicas {
+			if r.Repaired != nil {
+				earlier[replica{v.Node, r.Topic, r.Partition}] = *r.Repaired
+			}
+		}
+	}
+	var repaired []string
+	for _, v := range after {
+		if viewOf(before, v.Node) == nil {
+			continue
+		}
+		for _, r := range v.Replicas {
+			if r.Repaired != nil && !r.Repaired.Equal(earlier[replica{v.Node, r.Topic, r.Partition}]) {
+				repaired = append(repaired, fmt.Sprintf("%s/%d on node %d", r.Topic, r.Partition, v.Node))
+			}
+		}
+	}
+	if len(repaired) == 0 {
+		return nil
+	}
+	return fmt.Errorf("damage was repaired in %s during this audit, first in %s; the node's log has the offsets and the cause",
+		human.Count(len(repaired), "replica"), repaired[0])
+}
+
+// auditNow makes all running nodes verify and compare their replicas, and returns once they have
+// finished. path is the HTTP path of their audits. The result is their audits from before.
+func auditNow(cmd *cobra.Command, c *connect.ClusterFlags, path, topic string) ([]*api.AuditView, error) {
+	before, err := audits(cmd, c, path)
+	if err != nil {
+		return nil, err
+	}
+	request := config.AuditRequest(time.Now(), topic)
+	for _, v := range before {
+		if err := c.AlterNode(cmd, int32(v.Node), map[string]string{config.AuditKey: request}); err != nil {
+			return nil, fmt.Errorf("request the audit of node %d: %w", v.Node, err)
+		}
+	}
+	finished, err := awaitAudit(cmd, c, path, request, before)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range finished {
+		if err := c.AlterNode(cmd, int32(id), map[string]string{config.AuditKey: ""}); err != nil {
+			return nil, fmt.Errorf("end the audit of node %d: %w", id, err)
+		}
+	}
+	return before, nil
+}
+
+// awaitAudit waits until each node that was asked has completed the requested audit or is fenced,
+// and returns those that have completed it. It prints the progress to standard error.
+func awaitAudit(cmd *cobra.Command, c *connect.ClusterFlags, path, request string, asked []*api.AuditView) ([]kafka.BrokerID, error) {
 	last := ""
 	for {
-		views, err := audits(cmd, c, path)
-		complete, read, bytes := 0, int64(0), int64(0)
-		for _, v := range views {
-			if v.Request == request {
-				complete++
+		views, _ := audits(cmd, c, path) // after an error, all nodes count as silent
+		fenced := fencedOf(views)
+		var finished []kafka.BrokerID
+		var read, bytes int64
+		nodes, silent := len(asked), 0
+		for _, a := range asked {
+			switch v := viewOf(views, a.Node); {
+			case slices.Contains(fenced, a.Node):
+				nodes--
+			case v == nil:
+				silent++
+			default:
+				read += v.PassRead
+				bytes += v.PassBytes
+				if v.Request == request {
+					finished = append(finished, v.Node)
+				}
 			}
-			read, bytes = read+v.PassRead, bytes+v.PassBytes
 		}
-		if complete == nodes {
-			return nil
+		if len(finished) == nodes {
+			return finished, nil
 		}
-		text := fmt.Sprintf("%d of %d nodes have verified their replicas; %s of %s read", complete, nodes, human.Size(read), human.Size(bytes))
-		if err != nil || len(views) < nodes {
-			text = fmt.Sprintf("waiting for %s that did not respond", human.Count(nodes-len(views), "node"))
+		text := fmt.Sprintf("%d of %d nodes have verified their replicas; %s of %s read", len(finished), nodes, human.Size(read), human.Size(bytes))
+		if silent > 0 {
+			text = fmt.Sprintf("waiting for %s that did not respond", human.Count(silent, "node"))
 		}
 		if text != last {
 			last = text
 			if _, err := fmt.Fprintln(cmd.ErrOrStderr(), text); err != nil {
-				return err
+				return nil, err
 			}
 		}
 		if !clock.Sleep(cmd.Context(), clock.System{}, time.Second) {
-			return cmd.Context().Err()
+			return nil, cmd.Context().Err()
 		}
 	}
 }

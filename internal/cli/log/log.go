@@ -117,8 +117,12 @@ func verifyDir(ctx context.Context, out io.Writer, fsys vfs.FS, dir, walDir stri
 	if asJSON {
 		err = output.JSON(out, v)
 	} else {
-		_, err = fmt.Fprintf(out, "%d topics, %d partitions, %d bytes in segments, %d WAL files with %d records to replay: %s\n",
-			v.Topics, v.Summary.Partitions, v.Summary.Bytes, v.Summary.WALFiles, v.Summary.WALRecords, verdict(len(v.Problems)))
+		when := ""
+		if v.Summary.WALRecords > 0 { // the next start writes the later bytes again, even if their files are gone
+			when = " at the last checkpoint"
+		}
+		_, err = fmt.Fprintf(out, "%d topics, %d partitions, %d bytes in segments%s, %d WAL files with %d records to replay: %s\n",
+			v.Topics, v.Summary.Partitions, v.Summary.Bytes, when, v.Summary.WALFiles, v.Summary.WALRecords, verdict(len(v.Problems)))
 	}
 	if err == nil && len(v.Problems) > 0 {
 		err = exit.With(exit.Failure, errors.New(nextStep))

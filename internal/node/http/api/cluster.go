@@ -163,6 +163,8 @@ type AuditView struct {
 	Request     string         `json:"completed_request"` // the ID of the last requested audit that is complete; empty if none
 	Replicas    []ReplicaView  `json:"replicas"`          // by topic and partition
 	Offset      int64          `json:"metadata_offset"`
+	// Fenced has the fenced nodes that have replicas of the audited topics.
+	Fenced []kafka.BrokerID `json:"fenced,omitempty"`
 }
 
 // ReplicaView is the state of one replica.
@@ -183,6 +185,8 @@ type ReplicaView struct {
 	// Missing describes a hole in a log that is not compacted, or what the bucket lacks of the
 	// replica's records.
 	Missing string `json:"missing,omitempty"`
+	// Failure is why the replica's files could not be opened or verified at the last attempt.
+	Failure string `json:"failure,omitempty"`
 }
 
 // DamageView is a range of damaged records.

@@ -278,7 +278,7 @@ func (a *API) getAudit(r *web.Request) (any, error) {
 	pass := a.Store.ScrubState()
 	v := api.AuditView{Node: a.NodeID, Offset: int64(img.Offset()), Running: pass.Running,
 		PassStarted: api.TimeOrNull(pass.Started), PassEnded: api.TimeOrNull(pass.Ended),
-		PassBytes: pass.Bytes, PassRead: pass.Read, Request: pass.Request, Replicas: []api.ReplicaView{}}
+		PassBytes: pass.Bytes, PassRead: pass.Read, Request: pass.Request, Replicas: []api.ReplicaView{}, Fenced: fencedWith(img, name)}
 	for _, p := range a.Replicas.Partitions() {
 		if name == "" || p.Topic() == name {
 			v.Replicas = append(v.Replicas, replicaView(p))
@@ -288,6 +288,22 @@ func (a *API) getAudit(r *web.Request) (any, error) {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	return v, nil
+}
+
+// fencedWith returns the fenced brokers that have a replica of a topic, or of any topic for "".
+func fencedWith(img *metadata.Image, topic string) (ids []kafka.BrokerID) {
+	for b := range img.Brokers() {
+		if !b.Fenced {
+			continue
+		}
+		for t, p := range img.Partitions() {
+			if (topic == "" || t.Name == topic) && slices.Contains(p.Replicas, b.ID) {
+				ids = append(ids, b.ID)
+				break
+			}
+		}
+	}
+	return ids
 }
 
 // startAudit makes all running nodes verify their replicas.
@@ -317,6 +333,9 @@ func replicaView(p *replica.Partition) api.ReplicaView {
 		Verified: api.TimeOrNull(a.Verified), Damaged: []api.DamageView{}, Repairing: a.Repairing,
 		Alone: a.Alone, Repaired: api.TimeOrNull(a.Repaired), Repairs: a.Repairs, Compared: []api.ComparedView{}, SetAside: a.SetAside,
 		Missing: a.Missing}
+	if a.Failure != nil {
+		v.Failure = a.Failure.Error()
+	}
 	for _, d := range a.Damaged {
 		v.Damaged = append(v.Damaged, api.DamageView{First: d.First, End: d.End, File: d.File, Reason: d.Reason})
 	}

@@ -147,7 +147,7 @@ type Broker struct {
 	timeline     *timeline.Timeline // nil without an HTTP listener
 	store        *store.Store
 	controller   *controller.Controller
-	opened       atomic.Pointer[controller.Controller] // the same, for goroutines that start before it
+	openedQuorum atomic.Pointer[controller.Controller] // the same, for goroutines that start before it
 	replicas     *replica.Manager
 	bounds       *bounds.Finder
 	groups       *group.Service
@@ -280,7 +280,7 @@ func (b *Broker) fatal(err error) {
 
 // topicName returns a topic's name for the store's log messages. The store knows only topic IDs.
 func (b *Broker) topicName(id [16]byte) string {
-	if c := b.opened.Load(); c != nil {
+	if c := b.openedQuorum.Load(); c != nil {
 		if topic := c.Image().TopicByID(id); topic != nil {
 			return topic.Name
 		}

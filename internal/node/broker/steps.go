@@ -119,7 +119,7 @@ func (b *Broker) openMetadata(ctx context.Context) (err error) {
 	if b.controller, err = controller.Open(b.controllerOptions()); err != nil {
 		return err
 	}
-	b.opened.Store(b.controller)
+	b.openedQuorum.Store(b.controller)
 	b.onStop(func(context.Context) error { return b.controller.Close() })
 	b.store.FollowLevel(func() compat.Level { return b.controller.Image().Level() })
 	b.startTimeline(ctx)

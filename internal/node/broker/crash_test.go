@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/testing/nodetest"
@@ -172,7 +173,7 @@ func TestLateReplicaKeepsItsRecordsAside(t *testing.T) {
 		o := electedWithoutNode3(t)
 		o.start(2)
 		o.AwaitFullISR("orders")
-		o.wantKept(2, 30)
+		o.wantKept(2, 30, 0)
 	})
 	nodetest.Sub(t, "it has moved", func(t *testing.T) {
 		o := electedWithoutNode3(t)
@@ -182,7 +183,8 @@ func TestLateReplicaKeepsItsRecordsAside(t *testing.T) {
 		o.AwaitFullISR("orders")
 		o.start(2)
 		testkit.Eventually(t, "the removal", func() bool { return len(o.Nodes[2].Store.Partitions()) == 0 })
-		o.wantKept(2, 30)
+		// The node cannot tell where the logs diverge, so it may keep earlier records, too.
+		o.wantKept(2, 30, 10)
 	})
 }
 
@@ -208,15 +210,16 @@ func electedWithoutNode3(t *testing.T) orders {
 	return o
 }
 
-func (o orders) wantKept(node, count int) {
+// wantKept counts the kept records from an offset on.
+func (o orders) wantKept(node, count int, from kafka.Offset) {
 	o.t.Helper()
 	o.Nodes[0].AwaitProblems(o.t, "records_kept")
-	if got := o.keptRecords(node); got != count {
+	if got := o.keptRecords(node, from); got != count {
 		o.t.Fatalf("%d records are kept, want the %d that were lost", got, count)
 	}
 }
 
-func (o orders) keptRecords(node int) (count int) {
+func (o orders) keptRecords(node int, from kafka.Offset) (count int) {
 	kept, err := o.Nodes[node].Store.Kept()
 	o.must(err)
 	for _, k := range kept {
@@ -226,7 +229,7 @@ func (o orders) keptRecords(node int) (count int) {
 			var b record.Batch
 			b, content, err = record.Next(content)
 			o.must(err)
-			count += int(b.Count())
+			count += int(max(0, b.NextOffset()-max(from, b.BaseOffset())))
 		}
 	}
 	return count

@@ -397,7 +397,11 @@ func (r *Replacement) Commit(durable Checkpoint) error {
 		return err
 	}
 	r.replaced = true
-	return l.writeDamage()
+	if err := l.writeDamage(); err != nil {
+		return err
+	}
+	// Several segments in the place of a listed one would pass for old copies.
+	return unlessPostponed(l.writeList())
 }
 
 // Close removes the new segment's files, unless Commit has put them in the log.

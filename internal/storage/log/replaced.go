@@ -34,12 +34,8 @@ func (v *survey) replacedBy(s *segment, gap offsets, torn bool) (listed, bool) {
 		return e, false
 	case e.base < s.base || gap.to < e.reach:
 		return e, true
-	case gap.from > e.reach:
+	case gap.from >= e.reach: // the size proves nothing: compaction can enlarge a segment
 		return e, false
-	case gap.from == e.reach:
-		// Compaction can enlarge a segment a little, so only a list that is up to date counts.
-		current := !v.l.o.Unclean && v.list.deletesBelow == v.l.mu.cleaner.deletesBelow
-		return e, current && e.size > 0 && s.size > e.size
 	}
 	// The listed segment itself may have lost its end, which an earlier start may have marked.
 	marked := slices.ContainsFunc(v.absent, func(base kafka.Offset) bool {
@@ -51,9 +47,6 @@ func (v *survey) replacedBy(s *segment, gap offsets, torn bool) (listed, bool) {
 // distrustReplaced marks a replaced segment as damaged. The list keeps the evidence until the
 // segment is repaired.
 func (l *Log) distrustReplaced(s *segment, by listed) error {
-	if by.base != s.base || by.reach != s.reach { // otherwise the size is the evidence
-		by = listed{base: s.base, reach: by.reach, size: -1}
-	}
-	s.replacedBy = &by
+	s.replacedBy = &listed{base: s.base, reach: by.reach, size: -1}
 	return l.distrust(s, fmt.Sprintf("%s is an old copy, from before the compaction up to offset %d", SegmentName(s.base), by.reach))
 }

@@ -186,7 +186,8 @@ func overwrite(t *testing.T, o Options, name string, content []byte) {
 }
 
 // TestSegmentsFromBeforeCompaction puts back segments that compaction has merged since: all of
-// them, or each one alone, with and without their indexes.
+// them, or each one alone, with and without their indexes. A segment that was only rewritten, with
+// its index, is left to the comparison of the replicas.
 func TestSegmentsFromBeforeCompaction(t *testing.T) {
 	h := newHistory(t, true, true)
 	tried := 0
@@ -194,6 +195,9 @@ func TestSegmentsFromBeforeCompaction(t *testing.T) {
 		for _, suffixes := range [][]string{{dataSuffix}, {dataSuffix, indexSuffix}} {
 			var all []fault
 			for _, base := range segmentBases(slices.Sorted(maps.Keys(earlier))) {
+				if len(suffixes) > 1 && successor(earlier, base) == successor(h.files, base) {
+					continue
+				}
 				var one []fault
 				for _, suffix := range suffixes {
 					name := fileName(base, suffix)
@@ -209,6 +213,16 @@ func TestSegmentsFromBeforeCompaction(t *testing.T) {
 	if tried == 0 {
 		t.Fatal("no earlier segments")
 	}
+}
+
+// successor returns the base offset of the first segment above an offset, or NoOffset.
+func successor(d directory, offset kafka.Offset) kafka.Offset {
+	for _, base := range segmentBases(slices.Collect(maps.Keys(d))) {
+		if base > offset {
+			return base
+		}
+	}
+	return kafka.NoOffset
 }
 
 // TestAllFilesEmptied: the holes outlast the start that writes the list of segments again.

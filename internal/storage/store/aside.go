@@ -139,10 +139,12 @@ func (p *Partition) checkFiles() {
 	p.mu.Lock()
 	c := p.mu.state.synced
 	p.mu.Unlock()
-	if c.EndOffset <= c.LogStart || !log.Suspect(log.Options{FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Files: p.s.files, Checkpoint: &c}) {
-		return
+	suspect := c.EndOffset > c.LogStart && log.Suspect(log.Options{FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Files: p.s.files, Checkpoint: &c})
+	// The next start would take an unfinished first append for an operator's files.
+	unfinished := p.s.unclean && p.LogEnd() == 0 && p.hasSegmentBytes()
+	if suspect || unfinished {
+		_, _ = p.opened() // it records and logs a failure
 	}
-	_, _ = p.opened() // it records and logs a failure
 }
 
 // listLevel is the cluster level from which logs list their segments.

@@ -144,8 +144,12 @@ func (p *Partition) copyIntact(file vfs.File, from, to kafka.Offset) error {
 		if from >= limit {
 			continue
 		}
-		if batches, from, err = l.ReadCopy(batches[:0], from, keptStepBytes, limit, true); err != nil {
+		at := from
+		if batches, from, err = l.ReadCopy(batches[:0], at, keptStepBytes, limit, true); err != nil {
 			return err // if this is new damage, the next attempt skips it
+		}
+		if from <= at {
+			return fmt.Errorf("the log was truncated to offset %d meanwhile", at)
 		}
 		if err := p.s.reserve(int64(len(batches))); err != nil {
 			return err

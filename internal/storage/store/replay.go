@@ -337,7 +337,9 @@ func (pl *plan) learn(lsn wal.LSN, op *operation) {
 	if lsn < pl.created {
 		return
 	}
-	op.base.Listed = pl.synced.Listed // the WAL lacks it, but the log was synced before the operation
+	if op.base.Generation == pl.synced.Generation { // a later one may have no list yet
+		op.base.Listed = pl.synced.Listed // the WAL lacks it
+	}
 	switch op.kind {
 	case opCreate:
 		if lsn > pl.created {

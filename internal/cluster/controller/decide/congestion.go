@@ -14,6 +14,9 @@ const congestionPatience = 2 * time.Second
 
 // congestion finds a broker with too little bandwidth: it is an end of all congested links. If
 // there is only one, the receiver is to blame, because the sender's other followers keep up.
+//
+// The broker is reported as overloaded, but not demoted. Nothing shows that the other links could
+// carry more: on equal, saturated links the queue would only follow the work.
 func congestion(img *metadata.Image, b *metadata.Broker, p *process, others []*process) symptom {
 	var ends []kafka.BrokerID
 	receives := false
@@ -36,17 +39,13 @@ func congestion(img *metadata.Image, b *metadata.Broker, p *process, others []*p
 	if len(ends) == 0 || len(ends) == 1 && !receives {
 		return symptom{}
 	}
-	s := symptom{
-		fault: metadata.FaultBandwidth, patience: congestionPatience, doubtful: true,
-		text: fmt.Sprintf("its network is slow: records queue up on its links to brokers %v", ends),
-	}
-	// Both ends carry the traffic of a link, so one broker with as much traffic proves nothing.
-	s.own = most(others, func(other *process) bool { return !p.busierThan(other, s.fault) })
-	s.overloaded = !s.own
 	if !b.Demoted && catchesUp(img, b.ID) { // that fills any link
 		return symptom{}
 	}
-	return s
+	return symptom{
+		fault: metadata.FaultBandwidth, patience: congestionPatience, doubtful: true, overloaded: true,
+		text: fmt.Sprintf("its network is slow: records queue up on its links to brokers %v", ends),
+	}
 }
 
 // catchesUp reports whether one of the broker's replicas has a leader, and is not in its ISR.

@@ -183,6 +183,8 @@ func (v *Liveness) spares(now time.Time, img *metadata.Image, id kafka.BrokerID,
 	loaded := p.loaded(s.fault)
 	unclear := loaded && v.followed(now, id)
 	switch {
+	case s.fault == metadata.FaultBandwidth: // see congestion
+		p.spare(now, true, "%s; %s", s.text, p.loadText(s.fault))
 	case s.overloaded:
 		p.spare(now, true, "%s; %s, which is more than other nodes do", s.text, p.loadText(s.fault))
 	case loaded && now.Before(k.heldUntil):

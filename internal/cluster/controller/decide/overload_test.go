@@ -74,8 +74,8 @@ func TestDemotionTellsLoadFromSickness(t *testing.T) {
 		"uses up its CPU":       {reports{1: starves(time.Second)}, nil, "short of CPU"},
 		"no descriptors":        {reports{1: lacksFiles}, faults{1: metadata.FaultOpenFiles}, ""},
 		"nobody has them":       {reports{1: lacksFiles, 2: lacksFiles, 3: lacksFiles}, nil, ""},
-		"sends slowly":          {reports{2: queues(1), 3: queues(1)}, faults{1: metadata.FaultBandwidth}, ""},
-		"receives slowly":       {reports{1: queues(3)}, faults{1: metadata.FaultBandwidth}, ""},
+		"sends slowly":          {reports{2: queues(1), 3: queues(1)}, nil, "its network is slow"},
+		"receives slowly":       {reports{1: queues(3)}, nil, "its network is slow"},
 		"fills its network":     {reports{1: sends, 2: queues(1), 3: queues(1)}, nil, "its network is slow"},
 		"all networks are full": {reports{1: queues(2), 2: queues(1), 3: queues(1, 2)}, nil, ""},
 	} {

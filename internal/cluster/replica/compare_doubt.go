@@ -42,8 +42,8 @@ func (p *Partition) compareSoon() {
 // range is only a gap.
 func (p *Partition) markOutvoted(own *rangeCopy, first, end kafka.Offset, reason string) error {
 	if slices.ContainsFunc(own.batches, func(f log.Fingerprint) bool { return f.Base < end && first < f.Next }) {
-		if err := keep(p.node.log, p.disk, p.topic, first); err != nil { // the replica must not serve them either way
-			p.node.log.Error("cannot keep the records that other replicas have outvoted", "topic", p.topic, "partition", p.id.Partition, "error", err)
+		if err := keep(p.node.log, p.disk, p.topic, first); err != nil {
+			return err
 		}
 	}
 	return p.disk.MarkDamaged(first, end, reason)

@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -80,6 +81,21 @@ func TestFutureEpochIsDropped(t *testing.T) {
 		kept, err := c.stores[1].Kept()
 		if d := c.disks[1]; d.LogEnd() != 2 || d.LastRecordEpoch() != 1 || len(kept) != 1 {
 			t.Errorf("the log ends at %d in epoch %d; kept %+v, %v", d.LogEnd(), d.LastRecordEpoch(), kept, err)
+		}
+	})
+}
+
+// A repair would drop the outvoted records, so it must not begin before they are kept.
+func TestOutvotedRecordsStayUntilKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		foreign := []record.Batch{numbered(0, 1, 2, "foreign")}
+		c := newCompared(t, smallSegments(), foreign, foreign, []record.Batch{numbered(0, 1, 2, "genuine")})
+		if err := vfs.ReplaceFile(c.files[2], "data/damaged", nil); err != nil { // in the place of the directory
+			t.Fatal(err)
+		}
+		compared := c.run()
+		if ids, _ := c.damaged(); len(ids) > 0 || compared[1].Difference == "" {
+			t.Errorf("the brokers %v would be repaired; comparisons: %+v", ids, compared)
 		}
 	})
 }

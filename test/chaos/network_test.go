@@ -12,7 +12,7 @@ import (
 )
 
 // network is between the nodes: each node advertises the address of a proxy. The dialling node is
-// known from the first message of a connection (docs/internals/format/peer.md).
+// known from the first message of a connection (internal/cluster/peer/format-peer.md).
 type network struct {
 	t      *testing.T
 	advert map[int]string // the proxy's address by node

@@ -23,15 +23,15 @@ import (
 
 var (
 	run     = flag.Bool("mutate", false, "run the mutations, not only check that they apply")
-	records = flag.Bool("record", false, "write docs/internals/mutations.md")
+	records = flag.Bool("record", false, "write test/mutate/mutations.md")
 )
 
-const page = "../../docs/internals/mutations.md"
+const page = "mutations.md"
 
 const introduction = "# Mutations\n\n" +
 	"Each mutation breaks one rule of the design on purpose, to test the tests: one of them must fail. The tests check histories and the\n" +
 	"contents of disks, not the changed line. `make mutate` applies and runs all mutations; the patches are in `test/mutate/mutations`.\n" +
-	"Numbers of rules and invariants refer to [invariants.md](invariants.md).\n\n" +
+	"Numbers of rules and invariants refer to [invariants.md](../../docs/internals/invariants.md).\n\n" +
 	"| mutation | broken rule | test |\n| --- | --- | --- |\n"
 
 // mutation is a patch file with its header: lines "# key: value" before the first hunk.
@@ -103,7 +103,7 @@ func TestMutations(t *testing.T) {
 	}
 }
 
-// TestPage fails if docs/internals/mutations.md is out of date.
+// TestPage fails if test/mutate/mutations.md is out of date.
 func TestPage(t *testing.T) {
 	files, err := filepath.Glob("mutations/*.patch")
 	if err != nil {
@@ -121,7 +121,7 @@ func TestPage(t *testing.T) {
 		}
 	}
 	if have, err := os.ReadFile(page); err != nil || string(have) != text.String() {
-		t.Errorf("docs/internals/mutations.md is out of date (%v): run go test -tags integration ./test/mutate -run Page -record", err)
+		t.Errorf("test/mutate/mutations.md is out of date (%v): run go test -tags integration ./test/mutate -run Page -record", err)
 	}
 }
 

@@ -21,7 +21,7 @@ func tombstone(t *testing.T) Batch {
 	return encoded
 }
 
-// TestFormats compares batches with docs/internals/format/segment.md, byte for byte.
+// TestFormats compares batches with internal/storage/log/format-segment.md, byte for byte.
 func TestFormats(t *testing.T) {
 	b := NewBuilder()
 	b.BaseOffset, b.LeaderEpoch, b.ProducerID, b.ProducerEpoch, b.BaseSequence = 1<<40, 7, 1<<33, 2, 77

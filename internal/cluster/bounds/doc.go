@@ -6,5 +6,5 @@
 //
 // State: the bounds that [Finder.HasRecord] has asked for, cached for a while, and the tallies and
 // times that were expensive. The messages between nodes are described in
-// docs/internals/format/peer.md.
+// internal/cluster/peer/format-peer.md.
 package bounds

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// The calls between Finders; see docs/internals/format/peer.md.
+// The calls between Finders; see internal/cluster/peer/format-peer.md.
 var (
 	boundsRPC = peer.RPC[[]kafka.TopicPartition, []Bounds]{
 		Method: peer.PartitionBounds, Malformed: kafka.ErrInvalidRequest,

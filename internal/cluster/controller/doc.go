@@ -44,5 +44,5 @@
 // from winning an election, and old_copy.go and diverged.go stop a node afterwards.
 //
 // Start reading at controller.go, then loop.go and propose.go.
-// docs/internals/format/metadata-wal.md describes the format.
+// format-metadata-wal.md describes the format.
 package controller

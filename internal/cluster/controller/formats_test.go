@@ -19,7 +19,7 @@ func form(clusterID string, at compat.Level, voters []metadata.Voter) *recovered
 }
 
 // TestFormats: the payloads of the metadata WAL are encoded as the release encodes them, byte for
-// byte (docs/internals/format/metadata-wal.md).
+// byte (format-metadata-wal.md).
 func TestFormats(t *testing.T) {
 	index, term, vote, kind := uint64(1<<33), uint64(7), uint64(8), raftpb.EntryNormal
 	hardState := &raftpb.HardState{Term: &term, Vote: &vote, Commit: &index}

@@ -97,7 +97,7 @@ func (j *journal) close() error { return errors.Join(j.log.Close(), j.marker.clo
 func (j *journal) syncAge() time.Duration { return j.log.Stats().SyncRunning }
 
 // The kinds of payloads, after a byte with the format version; see
-// docs/internals/format/metadata-wal.md.
+// format-metadata-wal.md.
 const (
 	payloadVersion = 1
 

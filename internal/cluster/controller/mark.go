@@ -38,7 +38,7 @@ func (e entryID) before(o entryID) bool {
 
 func (e entryID) String() string { return fmt.Sprintf("entry %d of term %d", e.index, e.term) }
 
-// mark is the content of the mark (docs/internals/format/metadata-wal.md). The zero value stands
+// mark is the content of the mark (format-metadata-wal.md). The zero value stands
 // for a missing or damaged file.
 type mark struct {
 	member     uint64 // this node's Raft ID

@@ -48,7 +48,7 @@ func formatEntry() *pb.Entry {
 }
 
 // TestFormats: entries and snapshots are encoded as the release encodes them, byte for byte
-// (docs/internals/format/metadata-wal.md).
+// (internal/cluster/controller/format-metadata-wal.md).
 func TestFormats(t *testing.T) {
 	want := formatEntry()
 	encoded, err := EncodeEntry(want)

@@ -13,8 +13,8 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// A snapshot is a sequence of chunks (docs/internals/format/metadata-wal.md). Each chunk begins
-// with a header,
+// A snapshot is a sequence of chunks (internal/cluster/controller/format-metadata-wal.md). Each
+// chunk begins with a header,
 //
 //	magic "CHMS" | version uint8 | flags uint8 | reserved uint16 | number uint32 | length uint32 | crc32c uint32
 //

@@ -17,6 +17,6 @@
 // goroutine is left.
 //
 // State: [Node] owns the set of connections, and one goroutine per peer owns the peer's control
-// connection. The wire format is in docs/internals/format/peer.md. Start reading at node.go, then
+// connection. The wire format is in format-peer.md. Start reading at node.go, then
 // outgoing.go and conn.go.
 package peer

@@ -10,7 +10,7 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats compares handshakes and control frames with docs/internals/format/peer.md, byte for
+// TestFormats compares handshakes and control frames with format-peer.md, byte for
 // byte.
 func TestFormats(t *testing.T) {
 	id := Identity{Broker: 1 << 20, Directory: [16]byte{1, 15: 2}, Incarnation: [16]byte{3, 15: 4}, ClusterID: "cluster", Address: "host:9291"}

@@ -18,8 +18,8 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// compareRPC is described in docs/internals/format/peer.md. The action of the request decides the
-// type of the response.
+// compareRPC is described in internal/cluster/peer/format-peer.md. The action of the request
+// decides the type of the response.
 var compareRPC = peer.RPC[*compareRequest, []byte]{
 	Method: peer.CompareReplica, Request: peer.Binary((*compareRequest).encode, decodeCompareRequest), Response: peer.Raw,
 }

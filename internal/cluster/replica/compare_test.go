@@ -291,8 +291,8 @@ func TestCompactedReplicas(t *testing.T) {
 	})
 }
 
-// TestCompareFormats compares the messages between nodes with docs/internals/format/peer.md, byte
-// for byte.
+// TestCompareFormats compares the messages between nodes with internal/cluster/peer/format-peer.md,
+// byte for byte.
 func TestCompareFormats(t *testing.T) {
 	q := compareRequest{action: markDamaged, id: testID, epoch: 3, from: 4, to: 1 << 33, first: 5, end: 6, sum: [32]byte{7, 31: 8}, reason: "why"}
 	got, err := decodeCompareRequest(golden.Check(t, "comparison request", q.encode()))

@@ -34,7 +34,7 @@ const (
 	VouchLevel compat.Level = 14
 )
 
-// vouchRPC is described in docs/internals/format/peer.md.
+// vouchRPC is described in internal/cluster/peer/format-peer.md.
 var vouchRPC = peer.RPC[peer.None, *vouchAnswer]{
 	Method: peer.Vouch, Request: peer.Empty, Response: peer.Binary((*vouchAnswer).encode, decodeVouchAnswer),
 }

@@ -10,7 +10,7 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats pins the frames of docs/internals/format/stream.md byte for byte.
+// TestFormats pins the frames of format-stream.md byte for byte.
 func TestFormats(t *testing.T) {
 	check := func(name string, encoded []byte, want any, decode func([]byte) (any, error)) {
 		t.Helper()

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// Frame types; see docs/internals/format/stream.md. Numbers are little-endian and of fixed size.
+// Frame types; see format-stream.md. Numbers are little-endian and of fixed size.
 // peer adds length and CRC.
 const (
 	frameFollow byte = 1 // follower to leader

@@ -2,5 +2,5 @@
 // to a [wall.Clock]. Package wall has the rule that uses them.
 //
 // State: [Checker] has none besides the clock's. The wire format is in
-// docs/internals/format/peer.md.
+// internal/cluster/peer/format-peer.md.
 package skew

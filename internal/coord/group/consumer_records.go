@@ -15,7 +15,7 @@ import (
 )
 
 // The kinds of the records of consumer groups are the versions of their keys. Their values have
-// version 0, in Kafka's flexible encoding; see docs/internals/format/consumer-offsets.md.
+// version 0, in Kafka's flexible encoding; see format-consumer-offsets.md.
 const (
 	epochKind             = 3
 	partitionMetadataKind = 4 // written by Kafka up to 4.0

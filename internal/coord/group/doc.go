@@ -2,7 +2,7 @@
 // LeaveGroup; KIP-62, 345, 394, 429, 814), the consumer protocol (ConsumerGroupHeartbeat; KIP-848,
 // 1082, 1251), migration between the two while a group is in use, and committed offsets. It is a
 // state machine on package coordinator, with Kafka's record formats in __consumer_offsets
-// (docs/internals/format/consumer-offsets.md).
+// (format-consumer-offsets.md).
 //
 // It also coordinates share groups (KIP-932), whose durable state is in package sharestore, and
 // streams groups (KIP-1071), whose assignments package streams computes.

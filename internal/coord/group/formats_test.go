@@ -11,7 +11,7 @@ import (
 	"chronik/test/golden"
 )
 
-// Records have the bytes in docs/internals/format/consumer-offsets.md, and a replayed record is
+// Records have the bytes in format-consumer-offsets.md, and a replayed record is
 // written with the same bytes.
 func TestFormats(t *testing.T) {
 	text := func(s string) *string { return &s }

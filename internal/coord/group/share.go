@@ -210,8 +210,8 @@ func (s *Service) ShareDescribe(group string) *coordinator.Promise[kmsg.ShareGro
 	})
 }
 
-// The kinds of the records of share groups; see docs/internals/format/share-state.md. They are
-// Kafka's; package sharestore adds two.
+// The kinds of the records of share groups; see internal/coord/sharestore/format-share-state.md.
+// They are Kafka's; package sharestore adds two.
 const (
 	shareMemberKind      = 10
 	shareEpochKind       = 11

@@ -19,7 +19,7 @@ import (
 	"chronik/test/golden"
 )
 
-// The bytes are those of docs/internals/format/share-state.md.
+// The bytes are those of internal/coord/sharestore/format-share-state.md.
 func TestFormatsOfShares(t *testing.T) {
 	r := newShareRig(t)
 	r.beat("a", 0, "t")

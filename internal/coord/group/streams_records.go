@@ -14,7 +14,7 @@ import (
 	"chronik/internal/coord/group/streams"
 )
 
-// The kinds of the records of streams groups; see docs/internals/format/streams-groups.md.
+// The kinds of the records of streams groups; see format-streams-groups.md.
 const (
 	streamsEpochKind       = 17
 	streamsMemberKind      = 19

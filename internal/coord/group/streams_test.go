@@ -304,7 +304,7 @@ func TestStreamsMigrationKeepsOffsets(t *testing.T) {
 	})
 }
 
-// Records have the bytes in docs/internals/format/streams-groups.md, and hold the whole state.
+// Records have the bytes in format-streams-groups.md, and hold the whole state.
 func TestFormatsOfStreamsGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newApplication(t)

@@ -1,6 +1,6 @@
 // Package schemas is the schema registry: subjects, their versions, and the IDs by which records
 // name their schemas. Its log is the topic _schemas, with the records of Confluent's registry
-// (docs/internals/format/schemas.md).
+// (format-schemas.md).
 //
 // A state is the result of a sequence of records, and is kept in two places. The shard of the
 // topic's leader owns a machine, whose state includes uncommitted records and decides all changes.

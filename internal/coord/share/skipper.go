@@ -8,7 +8,7 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// skipRequest is the JSON form of a Skip; see docs/internals/format/share-state.md.
+// skipRequest is the JSON form of a Skip; see internal/coord/sharestore/format-share-state.md.
 type skipRequest struct {
 	Group     []byte        `json:"group"` // an ID need not be UTF-8
 	Topic     kafka.TopicID `json:"topic"`

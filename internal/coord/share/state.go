@@ -104,7 +104,7 @@ const (
 	delayBit  = 0x08
 )
 
-// AppendTo appends the state's encoding (docs/internals/format/share-state.md).
+// AppendTo appends the state's encoding (internal/coord/sharestore/format-share-state.md).
 func (s State) AppendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(s.End))
 	b = binary.AppendUvarint(b, uint64(s.Dead))

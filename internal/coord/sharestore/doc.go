@@ -4,7 +4,7 @@
 //
 // A [Table] has the states of one group. It is a part of the coordinator's state machine (package
 // group), whose shard owns it. A [Store] carries the calls between leaders and coordinators. The
-// records and the calls are described in docs/internals/format/share-state.md.
+// records and the calls are described in format-share-state.md.
 //
 // Invariants:
 //

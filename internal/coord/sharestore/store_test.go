@@ -9,7 +9,7 @@ import (
 	"chronik/test/golden"
 )
 
-// The bytes are those of docs/internals/format/share-state.md. Package group tests the records, and
+// The bytes are those of format-share-state.md. Package group tests the records, and
 // the operations on a Table, with failovers of the coordinator.
 func TestFormatsOfCalls(t *testing.T) {
 	key := share.Key{Group: "g", Partition: kafka.TopicPartition{Topic: kafka.TopicID{1}, Partition: 1}}

@@ -1,6 +1,6 @@
 // Package txn coordinates transactions. For each transactional ID it keeps the producer's ID and
 // epoch and the partitions of its transaction in __transaction_state, in Kafka's record formats
-// (docs/internals/format/transaction-state.md), and writes the markers that end a transaction in
+// (format-transaction-state.md), and writes the markers that end a transaction in
 // its partitions.
 //
 // Owner of state: each partition of __transaction_state has a [Machine], owned by its shard

@@ -13,7 +13,7 @@ import (
 	"chronik/test/golden"
 )
 
-// Records and calls between nodes have the bytes in docs/internals/format/transaction-state.md.
+// Records and calls between nodes have the bytes in format-transaction-state.md.
 func TestFormats(t *testing.T) {
 	want := newTransaction("transactional-id", 1<<40)
 	want.producer.Epoch, want.lastEpoch, want.previous, want.next = 7, 6, 1<<39, 1<<41

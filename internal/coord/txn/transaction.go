@@ -169,7 +169,7 @@ func (t *transaction) describe() Description {
 	}
 }
 
-// The versions of the records in __transaction_state (docs/internals/format/transaction-state.md).
+// The versions of the records in __transaction_state (format-transaction-state.md).
 const (
 	keyVersion   = 0
 	valueVersion = 1

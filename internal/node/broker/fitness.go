@@ -94,7 +94,7 @@ func (b *Broker) holdingUp(replicas []kafka.TopicPartition) []kafka.TopicPartiti
 	return replicas[:min(len(replicas), failingMax)]
 }
 
-// fitnessRPC is described in docs/internals/format/peer.md.
+// fitnessRPC is described in internal/cluster/peer/format-peer.md.
 var fitnessRPC = peer.RPC[[]byte, *health.Fitness]{Method: peer.Fitness, Request: peer.Raw, Response: peer.JSON[health.Fitness]()}
 
 // fitnessWait is short, because the nodes that matter are the least likely to respond.

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/coord/share"
 )
 
-// Letter is the content of a dead letter's headers; see docs/internals/format/dead-letter.md.
+// Letter is the content of a dead letter's headers; see format-dead-letter.md.
 type Letter struct {
 	Topic      string `json:"topic"`
 	Partition  int32  `json:"partition"`

@@ -248,7 +248,7 @@ type passed struct {
 }
 
 // passRPC returns the RPC between nodes that carries an HTTP client's identity and a request body,
-// as for the methods ClientCall and ClientGet; see docs/internals/format/peer.md.
+// as for the methods ClientCall and ClientGet; see internal/cluster/peer/format-peer.md.
 func passRPC(m peer.Method) peer.RPC[passed, []byte] {
 	encode := func(p passed) []byte {
 		b := make([]byte, 0, len(p.body)+128)

@@ -14,5 +14,5 @@
 //   - The lost nodes are fenced from the bucket before any survivor can start.
 //   - A dry run, a refusal and a declined confirmation leave a member of the old cluster.
 //
-// Start reading at recover.go. docs/internals/format/recovery.md describes the formats.
+// Start reading at recover.go. format-recovery.md describes the formats.
 package survivors

@@ -10,5 +10,5 @@
 // leads, and the offsets of the groups that it coordinates (node.go, report.go). Package restore
 // reads all of this.
 //
-// The formats are in docs/internals/format/backup.md.
+// The formats are in format-backup.md.
 package backup

@@ -8,7 +8,7 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats pins the objects of docs/internals/format/backup.md. A Group is also the body of the
+// TestFormats pins the objects of format-backup.md. A Group is also the body of the
 // peer method FollowOffsets.
 func TestFormats(t *testing.T) {
 	golden.JSON[Report](t, "report")

@@ -29,7 +29,7 @@ const (
 )
 
 // Schemas keeps copies of the schema registry in the cluster's directory. It implements
-// schemas.Archive; the format is in docs/internals/format/schemas.md.
+// schemas.Archive; the format is in internal/coord/schemas/format-schemas.md.
 type Schemas struct {
 	bucket    bucket.Bucket
 	directory func() string

@@ -1,6 +1,6 @@
 // Package format defines the objects of tiered partitions in the bucket: segment objects with
-// record batches, and manifests that list them (docs/internals/format/archive.md); and packs with
-// the newest batches of many partitions, for a second region (docs/internals/format/pack.md).
+// record batches, and manifests that list them (format-archive.md); and packs with
+// the newest batches of many partitions, for a second region (format-pack.md).
 //
 //   - An object is written once and never changes. Each attempt to write one has a new key.
 //   - [Writer] produces a segment object as a stream, verifies every batch, and keeps one read of

@@ -106,7 +106,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// TestFormats pins the formats of docs/internals/format/archive.md byte for byte.
+// TestFormats pins the formats of format-archive.md byte for byte.
 func TestFormats(t *testing.T) {
 	l := newLog(t, 8, 10)
 	b, o := write(t, l, 0)

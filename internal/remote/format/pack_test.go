@@ -153,7 +153,7 @@ func TestDamagedPacks(t *testing.T) {
 	}
 }
 
-// TestPackFormat pins the format of docs/internals/format/pack.md byte for byte.
+// TestPackFormat pins the format of format-pack.md byte for byte.
 func TestPackFormat(t *testing.T) {
 	b, want := pack(t, &PackWriter{}, []*log.Log{newLog(t, 7, 10), newLog(t, 8, 20)}, 0, 400)
 	stored := golden.Check(t, "pack", b)

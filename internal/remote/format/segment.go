@@ -170,7 +170,8 @@ func (s *Segment) Object(key string, size int64) Object {
 }
 
 // ReadProducers returns the state of the producers at the object's end
-// (docs/internals/format/producer-snapshot.md), without open transactions; empty if there are none.
+// (internal/storage/log/format-producer-snapshot.md), without open transactions; empty if there are
+// none.
 func (s *Segment) ReadProducers(r io.ReaderAt) ([]byte, error) {
 	b := make([]byte, s.sections[sectionProducers].length)
 	if err := readAt(r, b, s.Bytes); err != nil {

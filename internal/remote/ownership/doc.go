@@ -12,5 +12,5 @@
 // replicas whether they may delete their copies of uploaded records. An operator can force a claim
 // (claim_force.go), and so can the survivors of a lost majority (seize.go).
 //
-// Start reading at owner.go. The formats are in docs/internals/format/backup.md.
+// Start reading at owner.go. The formats are in internal/remote/backup/format-backup.md.
 package ownership

@@ -1,8 +1,8 @@
 // Package publish publishes the newest records of tiered partitions in the bucket, so that a
 // cluster in a second region can follow some seconds behind (docs/features/region.md).
 //
-// At each interval, a node writes a pack (docs/internals/format/pack.md) with the records that were
-// committed since its last pack in all partitions that it leads. Invariants:
+// At each interval, a node writes a pack (internal/remote/format/format-pack.md) with the records
+// that were committed since its last pack in all partitions that it leads. Invariants:
 //
 //   - The packs in the bucket and the tier have all records up to the published end of a partition.
 //     So a new leader begins where the ends in the newest packs of all nodes say, or at the end of

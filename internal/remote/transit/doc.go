@@ -25,5 +25,5 @@
 //   - A node without traffic makes no requests, once the objects are deleted.
 //
 // Relay.mu guards the objects and the queues of all senders, and is not held over I/O. Start
-// reading at relay.go. The formats are in docs/internals/format/transit.md.
+// reading at relay.go. The formats are in format-transit.md.
 package transit

@@ -11,7 +11,7 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Frame types, beside those of package replication; see docs/internals/format/transit.md. Numbers
+// Frame types, beside those of package replication; see format-transit.md. Numbers
 // are little-endian.
 const (
 	frameDecline   byte = 64 // follower to leader

@@ -211,7 +211,7 @@ func (l *Log) checkSound(segments []*segment) error {
 	return nil
 }
 
-// The cleaner's state (docs/internals/format/cleaner.md) records how far a log was compacted. If
+// The cleaner's state (format-cleaner.md) records how far a log was compacted. If
 // the state is lost, the log counts as never compacted, which only costs a pass over the whole log.
 const (
 	cleanerName = "cleaner"

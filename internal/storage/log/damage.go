@@ -259,7 +259,7 @@ func (l *Log) reach(s *segment, size int64) error {
 	return file.Truncate(size)
 }
 
-// The file "damage" (docs/internals/format/damage.md) has the known damaged ranges, so that a
+// The file "damage" (format-damage.md) has the known damaged ranges, so that a
 // replica with missing records does not count as complete after a restart. Opening a log checks the
 // ranges again, because the files may have been restored.
 const (

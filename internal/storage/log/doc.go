@@ -28,5 +28,5 @@
 //     checkpoint, and replay continues from there.
 //
 // Start reading at log.go (state), then append.go, read.go and recover.go; for compaction at
-// clean.go, then swap.go. The formats are in docs/internals/format.
+// clean.go, then swap.go. The formats are in format-*.md.
 package log

@@ -105,7 +105,7 @@ func (h epochHistory) contradicts(s *segment, e *entry, logStart kafka.Offset) b
 	return last.next > logStart && last.epoch >= 0 && last.epoch != h.at(last.base)
 }
 
-// The file has a header, the entries and a checksum (docs/internals/format/epochs.md).
+// The file has a header, the entries and a checksum (format-epochs.md).
 const (
 	epochsHeaderSize = 24
 	epochsEntrySize  = 12

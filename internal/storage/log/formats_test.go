@@ -8,7 +8,7 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats compares a partition's files with docs/internals/format (epochs, producer-snapshot,
+// TestFormats compares a partition's files with format-*.md (epochs, producer-snapshot,
 // cleaner, index), byte for byte.
 func TestFormats(t *testing.T) {
 	same := func(what string, err error, got, want any) {

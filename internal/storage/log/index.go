@@ -10,7 +10,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// An index file (docs/internals/format/index.md) has a header and an entry of fixed size for each
+// An index file (format-index.md) has a header and an entry of fixed size for each
 // interval of the segment. It is the offset index, the time index and the checksums in one file.
 const (
 	indexEntrySize  = 32

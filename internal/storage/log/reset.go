@@ -15,7 +15,7 @@ type ResetState struct {
 	// Epochs are the leader epochs that began at or below Offset.
 	Epochs []kafka.EpochOffset
 	// Producers is a snapshot of the producer state at Offset
-	// (docs/internals/format/producer-snapshot.md); empty if there is none.
+	// (format-producer-snapshot.md); empty if there is none.
 	Producers []byte
 }
 

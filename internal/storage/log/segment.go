@@ -241,7 +241,7 @@ func (s *segment) dropCache(from, to int64) {
 }
 
 // ProducersAt returns a snapshot of the producer state at an offset
-// (docs/internals/format/producer-snapshot.md) for a log that continues there without later
+// (format-producer-snapshot.md) for a log that continues there without later
 // records; nil if there are no producers. All transactions that began before the offset must be
 // decided, and count as ended. At the start of a segment the state is exact. Elsewhere it lacks
 // each producer whose last five batches are all at or after the offset.

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// The file "segments" (docs/internals/format/segments.md) lists the sealed segments and how far
+// The file "segments" (format-segments.md) lists the sealed segments and how far
 // each one reaches, so that a missing segment is not taken for a gap that compaction has left.
 //
 // An entry stays true until the log is truncated, whatever else happens, so the file needs no order

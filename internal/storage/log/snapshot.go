@@ -11,7 +11,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A producer snapshot (docs/internals/format/producer-snapshot.md) is the producer state at an
+// A producer snapshot (format-producer-snapshot.md) is the producer state at an
 // offset.
 const (
 	snapshotHeaderSize = 32

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Compaction replaces several segments with one (docs/internals/format/cleaner.md). The new files
+// Compaction replaces several segments with one (format-cleaner.md). The new files
 // and their temporary names are synced first. Then the swap file, which describes the replacement,
 // is made durable: before this step nothing has changed, and after it the replacement will be
 // completed. Then the files are renamed, the replaced files are removed, and finally the swap file

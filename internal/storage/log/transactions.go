@@ -13,7 +13,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// A transaction index (docs/internals/format/index.md) lists the transactions whose abort markers
+// A transaction index (format-index.md) lists the transactions whose abort markers
 // are in the segment. The file exists only if there are such transactions, and can be rebuilt from
 // the log.
 const (

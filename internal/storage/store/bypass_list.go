@@ -17,7 +17,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// The file "bypass" (docs/internals/format/node.md) lists the logs whose appends may bypass the
+// The file "bypass" (format-node.md) lists the logs whose appends may bypass the
 // WAL. A log is durably listed before the first such append, and until all of them are synced. So
 // after a crash, the file tells recovery which logs continue beyond the WAL, and tells the
 // controller which replicas may have lost records, whatever their topics' settings are by then.

@@ -279,7 +279,7 @@ func (p *Partition) syncLog(l *log.Log) (log.Checkpoint, error) {
 	return c, nil
 }
 
-// opKind is the kind of a WAL operation; docs/internals/format/wal.md lists their fields.
+// opKind is the kind of a WAL operation; internal/storage/wal/format-wal.md lists their fields.
 type opKind uint8
 
 const (

@@ -16,7 +16,7 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats pins the identity, the checkpoint and the WAL operations of docs/internals/format
+// TestFormats pins the identity, the checkpoint and the WAL operations of format-*.md
 // byte for byte.
 func TestFormats(t *testing.T) {
 	identity := Identity{Directory: [16]byte{1, 2, 3, 15: 16}, NodeID: 1 << 20, ClusterID: "MGlTWFKR3uTFngEBxOPygw"}

@@ -11,7 +11,7 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Identity is the content of the file "node" (docs/internals/format/node.md).
+// Identity is the content of the file "node" (format-node.md).
 type Identity struct {
 	Directory [16]byte // random, chosen when the directory is created, so a wiped disk gets a new ID
 	NodeID    int32

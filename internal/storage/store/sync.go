@@ -240,7 +240,7 @@ func (s *Store) pause(d time.Duration) {
 	}
 }
 
-// checkpoint is the content of the file "checkpoint" (docs/internals/format/checkpoint.md): the
+// checkpoint is the content of the file "checkpoint" (format-checkpoint.md): the
 // start of replay and the synced state of every partition.
 //
 // A checkpoint lets the WAL reuse its files. It takes the WAL's durable end, say LSN 9000, syncs

@@ -17,7 +17,7 @@ import (
 // cache. The page cache survives a kill, but the WAL's pending group does not. Suppose that the WAL
 // on the disk ends at offset 100, and the leader has acknowledged up to 130 when it is killed. A
 // recovery that stopped at the WAL's end would discard 30 acknowledged records. So the file
-// "unlogged" (docs/internals/format/node.md) lists the logs to which a leader appends in this way,
+// "unlogged" (format-node.md) lists the logs to which a leader appends in this way,
 // and recovery keeps the valid batches that follow in their segments.
 //
 // This applies only within the same boot of the machine, so the file needs no sync. After a power

@@ -37,7 +37,7 @@ type walPlace struct {
 	former string
 }
 
-// walOwner is the content of the owner file (docs/internals/format/node.md).
+// walOwner is the content of the owner file (format-node.md).
 type walOwner struct {
 	id        [16]byte // walPlace.id
 	directory [16]byte // Identity.Directory

@@ -31,7 +31,7 @@ const (
 	markInterval = time.Second
 )
 
-// mark is the content of a mark file (docs/internals/format/node.md).
+// mark is the content of a mark file (format-node.md).
 type mark struct {
 	stamp int64 // the time of the last start or clean stop, in Unix nanoseconds; 0 if unknown
 	// previous is the stamp that the data directory may still have while the stamp is changed.

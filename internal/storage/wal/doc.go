@@ -28,6 +28,6 @@
 //     same place again.
 //
 // State: everything guarded by Log.mu is in log.go. The files belong to the writer goroutine,
-// except for spare ones (files.go). The format is in docs/internals/format/wal.md. Start reading at
+// except for spare ones (files.go). The format is in format-wal.md. Start reading at
 // log.go, then writer.go; recovery is in scan.go.
 package wal

@@ -8,7 +8,7 @@ import (
 	"chronik/internal/base/cursor"
 )
 
-// The format on disk, see docs/internals/format/wal.md. All numbers are little-endian.
+// The format on disk, see format-wal.md. All numbers are little-endian.
 const (
 	fileMagic     = 0x4c41574b4e524843 // "CHRNKWAL"
 	groupMagic    = 0x50524757         // "WGRP"

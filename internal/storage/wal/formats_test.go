@@ -8,7 +8,7 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats compares a file header and a group with docs/internals/format/wal.md, byte for byte.
+// TestFormats compares a file header and a group with format-wal.md, byte for byte.
 func TestFormats(t *testing.T) {
 	h := header{number: 1 << 33, salt: 0x0102030405060708, first: 1 << 34}
 	block := make([]byte, headerBlock)

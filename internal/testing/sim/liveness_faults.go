@@ -96,7 +96,8 @@ func (l *liveness) dropLarge(ways []direction) ailment {
 	return l.impair(fmt.Sprint("large packets are lost ", ways), ways, simnet.Defect{MTU: mtu})
 }
 
-// kindOffset is the position of a connection's kind in its handshake (format/peer.md).
+// kindOffset is the position of a connection's kind in its handshake
+// (internal/cluster/peer/format-peer.md).
 const kindOffset = 14
 
 var replicationKinds = []peer.Kind{peer.Hot, peer.CatchUp, peer.RelayedHot, peer.RelayedCatchUp}

@@ -6,6 +6,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -25,6 +26,9 @@ var (
 	blockStart = regexp.MustCompile(`\n(\n| *([-|#]|\d+\.))`)
 )
 
+// withPages are the directories that hold pages. Formats are described beside their code.
+var withPages = []string{".", "docs", "internal"}
+
 // pages returns the manual's pages by path, without their blocks of code.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
@@ -33,7 +37,7 @@ func pages(t *testing.T) map[string]string {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && name != "." && name != "docs" && !strings.HasPrefix(name, "docs/") {
+		if top, _, _ := strings.Cut(name, "/"); d.IsDir() && !slices.Contains(withPages, top) {
 			return fs.SkipDir
 		}
 		if path.Ext(name) != ".md" {

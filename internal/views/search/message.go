@@ -12,8 +12,8 @@ import (
 	"chronik/internal/coord/schemas/serde"
 )
 
-// The messages of the peer method SearchRecords are JSON (docs/internals/format/peer.md). Bytes are
-// in base64.
+// The messages of the peer method SearchRecords are JSON (internal/cluster/peer/format-peer.md).
+// Bytes are in base64.
 
 // NoTime stands for no limit in Since.
 const NoTime = math.MinInt64

@@ -147,8 +147,8 @@ func byName(rows []row) iter.Seq[[]row] {
 	}
 }
 
-// pack encodes the rows for an answer (docs/internals/format/peer.md). JSON would take longer than
-// reading the records.
+// pack encodes the rows for an answer (internal/cluster/peer/format-peer.md). JSON would take
+// longer than reading the records.
 func (t *table) pack() []byte {
 	packed := make([]byte, 0, t.idBytes+rowPacked*len(t.rows))
 	for _, r := range t.rows {

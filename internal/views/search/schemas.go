@@ -246,7 +246,7 @@ func (d *decoder) printed() (texts [2][]byte) {
 	return texts
 }
 
-// The flags of an entry in an index file's list of schema IDs (docs/internals/format/search.md).
+// The flags of an entry in an index file's list of schema IDs (format-search.md).
 const (
 	flagKey = 1 << iota
 	flagGUID

@@ -15,7 +15,7 @@ import (
 
 // setByEntry is a hidden entry in a group's configuration, with the host, claimed roles and
 // principal of the client that configured its dead letters. See MayCopy and
-// docs/internals/format/dead-letter.md.
+// internal/node/deadletter/format-dead-letter.md.
 const setByEntry = "chronik.dead.letters.set.by"
 
 func deadLetterTopic(group map[string]string) string {

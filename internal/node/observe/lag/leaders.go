@@ -31,7 +31,7 @@ type Led struct {
 }
 
 // statusRPC asks a leader about share partitions. The response has a [Led] for each key, or nil if
-// the node does not lead its partition; see docs/internals/format/peer.md.
+// the node does not lead its partition; see internal/cluster/peer/format-peer.md.
 var statusRPC = peer.RPC[[]share.Key, *[]*Led]{
 	Method: peer.ShareStatus, Malformed: kafka.ErrInvalidRequest,
 	Request: peer.Binary(encodeKeys, decodeKeys), Response: peer.JSON[[]*Led](),

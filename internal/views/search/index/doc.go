@@ -19,6 +19,6 @@
 // log.
 //
 // Every page of a file has a checksum. A damaged file is rebuilt from the log. The format is in
-// docs/internals/format/search.md. Start reading at filter.go, then values.go, gaps.go, places.go,
-// builder.go, range.go and expression.go.
+// internal/views/search/format-search.md. Start reading at filter.go, then values.go, gaps.go,
+// places.go, builder.go, range.go and expression.go.
 package index

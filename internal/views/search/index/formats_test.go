@@ -9,8 +9,8 @@ import (
 	"chronik/test/golden"
 )
 
-// TestFormats pins an index file (docs/internals/format/search.md) by its hash: the smallest has 76
-// KiB.
+// TestFormats pins an index file (internal/views/search/format-search.md) by its hash: the smallest
+// has 76 KiB.
 func TestFormats(t *testing.T) {
 	defer func(actual uint32) { rules = actual }(rules)
 	rules = 1 // depends on the version of Go

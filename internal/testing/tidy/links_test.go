@@ -26,8 +26,9 @@ var (
 	blockStart = regexp.MustCompile(`\n(\n| *([-|#]|\d+\.))`)
 )
 
-// withPages are the directories that hold pages. Formats are described beside their code.
-var withPages = []string{".", "docs", "internal"}
+// withPages are the directories that hold pages. Formats and tests are described beside their
+// code.
+var withPages = []string{".", "docs", "internal", "test"}
 
 // pages returns the manual's pages by path, without their blocks of code.
 func pages(t *testing.T) map[string]string {

@@ -8,7 +8,7 @@ dir=$(cd "$1/share/doc/chronik" && pwd)
 cd "$(dirname "$0")/.."
 
 documents=(LICENSE THIRD_PARTY_NOTICES ./*.md docs deploy internal/*/*/format-*.md internal/testing/sim/README.md
-  test/README.md test/mutate/mutations.md)
+  internal/cluster/controller/formation/decisions.md test/README.md test/mutate/mutations.md)
 list() {
   if git ls-files --error-unmatch LICENSE >/dev/null 2>&1; then
     git ls-files -z "${documents[@]}" # without the builder's own notes

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 var (
 	long     = flag.Bool("long", false, "send 1 GB and kill more often")
 	size     = flag.Int64("bytes", 48<<20, "bytes of text to send")
-	unfrozen = flag.Bool("unfrozen", false, "keep the process running after a power cut; see docs/internals/decisions/power-cut-test.md")
+	unfrozen = flag.Bool("unfrozen", false, "keep the process running after a power cut; see test/ext4/doc.go")
 	seed     = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the times of the kills")
 )
 

@@ -36,7 +36,7 @@ type synced struct {
 
 // Data is durable if its fdatasync returned before the cut started. The power-cut tests rely on
 // that. A sync during the cut that must allocate or convert extents may return success without
-// writing; the log counts these. See docs/internals/decisions/power-cut-test.md.
+// writing; the log counts these.
 func TestCut(t *testing.T) {
 	disk := ext4.New(t)
 	for _, kind := range []string{"growing", "fallocated", "zeroed"} {

@@ -21,11 +21,11 @@ func TestReleaseNamesItsLevels(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &got); err != nil || got.Lowest != compat.Oldest || got.Highest != compat.Newest {
 		t.Errorf("want the levels %d to %d: %s, %v", compat.Oldest, compat.Newest, out, err)
 	}
-	page, err := os.ReadFile("../../docs/operate/upgrade.md")
+	page, err := os.ReadFile("../../docs/reference/levels.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if row := fmt.Sprintf("| %s | %d |", Version, compat.Newest); !strings.Contains(string(page), "\n"+row) {
-		t.Errorf("the table of versions in docs/operate/upgrade.md has no row %s", row)
+		t.Errorf("docs/reference/levels.md has no row %s; see TestPage in package compat", row)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/testkit"
@@ -119,7 +120,7 @@ func upgradeWithRegistry(t *testing.T, c *node.Cluster, check func()) *ledger {
 		_, reading := l.nodes[i].Subjects(ctx)
 		for _, err := range []error{reading, registerOnce(ctx, l.nodes[i])} {
 			if codeOf(err) != 50301 || !strings.Contains(err.Error(), "chronik cluster upgrade") {
-				t.Errorf("node %d below level %d: %v", m.ID, metadata.SchemasLevel, err)
+				t.Errorf("node %d below level %d: %v", m.ID, compat.SchemaRegistry.Level, err)
 			}
 		}
 		check()

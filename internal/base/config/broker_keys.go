@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/memory"
 )
 
@@ -41,7 +42,7 @@ var nodeKeys = []Key{
 			"The prefix https:// enables TLS with tls.cert and tls.key. See docs/features/schemas.md.").flag("schemas"),
 	boolean("schemas.safe.delete", true, func(c *Config) *bool { return &c.SchemasSafeDelete },
 		"Whether the schema registry refuses a permanent deletion without force=true while retained records "+
-			"may use the schema.").own().dynamic().level(9),
+			"may use the schema.").own().dynamic().needs(compat.SchemaRegistry),
 	text("apply.file", "", func(c *Config) *string { return &c.ApplyFile }, nil,
 		"A YAML file of topics, settings, ACLs, quotas and schemas, applied at startup and whenever it changes. Nothing is deleted. See "+
 			"docs/operate/apply.md.").own(),
@@ -118,7 +119,7 @@ var topicDefaultKeys = []Key{
 	forTopic("log.message.timestamp.before.max.ms", "message.timestamp.before.max.ms", 1).dynamic(),
 	forTopic("log.message.timestamp.type", "message.timestamp.type", 1).dynamic(),
 	forTopic("min.insync.replicas", "min.insync.replicas", 1).dynamic(),
-	forTopic("log.preallocate", "preallocate", 1).dynamic().level(1, "false"),
+	forTopic("log.preallocate", "preallocate", 1).dynamic().needs(compat.KafkaTopicKeys, "false"),
 	forTopic("log.retention.bytes", "retention.bytes", 1).dynamic(),
 	forTopic("log.retention.hours", "retention.ms", hour).after("log.retention.ms", "log.retention.minutes"),
 	forTopic("log.retention.minutes", "retention.ms", minute).after("log.retention.ms").unset(),
@@ -127,7 +128,7 @@ var topicDefaultKeys = []Key{
 	forTopic("log.roll.hours", "segment.ms", hour).after("log.roll.ms"),
 	forTopic("log.roll.ms", "segment.ms", 1).dynamic().unset(),
 	forTopic("log.sync", "sync", 1),
-	forTopic("replication.via", viaKey, 1).dynamic().level(12),
+	forTopic("replication.via", viaKey, 1).dynamic().needs(compat.BucketReplication),
 	forTopic("table.interval.ms", "chronik.table.interval.ms", 1).own(),
 	forTopic("table.value", "chronik.table.value", 1).own(),
 	forTopic("unclean.leader.election.enable", "unclean.leader.election.enable", 1).dynamic(),
@@ -193,7 +194,7 @@ var serverKeys = []Key{
 	scaled("fetch.backlog.delay.max.ms", Int, 500, 0, 500, int64(time.Millisecond),
 		func(c *Config) *time.Duration { return &c.FetchBacklogDelayMax },
 		"How long a Fetch of old records may be delayed to give producers priority, in milliseconds. With 0, consumers catch up at full "+
-			"speed, which can raise produce latency.").own().dynamic().level(8),
+			"speed, which can raise produce latency.").own().dynamic().needs(compat.BacklogDelay),
 	duration("group.min.session.timeout.ms", Int, 6_000, 0, func(c *Config) *time.Duration { return &c.GroupMinSessionTimeout },
 		"The minimum session timeout of a group member, in milliseconds."),
 	duration("group.max.session.timeout.ms", Int, 1_800_000, 1, func(c *Config) *time.Duration { return &c.GroupMaxSessionTimeout },
@@ -214,7 +215,7 @@ var serverKeys = []Key{
 		"How long a group without members and commits keeps its offsets, in milliseconds, even if the records still exist; -1 for no "+
 			"limit. With 0, the limit is offsets.retention.minutes plus the topic's retention.ms (90 days if that is -1). It then applies "+
 			"only to topics that keep their records forever, such as compacted ones, and only in clusters created with release 0.13 "+
-			"or later. Share groups never expire.").own().dynamic().level(GroupMaxIdleLevel),
+			"or later. Share groups never expire.").own().dynamic().needs(compat.GroupMaxIdle),
 	duration("offsets.retention.check.interval.ms", Long, 600_000, 1, func(c *Config) *time.Duration { return &c.OffsetsRetentionCheck },
 		"The interval between checks for expired offsets and for groups without members and offsets, in milliseconds."),
 }
@@ -303,7 +304,7 @@ var searchKeys = []Key{
 	number("search.index.cpu.percent", Int, 5, 1, 100, func(c *Config) *int { return &c.SearchIndexPercent },
 		"The percentage of CPU time that search indexing may use. While the node writes fewer than 5,000 records per second, indexing may "+
 			"use half of the CPUs. The newest records are indexed first; searches scan any that are not indexed yet.").own().dynamic(),
-	forTopic("search.index.enable", "chronik.search", 1).dynamic().level(4),
+	forTopic("search.index.enable", "chronik.search", 1).dynamic().needs(compat.Search),
 }
 
 // cleanerKeys configure log compaction on this node.
@@ -430,8 +431,5 @@ func (c *Config) AdmitsOversize() bool {
 }
 
 // GroupMaxIdleKey limits how long an abandoned group is kept. A limit applies by default only in
-// clusters that were formed at GroupMaxIdleLevel or above, so that an upgrade deletes no offsets.
-const (
-	GroupMaxIdleKey   = "group.max.idle.ms"
-	GroupMaxIdleLevel = 13
-)
+// clusters that were formed at compat.GroupMaxIdle or above, so that an upgrade deletes no offsets.
+const GroupMaxIdleKey = "group.max.idle.ms"

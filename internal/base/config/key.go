@@ -59,12 +59,12 @@ type Key struct {
 	Member bool
 	// Reported keys report the node's state, not the value that was set: see [Reported].
 	Reported bool
-	// Level is the cluster level from which clients can set the key: below that level, the cluster
-	// may have nodes that do not know the key. Known lists the values that may be set earlier, from
-	// level KnownFrom on.
-	Level     compat.Level
+	// Feature is what the cluster's level must have before clients can set the key: until then, the
+	// cluster may have nodes that do not know the key. Known lists the values that need only
+	// KnownFrom.
+	Feature   compat.Feature
 	Known     []string
-	KnownFrom compat.Level
+	KnownFrom compat.Feature
 
 	set func(*Config, string) error
 }
@@ -217,14 +217,15 @@ func SplitList(value string) []string {
 	return elements
 }
 
-func (k Key) dynamic() Key                              { k.Dynamic = true; return k }
-func (k Key) member() Key                               { k.Dynamic, k.Member = true, true; return k }
-func (k Key) level(l compat.Level, known ...string) Key { k.Level, k.Known = l, known; return k }
-func (k Key) knownFrom(l compat.Level) Key              { k.KnownFrom = l; return k }
-func (k Key) hidden() Key                               { k.Hidden = true; return k }
-func (k Key) own() Key                                  { k.Own = true; return k }
-func (k Key) flag(name string) Key                      { k.Flag = name; return k.own() }
-func (k Key) valid(what string) Key                     { k.Valid = what; return k }
+func (k Key) dynamic() Key          { k.Dynamic = true; return k }
+func (k Key) member() Key           { k.Dynamic, k.Member = true, true; return k }
+func (k Key) hidden() Key           { k.Hidden = true; return k }
+func (k Key) own() Key              { k.Own = true; return k }
+func (k Key) flag(name string) Key  { k.Flag = name; return k.own() }
+func (k Key) valid(what string) Key { k.Valid = what; return k }
+
+func (k Key) needs(f compat.Feature, known ...string) Key { k.Feature, k.Known = f, known; return k }
+func (k Key) knownFrom(f compat.Feature) Key              { k.KnownFrom = f; return k }
 
 // CheckLevel returns an error if clients cannot set the key to this value in a cluster of that
 // level. It accepts a nil key.
@@ -232,15 +233,15 @@ func (k *Key) CheckLevel(l compat.Level, value string) error {
 	if k == nil {
 		return nil
 	}
-	needed := k.Level
+	needed := k.Feature
 	if slices.Contains(k.Known, strings.ToLower(strings.TrimSpace(value))) {
 		needed = k.KnownFrom
 	}
-	if needed <= l {
+	if l.Has(needed) {
 		return nil
 	}
 	return fmt.Errorf("%s=%s requires cluster level %d; the cluster is at level %d, which allows nodes of an older release. "+
-		"After upgrading all nodes, run `chronik cluster upgrade`", k.Name, value, needed, l)
+		"After upgrading all nodes, run `chronik cluster upgrade`", k.Name, value, needed.Level, l)
 }
 
 // ForLevel returns the overrides for a topic that is created in a cluster of that level. It omits

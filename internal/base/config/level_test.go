@@ -3,6 +3,8 @@ package config
 import (
 	"maps"
 	"testing"
+
+	"chronik/internal/base/compat"
 )
 
 // Below its level a key is rejected, except for values that older nodes support.
@@ -40,7 +42,7 @@ func TestForLevel(t *testing.T) {
 
 func TestSyncBackground(t *testing.T) {
 	for value, ok := range map[string]bool{"commit": true, "interval": true, "background": false} {
-		if err := TopicKey("sync").CheckLevel(BackgroundSyncLevel-1, value); (err == nil) != ok {
+		if err := TopicKey("sync").CheckLevel(compat.BackgroundSync.Level-1, value); (err == nil) != ok {
 			t.Errorf("sync=%s below the level: %v", value, err)
 		}
 	}

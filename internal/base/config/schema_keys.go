@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+
+	"chronik/internal/base/compat"
 )
 
 // Validation says how the leaders of a topic check its records against the schema registry.
@@ -50,7 +52,7 @@ func schemaCheck(name string, field func(*Config) *SchemaCheck, doc string) Key 
 	k := oneOf(name, []string{"false", "true", "payload"}, checks, field, doc)
 	set := k.set
 	k.set = func(c *Config, value string) error { return set(c, strings.ToLower(value)) } // ignore case, as for a boolean
-	return k.own().hidden().level(9)
+	return k.own().hidden().needs(compat.SchemaRegistry)
 }
 
 func subjectStrategy(name string, field func(*Config) *SubjectStrategy, doc string) Key {
@@ -60,7 +62,7 @@ func subjectStrategy(name string, field func(*Config) *SubjectStrategy, doc stri
 	k.set = func(c *Config, value string) error {
 		return set(c, strings.TrimPrefix(value, "io.confluent.kafka.serializers.subject."))
 	}
-	return k.own().hidden().level(9)
+	return k.own().hidden().needs(compat.SchemaRegistry)
 }
 
 func validationContext(name, doc string) Key {
@@ -76,7 +78,7 @@ func validationContext(name, doc string) Key {
 				c.Topic.Validation.Context = "." + context
 			}
 			return nil
-		}}.own().hidden().level(9)
+		}}.own().hidden().needs(compat.SchemaRegistry)
 }
 
 // EnablesValidation reports whether the value of a topic key turns schema validation on.

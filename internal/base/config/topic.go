@@ -6,6 +6,8 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"chronik/internal/base/compat"
 )
 
 // Topic is the resolved configuration of one topic: its overrides, then the broker's values, then
@@ -114,12 +116,8 @@ const (
 	SyncBackground
 )
 
-const (
-	// BackgroundSyncInterval is the time between two syncs of a segment with SyncBackground.
-	BackgroundSyncInterval = 10 * time.Second
-	// BackgroundSyncLevel is the lowest cluster level with SyncBackground.
-	BackgroundSyncLevel = 13
-)
+// BackgroundSyncInterval is the time between two syncs of a segment with SyncBackground.
+const BackgroundSyncInterval = 10 * time.Second
 
 // TableKey is the topic key that says whether records are also written as a table, and TableIceberg
 // its value if they are.
@@ -173,33 +171,33 @@ const (
 var topicKeys = []Key{
 	boolean("chronik.backup", true, discard[bool],
 		"Whether the topic is included in backups (see backup.enable). Setting it to false deletes the topic's backup. It has no effect "+
-			"on a topic with remote.storage.enable.").own().level(12),
+			"on a topic with remote.storage.enable.").own().needs(compat.Backups),
 	oneOf(viaKey, []string{"network", viaBucket}, []bool{false, true}, func(c *Config) *bool { return &c.Topic.ViaBucket },
 		"How records reach followers in other racks. With bucket, they pass through object storage, which [avoids cross-zone "+
-			"traffic](zones.md) but adds about half a second of latency.").own().level(12),
+			"traffic](zones.md) but adds about half a second of latency.").own().needs(compat.BucketReplication),
 	boolean("chronik.schemas", false, discard[bool],
 		"Whether the topic _schemas belongs to the built-in schema registry, which is then its only writer. "+
-			"Set it to true to take over the topic of another registry, and to false to hand the topic to one.").own().level(9),
+			"Set it to true to take over the topic of another registry, and to false to hand the topic to one.").own().needs(compat.SchemaRegistry),
 	boolean("chronik.search", false, func(c *Config) *bool { return &c.Topic.Search },
 		"Whether the leaders of the topic's partitions build a search index. "+
-			"It takes about 4% of the size of the records. Without it, a search reads all records.").own().level(4),
+			"It takes about 4% of the size of the records. Without it, a search reads all records.").own().needs(compat.Search),
 	oneOf(TableKey, []string{"none", TableIceberg}, []bool{false, true}, func(c *Config) *bool { return &c.Topic.Table },
 		"Whether the topic's committed records are also written as an Apache Iceberg table into the bucket, "+
-			"where DuckDB, Spark, Trino and pyiceberg read them.").own().level(4),
+			"where DuckDB, Spark, Trino and pyiceberg read them.").own().needs(compat.Tables),
 	number("chronik.table.interval.ms", Long, 60_000, 1000, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.TableIntervalMillis },
 		"The commit interval of the topic's Iceberg table, in milliseconds. A shorter interval produces more and smaller files, which are "+
-			"merged later.").own().level(4),
+			"merged later.").own().needs(compat.Tables),
 	text("chronik.table.message", "", func(c *Config) *string { return &c.Topic.TableMessage }, nil,
-		"With chronik.table.value=protobuf, the message type of the record values. By default it is the first message in chronik.table.schema.").own().level(5),
+		"With chronik.table.value=protobuf, the message type of the record values. By default it is the first message in chronik.table.schema.").own().needs(compat.TableSchemas),
 	text("chronik.table.schema", "", func(c *Config) *string { return &c.Topic.TableSchema }, nil,
 		"The schema of the record values, depending on chronik.table.value. avro: an Avro schema in JSON. protobuf: a .proto file or a "+
-			"base64 descriptor set. json: the types of selected columns, such as `price decimal(12,2), created timestamptz`.").own().level(5),
+			"base64 descriptor set. json: the types of selected columns, such as `price decimal(12,2), created timestamptz`.").own().needs(compat.TableSchemas),
 	words("chronik.table.value", []string{TableJSON, TableBytes, TableAvro, TableProtobuf, TableRegistry},
 		func(c *Config) *string { return &c.Topic.TableValue },
 		"How the topic's table stores values. json: the fields of JSON objects become columns; other values are "+
 			"bytes. bytes: all values are bytes. avro, protobuf: the values have the schema in chronik.table.schema. "+
 			"registry: each value begins with the ID of its schema in the registry at schema.registry.url, or else in the built-in one.").
-		own().level(5, TableJSON, TableBytes).knownFrom(4),
+		own().needs(compat.TableSchemas, TableJSON, TableBytes).knownFrom(compat.Tables),
 	cleanupPolicy("cleanup.policy",
 		"How old records are removed. delete: whole segments beyond retention.ms or retention.bytes. compact: "+
 			"all but the last record of each key; records without a key are rejected. compact,delete: both."),
@@ -235,12 +233,12 @@ var topicKeys = []Key{
 			"milliseconds. The same applies to a transaction marker whose records are gone. A consumer that reads the topic from the start "+
 			"within this time sees every deletion."),
 	boolean(DeadLetterEnableKey, false, func(c *Config) *bool { return &c.Topic.DeadLetters },
-		"Whether share groups may write their dead letters to the topic.").hidden().level(11),
-	inert("file.delete.delay.ms", Long, "60000", "0..").because("the files of a segment are deleted as soon as no request reads them").level(1),
+		"Whether share groups may write their dead letters to the topic.").hidden().needs(compat.ShareGroups),
+	inert("file.delete.delay.ms", Long, "60000", "0..").because("the files of a segment are deleted as soon as no request reads them").needs(compat.KafkaTopicKeys),
 	number("flush.messages", Long, math.MaxInt64, 1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.FlushMessages }, "").
-		because(flushedAnyway).level(1),
+		because(flushedAnyway).needs(compat.KafkaTopicKeys),
 	number("flush.ms", Long, math.MaxInt64, 0, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.FlushMillis }, "").
-		because(flushedAnyway).level(1),
+		because(flushedAnyway).needs(compat.KafkaTopicKeys),
 	throttledReplicas("follower.replication.throttled.replicas",
 		"The follower replicas that follower.replication.throttled.rate throttles "+
 			"while they are out of sync: partition:broker, separated by commas, or * for all."),
@@ -251,17 +249,17 @@ var topicKeys = []Key{
 			"send to out-of-sync followers: partition:broker, separated by commas, or * for all."),
 	number("local.retention.bytes", Long, asTotal, asTotal, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.LocalRetentionBytes },
 		"The maximum size of a partition on a node's disk, in bytes; -2 for retention.bytes. Beyond it, "+
-			"segments that are already in the bucket are deleted from the disk. Only used with remote.storage.enable.").level(1),
+			"segments that are already in the bucket are deleted from the disk. Only used with remote.storage.enable.").needs(compat.KafkaTopicKeys),
 	number("local.retention.ms", Long, asTotal, asTotal, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.LocalRetentionMillis },
 		"How long segments that are in the bucket also stay on the nodes' disks, in milliseconds; "+
-			"-2 for retention.ms. Only used with remote.storage.enable.").level(1),
+			"-2 for retention.ms. Only used with remote.storage.enable.").needs(compat.KafkaTopicKeys),
 	number("max.compaction.lag.ms", Long, math.MaxInt64, 1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.MaxCompactionLagMillis },
 		"The maximum time that a record of a compacted topic stays uncompacted, in milliseconds. The active segment is closed after this time, even without further appends."),
 	number("max.message.bytes", Int, mib+12, 0, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.MaxMessageBytes },
 		"The maximum size of a batch after compression, in bytes. A larger one is rejected with MESSAGE_TOO_LARGE."),
 	inert("message.downconversion.enable", Boolean, "true", "").because("Kafka 4 removed down-conversion, and no longer supports the " +
-		"clients that need it").level(1).hidden(),
-	inert("message.format.version", String, "3.0-IV1", "").because("as in Kafka 4, the only message format is version 2").level(1).hidden(),
+		"clients that need it").needs(compat.KafkaTopicKeys).hidden(),
+	inert("message.format.version", String, "3.0-IV1", "").because("as in Kafka 4, the only message format is version 2").needs(compat.KafkaTopicKeys).hidden(),
 	number("message.timestamp.after.max.ms", Long, 3_600_000, 0, math.MaxInt64,
 		func(c *Config) *int64 { return &c.Topic.TimestampAfterMaxMillis },
 		"How far a record's timestamp may be ahead of the broker's clock, in milliseconds, "+
@@ -282,17 +280,17 @@ var topicKeys = []Key{
 		"The number of in-sync replicas that must have a record before it is acknowledged with acks=all; it "+
 			"is capped at the partition's number of replicas. If it is not set, it is 2 in a cluster of at least "+
 			"three brokers. If fewer are in sync, produce requests with acks=all fail with NOT_ENOUGH_REPLICAS."),
-	inert("preallocate", Boolean, "false", "").because("segments grow as they are written").level(1, "false"),
-	inert("remote.copy.lag.bytes", Long, "0", "-1..").because(uploadedAtOnce).level(1).hidden(),
-	inert("remote.copy.lag.ms", Long, "0", "-1..").because(uploadedAtOnce).level(1).hidden(),
+	inert("preallocate", Boolean, "false", "").because("segments grow as they are written").needs(compat.KafkaTopicKeys, "false"),
+	inert("remote.copy.lag.bytes", Long, "0", "-1..").because(uploadedAtOnce).needs(compat.KafkaTopicKeys).hidden(),
+	inert("remote.copy.lag.ms", Long, "0", "-1..").because(uploadedAtOnce).needs(compat.KafkaTopicKeys).hidden(),
 	boolean("remote.log.copy.disable", false, func(c *Config) *bool { return &c.Topic.RemoteCopyDisabled },
-		"Whether to stop uploading to the bucket. Records already there stay readable until they expire.").level(1),
+		"Whether to stop uploading to the bucket. Records already there stay readable until they expire.").needs(compat.KafkaTopicKeys),
 	boolean("remote.log.delete.on.disable", false, func(c *Config) *bool { return &c.Topic.RemoteDeleteOnDisable },
-		"Whether the topic's records in the bucket are deleted when remote.storage.enable becomes false.").level(1),
+		"Whether the topic's records in the bucket are deleted when remote.storage.enable becomes false.").needs(compat.KafkaTopicKeys),
 	boolean(remoteStorageKey, false, func(c *Config) *bool { return &c.Topic.RemoteStorage },
 		"Whether the topic uses tiered storage, which uploads closed segments to the bucket. retention.ms and retention.bytes then apply "+
 			"to the whole log, and local.retention.ms and local.retention.bytes to local disk. Compacted topics cannot use tiered storage.").
-		level(4, "false").knownFrom(1),
+		needs(compat.TieredStorage, "false").knownFrom(compat.KafkaTopicKeys),
 	number("retention.bytes", Long, -1, math.MinInt64, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionBytes },
 		"The size of a partition beyond which its oldest segments are deleted, in bytes; -1 for no limit. Segments roll at an eighth of "+
 			"this size (1 MiB at the least), so a partition stays close to the limit."),
@@ -303,8 +301,8 @@ var topicKeys = []Key{
 			"delays the deletion of its segment. Records without a timestamp use the time of the segment's last write."),
 	number("segment.bytes", Int, 1<<30, mib, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.SegmentBytes },
 		"The size at which a partition starts a new segment file, in bytes. Retention deletes whole segments."),
-	inert("segment.index.bytes", Int, "10485760", "4..").because("an index grows with its segment; see index.interval.bytes").level(1),
-	inert("segment.jitter.ms", Long, "0", "0..").because("segments roll by segment.ms alone").level(1),
+	inert("segment.index.bytes", Int, "10485760", "4..").because("an index grows with its segment; see index.interval.bytes").needs(compat.KafkaTopicKeys),
+	inert("segment.jitter.ms", Long, "0", "0..").because("segments roll by segment.ms alone").needs(compat.KafkaTopicKeys),
 	number("segment.ms", Long, week, 1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.SegmentMillis },
 		"The age at which a partition starts a new segment file even if the current one is not full, in milliseconds."),
 	oneOf("sync", []string{"commit", "interval", "background"}, []SyncMode{SyncCommit, SyncInterval, SyncBackground},
@@ -313,7 +311,7 @@ var topicKeys = []Key{
 			"they are acknowledged first, and fsynced within log.sync.interval.ms. With [background](background-sync.md), they also "+
 			"bypass the write-ahead log, so they are written only once, as in Kafka, and are fsynced every 10 seconds; this requires "+
 			"cluster level 13. Killing one node's process loses no records in any mode, even without other replicas.").
-		own().level(BackgroundSyncLevel, "commit", "interval"),
+		own().needs(compat.BackgroundSync, "commit", "interval"),
 	never(uncleanElection, "Must be false. To elect a replica outside the ISR, which can lose records, run chronik cluster elect --unclean.",
 		"request such an election with chronik cluster elect --unclean"),
 }
@@ -338,7 +336,7 @@ var refusedTopicKeys = map[string]string{
 }
 
 func compressionLevel(name string, def, lowest, highest int64, field func(*Config) *int32, doc string) Key {
-	k := number(name, Int, def, lowest, highest, field, doc).level(1)
+	k := number(name, Int, def, lowest, highest, field, doc).needs(compat.KafkaTopicKeys)
 	set := k.set
 	k.set = func(c *Config, value string) error {
 		if err := set(c, value); err != nil || lowest != -1 || *field(c) != 0 {
@@ -352,7 +350,7 @@ func compressionLevel(name string, def, lowest, highest int64, field func(*Confi
 // throttledReplicas returns a key that `kafka-reassign-partitions --throttle` sets. Package
 // rebalance reads it from the metadata.
 func throttledReplicas(name, doc string) Key {
-	k := text(name, "", discard[string], nil, doc).level(1).valid("partition:broker, ... or *")
+	k := text(name, "", discard[string], nil, doc).needs(compat.KafkaTopicKeys).valid("partition:broker, ... or *")
 	k.Type = List
 	k.set = func(_ *Config, value string) error {
 		for _, e := range SplitList(value) {

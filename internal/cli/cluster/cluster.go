@@ -19,7 +19,6 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 )
@@ -136,7 +135,7 @@ If the level cannot be raised, the command prints the reason and exits with 1.
 				return err
 			}
 			var warning string
-			if v == nil || v.Level < metadata.StaticLevel {
+			if v == nil || !v.Level.Has(compat.SharedMinInsync) {
 				warning = minInsyncWarning(cmd, c)
 			}
 			if err := raiseLevel(cmd.Context(), c, dryRun); err != nil {

@@ -9,12 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/admin"
 )
 
-// minInsyncWarning returns a warning if metadata.StaticLevel may make writes less durable, or "".
+// minInsyncWarning returns a warning if compat.SharedMinInsync may make writes less durable, or "".
 func minInsyncWarning(cmd *cobra.Command, c *connect.ClusterFlags) string {
 	var nodes []admin.Config
 	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) (err error) {
@@ -22,7 +23,7 @@ func minInsyncWarning(cmd *cobra.Command, c *connect.ClusterFlags) string {
 		return err
 	})
 	if err != nil {
-		return fmt.Sprintf("cannot check whether level %d lowers min.insync.replicas: %v", metadata.StaticLevel, err)
+		return fmt.Sprintf("cannot check whether level %d lowers min.insync.replicas: %v", compat.SharedMinInsync.Level, err)
 	}
 	return loweredMinInsync(nodes)
 }
@@ -47,5 +48,5 @@ func loweredMinInsync(nodes []admin.Config) string {
 		return ""
 	}
 	return fmt.Sprintf("level %d lowers %s from %d to %d, the value in the nodes' settings, so acks=all is less durable; "+
-		"to keep %[3]d, remove that setting", metadata.StaticLevel, key, now, next)
+		"to keep %[3]d, remove that setting", compat.SharedMinInsync.Level, key, now, next)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
@@ -372,7 +373,7 @@ func printPlaced(p *output.Lines, v *api.BalanceView) {
 // notePlacedLevel warns if the cluster's level is too low to keep automatic balancing from moving
 // replicas that an operator has chosen.
 func notePlacedLevel(cmd *cobra.Command, c *connect.ClusterFlags) {
-	if v, err := quickStatus(cmd, c); err == nil && v.Level > 0 && v.Level < metadata.PlacedLevel { // ignore errors: a move must work without HTTP
+	if v, err := quickStatus(cmd, c); err == nil && v.Level > compat.Oldest && !v.Level.Has(compat.PlacedReplicas) { // ignore errors: a move must work without HTTP
 		output.Note(cmd, "at level %d, the cluster may undo this move; "+
 			"to keep it, first run 'chronik cluster upgrade', or 'chronik cluster rebalance --stop'", v.Level)
 	}

@@ -15,13 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/cluster/rebalance"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/observe/health"
 )
@@ -123,7 +123,7 @@ func (r *removal) run(cmd *cobra.Command) error {
 		node := now.Broker(kafka.BrokerID(r.node))
 		// Drain a running node even if it is empty: another node must replace it as a voter, and it
 		// must get no replicas until it is stopped.
-		if idle := node.State == api.StateLive && now.Level >= rebalance.Level; (node.Replicas > 0 || idle) && !r.lost {
+		if idle := node.State == api.StateLive && now.Level.Has(compat.Moves); (node.Replicas > 0 || idle) && !r.lost {
 			if err := r.drain(cmd); err != nil || r.dryRun {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/crc32c"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -49,7 +50,7 @@ func (l *loop) diverges(m *raftpb.Message) bool {
 				ErrDiverged, proof, brokerOf(l.image, m.GetFrom()), path.Dir(l.o.Dir), DivergedAdvice)
 		}
 	}
-	if ofLeader && l.diverged.err != nil && l.image.Level() >= markLevel {
+	if ofLeader && l.diverged.err != nil && l.image.Has(compat.MetadataMarks) {
 		l.notify(m, noticeDiverged)
 	}
 	return l.diverged.err != nil
@@ -110,7 +111,7 @@ func (l *loop) forkedAt(m *raftpb.Message) uint64 {
 // namePrevious adds the checksum of the preceding entry to an append, in a field that Raft leaves
 // empty there.
 func (l *loop) namePrevious(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgApp && l.image.Level() >= markLevel {
+	if m.GetType() == raftpb.MsgApp && l.image.Has(compat.MetadataMarks) {
 		m.Context = l.previousSum(m)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/controller/formation"
@@ -91,7 +92,7 @@ func (l formationLog) Write(formed *pb.ClusterFormed) error {
 // for space on the disk.
 func (j *journal) store(flags uint64, r *recovered, member uint64) error {
 	m := markOf(member, r)
-	marks := r.image.Level() >= markLevel && !m.last.before(j.marker.found.last)
+	marks := r.image.Has(compat.MetadataMarks) && !m.last.before(j.marker.found.last)
 	if marks && !j.marker.found.exists() { // first, because a WAL without its mark counts as damaged
 		if err := vfs.ReplaceFile(j.marker.fs, j.marker.name, mark{member: member, alone: m.alone}.encode()); err != nil {
 			return err

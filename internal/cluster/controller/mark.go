@@ -24,9 +24,6 @@ import (
 // every entry and vote that other nodes know of. Its own sync follows at once, but nothing waits
 // for it. refill.go says what a node does if its WAL is behind the mark.
 
-// markLevel is the cluster level from which nodes keep a mark.
-const markLevel compat.Level = 14
-
 // entryID identifies a Raft entry.
 type entryID struct{ term, index uint64 }
 
@@ -227,7 +224,7 @@ func (l *loop) mark() mark {
 
 // marks reports whether this node keeps a mark.
 func (l *loop) marks() bool {
-	return (l.marked || l.image.Level() >= markLevel) && !l.refill.unbounded
+	return (l.marked || l.image.Has(compat.MetadataMarks)) && !l.refill.unbounded
 }
 
 func onlyVoter(cs *raftpb.ConfState, id uint64) bool {

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3"
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/cursor"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
@@ -244,7 +245,7 @@ func Inspect(fsys vfs.FS, dir string) (*Inspection, error) {
 	in := r.inspection()
 	in.Term = max(in.Term, m.term)
 	in.Loss = r.loss(dir, m)
-	in.Abstains = in.Loss != nil || !m.exists() && r.image.Level() >= markLevel
+	in.Abstains = in.Loss != nil || !m.exists() && r.image.Has(compat.MetadataMarks)
 	for _, e := range r.entries {
 		if err := in.add(e); err != nil {
 			return nil, err

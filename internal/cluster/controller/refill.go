@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3"
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/storage/wal"
 )
 
@@ -123,7 +124,7 @@ func (r *recovered) loss(dir string, m mark) error {
 // compareMark returns what the WAL has lost, and restores a lost term and vote in r.
 func (o *Options) compareMark(r *recovered, m mark) (refill, error) {
 	if !m.exists() {
-		unbounded := o.Transport != nil && o.Joined && r.image.Level() >= markLevel
+		unbounded := o.Transport != nil && o.Joined && r.image.Has(compat.MetadataMarks)
 		if unbounded {
 			o.Logger.Warn("the mark of the metadata WAL is missing or damaged, so the WAL may be incomplete; "+
 				"this node votes again once it has heard a controller or all other voters", "file", markName(o.Dir))

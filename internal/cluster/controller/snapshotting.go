@@ -7,6 +7,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/wal"
 )
@@ -173,6 +174,6 @@ func (l *loop) writeSnapshot(flags uint64, meta *raftpb.SnapshotMetadata, img *m
 		l.write(appendSnapshotChunk(nil, meta.GetIndex(), chunk), nothing)
 	}
 	l.stored = entryID{meta.GetTerm(), meta.GetIndex()}
-	l.marked = l.marked || img.Level() >= markLevel
+	l.marked = l.marked || img.Has(compat.MetadataMarks)
 	l.write(appendSnapshotEnd(nil, meta.GetIndex()), func() { done(begin) })
 }

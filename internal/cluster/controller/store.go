@@ -43,7 +43,7 @@ func (c *Controller) CreateTopics(ctx context.Context, topics []metadata.CreateT
 			t.ID = kafka.NewTopicID()
 		}
 		if results[i].Err = c.checkLevel(ctx, t.Config); results[i].Err == nil && len(t.Tiers) > 0 {
-			results[i].Err = c.checkTierLevel(ctx)
+			results[i].Err = c.require(ctx, compat.TieredStorage)
 		}
 		if results[i].Err == nil {
 			requested, at = append(requested, t), append(at, i)
@@ -142,8 +142,8 @@ func (c *Controller) UpdateISR(ctx context.Context, cmd metadata.UpdateISR) (kaf
 func (c *Controller) ChangeLink(ctx context.Context, cmd metadata.ChangeLink, validateOnly bool) error {
 	// A controller of an older release does not know this command. If the level seems too low, this
 	// node may just not have applied the new level yet.
-	if c.Image().Level() < metadata.LinkLevel {
-		if err := cmp.Or(c.Barrier(ctx), c.Image().CheckLinkLevel()); err != nil {
+	if !c.Image().Has(compat.Links) {
+		if err := cmp.Or(c.Barrier(ctx), c.Image().Require(compat.Links)); err != nil {
 			return err
 		}
 	}
@@ -163,7 +163,7 @@ func (c *Controller) ChangeScramCredentials(ctx context.Context, cmd metadata.Ch
 		if err := c.Barrier(ctx); err != nil {
 			return nil, err
 		}
-		if err := decide.CheckEndConnections(c.Image().Level()); err != nil {
+		if err := c.Image().Require(compat.EndConnections); err != nil {
 			return nil, err
 		}
 	}
@@ -178,19 +178,18 @@ func (c *Controller) ChangeQuotas(ctx context.Context, cmd metadata.ChangeQuotas
 
 // ChangeTokens changes delegation tokens.
 func (c *Controller) ChangeTokens(ctx context.Context, cmd metadata.ChangeTokens) error {
-	if c.Image().Level() < metadata.TokenLevel { // an older release has no such command
-		if err := cmp.Or(c.Barrier(ctx), c.Image().CheckTokenLevel()); err != nil {
+	if !c.Image().Has(compat.DelegationTokens) { // an older release has no such command
+		if err := cmp.Or(c.Barrier(ctx), c.Image().Require(compat.DelegationTokens)); err != nil {
 			return err
 		}
 	}
 	return c.do(ctx, cmd, false)
 }
 
-// runAccess runs a command that changes ACLs, credentials or quotas. It checks the cluster level
-// first, because a controller of an older release does not know these commands.
+// runAccess runs a command that changes ACLs, credentials or quotas.
 func (c *Controller) runAccess(ctx context.Context, command any, validateOnly bool) ([]error, error) {
-	if c.Image().Level() < decide.AccessLevel && c.Barrier(ctx) == nil && c.Image().Level() < decide.AccessLevel {
-		return nil, decide.AccessUnsupported(c.Image().Level())
+	if err := c.require(ctx, compat.AccessControl); err != nil {
+		return nil, err
 	}
 	value, err := c.run(ctx, command, validateOnly)
 	errs, _ := value.([]error)
@@ -229,7 +228,7 @@ func (c *Controller) ResetFirstUser(ctx context.Context, u *formation.FirstUser,
 // ChangeTier changes the range of a partition's offsets in the bucket, after an upload or a
 // deletion.
 func (c *Controller) ChangeTier(ctx context.Context, cmd metadata.ChangeTier) error {
-	if err := c.checkTierLevel(ctx); err != nil {
+	if err := c.require(ctx, compat.TieredStorage); err != nil {
 		return err
 	}
 	return c.do(ctx, cmd, false)
@@ -243,7 +242,7 @@ func (c *Controller) ReportLogs(ctx context.Context, cmd metadata.ReportLogs) er
 // ForgetTier removes a deleted topic from the list of topics whose objects in the bucket await
 // deletion.
 func (c *Controller) ForgetTier(ctx context.Context, id kafka.TopicID) error {
-	if err := c.checkTierLevel(ctx); err != nil {
+	if err := c.require(ctx, compat.TieredStorage); err != nil {
 		return err
 	}
 	return c.do(ctx, decide.ForgetTier{ID: id}, false)
@@ -259,11 +258,11 @@ func (c *Controller) ClaimBucket(ctx context.Context, cmd metadata.ClaimBucket) 
 	return c.do(ctx, cmd, false)
 }
 
-// checkTierLevel checks the cluster level before a command about records in the bucket is sent,
-// because a controller of an older release would silently ignore its new fields.
-func (c *Controller) checkTierLevel(ctx context.Context) error {
-	if c.Image().Level() < metadata.TierLevel && c.Barrier(ctx) == nil && c.Image().Level() < metadata.TierLevel {
-		return decide.TierUnsupported(c.Image().Level())
+// require checks the cluster level before a command is sent, because a controller of an older
+// release would not know the command, or would silently ignore its new fields.
+func (c *Controller) require(ctx context.Context, f compat.Feature) error {
+	if !c.Image().Has(f) && c.Barrier(ctx) == nil { // this node may not have applied a new level yet
+		return c.Image().Require(f)
 	}
 	return nil
 }
@@ -310,7 +309,7 @@ func (o *Options) releases(img *metadata.Image) map[kafka.BrokerID]compat.Releas
 		case b.ID == o.NodeID:
 			all[b.ID] = o.Release
 		case b.Epoch == 0: // a voter that has not registered yet
-		case img.Level() > 0:
+		case img.Has(compat.RecordedReleases):
 			all[b.ID] = b.Release
 		case o.Peer != nil:
 			if at, ok := o.Peer(b.ID); ok && at.Incarnation == b.Incarnation {

@@ -20,13 +20,10 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// votersLevel is the lowest cluster level at which operators can choose the voters.
-const votersLevel compat.Level = 2
-
 // ChangeVoter adds a voter, or removes one for good. With wait, it returns once the voters have
 // changed.
 func (c *Controller) ChangeVoter(ctx context.Context, cmd metadata.ChangeVoter, wait bool) error {
-	if err := c.controllerRuns(votersLevel, kafka.ErrUnsupportedVersion); err != nil {
+	if err := c.controllerRuns(compat.VoterChoice.Level, kafka.ErrUnsupportedVersion); err != nil {
 		return err
 	}
 	if err := c.do(ctx, cmd, false); err != nil || !wait {
@@ -57,9 +54,8 @@ func (c *Controller) controllerRuns(l compat.Level, refusal *kafka.Error) error 
 // if that change is possible right now, so that no change takes effect unexpectedly later. changing
 // means that another change of the voters is being committed.
 func changeVoter(img *metadata.Image, cs *raftpb.ConfState, caughtUp map[uint64]bool, changing bool, c metadata.ChangeVoter) (decide.Decision, error) {
-	if img.Level() < votersLevel {
-		return decide.Decision{}, kafka.ErrUnsupportedVersion.With("changing the voters requires cluster level %d; the cluster is at level %d: "+
-			"run `chronik cluster upgrade` once all nodes run this release", votersLevel, img.Level())
+	if err := img.Require(compat.VoterChoice); err != nil {
+		return decide.Decision{}, err
 	}
 	voters := newPlanner(img, cs, caughtUp, time.Time{}).voters()
 	directory := kafka.TopicID(c.Directory) // print the directory ID like a topic ID, as Kafka does
@@ -215,7 +211,7 @@ func (p *planner) present() []metadata.Voter {
 
 // DescribeQuorum returns the leader's view of the voters and learners.
 func (c *Controller) DescribeQuorum(ctx context.Context) (metadata.Quorum, error) {
-	if err := c.controllerRuns(votersLevel, kafka.ErrUnsupportedVersion); err != nil {
+	if err := c.controllerRuns(compat.VoterChoice.Level, kafka.ErrUnsupportedVersion); err != nil {
 		return metadata.Quorum{}, err
 	}
 	return ask[metadata.Quorum](ctx, c, transport.DescribeQuorum{}, true)

@@ -235,11 +235,11 @@ func TestVotersDuringUpgrade(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newFleet(t, 77, 3)
 		defer f.close()
-		f.machines[2].release = compat.Release{Name: "older", Highest: votersLevel - 1}
+		f.machines[2].release = compat.Release{Name: "older", Highest: compat.VoterChoice.Level - 1}
 		f.startAll()
 		f.formed()
 		c := f.machines[0].controller()
-		for leader, want := range map[*machine]string{f.machines[0]: "requires cluster level", f.machines[2]: "runs release older"} {
+		for leader, want := range map[*machine]string{f.machines[0]: "is required for changing the voters", f.machines[2]: "runs release older"} {
 			f.leads(leader)
 			f.converged()
 			err := c.ChangeVoter(t.Context(), metadata.ChangeVoter{ID: 2, Directory: f.machines[1].p.directory}, true)

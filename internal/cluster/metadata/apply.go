@@ -238,7 +238,7 @@ func (f *fold) changed(old *Partition, m *pb.PartitionChanged) *Partition {
 	if m.GetLastKnownElr() != nil {
 		p.LastKnownELR = f.common.brokerIDs(m.GetLastKnownElr().GetIds())
 	}
-	if f.img.level >= LogReportLevel {
+	if f.img.Has(compat.LogReports) {
 		p.leftISR = leftISR(old, &p)
 	}
 	if m.LeaderPlusOne != nil || m.GetReplicas() != nil { // logs can change, or be deleted
@@ -300,7 +300,7 @@ func (f *fold) leaderEpochsRaised(meta EventMeta, m *pb.LeaderEpochsRaised) {
 
 func (f *fold) newPartition(meta EventMeta, index int32, whole *pb.Partition) *Partition {
 	p := f.common.partition(index, whole)
-	if f.img.Level() >= createdLevel {
+	if f.img.Has(compat.CreationOffsets) {
 		p.created = f.img.offset
 	}
 	return f.recorded(meta, p, nil)
@@ -375,15 +375,10 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 	}
 }
 
-// crashLoopLevel is the lowest cluster level at which a fenced broker keeps its Since when it
-// registers again. Otherwise a broker that crashes at each start would reset its downtime each
-// time, and never count as lost.
-const crashLoopLevel compat.Level = 7
-
 func (f *fold) brokerRegistered(meta EventMeta, m *pb.BrokerRegistered) {
 	b := brokerOf(m, kafka.BrokerEpoch(f.img.offset), f.time)
 	b.StateOffset, b.Reason = f.img.offset, meta.Reason
-	if old := f.img.Broker(b.ID); f.img.level >= crashLoopLevel && old != nil && old.Fenced && b.Fenced && old.Directory == b.Directory {
+	if old := f.img.Broker(b.ID); f.img.Has(compat.CrashLoops) && old != nil && old.Fenced && b.Fenced && old.Directory == b.Directory {
 		b.Since = old.Since
 	}
 	f.img.brokers = f.img.brokers.with(b.ID, b)

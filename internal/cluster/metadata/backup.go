@@ -15,8 +15,6 @@ import (
 // restore or a standby loads a copy onto the disks.
 
 const (
-	// BackupLevel is the lowest cluster level at which topics can have backup copies in the bucket.
-	BackupLevel compat.Level = 12
 	// BackupKey is the cluster-wide setting that turns backups on.
 	BackupKey = "backup.enable"
 	// TopicBackupKey is the topic key with which a topic opts out.
@@ -28,7 +26,7 @@ const (
 
 // BacksUp reports whether backups are turned on.
 func (img *Image) BacksUp() bool {
-	return img.level >= BackupLevel && isTrue(img.Config(allBrokers)[BackupKey])
+	return img.Has(compat.Backups) && isTrue(img.Config(allBrokers)[BackupKey])
 }
 
 // Copies reports whether a topic is backed up by a copy in the bucket. The topic may be nil.
@@ -76,7 +74,7 @@ const keepMax = 100 * 365 * 24 * time.Hour
 // Keep returns the value of KeepKey.
 func (img *Image) Keep() time.Duration {
 	value := img.Config(allBrokers)[KeepKey]
-	if value == "" || img.level < BackupLevel {
+	if value == "" || !img.Has(compat.KeptDeletions) {
 		return 0
 	}
 	millis, _ := strconv.ParseInt(strings.TrimSpace(value), 10, 64) // the value was checked when it was set

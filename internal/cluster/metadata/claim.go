@@ -4,12 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"chronik/internal/base/compat"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
-
-// ClaimLevel is the lowest cluster level at which a [Claim] can be stored in the metadata.
-const ClaimLevel compat.Level = 8
 
 // claimsMax is the maximum number of [Claim] records that an image keeps.
 const claimsMax = 64

@@ -7,9 +7,6 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// FaultLevel is the lowest cluster level at which the metadata name a demoted broker's Fault.
-const FaultLevel = 13
-
 // StallMax is the time after which an unfinished disk operation counts as hanging.
 const StallMax = 2 * time.Second
 
@@ -35,12 +32,12 @@ const (
 	FaultBandwidth  Fault = 10 // records queue up on its links, while other links can carry much more
 )
 
-// Level returns the lowest cluster level at which the metadata name the fault.
-func (f Fault) Level() compat.Level {
+// Feature returns what the cluster's level must have for the metadata to name the fault.
+func (f Fault) Feature() compat.Feature {
 	if f >= FaultCPU {
-		return 14
+		return compat.MoreFaults
 	}
-	return FaultLevel
+	return compat.Faults
 }
 
 // Failure says why a broker cannot open its files for writing. The zero value means that it can.

@@ -113,6 +113,12 @@ func (img *Image) Formation() []Voter { return img.formation }
 // falls.
 func (img *Image) Level() compat.Level { return img.level }
 
+// Has reports whether the cluster's level allows the feature.
+func (img *Image) Has(f compat.Feature) bool { return img.level.Has(f) }
+
+// Require returns UNSUPPORTED_VERSION unless the cluster's level allows the feature.
+func (img *Image) Require(f compat.Feature) error { return img.level.Require(f) }
+
 // FormationLevel returns the level at which the cluster was formed.
 func (img *Image) FormationLevel() compat.Level { return img.formationLevel }
 

@@ -49,7 +49,7 @@ func TestHistoryIsBounded(t *testing.T) {
 
 // From level 12 on, the creation of a partition outlasts its history, also in a snapshot.
 func TestCreated(t *testing.T) {
-	for _, level := range []compat.Level{createdLevel - 1, createdLevel} {
+	for _, level := range []compat.Level{compat.CreationOffsets.Level - 1, compat.CreationOffsets.Level} {
 		img, _ := bigImage(1, 1).Apply(10, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(level)}}}}})
 		id := img.Topic("topic-0").ID
 		img, _ = img.Apply(11, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
@@ -60,7 +60,7 @@ func TestCreated(t *testing.T) {
 				t.Fatal(err)
 			}
 			at, known := again.Topic("topic-0").Partitions.At(1).Created()
-			if known != (level >= createdLevel || i < historyLength) || known && at != 11 {
+			if known != (level.Has(compat.CreationOffsets) || i < historyLength) || known && at != 11 {
 				t.Fatalf("level %d, after %d changes: created at %d, known %v", level, i, at, known)
 			}
 			img, _ = again.Apply(Offset(100+i), nextEpoch(id, 1))
@@ -250,10 +250,10 @@ func TestCrashLoopIsOneOutage(t *testing.T) {
 		directory byte
 		want      int64
 	}{
-		{"it fails at each start", crashLoopLevel, false, 0, 1000},
-		{"it has served", crashLoopLevel, true, 0, 2000},
-		{"it has another disk", crashLoopLevel, false, 1, 2000},
-		{"older releases must have the same image", crashLoopLevel - 1, false, 0, 2000},
+		{"it fails at each start", compat.CrashLoops.Level, false, 0, 1000},
+		{"it has served", compat.CrashLoops.Level, true, 0, 2000},
+		{"it has another disk", compat.CrashLoops.Level, false, 1, 2000},
+		{"older releases must have the same image", compat.CrashLoops.Level - 1, false, 0, 2000},
 	} {
 		registered := func(b Broker) *pb.Record {
 			return &pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: BrokerMessage(&b)}}

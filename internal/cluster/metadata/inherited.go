@@ -3,7 +3,6 @@ package metadata
 import (
 	"strconv"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
@@ -12,10 +11,6 @@ import (
 // the new cluster does: sequence numbers, transactions and group memberships from the last seconds.
 // The checks that would reject them make exceptions, which depend on the methods here and so apply
 // in no other cluster.
-
-// InheritLevel is the level from which a restore or promotion records which producer IDs precede
-// it.
-const InheritLevel compat.Level = 13
 
 // ownProducersKey has the first producer ID after the last restore, promotion or recovery.
 const ownProducersKey = "producers"

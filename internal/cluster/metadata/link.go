@@ -9,12 +9,8 @@ import (
 	"time"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 )
-
-// LinkLevel is the lowest cluster level with links.
-const LinkLevel compat.Level = 10
 
 // Link copies topics from another Kafka cluster, the source, with their offsets. It is immutable.
 type Link struct {
@@ -44,9 +40,6 @@ type Link struct {
 
 // LinkCopiedPrefix is the prefix of the keys in Link.Options that list what the link has copied.
 const LinkCopiedPrefix = "copied."
-
-// TakeoverLevel is the lowest cluster level at which a link takes over topics without records.
-const TakeoverLevel compat.Level = 12
 
 // LinkClaimsOption is the key in Link.Options whose value lists the IDs of the topics that the link
 // has claimed.
@@ -265,15 +258,6 @@ func (img *Image) LinkRefusal(topic *Topic) error {
 	}
 }
 
-// CheckLinkLevel returns an error if the cluster's level does not allow links.
-func (img *Image) CheckLinkLevel() error {
-	if img.level >= LinkLevel {
-		return nil
-	}
-	return kafka.ErrUnsupportedVersion.With("links need cluster level %d, and this cluster is at level %d; "+
-		"run `chronik cluster upgrade` once all nodes run this release", LinkLevel, img.level)
-}
-
 // ChangeLink is the command for all changes of a link. Exactly one of Put and the fields after it
 // is set. Nodes forward the command as JSON, so the JSON names must never change.
 type ChangeLink struct {
@@ -287,9 +271,9 @@ type ChangeLink struct {
 	Delete *DeleteLink `json:"delete,omitempty"`
 	// Follow creates a linked topic, or adds the partitions that the topic lacks.
 	Follow *FollowTopic `json:"follow,omitempty"`
-	// Claim replaces the list of topics that the link has claimed (see Link.Claims), from
-	// TakeoverLevel on. Each topic that is added or removed begins new leader epochs, so that a
-	// leader in the new epoch is known to have applied the change.
+	// Claim replaces the list of topics that the link has claimed (see Link.Claims), with
+	// compat.LinkTakeover. Each topic that is added or removed begins new leader epochs, so that
+	// a leader in the new epoch is known to have applied the change.
 	Claim *[]kafka.TopicID `json:"claim,omitempty"`
 	// Topics changes the states or notes of topics.
 	Topics []ChangeLinkedTopic `json:"topics,omitempty"`

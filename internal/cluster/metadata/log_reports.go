@@ -9,10 +9,6 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// LogReportLevel is the lowest cluster level with log reports, Partition.LastKnownELR and
-// Broker.AbsentAt.
-const LogReportLevel compat.Level = 13
-
 // LogReport says where a replica's log ends. Only a partition without a leader has reports, because
 // only its logs stand still. A report counts until its broker registers again: the next process may
 // have lost more.
@@ -70,7 +66,7 @@ func (img *Image) report(p *Partition, id kafka.BrokerID) (LogReport, bool) {
 // OwesReport reports whether a broker should report its log now. A fenced broker does not: after an
 // ordinary restart, most partitions get a leader as soon as it is unfenced.
 func (img *Image) OwesReport(p *Partition, id kafka.BrokerID) bool {
-	if p.Leader != kafka.NoLeader || img.level < LogReportLevel || !slices.Contains(p.Replicas, id) {
+	if p.Leader != kafka.NoLeader || !img.Has(compat.LogReports) || !slices.Contains(p.Replicas, id) {
 		return false
 	}
 	b := img.Broker(id)

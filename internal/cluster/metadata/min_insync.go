@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 )
 
@@ -15,9 +16,6 @@ const MinInsyncReplicasKey = "min.insync.replicas"
 // StaticResource is the resource type that holds the settings that a broker was started with, as
 // far as other nodes depend on them. Each broker writes its own. Other clusters do not copy it.
 const StaticResource ResourceType = 103
-
-// StaticLevel is the lowest cluster level with [StaticResource].
-const StaticLevel = 13
 
 // StaticConfig returns the resource with the settings that a broker was started with.
 func StaticConfig(id kafka.BrokerID) Resource {
@@ -35,7 +33,7 @@ func (img *Image) MinInsyncReplicas(topic *Topic, replicas int) int {
 // of 1 does not reach the transaction log, where a lost record can split a transaction. This is not
 // stored with the topic, so that it also holds for one that is older or has grown from one replica.
 func (img *Image) InheritedMinInsyncReplicas(topic string, replicas int) int {
-	if topic == kafka.TransactionStateTopic && replicas >= 3 && img.level >= StaticLevel {
+	if topic == kafka.TransactionStateTopic && replicas >= 3 && img.Has(compat.SharedMinInsync) {
 		return max(2, img.ClusterMinInsyncReplicas())
 	}
 	return img.ClusterMinInsyncReplicas()
@@ -63,7 +61,7 @@ func (img *Image) findMinInsync() {
 	shared := img.minInsyncIn(img.Config(allBrokers))
 	img.minInsync = 0
 	// An earlier release may be the controller, and it ignores the settings of single brokers.
-	if img.level < StaticLevel || img.BrokerCount() == 0 {
+	if !img.Has(compat.SharedMinInsync) || img.BrokerCount() == 0 {
 		img.minInsync = cmp.Or(shared, img.DefaultMinInsyncReplicas())
 		return
 	}
@@ -80,7 +78,7 @@ func (img *Image) minInsyncIn(config map[string]string) int {
 	if !set {
 		return 0
 	}
-	if img.level >= StaticLevel { // an earlier release ignores a value with spaces around it
+	if img.Has(compat.SharedMinInsync) { // an earlier release ignores a value with spaces around it
 		value = strings.TrimSpace(value)
 	}
 	n, _ := strconv.Atoi(value) // 0 if it is not a number

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -303,7 +304,7 @@ func TestImageModel(t *testing.T) {
 	for seed := range uint64(12) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		m := &model{topics: map[string]*modelTopic{}, brokers: map[int32]string{}, configs: map[string]map[string]string{}, access: map[string]string{}, dropped: map[string]string{}}
-		img, _ := Empty().Apply(0, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(TierLevel)}}}}})
+		img, _ := Empty().Apply(0, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.TieredStorage.Level)}}}}})
 		restored := img // follows img, through snapshots
 		old := map[*Image][]byte{}
 		for offset := int64(1); offset <= 150; offset++ {

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 )
 
@@ -15,10 +14,6 @@ import (
 // partitions of __consumer_offsets (shards) with a share group that has read it. A list only grows,
 // and is removed with its topic: an outdated entry costs one needless call, while a missing one
 // would let retention delete unread records.
-
-// QueuesLevel is the lowest cluster level at which the metadata list, for each topic, the
-// coordinator shards whose share groups read it.
-const QueuesLevel compat.Level = 12
 
 // QueuesResource is the resource type that lists the coordinator shards whose share groups read a
 // topic. The resource's name is the topic's ID in hexadecimal, and its keys are the shards. Unlike

@@ -3,7 +3,6 @@ package metadata
 import (
 	"slices"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -101,10 +100,6 @@ func (img *Image) Needs(topic *Topic, p *Partition, id kafka.BrokerID) bool {
 	return len(after.ISR) == 0 || img.UnderMinInsync(topic, &after)
 }
 
-// PlacedLevel is the lowest cluster level at which the metadata record which replicas operators
-// have placed.
-const PlacedLevel compat.Level = 8
-
 // Placed reports whether an operator has chosen the partition's replicas and their order. The
 // controller then changes only replicas on brokers that drain, are lost or were removed.
 func (p *Partition) Placed() bool { return len(p.PlacedFrom) > 0 }
@@ -127,7 +122,8 @@ const (
 	// KeepPlacement is for replicas that the cluster has chosen. It does not change
 	// Partition.Placed.
 	KeepPlacement Placement = iota
-	// Place is for replicas that an operator has chosen. It has no effect below PlacedLevel.
+	// Place is for replicas that an operator has chosen. It has no effect without
+	// compat.PlacedReplicas.
 	Place
 	// Release moves nothing, and lets the controller move the partition again. Replicas must be
 	// empty but not nil, so that older releases refuse the request.

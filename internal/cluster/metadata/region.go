@@ -51,15 +51,15 @@ func (img *Image) Discards() bool {
 	return img.Config(allBrokers)[DiscardsKey] != ""
 }
 
-// AcceptsLoss reports whether AcceptLossKey covers a topic. Below InheritLevel, the key cannot be
-// set, and is not needed.
+// AcceptsLoss reports whether AcceptLossKey covers a topic. Without compat.LossConsent, the key
+// cannot be set, and is not needed.
 func (img *Image) AcceptsLoss(topic string) bool {
 	for name := range strings.SplitSeq(img.Config(allBrokers)[AcceptLossKey], ",") {
 		if name == topic || name == "*" {
 			return true
 		}
 	}
-	return img.Level() < InheritLevel
+	return !img.Has(compat.LossConsent)
 }
 
 // Mirrors reports whether the records of a topic come from a followed cluster. Clients cannot write
@@ -89,22 +89,10 @@ type MirrorPartition struct {
 // more elections than its last backup records.
 const PromotedEpochs = 1000
 
-// RegionLevel is the lowest cluster level at which a cluster can upload recent records (packs) for
-// a standby, or be a standby.
-const RegionLevel compat.Level = 5
-
-// RestoreLevel is the lowest cluster level at which a restore is implemented as a standby that is
-// promoted at once. Such a restore includes the recent records that were uploaded in packs.
-const RestoreLevel compat.Level = 6
-
-// CutLevel is the lowest cluster level at which commit markers identify their transaction, and the
-// bucket has cuts: objects that say which transactions are completely uploaded.
-const CutLevel compat.Level = 12
-
 // Cuts reports whether the cluster uploads cuts: objects that say which transactions are completely
 // in the bucket, so that a standby can keep transactions whole. interval is the node's
 // region.publish.interval.ms.
 func (img *Image) Cuts(interval time.Duration) bool {
-	return img.PublishInterval(interval) > 0 && img.Level() >= CutLevel && img.Follows() == "" &&
+	return img.PublishInterval(interval) > 0 && img.Has(compat.Cuts) && img.Follows() == "" &&
 		img.Topic(kafka.TransactionStateTopic) != nil && img.Tiers()
 }

@@ -1,27 +1,11 @@
 package metadata
 
-import (
-	"chronik/internal/base/acl"
-	"chronik/internal/base/compat"
-	"chronik/internal/base/kafka"
-)
+import "chronik/internal/base/acl"
 
 // RoleResource is the resource type that lists the members of a role. The resource's name is the
 // role, its keys are principals, and its values are empty. Snapshots, backups and a second region
 // thus copy roles like any configuration. [Image.ACLs] has the index by principal.
 const RoleResource ResourceType = 101
-
-// RolesLevel is the lowest cluster level at which all nodes know roles.
-const RolesLevel compat.Level = 12
-
-// CheckRolesLevel returns an error if the cluster may have nodes that would ignore a role's DENY.
-func (img *Image) CheckRolesLevel() error {
-	if img.level >= RolesLevel {
-		return nil
-	}
-	return kafka.ErrUnsupportedVersion.With("roles need cluster level %d, and this cluster is at level %d; "+
-		"run `chronik cluster upgrade` once all nodes run this release", RolesLevel, img.level)
-}
 
 // membersOnlyIn returns the members that one configuration of a role has, and the other lacks.
 func membersOnlyIn(role string, one, other map[string]string) (members []acl.Member) {

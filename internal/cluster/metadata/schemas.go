@@ -1,15 +1,11 @@
 package metadata
 
-import "chronik/internal/base/compat"
-
 const (
 	// SchemasTopic is the topic in which a schema registry stores its schemas: either the built-in
 	// registry, or an external one that connects as a client.
 	SchemasTopic = "_schemas"
 	// SchemasKey is the topic key that assigns SchemasTopic to the built-in registry.
 	SchemasKey = "chronik.schemas"
-	// SchemasLevel is the lowest cluster level with the built-in registry.
-	SchemasLevel compat.Level = 9
 )
 
 // ClaimsSchemas reports whether a topic's configuration has SchemasKey=true.

@@ -52,7 +52,7 @@ func (img *Image) EncodeSnapshot() []byte {
 }
 
 func versionAt(l compat.Level) byte {
-	if l == 0 {
+	if !l.Has(compat.RecordedReleases) {
 		return snapshotVersion
 	}
 	return snapshotVersionLeveled

@@ -134,9 +134,6 @@ const (
 	LogoutResource ResourceType = 127
 )
 
-// LogoutLevel is the lowest cluster level with [LogoutResource].
-const LogoutLevel compat.Level = 12
-
 // Resource names what a configuration belongs to: a topic by name, a broker by ID in decimal, all
 // brokers (""), a subscription to client metrics, or a group.
 type Resource struct {
@@ -179,7 +176,8 @@ type RegisterBroker struct {
 	// Crashed means that an earlier process did not stop cleanly, and that no controller has been
 	// told since.
 	Crashed bool
-	// Stopped is the incarnation whose clean stop the data directory shows; see ProofLevel.
+	// Stopped is the incarnation whose clean stop the data directory shows; see
+	// compat.CleanStopProof.
 	Stopped [16]byte
 	// Unsynced are the topics of which the broker may have lost records in a crash, because it
 	// acknowledged them before their fsync.

@@ -11,9 +11,6 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// MergeLevel is the cluster level from which the small objects of tiered topics are merged.
-const MergeLevel = 13
-
 // Tier is the part of a partition's log that is in the bucket: the offsets from Start up to End. It
 // is immutable.
 type Tier struct {
@@ -37,7 +34,7 @@ type Tier struct {
 	// from the bucket.
 	Loading bool
 	Pin     Pin
-	Epochs  TierEpochs // empty in a copy, and below TierEpochsLevel
+	Epochs  TierEpochs // empty in a copy, and without compat.TierEpochs
 }
 
 // Pin is an earlier state of a tier, which a restore or a standby uses instead of the current

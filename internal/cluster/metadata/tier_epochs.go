@@ -4,13 +4,9 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
-
-// TierEpochsLevel is the cluster level from which a tier has the leader epochs of its records.
-const TierEpochsLevel compat.Level = 14
 
 const (
 	// tierEpochsMax limits the epochs of a tier, because every node has them in memory. Only an

@@ -11,10 +11,6 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TierLevel is the lowest cluster level at which the metadata can contain the offset ranges that
-// are in the bucket (tiers).
-const TierLevel compat.Level = 4
-
 func (f *fold) tierChanged(meta EventMeta, m *pb.TierChanged) {
 	topic := f.img.TopicByID(kafka.TopicID(m.GetTopicId()))
 	if topic == nil || topic.Partitions.At(m.GetIndex()) == nil {
@@ -29,7 +25,7 @@ func (f *fold) tierChanged(meta EventMeta, m *pb.TierChanged) {
 // dropTier records that the objects of a deleted topic are to be removed. A topic that never
 // committed an upload may have objects, too.
 func (f *fold) dropTier(topic *Topic) {
-	if f.img.level >= TierLevel && f.img.HasTier(topic) {
+	if f.img.Has(compat.TieredStorage) && f.img.HasTier(topic) {
 		f.img.setDropped(DroppedTier{Topic: topic.ID, Name: topic.Name, Since: f.time})
 	}
 }

@@ -9,13 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"chronik/internal/base/compat"
-	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
-
-// TokenLevel is the lowest cluster level with delegation tokens.
-const TokenLevel compat.Level = 11
 
 // TokenDigest is the SHA-256 of a token's HMAC. It identifies the token, but allows no login.
 type TokenDigest [sha256.Size]byte
@@ -158,15 +153,6 @@ func (img *Image) Salts(user string) []byte {
 	a, _ := img.ScramCredential(user, ScramSHA256)
 	b, _ := img.ScramCredential(user, ScramSHA512)
 	return slices.Concat(a.Salt, b.Salt)
-}
-
-// CheckTokenLevel returns an error if the cluster's level is below TokenLevel.
-func (img *Image) CheckTokenLevel() error {
-	if img.level >= TokenLevel {
-		return nil
-	}
-	return kafka.ErrUnsupportedVersion.With("delegation tokens need cluster level %d, and this cluster is at level %d; "+
-		"run `chronik cluster upgrade` once all nodes run this release", TokenLevel, img.level)
 }
 
 // TokenMessage converts a token.

@@ -4,16 +4,11 @@ import (
 	"slices"
 	"strings"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 )
 
 // This file says which replicas are taken at their word; see docs/internals/elections.md.
-
-// ProofLevel is the lowest cluster level at which a broker must prove a clean stop, reports its
-// topics with sync=interval itself, and a partition remembers its last election with a loss.
-const ProofLevel compat.Level = 14
 
 // LossNote ends the reason of an election that may have lost committed records.
 const LossNote = "committed records may be lost)"
@@ -27,7 +22,7 @@ func (p *Partition) Candidates() []kafka.BrokerID { return slices.Concat(p.ISR, 
 func (p *Partition) Trusted() []kafka.BrokerID { return lists.Without(p.ELR, p.LastKnownELR) }
 
 // MayHaveLost reports whether an election after a leader epoch may have lost committed records.
-// Below ProofLevel it knows only the elections in the partition's history.
+// Without compat.LossyElections it knows only the elections in the partition's history.
 func (p *Partition) MayHaveLost(after kafka.LeaderEpoch) bool {
 	return p.loss.Epoch > max(after, 0) || slices.ContainsFunc(p.History, func(c Change) bool {
 		return c.LeaderEpoch > after && strings.HasSuffix(c.Reason, LossNote)

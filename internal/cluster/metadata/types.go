@@ -73,12 +73,9 @@ type Partition struct {
 	loss kafka.EpochOffset
 
 	reports []LogReport
-	leftISR []lastInSync // of the replicas that have left the ISR at LogReportLevel or above
-	created Offset       // the metadata offset of the partition's creation; 0 below createdLevel
+	leftISR []lastInSync // of the replicas that have left the ISR at compat.LogReports or above
+	created Offset       // the metadata offset of the partition's creation; 0 without compat.CreationOffsets
 }
-
-// createdLevel is the lowest cluster level at which a partition keeps the offset of its creation.
-const createdLevel compat.Level = 12
 
 // Created returns the offset of the partition's creation. known is false if the partition was
 // created below level 12, and its history no longer reaches back that far.
@@ -139,7 +136,7 @@ type Broker struct {
 	// for a while; otherwise 0. See Image.AwaitedReports.
 	AbsentAt Offset
 	// Time, offset and reason of the last change of the broker's state or registration; see
-	// crashLoopLevel for an exception.
+	// compat.CrashLoops for an exception.
 	Since       time.Time
 	StateOffset Offset
 	Reason      string

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
@@ -21,8 +22,6 @@ import (
 )
 
 const (
-	// Level is the lowest cluster level at which replicas can move.
-	Level = 2
 	// checkInterval is the longest time between two steps. Sizes change without an event.
 	checkInterval = 30 * time.Second
 	// resumeInterval replaces checkInterval after a failed step, and on a node that is not the
@@ -140,7 +139,7 @@ func (b *Balancer) Step(ctx context.Context) {
 	img := b.o.Store.Image()
 	failed := b.failed
 	b.failed = ""
-	if b.o.Store.Controller() != b.o.NodeID || img.Level() < Level {
+	if b.o.Store.Controller() != b.o.NodeID || !img.Has(compat.Moves) {
 		return
 	}
 	c := b.o.Config.Load()

@@ -32,10 +32,10 @@ const (
 	markDamaged compareAction = 2 // tells the replica that its copy, with the digest sum, is wrong in [first, end)
 	askRecords  compareAction = 3 // asks for the batches in [from, to); sent by any replica
 	askIntact   compareAction = 4 // asks how far the records in [from, to) are intact; sent by a follower
-	askPiece    compareAction = 5 // like askRecords, with what a compacted range needs; from pieceLevel on
-	askAborted  compareAction = 6 // asks for the aborted transactions in [from, to); from pieceLevel on
-	askEpochs   compareAction = 7 // asks for the leader epochs of the records up to to; from pieceLevel on
-	noteRepair  compareAction = 8 // asks for a comparison once all replicas are in sync; from pieceLevel on
+	askPiece    compareAction = 5 // like askRecords, with what a compacted range needs; with compat.ReplicaRepair
+	askAborted  compareAction = 6 // asks for the aborted transactions in [from, to); with compat.ReplicaRepair
+	askEpochs   compareAction = 7 // asks for the leader epochs of the records up to to; with compat.ReplicaRepair
+	noteRepair  compareAction = 8 // asks for a comparison once all replicas are in sync; with compat.ReplicaRepair
 )
 
 type compareRequest struct {

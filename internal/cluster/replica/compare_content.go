@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
@@ -24,7 +25,7 @@ func (c *comparison) abortedOf(id kafka.BrokerID, from, to kafka.Offset) (all []
 		all, err = c.log.AbortedTransactions(from, to)
 		return all, true, err
 	}
-	if c.p.node.metadata.Image().Level() < pieceLevel {
+	if !c.p.node.metadata.Image().Has(compat.ReplicaRepair) {
 		return nil, false, nil
 	}
 	b, err := c.p.ask(c.ctx, id, &compareRequest{action: askAborted, id: c.p.id, epoch: c.epoch, from: from, to: to})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/storage/log"
 )
@@ -19,7 +20,7 @@ import (
 // replica may lead by then.
 func (p *Partition) requestComparison(ctx context.Context, others []kafka.BrokerID) {
 	p.compareSoon()
-	if p.node.metadata.Image().Level() < pieceLevel {
+	if !p.node.metadata.Image().Has(compat.ReplicaRepair) {
 		return
 	}
 	for _, id := range others {

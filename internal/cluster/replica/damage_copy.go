@@ -29,10 +29,6 @@ import (
 // whose record 600 is of epoch 7. If no later record is left to compare, it takes the records of a
 // replica that has all committed ones, or else only those that no other replica contradicts.
 
-// pieceLevel is the cluster level from which replicas ask with askPiece. Below it, a compacted
-// range cannot be copied.
-const pieceLevel compat.Level = 14
-
 // copier is one attempt to replace the damaged segments of a replica.
 type copier struct {
 	p      *Partition
@@ -123,7 +119,7 @@ var errLacks = errors.New("it does not have the record intact")
 // fetch returns the start of another replica's copy of [from, to).
 func (c *copier) fetch(id kafka.BrokerID, from, to kafka.Offset) (*log.Piece, error) {
 	q := compareRequest{action: askPiece, id: c.p.id, from: from, to: to}
-	if c.p.node.metadata.Image().Level() < pieceLevel {
+	if !c.p.node.metadata.Image().Has(compat.ReplicaRepair) {
 		q.action = askRecords
 	}
 	b, err := c.ask(id, &q)
@@ -281,7 +277,7 @@ func (c *copier) agree(source kafka.BrokerID, piece *log.Piece, start kafka.Epoc
 // leader epoch above the given one; to if there is none. A replica that has lost its records may
 // still know their epochs. A history that is incomplete names only too early ones.
 func (c *copier) laterEpochAt(id kafka.BrokerID, epoch kafka.LeaderEpoch, from, to kafka.Offset) (kafka.Offset, error) {
-	if c.p.node.metadata.Image().Level() < pieceLevel {
+	if !c.p.node.metadata.Image().Has(compat.ReplicaRepair) {
 		return to, nil
 	}
 	b, err := c.ask(id, &compareRequest{action: askEpochs, id: c.p.id, from: from, to: to})

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -148,7 +149,7 @@ func (c *compared) state(replica int) string {
 
 // atLevel puts the cluster at the level of askPiece.
 func (c *compared) atLevel() {
-	raised := &pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(pieceLevel)}}}
+	raised := &pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.ReplicaRepair.Level)}}}
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{raised}})
 	for _, p := range c.parts {
 		p.node.metadata.(*testMetadata).image = img

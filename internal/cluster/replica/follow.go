@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -420,7 +421,7 @@ func (m *Manager) reloadConfig(image *metadata.Image) {
 }
 
 // resolve returns the configuration of a partition. min.insync.replicas comes from the metadata.
-// This node's own value can be higher only while they lack it (see metadata.StaticLevel), and a
+// This node's own value can be higher only while they lack it (see compat.SharedMinInsync), and a
 // leader may safely require more replicas than the controller assumes.
 func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.Partition) config.Topic {
 	c, err := m.config.ResolveTopic(t.Config)
@@ -441,7 +442,7 @@ func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.
 // maySyncInBackground reports whether sync=background applies to this node's replica.
 func (m *Manager) maySyncInBackground(image *metadata.Image, t *metadata.Topic, p *metadata.Partition) bool {
 	switch {
-	case image.Level() < config.BackgroundSyncLevel: // an older controller would trust the replica after a crash
+	case !image.Has(compat.BackgroundSync): // an older controller would trust the replica after a crash
 		return false
 	case !slices.Contains(p.ISR, m.o.Broker), m.sourceOf(image, t) != nil:
 		// The replica copies old records, and a power loss may take only those of the last seconds.

@@ -9,7 +9,7 @@ import (
 )
 
 // The leader epochs of tiered records are in the metadata (metadata.TierEpochs). The bucket is
-// asked only for those that are not there: very old ones, and all below metadata.TierEpochsLevel.
+// asked only for those that are not there: very old ones, and all without compat.TierEpochs.
 //
 // A client's request must not wait long for that, because a connection's responses go out in order.
 // Suppose that a consumer asks about 100 partitions, one request each, during an outage. Even half

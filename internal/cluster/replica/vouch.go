@@ -27,12 +27,8 @@ import (
 // A follower with a lease does not vouch. Its controller is about to replace the leader, and the
 // promise would delay that.
 
-const (
-	// VouchTime is how long an answer counts. Nodes of all releases must agree on it.
-	VouchTime = time.Second
-	// VouchLevel is the cluster level from which nodes vouch.
-	VouchLevel compat.Level = 14
-)
+// VouchTime is how long an answer counts. Nodes of all releases must agree on it.
+const VouchTime = time.Second
 
 // vouchRPC is described in internal/cluster/peer/format-peer.md.
 var vouchRPC = peer.RPC[peer.None, *vouchAnswer]{
@@ -131,7 +127,7 @@ func (s *peerStates) set(id kafka.BrokerID, state peerState) {
 // silent node delays no other.
 func (m *Manager) askPeers() {
 	img := m.node.metadata.Image()
-	if m.node.peers == nil || m.node.leased() || img.Level() < VouchLevel {
+	if m.node.peers == nil || m.node.leased() || !img.Has(compat.Vouching) {
 		return
 	}
 	for b := range img.Brokers() {

@@ -13,9 +13,6 @@ import (
 	"chronik/internal/storage/log"
 )
 
-// agesLevel is the cluster level from which all followers understand Ages frames.
-const agesLevel compat.Level = 13
-
 // ages follows a frame with old batches, so that the follower expires their producers when the
 // leader does; see log.ProducerAges.
 type ages struct {
@@ -56,7 +53,7 @@ func (o *outbound) sendAges(f *feed, producers log.ProducerAges) {
 	if len(producers) == 0 {
 		return
 	}
-	if img := o.s.image(); img != nil && img.Level() >= agesLevel {
+	if img := o.s.image(); img != nil && img.Has(compat.ProducerAges) {
 		o.conn.EndFrame(ages{f.request.session, f.request.leaderEpoch, producers}.appendTo(o.conn.BeginFrame(frameAges)))
 	}
 }

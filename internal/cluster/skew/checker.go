@@ -21,8 +21,6 @@ const (
 	retry = 100 * time.Millisecond
 	// roundMax limits one comparison, and thereby the error of a reading.
 	roundMax = wall.Tolerance / 2
-	// reportLevel is the level whose releases report their clocks, whatever the cluster's level is.
-	reportLevel compat.Level = 14
 )
 
 var readClock = peer.RPC[peer.None, time.Time]{
@@ -123,7 +121,7 @@ func (c *Checker) others(img *metadata.Image) (ask map[kafka.BrokerID]*metadata.
 		s, _ := c.Peers.Status(b.ID)
 		switch {
 		case b.ID == c.Node:
-		case s.Connected && s.Identity.Release.Highest < reportLevel:
+		case s.Connected && !s.Identity.Release.Supports(compat.ClockReports):
 			older++
 		default:
 			ask[b.ID] = b

@@ -46,9 +46,9 @@ func (o others) Status(id kafka.BrokerID) (s peer.Status, ok bool) {
 		return s, id != 1
 	}
 	s.Connected = true
-	s.Identity.Release.Highest = reportLevel
+	s.Identity.Release.Highest = compat.ClockReports.Level
 	if o[id-2] == 'o' {
-		s.Identity.Release.Highest = reportLevel - 1
+		s.Identity.Release.Highest = compat.ClockReports.Level - 1
 	}
 	return s, true
 }

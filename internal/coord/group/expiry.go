@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"chronik/internal/base/config"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 )
@@ -193,7 +193,7 @@ func (s *Service) defaultMaxIdle(name string) time.Duration {
 	c := s.opts.Config.Load()
 	img := s.opts.Store.Image()
 	topic := img.Topic(name)
-	if img.FormationLevel() < config.GroupMaxIdleLevel || c.OffsetsRetention < 0 || topic == nil || s.dataRetention(name) >= 0 {
+	if !img.FormationLevel().Has(compat.GroupMaxIdle) || c.OffsetsRetention < 0 || topic == nil || s.dataRetention(name) >= 0 {
 		return -1
 	}
 	resolved, _ := c.ResolveTopic(topic.Config)

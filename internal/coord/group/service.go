@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/budget"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
@@ -19,7 +20,6 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/coordinator"
-	"chronik/internal/coord/share"
 	"chronik/internal/coord/sharestore"
 )
 
@@ -98,7 +98,7 @@ func (s *Service) limits() Limits {
 		OffsetMetadataMax: c.OffsetMetadataMaxBytes, RecordMaxBytes: s.bounds().record, Consumer: s.consumerLimits,
 		DataRetention: s.dataRetention, MaxIdle: s.maxIdle, HasRecord: s.opts.HasRecord, Share: s.shareLimits,
 		Successor:   s.opts.Store.Image().ClientsMayBeAhead(),
-		ShareEpochs: s.opts.Store.Image().Level() >= share.EpochLevel,
+		ShareEpochs: s.opts.Store.Image().Has(compat.ShareEpochs),
 	}
 }
 

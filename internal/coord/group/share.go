@@ -8,24 +8,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/assign"
 	"chronik/internal/coord/share"
 	"chronik/internal/coord/sharestore"
 )
-
-// CheckShares returns UNSUPPORTED_VERSION if the cluster's level has no share groups.
-func CheckShares(img *metadata.Image) error {
-	if img.Level() >= share.Level {
-		return nil
-	}
-	return kafka.ErrUnsupportedVersion.With("share groups need cluster level %d, and this cluster has level %d: run `chronik cluster upgrade`",
-		share.Level, img.Level())
-}
 
 // ShareLimits are the configuration of one share group, including the group's overrides.
 type ShareLimits struct {
@@ -42,7 +33,7 @@ func (s *Service) shareLimits(group string) ShareLimits {
 	c := share.ConfigOf(img, s.opts.Config.Load(), group)
 	return ShareLimits{
 		SessionTimeout: c.SessionTimeout, HeartbeatInterval: c.HeartbeatInterval, MaxSize: c.MaxSize,
-		Hold: c.Hold, StartsAtEnd: !c.ResetEarliest && !c.ResetByDuration, NewHolds: img.Level() >= metadata.QueuesLevel,
+		Hold: c.Hold, StartsAtEnd: !c.ResetEarliest && !c.ResetByDuration, NewHolds: img.Has(compat.QueueRetention),
 	}
 }
 

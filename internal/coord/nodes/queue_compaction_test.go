@@ -7,7 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"chronik/internal/base/compat"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -35,7 +34,7 @@ func TestOldGroupCountsItsLosses(t *testing.T) {
 func testOldGroup(t *testing.T, key, value string, raised bool) {
 	disk, cfg := vfstest.NewMem(0), nodetest.Load(t, "/data", append([]string{"log.cleaner.backoff.ms=500"}, oftenRetained...)...)
 	n := nodetest.NewNode(t, cfg, disk)
-	n.Deps.Highest = metadata.QueuesLevel - 1
+	n.Deps.Highest = compat.QueueRetention.Level - 1
 	if err := n.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}

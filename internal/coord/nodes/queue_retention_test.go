@@ -14,7 +14,6 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -200,7 +199,7 @@ func TestRetentionWaitsForOldGroupsByKey(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		disk, cfg := vfstest.NewMem(0), nodetest.Load(t, "/data", oftenRetained...)
 		n := nodetest.NewNode(t, cfg, disk)
-		n.Deps.Highest = metadata.QueuesLevel - 1
+		n.Deps.Highest = compat.QueueRetention.Level - 1
 		if err := n.Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/nodetest"
@@ -129,7 +130,7 @@ func TestSchemasSurviveRestart(t *testing.T) {
 func TestSchemasNeedLevel(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		n := nodetest.NewNode(t, nodetest.Load(t, "/data", nodetest.WithRegistry), vfstest.NewMem(0))
-		n.Deps.Highest = metadata.SchemasLevel - 1
+		n.Deps.Highest = compat.SchemaRegistry.Level - 1
 		if err := n.Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}

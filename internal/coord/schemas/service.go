@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/budget"
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
@@ -142,7 +143,7 @@ type place struct {
 
 func placeOf(img *metadata.Image) place {
 	topic := img.Topic(metadata.SchemasTopic)
-	if topic == nil || img.Level() < metadata.SchemasLevel {
+	if topic == nil || !img.Has(compat.SchemaRegistry) {
 		return place{leader: kafka.NoLeader, epoch: kafka.NoLeaderEpoch}
 	}
 	p := topic.Partitions.At(0)
@@ -192,13 +193,13 @@ func (s *Service) watch(ctx context.Context) {
 
 // checkLevel refuses all requests while the cluster may have nodes without a registry.
 func (s *Service) checkLevel(ctx context.Context) error {
-	if s.opts.Store.Image().Level() >= metadata.SchemasLevel {
+	if s.opts.Store.Image().Has(compat.SchemaRegistry) {
 		return nil
 	}
 	_ = s.opts.Store.Barrier(ctx) // the level may just have been raised
-	if level := s.opts.Store.Image().Level(); level < metadata.SchemasLevel {
+	if level := s.opts.Store.Image().Level(); !level.Has(compat.SchemaRegistry) {
 		return ServiceUnavailable.With("The schema registry needs cluster level %d, and the cluster is at level %d. "+
-			"After upgrading all nodes, run `chronik cluster upgrade`.", metadata.SchemasLevel, level)
+			"After upgrading all nodes, run `chronik cluster upgrade`.", compat.SchemaRegistry.Level, level)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 // So the leader cuts the state back to there. The coordinator keeps the epoch until a leader has
 // written the state again, because a leader can fail between its load and its first write.
 //
-// Below metadata.TierEpochsLevel, only the bucket has the epochs of tiered records, and a group
+// Without compat.TierEpochs, only the bucket has the epochs of tiered records, and a group
 // that has finished those records should not wait for it during an outage. The metadata say which
 // leader changed the tier last. If the state was written in that epoch or later, the tier has no
 // record that is new to it.

@@ -6,16 +6,9 @@ import (
 	"fmt"
 	"math"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/cursor"
 	"chronik/internal/base/kafka"
 )
-
-// Level is the lowest cluster level with share groups.
-const Level compat.Level = 11
-
-// EpochLevel is the lowest cluster level with [Loaded.UnseenEpoch].
-const EpochLevel compat.Level = 13
 
 // Key names a share partition: one partition as one group reads it.
 type Key struct {

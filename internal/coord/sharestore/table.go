@@ -29,7 +29,7 @@ type Op struct {
 	Topics         Topics
 	NewID          func() string // returns a random text
 	RecordMaxBytes int
-	Epochs         bool // the cluster has share.EpochLevel
+	Epochs         bool // the cluster has compat.ShareEpochs
 }
 
 // Has reports whether a partition exists.

@@ -12,7 +12,6 @@ import (
 
 	"chronik/internal/base/budget"
 	"chronik/internal/base/clock"
-	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -297,12 +296,6 @@ func (s *Service) serveMarkers(
 
 // recordMin is the smallest max.message.bytes of __transaction_state: Kafka's default.
 const recordMin = 1<<20 + 12
-
-// levelMin is the first level of the cluster at which all nodes support transactions.
-const levelMin compat.Level = 1
-
-// Available reports whether all nodes of the cluster support transactions.
-func Available(image *metadata.Image) bool { return image.Level() >= levelMin }
 
 // topic returns the command that creates __transaction_state.
 func (s *Service) topic() metadata.CreateTopic {

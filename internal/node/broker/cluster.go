@@ -169,7 +169,7 @@ func (b *Broker) onRegistered() {
 		if b.cfg.Bucket == "" || b.guard != nil && b.guard.HasClaimed() {
 			b.store.ForgetCrash()
 		}
-		if b.controller.Image().Level() >= metadata.ProofLevel {
+		if b.controller.Image().Has(compat.CleanStopProof) {
 			b.store.SetStamp(b.incarnation)
 		}
 	})
@@ -303,10 +303,6 @@ func (b *Broker) startBalancer(context.Context) error {
 	return nil
 }
 
-// compareLevel is the first cluster level at which leaders compare their replicas with the replicas
-// on other brokers.
-const compareLevel = 2
-
 // endpoint returns the endpoint for calls between nodes; nil on a node without a cluster listener.
 func (b *Broker) endpoint() peer.Endpoint {
 	if b.peers == nil {
@@ -315,25 +311,23 @@ func (b *Broker) endpoint() peer.Endpoint {
 	return b.peers
 }
 
-// endpointFrom is like endpoint, but its calls fail while the cluster level is below level. refusal
-// is the error's format string; its arguments are the required and the current level.
-func (b *Broker) endpointFrom(level compat.Level, refusal string) peer.Endpoint {
+// endpointFrom is like endpoint, but its calls fail while the cluster's level lacks the feature.
+func (b *Broker) endpointFrom(f compat.Feature) peer.Endpoint {
 	if b.peers == nil {
 		return nil
 	}
-	return &leveledEndpoint{Endpoint: b.peers, broker: b, level: level, refusal: refusal}
+	return &leveledEndpoint{Endpoint: b.peers, broker: b, feature: f}
 }
 
 type leveledEndpoint struct {
 	peer.Endpoint
 	broker  *Broker
-	level   compat.Level
-	refusal string
+	feature compat.Feature
 }
 
 func (e *leveledEndpoint) Call(ctx context.Context, to kafka.BrokerID, m peer.Method, body []byte) ([]byte, error) {
-	if level := e.broker.controller.Image().Level(); level < e.level {
-		return nil, kafka.ErrUnsupportedVersion.With(e.refusal, e.level, level)
+	if err := e.broker.controller.Image().Require(e.feature); err != nil {
+		return nil, err
 	}
 	return e.Endpoint.Call(ctx, to, m, body)
 }

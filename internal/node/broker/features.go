@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/coord/schemas"
@@ -23,20 +24,15 @@ import (
 	"chronik/internal/views/table"
 )
 
-const (
-	// searchDir is the directory of the search index, below the data directory.
-	searchDir = "search"
-	// searchLevel is the cluster level at and above which searches reach other nodes.
-	searchLevel = 4
-)
+// searchDir is the directory of the search index, below the data directory.
+const searchDir = "search"
 
 // startSearch answers searches and builds indexes.
 func (b *Broker) startSearch(ctx context.Context) error {
 	b.search = search.New(search.Options{
 		Node: b.id, Config: b.live, Memory: b.cfg.Memory, FS: b.deps.FS, Dir: path.Join(b.cfg.DataDir, searchDir), Codecs: b.codecs,
 		Clock: b.deps.Clock, CPU: b.cpu, Logger: b.logger("search"), Registry: b.schemas,
-		Peers: b.endpointFrom(searchLevel,
-			"searches reach other nodes from cluster level %d on, it is %d; see chronik cluster upgrade"),
+		Peers: b.endpointFrom(compat.Search),
 	}.OnReplicas(b.replicas, b.store, b.controller.Image))
 	b.run(ctx, b.search.Run)
 	return nil

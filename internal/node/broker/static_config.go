@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -35,7 +36,7 @@ func (b *Broker) shareStaticConfig(ctx context.Context) error {
 func (b *Broker) storeStaticConfig(ctx context.Context) error {
 	const key = metadata.MinInsyncReplicasKey
 	img := b.controller.Image()
-	if self := img.Broker(b.id); self == nil || self.Incarnation != b.incarnation || img.Level() < metadata.StaticLevel {
+	if self := img.Broker(b.id); self == nil || self.Incarnation != b.incarnation || !img.Has(compat.SharedMinInsync) {
 		return nil
 	}
 	resource := metadata.StaticConfig(b.id)

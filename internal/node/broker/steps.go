@@ -222,7 +222,7 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 		Metadata: b.controller, Store: b.store, Broker: b.id, Config: b.cfg, Codecs: b.codecs,
 		Clock: b.deps.Clock, Logger: b.logger("replica"), Lease: b.leaseValid, Stale: b.stale, BrokerEpoch: b.brokerEpoch,
 		LagMax: b.cfg.ReplicaLagMax, DamageChanged: b.damageChanged, SawDeleted: b.controller.SawDeleted,
-		Peers:   b.endpointFrom(compareLevel, "replicas are compared from cluster level %d on, it is %d"),
+		Peers:   b.endpointFrom(compat.ReplicaComparison),
 		Sources: []replica.Source{standby.Source, undo.Source, link.Feeder}, Barred: (*metadata.Image).LinkRefusal, Keeper: keeper, Refusal: b.refusals.For,
 	})
 	if err := b.openBucket(ctx); err != nil {

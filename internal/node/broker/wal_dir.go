@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/store"
@@ -34,9 +35,9 @@ func (b *Broker) checkWALDir() error {
 // checkWALLevel refuses wal.dir while the cluster can go back to a release without it. A single
 // node raises its level as it starts.
 func (b *Broker) checkWALLevel(img *metadata.Image) error {
-	if b.cfg.WALDir == "" || img.Level() >= store.WALDirLevel || img.BrokerCount() <= 1 {
+	if b.cfg.WALDir == "" || img.Has(compat.WALDir) || img.BrokerCount() <= 1 {
 		return nil
 	}
 	return fmt.Errorf("wal.dir needs cluster level %d, and this node is at level %d: "+
-		"start it without the setting, run `chronik cluster upgrade`, and then set it", store.WALDirLevel, img.Level())
+		"start it without the setting, run `chronik cluster upgrade`, and then set it", compat.WALDir.Level, img.Level())
 }

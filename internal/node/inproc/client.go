@@ -32,10 +32,6 @@ const (
 	callMax      = 30 * time.Second // timeout, unless the context has a deadline
 )
 
-// forwardLevel is the highest cluster level supported by the first release that could run requests
-// for other nodes.
-const forwardLevel = 9
-
 // Node runs the requests of clients. Its fields must not change once it is in use.
 type Node struct {
 	ID       kafka.BrokerID
@@ -160,7 +156,7 @@ func (c Client) Pass(ctx context.Context, node kafka.BrokerID, m peer.Method, bo
 		return nil, silent(node, fmt.Errorf("%w: this node is not connected to others", peer.ErrNotSent))
 	}
 	if len(c.Roles) > 0 {
-		if err := c.Image().CheckRolesLevel(); err != nil {
+		if err := c.Image().Require(compat.Roles); err != nil {
 			return nil, err
 		}
 	}
@@ -182,7 +178,7 @@ func (c Client) Pass(ctx context.Context, node kafka.BrokerID, m peer.Method, bo
 	}
 	response, err := passRPC(m).Call(ctx, n.Peers, node, passed{c.Conn, body})
 	if errors.Is(err, peer.ErrNotSent) {
-		if release, known := n.Releases()[node]; known && release.Highest < forwardLevel {
+		if release, known := n.Releases()[node]; known && !release.Supports(compat.ForwardedRequests) {
 			err = fmt.Errorf("%w: its release is too old to run requests for other nodes; upgrade it", peer.ErrNotSent)
 		}
 	}

@@ -37,9 +37,9 @@ type Node struct {
 // [Reporter].
 func (n *Node) Report(ctx context.Context) (Local, bool) {
 	leased := n.Replicas.LeaseValid()
-	// Report logs whose records are all deleted only from SaveLevel on: older releases would report
-	// their records as lost.
-	emptied := n.Store.Image().Level() >= SaveLevel
+	// Report logs whose records are all deleted only with compat.LateUploads: older releases would
+	// report their records as lost.
+	emptied := n.Store.Image().Has(compat.LateUploads)
 	var logs []Log
 	for _, p := range n.Replicas.Partitions() {
 		s, err := p.Bounds(kafka.NoLeaderEpoch)
@@ -94,7 +94,7 @@ func groupOf(v *group.View) Group {
 
 // atLevel removes the fields that a cluster must not store at its level. It changes g's offsets.
 func (g Group) atLevel(level compat.Level) Group {
-	if level >= metadata.InheritLevel {
+	if level.Has(compat.OffsetTopicIDs) {
 		return g
 	}
 	for _, offsets := range [][]Offset{g.Offsets, g.Shares} {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
 )
 
 // Saved offsets must not be newer than saved records. Suppose that an application reads offset 41,
@@ -53,7 +53,7 @@ const hurryMax = 8 * time.Second
 // hours, until segments are closed.
 func (s *Service) offsetsWait() bool {
 	img := s.o.Store.Image()
-	return s.PublishInterval() > 0 && img.Level() >= metadata.InheritLevel && img.Follows() == ""
+	return s.PublishInterval() > 0 && img.Has(compat.OffsetsAfterRecords) && img.Follows() == ""
 }
 
 // SaveOffsets saves the changed offsets of groups in each interval, until ctx ends.

@@ -14,8 +14,6 @@ import (
 // that a damaged base costs little. There are no chains: a reader needs at most two objects.
 
 const (
-	// baseLevel is the cluster level from which a report may have a base.
-	baseLevel compat.Level = 13
 	// baseBytesMin is the size of the groups below which all reports are full.
 	baseBytesMin = 64 << 10
 	baseEvery    = 10 * time.Minute
@@ -58,7 +56,7 @@ func (s *Service) upload(ctx context.Context, directory string, r *Report, group
 	last.stored = nil // after a failure, the bucket is listed and the next report is full
 	next := base{written: r.Written, groups: groups}
 	changed := without(groups, last.base.groups)
-	if earlier != nil && s.o.Store.Image().Level() >= baseLevel && last.base.serves(r.Written, groups, changed) {
+	if earlier != nil && s.o.Store.Image().Has(compat.ReportBases) && last.base.serves(r.Written, groups, changed) {
 		next = last.base
 		next.spent += sizeOf(changed)
 		r.Base = next.written

@@ -18,10 +18,6 @@ import (
 	"chronik/internal/remote/ownership"
 )
 
-// SaveLevel is the level from which nodes save their reports of logs and groups ([Report]) on
-// request, and a restore takes objects that the last backup does not name.
-const SaveLevel compat.Level = 8
-
 const (
 	// saveAttempts limits the attempts to write an object when other writers keep taking its key
 	// first.
@@ -72,7 +68,7 @@ func (s *Service) SaveReport(ctx context.Context) error {
 func (s *Service) atOnce(ctx context.Context, again error, write func(*ownership.Chain) error) error {
 	img := s.o.Store.Image()
 	switch {
-	case img.Level() < metadata.TierLevel:
+	case !img.Has(compat.TieredStorage):
 		return nil
 	case img.Follows() != "":
 		return ownership.ErrRestoring
@@ -112,7 +108,8 @@ func (s *Service) saveCommitted(ctx context.Context) error {
 }
 
 // saveReports makes all live nodes save the ends of their logs and the offsets of their groups.
-// Below SaveLevel only this node saves its report. Errors that match tolerated are ignored.
+// Without compat.LateUploads only this node saves its report. Errors that match tolerated are
+// ignored.
 func (s *Service) saveReports(ctx context.Context, tolerated error) error {
 	img := s.o.Store.Image()
 	var calls errgroup.Group
@@ -123,7 +120,7 @@ func (s *Service) saveReports(ctx context.Context, tolerated error) error {
 		return nil
 	})
 	for node := range img.Brokers() {
-		if node.Fenced || node.ID == s.o.NodeID || s.o.Peers == nil || img.Level() < SaveLevel {
+		if node.Fenced || node.ID == s.o.NodeID || s.o.Peers == nil || !img.Has(compat.LateUploads) {
 			continue
 		}
 		calls.Go(func() error {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -111,7 +112,7 @@ func (s *Service) Run(ctx context.Context) {
 // interval returns the time between two steps of Run. It is shorter while the node publishes.
 func (s *Service) interval() time.Duration {
 	c := s.o.Config.Load()
-	if every := s.PublishInterval(); every > 0 && s.o.Store.Image().Level() >= metadata.RegionLevel {
+	if every := s.PublishInterval(); every > 0 && s.o.Store.Image().Has(compat.Standby) {
 		return min(c.BackupInterval, every)
 	}
 	return c.BackupInterval
@@ -153,7 +154,7 @@ func WatchDirectory(ctx context.Context, cursor *metadata.Cursor, changed func()
 // Step does the work of one interval. Others must not call it while Run runs.
 func (s *Service) Step(ctx context.Context) error {
 	img := s.o.Store.Image()
-	if img.Level() < metadata.TierLevel {
+	if !img.Has(compat.TieredStorage) {
 		return nil
 	}
 	c := ownership.NewChain(s.o.Bucket, img.BucketDirectory())
@@ -210,7 +211,7 @@ func (s *Service) lead(ctx context.Context, c *ownership.Chain, last *ownership.
 // agree on which topics are copied and how long deletions are kept.
 func (s *Service) enable(ctx context.Context) error {
 	img, all := s.o.Store.Image(), metadata.Resource{Type: metadata.BrokerResource}
-	if s.o.Static == nil || img.Level() < metadata.BackupLevel || img.Follows() != "" {
+	if s.o.Static == nil || !img.Has(compat.Backups) || img.Follows() != "" {
 		return nil
 	}
 	values := map[string]*string{}

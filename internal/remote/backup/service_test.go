@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -52,7 +53,7 @@ func (s outpaced) SetConfig(_ context.Context, cmd metadata.SetConfig, _ bool) e
 // Nodes that start together race to copy backup.enable to the metadata. The losers have not failed.
 func TestRaceToEnable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := outpaced{backuptest.NewStore("own", metadata.BackupLevel, 1)}
+		store := outpaced{backuptest.NewStore("own", compat.Backups.Level, 1)}
 		s := newService(store, mem(), nil)
 		s.o.Static = &config.Config{Backup: true}
 		mustDo(t, s.Confirm(t.Context()), s.enable(t.Context()))

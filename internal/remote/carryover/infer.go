@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 )
 
@@ -14,7 +15,7 @@ import (
 func Infer(acls *acl.Set, hasUsers bool, c *config.Config) Differences {
 	d := Differences{Carry: map[string]string{}}
 	d.Notes = []string{fmt.Sprintf("the backup was written below cluster level %d, and lacks the settings from the old nodes' files: "+
-		"compare those for security, compaction and the expiry of offsets yourself", Level)}
+		"compare those for security, compaction and the expiry of offsets yourself", compat.BackupSettings.Level)}
 	require := func(evidence, name, what string) {
 		if _, stated := valueOf(c, name); !stated {
 			d.Missing = append(d.Missing, fmt.Sprintf("the backup has %s, but this node lacks %s: restart the nodes with it, or with %s to go without",

@@ -6,12 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 )
-
-// Level is the cluster level from which backups have Settings.
-const Level compat.Level = 13
 
 // Settings are the values in a node's configuration that a restore compares, by name. Default
 // values are left out. The map is nil if the settings are not known.

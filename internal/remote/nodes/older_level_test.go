@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/node/broker"
 	"chronik/internal/remote/backup"
-	"chronik/internal/remote/carryover"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 )
@@ -23,7 +23,7 @@ func TestBackupOfAnOlderLevel(t *testing.T) {
 		next := newCopying(t, buckettest.NewMem(clock.System{}, 0))
 		old := startWithDeps(t, func(d *broker.Deps) {
 			d.Bucket = next.bucket
-			d.Highest = carryover.Level - 1
+			d.Highest = compat.BackupSettings.Level - 1
 		}, "bucket=file:///bucket", "acl=true", "super.users=User:ANONYMOUS")
 		adm := kadm.NewClient(old.Client(t))
 		nodetest.CreateTopic(t, adm, "orders", 1)

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -27,7 +27,7 @@ func TestLeaderEpochsInAnOutage(t *testing.T) {
 			ctx := testkit.Context(t, time.Hour)
 			c := nodetest.StoppedCluster(t, 3, "bucket=file:///bucket", "log.retention.check.interval.ms=1000")
 			if upgraded {
-				c.Prepare = func(n *nodetest.Node) { n.Deps.Highest = metadata.TierEpochsLevel - 1 }
+				c.Prepare = func(n *nodetest.Node) { n.Deps.Highest = compat.TierEpochs.Level - 1 }
 			}
 			c.StartAll()
 			set := map[string]*string{"remote.storage.enable": new("true"), "local.retention.ms": new("1000"), "retention.ms": new("-1")}
@@ -56,7 +56,7 @@ func TestLeaderEpochsInAnOutage(t *testing.T) {
 				restartAll(c, func(int) {})
 			}
 			if upgraded {
-				if _, err := c.Nodes[0].Controller.RaiseLevel(ctx, metadata.TierEpochsLevel, false); err != nil {
+				if _, err := c.Nodes[0].Controller.RaiseLevel(ctx, compat.TierEpochs.Level, false); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(time.Minute)

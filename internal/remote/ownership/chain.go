@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -194,7 +195,7 @@ func (c *Chain) Add(ctx context.Context, e Entry, img *metadata.Image) (*Entry, 
 	e.Offset = img.Offset()
 	e.Topics = img.TopicCount()
 	e.Partitions = img.PartitionCount()
-	if img.Level() < carryover.Level {
+	if !img.Has(compat.BackupSettings) {
 		e.Settings = nil
 	}
 	e.Bytes, e.Sum = len(snapshot), sum(snapshot)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/chans"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -57,7 +58,7 @@ func (s *Guard) Claim(ctx context.Context, validateOnly bool) error {
 	s.mu.history.complete = true
 	s.mu.Unlock()
 	s.checking.Free()
-	if img.Level() >= metadata.ClaimLevel {
+	if img.Has(compat.BucketClaims) {
 		if err := s.overtake(ctx, c, last); err != nil {
 			return err
 		}
@@ -95,9 +96,9 @@ func (s *Guard) CheckWrites(ctx context.Context) error {
 
 // mayTakeBack returns an error if takeBack must not run.
 func (s *Guard) mayTakeBack(ctx context.Context, c *Chain, last *Entry) error {
-	if s.o.Store.Image().Level() < metadata.ClaimLevel {
+	if !s.o.Store.Image().Has(compat.BucketClaims) {
 		return fmt.Errorf("cluster %s has replaced this one, which needs level %d to take the directory back: run `chronik cluster upgrade`",
-			last.Owner(), metadata.ClaimLevel)
+			last.Owner(), compat.BucketClaims.Level)
 	}
 	if err := s.custodian.Shared(); err != nil {
 		return err
@@ -178,13 +179,13 @@ func (s *Guard) overtake(ctx context.Context, c *Chain, last *Entry) error {
 	return nil
 }
 
-// outrun marks this history as the newer one below metadata.ClaimLevel, where there are no claims.
+// outrun marks this history as the newer one while the cluster's level lacks compat.BucketClaims.
 // The argument last is the other history's backup, or nil. outrun skips far more producer IDs than
 // that history will ever allocate. The other history then recognizes all later backups as foreign.
 // No other evidence lasts: after a rollback the abandoned history has the higher offsets and
 // epochs, and its next start replaces its registrations.
 func (s *Guard) outrun(ctx context.Context, c *Chain, last *Entry) error {
-	if last == nil || s.o.Store.Image().Level() < metadata.RegionLevel {
+	if last == nil || !s.o.Store.Image().Has(compat.Standby) {
 		return nil
 	}
 	other, err := c.image(ctx, last)

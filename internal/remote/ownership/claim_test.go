@@ -101,11 +101,11 @@ func TestOwnerIsNeverFenced(t *testing.T) {
 	for seed := range uint64(8) {
 		synctest.Test(t, func(t *testing.T) {
 			b, rng := buckettest.NewMem(clock.System{}, seed), rand.New(rand.NewPCG(seed, 0))
-			n := newLoneNode(t, b, metadata.ClaimLevel-1)
+			n := newLoneNode(t, b, compat.BucketClaims.Level-1)
 			b.SetFaults(buckettest.Faults{Lost: 0.2, Timeout: 0.1})
 			for round := range 150 {
 				if round == 30 {
-					n.Upgrade(metadata.ClaimLevel)
+					n.Upgrade(compat.BucketClaims.Level)
 				}
 				if n.change(); rng.IntN(3) == 0 {
 					n = n.restarted(true)
@@ -163,7 +163,7 @@ func TestOlderHistoryIsFenced(t *testing.T) {
 // Without claims, a restart removes from the metadata what contradicts the backup of a rollback.
 func TestReplacedOriginalRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		original := newLoneNode(t, mem(), metadata.ClaimLevel-1)
+		original := newLoneNode(t, mem(), compat.BucketClaims.Level-1)
 		original.want("the original", nil)
 		older := original.restarted(true)
 		for range 5 {
@@ -189,7 +189,7 @@ func TestReplacedOriginalRestarts(t *testing.T) {
 func TestMountVanishesBeforeBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, ctx := mem(), t.Context()
-		n := newLoneNode(t, b, metadata.ClaimLevel-1)
+		n := newLoneNode(t, b, compat.BucketClaims.Level-1)
 		n.CreateTopics(ctx, []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
 			Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
 		n.want("at first", nil)
@@ -207,7 +207,7 @@ func TestMountVanishesBeforeBackup(t *testing.T) {
 func TestRunningOriginalObjects(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			original := newLoneNode(t, mem(), metadata.ClaimLevel)
+			original := newLoneNode(t, mem(), compat.BucketClaims.Level)
 			original.want("the original", nil)
 			snapshot := original.restarted(true)
 			snapshot.want("the snapshot", nil)
@@ -231,7 +231,7 @@ func TestRunningOriginalObjects(t *testing.T) {
 // An orderly restart of a snapshot does not end the time in which the original can object.
 func TestRestartedSnapshotWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		original := newLoneNode(t, mem(), metadata.ClaimLevel)
+		original := newLoneNode(t, mem(), compat.BucketClaims.Level)
 		original.want("the original", nil)
 		snapshot := original.restarted(true)
 		snapshot.want("the snapshot", nil)
@@ -248,7 +248,7 @@ func TestRestartedSnapshotWaits(t *testing.T) {
 func TestOriginalObjectsInTime(t *testing.T) {
 	for _, stops := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			original := newLoneNode(t, mem(), metadata.ClaimLevel)
+			original := newLoneNode(t, mem(), compat.BucketClaims.Level)
 			original.want("the original", nil)
 			mustDo(t, original.SaveMetadata(t.Context()))
 			snapshot := original.restarted(true)
@@ -271,7 +271,7 @@ func TestOriginalObjectsInTime(t *testing.T) {
 func TestClaimInEmptiedBucket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := mem()
-		n := newLoneNode(t, b, metadata.ClaimLevel)
+		n := newLoneNode(t, b, compat.BucketClaims.Level)
 		n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
 			Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
 		n.want("before", nil)
@@ -292,7 +292,7 @@ func TestClaimInEmptiedBucket(t *testing.T) {
 // other, so that restores, sweeps and tables prefer them.
 func TestWinnerHasLaterEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		original := newLoneNode(t, mem(), metadata.ClaimLevel)
+		original := newLoneNode(t, mem(), compat.BucketClaims.Level)
 		id := kafka.TopicPartition{Topic: kafka.TopicID{7}}
 		original.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: id.Topic, Partitions: 1, ReplicationFactor: 1}}, false)
 		original.want("the original", nil)
@@ -324,7 +324,7 @@ func TestMissingDirectoryIsAProblem(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n := newLoneNode(t, b, metadata.ClaimLevel)
+		n := newLoneNode(t, b, compat.BucketClaims.Level)
 		n.CreateTopics(t.Context(), []metadata.CreateTopic{{Name: "orders", ID: kafka.TopicID{7}, Partitions: 1, ReplicationFactor: 1,
 			Config: map[string]string{metadata.RemoteStorageKey: "true"}}}, false)
 		n.Note(t.Context(), n.work())
@@ -338,7 +338,7 @@ func TestDamagedClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, content := range []string{"", "{", `{"version":2}`, `{"version":1,"number":1,"id":"12"}`, strings.Repeat(" ", 2*ownership.ClaimBytesMax)} {
 			b := mem()
-			n := newLoneNode(t, b, metadata.ClaimLevel)
+			n := newLoneNode(t, b, compat.BucketClaims.Level)
 			n.want("before", nil)
 			if err := b.Replace(t.Context(), "cluster/claims/cluster/00000000000000000001", []byte(content)); err != nil {
 				t.Fatal(err)

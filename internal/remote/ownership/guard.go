@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/chans"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/vfs"
@@ -91,7 +92,7 @@ func (g guarded) Download(ctx context.Context, key string, offset, length int64)
 // settles), and equal to [Guard.Saved] afterwards.
 func (s *Guard) Deletable() metadata.Offset {
 	h := s.history()
-	if !h.settled && s.o.Store.Image().Level() >= metadata.ClaimLevel {
+	if !h.settled && s.o.Store.Image().Has(compat.BucketClaims) {
 		return 0
 	}
 	return h.saved()
@@ -272,7 +273,7 @@ func (c *Custody) Run(ctx context.Context) { c.sharing.Run(ctx) }
 func (c *Custody) Open(ctx context.Context, o Options) *Guard {
 	s := NewGuard(o, c)
 	c.guard.Store(s)
-	if img := o.Store.Image(); img.Level() >= metadata.TierLevel && UsesBucket(img) != "" {
+	if img := o.Store.Image(); img.Has(compat.TieredStorage) && UsesBucket(img) != "" {
 		_ = s.Confirm(ctx) // the next backup retries the check
 	}
 	return s

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/ownership"
@@ -74,7 +75,7 @@ func TestFencedWhileRestoring(t *testing.T) {
 // A cluster that could not reach the bucket for a while may have lost its directory meanwhile.
 func TestFencedAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newLoneNode(t, mem(), metadata.TierLevel)
+		s := newLoneNode(t, mem(), compat.TieredStorage.Level)
 		if err := s.Step(t.Context()); err != nil || s.Fenced() != nil {
 			t.Fatal(err, s.Fenced())
 		}
@@ -100,7 +101,7 @@ func (c setBack) Now() time.Time { return time.Now().Add(-c.by) }
 // the bucket again.
 func TestFencedAfterClockChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newLoneNode(t, mem(), metadata.TierLevel)
+		s := newLoneNode(t, mem(), compat.TieredStorage.Level)
 		if err := s.Step(t.Context()); err != nil || s.Confirm(t.Context()) != nil || s.Fenced() != nil {
 			t.Fatal(err, s.Fenced())
 		}

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/carryover"
 	"chronik/internal/remote/ownership"
@@ -13,7 +14,7 @@ import (
 // A restore from the backup of a recovery must still compare the old nodes' settings.
 func TestSeizeKeepsSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newLoneNode(t, mem(), carryover.Level)
+		n := newLoneNode(t, mem(), compat.BackupSettings.Level)
 		c := ownership.NewChain(n.bucket, "cluster")
 		first := ownership.Entry{Number: 1, Cluster: "cluster", Owners: []string{"cluster"}, Settings: carryover.Settings{"acl": "true"}}
 		_, err := c.Add(t.Context(), first, n.Image())

@@ -14,6 +14,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
@@ -203,7 +204,7 @@ func (s *Sharing) results() map[kafka.BrokerID]probeResult {
 // test objects (probes) yet. A broker that has missed one is asked again, because its directory may
 // be mounted later.
 func (s *Sharing) unsure(img *metadata.Image, fenced bool) (ask []*metadata.Broker) {
-	if s.o.Peers == nil || img.Level() < metadata.TierLevel || img.Follows() != "" && img.Promotes() == "" { // a standby may be unable to write to the bucket
+	if s.o.Peers == nil || !img.Has(compat.TieredStorage) || img.Follows() != "" && img.Promotes() == "" { // a standby may be unable to write to the bucket
 		return nil
 	}
 	results := s.results()
@@ -240,7 +241,7 @@ func (s *Sharing) probe(ctx context.Context, brokers []*metadata.Broker) error {
 
 func (s *Sharing) ask(ctx context.Context, b *metadata.Broker, key string) error {
 	a, err := probeRPC.Call(ctx, s.o.Peers, b.ID, &probeRequest{Key: key})
-	if err != nil && b.Epoch > 0 && b.Release.Highest < metadata.ClaimLevel {
+	if err != nil && b.Epoch > 0 && !b.Release.Supports(compat.BucketClaims) {
 		return s.askOld(ctx, b)
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -29,7 +30,7 @@ func withCopies(w *world) {
 // because the backup is on.
 func withBackup(w *world) {
 	w.live, w.plain = config.NewLive(config.Default()), true
-	w.meta.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.BackupLevel)}}},
+	w.meta.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.Backups.Level)}}},
 		clustertest.Configured("orders", nil, metadata.RemoteStorageKey))
 	w.turn(true)
 }

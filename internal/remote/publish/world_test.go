@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -67,7 +68,7 @@ func newWorld(t testing.TB, seed uint64, prepare ...func(*world)) *world {
 	w.owner.Store(new("cluster"))
 	w.meta = clustertest.NewMetadata(metadata.Empty())
 	tiered := map[string]string{metadata.RemoteStorageKey: "true"}
-	w.meta.Apply(clustertest.Formed("cluster", metadata.RegionLevel),
+	w.meta.Apply(clustertest.Formed("cluster", compat.Standby.Level),
 		clustertest.Created("orders", topicID, tiered, clustertest.InSync(partitions, 0, 1, 2)...))
 	for _, f := range prepare {
 		f(w)

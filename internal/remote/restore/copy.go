@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -259,7 +260,7 @@ func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *me
 // the copied records. It also leaves room for IDs that a followed cluster allocates later.
 func (c *copier) producerIDs(ctx context.Context) error {
 	next := c.from.img.NextProducerID()
-	if c.store.Image().Level() >= metadata.RegionLevel {
+	if c.store.Image().Has(compat.Standby) {
 		if c.store.Image().NextProducerID() >= next+ownership.ProducerIDRoom/2 {
 			return nil
 		}

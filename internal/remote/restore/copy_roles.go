@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -34,7 +35,7 @@ func (c *copier) permissions(ctx context.Context) error {
 		if err := c.setMembers(ctx, leaving, nil); err != nil {
 			return err
 		}
-		if len(joining) > 0 && c.store.Image().CheckRolesLevel() == nil {
+		if len(joining) > 0 && c.store.Image().Has(compat.Roles) {
 			if err := c.setACLs(ctx, want, ownDenials(want, joining, interimDenialsMax)); err != nil {
 				return err
 			}
@@ -111,9 +112,9 @@ func (c *copier) setACLs(ctx context.Context, s *acl.Set, further []acl.Rule) er
 
 // rolesLeft returns a message if a cluster cannot take the backup's members of roles.
 func (s *source) rolesLeft(to *metadata.Image) []string {
-	if s.img.ACLs().MemberCount() == 0 || to.Level() >= metadata.RolesLevel {
+	if s.img.ACLs().MemberCount() == 0 || to.Has(compat.Roles) {
 		return nil
 	}
 	return []string{fmt.Sprintf("members of roles: they need cluster level %d; these users get only the denials of their roles, "+
-		"as ACLs of their own", metadata.RolesLevel)}
+		"as ACLs of their own", compat.Roles.Level)}
 }

@@ -10,14 +10,15 @@ import (
 	"testing/synctest"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 )
 
 func TestRolesAreCopied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, f := following(t)
-		a.Upgrade(metadata.RolesLevel)
-		b.Upgrade(metadata.RolesLevel)
+		a.Upgrade(compat.Roles.Level)
+		b.Upgrade(compat.Roles.Level)
 		set := func(role, principal string, value *string) error {
 			return a.Execute(metadata.SetConfig{Resource: metadata.Resource{Type: metadata.RoleResource, Name: role},
 				Values: map[string]*string{principal: value}})
@@ -36,12 +37,12 @@ func TestRolesAreCopied(t *testing.T) {
 		want(b.Image(), "[User:b in Role:x]")
 		want(f.from.img, "[User:b in Role:x]") // read from a snapshot
 
-		restored := newClusterAt(t, mem(), "c", metadata.RolesLevel-1, 1)
+		restored := newClusterAt(t, mem(), "c", compat.Roles.Level-1, 1)
 		to := &copier{store: restored, from: f.from, result: &Result{}}
-		if mustDo(t, to.permissions(t.Context())); !strings.Contains(fmt.Sprint(to.result.Failed), "roles need cluster level 12") {
+		if mustDo(t, to.permissions(t.Context())); !strings.Contains(fmt.Sprint(to.result.Failed), "cluster level 12 is required for roles") {
 			t.Errorf("failures below the level of roles: %v", to.result.Failed)
 		}
-		restored.Upgrade(metadata.RolesLevel)
+		restored.Upgrade(compat.Roles.Level)
 		mustDo(t, to.permissions(t.Context()))
 		want(restored.Image(), "[User:b in Role:x]")
 	})
@@ -51,8 +52,8 @@ func TestRolesAreCopied(t *testing.T) {
 func TestDenialsHoldBelowLevelOfRoles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, f := following(t) // an ACL lets alice read orders
-		a.Upgrade(metadata.RolesLevel)
-		b.Upgrade(metadata.RolesLevel - 1)
+		a.Upgrade(compat.Roles.Level)
+		b.Upgrade(compat.Roles.Level - 1)
 		for i := range 20 {
 			denial, role := rule("alice"), fmt.Sprintf("r%02d", i)
 			denial.Principal, denial.Permission = acl.RolePrefix+role, acl.Deny
@@ -76,7 +77,7 @@ func TestDenialsHoldBelowLevelOfRoles(t *testing.T) {
 			}
 			wantDenied()
 		}
-		b.Upgrade(metadata.RolesLevel)
+		b.Upgrade(compat.Roles.Level)
 		b.wantLike(a, f) // without alice's own denial
 		wantDenied()
 	})
@@ -86,8 +87,8 @@ func TestDenialsHoldBelowLevelOfRoles(t *testing.T) {
 func TestNoStepOfACopyAllowsMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, f := following(t)
-		a.Upgrade(metadata.RolesLevel)
-		b.Upgrade(metadata.RolesLevel)
+		a.Upgrade(compat.Roles.Level)
+		b.Upgrade(compat.Roles.Level)
 		allows := func(c *testCluster) bool {
 			result, _ := c.Image().ACLs().Decide(acl.Request{Principal: "User:alice", Operation: acl.Read, Resource: acl.Topic, Name: "orders"})
 			return result == acl.Allowed

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -60,7 +61,7 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 		if earlier, held := c.held[here.TopicPartition(p.Index)]; held {
 			tier = earlier
 		}
-		if tier != nil && c.store.Image().Level() < metadata.TierEpochsLevel { // the controller would drop the epochs
+		if tier != nil && !c.store.Image().Has(compat.TierEpochs) { // the controller would drop the epochs
 			tier = new(*tier)
 			tier.Epochs = metadata.TierEpochs{}
 		}

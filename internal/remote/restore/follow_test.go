@@ -309,7 +309,7 @@ func (m *mirrorCounter) MirrorPartitions(ctx context.Context, cmd metadata.Mirro
 func TestFollowerBelowTheLevelOfEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, f := following(t)
-		a.Upgrade(metadata.TierEpochsLevel)
+		a.Upgrade(compat.TierEpochs.Level)
 		tier := metadata.Tier{End: 10, Manifest: [16]byte{1}, Epochs: metadata.TierEpochs{}.Append([]kafka.EpochOffset{{}})}
 		b.wantLike(a, f)
 		mustDo(t, a.Execute(metadata.ChangeTier{Partition: kafka.TopicPartition{Topic: kafka.TopicID{1}}, Tier: tier}))

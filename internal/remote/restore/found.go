@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
-	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/ownership"
 )
@@ -79,7 +79,7 @@ func (s *source) search(ctx context.Context, c *ownership.Chain, take, write boo
 		t.Name = cmp.Or(t.Name, s.known.names[t.Topic])
 		if !take {
 			found.Skipped = append(found.Skipped, Objects{Topic: t.Topic, Name: t.Name, Partition: t.Partition, From: t.From, To: t.End,
-				Reason: fmt.Sprintf("they are newer than the backup, and only a cluster at level %d takes such objects", backup.SaveLevel)})
+				Reason: fmt.Sprintf("they are newer than the backup, and only a cluster at level %d takes such objects", compat.LateUploads.Level)})
 		}
 	}
 	if !take {
@@ -139,7 +139,7 @@ func (f *Follower) decide(ctx context.Context, from *source, key string) ([]byte
 	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
 		return nil, err
 	}
-	found, err := from.search(ctx, f.chain, err != nil && img.Level() >= backup.SaveLevel, true)
+	found, err := from.search(ctx, f.chain, err != nil && img.Has(compat.LateUploads), true)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/format"
@@ -86,7 +87,7 @@ func (s *source) accountHazards(r *Result, topic *metadata.Topic, index int32, g
 // so, but a slow copy of a bucket lacks them together with the cuts.
 func (s *source) needsCut() bool {
 	if len(s.reporters) == 0 {
-		return s.saved.Transactions != "" && s.img.Level() >= metadata.CutLevel
+		return s.saved.Transactions != "" && s.img.Has(compat.Cuts)
 	}
 	return !s.uncut
 }

@@ -17,13 +17,10 @@ import (
 // backup has a copy up to offset 100, and a pack says that packs begin at 300. A node says so only
 // after a backup had the copy up to 300, so the manifest that ends there was committed.
 
-// salvageLevel is the cluster level from which Found.Tiers may have copies, and empty tiers.
-const salvageLevel compat.Level = 13
-
 // completeFound adds to found what a listing of the segment objects does not show: damage, and the
 // content of lost backups. at is this cluster's level.
 func (s *source) completeFound(ctx context.Context, c *ownership.Chain, found *Found, at compat.Level) error {
-	if err := s.surveySegments(ctx, c, found); err != nil || at < salvageLevel {
+	if err := s.surveySegments(ctx, c, found); err != nil || !at.Has(compat.Salvage) {
 		return err
 	}
 	packs, err := Published(ctx, c.Bucket, c.Directory, s.saved.Owner(), at)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
@@ -74,7 +75,7 @@ func (s *Service) plan(ctx context.Context, b bucket.Bucket, directory string) (
 		return nil, err
 	}
 	img := s.o.Store.Image()
-	if img.Level() >= metadata.RestoreLevel {
+	if img.Has(compat.PackRestores) {
 		var copied Copied
 		if isStandby(img) {
 			copied = s.o.Standby.Copied(ctx)

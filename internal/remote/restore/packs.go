@@ -114,7 +114,7 @@ func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool
 // pack (format.Pack). A restore uses them for its plan and its result; at is the level of the
 // restoring cluster.
 func Published(ctx context.Context, b bucket.Bucket, directory, cluster string, at compat.Level) (map[kafka.TopicPartition][]Packed, error) {
-	final, err := packsOf(ctx, b, directory, cluster, at >= backup.SaveLevel)
+	final, err := packsOf(ctx, b, directory, cluster, at.Has(compat.LateUploads))
 	if err != nil {
 		return nil, err
 	}
@@ -206,14 +206,14 @@ func (f *Follower) ChoosePacks(ctx context.Context, img *metadata.Image) error {
 	if err != nil {
 		return err
 	}
-	final, err := packsOf(ctx, b, directory, own.Source, img.Level() >= backup.SaveLevel)
+	final, err := packsOf(ctx, b, directory, own.Source, img.Has(compat.LateUploads))
 	if err != nil {
 		return err
 	}
 	if err := final.chooseCut(ctx, b, own.Source, f.Cut, f.Clock.Now()); err != nil {
 		return err
 	}
-	if img.Level() >= metadata.InheritLevel {
+	if img.Has(compat.LossConsent) {
 		beyond, err := f.from.beyondCut(ctx, f.chain, img, final)
 		if err != nil {
 			return err

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/group"
 	"chronik/internal/coord/txn"
 	"chronik/internal/remote/backup"
 )
@@ -128,7 +128,7 @@ func (s *source) accountTransactions(r *Result, done Outcome) {
 	case s.uncut:
 		note("the replaced cluster was below level %d, so its transactions were matched by their times: "+
 			"the last ones %s if the clocks of its nodes differed, or if a partition was not published for 10 minutes, "+
-			"and the offsets of groups may not match them", metadata.CutLevel, partly)
+			"and the offsets of groups may not match them", compat.Cuts.Level, partly)
 	}
 }
 
@@ -163,9 +163,9 @@ func heldOffsetNotes(all []*backup.Report) (notes []string) {
 // restarts says which of the replaced cluster's clients cannot keep running with the cluster img.
 func (s *source) restarts(img *metadata.Image) []string {
 	switch {
-	case img.Level() < metadata.InheritLevel && s.img.NextProducerID() > 0:
+	case !img.Has(compat.InheritedProducers) && s.img.NextProducerID() > 0:
 		return []string{fmt.Sprintf("restart idempotent and transactional producers: they can keep running only from cluster level %d on",
-			metadata.InheritLevel)}
+			compat.InheritedProducers.Level)}
 	case s.img.Topic(kafka.TransactionStateTopic) != nil:
 		return []string{txn.StrandedNote}
 	}
@@ -209,7 +209,7 @@ func splitShares(g *backup.Group) {
 
 // sharesLeft returns why the backup's share groups are not copied to a cluster; nil if they are.
 func (s *source) sharesLeft(img *metadata.Image) []string {
-	if err := group.CheckShares(img); err != nil && s.known.shares {
+	if err := img.Require(compat.ShareGroups); err != nil && s.known.shares {
 		return []string{fmt.Sprintf("states of share groups: %v", err)}
 	}
 	return nil

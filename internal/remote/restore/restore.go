@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/share"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/ownership"
@@ -167,7 +167,7 @@ func (s *Service) inspect(ctx context.Context, c *ownership.Chain, number int64)
 		return nil, err
 	}
 	at := s.o.Store.Image().Level()
-	found, err := from.search(ctx, c, at >= backup.SaveLevel, false)
+	found, err := from.search(ctx, c, at.Has(compat.LateUploads), false)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +176,7 @@ func (s *Service) inspect(ctx context.Context, c *ownership.Chain, number int64)
 	}
 	from.extend(found)
 	from.packs, err = Published(ctx, c.Bucket, c.Directory, from.saved.Owner(), at)
-	if err != nil || at >= metadata.RestoreLevel || s.o.Store.Image().Follows() != "" {
+	if err != nil || at.Has(compat.PackRestores) || s.o.Store.Image().Follows() != "" {
 		return from, err
 	}
 	for _, packs := range from.packs { // at this cluster level, packs are used only to report lost records
@@ -225,7 +225,7 @@ func (s *Service) beginRestore(ctx context.Context, c *ownership.Chain) error {
 }
 
 // restore creates the items of a backup that this cluster lacks. It can be repeated. It is used
-// below metadata.RestoreLevel, and ignores the newest records, which are only in packs (package
+// without compat.PackRestores, and ignores the newest records, which are only in packs (package
 // publish).
 func (s *Service) restore(ctx context.Context, c *ownership.Chain, number int64) error {
 	from, err := s.inspect(ctx, c, number)
@@ -306,7 +306,7 @@ func (s *source) groups(img *metadata.Image, keep func(kafka.TopicPartition, *ba
 			}
 		}
 		splitShares(&g)
-		if len(g.Offsets) > 0 || g.Shares != nil && img.Level() >= share.Level {
+		if len(g.Offsets) > 0 || g.Shares != nil && img.Has(compat.ShareGroups) {
 			if known := s.known.offsets[id]; reflect.DeepEqual(g.Offsets, known) {
 				g.Offsets = known // halves the memory of a restore
 			}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -155,7 +156,7 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 			topic.Name, p.Index, max(start, tier.End)))
 	}
 	lost := Ranges(nil).With(max(end, l.Start), l.End)
-	if to.logs == nil && to.img.Level() >= metadata.InheritLevel {
+	if to.logs == nil && to.img.Has(compat.LossConsent) {
 		s.accountHazards(r, topic, p.Index, gaps.within(start, end), lost)
 	}
 	for _, gap := range gaps.within(start, end) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -99,7 +100,7 @@ func (s *Service) Continue(ctx context.Context, c *ownership.Chain, last *owners
 		}
 		next.Number++
 	}
-	if img.Level() >= metadata.RestoreLevel {
+	if img.Has(compat.PackRestores) {
 		return s.beginRestore(ctx, c)
 	}
 	if err := s.restore(ctx, c, next.Restoring); err != nil {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"strconv"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/carryover"
@@ -36,8 +37,8 @@ func (s *source) clusterSettings(static *config.Config) map[string]string {
 // keepIdleGroups turns off a new cluster's default limit on the idle time of groups, if the other
 // cluster had no limit.
 func (c *copier) keepIdleGroups(settings map[string]string) {
-	older := c.from.img.FormationLevel() < config.GroupMaxIdleLevel
-	newer := c.store.Image().FormationLevel() >= config.GroupMaxIdleLevel
+	older := !c.from.img.FormationLevel().Has(compat.GroupMaxIdle)
+	newer := c.store.Image().FormationLevel().Has(compat.GroupMaxIdle)
 	value := settings[config.GroupMaxIdleKey]
 	byDefault := value == "0" || value == "" && (c.static == nil || c.static.GroupMaxIdle == 0)
 	if older && newer && byDefault {

@@ -30,7 +30,7 @@ import (
 // marker follows. If the standby is promoted first, it appends an abort marker at that offset
 // instead. Had it appended the commit, consumers would see half of the transaction.
 //
-// From metadata.CutLevel on, a marker "names" its transaction with a record.Decision, and the
+// With compat.Cuts, a marker "names" its transaction with a record.Decision, and the
 // newest cut says whether that transaction is fully published. Unnamed markers are matched by time
 // to the transaction states in the packs (see addUnnamed).
 
@@ -254,7 +254,7 @@ func (d *decisions) abortedTopics() (topics []string) {
 	return slices.DeleteFunc(topics, func(name string) bool { return name == kafka.OffsetsTopic })
 }
 
-// Below metadata.CutLevel, a marker does not name its transaction. It has a producer, an epoch and
+// Without compat.Cuts, a marker does not name its transaction. It has a producer, an epoch and
 // a time, and the packs have the states of transactions with their partitions and times.
 //
 // With KIP-890, the epoch identifies the transaction. Other producers keep their epoch, but their

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/ownership"
 	"chronik/internal/remote/restore"
@@ -55,7 +55,7 @@ func (s *Service) Copied(ctx context.Context) restore.Copied {
 	copied := restore.Copied{Ends: map[kafka.TopicPartition]kafka.Offset{}}
 	copied.Cut, _ = s.currentCut()
 	img := s.o.Store.Image()
-	if img.Level() < metadata.InheritLevel {
+	if !img.Has(compat.LossConsent) {
 		return copied
 	}
 	ctx, cancel := context.WithTimeout(ctx, copiedWait)

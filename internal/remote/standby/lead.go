@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -181,7 +182,7 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 		Behinds: []Behind{}}
 	status.Applied, status.Published = appliedBy(nodes)
 	status.Unread = unread(nodes)
-	status.Stalled = img.Level() >= metadata.InheritLevel && slices.ContainsFunc(nodes, func(n *NodeStatus) bool { return !n.Current })
+	status.Stalled = img.Has(compat.StalledStandby) && slices.ContainsFunc(nodes, func(n *NodeStatus) bool { return !n.Current })
 	for _, n := range nodes {
 		if status.Behind += n.Behind; n.Gap != "" && len(status.Problems) == 0 {
 			status.Problems = append(status.Problems, n.Gap)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -181,7 +182,7 @@ func (r *reader) list(ctx context.Context, img *metadata.Image) (objects []forma
 		}
 	}
 	var cut *backup.Cut
-	if r.final && img.Level() >= metadata.RestoreLevel {
+	if r.final && img.Has(compat.PackRestores) {
 		objects, cut, err = r.listFinal(ctx, img)
 	} else {
 		objects, cut, err = r.listSource(ctx, directory)
@@ -240,15 +241,15 @@ func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.P
 	return r.chosen.Objects(), r.chosen.Cut, nil
 }
 
-// owner reads who owns the directory, and whether the packs include __transaction_state. Below
-// metadata.RestoreLevel that topic is ignored, because nodes of older releases would reach
+// owner reads who owns the directory, and whether the packs include __transaction_state. Without
+// compat.PackRestores that topic is ignored, because nodes of older releases would reach
 // different decisions.
 func (r *reader) owner(ctx context.Context, img *metadata.Image) (ownership.Record, error) {
 	own, err := ownership.Read(ctx, r.s.o.Bucket, img.Follows())
 	if err != nil {
 		return own, err
 	}
-	if r.own = own; img.Level() >= metadata.RestoreLevel {
+	if r.own = own; img.Has(compat.PackRestores) {
 		r.decided.log = own.Transactions
 	}
 	return own, nil

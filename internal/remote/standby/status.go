@@ -136,7 +136,7 @@ const (
 	askNode    = "node"    // asks for a NodeStatus
 	askCluster = "cluster" // asks the controller's node for the Status
 
-	// These need metadata.InheritLevel; see dry_run.go.
+	// These need compat.LossConsent; see dry_run.go.
 	askCut    = "cut"     // asks for the newest cut that the node has read, or null
 	askSearch = "search " // followed by a logSearch; asks for the logs that have a hazard
 )

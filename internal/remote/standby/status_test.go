@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/clustertest"
@@ -18,7 +19,7 @@ func following(enabled ...string) *metadata.Image {
 	for _, key := range enabled {
 		keys[key] = "true"
 	}
-	return clustertest.Image(clustertest.Formed("b", metadata.RestoreLevel),
+	return clustertest.Image(clustertest.Formed("b", compat.PackRestores.Level),
 		clustertest.Configured("", map[string]string{metadata.FollowsKey: "a"}),
 		clustertest.Created("pairs", left.Topic, keys, clustertest.InSync(2, 1)...))
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
@@ -270,7 +271,7 @@ func (m *Manager) drop(ctx context.Context, img *metadata.Image, d metadata.Drop
 // prefixesOf returns the prefixes of all of a topic's keys in the bucket.
 func prefixesOf(img *metadata.Image, id kafka.TopicID) []string {
 	prefixes := []string{format.TopicPrefix(img.BucketDirectory(), id)}
-	if img.Level() >= metadata.BackupLevel {
+	if img.Has(compat.KeptDeletions) {
 		prefixes = append(prefixes, format.KeptPrefix(img.BucketDirectory(), id))
 	}
 	return prefixes

@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -11,7 +12,7 @@ import (
 // backup copies whose topic has become tiered.
 func (r *pass) recordEpochs(ctx context.Context) error {
 	tier := r.tier()
-	if r.m.o.Metadata.Image().Level() < metadata.TierEpochsLevel || !tier.LacksEpochs() || r.epochsRead {
+	if !r.m.o.Metadata.Image().Has(compat.TierEpochs) || !tier.LacksEpochs() || r.epochsRead {
 		return nil
 	}
 	m, err := r.manifest(ctx, tier)

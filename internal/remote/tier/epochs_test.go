@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -14,7 +15,7 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
-// TestEpochHistories is like TestHistories, but the cluster reaches metadata.TierEpochsLevel on the
+// TestEpochHistories is like TestHistories, but the cluster reaches compat.TierEpochs on the
 // way. The tier's epochs must always be those of its batches, and in the end none may be missing.
 func TestEpochHistories(t *testing.T) {
 	for seed := range testkit.Seeds(t, 16, 4) {
@@ -24,7 +25,7 @@ func TestEpochHistories(t *testing.T) {
 			raiseAt := w.rng.IntN(60)
 			for step := range 60 {
 				if step == raiseAt {
-					w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.TierEpochsLevel)}}})
+					w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.TierEpochs.Level)}}})
 				}
 				w.step()
 				w.produce(w.rng.IntN(5), 0)

@@ -23,12 +23,8 @@ import (
 // rewritten at 12:00, and compaction removes a value at 12:10 and another at 12:50. One rewrite at
 // 13:00 erases both. The time comes from the bucket, so restarts and elections do not postpone it.
 
-const (
-	// eraseInterval is the shortest time between two rewrites of a stale copy.
-	eraseInterval = time.Hour
-	// eraseLevel is the cluster level from which nodes understand flushRequest.erase.
-	eraseLevel = 13
-)
+// eraseInterval is the shortest time between two rewrites of a stale copy.
+const eraseInterval = time.Hour
 
 // staleness is what a leader knows about removed records in its log's copy.
 type staleness struct {

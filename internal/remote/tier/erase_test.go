@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -21,7 +22,7 @@ func (w *world) backUp() {
 	c.Copied = true
 	w.topic.Store(&c)
 	on := &pb.ConfigChanged{ResourceType: int32(metadata.BrokerResource), Set: []*pb.ConfigEntry{{Key: metadata.BackupKey, Value: "true"}}}
-	w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.BackupLevel)}}},
+	w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.Backups.Level)}}},
 		clustertest.Configured("orders", nil, metadata.RemoteStorageKey), &pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: on}})
 	w.refresh()
 }

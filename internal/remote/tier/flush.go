@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/cursor"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
@@ -166,7 +167,7 @@ func (m *Manager) flush(ctx context.Context, r flushRequest) error {
 		if leader == m.o.Broker {
 			_, err = m.answerFlush(ctx, peer.Identity{}, r)
 		} else {
-			understood := m.o.Metadata.Image().Level() >= eraseLevel
+			understood := m.o.Metadata.Image().Has(compat.CopyErasure)
 			_, err = flushRPC.Call(ctx, m.o.Peers, leader, flushRequest{r.id, r.erase && understood})
 		}
 		return err

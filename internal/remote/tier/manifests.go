@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -315,7 +316,7 @@ func (r *pass) list(
 		}
 	}
 	next = metadata.Tier{Start: start, End: end}
-	if r.m.o.Metadata.Image().Level() >= metadata.TierEpochsLevel {
+	if r.m.o.Metadata.Image().Has(compat.TierEpochs) {
 		next.Epochs = epochs
 	}
 	n, bytes := m.Totals()

@@ -5,9 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
-	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
@@ -125,7 +125,7 @@ func (w *world) expectCuts() {
 	c := *w.live.Load()
 	c.RegionPublishInterval = 5 * time.Second
 	w.live.Advance(1, &c)
-	w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.CutLevel)}}},
+	w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.Cuts.Level)}}},
 		clustertest.Created(kafka.TransactionStateTopic, kafka.TopicID{8}, nil, clustertest.InSync(1, 0)...))
 	w.leader().Learn()
 }

@@ -7,6 +7,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/pace"
 	"chronik/internal/remote/bucket"
 )
@@ -34,7 +35,7 @@ func (r *Relay) Run(ctx context.Context) {
 		<-ctx.Done()
 		return
 	}
-	if r.o.Sweep && r.o.Image().Level() >= Level {
+	if r.o.Sweep && r.o.Image().Has(compat.BucketReplication) {
 		r.wantSweep()
 	}
 	defer r.deleteAtStop()

@@ -19,9 +19,6 @@ import (
 	"chronik/internal/remote/bucket"
 )
 
-// Level is the cluster level from which nodes replicate through the bucket.
-const Level compat.Level = 12
-
 const (
 	// requestMax is the time after which an upload or a download counts as failed.
 	requestMax = 2 * time.Second
@@ -114,7 +111,7 @@ func New(o Options) *Relay {
 func (r *Relay) Carries(id kafka.TopicID, follower kafka.BrokerID) bool {
 	img := r.o.Image()
 	topic, from, to := img.TopicByID(id), img.Broker(r.o.NodeID), img.Broker(follower)
-	if img.Level() < Level || topic == nil || topic.Internal || from == nil || to == nil {
+	if !img.Has(compat.BucketReplication) || topic == nil || topic.Internal || from == nil || to == nil {
 		return false
 	}
 	return from.Rack != "" && to.Rack != "" && from.Rack != to.Rack

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/wall"
@@ -162,7 +163,7 @@ func hazards(partitions []tier.Restored) (all []string) {
 // checkConsent refuses a restore with hazards that were not accepted, as that of a cluster does.
 func (s *Service) checkConsent(o Origin, partitions []tier.Restored) error {
 	all := hazards(partitions)
-	if len(all) == 0 || o.AcceptsLoss || s.o.Store.Image().Level() < metadata.InheritLevel {
+	if len(all) == 0 || o.AcceptsLoss || !s.o.Store.Image().Has(compat.LossConsent) {
 		return nil
 	}
 	var missing kafka.Offset

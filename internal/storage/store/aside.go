@@ -147,16 +147,13 @@ func (p *Partition) checkFiles() {
 	}
 }
 
-// listLevel is the cluster level from which logs list their segments.
-const listLevel compat.Level = 14
-
 // FollowLevel sets the function that returns the cluster's level. Until then, the store writes only
 // the formats of all levels.
 func (s *Store) FollowLevel(level func() compat.Level) { s.level.Store(&level) }
 
 func (s *Store) listsSegments() bool {
 	level := s.level.Load()
-	return level != nil && (*level)() >= listLevel
+	return level != nil && (*level)().Has(compat.SegmentLists)
 }
 
 // gapsOf returns what a topic's configuration says about gaps between its segments.

@@ -225,7 +225,7 @@ func TestCheckpointKnowsOfList(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fs := filledStore(t, true)
 			s := openStore(t, fs, nil)
-			s.FollowLevel(func() compat.Level { return listLevel })
+			s.FollowLevel(func() compat.Level { return compat.SegmentLists.Level })
 			p := s.Partition(id(1))
 			p.SetHighWatermark(p.LogEnd())
 			err := errors.Join(p.Scrub(), s.Checkpoint())
@@ -255,7 +255,7 @@ func TestCheckpointKnowsOfList(t *testing.T) {
 // loss of a segment is known as soon as the store is open, before the topic's configuration is.
 func TestSegmentsAreListedFromTheirLevel(t *testing.T) {
 	dir := path.Join("data", partitionsDir, id(1).String())
-	for _, level := range []compat.Level{listLevel - 1, listLevel} {
+	for _, level := range []compat.Level{compat.SegmentLists.Level - 1, compat.SegmentLists.Level} {
 		synctest.Test(t, func(t *testing.T) {
 			fs := filledStore(t, true)
 			s := openStore(t, fs, nil)
@@ -267,7 +267,7 @@ func TestSegmentsAreListedFromTheirLevel(t *testing.T) {
 			time.Sleep(time.Minute)
 			fs = fs.Kill()
 			_ = s.Close()
-			if _, err := fs.Stat(path.Join(dir, "segments")); (err == nil) != (level == listLevel) {
+			if _, err := fs.Stat(path.Join(dir, "segments")); (err == nil) != (level == compat.SegmentLists.Level) {
 				t.Errorf("level %d: %v", level, err)
 			}
 			if err := errors.Join(fs.Remove(path.Join(dir, log.SegmentName(0))), fs.Remove(path.Join(dir, "00000000000000000000.index"))); err != nil {
@@ -275,7 +275,7 @@ func TestSegmentsAreListedFromTheirLevel(t *testing.T) {
 			}
 			s = openUnconfigured(t, fs, nil)
 			defer s.Close()
-			if damage := s.Partition(id(1)).Damaged(); (len(damage) > 0) != (level == listLevel) {
+			if damage := s.Partition(id(1)).Damaged(); (len(damage) > 0) != (level == compat.SegmentLists.Level) {
 				t.Errorf("level %d: damage %v", level, damage)
 			}
 		})

@@ -42,7 +42,7 @@ type Options struct {
 	// damaged/ are then deleted. It may be nil.
 	Erased func(kafka.TopicID) bool
 	// LastCut returns the time up to which all transactions are completely uploaded to the bucket,
-	// or need not be; see metadata.CutLevel. It may be nil.
+	// or need not be; see compat.Cuts. It may be nil.
 	LastCut func() time.Time
 	// LostBetween is log.Options.LostBetween.
 	LostBetween func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/vfs"
 )
 
@@ -18,9 +17,6 @@ import (
 // or restored without the other. So they name each other: the identity has the WAL's path and a
 // random ID, and the WAL's directory has that ID in its owner file. This file finds the WAL,
 // wal_marks.go checks that both directories have the same age, and wal_move.go moves the WAL.
-
-// WALDirLevel is the cluster level from which the WAL may be outside the data directory.
-const WALDirLevel compat.Level = 13
 
 const (
 	// WALOwnerName is the name of the file that says whose WAL a directory has.

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"chronik/internal/cluster/metadata"
+	"chronik/internal/base/compat"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/remote/format"
 	"chronik/internal/testing/buckettest"
@@ -68,7 +68,7 @@ func RunMistakes(seed uint64) Report {
 		p.nodes = 1
 	}
 	if round%4 >= 2 && !kind.claims {
-		p.highest = metadata.ClaimLevel - 1
+		p.highest = compat.BucketClaims.Level - 1
 	}
 	m := &mistakes{rng: rand.New(rand.NewPCG(seed, 0x6d6973)), round: round}
 	p.tables = m.rng.IntN(2) == 0

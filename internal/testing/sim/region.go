@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -58,7 +59,7 @@ func RunRegion(seed uint64) Report {
 	q := *p
 	q.nodes = 1 + 2*rng.IntN(2)
 	if seed%5 == 4 { // the bucket is that of an earlier release
-		p.highest = metadata.CutLevel - 1
+		p.highest = compat.Cuts.Level - 1
 	}
 	c := newCluster(p)
 	r := &regions{workload: newWorkload(c), rng: rng, restores: seed%4 == 3, plain: seed%6 == 2, quiet: rng.IntN(4) == 0 || !p.publishes}

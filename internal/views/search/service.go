@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
@@ -209,7 +210,7 @@ func (o Options) OnReplicas(replicas *replica.Manager, disk *store.Store, image 
 		switch img := image(); {
 		case schemas.Exists(img):
 			return RegistryInUse
-		case img.Level() >= metadata.SchemasLevel:
+		case img.Has(compat.SchemaRegistry):
 			return RegistryEmpty
 		}
 		return RegistryUnsupported

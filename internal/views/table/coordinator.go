@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -308,7 +309,7 @@ func (c *coordinator) load(ctx context.Context) error {
 	if errors.Is(err, bucket.ErrNotFound) {
 		t, err = iceberg.Create(c.s.o.Bucket, c.dir), nil
 		t.Meta.Properties[topicProperty] = c.name
-		t.Meta.Properties[vectorizedProperty] = strconv.FormatBool(c.s.o.Metadata.Image().Level() >= plainLevel)
+		t.Meta.Properties[vectorizedProperty] = strconv.FormatBool(c.s.o.Metadata.Image().Has(compat.VectorizedTables))
 	}
 	if err == nil {
 		t, err = c.adopt(ctx, t)
@@ -347,7 +348,7 @@ func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, e
 	open := map[kafka.BrokerID][]span{}
 	for i := range int32(t.Partitions.Len()) {
 		epoch := c.epochs[i]
-		if img.Level() < lostLevel {
+		if !img.Has(compat.TableLostRecords) {
 			epoch = nil
 		}
 		from, known := c.next[i]

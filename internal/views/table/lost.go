@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/views/table/iceberg"
@@ -19,10 +20,6 @@ import (
 // epochsProperty lists partition:offset:epoch for each partition at the last commit, such as
 // 0:1200:7,1:1187:7.
 const epochsProperty = "chronik.epochs"
-
-// lostLevel is the cluster level from which lost records are removed: older releases do not keep
-// tagged snapshots.
-const lostLevel = 5
 
 // epochs are the partitions' leader epochs at the time when their records were read; nil if
 // unknown.
@@ -178,7 +175,7 @@ func (c *coordinator) ahead(e epochs) bool {
 // none of the recent versions is by this cluster, it changes nothing; the leaders then return
 // errors about the epochs.
 func (c *coordinator) undoForeign(ctx context.Context) error {
-	if !c.ahead(c.epochs) || c.s.o.Metadata.Image().Level() < lostLevel {
+	if !c.ahead(c.epochs) || !c.s.o.Metadata.Image().Has(compat.TableLostRecords) {
 		return nil
 	}
 	// This cluster's own epochs reach its metadata before they reach a table. So an epoch that is

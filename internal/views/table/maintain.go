@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/wall"
 	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/remote/bucket"
@@ -57,14 +58,10 @@ func (c *coordinator) maintain(ctx context.Context) {
 // older snapshots expire by it, and a table's times never go back.
 func (c *coordinator) commitTime() time.Time { return wall.Confirmed(c.s.o.Clock) }
 
-// pruneLevel is the cluster level from which every coordinator notices that it has created a
-// deleted version again. Older releases rely on versions staying for longer than stateMax.
-const pruneLevel = 13
-
 // prune deletes the metadata that the last commit has made obsolete. It waits for the version hint,
 // because engines without a catalog need the hinted version.
 func (c *coordinator) prune(ctx context.Context) {
-	if c.s.o.Metadata.Image().Level() < pruneLevel || c.hinted != c.table.Version {
+	if !c.s.o.Metadata.Image().Has(compat.TablePruning) || c.hinted != c.table.Version {
 		return
 	}
 	if err := c.pruner.Prune(ctx, c.table, c.s.o.Clock.Now()); err != nil { // the daily sweep warns of a lasting failure
@@ -166,9 +163,6 @@ const (
 	// 1.10, that reader fails on the delta-encoded columns that older releases write. Their tables
 	// lack the property.
 	vectorizedProperty = "read.parquet.vectorization.enabled"
-	// plainLevel is the cluster level from which no node writes delta-encoded columns that the
-	// vectorized reader would have to read.
-	plainLevel = 8
 
 	// arrivalMax is how long a table in a replicated bucket waits for missing files of its last
 	// version.

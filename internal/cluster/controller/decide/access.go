@@ -15,16 +15,6 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// AccessLevel is the lowest cluster level at which the metadata can hold ACLs, credentials and
-// quotas.
-const AccessLevel = 3
-
-// SuperUsersLevel is the lowest cluster level at which the metadata can name super users.
-const SuperUsersLevel = 5
-
-// endConnectionsLevel is the lowest cluster level at which a new password can end connections.
-const endConnectionsLevel = 8
-
 const (
 	// accessMax limits the number of ACLs in a cluster, and likewise of credentials, delegation
 	// tokens, members of roles, and entities with quotas.
@@ -37,22 +27,9 @@ const (
 	iterationsMax = 16384
 )
 
-func (s State) checkAccessLevel() error {
-	if s.Image.Level() < AccessLevel {
-		return AccessUnsupported(s.Image.Level())
-	}
-	return nil
-}
-
-// AccessUnsupported returns the error of a cluster at a level below AccessLevel.
-func AccessUnsupported(at compat.Level) error {
-	return kafka.ErrUnsupportedVersion.With("users, access control and quotas exist from cluster level %d on, and the cluster is at level %d; "+
-		"run `chronik cluster upgrade` once all nodes run this release", AccessLevel, at)
-}
-
 // changeACLs writes only the ACLs that actually change.
 func (s State) changeACLs(c metadata.ChangeACLs) (Decision, error) {
-	if err := s.checkAccessLevel(); err != nil {
+	if err := s.Image.Require(compat.AccessControl); err != nil {
 		return Decision{}, err
 	}
 	for _, r := range c.Add {
@@ -103,7 +80,7 @@ func sortedRules(rules []acl.Rule, keep func(acl.Rule) bool) []acl.Rule {
 
 // changeScram answers with one error per change, nil if the change is accepted.
 func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) {
-	if err := s.checkAccessLevel(); err != nil {
+	if err := s.Image.Require(compat.AccessControl); err != nil {
 		return Decision{}, err
 	}
 	errs := make([]error, len(c.Changes))
@@ -138,7 +115,7 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 // command sets. Nodes close the connections of a removed credential. errs holds the error of each
 // change; any error rejects the whole command, so that no user is left without a password.
 func (s State) endConnections(c metadata.ChangeScramCredentials, errs []error) ([]*pb.Record, error) {
-	if err := CheckEndConnections(s.Image.Level()); err != nil {
+	if err := s.Image.Require(compat.EndConnections); err != nil {
 		return nil, err
 	}
 	var records []*pb.Record
@@ -159,17 +136,6 @@ func (s State) endConnections(c metadata.ChangeScramCredentials, errs []error) (
 		}
 	}
 	return records, nil
-}
-
-// CheckEndConnections returns an error if a cluster at this level may have nodes that would keep
-// the connections of a replaced password open.
-func CheckEndConnections(at compat.Level) error {
-	if at >= endConnectionsLevel {
-		return nil
-	}
-	return kafka.ErrUnsupportedVersion.With("a new password can end connections from cluster level %d on, "+
-		"and the cluster is at level %d; run `chronik cluster upgrade` once all nodes run this release",
-		endConnectionsLevel, at)
 }
 
 func credentialRecord(c metadata.ScramChange, reason string) *pb.Record {
@@ -208,7 +174,7 @@ func checkCredential(c metadata.ScramChange, exists bool) error {
 
 // changeQuotas answers with one error per change, nil if the change is accepted.
 func (s State) changeQuotas(c metadata.ChangeQuotas) (Decision, error) {
-	if err := s.checkAccessLevel(); err != nil {
+	if err := s.Image.Require(compat.AccessControl); err != nil {
 		return Decision{}, err
 	}
 	errs := make([]error, len(c.Changes))
@@ -304,9 +270,9 @@ func (s State) checkSuperUsers(c metadata.SetConfig, before string) error {
 	if after != "" && c.Resource != (metadata.Resource{Type: metadata.BrokerResource}) {
 		return kafka.ErrInvalidRequest.With("%s can be set only for all brokers", metadata.SuperUsersKey)
 	}
-	if at := s.Image.Level(); after != "" && at < SuperUsersLevel {
+	if at := s.Image.Level(); after != "" && !at.Has(compat.SuperUsers) {
 		return kafka.ErrUnsupportedVersion.With("the cluster has super users from level %d on, and is at level %d; set %s in the configuration of its nodes, "+
-			"or run `chronik cluster upgrade` once all nodes run this release", SuperUsersLevel, at, metadata.SuperUsersKey)
+			"or run `chronik cluster upgrade` once all nodes run this release", compat.SuperUsers.Level, at, metadata.SuperUsersKey)
 	}
 	remaining := acl.Principals(after)
 	removes := slices.ContainsFunc(acl.Principals(before), func(p string) bool { return !slices.Contains(remaining, p) })
@@ -340,7 +306,7 @@ func (s State) keepPassword(c metadata.ScramChange) error {
 const tokensPerOwner = 10_000
 
 func (s State) changeTokens(c metadata.ChangeTokens) (Decision, error) {
-	if err := s.Image.CheckTokenLevel(); err != nil {
+	if err := s.Image.Require(compat.DelegationTokens); err != nil {
 		return Decision{}, err
 	}
 	set, removed := c.Copy, c.Remove

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -110,7 +111,7 @@ func accessLine(r *pb.Record) string {
 
 // TestSuperUsersLevel: an older release would skip the super users of the cluster.
 func TestSuperUsersLevel(t *testing.T) {
-	for level, want := range map[int32]int16{SuperUsersLevel - 1: kafka.ErrUnsupportedVersion.Code, SuperUsersLevel: 0} {
+	for level, want := range map[int32]int16{int32(compat.SuperUsers.Level) - 1: kafka.ErrUnsupportedVersion.Code, int32(compat.SuperUsers.Level): 0} {
 		img, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_ClusterFormed{ClusterFormed: &pb.ClusterFormed{ClusterId: "c", Level: level}}}}})
 		value := "User:alice"
 		d, err := State{Image: img}.Decide(metadata.SetConfig{Resource: metadata.Resource{Type: metadata.BrokerResource}, Values: map[string]*string{metadata.SuperUsersKey: &value}})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -100,7 +101,7 @@ func (s State) addReplicasTo(topic *metadata.Topic, p *metadata.Partition, settl
 		return nil
 	}
 	ch := change(topic, p, fmt.Sprintf("replicas added as brokers joined: %d of %d", len(next), want))
-	if s.Image.Level() >= reassignLevel {
+	if s.Image.Has(compat.Moves) {
 		ch.moveTo(kept, next) // as a reassignment, so that acks=all does not wait for the new replicas
 	} else {
 		ch.next.Replicas = next

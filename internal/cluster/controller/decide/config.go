@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -120,21 +121,19 @@ func (s State) checkResource(r metadata.Resource) error {
 			return kafka.ErrInvalidRequest.With("%q is not the name of a client metrics subscription", r.Name)
 		}
 	case metadata.LogoutResource:
-		if s.Image.Level() < metadata.LogoutLevel {
-			return kafka.ErrUnsupportedVersion.With("nodes share logouts from cluster level %d on: run `chronik cluster upgrade`", metadata.LogoutLevel)
+		if err := s.Image.Require(compat.SharedLogouts); err != nil {
+			return err
 		}
 		if r.Name == "" || !validText(r.Name) {
 			return kafka.ErrInvalidRequest.With("%q is not a principal", r.Name)
 		}
 	case metadata.StaticResource:
-		if s.Image.Level() < metadata.StaticLevel {
-			return kafka.ErrUnsupportedVersion.With("brokers share their settings from cluster level %d on", metadata.StaticLevel)
-		}
+		return s.Image.Require(compat.SharedMinInsync)
 	case metadata.RoleResource:
-		return s.Image.CheckRolesLevel()
+		return s.Image.Require(compat.Roles)
 	case metadata.QueuesResource:
-		if s.Image.Level() < metadata.QueuesLevel {
-			return kafka.ErrUnsupportedVersion.With("lists of queues need cluster level %d", metadata.QueuesLevel)
+		if err := s.Image.Require(compat.QueueRetention); err != nil {
+			return err
 		}
 		if s.Image.TopicOfQueues(r) == nil {
 			return kafka.ErrUnknownTopicID.With("there is no topic with the ID %q", r.Name)
@@ -197,9 +196,8 @@ func (s State) checkSchemas(topic string, partitions int, config map[string]stri
 	switch {
 	case !metadata.ClaimsSchemas(config):
 		return nil
-	case s.Image.Level() < metadata.SchemasLevel:
-		return kafka.ErrInvalidConfig.With("%s requires cluster level %d; the cluster is at level %d. "+
-			"After upgrading all nodes, run `chronik cluster upgrade`", key, metadata.SchemasLevel, s.Image.Level())
+	case !s.Image.Has(compat.SchemaRegistry):
+		return s.Image.Level().Refuse(compat.SchemaRegistry, kafka.ErrInvalidConfig)
 	case topic != name:
 		return kafka.ErrInvalidConfig.With("%s=true is only for the topic %s", key, name)
 	case partitions != 1:

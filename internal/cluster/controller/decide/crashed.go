@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -29,7 +30,7 @@ const syncKey = "sync"
 // An older copy of the directory may show a clean stop too, but that of an earlier process.
 func (s State) provesStop(c metadata.RegisterBroker, old *metadata.Broker) bool {
 	unknown := old == nil || old.Incarnation == [16]byte{} // `chronik recover` registers no process
-	return unknown || s.Image.Level() < metadata.ProofLevel || c.Stopped == old.Incarnation
+	return unknown || !s.Image.Has(compat.CleanStopProof) || c.Stopped == old.Incarnation
 }
 
 // dropUntrusted takes from a returning broker the claim that its replica has all committed records,
@@ -61,7 +62,7 @@ func (s State) dropUntrusted(ch *partitionChange, c metadata.RegisterBroker, wip
 // mayHideInterval reports whether the topic has sync=interval while nodes may still run a release
 // that does not report such topics after a crash.
 func (s State) mayHideInterval(topic *metadata.Topic) bool {
-	return s.Image.Level() < metadata.ProofLevel && s.syncsByInterval(topic)
+	return !s.Image.Has(compat.IntervalReports) && s.syncsByInterval(topic)
 }
 
 func (s State) syncsByInterval(topic *metadata.Topic) bool {
@@ -76,7 +77,7 @@ func (s State) syncsByInterval(topic *metadata.Topic) bool {
 
 // compares reports whether a replica's log can be compared with another one.
 func (s State) compares(p *metadata.Partition, id kafka.BrokerID) bool {
-	return s.Image.Level() >= metadata.LogReportLevel && slices.ContainsFunc(without(p.Replicas, id), s.registered)
+	return s.Image.Has(compat.LogReports) && slices.ContainsFunc(without(p.Replicas, id), s.registered)
 }
 
 func (s State) registered(id kafka.BrokerID) bool { return s.Image.Broker(id) != nil }
@@ -207,7 +208,7 @@ type MarkAbsent struct {
 func (v *Liveness) markAbsent(commands []any, now time.Time, img *metadata.Image, b *metadata.Broker) []any {
 	p := v.brokers[b.ID]
 	wait := v.absentAfter() + 2*v.o.Lease
-	if b.AbsentAt != 0 || img.Level() < metadata.LogReportLevel || now.Sub(p.heardAt) < wait || now.Sub(p.markedAt) < wait {
+	if b.AbsentAt != 0 || !img.Has(compat.LogReports) || now.Sub(p.heardAt) < wait || now.Sub(p.markedAt) < wait {
 		return commands
 	}
 	p.markedAt = now

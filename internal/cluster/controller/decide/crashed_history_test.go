@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -22,7 +23,7 @@ type replicated struct {
 
 func newReplicated(t *testing.T, minInsync int) *replicated {
 	settings := map[string]string{"sync": "background", metadata.MinInsyncReplicasKey: fmt.Sprint(minInsync)}
-	return &replicated{outage: newOutageWith(t, metadata.LogReportLevel, settings)}
+	return &replicated{outage: newOutageWith(t, compat.LogReports.Level, settings)}
 }
 
 func sharedRecords(a, b []kafka.LeaderEpoch) (n int) {

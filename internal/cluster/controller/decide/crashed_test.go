@@ -218,7 +218,7 @@ func TestMostCompleteLogIsElected(t *testing.T) {
 	for _, sync := range []string{"background", "interval", "commit"} {
 		for name, run := range afterOutage {
 			t.Run(sync+"/"+name, func(t *testing.T) {
-				o := newOutage(t, metadata.LogReportLevel, sync)
+				o := newOutage(t, compat.LogReports.Level, sync)
 				o.fence(3, 2, 1)
 				run(o)
 			})
@@ -228,7 +228,7 @@ func TestMostCompleteLogIsElected(t *testing.T) {
 
 func TestAbsentBrokerIsNotAwaited(t *testing.T) {
 	for away, leader := range map[time.Duration]kafka.BrokerID{30 * time.Second: kafka.NoLeader, time.Minute: 2} {
-		o := newOutage(t, metadata.LogReportLevel, "background")
+		o := newOutage(t, compat.LogReports.Level, "background")
 		o.fence(3)
 		o.watch(away)
 		o.fence(2, 1)
@@ -240,7 +240,7 @@ func TestAbsentBrokerIsNotAwaited(t *testing.T) {
 
 // An earlier release would stop at a report or a mark, and would skip LastKnownELR.
 func TestNoLogsAreComparedBelowTheLevel(t *testing.T) {
-	o := newOutage(t, metadata.LogReportLevel-1, "interval")
+	o := newOutage(t, compat.LogReports.Level-1, "interval")
 	o.fence(3, 2, 1)
 	o.watch(time.Hour)
 	o.back(1, 0, 100)

@@ -225,7 +225,7 @@ func TestDemotionLeavesTimeToReconnect(t *testing.T) {
 }
 
 func TestDemotionNamesNoFaultBelowItsLevel(t *testing.T) {
-	w := newWard(t, 3, metadata.FaultLevel-1)
+	w := newWard(t, 3, compat.Faults.Level-1)
 	w.run(time.Second, reports{2: hangs})
 	w.want("level 12", faults{2: metadata.NoFault})
 }

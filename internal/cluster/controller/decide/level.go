@@ -41,18 +41,15 @@ func (s State) raiseLevel(c RaiseLevel) (Decision, error) {
 		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the cluster stays at level %d: %s", now, strings.Join(obstacles, "; "))
 	}
 	raised := levelRaised(c.To, releases)
-	// At metadata.StaticLevel, the settings of single brokers may lower min.insync.replicas.
+	// At compat.SharedMinInsync, the settings of single brokers may lower min.insync.replicas.
 	return Decision{Records: slices.Concat([]*pb.Record{raised}, s.secretCreated(c.To), s.clearELR(raised)), Answer: answer}, nil
 }
-
-// SecretLevel is the lowest cluster level at which the metadata can hold the cluster's secret.
-const SecretLevel = 4
 
 // secretCreated returns the record that creates the cluster's secret, unless it exists or the level
 // does not allow it. Every broker registers before it serves clients, so the secret exists before
 // it is needed.
 func (s State) secretCreated(at compat.Level) []*pb.Record {
-	if at < SecretLevel || s.Image.Secret() != nil || s.Secret == nil {
+	if !at.Has(compat.ClusterSecret) || s.Image.Secret() != nil || s.Secret == nil {
 		return nil
 	}
 	return []*pb.Record{{Reason: "the cluster's secret was created", Kind: &pb.Record_SecretCreated{SecretCreated: &pb.SecretCreated{Secret: s.Secret}}}}

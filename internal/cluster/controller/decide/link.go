@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -42,7 +43,7 @@ func (s State) changeLink(cmd metadata.ChangeLink) (Decision, error) {
 }
 
 func (c *linkChange) decide() error {
-	if err := c.Image.CheckLinkLevel(); err != nil {
+	if err := c.Image.Require(compat.Links); err != nil {
 		return err
 	}
 	switch cmd := c.cmd; {
@@ -283,8 +284,8 @@ func (c *linkChange) copyAccess(a *metadata.CopyAccess) error {
 // claim replaces the list of local topics that the link blocks in order to replace them; see
 // metadata.Link.Claims. It ignores topics that are deleted or already linked.
 func (c *linkChange) claim(ids []kafka.TopicID) error {
-	if c.Image.Level() < metadata.TakeoverLevel {
-		return kafka.ErrUnsupportedVersion.With("a link takes over empty topics from cluster level %d on", metadata.TakeoverLevel)
+	if err := c.Image.Require(compat.LinkTakeover); err != nil {
+		return err
 	}
 	var claimed []string
 	for _, id := range ids {

@@ -3,6 +3,7 @@ package decide
 import (
 	"testing"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -14,7 +15,7 @@ var linkedOrders = kafka.TopicPartition{Topic: kafka.TopicID{7}}
 type linkCluster struct{ *regionCluster }
 
 func newLinkCluster(t *testing.T, ownProducerIDs int64) linkCluster {
-	c := linkCluster{newRegionCluster(t, int32(metadata.LinkLevel))}
+	c := linkCluster{newRegionCluster(t, int32(compat.Links.Level))}
 	c.apply(&pb.Record{Kind: &pb.Record_ProducerIdsAllocated{ProducerIdsAllocated: &pb.ProducerIDsAllocated{Next: ownProducerIDs}}})
 	c.change(metadata.ChangeLink{Put: &metadata.Link{Bootstrap: []string{"kafka:9092"}, Topics: []string{"*"}}}, nil)
 	c.change(metadata.ChangeLink{Follow: &metadata.FollowTopic{Name: "orders", ID: linkedOrders.Topic, Starts: []kafka.Offset{0}}}, nil)
@@ -114,7 +115,7 @@ func TestLinkReplacesClaimedTopics(t *testing.T) {
 			c.change(claim, kafka.ErrUnsupportedVersion)
 			continue
 		}
-		c.apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(metadata.TakeoverLevel)}}})
+		c.apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.LinkTakeover.Level)}}})
 		replacement := func() metadata.ChangeLink {
 			empty := &metadata.EmptyTopic{ID: own, Epochs: c.image.TopicByID(own).Epochs()}
 			return metadata.ChangeLink{Follow: &metadata.FollowTopic{Name: "own", ID: kafka.TopicID{9}, Starts: []kafka.Offset{4}, Replaces: empty}}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -164,7 +165,7 @@ func (s State) electOffline(c ElectOffline) Decision {
 			continue
 		}
 		ch := change(s.Image.TopicByID(offline.ID.Topic), p, comparedReason)
-		if offline.Stranded && s.Image.Level() >= metadata.ProofLevel {
+		if offline.Stranded && s.Image.Has(compat.StrandedElections) {
 			ch.reason = "no record was committed since the replicas left the ISR"
 			ch.crashed = lists.Without(offline.Earlier, p.Candidates())
 			records = ch.appendRecord(records, s.Image)

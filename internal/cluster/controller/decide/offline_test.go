@@ -147,7 +147,7 @@ var afterFsyncedOutage = map[string]func(*outage){
 }
 
 func TestLogsAreComparedAfterEveryCrash(t *testing.T) {
-	for _, level := range []compat.Level{metadata.LogReportLevel, metadata.ProofLevel} {
+	for _, level := range []compat.Level{compat.LogReports.Level, compat.StrandedElections.Level} {
 		for name, run := range afterFsyncedOutage {
 			t.Run(fmt.Sprintf("level %d/%s", level, name), func(t *testing.T) {
 				o := newOutage(t, level, "commit")
@@ -160,7 +160,7 @@ func TestLogsAreComparedAfterEveryCrash(t *testing.T) {
 }
 
 func TestLossOutlastsTheHistory(t *testing.T) {
-	o := newOutage(t, metadata.ProofLevel, "commit")
+	o := newOutage(t, compat.StrandedElections.Level, "commit")
 	o.unsynced = false
 	o.fence(3, 2, 1)
 	afterFsyncedOutage["the other candidate is down"](o)
@@ -183,7 +183,7 @@ func TestLossOutlastsTheHistory(t *testing.T) {
 
 func TestCleanStopNeedsProof(t *testing.T) {
 	for proven, leader := range map[bool]kafka.BrokerID{true: 1, false: kafka.NoLeader} {
-		o := newOutage(t, metadata.ProofLevel, "commit")
+		o := newOutage(t, compat.StrandedElections.Level, "commit")
 		o.fence(3, 2, 1)
 		old := o.s.Image.Broker(1)
 		c := metadata.RegisterBroker{ID: 1, Incarnation: [16]byte{9}, Directory: old.Directory, Release: old.Release, Stopped: [16]byte{8}}
@@ -202,7 +202,7 @@ func TestOneShortLogLosesNothing(t *testing.T) {
 	for seed := range 200 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 966))
-			r := &replicated{outage: newOutageWith(t, metadata.ProofLevel, nil)}
+			r := &replicated{outage: newOutageWith(t, compat.StrandedElections.Level, nil)}
 			r.unsynced = false
 			for range 10 {
 				var older [4][]kafka.LeaderEpoch
@@ -237,7 +237,7 @@ func TestOneShortLogLosesNothing(t *testing.T) {
 // All three lose power. The first to register is no candidate, but nothing was committed without
 // it.
 func TestPowerCutWithALateNodeLosesNothing(t *testing.T) {
-	o := newOutage(t, metadata.ProofLevel, "commit")
+	o := newOutage(t, compat.StrandedElections.Level, "commit")
 	o.first = o.s.Image
 	for _, id := range []kafka.BrokerID{1, 2} {
 		b := o.s.Image.Broker(id)
@@ -254,7 +254,7 @@ func TestPowerCutWithALateNodeLosesNothing(t *testing.T) {
 }
 
 func TestLoneUnsyncedLogMayHaveLost(t *testing.T) {
-	o := newOutageWith(t, metadata.ProofLevel, map[string]string{"sync": "interval", metadata.MinInsyncReplicasKey: "1"})
+	o := newOutageWith(t, compat.StrandedElections.Level, map[string]string{"sync": "interval", metadata.MinInsyncReplicasKey: "1"})
 	o.fence(3, 2)
 	o.watch(time.Hour)
 	o.fence(1)
@@ -266,7 +266,7 @@ func TestLoneUnsyncedLogMayHaveLost(t *testing.T) {
 // Broker 1 returns with a copy from before it truncated a record that nobody else had.
 func TestOlderDivergedCopyDoesNotWin(t *testing.T) {
 	for _, order := range [][]kafka.BrokerID{{3, 2, 1}, {2, 3, 1}, {2, 1, 3}, {1, 2, 3}} {
-		r := &replicated{outage: newOutageWith(t, metadata.ProofLevel, nil)}
+		r := &replicated{outage: newOutageWith(t, compat.StrandedElections.Level, nil)}
 		r.unsynced = false
 		r.write()
 		older := slices.Clone(r.logs[1])
@@ -288,7 +288,7 @@ func TestOlderDivergedCopyDoesNotWin(t *testing.T) {
 // nothing was committed without it. A later controller knows that too.
 func TestFirstToLeaveOutlivesTheCandidates(t *testing.T) {
 	for _, witnessed := range []bool{true, false} {
-		o := newOutage(t, metadata.ProofLevel, "commit")
+		o := newOutage(t, compat.StrandedElections.Level, "commit")
 		if witnessed {
 			o.first = o.s.Image
 		}
@@ -315,7 +315,7 @@ func TestFirstToLeaveOutlivesTheCandidates(t *testing.T) {
 // Broker 1 has a long, uncommitted tail. Broker 2 has led since, and its committed records are at
 // lower offsets.
 func TestLossMayBeginBeforeTheElectedEnd(t *testing.T) {
-	o := newOutageWith(t, metadata.ProofLevel, map[string]string{metadata.MinInsyncReplicasKey: "1"})
+	o := newOutageWith(t, compat.StrandedElections.Level, map[string]string{metadata.MinInsyncReplicasKey: "1"})
 	o.fence(1, 3, 2)
 	o.back(1, 0, 60)
 	o.force()

@@ -3,6 +3,7 @@ package decide
 import (
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -53,7 +54,7 @@ func (c *partitionChange) record(img *metadata.Image) *pb.Record {
 		same = false
 	}
 	m.NextLeaderEpoch = c.next.Leader != c.old.Leader || c.replicaLeaves() && c.next.Leader != kafka.NoLeader
-	if c.mayLose && img.Level() >= metadata.ProofLevel {
+	if c.mayLose && img.Has(compat.LossyElections) {
 		m.MayLose = true
 		m.LossOffset = int64(lossOffset(img, c.old, c.next.Leader))
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -15,7 +16,7 @@ import (
 // partition whose replicas an operator has placed, and metadata.EmptiedKey marks a broker whose
 // last replica an operator has moved away.
 
-func (s State) marksPlaced() bool { return s.Image.Level() >= metadata.PlacedLevel }
+func (s State) marksPlaced() bool { return s.Image.Has(compat.PlacedReplicas) }
 
 // placedFrom returns the partition's PlacedFrom after a reassignment or its cancellation.
 func (s State) placedFrom(p *metadata.Partition, r metadata.Reassign) []kafka.BrokerID {

@@ -4,22 +4,19 @@ import (
 	"fmt"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// reassignLevel is the lowest cluster level at which the metadata can hold reassignments.
-const reassignLevel = 2
-
 // reassignPartitions starts, changes and cancels moves of replicas (KIP-455). Each partition
 // succeeds or fails on its own. It answers with one error per partition, nil if the move is
 // accepted. Error codes are Kafka's.
 func (s State) reassignPartitions(c metadata.ReassignPartitions) (Decision, error) {
-	if s.Image.Level() < reassignLevel {
-		return Decision{}, kafka.ErrUnsupportedVersion.With("replicas can move from cluster level %d on, and the cluster is at level %d; "+
-			"run `chronik cluster upgrade` once all nodes run this release", reassignLevel, s.Image.Level())
+	if err := s.Image.Require(compat.Moves); err != nil {
+		return Decision{}, err
 	}
 	errs := make([]error, len(c.Partitions))
 	var d Decision

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -45,12 +46,11 @@ func (s State) checkRegion(c metadata.SetConfig) error {
 	if restores != s.Image.Restores() && (!restores || s.Image.Follows() != "" || after(metadata.PromoteKey) == "" || follows != s.Image.BucketDirectory()) {
 		return kafka.ErrInvalidConfig.With("%s belongs to `chronik restore`", metadata.RestoresKey)
 	}
-	if follows == s.Image.Follows() || restores && s.Image.Level() >= metadata.RestoreLevel {
+	if follows == s.Image.Follows() || restores && s.Image.Has(compat.PackRestores) {
 		return nil
 	}
-	if s.Image.Level() < metadata.RegionLevel {
-		return kafka.ErrUnsupportedVersion.With("a cluster can follow another one from cluster level %d on, and this one is at level %d; "+
-			"run `chronik cluster upgrade` once all nodes run this release", metadata.RegionLevel, s.Image.Level())
+	if err := s.Image.Require(compat.Standby); err != nil {
+		return err
 	}
 	for topic := range s.Image.Topics() {
 		switch {
@@ -84,7 +84,7 @@ func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 		if p == nil {
 			return Decision{}, kafka.ErrUnknownTopicOrPartition.With("topic %q has no partition %d", topic.Name, change.Index)
 		}
-		if change.Tier != nil && s.Image.Level() < metadata.TierEpochsLevel { // the followed cluster may have a higher level
+		if change.Tier != nil && !s.Image.Has(compat.TierEpochs) { // the followed cluster may have a higher level
 			change.Tier = new(*change.Tier)
 			change.Tier.Epochs = metadata.TierEpochs{}
 		}
@@ -133,7 +133,7 @@ func (s State) promote(c Promote) (Decision, error) {
 		{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: config}},
 		{Reason: reason, Kind: &pb.Record_LeaderEpochsRaised{LeaderEpochsRaised: &pb.LeaderEpochsRaised{Promoted: metadata.PromotedEpochs}}},
 	}
-	if s.Image.Level() >= metadata.InheritLevel {
+	if s.Image.Has(compat.InheritedProducers) {
 		records = append(records, &pb.Record{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: s.Image.ProducersInherited()}})
 	}
 	return Decision{Records: records}, nil

@@ -5,6 +5,7 @@ import (
 	"math"
 	"testing"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -112,10 +113,10 @@ func TestRestore(t *testing.T) {
 func TestKeptTopicOfAHigherLevel(t *testing.T) {
 	id := kafka.TopicID{7}
 	tier := metadata.Tier{End: 10, Manifest: [16]byte{1}, Epochs: metadata.TierEpochs{}.Append([]kafka.EpochOffset{{Epoch: 3}})}
-	other := newRegionCluster(t, int32(metadata.TierEpochsLevel))
+	other := newRegionCluster(t, int32(compat.TierEpochs.Level))
 	other.run(CreateTopics{Topics: []metadata.CreateTopic{{Name: "orders", ID: id, Partitions: 1, ReplicationFactor: 1, Tiers: []metadata.Tier{tier}}}}, nil)
 	deleted := metadata.DroppedTier{Topic: id, Name: "orders", Kept: other.image.TopicByID(id)}
-	for want, level := range []int32{int32(metadata.TierEpochsLevel) - 1, int32(metadata.TierEpochsLevel)} {
+	for want, level := range []int32{int32(compat.TierEpochs.Level) - 1, int32(compat.TierEpochs.Level)} {
 		c := newRegionCluster(t, level)
 		c.run(metadata.KeepTopic{ID: id, Deleted: &deleted}, nil)
 		if got := c.image.Dropped(id).Kept.Partitions.At(0).Tier.Epochs.All(); len(got) != want {

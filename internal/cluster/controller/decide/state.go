@@ -71,7 +71,7 @@ func (s State) brokerState(c BrokerState) (Decision, error) {
 	switch {
 	case !next.Demoted:
 		next.Fault = metadata.NoFault
-	case c.Demoted == Set && s.Image.Level() >= c.Fault.Level():
+	case c.Demoted == Set && s.Image.Has(c.Fault.Feature()):
 		next.Fault = c.Fault
 	}
 	c.Reason = reasonOr(c.Reason, fmt.Sprintf("broker %d %s", c.ID, stateName(&next)))

@@ -7,20 +7,13 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// TierUnsupported returns the error for a cluster whose level is too low for records in the bucket;
-// see metadata.TierLevel.
-func TierUnsupported(at compat.Level) error {
-	return kafka.ErrUnsupportedVersion.With("tiered storage exists from cluster level %d on, and the cluster is at level %d; "+
-		"run `chronik cluster upgrade` once all nodes run this release", metadata.TierLevel, at)
-}
-
 // changeTier changes a partition's tier, the part of its log in the bucket. It is a compare-and-set
 // on the leader epoch and the ID of the manifest that lists the objects. If the partition already
 // has the requested tier, an earlier attempt has succeeded. NOT_CONTROLLER means that the leader
 // has newer metadata than this controller.
 func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
-	if s.Image.Level() < metadata.TierLevel {
-		return Decision{}, TierUnsupported(s.Image.Level())
+	if err := s.Image.Require(compat.TieredStorage); err != nil {
+		return Decision{}, err
 	}
 	topic, p, err := s.find(c.Partition)
 	if err != nil {
@@ -32,7 +25,7 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	}
 	tier := c.Tier
 	replaces := tier.Copy && tier.Generation == old.Generation+1
-	merges := tier.Generation == old.Generation+1 && tier.End == old.End && s.Image.Level() >= metadata.MergeLevel
+	merges := tier.Generation == old.Generation+1 && tier.End == old.End && s.Image.Has(compat.MergedObjects)
 	tier.LeaderEpoch = c.LeaderEpoch
 	if !replaces && !merges {
 		tier.Generation = old.Generation
@@ -97,7 +90,7 @@ func pinAfter(old metadata.Tier, c metadata.ChangeTier) metadata.Pin {
 // tierEpochs returns the leader epochs that the metadata keep for a tier. A backup copy needs none,
 // because its records are on the disks.
 func (s State) tierEpochs(t metadata.Tier) metadata.TierEpochs {
-	if t.Copy || s.Image.Level() < metadata.TierEpochsLevel {
+	if t.Copy || !s.Image.Has(compat.TierEpochs) {
 		return metadata.TierEpochs{}
 	}
 	return t.Epochs.Within(t.Start, t.End)
@@ -106,9 +99,8 @@ func (s State) tierEpochs(t metadata.Tier) metadata.TierEpochs {
 // checkCopy rejects a tier with Copy, Loading or Pin set below the cluster level for backups. A
 // node of an older release would mistake a backup copy for a tier that clients read.
 func (s State) checkCopy(t metadata.Tier) error {
-	if at := s.Image.Level(); (t.Copy || t.Loading || t.Pin.Set) && at < metadata.BackupLevel {
-		return kafka.ErrUnsupportedVersion.With("backups of topics without tiered storage exist from cluster level %d on, and the cluster is at "+
-			"level %d; run `chronik cluster upgrade` once all nodes run this release", metadata.BackupLevel, at)
+	if t.Copy || t.Loading || t.Pin.Set {
+		return s.Image.Require(compat.Backups)
 	}
 	return nil
 }
@@ -145,8 +137,8 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 	switch {
 	case len(t.Tiers) == 0 && t.ForkOf.IsZero():
 		return nil
-	case s.Image.Level() < metadata.TierLevel:
-		return TierUnsupported(s.Image.Level())
+	case !s.Image.Has(compat.TieredStorage):
+		return s.Image.Require(compat.TieredStorage)
 	case len(t.Tiers) != len(record.Partitions):
 		return kafka.ErrInvalidPartitions.With("topic %q: %d tiers for %d partitions", t.Name, len(t.Tiers), len(record.Partitions))
 	}
@@ -198,9 +190,8 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 // claimBucket records a claim on the cluster's directory in the bucket; see metadata.Claim. If the
 // image already has the claim, an earlier attempt succeeded.
 func (s State) claimBucket(c metadata.ClaimBucket) (Decision, error) {
-	if at := s.Image.Level(); at < metadata.ClaimLevel {
-		return Decision{}, kafka.ErrUnsupportedVersion.With(
-			"claims on the bucket exist from cluster level %d on, and the cluster is at level %d", metadata.ClaimLevel, at)
+	if err := s.Image.Require(compat.BucketClaims); err != nil {
+		return Decision{}, err
 	}
 	if _, ok := s.Image.Claim(c.Claim.ID); ok {
 		return Decision{}, nil
@@ -240,9 +231,8 @@ func loaded(topic *metadata.Topic, index int32) (records []*pb.Record) {
 // keepTopic decides a KeepTopic. If the image already has the change, an earlier attempt succeeded,
 // and nothing is written.
 func (s State) keepTopic(c metadata.KeepTopic) (Decision, error) {
-	if at := s.Image.Level(); at < metadata.BackupLevel {
-		return Decision{}, kafka.ErrUnsupportedVersion.With("deleted topics are kept from cluster level %d on, and the cluster is at "+
-			"level %d; run `chronik cluster upgrade` once all nodes run this release", metadata.BackupLevel, at)
+	if err := s.Image.Require(compat.KeptDeletions); err != nil {
+		return Decision{}, err
 	}
 	record := func(reason string, m *pb.DroppedTier) []*pb.Record {
 		return []*pb.Record{{Reason: reason, Kind: &pb.Record_TierDropped{TierDropped: m}}}
@@ -259,7 +249,7 @@ func (s State) keepTopic(c metadata.KeepTopic) (Decision, error) {
 	case c.Deleted != nil:
 		m := metadata.DroppedMessage(*c.Deleted)
 		for _, p := range m.Partitions {
-			if p.Tier != nil && s.Image.Level() < metadata.TierEpochsLevel { // the other cluster may have a higher level
+			if p.Tier != nil && !s.Image.Has(compat.TierEpochs) { // the other cluster may have a higher level
 				p.Tier.Epochs = nil
 			}
 		}

@@ -3,6 +3,7 @@ package decide
 import (
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -222,7 +223,7 @@ func (s State) deleteTopic(c DeleteTopic) (Decision, error) {
 	}
 	// Commit markers, and the bucket's lists of completely uploaded transactions, identify
 	// transactions by their offsets in this topic. A recreated topic would reuse these offsets.
-	if img := s.Image; img.TopicByID(c.ID).Name == kafka.TransactionStateTopic && img.Level() >= metadata.CutLevel && img.Tiers() {
+	if img := s.Image; img.TopicByID(c.ID).Name == kafka.TransactionStateTopic && img.Has(compat.Cuts) && img.Tiers() {
 		return Decision{}, kafka.ErrPolicyViolation.With("topic %s cannot be deleted while topics use the bucket, because a restore "+
 			"would abort committed transactions; to end a transaction that hangs, use 'chronik txn abort'", kafka.TransactionStateTopic)
 	}

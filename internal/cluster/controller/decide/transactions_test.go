@@ -3,6 +3,7 @@ package decide
 import (
 	"testing"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -14,9 +15,9 @@ func TestTransactionStatesStayForCuts(t *testing.T) {
 		tiered string
 		want   *kafka.Error
 	}{
-		{int32(metadata.CutLevel), "true", kafka.ErrPolicyViolation},
-		{int32(metadata.CutLevel), "false", nil},
-		{int32(metadata.CutLevel) - 1, "true", nil},
+		{int32(compat.Cuts.Level), "true", kafka.ErrPolicyViolation},
+		{int32(compat.Cuts.Level), "false", nil},
+		{int32(compat.Cuts.Level) - 1, "true", nil},
 	} {
 		c := newRegionCluster(t, tc.level)
 		create := func(name string, id kafka.TopicID, config ...*pb.ConfigEntry) {

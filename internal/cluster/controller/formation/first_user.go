@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"chronik/internal/base/compat"
-	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
@@ -25,8 +24,8 @@ func (u *FirstUser) addTo(formation *pb.ClusterFormed) error {
 	if u == nil {
 		return nil
 	}
-	if at := compat.Level(formation.GetLevel()); at < decide.SuperUsersLevel {
-		return fmt.Errorf("a cluster can be formed with the user %s from level %d on, and this one would be at level %d", u.Name, decide.SuperUsersLevel, at)
+	if at := compat.Level(formation.GetLevel()); !at.Has(compat.SuperUsers) {
+		return fmt.Errorf("a cluster can be formed with the user %s from level %d on, and this one would be at level %d", u.Name, compat.SuperUsers.Level, at)
 	}
 	credentials, err := u.Credentials()
 	if err != nil {

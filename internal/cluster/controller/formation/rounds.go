@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
-	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/controller/inbox"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -342,7 +342,7 @@ func (b *bootstrap) obstacle() string {
 			missing = append(missing, fmt.Sprintf("waiting for %s, which is starting", t))
 		case s.answer.GetVoters() != b.list:
 			missing = append(missing, fmt.Sprintf("%s has cluster.voters %q, this node has %q", t, s.answer.GetVoters(), b.list))
-		case b.lowest && b.o.FirstUser != nil && s.from.Release.Highest < decide.SuperUsersLevel:
+		case b.lowest && b.o.FirstUser != nil && !s.from.Release.Supports(compat.SuperUsers):
 			missing = append(missing, fmt.Sprintf("%s runs %s, which cannot form a cluster with the first user %s: upgrade it",
 				t, s.from.Release, b.o.FirstUser.Name))
 		case b.lowest && len(s.answer.GetChallenge()) == 0:

@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/http/api"
@@ -315,8 +315,8 @@ func (a *API) user(ctx context.Context, r *web.Request) (name string, mechanisms
 // mechanismsOf returns the mechanisms of a user's credentials. It asks Kafka's API, which also
 // finds a user that another node has just added.
 func (a *API) mechanismsOf(ctx context.Context, r *web.Request, name string) (mechanisms []int8, err error) {
-	if level := a.Metadata.Image().Level(); level < decide.AccessLevel {
-		return nil, decide.AccessUnsupported(level)
+	if err := a.Metadata.Image().Require(compat.AccessControl); err != nil {
+		return nil, err
 	}
 	return r.Admin().Mechanisms(ctx, name)
 }
@@ -326,7 +326,7 @@ func (a *API) setPassword(ctx context.Context, r *web.Request, name string, to a
 		return web.RefuseField("password", "want one line that is not empty")
 	}
 	if to.EndConnections {
-		if err := decide.CheckEndConnections(a.Metadata.Image().Level()); err != nil {
+		if err := a.Metadata.Image().Require(compat.EndConnections); err != nil {
 			return err
 		}
 	}

@@ -18,9 +18,9 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
-	"chronik/internal/coord/share"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
@@ -239,8 +239,8 @@ func (a *API) planReset(ctx context.Context, r *web.Request, group string, body 
 		return nil, web.RefuseField("to", "%v", err)
 	case exact && body.Topics != nil:
 		return nil, web.RefuseField("topics", "applies only to the field to")
-	case body.Share && a.Metadata.Image().Level() < share.Level:
-		return nil, web.RefuseField("share", "share groups need cluster level %d: run `chronik cluster upgrade`", share.Level)
+	case body.Share && !a.Metadata.Image().Has(compat.ShareGroups):
+		return nil, web.RefuseField("share", "share groups need cluster level %d: run `chronik cluster upgrade`", compat.ShareGroups.Level)
 	}
 	named, offsets, err := a.namedPartitions(r, body)
 	if err != nil {

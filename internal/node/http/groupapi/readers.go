@@ -23,10 +23,6 @@ import (
 	"chronik/internal/node/observe/lag"
 )
 
-// readersLevel is the highest cluster level supported by the first release that has GET
-// /v1/readers.
-const readersLevel compat.Level = 12
-
 // readersQuery is a request for the groups that read the topic of a record.
 type readersQuery struct {
 	listQuery
@@ -49,7 +45,7 @@ func (a *API) getReaders(r *web.Request) (any, error) {
 	pages, missing := fromCoordinators(a, r, groupNames(),
 		func(ctx context.Context) api.Readers { return a.readersHere(ctx, r, q) },
 		func(ctx context.Context, node kafka.BrokerID, page *api.Readers) error {
-			if release, known := a.Calls.Releases()[node]; known && release.Highest < readersLevel {
+			if release, known := a.Calls.Releases()[node]; known && !release.Supports(compat.ReaderLists) {
 				return q.askEarlierRelease(ctx, r, node, page)
 			}
 			return r.Client.Get(ctx, node, r.URL.RequestURI(), page)

@@ -20,9 +20,6 @@ import (
 	"chronik/internal/node/observe/lag"
 )
 
-// skipLevel is the highest cluster level supported by the first release whose leaders can skip.
-const skipLevel compat.Level = 12
-
 // skipRecord makes a share group give up one record. It needs the permissions with which a member
 // could reject the record.
 func (a *API) skipRecord(ctx context.Context, r *web.Request, body *api.QueueChange) (api.ResultView, error) {
@@ -81,7 +78,7 @@ func (a *API) skipAtLeader(ctx context.Context, s share.Skip, place api.RecordPl
 		var before share.Before
 		err := error(kafka.ErrLeaderNotAvailable.With("the partition has no leader"))
 		if p := a.Metadata.Image().Partition(s.Partition); p != nil && p.Leader != kafka.NoLeader {
-			if release, known := a.Calls.Releases()[p.Leader]; known && release.Highest < skipLevel {
+			if release, known := a.Calls.Releases()[p.Leader]; known && !release.Supports(compat.QueueSkips) {
 				return refuse(http.StatusConflict, kafka.ErrUnsupportedVersion,
 					"its leader, node %d, runs an earlier release, which cannot skip a record: upgrade that node", p.Leader)
 			}

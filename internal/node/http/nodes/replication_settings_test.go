@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -89,7 +90,7 @@ func TestMinInsyncInEveryPlace(t *testing.T) {
 func TestMinInsyncAcrossUpgrade(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := nodetest.StoppedCluster(t, 3, "min.insync.replicas=1")
-		c.Prepare = func(n *nodetest.Node) { n.Deps.Highest = metadata.StaticLevel - 1 }
+		c.Prepare = func(n *nodetest.Node) { n.Deps.Highest = compat.SharedMinInsync.Level - 1 }
 		c.StartAll()
 		c.Prepare = nil
 		for i := range 2 {
@@ -99,7 +100,7 @@ func TestMinInsyncAcrossUpgrade(t *testing.T) {
 		c.AwaitReady()
 		createPair(t, c)
 		wantMinInsync(t, c, 2)
-		if _, err := c.Nodes[0].Controller.RaiseLevel(t.Context(), metadata.StaticLevel, false); err != nil {
+		if _, err := c.Nodes[0].Controller.RaiseLevel(t.Context(), compat.SharedMinInsync.Level, false); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
-	"chronik/internal/storage/store"
+	"chronik/internal/base/compat"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/vfstest"
 )
@@ -59,7 +59,7 @@ func TestEachDiskIsWatched(t *testing.T) {
 func TestWALDirWaitsForItsLevel(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := nodetest.StoppedCluster(t, 3)
-		c.Prepare = func(n *nodetest.Node) { n.Deps.Highest = store.WALDirLevel - 1 }
+		c.Prepare = func(n *nodetest.Node) { n.Deps.Highest = compat.WALDir.Level - 1 }
 		c.StartAll()
 		c.AwaitReady()
 		c.Stop(2)

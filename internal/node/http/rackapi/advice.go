@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/observe/traffic"
-	"chronik/internal/remote/transit"
 )
 
 // adviceMin is the rate from which a cause gets advice, in bytes per second. It costs $5 a month.
@@ -45,12 +45,12 @@ func (a *API) replicationAdvice(img *metadata.Image, t *metadata.Topic) string {
 	switch {
 	case t == nil || t.Internal:
 		return ""
-	case a.viaBucket(t) && img.Level() >= transit.Level:
+	case a.viaBucket(t) && img.Has(compat.BucketReplication):
 		return "unless chronik.replication.via was set in the last minute, a leader has less than 0.5 MB/s for a follower, " +
 			"for which the bucket would cost more than the network"
 	case !a.HasBucket:
 		return "give all nodes a bucket, and " + set
-	case img.Level() < transit.Level:
+	case !img.Has(compat.BucketReplication):
 		return "finish the upgrade of the cluster, and " + set
 	}
 	return set

@@ -9,7 +9,6 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 )
 
@@ -28,11 +27,11 @@ type feature struct {
 // cluster's level itself.
 func features(img *metadata.Image) []feature {
 	transactions := feature{"transaction.version", int16(txn.V2), 0}
-	if txn.Available(img) {
+	if img.Has(compat.Transactions) {
 		transactions.finalized = transactions.highest
 	}
 	shares := feature{"share.version", 2, 0} // KIP-932, with the dead letters of KIP-1191
-	if img.Level() >= share.Level {
+	if img.Has(compat.ShareGroups) {
 		shares.finalized = shares.highest
 	}
 	return []feature{{"group.version", 1, 1}, transactions, {LevelFeature, int16(compat.Newest), int16(img.Level())}, shares, streamsFeature(img)}

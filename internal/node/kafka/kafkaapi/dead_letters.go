@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -107,7 +108,7 @@ func (c *configChange) noteSetBy(current, next map[string]string, changes map[st
 		changes[setByEntry] = nil
 	default:
 		if changes[setByEntry] = &by; len(c.access.roles) > 0 {
-			return c.h.Store.Image().CheckRolesLevel()
+			return c.h.Store.Image().Require(compat.Roles)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -67,8 +68,8 @@ func (c *configChange) changeRole(ctx context.Context) error {
 		}
 	}
 	// The controller checks the level too, but one of an older release would not name the cause.
-	if c.h.Store.Image().CheckRolesLevel() != nil {
-		if err := cmp.Or(c.h.barrier(ctx), c.h.Store.Image().CheckRolesLevel()); err != nil {
+	if !c.h.Store.Image().Has(compat.Roles) {
+		if err := cmp.Or(c.h.barrier(ctx), c.h.Store.Image().Require(compat.Roles)); err != nil {
 			return err
 		}
 	}

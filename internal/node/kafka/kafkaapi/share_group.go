@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
@@ -19,7 +20,7 @@ import (
 )
 
 // checkShares returns an error if the cluster's level has no share groups.
-func (h *Handlers) checkShares() error { return group.CheckShares(h.Store.Image()) }
+func (h *Handlers) checkShares() error { return h.Store.Image().Require(compat.ShareGroups) }
 
 // checkShareGroup calls checkShares, and checks the client's permission on a group.
 func (h *Handlers) checkShareGroup(r *Request, op acl.Operation, id string) error {

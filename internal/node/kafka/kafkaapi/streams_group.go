@@ -18,12 +18,9 @@ import (
 	"chronik/internal/coord/group/streams"
 )
 
-// streamsLevel is the first level at which all nodes replay the records of streams groups.
-const streamsLevel compat.Level = 11
-
 func streamsFeature(img *metadata.Image) feature {
 	f := feature{"streams.version", 1, 0}
-	if img.Level() >= streamsLevel {
+	if img.Has(compat.StreamsGroups) {
 		f.finalized = f.highest
 	}
 	return f
@@ -31,8 +28,8 @@ func streamsFeature(img *metadata.Image) feature {
 
 // checkStreams returns an error if streams groups are unavailable.
 func (h *Handlers) checkStreams() error {
-	if h.Store.Image().Level() < streamsLevel {
-		return kafka.ErrUnsupportedVersion.With("streams groups need cluster level %d: run `chronik cluster upgrade`", streamsLevel)
+	if err := h.Store.Image().Require(compat.StreamsGroups); err != nil {
+		return err
 	}
 	if !slices.Contains(h.Config.Load().GroupProtocols, config.StreamsProtocol) {
 		return kafka.ErrUnsupportedVersion.With("streams groups are disabled: add streams to group.coordinator.rebalance.protocols")

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/txn"
@@ -294,10 +295,10 @@ func (h *Handlers) transactionError(what, id string, version, fencedFrom int16, 
 // checkTransactions returns an error while the cluster's level does not allow transactions. All
 // clients treat this error as fatal; on UNSUPPORTED_VERSION some retry forever.
 func (h *Handlers) checkTransactions() error {
-	if txn.Available(h.Store.Image()) {
-		return nil
+	if level := h.Store.Image().Level(); !level.Has(compat.Transactions) {
+		return level.Refuse(compat.Transactions, kafka.ErrTransactionalIDAuthorizationFailed)
 	}
-	return kafka.ErrTransactionalIDAuthorizationFailed.With("transactions need cluster level 1: upgrade all nodes, then run `chronik cluster upgrade`")
+	return nil
 }
 
 // transactionVersion returns the client's transaction protocol. v2From is the first request version

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/group"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/remote/link/finding"
 	"chronik/internal/remote/link/settings"
@@ -182,7 +182,7 @@ func (a *accountant) forGroups(ctx context.Context, topics []string) {
 	})
 	a.Source.ReadOffsets(ctx, groups, linked, false)
 	nodes, err := a.Survey(ctx, target.SurveyRequest{Groups: true})
-	noShares := group.CheckShares(img)
+	noShares := img.Require(compat.ShareGroups)
 	for _, g := range groups {
 		lacking := func(o source.Offset) bool {
 			return !source.Contains(fed, o.Topic) && !slices.Contains(nodes.Groups[g.ID], o.Topic)

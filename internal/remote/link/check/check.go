@@ -15,12 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/login"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/coord/share"
 	"chronik/internal/remote/link/finding"
 	"chronik/internal/remote/link/settings"
 	"chronik/internal/remote/link/source"
@@ -193,7 +193,7 @@ func (c *inspection) checkGroups(ctx context.Context, e *settings.Ownership, rea
 			failed.Add(refused, g.ID)
 		case g.IsShare() && g.Offsets != nil:
 			noted.Add("share groups continue at their first unfinished record, and get later finished ones again", g.ID)
-		case g.Kind == "streams" && e.Image.Level() < share.Level:
+		case g.Kind == "streams" && !e.Image.Has(compat.StreamsGroups):
 			left.Add("offsets are copied, but group.protocol=streams needs `chronik cluster upgrade`", g.ID)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/share"
@@ -77,7 +78,7 @@ func TestLinkNamesWhatShareGroupsLack(t *testing.T) {
 func TestLinkSharesNeedTheirLevel(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		old := nodetest.NewNode(t, linkConfig(t), vfstest.NewMem(0))
-		old.Deps.Highest = share.Level - 1
+		old.Deps.Highest = compat.ShareGroups.Level - 1
 		if err := old.Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
@@ -24,7 +25,7 @@ import (
 // WithoutShares removes the share groups from groups if the cluster's level does not support them,
 // and adds their names to left.
 func WithoutShares(img *metadata.Image, groups []*source.Group, left finding.Tally) []*source.Group {
-	err := group.CheckShares(img)
+	err := img.Require(compat.ShareGroups)
 	return slices.DeleteFunc(groups, func(g *source.Group) bool {
 		if err != nil && g.IsShare() && g.Reads() {
 			left.Add("offsets are not copied: "+*kafka.Message(err), g.ID)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/finding"
@@ -249,9 +250,9 @@ func (c *Copier) inTheWay(ctx context.Context, img *metadata.Image, catalog *sou
 	}
 	all := c.emptiness(ctx, img, ids)
 	for id, err := range all {
-		if err != errUsed && img.Level() < metadata.TakeoverLevel {
+		if err != errUsed && !img.Has(compat.LinkTakeover) {
 			all[id] = fmt.Errorf("this cluster has another topic of that name; if that is empty, delete it, or let the link "+
-				"take it over by raising the level to %d with `chronik cluster upgrade`; otherwise leave the name out with --exclude", metadata.TakeoverLevel)
+				"take it over by raising the level to %d with `chronik cluster upgrade`; otherwise leave the name out with --exclude", compat.LinkTakeover.Level)
 		}
 	}
 	maps.Copy(all, internal)

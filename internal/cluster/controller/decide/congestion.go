@@ -112,6 +112,11 @@ func saturated(img *metadata.Image, id kafka.BrokerID, brokers []*process) bool 
 	return ends[id] > 0 && slices.Max(slices.Collect(maps.Values(ends))) < full
 }
 
+// saturated is like the function, but counts the reports of silent brokers, too.
+func (v *Liveness) saturated(img *metadata.Image, id kafka.BrokerID) bool {
+	return saturated(img, id, slices.Collect(maps.Values(v.brokers)))
+}
+
 // catchesUp reports whether one of the broker's replicas has a leader, and is not in its ISR.
 func catchesUp(img *metadata.Image, id kafka.BrokerID) bool {
 	for _, p := range img.Partitions() {

@@ -23,6 +23,10 @@ const (
 	slowPatience = 6 * time.Second
 	// A broker that waits for a processor for cpuDelayMin on average may seem to have a slow disk.
 	cpuDelayMin = 5 * time.Millisecond
+	// One that waits for starvedDelay is short of CPU, however its disk seems. starvedPatience is
+	// longer than one pause of the process shows in heartbeats.
+	starvedDelay    = 100 * time.Millisecond
+	starvedPatience = 5 * time.Second
 	// failurePatience spans two of a broker's attempts to open a file.
 	failurePatience = 2 * time.Second
 
@@ -55,6 +59,8 @@ type symptom struct {
 	doubtful bool
 	// overloaded means that the symptom would be the broker's own, but the others have less to do.
 	overloaded bool
+	// usual means that the reason for overloaded is a different one: the others have had it, too.
+	usual bool
 }
 
 // sick reports whether there is a symptom that the broker's load does not explain.
@@ -65,7 +71,8 @@ func diagnose(now time.Time, img *metadata.Image, b *metadata.Broker, p *process
 	var shared symptom
 	for _, s := range [...]symptom{
 		hungDisk(now, p.last.SyncAge, p, others), fullDisk(p), failure(p, others), brokenLinks(now, img, b, p, others),
-		stutteringDisk(now, p, others), slowDisk(p, others), congestion(img, b, p, others), missingLease(b, p, others),
+		stutteringDisk(now, p, others), slowDisk(p, others), starvation(p, others),
+		congestion(img, b, p, others), missingLease(b, p, others),
 	} {
 		s = excuseCatchUp(s, img, b, p, others)
 		if s.own && !(s.fault == metadata.FaultBandwidth && shared.overloaded) { // a busy disk delays frames, too
@@ -108,6 +115,15 @@ func hungDisk(now time.Time, age time.Duration, p *process, others []*process) s
 	s := symptom{
 		fault: metadata.FaultDiskHung,
 		text:  fmt.Sprintf("its disk has not finished an operation for %v", age.Round(time.Millisecond)),
+	}
+	// Disks with more work than they can do may take turns: while one stalls, the others have
+	// nothing to do, and seem healthy.
+	endures := func(other *process) bool { return 2*other.disk.endured.highest() >= age }
+	if endures(p) && most(others, endures) {
+		s.doubtful = true
+		s.overloaded = true
+		s.usual = true
+		return s
 	}
 	healthy := func(other *process) bool { return other.longestStall(now) < age/4 }
 	if age < metadata.StallCertain {
@@ -185,13 +201,30 @@ func (s symptom) ifDistinct() symptom {
 // of a call includes the wait for a processor after it.
 func blameCPU(s symptom, p *process, others []*process) symptom {
 	delay := p.last.Usage.CPUDelay
-	prompt := func(other *process) bool { return other.last.Usage.CPUDelay*slowFactor <= delay }
-	if delay >= cpuDelayMin && 3*delay >= p.last.DiskLatency && most(others, prompt) {
+	if delay >= cpuDelayMin && 3*delay >= p.last.DiskLatency && most(others, prompterThan(p)) {
 		s.fault = metadata.FaultCPU
-		s.text = fmt.Sprintf("it is short of CPU: it waits %v for a processor, over %d times as long as other nodes",
-			delay.Round(time.Millisecond), slowFactor)
+		s.text = cpuText(delay)
 	}
 	return s
+}
+
+// starvation finds a broker that is short of CPU, even if it is rarely stopped in a call of the disk.
+func starvation(p *process, others []*process) symptom {
+	delay := p.last.Usage.CPUDelay
+	if delay < starvedDelay {
+		return symptom{}
+	}
+	s := symptom{fault: metadata.FaultCPU, text: cpuText(delay), patience: starvedPatience}
+	return weigh(s, p, others, prompterThan(p)).ifDistinct()
+}
+
+func prompterThan(p *process) func(*process) bool {
+	return func(other *process) bool { return other.last.Usage.CPUDelay*slowFactor <= p.last.Usage.CPUDelay }
+}
+
+func cpuText(delay time.Duration) string {
+	return fmt.Sprintf("it is short of CPU: it waits %v for a processor, over %d times as long as other nodes",
+		delay.Round(time.Millisecond), slowFactor)
 }
 
 func missingLease(b *metadata.Broker, p *process, others []*process) symptom {

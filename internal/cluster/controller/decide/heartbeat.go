@@ -24,8 +24,7 @@ func (v *Liveness) Heartbeat(now time.Time, img *metadata.Image, hb metadata.Hea
 	p.heardAt, p.heard, p.last = now, true, hb
 	p.noteStall(now, hb.SyncAge)
 	p.stutter.note(now, hb.SyncAge)
-	p.diskLoad.note(now, hb.DiskBytesPerSecond)
-	p.readLoad.note(now, hb.DiskReadBytesPerSecond)
+	p.disk.note(now, &hb)
 	p.queues.note(now, hb.Congested)
 	others := v.witnesses(now, img, b.ID)
 	s := diagnose(now, img, b, p, others)

@@ -85,12 +85,12 @@ type process struct {
 	// its leaderships, as far as possible; 0 if it has not asked to shut down.
 	relieved metadata.Offset
 
-	stalls             []stall // within stallMemory; the oldest is the longest
-	stutter            stutter
-	diskLoad, readLoad peak
-	queues             queues
-	congested          bool // its symptom is a lack of bandwidth, for which it may be demoted
-	speedTest          metadata.SpeedTest
+	stalls    []stall // within stallMemory; the oldest is the longest
+	stutter   stutter
+	disk      diskRecord
+	queues    queues
+	congested bool // its symptom is a lack of bandwidth, for which it may be demoted
+	speedTest metadata.SpeedTest
 	history
 }
 

@@ -25,10 +25,6 @@ const (
 	lightLoad = 1 << 20
 	lightCPU  = 100 * time.Millisecond
 
-	// loadMemory is how long a disk's highest load counts. While a disk is stalled by its load, it
-	// completes little, and so reports little.
-	loadMemory = 10 * time.Second
-
 	// A symptom has followed the work if it shows within followWindow after a demotion. The
 	// measurements of the demoted broker may show its old load for echoTime.
 	followWindow = 30 * time.Second
@@ -59,7 +55,7 @@ func excuseCatchUp(s symptom, img *metadata.Image, b *metadata.Broker, p *proces
 	if !s.own || !s.doubtful || s.fault != metadata.FaultDiskSlow && s.fault != metadata.FaultDiskHung {
 		return s
 	}
-	keepsPace := func(other *process) bool { return other.diskLoad.highest()*11/10 >= p.diskLoad.highest() }
+	keepsPace := func(other *process) bool { return other.disk.load().all*11/10 >= p.disk.load().all }
 	if !b.Demoted && p.loaded(s.fault) && !most(others, keepsPace) && catchesUp(img, b.ID) {
 		s.own = false
 		s.overloaded = true
@@ -67,8 +63,8 @@ func excuseCatchUp(s symptom, img *metadata.Image, b *metadata.Broker, p *proces
 	return s
 }
 
-// busierThan reports whether p asks clearly more of the resource with the fault. Reads of a disk
-// count on their own: only leaders have them, and a few can saturate a disk that is busy writing.
+// busierThan reports whether p asks clearly more of the resource with the fault. A disk is not
+// busier while it has no more to do than it has proven to manage: then it has become slower.
 func (p *process) busierThan(other *process, f metadata.Fault) bool {
 	own, its := &p.last, &other.last
 	switch f {
@@ -77,34 +73,18 @@ func (p *process) busierThan(other *process, f metadata.Fault) bool {
 	case metadata.FaultBandwidth:
 		return exceeds(own.Usage.NetworkBytesPerSecond, its.Usage.NetworkBytesPerSecond, lightLoad)
 	}
-	return exceeds(p.diskLoad.highest(), other.diskLoad.highest(), lightLoad) ||
-		exceeds(p.readLoad.highest(), other.readLoad.highest(), lightLoad/4)
-}
-
-// peak has the rates within loadMemory that no later one has reached, so the first is the highest.
-type peak []rate
-
-type rate struct {
-	at             time.Time
-	bytesPerSecond int64
-}
-
-func (p *peak) note(now time.Time, bytesPerSecond int64) {
-	*p = slices.DeleteFunc(*p, func(r rate) bool { return r.bytesPerSecond <= bytesPerSecond || now.Sub(r.at) > loadMemory })
-	*p = append(*p, rate{now, bytesPerSecond})
-}
-
-func (p *peak) highest() int64 {
-	if len(*p) == 0 {
-		return 0
-	}
-	return (*p)[0].bytesPerSecond
+	return p.disk.load().exceeds(other.disk.load()) && p.disk.load().exceeds(p.disk.proven)
 }
 
 func exceeds[N ~int64](own, other, light N) bool { return own > other+other/4+light }
 
 // loaded reports whether the broker has enough to do for load to be a possible cause of the fault.
-func (p *process) loaded(f metadata.Fault) bool { return p.busierThan(&process{}, f) }
+func (p *process) loaded(f metadata.Fault) bool {
+	if f == metadata.FaultCPU || f == metadata.FaultBandwidth {
+		return p.busierThan(&process{}, f)
+	}
+	return p.disk.load().exceeds(diskLoad{})
+}
 
 // loadText describes the load on the resource with the fault.
 func (p *process) loadText(f metadata.Fault) string {
@@ -115,7 +95,7 @@ func (p *process) loadText(f metadata.Fault) string {
 	case metadata.FaultBandwidth:
 		return fmt.Sprintf("it sends and receives %s/s", human.Size(hb.Usage.NetworkBytesPerSecond))
 	}
-	return fmt.Sprintf("its disk moves %s/s, and reads %s/s", human.Size(p.diskLoad.highest()), human.Size(p.readLoad.highest()))
+	return fmt.Sprintf("its disk moves %s/s, and reads %s/s", human.Size(p.disk.load().all), human.Size(p.disk.load().reads))
 }
 
 // brake remembers the demotions for doubtful symptoms.
@@ -202,6 +182,8 @@ func (v *Liveness) spares(now time.Time, img *metadata.Image, id kafka.BrokerID,
 		return false
 	case s.overloaded && s.fault == metadata.FaultBandwidth:
 		p.spare(now, true, "%s; %s, and no other link is known to carry much more", s.text, p.loadText(s.fault))
+	case s.overloaded && s.usual:
+		p.spare(now, true, "%s; it and most other disks have recovered from such stalls under load within %v", s.text, enduredMemory)
 	case s.overloaded:
 		p.spare(now, true, "%s; %s, which is more than other nodes do", s.text, p.loadText(s.fault))
 	case loaded && now.Before(k.heldUntil):

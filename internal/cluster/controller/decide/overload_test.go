@@ -308,3 +308,101 @@ func TestFailingReplicaLeavesTheISR(t *testing.T) {
 		t.Errorf("the ISR is %v, below min.insync.replicas", partition().ISR)
 	}
 }
+
+func TestDemotionOfABusyDiskThatHasBecomeSlower(t *testing.T) {
+	busy := writes(16e6)
+	for name, c := range map[string]struct {
+		calm  time.Duration
+		later report
+		want  faults
+	}{
+		"with the same work":  {time.Minute, busy, faults{1: metadata.FaultDiskSlow}},
+		"with more writes":    {time.Minute, writes(25e6), nil},
+		"with reads":          {time.Minute, both(busy, reads(1e6)), nil},
+		"soon after the load": {proofTime / 2, busy, nil},
+	} {
+		w := newWard(t, 3, compat.Newest)
+		w.run(c.calm, reports{1: busy})
+		w.run(7*time.Second, reports{1: both(c.later, crawls)})
+		w.want(name, c.want)
+		w.run(time.Hour, reports{1: both(c.later, crawls)})
+		w.want(name+", an hour later", c.want)
+	}
+}
+
+// stallsFor lets disks with a load stall at once, and finish their operations.
+func (w *ward) stallsFor(d time.Duration, load int64, ids ...kafka.BrokerID) {
+	w.run(time.Second, reports{1: writes(load), 2: writes(load), 3: writes(load)})
+	began := w.now
+	r := reports{}
+	for _, id := range ids {
+		r[id] = func(hb *metadata.Heartbeat) { hb.SyncAge = w.now.Sub(began) }
+	}
+	w.run(d, r)
+}
+
+func TestDemotionSparesDisksThatTakeTurnsStalling(t *testing.T) {
+	hung := faults{2: metadata.FaultDiskHung}
+	for name, c := range map[string]struct {
+		load         int64
+		pause, stall time.Duration
+		want         faults
+	}{
+		"under load":          {4e6, 5 * time.Second, 30 * time.Second, nil},
+		"for much longer":     {4e6, 5 * time.Second, 45 * time.Second, hung},
+		"without load":        {0, 5 * time.Second, 7 * time.Second, hung},
+		"long after the rest": {4e6, enduredMemory, 7 * time.Second, hung},
+	} {
+		w := newWard(t, 3, compat.Newest)
+		w.stallsFor(20*time.Second, c.load, 1, 2, 3)
+		w.run(c.pause, nil)
+		w.stallsFor(c.stall, c.load, 2)
+		w.want(name, c.want)
+		if c.want == nil {
+			w.wantSpared(name, 2, true, "have recovered from such stalls")
+		}
+	}
+}
+
+func TestDemotionOfTheDiskThatDoesNotRecover(t *testing.T) {
+	w := newWard(t, 3, compat.Newest)
+	w.stallsFor(20*time.Second, 4e6, 1, 2, 3)
+	w.run(stallMemory+time.Second, reports{2: func(hb *metadata.Heartbeat) { hb.SyncAge = 20 * time.Second }})
+	w.want("after a stall of all disks", faults{2: metadata.FaultDiskHung})
+}
+
+func TestDemotionOfAStarvedBrokerWithAQuickDisk(t *testing.T) {
+	waits := func(used time.Duration) report {
+		return func(hb *metadata.Heartbeat) {
+			hb.Usage = metadata.Usage{CPUDelay: 300 * time.Millisecond, CPUPerSecond: used}
+		}
+	}
+	for name, c := range map[string]struct {
+		lasts   time.Duration
+		reports reports
+		want    faults
+	}{
+		"alone":           {6 * time.Second, reports{2: waits(0)}, faults{2: metadata.FaultCPU}},
+		"after one pause": {4500 * time.Millisecond, reports{2: waits(0)}, nil},
+		"by its own work": {time.Minute, reports{2: waits(time.Second)}, nil},
+		"with the others": {time.Minute, reports{1: waits(0), 2: waits(0), 3: waits(0)}, nil},
+	} {
+		w := newWard(t, 3, compat.Newest)
+		w.run(c.lasts, c.reports)
+		w.want(name, c.want)
+	}
+}
+
+func TestControllerStaysWhileAllLinksAreFull(t *testing.T) {
+	for full, wantStays := range map[bool]bool{true: true, false: false} {
+		w := newWard(t, 3, compat.Newest)
+		w.run(2*reconnectTime, nil)
+		if full {
+			w.run(time.Second, reports{1: waitsFor(2), 2: waitsFor(3), 3: waitsFor(1)})
+		}
+		w.run(500*time.Millisecond, reports{1: misses(2, 3)})
+		if why := w.v.HandOver(w.now, w.s.Image, 1, 0); (why == "") != wantStays {
+			t.Errorf("with full links: %v, the reason to hand over is %q", full, why)
+		}
+	}
+}

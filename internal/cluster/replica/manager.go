@@ -104,6 +104,7 @@ type Manager struct {
 	replicates bool           // the manager has Streams, so it replicates to other nodes
 	// reported maps each topic whose unknown keys were logged to the offset of that configuration.
 	reported sync.Map
+	stalls   atomic.Pointer[[]Stall] // see Stalls
 
 	ctx     context.Context // set by Run; no partition exists before that
 	stop    context.CancelFunc
@@ -214,15 +215,20 @@ func (m *Manager) reviewLoop() {
 // has happened since the last time: most of a node's partitions are idle.
 func (m *Manager) review(all bool) {
 	now := m.o.Clock.Now()
+	var stalls []Stall
 	for _, p := range m.all() {
 		if all || !p.isSettled() {
 			p.checkLag(now)
+			if stall, ok := p.stall(now); ok {
+				stalls = append(stalls, stall)
+			}
 		}
 		p.checkDamage(now)
 		p.checkAside()
 		p.checkRelease(now)
 		p.checkDifferences(now)
 	}
+	m.stalls.Store(&stalls)
 }
 
 // Partition returns a partition of which this node has a replica. The error is UNKNOWN_TOPIC_ID or

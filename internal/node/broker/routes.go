@@ -96,11 +96,13 @@ func (b *Broker) vitals() health.Vitals {
 	v.DiskFull = b.diskFull()
 	if b.replicas != nil {
 		v.WriteFailures = b.replicas.WriteFailures()
+		v.Stalls = b.replicas.Stalls()
 	}
 	if b.agent != nil {
 		v.Spared = b.agent.Spared()
 	}
 	if b.peers != nil {
+		v.Congested = b.peers.Congested()
 		v.Unreachable = slices.DeleteFunc(b.peers.Unreachable(), func(u peer.Unreachable) bool {
 			s, _ := b.peers.Status(u.Broker)
 			return s.Left

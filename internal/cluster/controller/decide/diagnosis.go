@@ -208,7 +208,8 @@ func blameCPU(s symptom, p *process, others []*process) symptom {
 	return s
 }
 
-// starvation finds a broker that is short of CPU, even if it is rarely stopped in a call of the disk.
+// starvation finds a broker that is short of CPU, even if it is rarely stopped in a call of the
+// disk.
 func starvation(p *process, others []*process) symptom {
 	delay := p.last.Usage.CPUDelay
 	if delay < starvedDelay {

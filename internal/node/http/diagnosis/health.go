@@ -102,7 +102,7 @@ func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(top
 	vitals := a.Vitals()
 	vitals.Check(b, a.Now(), img, a.LeaseValid())
 	if visible == nil {
-		a.checkSpared(ctx, b, vitals)
+		a.checkLoad(ctx, b, vitals)
 	}
 	if a.Kafka.Authorizer == nil && img.ACLs().Len() > 0 {
 		b.Add(health.Finding{Kind: &health.IgnoresRules, Why: "it runs without access control, so its clients have full access to all data"})

@@ -16,13 +16,17 @@ import (
 // old records is delayed.
 const busiestWait = 750 * time.Millisecond
 
-// checkSpared reports a symptom for which the controller does not demote this node.
-func (a *API) checkSpared(ctx context.Context, b *health.Builder, vitals health.Vitals) {
+// checkLoad reports a symptom for which the controller does not demote this node. If all links are
+// full, the controller blames nobody, and each node reports its own queues.
+func (a *API) checkLoad(ctx context.Context, b *health.Builder, vitals health.Vitals) {
+	queues := vitals.Queues(a.Metadata.Image())
 	switch spared := vitals.Spared; {
 	case spared.Overloaded:
 		b.Add(health.Finding{Kind: &health.Overloaded, Why: health.Join(spared.Why, a.busiestClient(ctx))})
 	case spared.Why != "":
 		b.Add(health.Finding{Kind: &health.NotDemoted, Why: spared.Why})
+	case queues != "":
+		b.Add(health.Finding{Kind: &health.NetworkFull, Why: health.Join(queues, a.busiestClient(ctx))})
 	}
 }
 

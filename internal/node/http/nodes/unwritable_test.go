@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
 	"chronik/internal/node/admin"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -82,6 +83,49 @@ func TestFailingWritesAreNamed(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The leader's own disk is healthy, and its ISR is complete.
+func TestStalledCommitsAreNamed(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c, disks := startOnFaults(t, 2)
+		client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck()))
+		created, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "orders")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.AwaitFullISR("orders")
+		id := c.Nodes[0].Controller.Image().Partition(kafka.TopicPartition{Topic: kafka.TopicID(created.ID)}).Leader
+		leader := c.Nodes[id-1]
+		defer keepProducing(t, client)()
+		time.Sleep(8 * time.Second)
+		shows(t, leader, "/v1/health", 200, `"status": ?"ok"`)
+
+		heal := disks[2-id].Add(vfstest.Rule{Path: "*.log", Op: vfstest.OpWrite, Hang: true})
+		defer heal()
+		time.Sleep(7 * time.Second)
+		waiting := fmt.Sprint("waiting for broker ", 3-id)
+		shows(t, leader, "/v1/health", 200, `"status": ?"critical"`, "commits_stalled", "orders/0", waiting)
+		shows(t, leader, "/v1/cluster", 200, "commits stall in 1 partition, "+waiting)
+		shows(t, leader, "/metrics", 200, "\nchronik_writes_failing 1")
+		heal()
+		time.Sleep(20 * time.Second)
+		shows(t, leader, "/v1/health", 200, `"status": ?"ok"`)
+	})
+}
+
+// The node itself believes that commits wait for it, because it cannot apply its demotion.
+func TestReplacedDiskIsNotCritical(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c, disks := startOnFaults(t, 3)
+		client := c.Client()
+		nodetest.CreateReplicated(t, kadm.NewClient(client), "orders")
+		c.AwaitFullISR("orders")
+		defer keepProducing(t, client)()
+		defer disks[2].Add(vfstest.Rule{Op: vfstest.OpSync, Hang: true})()
+		time.Sleep(15 * time.Second)
+		shows(t, c.Nodes[0], "/v1/health", 200, `"status": ?"warning"`, "Node 3 is demoted because of its disk")
+	})
 }
 
 func TestDemotedNodeBlocksNoRestart(t *testing.T) {

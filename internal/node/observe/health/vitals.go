@@ -6,7 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -24,10 +26,12 @@ type Vitals struct {
 	DataDisk    vfs.Progress
 	WALDisk     vfs.Progress // zero without wal.dir
 	Unreachable []peer.Unreachable
+	Congested   []kafka.BrokerID // see peer.Node.Congested
 
 	DiskFull      bool // a disk is nearly full
 	Failure       metadata.Failure
 	WriteFailures []replica.WriteFailure
+	Stalls        []replica.Stall
 	Usage         metadata.Usage
 	Spared        metadata.Spared
 }
@@ -48,7 +52,7 @@ func (v Vitals) brokenLinks(img *metadata.Image) string {
 	var ids []kafka.BrokerID
 	var cause error
 	for _, u := range v.Unreachable {
-		if b := img.Broker(u.Broker); b != nil && !b.Fenced && !b.Demoted {
+		if serves(img.Broker(u.Broker)) {
 			ids = append(ids, u.Broker)
 			cause = u.Cause
 		}
@@ -58,6 +62,18 @@ func (v Vitals) brokenLinks(img *metadata.Image) string {
 	}
 	return fmt.Sprintf("it cannot reach %s: %v", nodeList(ids), cause)
 }
+
+// Queues describes the congested links from healthy brokers; "" if there are none.
+func (v Vitals) Queues(img *metadata.Image) string {
+	senders := lists.Filter(v.Congested, func(id kafka.BrokerID) bool { return serves(img.Broker(id)) })
+	if len(senders) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("records from %s queue up in the network; it sends and receives %s/s", nodeList(senders), human.Size(v.Usage.NetworkBytesPerSecond))
+}
+
+// serves reports whether a broker is live and not demoted. b may be nil.
+func serves(b *metadata.Broker) bool { return b != nil && !b.Fenced && !b.Demoted }
 
 // Symptoms says why the node cannot serve; "" if it can.
 func (v Vitals) Symptoms(img *metadata.Image) string {
@@ -156,6 +172,9 @@ func (f *Facts) withDemoted(reported []api.HealthProblem) []api.HealthProblem {
 		finding := Finding{Kind: &demoted, Since: b.Since, AtLeast: true, Why: b.Reason}
 		if diskFault(b) {
 			finding.Kind = &demotedForDisk
+			if !needed(f.Image, b.ID) {
+				reported = slices.DeleteFunc(reported, func(p api.HealthProblem) bool { return echoesDisk(p, b.ID) })
+			}
 			i := slices.IndexFunc(reported, func(p api.HealthProblem) bool {
 				return (p.Kind == DiskFull.name || p.Kind == WALDiskFull.name || p.Kind == DiskSlow.name || p.Kind == diskFailed.name) && p.Node != nil && *p.Node == b.ID
 			})
@@ -170,6 +189,14 @@ func (f *Facts) withDemoted(reported []api.HealthProblem) []api.HealthProblem {
 		reported = append(reported, problems.Problems()...)
 	}
 	return reported
+}
+
+// echoesDisk reports whether a problem is a critical one only in the view of a node with a slow
+// disk. Such a node applies the metadata late, so it loses its lease, and believes that it still
+// leads.
+func echoesDisk(p api.HealthProblem, id kafka.BrokerID) bool {
+	echoes := []string{NoLease.name, diskHung.name, commitsStall.name}
+	return p.Node != nil && *p.Node == id && p.Severity == api.HealthCritical && slices.Contains(echoes, p.Kind)
 }
 
 // StaleText says that a view is stale, and what to do.

@@ -33,11 +33,16 @@ var (
 	writesFail = Kind{"writes_failing", api.HealthCritical, "Node {node} cannot write {partitions}", true,
 		"Check the disk, and read the kernel's log. This notice ends with the next write that succeeds, or a minute after the last attempt.",
 		explainCommand}
+	commitsStall = Kind{"commits_stalled", api.HealthCritical, "Writes to {partitions} on node {node} are not acknowledged", true,
+		"Check the disks and the network of the nodes that are waited for. If all nodes are busy, limit the clients with quotas.", explainCommand}
 	copiesFail = Kind{"replica_failing", api.HealthWarning, "Node {node} cannot write its replicas of {partitions}", true,
 		"Check the disk, and read the kernel's log. The node tries again.", explainCommand}
 	// CPUShort takes the place of DiskSlow on a node that is [Vitals.Starved].
 	CPUShort = Kind{"cpu_short", api.HealthWarning, "Node {node} is short of CPU", false,
 		"Raise its CPU limit, or stop what else uses its processors.", ""}
+	// NetworkFull is the kind for [Vitals.Queues].
+	NetworkFull = Kind{"network_congested", api.HealthWarning, "Records reach node {node} late", false,
+		"Check the bandwidth at both ends. If all links are full, limit the clients with quotas.", ""}
 	// Overloaded and NotDemoted are the kinds for [Vitals.Spared].
 	Overloaded = Kind{"node_overloaded", api.HealthWarning, "Node {node} is overloaded", false,
 		"Limit the client with a quota, spread its partitions, or add capacity. Another node would be as slow with this work.", ""}
@@ -69,10 +74,13 @@ func (v Vitals) Unwritable(img *metadata.Image, id kafka.BrokerID) string {
 			failing++
 		}
 	}
-	if failing == 0 {
-		return ""
+	switch {
+	case failing > 0:
+		return fmt.Sprintf("writes to %s fail (see /v1/health)", human.Count(failing, "partition"))
+	case len(v.Stalls) > 0:
+		return fmt.Sprintf("commits stall in %s, %s", human.Count(len(v.Stalls), "partition"), v.Stalls[0].Waiting)
 	}
-	return fmt.Sprintf("writes to %s fail (see /v1/health)", human.Count(failing, "partition"))
+	return ""
 }
 
 // checkWrites adds the problems of writes that fail.
@@ -93,6 +101,11 @@ func (v Vitals) checkWrites(b *Builder, img *metadata.Image) {
 			finding.Kind = &writesFail
 		}
 		b.Add(finding)
+	}
+	for _, s := range v.Stalls {
+		if topic := img.TopicByID(s.Partition.Topic); topic != nil {
+			b.Add(Finding{Kind: &commitsStall, Topic: topic.Name, Partition: s.Partition.Partition, Since: s.Since, AtLeast: true, Why: s.Waiting})
+		}
 	}
 }
 

@@ -33,9 +33,8 @@ var (
 	// each start would reset its downtime each time, and never count as lost.
 	CrashLoops = from(7, "counting a node that crashes at each start as lost")
 
-	BucketClaims   = from(8, "proof that the nodes share one bucket")
+	BucketClaims   = from(8, "claims on the bucket")
 	PlacedReplicas = from(8, "placed replicas")
-	EmptiedBrokers = from(8, "`broker.emptied`")
 	EndConnections = from(8, "ending the connections of a replaced password")
 	BacklogDelay   = from(8, "`fetch.backlog.delay.max.ms`")
 	// Nodes also save their reports of logs and groups on request.
@@ -48,7 +47,7 @@ var (
 
 	Links = from(10, "migration links")
 
-	ShareGroups      = from(11, "share groups")
+	ShareGroups      = from(11, "share groups (queues)")
 	StreamsGroups    = from(11, "streams groups")
 	DelegationTokens = from(11, "delegation tokens")
 
@@ -81,7 +80,7 @@ var (
 	// on versions staying for longer.
 	TablePruning        = from(13, "deleting a table's old metadata files early")
 	InheritedProducers  = from(13, "producers that outlive a restore")
-	LossConsent         = from(13, "`--accept-loss`")
+	LossConsent         = from(13, "restores that need `--accept-loss` for a dangerous loss")
 	Salvage             = from(13, "restores despite lost or damaged backup objects")
 	BackupSettings      = from(13, "the nodes' settings in backups")
 	ReportBases         = from(13, "incremental backups of groups")

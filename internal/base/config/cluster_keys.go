@@ -75,7 +75,7 @@ var rebalanceKeys = []Key{
 			"-1 for any. `chronik cluster replace` sets it.").own().member().needs(compat.Moves, "-1"),
 	boolean("broker.emptied", false, discard[bool],
 		"Whether an operator has moved all replicas off this broker. Such a broker gets new replicas only if no other broker can take "+
-			"them. The controller sets this automatically, and `chronik cluster release` clears it.").own().member().needs(compat.EmptiedBrokers),
+			"them. The controller sets this automatically, and `chronik cluster release` clears it.").own().member().needs(compat.PlacedReplicas),
 	words("broker.voter", []string{"auto", "always", "never"}, func(c *Config) *string { return &c.Voter },
 		"Whether this broker is a voter in the metadata quorum. With auto, the controller chooses the voters. `kafka-metadata-quorum.sh` "+
 			"sets it when it adds or removes a controller.").own().member().needs(compat.VoterChoice, "auto"),

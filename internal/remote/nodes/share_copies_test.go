@@ -67,7 +67,7 @@ func TestRestoreShares(t *testing.T) {
 			return err == nil && plan.Groups == len(groups)+1 && plan.Records == 10
 		})
 		old := startWithDeps(t, func(d *broker.Deps) { d.Bucket, d.Highest = c.Bucket, compat.ShareGroups.Level-1 }, bucket)
-		if plan, err := old.Restores.Plan(r.ctx, lost); !strings.Contains(fmt.Sprint(plan, err), "share groups need") {
+		if plan, err := old.Restores.Plan(r.ctx, lost); !strings.Contains(fmt.Sprint(plan, err), "is required for share groups") {
 			t.Errorf("a cluster without share groups plans %+v, %v", plan, err)
 		}
 		if err := alterCluster(r.ctx, kadm.NewClient(c.Client()), metadata.BucketDirectoryKey, lost); err != nil {

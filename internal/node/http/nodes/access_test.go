@@ -3,7 +3,6 @@ package nodes
 import (
 	"net/http"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,37 +14,6 @@ import (
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
 )
-
-// documentedNeeds returns what each route needs according to docs/reference/security.md.
-func documentedNeeds(t *testing.T) map[string][]string {
-	t.Helper()
-	text, err := os.ReadFile("../../../../docs/reference/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	needs, route := map[string][]string{}, regexp.MustCompile("`([A-Z]+ /[^`]*)`")
-	for line := range strings.Lines(string(text)) {
-		if cells := strings.Split(line, "|"); len(cells) == 5 {
-			for _, match := range route.FindAllStringSubmatch(cells[1], -1) {
-				needs[match[1]] = strings.Split(strings.TrimSpace(cells[3]), ", ")
-			}
-		}
-	}
-	return needs
-}
-
-func TestEveryRouteIsDocumented(t *testing.T) {
-	needs := documentedNeeds(t)
-	for _, route := range allRoutes() {
-		if needs[route] == nil {
-			t.Errorf("the table in docs/reference/security.md does not say what %s reveals", route)
-		}
-		delete(needs, route)
-	}
-	if len(needs) > 0 {
-		t.Errorf("docs/reference/security.md has routes that do not exist: %v", needs)
-	}
-}
 
 // requestOf returns a valid request of a route that changes nothing and ends at once.
 func requestOf(route string) (method, path, body string) {
@@ -70,7 +38,7 @@ func requestOf(route string) (method, path, body string) {
 }
 
 // TestRoutesForEachCaller requests each route as each kind of caller, and compares the responses
-// with the table in docs/reference/security.md.
+// with routeRows.
 func TestRoutesForEachCaller(t *testing.T) {
 	t.Parallel()
 	const all = "letters describe access configs group-keys read group id keys"
@@ -127,7 +95,7 @@ func TestRoutesForEachCaller(t *testing.T) {
 func walk(t *testing.T, n *nodetest.Secured, name string, c nodetest.Caller) {
 	t.Helper()
 	has, predicted := strings.Fields(c.Rights), predictedRefusals(t, n, c)
-	for route, needs := range documentedNeeds(t) {
+	for route, needs := range documentedNeeds() {
 		method, path, body := requestOf(route)
 		status, text := n.Send(t, c, method, path, body)
 		admitted := !slices.ContainsFunc(needs, func(need string) bool { return !slices.Contains(has, need) })

@@ -480,9 +480,8 @@ func TestRoutesAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	parameter := regexp.MustCompile(`\{\w+\}`)
 	for _, route := range allRoutes() {
-		route = parameter.ReplaceAllStringFunc(route, func(p string) string { return strings.ToUpper(strings.Trim(p, "{}")) })
+		route = asInManual(route)
 		if strings.Contains(route, " /v1/") && !strings.Contains(string(page), "`"+route+"`") {
 			t.Errorf("docs/reference/http.md lacks `%s`", route)
 		}

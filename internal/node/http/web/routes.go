@@ -39,8 +39,8 @@ func Plain(h http.HandlerFunc) Handler {
 	}
 }
 
-// Route is one method of one path. Every route has a row in docs/reference/security.md, which a
-// test in package nodes compares with real responses.
+// Route is one method of one path. Every route has a row in routeRows of package nodes, which
+// a test compares with real responses.
 type Route struct {
 	// Pattern is a pattern of [http.ServeMux]. Without a method, the route is a fallback that only
 	// reports unknown paths.

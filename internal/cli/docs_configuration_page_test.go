@@ -157,6 +157,7 @@ logs its ignored settings at startup, and ´chronik topic describe´ marks the i
 
 func configurationPage(t *testing.T) string {
 	brokerKeys := slices.DeleteFunc(slices.Clone(config.BrokerKeys()), isOnlyDefault)
+	shortenGroupDefaults(brokerKeys)
 	used := map[string]bool{}
 	topic, group := byPattern(t, config.TopicKeys(), used), byPattern(t, config.GroupKeys(), used)
 	broker := byPattern(t, brokerKeys, used)
@@ -229,6 +230,18 @@ func commonKeysTable(t *testing.T) string {
 // Such a key has no row of its own: the row of the topic key names it.
 func isOnlyDefault(k config.Key) bool {
 	return k.Topic != "" && k.Doc == "The default for the topic setting "+k.Topic+"."
+}
+
+// shortenGroupDefaults replaces the descriptions that would repeat the row of a group key. These
+// broker keys keep their rows, because their ranges differ from those of the group keys.
+func shortenGroupDefaults(brokerKeys []config.Key) {
+	for _, g := range config.GroupKeys() {
+		for i, k := range brokerKeys {
+			if g.NoEffect == "" && strings.HasSuffix(k.Name, g.Name) && strings.HasPrefix(k.Doc, g.Doc) {
+				brokerKeys[i].Doc = "The default of a group's " + g.Name + "."
+			}
+		}
+	}
 }
 
 // byPattern groups the keys that have an effect by their pattern in keySubjects, and adds these

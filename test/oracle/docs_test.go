@@ -30,9 +30,7 @@ var notCompared = []string{
 	"**Features**: chronik has no `metadata.version`. Its equivalent is the [cluster " +
 		"level](../operate/upgrade.md), which clients see as the feature `chronik.level`. You " +
 		"cannot change the other features individually. A new cluster has `group.version=1`, " +
-		"`transaction.version=2`, `share.version=2` and `streams.version=1`. An upgraded " +
-		"cluster needs at least level 1 for transactions, and level 11 for share groups and " +
-		"streams groups.",
+		"`transaction.version=2`, `share.version=2` and `streams.version=1`.",
 	"**Produce**: if a batch has trailing bytes after the end of its gzip, lz4 or snappy stream, chronik stores the " +
 		"batch without them. Apache Kafka also accepts the batch, but stores the trailing bytes with it.",
 	"**Produce** rejects a batch that has gaps in its offset deltas (INVALID_RECORD); Apache Kafka renumbers " +

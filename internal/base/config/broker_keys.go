@@ -224,10 +224,10 @@ var serverKeys = []Key{
 var storageKeys = []Key{
 	duration("log.sync.interval.ms", Int, 50, 1, func(c *Config) *time.Duration { return &c.SyncInterval },
 		"The maximum delay before records of topics with sync=interval are fsynced, in milliseconds. Records written within this window "+
-			"can be lost in a power failure. Below cluster level 13, killing all replicas can lose them too.").own(),
+			"can be lost in a power failure.").own(),
 	text("wal.dir", "", func(c *Config) *string { return &c.WALDir }, nil,
 		"A directory for the write-ahead log on a disk of its own, outside the data directory. If empty, the log is in the data directory. "+
-			"When you set, change or remove this setting, the next start moves the log. Requires cluster level 13.").own(),
+			"When you set, change or remove this setting, the next start moves the log.").own(),
 	number("wal.file.bytes", Long, 64*mib, mib, 1<<40, func(c *Config) *int64 { return &c.WALFileBytes },
 		"The size of each write-ahead log (WAL) file, in bytes. Files are zero-filled when they are created, and reused.").own(),
 	number("wal.max.bytes", Long, 1<<30, 4*mib, 1<<50, func(c *Config) *int64 { return &c.WALMaxBytes },

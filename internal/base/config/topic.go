@@ -309,8 +309,8 @@ var topicKeys = []Key{
 		func(c *Config) *SyncMode { return &c.Topic.Sync },
 		"Whether records are fsynced before they are acknowledged. With commit, they are, so they survive a power loss. With interval, "+
 			"they are acknowledged first, and fsynced within log.sync.interval.ms. With [background](background-sync.md), they also "+
-			"bypass the write-ahead log, so they are written only once, as in Kafka, and are fsynced every 10 seconds; this requires "+
-			"cluster level 13. Killing one node's process loses no records in any mode, even without other replicas.").
+			"bypass the write-ahead log, so they are written only once, as in Kafka, and are fsynced every 10 seconds. "+
+			"Killing one node's process loses no records in any mode, even without other replicas.").
 		own().needs(compat.BackgroundSync, "commit", "interval"),
 	never(uncleanElection, "Must be false. To elect a replica outside the ISR, which can lose records, run chronik cluster elect --unclean.",
 		"request such an election with chronik cluster elect --unclean"),

@@ -207,7 +207,8 @@ func (p *progress) checkLag(now time.Time, end kafka.Offset) {
 	if n := len(p.marks); n == 0 || p.marks[n-1].end != end {
 		p.marks = append(p.marks, endMark{now, end})
 	}
-	if i := p.markBefore(now); i > 0 {
+	keepLonger := max(0, stallTime-p.lagMax) // a Stall needs an old mark, too
+	if i := p.markBefore(now.Add(-keepLonger)); i > 0 {
 		p.marks = slices.Delete(p.marks, 0, i)
 	}
 }

@@ -108,7 +108,8 @@ func (b *Broker) serveFitness() {
 
 func (b *Broker) fitness() health.Fitness {
 	img := b.controller.Image()
-	return health.Fitness{KeepsUp: b.standsBy(img), Unwritable: b.vitals().Unwritable(img, b.id)}
+	vitals := b.vitals()
+	return health.Fitness{KeepsUp: b.standsBy(img), Unwritable: vitals.Unwritable(img, b.id), Stalled: vitals.Stalled()}
 }
 
 // fitnessOf asks a node for its fitness. The result is zero if the node does not respond, or runs

@@ -96,7 +96,9 @@ func (b *Broker) vitals() health.Vitals {
 	v.DiskFull = b.diskFull()
 	if b.replicas != nil {
 		v.WriteFailures = b.replicas.WriteFailures()
-		v.Stalls = b.replicas.Stalls()
+		if b.leaseValid() { // otherwise other nodes may lead these partitions by now
+			v.Stalls = b.replicas.Stalls()
+		}
 	}
 	if b.agent != nil {
 		v.Spared = b.agent.Spared()

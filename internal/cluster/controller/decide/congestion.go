@@ -96,13 +96,13 @@ func (q *queues) note(now time.Time, senders []kafka.BrokerID) {
 
 // saturated reports whether a link of the broker has been full, and no single broker is an end of
 // all full links. Such links lose packets, so that each of them seems broken now and then.
-func saturated(img *metadata.Image, id kafka.BrokerID, brokers []*process) bool {
+func saturated(now time.Time, img *metadata.Image, id kafka.BrokerID, brokers []*process) bool {
 	serves := func(id kafka.BrokerID) bool { return img.Broker(id) != nil && !img.Broker(id).Demoted }
 	full := 0
 	ends := map[kafka.BrokerID]int{}
 	for _, p := range brokers {
-		for sender := range p.queues {
-			if serves(sender) && serves(p.last.Broker) {
+		for sender, at := range p.queues {
+			if now.Sub(at) <= queueMemory && serves(sender) && serves(p.last.Broker) {
 				full++
 				ends[sender]++
 				ends[p.last.Broker]++
@@ -113,8 +113,8 @@ func saturated(img *metadata.Image, id kafka.BrokerID, brokers []*process) bool 
 }
 
 // saturated is like the function, but counts the reports of silent brokers, too.
-func (v *Liveness) saturated(img *metadata.Image, id kafka.BrokerID) bool {
-	return saturated(img, id, slices.Collect(maps.Values(v.brokers)))
+func (v *Liveness) saturated(now time.Time, img *metadata.Image, id kafka.BrokerID) bool {
+	return saturated(now, img, id, slices.Collect(maps.Values(v.brokers)))
 }
 
 // catchesUp reports whether one of the broker's replicas has a leader, and is not in its ISR.

@@ -296,7 +296,7 @@ func (v *Liveness) betterVoter(now time.Time, img *metadata.Image, self kafka.Br
 		case p.last.DiskFull:
 			return fullDisk(p).text
 		// A controller fences the brokers that it cannot reach, and then gets no reports from them.
-		case worseConnected(now, p, other) || missedOnlyBy(now, p, other) > 1 && !v.saturated(img, self):
+		case worseConnected(now, p, other) || missedOnlyBy(now, p, other) > 1 && !v.saturated(now, img, self):
 			return "it reaches fewer brokers than another voter"
 		}
 	}

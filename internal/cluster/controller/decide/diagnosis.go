@@ -296,6 +296,6 @@ func brokenLinks(now time.Time, img *metadata.Image, b *metadata.Broker, p *proc
 	return symptom{
 		fault: metadata.FaultNetwork, patience: linkPatience,
 		text: fmt.Sprintf("it cannot exchange records with brokers %v%s", ends, broken[b.ID][ends[0]]),
-		own:  !returning && !saturated(img, b.ID, all) && !slices.ContainsFunc(ends, worse) && most(others, reachesTheRest),
+		own:  !returning && !saturated(now, img, b.ID, all) && !slices.ContainsFunc(ends, worse) && most(others, reachesTheRest),
 	}
 }

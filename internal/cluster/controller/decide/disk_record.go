@@ -31,9 +31,10 @@ func (l diskLoad) exceeds(other diskLoad) bool {
 type diskRecord struct {
 	all, reads peak[int64]
 
-	proven    diskLoad  // it has carried at least that throughout its last proofTime without trouble
+	proven    diskLoad  // its mean load in its last proofTime without trouble
 	calmSince time.Time // the beginning of the next such time
-	lowest    diskLoad  // since calmSince
+	calmSum   diskLoad  // of the calmBeats heartbeats since then
+	calmBeats int64
 
 	loadedAt time.Time // when it last had more than a light load
 	stall    time.Duration
@@ -47,7 +48,8 @@ func (r *diskRecord) note(now time.Time, hb *metadata.Heartbeat) {
 	r.noteCalm(now, load, hb.DiskLatency < slowLatency && hb.SyncAge < crawlLatency)
 
 	var ended time.Duration
-	if hb.SyncAge < r.stall && now.Sub(r.loadedAt) <= r.stall+stallMemory {
+	recovered := hb.SyncAge < r.stall/2 // otherwise another operation is nearly as old
+	if recovered && now.Sub(r.loadedAt) <= r.stall+stallMemory {
 		ended = r.stall
 	}
 	r.endured.note(now, ended, enduredMemory)
@@ -59,14 +61,24 @@ func (r *diskRecord) note(now time.Time, hb *metadata.Heartbeat) {
 
 func (r *diskRecord) noteCalm(now time.Time, load diskLoad, calm bool) {
 	if calm && !r.calmSince.IsZero() {
-		r.lowest = diskLoad{all: min(r.lowest.all, load.all), reads: min(r.lowest.reads, load.reads)}
+		r.calmSum.all += load.all
+		r.calmSum.reads += load.reads
+		r.calmBeats++
 		if now.Sub(r.calmSince) < proofTime {
 			return
 		}
-		r.proven = r.lowest
+		r.proven = diskLoad{all: r.calmSum.all / r.calmBeats, reads: r.calmSum.reads / r.calmBeats}
 	}
 	r.calmSince = now
-	r.lowest = load
+	r.calmSum = diskLoad{}
+	r.calmBeats = 0
+}
+
+// exceedsProven reports whether the disk does more than it has proven to manage. The margin is
+// small, because a disk that is asked for three times as much may be able to do only a little more.
+func (r *diskRecord) exceedsProven() bool {
+	load := r.load()
+	return load.all > r.proven.all*11/10 || load.reads > r.proven.reads*11/10+lightLoad/4
 }
 
 // load returns the highest rates within loadMemory.

@@ -73,7 +73,7 @@ func (p *process) busierThan(other *process, f metadata.Fault) bool {
 	case metadata.FaultBandwidth:
 		return exceeds(own.Usage.NetworkBytesPerSecond, its.Usage.NetworkBytesPerSecond, lightLoad)
 	}
-	return p.disk.load().exceeds(other.disk.load()) && p.disk.load().exceeds(p.disk.proven)
+	return p.disk.load().exceeds(other.disk.load()) && p.disk.exceedsProven()
 }
 
 func exceeds[N ~int64](own, other, light N) bool { return own > other+other/4+light }

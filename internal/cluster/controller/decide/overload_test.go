@@ -317,7 +317,7 @@ func TestDemotionOfABusyDiskThatHasBecomeSlower(t *testing.T) {
 		want  faults
 	}{
 		"with the same work":  {time.Minute, busy, faults{1: metadata.FaultDiskSlow}},
-		"with more writes":    {time.Minute, writes(25e6), nil},
+		"with more writes":    {time.Minute, writes(18e6), nil},
 		"with reads":          {time.Minute, both(busy, reads(1e6)), nil},
 		"soon after the load": {proofTime / 2, busy, nil},
 	} {
@@ -367,7 +367,7 @@ func TestDemotionSparesDisksThatTakeTurnsStalling(t *testing.T) {
 func TestDemotionOfTheDiskThatDoesNotRecover(t *testing.T) {
 	w := newWard(t, 3, compat.Newest)
 	w.stallsFor(20*time.Second, 4e6, 1, 2, 3)
-	w.run(stallMemory+time.Second, reports{2: func(hb *metadata.Heartbeat) { hb.SyncAge = 20 * time.Second }})
+	w.run(stallMemory+time.Second, reports{2: func(hb *metadata.Heartbeat) { hb.SyncAge = 19 * time.Second }})
 	w.want("after a stall of all disks", faults{2: metadata.FaultDiskHung})
 }
 
@@ -403,6 +403,9 @@ func TestControllerStaysWhileAllLinksAreFull(t *testing.T) {
 		w.run(500*time.Millisecond, reports{1: misses(2, 3)})
 		if why := w.v.HandOver(w.now, w.s.Image, 1, 0); (why == "") != wantStays {
 			t.Errorf("with full links: %v, the reason to hand over is %q", full, why)
+		}
+		if w.v.saturated(w.now.Add(queueMemory), w.s.Image, 1) {
+			t.Error("the reports of silent brokers count for ever")
 		}
 	}
 }

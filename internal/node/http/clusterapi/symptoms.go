@@ -95,13 +95,15 @@ func (a *API) fitness(ctx context.Context, pick func(*metadata.Broker) bool) map
 	return byID
 }
 
-// unwritable says which nodes cannot write, and why. It asks the other nodes, because a client may
-// reach only this node's HTTP port.
+// unwritable says which nodes cannot write or commit, and why. It asks the other nodes, because a
+// client may reach only this node's HTTP port.
 func (a *API) unwritable(ctx context.Context) (texts []string) {
 	all := a.fitness(ctx, func(*metadata.Broker) bool { return true })
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		if why := all[id].Unwritable; why != "" {
 			texts = append(texts, fmt.Sprintf("node %d cannot write: %s", id, why))
+		} else if why := all[id].Stalled; why != "" {
+			texts = append(texts, fmt.Sprintf("on node %d, %s", id, why))
 		}
 	}
 	return texts
@@ -121,7 +123,9 @@ func (a *API) symptomSamples(out metrics.Samples, img *metadata.Image) {
 	out.Fraction("chronik_disk_latency_seconds",
 		"Mean latency of the slowest kind of disk operation in the last few seconds.", vitals.Disk.Latency.Seconds())
 	out.Gauge("chronik_writes_failing", "1 while writes to this node fail or hang: its disk is full, read-only or hung, "+
-		"it has no file descriptors, appends to a partition fail, or commits have waited for 5 s.", metrics.Truth(vitals.Unwritable(img, a.NodeID) != ""))
+		"it has no file descriptors, or appends to a partition fail.", metrics.Truth(vitals.Unwritable(img, a.NodeID) != ""))
+	out.Gauge("chronik_partitions_stalled", "Replicated partitions that this node leads, in which a record has waited 5 s for its commit.",
+		int64(len(vitals.Stalls)))
 	out.Gauge("chronik_overloaded", "1 while this node is much slower than the others because of its load.", metrics.Truth(vitals.Spared.Overloaded))
 	out.Fraction("chronik_cpu_delay_seconds", "Mean time that this node has waited for a processor in the last few seconds.",
 		vitals.Usage.CPUDelay.Seconds())

@@ -191,12 +191,10 @@ func (f *Facts) withDemoted(reported []api.HealthProblem) []api.HealthProblem {
 	return reported
 }
 
-// echoesDisk reports whether a problem is a critical one only in the view of a node with a slow
-// disk. Such a node applies the metadata late, so it loses its lease, and believes that it still
-// leads.
+// echoesDisk reports whether a problem is critical only in the view of a node with a slow disk.
+// Such a node applies the metadata late, so it loses its lease, and believes that it is in the ISR.
 func echoesDisk(p api.HealthProblem, id kafka.BrokerID) bool {
-	echoes := []string{NoLease.name, diskHung.name, commitsStall.name}
-	return p.Node != nil && *p.Node == id && p.Severity == api.HealthCritical && slices.Contains(echoes, p.Kind)
+	return p.Node != nil && *p.Node == id && p.Severity == api.HealthCritical && (p.Kind == NoLease.name || p.Kind == diskHung.name)
 }
 
 // StaleText says that a view is stale, and what to do.

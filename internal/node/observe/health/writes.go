@@ -21,6 +21,8 @@ type Fitness struct {
 	KeepsUp bool `json:"keeps_up"`
 	// Unwritable is the result of [Vitals.Unwritable].
 	Unwritable string `json:"unwritable,omitempty"`
+	// Stalled is the result of [Vitals.Stalled].
+	Stalled string `json:"stalled,omitempty"`
 }
 
 // The kinds of problems with writes.
@@ -74,13 +76,18 @@ func (v Vitals) Unwritable(img *metadata.Image, id kafka.BrokerID) string {
 			failing++
 		}
 	}
-	switch {
-	case failing > 0:
-		return fmt.Sprintf("writes to %s fail (see /v1/health)", human.Count(failing, "partition"))
-	case len(v.Stalls) > 0:
-		return fmt.Sprintf("commits stall in %s, %s", human.Count(len(v.Stalls), "partition"), v.Stalls[0].Waiting)
+	if failing == 0 {
+		return ""
 	}
-	return ""
+	return fmt.Sprintf("writes to %s fail (see /v1/health)", human.Count(failing, "partition"))
+}
+
+// Stalled says what the stalled partitions wait for; "" if there are none. It names no topics.
+func (v Vitals) Stalled() string {
+	if len(v.Stalls) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("commits stall in %s, %s", human.Count(len(v.Stalls), "partition"), v.Stalls[0].Waiting)
 }
 
 // checkWrites adds the problems of writes that fail.

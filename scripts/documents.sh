@@ -7,8 +7,9 @@ mkdir -p "$1/share/doc/chronik"
 dir=$(cd "$1/share/doc/chronik" && pwd)
 cd "$(dirname "$0")/.."
 
-documents=(LICENSE THIRD_PARTY_NOTICES ./*.md docs deploy internal/*/*/format-*.md internal/testing/sim/README.md
-  internal/cluster/controller/formation/decisions.md test/README.md test/mutate/mutations.md)
+shopt -s globstar
+documents=(LICENSE THIRD_PARTY_NOTICES ./*.md docs deploy internal/**/{format,decision}-*.md internal/testing/sim/README.md
+  test/README.md test/mutate/mutations.md)
 list() {
   if git ls-files --error-unmatch LICENSE >/dev/null 2>&1; then
     git ls-files -z "${documents[@]}" # without the builder's own notes
@@ -16,7 +17,7 @@ list() {
     find "${documents[@]}" ! -type d -print0
   fi
 }
-rm -rf "${dir:?}/docs" "${dir:?}/deploy" "${dir:?}/internal" # of an earlier release
+rm -rf "${dir:?}/docs" "${dir:?}/deploy" "${dir:?}/internal" "${dir:?}/test" # of an earlier release
 list | while IFS= read -r -d '' file; do
   mkdir -p "$dir/$(dirname "$file")"
   install -m 644 "$file" "$dir/$file"

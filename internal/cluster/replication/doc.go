@@ -37,5 +37,5 @@
 // An inbound (one per leader and kind) owns the follower's side of a connection, and an outbound
 // owns the leader's side. Start reading at streams.go, then outbound.go and sender.go for the
 // leader, inbound.go and receiver.go for the follower. The frames are in frames.go and
-// format-stream.md, and the reasons for this design in decisions.md.
+// format-stream.md, and the reasons for this design in decision-streams.md.
 package replication

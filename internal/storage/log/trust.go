@@ -30,7 +30,7 @@ const (
 
 // trust tracks the bytes of a segment that need no verification: bytes that this process has
 // recently written or verified, as long as they stay in the page cache and no other program writes
-// to the file (docs/internals/decisions/verified-reads.md).
+// to the file (decision-verified-reads.md).
 //
 // Verifying a read means reading its bytes into the process, which defeats sendfile. But disks
 // damage bytes, and bytes that never left memory have not passed through the disk. So a consumer

@@ -209,7 +209,7 @@ func (p *Partition) EndTransactionCheck(c *log.TransactionCheck, agreed bool) {
 // and read only after its leader has failed, so its pages are dropped from the cache, except for
 // the end, which consumers read after a failover. Followers' logs are most of what a replicated
 // node writes. Dropping their pages also lets new writes reuse recently used memory, which is the
-// cheapest to write to (docs/internals/decisions/followers-and-the-page-cache.md).
+// cheapest to write to (decision-followers-and-the-page-cache.md).
 
 // cacheQueue is the number of partitions that can wait for dropCache. A partition that does not fit
 // is queued again by a later append.

@@ -76,7 +76,7 @@ type Start struct {
 //
 // A majority of empty voters is not enough. Suppose that two of three disks are replaced while the
 // third node is down: the two empty nodes would form a second cluster, without the data.
-// decisions.md explains why one list never leads to two clusters.
+// decision-forming-a-cluster.md explains why one list never leads to two clusters.
 func Bootstrap(ctx context.Context, o Options) (Start, error) {
 	o.Clock = cmp.Or[clock.Clock](o.Clock, clock.System{})
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))

@@ -8,5 +8,5 @@
 // package transport, and the disk through a [Log].
 //
 // The tests that form whole clusters need running controllers, and are in package controller
-// (formation*_test.go). decisions.md has the reasons.
+// (formation*_test.go). decision-forming-a-cluster.md has the reasons.
 package formation

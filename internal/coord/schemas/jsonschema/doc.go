@@ -6,6 +6,6 @@
 // that another one accepts, and refuses a change for which it cannot show that. Both count their
 // steps. The keyword format is compared, but not validated.
 //
-// docs/internals/decisions/schema-libraries.md says why the validator is not a library's. The tests
-// compare it with santhosh-tekuri/jsonschema.
+// internal/coord/schemas/decision-schema-libraries.md says why the validator is not a library's.
+// The tests compare it with santhosh-tekuri/jsonschema.
 package jsonschema

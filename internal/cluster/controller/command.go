@@ -42,7 +42,7 @@ func (c *Controller) run(ctx context.Context, command any, validateOnly bool) (a
 		if outcome == unknown {
 			doubt = answer.Err
 		}
-		if outcome == unknown && !validateOnly && !repeatable(command) {
+		if outcome == unknown && !validateOnly && !decide.Repeatable(command) {
 			return nil, answer.Err
 		}
 		// After a loss of leadership retry at once: the loop keeps the command until there is
@@ -119,26 +119,6 @@ func (c *Controller) forward(ctx context.Context, r result, command transport.Co
 			"the outcome is unknown", err)}, unknown
 	}
 	return answer, done
-}
-
-// repeatable reports whether a command is safe to run again when the outcome of the first attempt
-// is unknown. Such a command is idempotent, carries a random ID by which the first attempt is
-// recognized, or does no harm if it runs twice.
-func repeatable(command any) bool {
-	switch c := command.(type) {
-	// A SetConfig with a base offset is safe to repeat: the second attempt fails if the first has
-	// changed the resource, and the caller then computes its change again.
-	case metadata.SetConfig:
-		return c.Base > 0
-	case metadata.ChangeLink:
-		return c.Repeatable()
-	case decide.CreateTopics, metadata.RegisterBroker, decide.AllocateProducerIDs,
-		decide.SkipProducerIDs, decide.RaiseLevel, metadata.ChangeTier, decide.ForgetTier,
-		metadata.ClaimBucket, metadata.ChangeTokens, metadata.KeepTopic,
-		metadata.MirrorPartitions, decide.Promote, metadata.ReportLogs:
-		return true
-	}
-	return false
 }
 
 // Execute runs a command that another node forwarded. NOT_CONTROLLER means that this node does not

@@ -378,7 +378,7 @@ func (l *loop) decideOn(img *metadata.Image, command any) (decide.Decision, erro
 	case metadata.ChangeVoter:
 		changing := uint64(l.image.Offset()) < l.member.proposed || len(l.confState.GetVotersOutgoing()) > 0
 		return changeVoter(img, l.confState, l.caughtUp(), changing, c)
-	case transport.DescribeQuorum:
+	case decide.DescribeQuorum:
 		q := l.quorum()
 		return decide.Decision{Answer: func(*metadata.Image) any { return q }}, nil
 	case metadata.RegisterBroker:

@@ -284,7 +284,7 @@ func (c *Controller) SkipProducerIDs(ctx context.Context, above kafka.ProducerID
 	if c.Image().NextProducerID() >= above {
 		return nil
 	}
-	return c.do(ctx, decide.SkipProducerIDs{Above: above}, false)
+	return c.do(ctx, decide.AllocateProducerIDs{Above: above}, false)
 }
 
 // RaiseLevel raises the cluster's level and returns it. INVALID_UPDATE_VERSION names the brokers

@@ -214,7 +214,7 @@ func (c *Controller) DescribeQuorum(ctx context.Context) (metadata.Quorum, error
 	if err := c.controllerRuns(compat.VoterChoice.Level, kafka.ErrUnsupportedVersion); err != nil {
 		return metadata.Quorum{}, err
 	}
-	return ask[metadata.Quorum](ctx, c, transport.DescribeQuorum{}, true)
+	return ask[metadata.Quorum](ctx, c, decide.DescribeQuorum{}, true)
 }
 
 // contact is what the leader knows from a member's messages.

@@ -38,7 +38,7 @@ func (s *Store) SetConfig(_ context.Context, cmd metadata.SetConfig, _ bool) err
 func (s *Store) ClaimBucket(_ context.Context, cmd metadata.ClaimBucket) error { return s.Execute(cmd) }
 
 func (s *Store) SkipProducerIDs(_ context.Context, above kafka.ProducerID) error {
-	return s.Execute(decide.SkipProducerIDs{Above: above})
+	return s.Execute(decide.AllocateProducerIDs{Above: above})
 }
 
 func (s *Store) CreateTopics(_ context.Context, topics []metadata.CreateTopic, _ bool) []metadata.CreateTopicResult {

@@ -2,7 +2,6 @@ package decide
 
 import (
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -65,10 +64,9 @@ type (
 		ID     kafka.TopicID
 		Reason string
 	}
-	// AllocateProducerIDs reserves ProducerIDBlock IDs. The answer is the first kafka.ProducerID.
-	AllocateProducerIDs struct{}
-	// SkipProducerIDs is like AllocateProducerIDs, but the block starts at Above or higher.
-	SkipProducerIDs struct{ Above kafka.ProducerID }
+	// AllocateProducerIDs reserves ProducerIDBlock IDs, from Above or higher. The answer is the
+	// first kafka.ProducerID.
+	AllocateProducerIDs struct{ Above kafka.ProducerID }
 	// Promote turns a standby into the primary: it stops following the other cluster's directory in
 	// the bucket, and takes that directory over.
 	Promote struct{ Directory string }
@@ -79,6 +77,8 @@ type (
 	ForgetTier struct{ ID kafka.TopicID }
 	// RaiseLevel is answered with the cluster's resulting level.
 	RaiseLevel struct{ To compat.Level }
+	// DescribeQuorum is answered with a metadata.Quorum.
+	DescribeQuorum struct{}
 )
 
 // Decision is the result of a command.
@@ -89,77 +89,11 @@ type Decision struct {
 	Answer func(img *metadata.Image) any
 }
 
-// Decide returns the records and the answer of a command. An error is a *kafka.Error and comes
-// without records.
-func (s State) Decide(command any) (Decision, error) {
-	switch c := command.(type) {
-	case CreateTopics:
-		return s.createTopics(c), nil
-	case DeleteTopic:
-		return s.deleteTopic(c)
-	case metadata.CreatePartitions:
-		return s.createPartitions(c)
-	case metadata.SetConfig:
-		return s.setConfig(c)
-	case AllocateProducerIDs:
-		return s.allocateProducerIDs(0), nil
-	case SkipProducerIDs:
-		return s.allocateProducerIDs(c.Above), nil
-	case metadata.RegisterBroker:
-		return s.registerBroker(c)
-	case UnregisterBroker:
-		return s.unregisterBroker(c)
-	case BrokerState:
-		return s.brokerState(c)
-	case BalanceLeaders:
-		return s.balanceLeaders(c), nil
-	case AddReplicas:
-		return s.addReplicas(c), nil
-	case metadata.ReassignPartitions:
-		return s.reassignPartitions(c)
-	case metadata.SetPartitionLeader:
-		return s.setPartitionLeader(c)
-	case metadata.ReportLogs:
-		return s.reportLogs(c), nil
-	case MarkAbsent:
-		return s.markAbsent(c), nil
-	case ElectOffline:
-		return s.electOffline(c), nil
-	case metadata.UpdateISR:
-		return s.updateISR(c)
-	case metadata.ChangeACLs:
-		return s.changeACLs(c)
-	case metadata.ChangeScramCredentials:
-		return s.changeScram(c)
-	case metadata.ChangeQuotas:
-		return s.changeQuotas(c)
-	case metadata.ChangeTier:
-		return s.changeTier(c)
-	case metadata.ClaimBucket:
-		return s.claimBucket(c)
-	case ForgetTier:
-		return s.forgetTier(c)
-	case metadata.KeepTopic:
-		return s.keepTopic(c)
-	case metadata.MirrorPartitions:
-		return s.mirrorPartitions(c)
-	case Promote:
-		return s.promote(c)
-	case metadata.ChangeLink:
-		return s.changeLink(c)
-	case metadata.ChangeTokens:
-		return s.changeTokens(c)
-	case RaiseLevel:
-		return s.raiseLevel(c)
-	}
-	return Decision{}, kafka.ErrUnknownServerError.With("the controller has no command %T", command)
-}
-
 // ProducerIDBlock is the number of producer IDs that a broker gets at once, as in Kafka.
 const ProducerIDBlock = 1000
 
-func (s State) allocateProducerIDs(above kafka.ProducerID) Decision {
-	first := max(s.Image.NextProducerID(), above)
+func (s State) allocateProducerIDs(c AllocateProducerIDs) Decision {
+	first := max(s.Image.NextProducerID(), c.Above)
 	return Decision{
 		Records: []*pb.Record{{
 			Reason: "producer IDs allocated",
@@ -198,7 +132,7 @@ func reasonOr(reason, fallback string) string {
 	if reason == "" {
 		return fallback
 	}
-	return strings.ToValidUTF8(reason, "?")
+	return utf8Text(reason)
 }
 
 func validText(texts ...string) bool {

@@ -3,7 +3,8 @@
 // files in testdata drive its tests.
 //
 //   - [State.Decide] takes an image and a command, and returns the records that the command leads
-//     to, or the error that refuses the command. It changes nothing.
+//     to, or the error that refuses the command. It changes nothing. commands.go has a row for
+//     each command, with its decision and its encoding between nodes.
 //   - [Liveness] follows the brokers' heartbeats. It returns the commands that fence, unfence and
 //     move the leaderships of brokers, and commands that balance leaders and replicas.
 //

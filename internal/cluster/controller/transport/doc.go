@@ -4,8 +4,8 @@
 //
 //   - Raft messages may be lost, repeated and reordered (transport.go). Large ones, such as
 //     snapshots, travel in parts (parts.go).
-//   - A [Command] is forwarded to the leader, which returns an [Answer] (forward.go). encode.go
-//     and decode.go convert commands to and from their messages.
+//   - A [Command] is forwarded to the leader, which returns an [Answer] (forward.go). Package
+//     decide converts commands to and from their messages.
 //   - Hello and Form go to an address, because the nodes have no metadata yet (greet.go).
 //
 // Raft names a node by its [RaftID], and package peer by its broker ID. routes.go maps one to the

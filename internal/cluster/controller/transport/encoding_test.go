@@ -34,7 +34,7 @@ func wireCommands() []Command {
 		{Command: metadata.SetConfig{Resource: metadata.Resource{Type: metadata.GroupResource, Name: "g"}, Replace: true, Base: 12, Reason: "why",
 			Values: map[string]*string{"set": &two, "removed": nil}}},
 		{Command: decide.AllocateProducerIDs{}},
-		{Command: decide.SkipProducerIDs{Above: 1 << 41}},
+		{Command: decide.AllocateProducerIDs{Above: 1 << 41}},
 		{Command: decide.Promote{Directory: "d"}},
 		{Command: metadata.MirrorPartitions{Topic: kafka.TopicID{3}, Reason: "follow", Partitions: []metadata.MirrorPartition{{Index: 1, LeaderEpoch: 2},
 			{Index: 3, Tier: &metadata.Tier{Start: 2, End: 1 << 40, Manifest: [16]byte{3}, Objects: 4, Bytes: 5, LeaderEpoch: 6, Generation: 7}}}}},
@@ -57,7 +57,7 @@ func wireCommands() []Command {
 			Values: map[string]*float64{"producer_byte_rate": new(1.5), "request_percentage": nil}},
 			{Entity: metadata.QuotaEntity{IP: metadata.QuotaPart{Name: "::1"}}, Values: map[string]*float64{}}}, Reason: "quota"}},
 		{Command: metadata.ChangeVoter{ID: 4, Directory: [16]byte{5}, Add: true, Reason: "vote"}},
-		{Command: DescribeQuorum{}},
+		{Command: decide.DescribeQuorum{}},
 		{Command: metadata.ChangeTier{Partition: tp, LeaderEpoch: 6, Base: [16]byte{1}, Reason: "upload",
 			Tier: metadata.Tier{Start: 2, End: 1 << 40, Manifest: [16]byte{3}, Objects: 4, Bytes: 5, LeaderEpoch: 6, Generation: 7}}},
 		{Command: metadata.ReportLogs{Logs: []metadata.ReportLog{{Partition: kafka.TopicPartition{Topic: kafka.TopicID{8}, Partition: 1}, Base: 2,
@@ -89,7 +89,8 @@ func TestCommandEncoding(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%T: %v\n got %+v\nwant %+v", want.Command, err, got, want)
 		}
-		if kinds := countFields(want.Command); kinds == 0 && reflect.TypeOf(want.Command).NumField() > 0 {
+		_, mayBeEmpty := want.Command.(decide.AllocateProducerIDs)
+		if kinds := countFields(want.Command); kinds == 0 && reflect.TypeOf(want.Command).NumField() > 0 && !mayBeEmpty {
 			t.Errorf("%T: no field of the example is set", want.Command)
 		}
 	}

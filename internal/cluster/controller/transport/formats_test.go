@@ -26,6 +26,9 @@ func TestFormats(t *testing.T) {
 			c.Command = r
 		}
 		name := name("command", c.Command)
+		if name == "command AllocateProducerIDs 2" { // the release has a type of its own for it
+			name = "command SkipProducerIDs"
+		}
 		encoded, err := encodeCommand(c)
 		if err != nil {
 			t.Fatal(err)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -11,6 +13,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
@@ -32,9 +35,6 @@ type Answer struct {
 	Err    error           // a *kafka.Error
 	Offset metadata.Offset // the metadata offset that the answer depends on
 }
-
-// DescribeQuorum is the command that the leader answers with a metadata.Quorum.
-type DescribeQuorum struct{}
 
 // ErrNotSent means that a forwarded command was not run.
 var ErrNotSent = errors.New("the command was not sent")
@@ -103,6 +103,32 @@ func (t *Transport) onForward(ctx context.Context, _ peer.Identity, body []byte)
 	return c.Execute(ctx, command), nil
 }
 
+func encodeCommand(c Command) ([]byte, error) {
+	m := &pb.Command{ValidateOnly: c.ValidateOnly, Relay: c.Relay, TimeoutMs: c.Timeout.Milliseconds()}
+	if err := decide.Encode(m, c.Command); err != nil {
+		return nil, err
+	}
+	return proto.Marshal(m)
+}
+
+// decodeCommand is the inverse of encodeCommand. The data come from another node and are not
+// trusted.
+func decodeCommand(data []byte) (Command, error) {
+	m := &pb.Command{}
+	if err := proto.Unmarshal(data, m); err != nil {
+		return Command{}, fmt.Errorf("decode a command of %d bytes: %w", len(data), err)
+	}
+	command, err := decide.Decode(m)
+	if err != nil {
+		return Command{}, fmt.Errorf("decode a command: %w", err)
+	}
+	c := Command{Command: command, ValidateOnly: m.GetValidateOnly(), Relay: m.GetRelay()}
+	if ms := m.GetTimeoutMs(); ms > 0 && ms < math.MaxInt64/int64(time.Millisecond) {
+		c.Timeout = time.Duration(ms) * time.Millisecond
+	}
+	return c, nil
+}
+
 // encodeAnswer encodes the answer to a forwarded command.
 func encodeAnswer(a Answer) ([]byte, error) {
 	m := &pb.Answer{Offset: int64(a.Offset)}
@@ -152,6 +178,9 @@ func errorMessage(err error) (code int32, text string) {
 	return int32(kafka.ErrUnknownServerError.Code), utf8Text(err.Error())
 }
 
+// utf8Text replaces invalid UTF-8, which protobuf refuses.
+func utf8Text(text string) string { return strings.ToValidUTF8(text, "?") }
+
 func errorOf(code int32, text string) error {
 	if code == 0 {
 		return nil
@@ -185,10 +214,10 @@ func decodeAnswer(data []byte) (Answer, error) {
 		return Answer{}, fmt.Errorf("decode an answer of %d bytes: %w", len(data), err)
 	}
 	a := Answer{Offset: metadata.Offset(m.GetOffset()), Err: errorOf(m.GetErrorCode(), m.GetErrorText())}
-	var d decoder
+	var err error
 	switch v := m.GetValue().(type) {
 	case *pb.Answer_CreateTopics:
-		a.Value = lists.Map(v.CreateTopics.GetTopics(), d.createdTopic)
+		a.Value, err = createdTopics(v.CreateTopics)
 	case *pb.Answer_ProducerId:
 		a.Value = kafka.ProducerID(v.ProducerId)
 	case *pb.Answer_BrokerEpoch:
@@ -204,26 +233,27 @@ func decodeAnswer(data []byte) (Answer, error) {
 		errs := lists.Map(v.Errors.GetResults(), func(r *pb.ErrorsAnswer_Result) error { return errorOf(r.GetErrorCode(), r.GetErrorText()) })
 		a.Value = errs
 	case *pb.Answer_DescribeQuorum:
-		q := v.DescribeQuorum
-		a.Value = metadata.Quorum{Leader: kafka.BrokerID(q.GetLeader()), Term: q.GetTerm(), Committed: metadata.Offset(q.GetCommitted()),
-			Members: lists.Map(q.GetMembers(), d.quorumMember)}
+		a.Value, err = quorumOf(v.DescribeQuorum)
 	case *pb.Answer_Level:
 		a.Value = compat.Level(v.Level)
 	}
-	if d.err != nil {
-		return Answer{}, fmt.Errorf("decode an answer: %w", d.err)
+	if err != nil {
+		return Answer{}, fmt.Errorf("decode an answer: %w", err)
 	}
 	return a, nil
 }
 
-func (d *decoder) createdTopic(m *pb.CreateTopicsAnswer_Topic) metadata.CreateTopicResult {
-	r := metadata.CreateTopicResult{Err: errorOf(m.GetErrorCode(), m.GetErrorText())}
-	if m.GetTopic() != nil {
-		var err error
-		r.Topic, err = metadata.TopicOf(m.GetTopic(), m.GetPartitions())
-		d.fail(err)
+func createdTopics(m *pb.CreateTopicsAnswer) (results []metadata.CreateTopicResult, err error) {
+	for _, t := range m.GetTopics() {
+		r := metadata.CreateTopicResult{Err: errorOf(t.GetErrorCode(), t.GetErrorText())}
+		if t.GetTopic() != nil {
+			if r.Topic, err = metadata.TopicOf(t.GetTopic(), t.GetPartitions()); err != nil {
+				return nil, err
+			}
+		}
+		results = append(results, r)
 	}
-	return r
+	return results, nil
 }
 
 func quorumMessage(q metadata.Quorum) *pb.DescribeQuorumAnswer {
@@ -236,9 +266,16 @@ func quorumMessage(q metadata.Quorum) *pb.DescribeQuorumAnswer {
 	return m
 }
 
-func (d *decoder) quorumMember(m *pb.DescribeQuorumAnswer_Member) metadata.QuorumMember {
-	v := m.GetMember()
-	voter := metadata.Voter{ID: kafka.BrokerID(v.GetId()), Directory: d.id("directory ID of a member", v.GetDirectory()), Address: v.GetClusterAddress()}
-	return metadata.QuorumMember{Voter: voter, Votes: m.GetVotes(), End: metadata.Offset(m.GetEnd()),
-		Heard: metadata.TimeOrZero(m.GetHeardMs()), CaughtUp: metadata.TimeOrZero(m.GetCaughtUpMs())}
+func quorumOf(m *pb.DescribeQuorumAnswer) (metadata.Quorum, error) {
+	q := metadata.Quorum{Leader: kafka.BrokerID(m.GetLeader()), Term: m.GetTerm(), Committed: metadata.Offset(m.GetCommitted())}
+	for _, at := range m.GetMembers() {
+		v := at.GetMember()
+		if err := metadata.CheckID("directory ID of a member", v.GetDirectory()); err != nil {
+			return q, err
+		}
+		voter := metadata.Voter{ID: kafka.BrokerID(v.GetId()), Directory: [16]byte(v.GetDirectory()), Address: v.GetClusterAddress()}
+		q.Members = append(q.Members, metadata.QuorumMember{Voter: voter, Votes: at.GetVotes(), End: metadata.Offset(at.GetEnd()),
+			Heard: metadata.TimeOrZero(at.GetHeardMs()), CaughtUp: metadata.TimeOrZero(at.GetCaughtUpMs())})
+	}
+	return q, nil
 }

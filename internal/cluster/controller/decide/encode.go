@@ -1,92 +1,50 @@
-package transport
+package decide
 
 import (
-	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
-// encodeCommand encodes a command that is forwarded.
-func encodeCommand(c Command) ([]byte, error) {
-	m := &pb.Command{ValidateOnly: c.ValidateOnly, Relay: c.Relay, TimeoutMs: c.Timeout.Milliseconds()}
-	var text []byte
-	var err error
-	switch k := c.Command.(type) {
-	case decide.CreateTopics:
-		m.Kind = &pb.Command_CreateTopics{CreateTopics: &pb.CreateTopics{Topics: lists.Map(k.Topics, newTopicMessage)}}
-	case decide.DeleteTopic:
-		m.Kind = &pb.Command_DeleteTopic{DeleteTopic: &pb.DeleteTopic{Id: k.ID[:], Reason: utf8Text(k.Reason)}}
-	case metadata.CreatePartitions:
-		m.Kind = &pb.Command_CreatePartitions{CreatePartitions: &pb.CreatePartitions{Topic: k.Topic, Count: k.Count,
-			Assignment: lists.Map(k.Assignment, brokerList), Assigned: k.Assignment != nil, Reason: utf8Text(k.Reason)}}
-	case metadata.SetConfig:
-		m.Kind = &pb.Command_SetConfig{SetConfig: setConfigMessage(k)}
-	case decide.AllocateProducerIDs:
-		m.Kind = &pb.Command_AllocateProducerIds{AllocateProducerIds: &pb.AllocateProducerIDs{}}
-	case decide.SkipProducerIDs:
-		m.Kind = &pb.Command_AllocateProducerIds{AllocateProducerIds: &pb.AllocateProducerIDs{Above: int64(k.Above)}}
-	case metadata.RegisterBroker:
-		m.Kind = &pb.Command_RegisterBroker{RegisterBroker: registerMessage(k)}
-	case decide.UnregisterBroker:
-		m.Kind = &pb.Command_UnregisterBroker{UnregisterBroker: &pb.UnregisterBroker{Id: int32(k.ID)}}
-	case metadata.ReassignPartitions:
-		m.Kind = &pb.Command_ReassignPartitions{ReassignPartitions: reassignMessage(k)}
-	case metadata.SetPartitionLeader:
-		m.Kind = &pb.Command_SetPartitionLeader{SetPartitionLeader: setLeaderMessage(k)}
-	case metadata.ReportLogs:
-		m.Kind = &pb.Command_ReportLogs{ReportLogs: &pb.ReportLogs{Logs: lists.Map(k.Logs, reportLogMessage)}}
-	case metadata.UpdateISR:
-		m.Kind = &pb.Command_UpdateIsr{UpdateIsr: updateISRMessage(k)}
-	case metadata.Heartbeat:
-		m.Kind = &pb.Command_Heartbeat{Heartbeat: heartbeatMessage(k)}
-	case metadata.ChangeACLs:
-		m.Kind = &pb.Command_ChangeAcls{ChangeAcls: aclsMessage(k)}
-	case metadata.ChangeScramCredentials:
-		m.Kind = &pb.Command_ChangeScramCredentials{ChangeScramCredentials: scramMessage(k)}
-	case metadata.ChangeQuotas:
-		m.Kind = &pb.Command_ChangeQuotas{ChangeQuotas: quotasMessage(k)}
-	case decide.RaiseLevel:
-		m.Kind = &pb.Command_RaiseLevel{RaiseLevel: &pb.RaiseLevel{Level: int32(k.To)}}
-	case metadata.ChangeVoter:
-		m.Kind = &pb.Command_ChangeVoter{ChangeVoter: &pb.ChangeVoter{Id: int32(k.ID), Directory: k.Directory[:], Add: k.Add, Reason: utf8Text(k.Reason)}}
-	case metadata.ChangeTier:
-		m.Kind = &pb.Command_ChangeTier{ChangeTier: changeTierMessage(k)}
-	case metadata.ClaimBucket:
-		m.Kind = &pb.Command_ClaimBucket{ClaimBucket: &pb.ClaimBucket{Claim: metadata.ClaimMessage(k.Claim), Forced: k.Forced}}
-	case decide.ForgetTier:
-		m.Kind = &pb.Command_ForgetTier{ForgetTier: &pb.ForgetTier{TopicId: k.ID[:]}}
-	case metadata.KeepTopic:
-		m.Kind = &pb.Command_KeepTopic{KeepTopic: keepTopicMessage(k)}
-	case metadata.MirrorPartitions:
-		m.Kind = &pb.Command_MirrorPartitions{MirrorPartitions: mirrorMessage(k)}
-	case decide.Promote:
-		m.Kind = &pb.Command_Promote{Promote: &pb.Promote{Directory: k.Directory}}
-	case metadata.ChangeLink:
-		text, err = json.Marshal(k)
-		m.Kind = &pb.Command_ChangeLink{ChangeLink: text}
-	case metadata.ChangeTokens:
-		text, err = json.Marshal(k)
-		m.Kind = &pb.Command_ChangeTokens{ChangeTokens: text}
-	case DescribeQuorum:
-		m.Kind = &pb.Command_DescribeQuorum{DescribeQuorum: &pb.DescribeQuorum{}}
-	default:
-		err = fmt.Errorf("commands of type %T cannot be forwarded", k)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return proto.Marshal(m)
+func createTopicsMessage(k CreateTopics) *pb.CreateTopics {
+	return &pb.CreateTopics{Topics: lists.Map(k.Topics, newTopicMessage)}
 }
+
+func deleteTopicMessage(k DeleteTopic) *pb.DeleteTopic {
+	return &pb.DeleteTopic{Id: k.ID[:], Reason: utf8Text(k.Reason)}
+}
+
+func createPartitionsMessage(k metadata.CreatePartitions) *pb.CreatePartitions {
+	return &pb.CreatePartitions{Topic: k.Topic, Count: k.Count,
+		Assignment: lists.Map(k.Assignment, brokerList), Assigned: k.Assignment != nil, Reason: utf8Text(k.Reason)}
+}
+
+func allocateMessage(k AllocateProducerIDs) *pb.AllocateProducerIDs {
+	return &pb.AllocateProducerIDs{Above: int64(k.Above)}
+}
+
+func unregisterMessage(k UnregisterBroker) *pb.UnregisterBroker {
+	return &pb.UnregisterBroker{Id: int32(k.ID)}
+}
+
+func changeVoterMessage(k metadata.ChangeVoter) *pb.ChangeVoter {
+	return &pb.ChangeVoter{Id: int32(k.ID), Directory: k.Directory[:], Add: k.Add, Reason: utf8Text(k.Reason)}
+}
+
+func claimBucketMessage(k metadata.ClaimBucket) *pb.ClaimBucket {
+	return &pb.ClaimBucket{Claim: metadata.ClaimMessage(k.Claim), Forced: k.Forced}
+}
+
+func raiseLevelMessage(k RaiseLevel) *pb.RaiseLevel { return &pb.RaiseLevel{Level: int32(k.To)} }
+func forgetTierMessage(k ForgetTier) *pb.ForgetTier { return &pb.ForgetTier{TopicId: k.ID[:]} }
+func promoteMessage(k Promote) *pb.Promote          { return &pb.Promote{Directory: k.Directory} }
+
+func describeQuorumMessage(DescribeQuorum) *pb.DescribeQuorum { return &pb.DescribeQuorum{} }
 
 func changeTierMessage(k metadata.ChangeTier) *pb.ChangeTier {
 	return &pb.ChangeTier{TopicId: k.Partition.Topic[:], Index: k.Partition.Partition, LeaderEpoch: int32(k.LeaderEpoch),
@@ -166,11 +124,6 @@ func setConfigMessage(c metadata.SetConfig) *pb.SetConfig {
 	return m
 }
 
-func registrationMessage(c metadata.RegisterBroker) *pb.BrokerRegistered {
-	return metadata.BrokerMessage(&metadata.Broker{ID: c.ID, Incarnation: c.Incarnation, Directory: c.Directory, Rack: c.Rack,
-		Endpoints: c.Endpoints, ClusterAddress: c.ClusterAddress, Release: c.Release})
-}
-
 func updateISRMessage(c metadata.UpdateISR) *pb.UpdateISR {
 	m := &pb.UpdateISR{TopicId: c.Partition.Topic[:], Index: c.Partition.Partition, LeaderEpoch: int32(c.LeaderEpoch), Base: int32(c.Base),
 		Reason: utf8Text(c.Reason)}
@@ -213,7 +166,9 @@ func reassignMessage(c metadata.ReassignPartitions) *pb.ReassignPartitions {
 
 func registerMessage(k metadata.RegisterBroker) *pb.RegisterBroker {
 	unsynced := lists.Map(k.Unsynced, func(id kafka.TopicID) []byte { return id[:] })
-	m := &pb.RegisterBroker{Registration: registrationMessage(k), Unclean: k.Crashed, UnsyncedTopics: unsynced}
+	broker := &metadata.Broker{ID: k.ID, Incarnation: k.Incarnation, Directory: k.Directory, Rack: k.Rack,
+		Endpoints: k.Endpoints, ClusterAddress: k.ClusterAddress, Release: k.Release}
+	m := &pb.RegisterBroker{Registration: metadata.BrokerMessage(broker), Unclean: k.Crashed, UnsyncedTopics: unsynced}
 	if k.Stopped != [16]byte{} {
 		m.Stopped = k.Stopped[:]
 	}
@@ -223,6 +178,10 @@ func registerMessage(k metadata.RegisterBroker) *pb.RegisterBroker {
 func setLeaderMessage(k metadata.SetPartitionLeader) *pb.SetPartitionLeader {
 	return &pb.SetPartitionLeader{TopicId: k.Partition.Topic[:], Index: k.Partition.Partition,
 		Leader: int32(k.Leader), Base: int32(k.Base), Unclean: k.Unclean, Reason: utf8Text(k.Reason)}
+}
+
+func reportLogsMessage(k metadata.ReportLogs) *pb.ReportLogs {
+	return &pb.ReportLogs{Logs: lists.Map(k.Logs, reportLogMessage)}
 }
 
 func reportLogMessage(l metadata.ReportLog) *pb.ReportLogs_Log {

@@ -1,41 +1,17 @@
-package transport
+package decide
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 )
-
-// decodeCommand is the inverse of encodeCommand. The data come from another node and are not
-// trusted.
-func decodeCommand(data []byte) (Command, error) {
-	m := &pb.Command{}
-	if err := proto.Unmarshal(data, m); err != nil {
-		return Command{}, fmt.Errorf("decode a command of %d bytes: %w", len(data), err)
-	}
-	c := Command{ValidateOnly: m.GetValidateOnly(), Relay: m.GetRelay()}
-	if ms := m.GetTimeoutMs(); ms > 0 && ms < math.MaxInt64/int64(time.Millisecond) {
-		c.Timeout = time.Duration(ms) * time.Millisecond
-	}
-	var d decoder
-	if c.Command = d.command(m); d.err != nil {
-		return Command{}, fmt.Errorf("decode a command: %w", d.err)
-	}
-	return c, nil
-}
 
 // decoder converts messages and keeps the first error. After an error its results are meaningless,
 // but no method panics, so a caller checks err once at the end.
@@ -43,9 +19,9 @@ type decoder struct{ err error }
 
 func (d *decoder) fail(err error) { d.err = cmp.Or(d.err, err) }
 
-// checked converts a message with one of the validating converters of package metadata, and records
-// the error.
-func checked[M, T any](d *decoder, convert func(M) (T, error), m M) T {
+// validated converts a message with one of the validating converters of package metadata, and
+// records the error.
+func validated[M, T any](d *decoder, convert func(M) (T, error), m M) T {
 	v, err := convert(m)
 	d.fail(err)
 	return v
@@ -71,104 +47,101 @@ func (d *decoder) partition(m partitionMessage) kafka.TopicPartition {
 
 // tier converts a partition's range in the bucket, and fails if m is nil.
 func (d *decoder) tier(m *pb.Tier) metadata.Tier {
-	if t := checked(d, metadata.TierOf, m); t != nil {
+	if t := validated(d, metadata.TierOf, m); t != nil {
 		return *t
 	}
 	d.fail(errors.New("the tier is missing"))
 	return metadata.Tier{}
 }
 
-func (d *decoder) command(c *pb.Command) any {
-	switch k := c.GetKind().(type) {
-	case *pb.Command_CreateTopics:
-		return decide.CreateTopics{Topics: lists.Map(k.CreateTopics.GetTopics(), d.newTopic)}
-	case *pb.Command_DeleteTopic:
-		return decide.DeleteTopic{ID: d.topicID(k.DeleteTopic.GetId()), Reason: k.DeleteTopic.GetReason()}
-	case *pb.Command_CreatePartitions:
-		m := k.CreatePartitions
-		return metadata.CreatePartitions{Topic: m.GetTopic(), Count: m.GetCount(),
-			Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Reason: m.GetReason()}
-	case *pb.Command_SetConfig:
-		return d.setConfig(k.SetConfig)
-	case *pb.Command_AllocateProducerIds:
-		if above := k.AllocateProducerIds.GetAbove(); above > 0 {
-			return decide.SkipProducerIDs{Above: kafka.ProducerID(above)}
-		}
-		return decide.AllocateProducerIDs{}
-	case *pb.Command_RegisterBroker:
-		return d.registerBroker(k.RegisterBroker)
-	case *pb.Command_UnregisterBroker:
-		return decide.UnregisterBroker{ID: kafka.BrokerID(k.UnregisterBroker.GetId())}
-	case *pb.Command_ReassignPartitions:
-		m := k.ReassignPartitions
-		return metadata.ReassignPartitions{Partitions: lists.Map(m.GetPartitions(), d.reassign),
-			KeepReplicationFactor: m.GetKeepReplicationFactor(), Reason: m.GetReason()}
-	case *pb.Command_SetPartitionLeader:
-		m := k.SetPartitionLeader
-		return metadata.SetPartitionLeader{Partition: d.partition(m), Leader: kafka.BrokerID(m.GetLeader()),
-			Base: kafka.PartitionEpoch(m.GetBase()), Unclean: m.GetUnclean(), Reason: m.GetReason()}
-	case *pb.Command_ReportLogs:
-		return metadata.ReportLogs{Logs: lists.Map(k.ReportLogs.GetLogs(), d.reportLog)}
-	case *pb.Command_UpdateIsr:
-		return d.updateISR(k.UpdateIsr)
-	case *pb.Command_Heartbeat:
-		return d.heartbeat(k.Heartbeat)
-	case *pb.Command_RaiseLevel:
-		return decide.RaiseLevel{To: compat.Level(k.RaiseLevel.GetLevel())}
-	case *pb.Command_ChangeVoter:
-		m := k.ChangeVoter
-		return metadata.ChangeVoter{ID: kafka.BrokerID(m.GetId()), Directory: d.id("directory ID of a voter", m.GetDirectory()),
-			Add: m.GetAdd(), Reason: m.GetReason()}
-	case *pb.Command_DescribeQuorum:
-		return DescribeQuorum{}
-	}
-	return d.featureCommand(c)
+func (d *decoder) createTopics(m *pb.CreateTopics) CreateTopics {
+	return CreateTopics{Topics: lists.Map(m.GetTopics(), d.newTopic)}
 }
 
-// featureCommand converts the commands of access control, the bucket and links.
-func (d *decoder) featureCommand(c *pb.Command) any {
-	switch k := c.GetKind().(type) {
-	case *pb.Command_ChangeAcls:
-		m := k.ChangeAcls
-		return metadata.ChangeACLs{Remove: checked(d, metadata.ACLsOf, m.GetRemoved()),
-			Add: checked(d, metadata.ACLsOf, m.GetAdded()), Reason: m.GetReason()}
-	case *pb.Command_ChangeScramCredentials:
-		m := k.ChangeScramCredentials
-		return metadata.ChangeScramCredentials{Changes: lists.Map(m.GetCredentials(), scramChangeOf),
-			EndConnections: m.GetEndConnections(), Reason: m.GetReason()}
-	case *pb.Command_ChangeQuotas:
-		m := k.ChangeQuotas
-		return metadata.ChangeQuotas{Changes: lists.Map(m.GetQuotas(), quotaChangeOf), Reason: m.GetReason()}
-	case *pb.Command_ChangeTokens:
-		return checked(d, commandOfJSON[metadata.ChangeTokens], k.ChangeTokens)
-	case *pb.Command_ChangeTier:
-		m := k.ChangeTier
-		return metadata.ChangeTier{Partition: d.partition(m), LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()),
-			Base: d.id("ID of the base manifest", m.GetBase()), Tier: d.tier(m.GetTier()),
-			Release: kafka.Offset(m.GetRelease()), Pin: m.GetPin(), Unpin: m.GetUnpin(), Reason: m.GetReason()}
-	case *pb.Command_ClaimBucket:
-		return metadata.ClaimBucket{Claim: checked(d, metadata.ClaimOf, k.ClaimBucket.GetClaim()), Forced: k.ClaimBucket.GetForced()}
-	case *pb.Command_ForgetTier:
-		return decide.ForgetTier{ID: d.topicID(k.ForgetTier.GetTopicId())}
-	case *pb.Command_KeepTopic:
-		m := k.KeepTopic
-		keep := metadata.KeepTopic{ID: d.topicID(m.GetTopicId()), Epochs: m.GetEpochs(), Release: m.GetRelease()}
-		if m.GetDeleted() != nil {
-			keep.Deleted = new(checked(d, metadata.DroppedOf, m.GetDeleted()))
-		}
-		return keep
-	case *pb.Command_MirrorPartitions:
-		m := k.MirrorPartitions
-		return metadata.MirrorPartitions{Topic: d.topicID(m.GetTopicId()),
-			Partitions: lists.Map(m.GetPartitions(), d.mirrorPartition), Reason: m.GetReason()}
-	case *pb.Command_Promote:
-		return decide.Promote{Directory: k.Promote.GetDirectory()}
-	case *pb.Command_ChangeLink:
-		return checked(d, commandOfJSON[metadata.ChangeLink], k.ChangeLink)
-	}
-	d.fail(errors.New("unknown command; all nodes of a cluster should run the same release"))
-	return nil
+func (d *decoder) deleteTopic(m *pb.DeleteTopic) DeleteTopic {
+	return DeleteTopic{ID: d.topicID(m.GetId()), Reason: m.GetReason()}
 }
+
+func (*decoder) createPartitions(m *pb.CreatePartitions) metadata.CreatePartitions {
+	return metadata.CreatePartitions{Topic: m.GetTopic(), Count: m.GetCount(),
+		Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Reason: m.GetReason()}
+}
+
+func (*decoder) allocate(m *pb.AllocateProducerIDs) AllocateProducerIDs {
+	return AllocateProducerIDs{Above: kafka.ProducerID(m.GetAbove())}
+}
+
+func (*decoder) unregisterBroker(m *pb.UnregisterBroker) UnregisterBroker {
+	return UnregisterBroker{ID: kafka.BrokerID(m.GetId())}
+}
+
+func (d *decoder) reassignPartitions(m *pb.ReassignPartitions) metadata.ReassignPartitions {
+	return metadata.ReassignPartitions{Partitions: lists.Map(m.GetPartitions(), d.reassign),
+		KeepReplicationFactor: m.GetKeepReplicationFactor(), Reason: m.GetReason()}
+}
+
+func (d *decoder) setLeader(m *pb.SetPartitionLeader) metadata.SetPartitionLeader {
+	return metadata.SetPartitionLeader{Partition: d.partition(m), Leader: kafka.BrokerID(m.GetLeader()),
+		Base: kafka.PartitionEpoch(m.GetBase()), Unclean: m.GetUnclean(), Reason: m.GetReason()}
+}
+
+func (d *decoder) reportLogs(m *pb.ReportLogs) metadata.ReportLogs {
+	return metadata.ReportLogs{Logs: lists.Map(m.GetLogs(), d.reportLog)}
+}
+
+func (*decoder) raiseLevel(m *pb.RaiseLevel) RaiseLevel {
+	return RaiseLevel{To: compat.Level(m.GetLevel())}
+}
+
+func (d *decoder) changeVoter(m *pb.ChangeVoter) metadata.ChangeVoter {
+	return metadata.ChangeVoter{ID: kafka.BrokerID(m.GetId()), Directory: d.id("directory ID of a voter", m.GetDirectory()),
+		Add: m.GetAdd(), Reason: m.GetReason()}
+}
+
+func (*decoder) describeQuorum(*pb.DescribeQuorum) DescribeQuorum { return DescribeQuorum{} }
+
+func (d *decoder) acls(m *pb.ChangeAcls) metadata.ChangeACLs {
+	return metadata.ChangeACLs{Remove: validated(d, metadata.ACLsOf, m.GetRemoved()),
+		Add: validated(d, metadata.ACLsOf, m.GetAdded()), Reason: m.GetReason()}
+}
+
+func (*decoder) scram(m *pb.ChangeScramCredentials) metadata.ChangeScramCredentials {
+	return metadata.ChangeScramCredentials{Changes: lists.Map(m.GetCredentials(), scramChangeOf),
+		EndConnections: m.GetEndConnections(), Reason: m.GetReason()}
+}
+
+func (*decoder) quotas(m *pb.ChangeQuotas) metadata.ChangeQuotas {
+	return metadata.ChangeQuotas{Changes: lists.Map(m.GetQuotas(), quotaChangeOf), Reason: m.GetReason()}
+}
+
+func (d *decoder) changeTier(m *pb.ChangeTier) metadata.ChangeTier {
+	return metadata.ChangeTier{Partition: d.partition(m), LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()),
+		Base: d.id("ID of the base manifest", m.GetBase()), Tier: d.tier(m.GetTier()),
+		Release: kafka.Offset(m.GetRelease()), Pin: m.GetPin(), Unpin: m.GetUnpin(), Reason: m.GetReason()}
+}
+
+func (d *decoder) claimBucket(m *pb.ClaimBucket) metadata.ClaimBucket {
+	return metadata.ClaimBucket{Claim: validated(d, metadata.ClaimOf, m.GetClaim()), Forced: m.GetForced()}
+}
+
+func (d *decoder) forgetTier(m *pb.ForgetTier) ForgetTier {
+	return ForgetTier{ID: d.topicID(m.GetTopicId())}
+}
+
+func (d *decoder) keepTopic(m *pb.KeepTopic) metadata.KeepTopic {
+	keep := metadata.KeepTopic{ID: d.topicID(m.GetTopicId()), Epochs: m.GetEpochs(), Release: m.GetRelease()}
+	if m.GetDeleted() != nil {
+		keep.Deleted = new(validated(d, metadata.DroppedOf, m.GetDeleted()))
+	}
+	return keep
+}
+
+func (d *decoder) mirror(m *pb.MirrorPartitions) metadata.MirrorPartitions {
+	return metadata.MirrorPartitions{Topic: d.topicID(m.GetTopicId()),
+		Partitions: lists.Map(m.GetPartitions(), d.mirrorPartition), Reason: m.GetReason()}
+}
+
+func (*decoder) promote(m *pb.Promote) Promote { return Promote{Directory: m.GetDirectory()} }
 
 func (d *decoder) newTopic(m *pb.CreateTopics_Topic) metadata.CreateTopic {
 	if rf := m.GetReplicationFactor(); rf != int32(int16(rf)) {
@@ -177,7 +150,7 @@ func (d *decoder) newTopic(m *pb.CreateTopics_Topic) metadata.CreateTopic {
 	t := metadata.CreateTopic{
 		Name: m.GetName(), ID: d.topicID(m.GetId()), Partitions: m.GetPartitions(), ReplicationFactor: int16(m.GetReplicationFactor()),
 		Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Config: metadata.ConfigOf(m.GetConfig()), Internal: m.GetInternal(),
-		Tiers: lists.Map(m.GetTiers(), d.tier), Shares: checked(d, metadata.SharesFrom, m.GetShares()), Reason: m.GetReason(),
+		Tiers: lists.Map(m.GetTiers(), d.tier), Shares: validated(d, metadata.SharesFrom, m.GetShares()), Reason: m.GetReason(),
 	}
 	if len(m.GetForkOf()) > 0 {
 		t.ForkOf = d.topicID(m.GetForkOf())
@@ -217,7 +190,7 @@ func (d *decoder) setConfig(m *pb.SetConfig) metadata.SetConfig {
 }
 
 func (d *decoder) registerBroker(m *pb.RegisterBroker) metadata.RegisterBroker {
-	b := checked(d, metadata.RegistrationOf, m.GetRegistration())
+	b := validated(d, metadata.RegistrationOf, m.GetRegistration())
 	if b == nil {
 		return metadata.RegisterBroker{}
 	}
@@ -272,7 +245,7 @@ func (d *decoder) heartbeat(m *pb.Heartbeat) metadata.Heartbeat {
 }
 
 func (d *decoder) mirrorPartition(m *pb.MirrorPartition) metadata.MirrorPartition {
-	return metadata.MirrorPartition{Index: m.GetIndex(), Tier: checked(d, metadata.TierOf, m.GetTier()),
+	return metadata.MirrorPartition{Index: m.GetIndex(), Tier: validated(d, metadata.TierOf, m.GetTier()),
 		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch())}
 }
 
@@ -284,13 +257,4 @@ func scramChangeOf(m *pb.ScramCredential) metadata.ScramChange {
 func quotaChangeOf(m *pb.QuotaChanged) metadata.QuotaChange {
 	entity, values := metadata.QuotaOf(m)
 	return metadata.QuotaChange{Entity: entity, Values: values}
-}
-
-// commandOfJSON decodes a command. It refuses unknown fields, which come from a later release:
-// ignoring them would do less than the sender asked.
-func commandOfJSON[T any](text []byte) (c T, err error) {
-	d := json.NewDecoder(bytes.NewReader(text))
-	d.DisallowUnknownFields()
-	err = d.Decode(&c)
-	return c, err
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 )
 
@@ -104,10 +105,6 @@ type Aborted = kmsg.FetchResponseTopicPartitionAbortedTransaction
 
 // Batches iterates over the batches of a result, including markers and aborted ones. It does not
 // copy them or verify their checksums.
-//
-// A broker leaves aborted records in the response, and lists the producer and first offset of each
-// aborted transaction. If producer 7 is listed with offset 100, its transactional batches are
-// aborted from offset 100 up to its next marker; those after the marker are a new transaction.
 type Batches struct {
 	record.Batch      // the current batch
 	Aborted      bool // the current batch belongs to an aborted transaction
@@ -115,15 +112,16 @@ type Batches struct {
 	// batch, which is normal when a response reaches its size limit.
 	Err error
 
-	rest     []byte
-	coming   []Aborted // transactions that begin after the current batch
-	aborting map[kafka.ProducerID]bool
+	rest   []byte
+	filter record.AbortFilter[record.Aborted]
 }
 
 // Batches returns an iterator that is positioned before the first batch.
 func (r *Result) Batches() Batches {
-	slices.SortFunc(r.AbortedTransactions, func(a, b Aborted) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
-	return Batches{rest: r.RecordBatches, coming: r.AbortedTransactions, aborting: map[kafka.ProducerID]bool{}}
+	aborted := lists.Map(r.AbortedTransactions, func(a Aborted) record.Aborted {
+		return record.Aborted{ProducerID: kafka.ProducerID(a.ProducerID), FirstOffset: kafka.Offset(a.FirstOffset), LastOffset: record.UntilMarker}
+	})
+	return Batches{rest: r.RecordBatches, filter: record.NewAbortFilter(aborted)}
 }
 
 // Next moves to the next batch, and reports whether there is one.
@@ -134,13 +132,7 @@ func (w *Batches) Next() bool {
 	if w.Batch, w.rest, w.Err = record.Next(w.rest); w.Err != nil {
 		return false
 	}
-	for len(w.coming) > 0 && kafka.Offset(w.coming[0].FirstOffset) <= w.LastOffset() {
-		w.aborting[kafka.ProducerID(w.coming[0].ProducerID)], w.coming = true, w.coming[1:]
-	}
-	if w.Control() {
-		delete(w.aborting, w.ProducerID())
-	}
-	w.Aborted = w.Transactional() && w.aborting[w.ProducerID()]
+	w.Aborted = w.filter.Aborts(w.Batch)
 	return true
 }
 

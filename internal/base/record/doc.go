@@ -8,5 +8,6 @@
 // other patch updates the CRC. Decompression never writes more than the caller's limit, whatever
 // the input claims.
 //
-// Start reading at batch.go, then validate.go.
+// Start reading at batch.go, then validate.go. reader.go has what readers of a log share: the loop
+// over batches, markers, and the filter of aborted transactions.
 package record

@@ -178,10 +178,8 @@ func (r *Reader) Fetch(visit func(record.Batch) error) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	n := len(records)
-	for len(records) > 0 {
-		batch, rest, err := record.Next(records)
-		if errors.Is(err, record.ErrPartial) {
+	for batch, err := range record.Batches(records) {
+		if errors.Is(err, record.ErrPartial) { // the response has reached its size limit
 			break
 		}
 		if err != nil {
@@ -193,9 +191,8 @@ func (r *Reader) Fetch(visit func(record.Batch) error) (int, error) {
 			}
 		}
 		r.Next = int64(batch.LastOffset()) + 1
-		records = rest
 	}
-	return n, nil
+	return len(records), nil
 }
 
 // ConsumeRaw runs o.Connections sockets, each of which reads one partition repeatedly from start to

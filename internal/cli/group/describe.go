@@ -314,9 +314,9 @@ func (b *backlog) add(got *kmsg.FetchResponseTopicPartition, passed int64) error
 	}
 	var aborted []log.AbortedTransaction
 	for _, a := range got.AbortedTransactions {
-		aborted = append(aborted, log.AbortedTransaction{ProducerID: kafka.ProducerID(a.ProducerID), FirstOffset: kafka.Offset(a.FirstOffset)})
+		aborted = append(aborted, log.AbortedTransaction{ProducerID: kafka.ProducerID(a.ProducerID), FirstOffset: kafka.Offset(a.FirstOffset),
+			LastOffset: record.UntilMarker})
 	}
-	slices.SortFunc(aborted, func(a, b log.AbortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
 	b.tally.Add(got.RecordBatches, aborted)
 	b.tally.Pass(kafka.Offset(passed))
 	b.Next, b.Done, b.Size = int64(b.tally.Next), b.tally.Done(), max(b.Size, int32(b.tally.Wants()))

@@ -63,9 +63,9 @@ func (t *Tally) Pass(to kafka.Offset) {
 }
 
 // Add counts the batches of one fetch from Next on. The last batch may be only a header. aborted
-// are the transactions that the fetch returned, sorted by their first offsets.
+// are the transactions that the fetch returned.
 func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
-	open := map[kafka.ProducerID]bool{} // aborted transactions whose marker is still to come
+	filter := record.NewAbortFilter(aborted)
 	undecided := map[kafka.ProducerID]int64{}
 	maps.Copy(undecided, t.undecided) // other requests may use a copy of the tally
 	t.undecided = undecided
@@ -76,20 +76,16 @@ func (t *Tally) Add(batches []byte, aborted []log.AbortedTransaction) {
 			return
 		}
 		batches, t.bytes = batches[min(b.Size(), len(batches)):], t.bytes+b.Size()
-		for ; len(aborted) > 0 && aborted[0].FirstOffset <= b.LastOffset(); aborted = aborted[1:] {
-			open[aborted[0].ProducerID] = true
-		}
 		if b.Control() {
 			if n := undecided[b.ProducerID()]; n > 0 && aborts(b) {
 				t.Skipped += n
 			}
-			delete(open, b.ProducerID())
 			delete(undecided, b.ProducerID())
 		}
 		t.transactions = t.transactions || b.Transactional()
 		t.Pass(b.BaseOffset())
 		next := max(t.Next, min(b.NextOffset(), t.End))
-		if b.Control() || b.Count() == 0 || b.Transactional() && open[b.ProducerID()] {
+		if filter.Aborts(b) || b.Control() || b.Count() == 0 {
 			t.Skipped += int64(next - t.Next)
 		} else if next > t.Next {
 			if !t.Found {
@@ -108,6 +104,6 @@ func aborts(b record.Batch) bool {
 	if b.Size() > len(b) || b.Codec() != record.None {
 		return false
 	}
-	m, _, ok, err := new(record.Codecs).ReadEndTransaction(b[:b.Size()])
-	return err == nil && ok && m.Type == record.ControlAbort
+	m, ok, err := new(record.Codecs).ReadMarker(b[:b.Size()])
+	return err == nil && ok && !m.Commits()
 }

@@ -148,6 +148,7 @@ type keyed struct {
 // recordsOf returns a replica's records with keys in [from, to), ascending.
 func (c *comparison) recordsOf(id kafka.BrokerID, from, to kafka.Offset) (all []keyed, err error) {
 	aborted, known, err := c.abortedOf(id, from, to)
+	aborts := record.NewAbortFilter(aborted)
 	filter := record.Filter{Codecs: c.p.node.codecs}
 	for next := from; err == nil && next < to; {
 		var batches []byte
@@ -157,9 +158,7 @@ func (c *comparison) recordsOf(id kafka.BrokerID, from, to kafka.Offset) (all []
 			if b, batches, err = record.Next(batches); err != nil || b.Control() {
 				continue
 			}
-			committed := !b.Transactional() || known && b.BaseOffset() < c.stable && !slices.ContainsFunc(aborted, func(a log.AbortedTransaction) bool {
-				return a.ProducerID == b.ProducerID() && a.FirstOffset <= b.BaseOffset() && b.BaseOffset() <= a.LastOffset
-			})
+			committed := !b.Transactional() || known && b.BaseOffset() < c.stable && !aborts.Aborts(b)
 			err = filter.Each(b, func(e *record.Entry) bool {
 				if e.Key != nil && e.Offset >= from {
 					all = append(all, keyed{e.Offset, maphash.Bytes(keySeed, e.Key), committed && !e.Null})
@@ -179,11 +178,12 @@ func (c *comparison) has(id kafka.BrokerID, offset kafka.Offset) bool {
 	return b != nil && b.Count() > 0
 }
 
-// batchAt returns a replica's batch that contains an offset; nil if there is none.
+// batchAt returns a replica's batch that contains an offset; nil if there is none. It is also nil
+// if the answer cannot be read, so that no difference is confirmed with it.
 func (c *comparison) batchAt(id kafka.BrokerID, offset kafka.Offset) record.Batch {
 	batches, _, _ := c.batchesOf(id, offset, c.p.disk.LogEnd())
-	b, _, _ := record.Next(batches)
-	if b == nil || b.BaseOffset() > offset {
+	b, _, err := record.Next(batches)
+	if err != nil || b == nil || b.BaseOffset() > offset {
 		return nil
 	}
 	return b

@@ -116,7 +116,7 @@ func (c *copier) fill(r *log.Replacement, from, to kafka.Offset) error {
 // errLacks means that a replica has answered, but does not have a record intact.
 var errLacks = errors.New("it does not have the record intact")
 
-// fetch returns the start of another replica's copy of [from, to).
+// fetch returns the start of another replica's copy of [from, to), in whole batches.
 func (c *copier) fetch(id kafka.BrokerID, from, to kafka.Offset) (*log.Piece, error) {
 	q := compareRequest{action: askPiece, id: c.p.id, from: from, to: to}
 	if !c.p.node.metadata.Image().Has(compat.ReplicaRepair) {
@@ -130,6 +130,11 @@ func (c *copier) fetch(id kafka.BrokerID, from, to kafka.Offset) (*log.Piece, er
 	if q.action == askPiece {
 		if piece, err = decodePiece(b); err != nil {
 			return nil, err
+		}
+	}
+	for _, err := range record.Batches(piece.Batches) {
+		if err != nil { // not errLacks: the replica may have the records
+			return nil, fmt.Errorf("its answer is damaged: %w", err)
 		}
 	}
 	compacted := c.p.Config().CleanupPolicy.Compact || max(piece.FirstDirty, c.log.CompactedBelow()) > from
@@ -184,9 +189,9 @@ func nextAfter(batches []byte, from kafka.Offset) kafka.Offset {
 // prove shortens a replica's piece to the batches that are proved to belong to this log, all by the
 // same evidence. It returns an error if none is.
 func (c *copier) prove(id kafka.BrokerID, piece *log.Piece, from, to kafka.Offset) error {
-	first, _, _ := record.Next(piece.Batches)
-	if first == nil { // only committed records are compacted, and those never diverge
-		return nil
+	first, _, err := record.Next(piece.Batches)
+	if err != nil || first == nil { // without batches, it is a gap: only committed records are compacted, and those never diverge
+		return err
 	}
 	at := max(first.BaseOffset(), from)
 	own := c.log.EpochForOffset(at)
@@ -226,8 +231,8 @@ func (c *copier) hasStartOf(id kafka.BrokerID, e kafka.EpochOffset) bool {
 	if err != nil {
 		return false
 	}
-	b, _, _ := record.Next(piece.Batches)
-	return b != nil && b.LeaderEpoch() == e.Epoch && c.log.EpochForOffset(b.BaseOffset()) == e.Epoch
+	b, _, err := record.Next(piece.Batches)
+	return err == nil && b != nil && b.LeaderEpoch() == e.Epoch && c.log.EpochForOffset(b.BaseOffset()) == e.Epoch
 }
 
 // hasCommitted reports whether another replica has all committed records: it is in sync, or is

@@ -44,14 +44,13 @@ func (p *Partition) acceptGaps(ctx context.Context, others []kafka.BrokerID) (ac
 func (p *Partition) noneHas(ctx context.Context, others []kafka.BrokerID, d log.Damage) bool {
 	for _, id := range others {
 		batches, err := p.ask(ctx, id, &compareRequest{action: askRecords, id: p.id, from: max(d.First, p.disk.LogStart()), to: d.End})
-		for err == nil && len(batches) > 0 {
-			var b record.Batch
-			if b, batches, err = record.Next(batches); b == nil || b.Count() > 0 {
-				return false
-			}
-		}
 		if err != nil {
 			return false
+		}
+		for b, err := range record.Batches(batches) {
+			if err != nil || b.Count() > 0 {
+				return false
+			}
 		}
 	}
 	return true

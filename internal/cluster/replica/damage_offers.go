@@ -72,14 +72,18 @@ func byCompleteness(offers []offer) []offer {
 	return append(explained, contradicted...)
 }
 
-// lacksRecordsOf reports whether another piece has a batch with records in a gap of a piece.
+// lacksRecordsOf reports whether another piece has a batch with records in a gap of a piece. A
+// batch that cannot be read counts as such.
 func lacksRecordsOf(piece, other *log.Piece) bool {
-	own, ownRest, _ := record.Next(piece.Batches)
-	for b, rest, _ := record.Next(other.Batches); b != nil && b.BaseOffset() < piece.Next; b, rest, _ = record.Next(rest) {
-		for own != nil && own.NextOffset() <= b.BaseOffset() {
-			own, ownRest, _ = record.Next(ownRest)
+	own, rest, ownErr := record.Next(piece.Batches)
+	for b, err := range record.Batches(other.Batches) {
+		if err != nil || b.BaseOffset() >= piece.Next {
+			return err != nil
 		}
-		if b.Count() > 0 && (own == nil || own.BaseOffset() > b.BaseOffset()) {
+		for own != nil && own.NextOffset() <= b.BaseOffset() {
+			own, rest, ownErr = record.Next(rest)
+		}
+		if ownErr != nil || b.Count() > 0 && (own == nil || own.BaseOffset() > b.BaseOffset()) {
 			return true
 		}
 	}

@@ -2,6 +2,8 @@ package replica
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -12,7 +14,9 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/storage/log"
+	"chronik/internal/testing/peertest"
 )
 
 // TestGapIsNotCopiedWhileAnotherHasRecords: broker 2 answers first, but has a hole.
@@ -86,6 +90,37 @@ func TestLackOfRecordsIsNoConsent(t *testing.T) {
 			c.repair(0)
 			if c.parts[0].Audit().Repairing == repaired || !repaired && !strings.Contains(c.lines.String(), "broker 3 has another one") {
 				t.Errorf("broker 2 has epoch %d: %+v\n%s", epoch, c.parts[0].Audit(), &c.lines)
+			}
+		})
+	}
+}
+
+// TestCutOffAnswerIsNoLack: a replica that lacks a record is taken at its word, and one whose
+// answer is cut off must not be.
+func TestCutOffAnswerIsNoLack(t *testing.T) {
+	for _, policy := range []config.CleanupPolicy{{Delete: true}, {Compact: true}} {
+		synctest.Test(t, func(t *testing.T) {
+			topic := smallSegments()
+			topic.CleanupPolicy = policy
+			c := newCompared(t, topic, dense(0, 5), dense(0, 5))
+			c.atLevel()
+			p := c.parts[0]
+			peers := p.node.peers.(*peertest.Endpoint)
+			send := peers.Send
+			peers.Send = func(ctx context.Context, to kafka.BrokerID, m peer.Method, request []byte) ([]byte, error) {
+				answer, err := send(ctx, to, m, request)
+				return answer[:len(answer)-1], err
+			}
+			l, err := p.disk.Log()
+			if err != nil {
+				t.Fatal(err)
+			}
+			copier := copier{p: p, ctx: t.Context(), log: l}
+			if piece, err := copier.fetch(2, 4, 5); !errors.Is(err, record.ErrPartial) {
+				t.Errorf("with %+v: %+v, %v", policy, piece, err)
+			}
+			if p.noneHas(t.Context(), []kafka.BrokerID{2}, log.Damage{First: 4, End: 5}) {
+				t.Errorf("with %+v: the range counts as a gap", policy)
 			}
 		})
 	}

@@ -129,7 +129,7 @@ func (f Feed) AppendAged(r log.CompactedRange, ages log.ProducerAges) error {
 	if end := p.disk.LogEnd(); r.From != end {
 		return kafka.ErrOffsetOutOfRange.With("%s-%d ends at offset %d, not at %d", p.topic, p.id.Partition, end, r.From)
 	}
-	if first, _, _ := record.Next(r.Batches); p.straddles(first) {
+	if first, _, err := record.Next(r.Batches); err == nil && p.straddles(first) { // append refuses an invalid batch
 		r.From = first.BaseOffset()
 		return p.appendStraddling(r.From, func() error { return f.append(r, ages) })
 	}
@@ -188,20 +188,17 @@ func (f Feed) scan(r *log.CompactedRange) (s *log.CompactedRange, gaps bool, err
 	p := f.p
 	last := p.disk.LastRecordEpoch()
 	s = &log.CompactedRange{From: r.From, Next: r.From, Deletes: r.Deletes, Batches: r.Batches}
-	for batches := r.Batches; ; {
-		b, rest, err := record.Next(batches)
-		for ; len(r.Epochs) > 0 && b != nil && r.Epochs[0].Offset <= b.BaseOffset(); r.Epochs = r.Epochs[1:] {
+	for b, err := range record.Batches(r.Batches) {
+		if err != nil || b.BaseOffset() < s.Next {
+			return nil, false, kafka.ErrCorruptMessage.With("%s-%d: invalid record batch of the followed cluster after offset %d: %v",
+				p.topic, p.id.Partition, s.Next, err)
+		}
+		for ; len(r.Epochs) > 0 && r.Epochs[0].Offset <= b.BaseOffset(); r.Epochs = r.Epochs[1:] {
 			if e := r.Epochs[0]; e.Epoch > last && e.Offset < b.BaseOffset() {
 				last, s.Epochs = e.Epoch, append(s.Epochs, e)
 			}
 		}
 		switch {
-		case err != nil || b != nil && b.BaseOffset() < s.Next:
-			return nil, false,
-				kafka.ErrCorruptMessage.With("%s-%d: invalid record batch of the followed cluster after offset %d: %v",
-					p.topic, p.id.Partition, s.Next, err)
-		case b == nil:
-			return s, gaps, nil
 		case b.LeaderEpoch() > f.epoch:
 			return nil, false, kafka.ErrUnknownLeaderEpoch.With(
 				"%s-%d: the batch at offset %d of the followed cluster has leader epoch %d, above this leader's %d",
@@ -215,8 +212,9 @@ func (f Feed) scan(r *log.CompactedRange) (s *log.CompactedRange, gaps bool, err
 			s.Epochs = append(s.Epochs, kafka.EpochOffset{Epoch: last, Offset: b.BaseOffset()})
 		}
 		gaps = gaps || b.BaseOffset() > s.Next
-		s.Next, batches = b.NextOffset(), rest
+		s.Next = b.NextOffset()
 	}
+	return s, gaps, nil
 }
 
 // Await waits until the records before an offset are on the disks of all in-sync replicas.

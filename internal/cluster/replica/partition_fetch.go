@@ -348,12 +348,8 @@ func (p *Partition) ReadCommitted(ctx context.Context, from kafka.Offset, maxByt
 // Batches.
 func (c *Committed) Records() iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
-		aborted := map[kafka.ProducerID][]log.AbortedTransaction{}
-		for _, a := range c.aborted {
-			aborted[a.ProducerID] = append(aborted[a.ProducerID], a)
-		}
-		for rest := c.Batches; len(rest) > 0; {
-			b, next, err := record.Next(rest)
+		aborted := record.NewAbortFilter(c.aborted)
+		for b, err := range record.Batches(c.Batches) {
 			if err == nil && !b.VerifyCRC() {
 				err = kafka.ErrCorruptMessage.With("wrong CRC of the batch at offset %d", b.BaseOffset())
 			}
@@ -361,8 +357,7 @@ func (c *Committed) Records() iter.Seq2[record.Record, error] {
 				yield(record.Record{}, err)
 				return
 			}
-			rest = next
-			if b.Control() || b.Transactional() && covers(aborted[b.ProducerID()], b.BaseOffset()) {
+			if b.Control() || aborted.Aborts(b) {
 				continue
 			}
 			for r, err := range c.codecs.Records(b, 0) {
@@ -375,9 +370,4 @@ func (c *Committed) Records() iter.Seq2[record.Record, error] {
 			}
 		}
 	}
-}
-
-// covers reports whether an offset is in one of a producer's transactions.
-func covers(transactions []log.AbortedTransaction, offset kafka.Offset) bool {
-	return slices.ContainsFunc(transactions, func(a log.AbortedTransaction) bool { return a.FirstOffset <= offset && offset <= a.LastOffset })
 }

@@ -190,13 +190,9 @@ func encodeBatches(dst []byte, b *record.Builder, ops []output, millis int64, ba
 // after the last whole batch in buf.
 func replayBatches(codecs *record.Codecs, buf []byte, from kafka.Offset, replay func(Replayed) error) (kafka.Offset, error) {
 	next := from
-	for {
-		b, rest, err := record.Next(buf)
+	for b, err := range record.Batches(buf) {
 		if err != nil {
 			return next, err
-		}
-		if b == nil {
-			return next, nil
 		}
 		if !b.VerifyCRC() {
 			return next, kafka.ErrCorruptMessage.With("batch at offset %d: CRC mismatch", b.BaseOffset())
@@ -216,6 +212,7 @@ func replayBatches(codecs *record.Codecs, buf []byte, from kafka.Offset, replay 
 				return next, fmt.Errorf("record at offset %d: %w", r.Offset, err)
 			}
 		}
-		next, buf = b.NextOffset(), rest
+		next = b.NextOffset()
 	}
+	return next, nil
 }

@@ -114,17 +114,9 @@ func (s *Service) readPage(ctx context.Context, at place, r *reader) error {
 // decode returns the entries in a response of the leader, and advances the reader.
 func (r *reader) decode(p *page, skip func(error)) (entries []entry, err error) {
 	epoch, end := r.Epoch, r.From
-	for rest := p.Batches; ; {
-		var b record.Batch
-		if b, rest, err = record.Next(rest); err != nil {
+	for b, err := range record.Batches(p.Batches) {
+		if err != nil {
 			return nil, err
-		}
-		if b == nil {
-			if end != p.Next { // compaction has removed the last batches, whose epoch may be higher
-				epoch = kafka.NoLeaderEpoch
-			}
-			r.From, r.Epoch = p.Next, epoch
-			return entries, nil
 		}
 		if !b.VerifyCRC() {
 			return nil, fmt.Errorf("batch at offset %d: CRC mismatch", b.BaseOffset())
@@ -144,6 +136,11 @@ func (r *reader) decode(p *page, skip func(error)) (entries []entry, err error) 
 			}
 		}
 	}
+	if end != p.Next { // compaction has removed the last batches, whose epoch may be higher
+		epoch = kafka.NoLeaderEpoch
+	}
+	r.From, r.Epoch = p.Next, epoch
+	return entries, nil
 }
 
 func (s *Service) applyAll(to *state, entries []entry) {

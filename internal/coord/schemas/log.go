@@ -51,7 +51,10 @@ func (l *exclusiveLog) Offsets() (coordinator.Offsets, error) {
 
 func (l *exclusiveLog) Append(batches []byte) (kafka.Offset, error) {
 	want := l.end
-	for b, rest, _ := record.Next(batches); b != nil; b, rest, _ = record.Next(rest) { // cannot fail: the shard has built these batches
+	for b, err := range record.Batches(batches) {
+		if err != nil {
+			return l.end, err
+		}
 		want += kafka.Offset(b.Count())
 	}
 	end, err := l.Log.Append(batches)

@@ -3,7 +3,6 @@ package share
 import (
 	"bytes"
 	"hash/maphash"
-	"slices"
 	"strconv"
 	"time"
 
@@ -28,6 +27,7 @@ type excerpt struct {
 	buffer   []byte // bytes read from a file
 	position int    // the position of buffer in that file
 	plain    []byte
+	aborted  record.AbortFilter[log.AbortedTransaction]
 }
 
 type batch struct {
@@ -63,6 +63,7 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 	e.offsets = offsets{p.first, max(p.first, read.Next)}
 	e.batches, e.inspected, e.records, e.buffer = e.batches[:0], e.inspected[:0], e.records[:0], e.buffer[:0]
 	e.removed = e.removed[:0]
+	e.aborted.Reset(read.Aborted)
 	inspecting := false // the previous batch was inspected
 	present := p.first  // the offset after the last one that was found in the log
 	for at := (Section{}); at.Position < read.Records.Len(); at.Position += at.Length {
@@ -74,8 +75,9 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 			return kafka.ErrCorruptMessage.With("a batch after offset %d has %d bytes", p.first, at.Length)
 		}
 		b := batch{offsets: offsets{max(p.first, head.BaseOffset()), head.NextOffset()}, Section: at}
-		if b.first >= b.end || head.Control() || head.Count() == 0 || aborted(head, read.Aborted) {
-			if head.Control() || aborted(head, read.Aborted) {
+		hidden := head.Control() || e.aborted.Aborts(head)
+		if hidden || b.first >= b.end || head.Count() == 0 {
+			if hidden {
 				present = s.found(e, present, b.offsets)
 			}
 			continue
@@ -118,17 +120,6 @@ func (s *scanner) found(e *excerpt, present kafka.Offset, r offsets) kafka.Offse
 		e.removed = append(e.removed, offsets{present, r.first})
 	}
 	return max(present, r.end)
-}
-
-// aborted reports whether a batch is in one of the transactions.
-func aborted(b record.Batch, transactions []log.AbortedTransaction) bool {
-	if !b.Transactional() {
-		return false
-	}
-	producer, offset := b.ProducerID(), b.BaseOffset()
-	return slices.ContainsFunc(transactions, func(a log.AbortedTransaction) bool {
-		return a.ProducerID == producer && a.FirstOffset <= offset && offset <= a.LastOffset
-	})
 }
 
 // views calls f for each record of a batch.

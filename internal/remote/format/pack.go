@@ -422,14 +422,12 @@ func (w *PackWriter) include(e *PackEntry, b []byte) error {
 		if batch.Count() > 0 {
 			e.MaxTimestamp = max(e.MaxTimestamp, batch.MaxTimestamp())
 		}
-		if batch.Control() {
-			m, _, ok, err := w.codecs.ReadEndTransaction(batch)
-			if err != nil {
-				return fmt.Errorf("transaction marker at offset %d: %w", batch.BaseOffset(), err)
-			}
-			if ok && batch.HasProducerID() {
-				e.Markers = append(e.Markers, PackMarker{batch.BaseOffset(), batch.ProducerID(), batch.ProducerEpoch(), m.Type == record.ControlCommit})
-			}
+		m, ok, err := w.codecs.ReadMarker(batch)
+		if err != nil {
+			return fmt.Errorf("transaction marker at offset %d: %w", batch.BaseOffset(), err)
+		}
+		if ok {
+			e.Markers = append(e.Markers, PackMarker{m.Offset, m.Producer.ID, m.Producer.Epoch, m.Commits()})
 		}
 		b = rest
 	}

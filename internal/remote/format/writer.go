@@ -126,15 +126,13 @@ func (w *Writer) fill() error {
 		return fmt.Errorf("the log has no complete batch from offset %d to %d", w.next, w.r.End)
 	}
 	w.buf = b
-	for left := b; len(left) > 0; {
-		batch, rest, err := record.Next(left)
+	for batch, err := range record.Batches(b) {
 		if err != nil {
 			return fmt.Errorf("read the log at offset %d: %w", w.next, err)
 		}
 		if err := w.include(batch); err != nil {
 			return err
 		}
-		left = rest
 	}
 	w.next, w.rest = next, b
 	return nil

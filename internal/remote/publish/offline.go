@@ -212,8 +212,11 @@ func readCommits(l store.Reader, from record.Decision, to kafka.Offset, written 
 		if next <= at || l.CompactedBelow() > at {
 			return fmt.Errorf("the states of transactions at offset %d are incomplete or compacted", at)
 		}
-		for b, rest, _ := record.Next(batches); b != nil; b, rest, _ = record.Next(rest) {
-			if err := addCommits(&codecs, b, written); err != nil {
+		for b, err := range record.Batches(batches) {
+			if err == nil {
+				err = addCommits(&codecs, b, written)
+			}
+			if err != nil {
 				return err
 			}
 		}

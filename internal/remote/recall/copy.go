@@ -232,15 +232,12 @@ func between(batches []byte, from, to kafka.Offset) []byte {
 // no producer state: a producer's first batches could be mistaken for duplicates of old ones, and a
 // transaction that was open at the restore's end would never be closed.
 func withoutProducers(batches []byte, aborted []log.AbortedTransaction) (_ []byte, end kafka.Offset) {
-	kept, until := batches[:0], map[kafka.ProducerID]kafka.Offset{} // until has the last offset of each producer's aborted transaction
+	kept := batches[:0]
+	filter := record.NewAbortFilter(aborted)
 	for len(batches) > 0 {
 		b := record.Batch(batches[:record.Batch(batches).Size()])
 		batches = batches[len(b):]
-		for ; len(aborted) > 0 && aborted[0].FirstOffset <= b.BaseOffset(); aborted = aborted[1:] {
-			until[aborted[0].ProducerID] = max(until[aborted[0].ProducerID], aborted[0].LastOffset)
-		}
-		last, ok := until[b.ProducerID()]
-		if b.Control() || b.Count() == 0 || b.Transactional() && ok && b.BaseOffset() <= last {
+		if b.Control() || b.Count() == 0 || filter.Aborts(b) {
 			continue
 		}
 		if end = b.NextOffset(); b.HasProducerID() {

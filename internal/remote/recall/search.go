@@ -138,12 +138,10 @@ func (r *Reader) searchObject(ctx context.Context, o *format.Object, millis int6
 }
 
 func (r *Reader) searchBatches(b []byte, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
-	for len(b) > 0 {
-		batch, rest, err := record.Next(b)
+	for batch, err := range record.Batches(b) {
 		if err != nil {
 			return found, false, err
 		}
-		b = rest
 		if batch.MaxTimestamp() < millis || batch.NextOffset() <= from {
 			continue
 		}

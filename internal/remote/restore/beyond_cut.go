@@ -90,19 +90,22 @@ func (s *CommitSearch) ReadLog(l SearchedLog, start, end kafka.Offset) (err erro
 
 // read searches the batches with offsets in [from, to).
 func (s *CommitSearch) read(batches []byte, from, to kafka.Offset) error {
-	for b, rest, _ := record.Next(batches); b != nil; b, rest, _ = record.Next(rest) {
-		if !b.Control() || !b.HasProducerID() || b.BaseOffset() < from || b.BaseOffset() >= to {
-			continue
-		}
-		end, millis, ok, err := s.codecs.ReadEndTransaction(b)
+	for b, err := range record.Batches(batches) {
 		if err != nil {
 			return err
 		}
-		s.Aborts = s.Aborts || ok && end.Type == record.ControlAbort
-		if ok && end.Type == record.ControlCommit {
-			own := end.Decision.Cluster == s.Cluster
-			s.Found = s.Found || own && !s.Cut.Has(end.Decision)
-			s.Done = s.Done || s.Found || !own || s.precedes(millis, mixedFor)
+		if b.BaseOffset() < from || b.BaseOffset() >= to {
+			continue
+		}
+		switch m, ok, err := s.codecs.ReadMarker(b); {
+		case err != nil:
+			return err
+		case m.Commits():
+			own := m.Decision.Cluster == s.Cluster
+			s.Found = s.Found || own && !s.Cut.Has(m.Decision)
+			s.Done = s.Done || s.Found || !own || s.precedes(m.Millis, mixedFor)
+		case ok:
+			s.Aborts = true
 		}
 	}
 	return nil

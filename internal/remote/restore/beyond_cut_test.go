@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,4 +83,14 @@ func TestSearchWithoutManifestStopsAtTheCut(t *testing.T) {
 			t.Errorf("%d reads", reads)
 		}
 	})
+}
+
+// A commit beyond the cut must not be overlooked because its marker is cut off.
+func TestSearchRefusesCutOffBatch(t *testing.T) {
+	end := record.EndTransaction{Type: record.ControlCommit, Decision: record.Decision{Cluster: 7, Offset: 5}}
+	marker := record.AppendEndTransaction(nil, 9, 0, end, 0)
+	search := CommitSearch{Cluster: 7}
+	if err := search.read(marker[:len(marker)-1], 0, 1); !errors.Is(err, record.ErrPartial) {
+		t.Errorf("found %v, %v", search.Found, err)
+	}
 }

@@ -108,8 +108,8 @@ func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (k
 				}
 				return 0, fmt.Errorf("read %s: %w", o.Key, err)
 			}
-			before, _ := split(b, offset+1)
-			return before, nil
+			before, _, err := between(b, offset+1, offset+1)
+			return before, err
 		}
 	}
 	return kafka.NoLeaderEpoch, nil

@@ -78,33 +78,17 @@ func newDecisions() *decisions {
 		until: map[kafka.TopicPartition]int64{}, unnamed: map[kafka.Producer][]*decision{}}
 }
 
-// marker is a commit marker of a transaction.
-type marker struct {
-	producer kafka.Producer
-	decision record.Decision
-	millis   int64
-}
-
-// markerIn returns the commit marker in a batch; ok is false for all other batches.
-func markerIn(codecs *record.Codecs, b record.Batch) (m marker, ok bool, err error) {
-	if !b.Control() || !b.HasProducerID() {
-		return m, false, nil
-	}
-	end, millis, ok, err := codecs.ReadEndTransaction(b)
-	return marker{kafka.Producer{ID: b.ProducerID(), Epoch: b.ProducerEpoch()}, end.Decision, millis}, ok && end.Type == record.ControlCommit, err
-}
-
 // commits reports whether a commit marker may be appended, because its transaction is fully
 // published.
-func (d *decisions) commits(m marker) bool {
+func (d *decisions) commits(m record.Marker) bool {
 	switch {
-	case m.decision.IsZero():
-		return !d.states || d.beforeCuts(m.millis) || m.millis <= d.limit(m.producer)
-	case m.decision.Cluster != d.cluster: // the transaction predates the followed cluster's own promotion, which decided it
+	case m.Decision.IsZero():
+		return !d.states || d.beforeCuts(m.Millis) || m.Millis <= d.limit(m.Producer)
+	case m.Decision.Cluster != d.cluster: // the transaction predates the followed cluster's own promotion, which decided it
 		return true
 	}
 	d.named = true
-	return d.cut.Has(m.decision)
+	return d.cut.Has(m.Decision)
 }
 
 // beforeCuts reports whether a transaction without a record.Decision, committed at this time,
@@ -197,7 +181,10 @@ func (d *decisions) learnPack(ctx context.Context, r *reader, o *opened) error {
 		return err
 	}
 	for _, b := range states {
-		for batch, rest, _ := record.Next(b); batch != nil; batch, rest, _ = record.Next(rest) {
+		for batch, err := range record.Batches(b) {
+			if err != nil {
+				return fmt.Errorf("%s: states of transactions: %w", o.Key, err)
+			}
 			if batch.Control() {
 				continue
 			}
@@ -372,17 +359,17 @@ func (d *decisions) settledUntil() int64 {
 }
 
 // force marks a marker's transaction as fully published, along with its producer's earlier ones.
-func (d *decisions) force(m marker) {
-	list := d.unnamed[m.producer]
+func (d *decisions) force(m record.Marker) {
+	list := d.unnamed[m.Producer]
 	i := 0
-	for i+1 < len(list) && list[i+1].at <= m.millis {
+	for i+1 < len(list) && list[i+1].at <= m.Millis {
 		i++
 	}
 	if len(list) == 0 {
-		list = []*decision{{at: m.millis}}
+		list = []*decision{{at: m.Millis}}
 	}
-	list[i].settled, list[i].done = true, max(list[i].done, m.millis)
-	d.unnamed[m.producer] = list[i:]
+	list[i].settled, list[i].done = true, max(list[i].done, m.Millis)
+	d.unnamed[m.Producer] = list[i:]
 }
 
 // ended returns the outcome of the transaction that is open in a partition; known is false if the

@@ -2,6 +2,7 @@ package standby
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -103,7 +104,7 @@ func (p *publisher) reader() *reader {
 }
 
 func (r *reader) committed(producer kafka.ProducerID, at int64) bool {
-	return r.decided.commits(marker{producer: kafka.Producer{ID: producer, Epoch: 1}, millis: 1000 * at})
+	return r.decided.commits(record.Marker{Producer: kafka.Producer{ID: producer, Epoch: 1}, Millis: 1000 * at})
 }
 
 // A partition of which nothing is known to be published holds up transactions, whatever the order
@@ -183,4 +184,24 @@ func TestReplacedLeader(t *testing.T) {
 			t.Errorf("the partition is published until %v", until)
 		}
 	})
+}
+
+// A standby that took a cut-off batch for the end of an entry would append a gap in its place.
+func TestBetween(t *testing.T) {
+	var all [][]byte
+	for i := range 4 {
+		b := record.NewBuilder()
+		b.Add(0, nil, nil)
+		batch := record.Batch(b.Build())
+		batch.SetBaseOffset(kafka.Offset(i))
+		batch.SetLeaderEpoch(kafka.LeaderEpoch(10 + i))
+		all = append(all, batch)
+	}
+	whole := bytes.Join(all, nil)
+	if before, got, err := between(whole, 2, 3); before != 11 || !bytes.Equal(got, all[2]) || err != nil {
+		t.Errorf("%d bytes after epoch %d, %v", len(got), before, err)
+	}
+	if _, got, err := between(whole[:len(whole)-1], 2, 4); !errors.Is(err, record.ErrPartial) {
+		t.Errorf("%d bytes of a cut-off entry, %v", len(got), err)
+	}
 }

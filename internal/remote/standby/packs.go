@@ -77,21 +77,16 @@ func (r *reader) noteStart(e *format.PackEntry) {
 	}
 }
 
-// valid cuts off the batches of a pack's entry at the first offset that a later leader has also
-// written, and returns the remaining batches and their end. The followed cluster lost the cut-off
-// records if that election was unclean.
-func (r *reader) valid(e *format.PackEntry, batches []byte) ([]byte, kafka.Offset) {
+// validEnd returns the end of a pack's entry, or the first offset in it that a later leader has
+// also written. The followed cluster lost the records from there on if that election was unclean.
+func (r *reader) validEnd(e *format.PackEntry) kafka.Offset {
 	end := e.End
 	for _, s := range r.starts[e.Partition] {
 		if s.Epoch > e.LeaderEpoch {
 			end = min(end, s.Offset)
 		}
 	}
-	if end == e.End {
-		return batches, end
-	}
-	_, rest := split(batches, end)
-	return batches[:len(batches)-len(rest)], end
+	return end
 }
 
 // follows reports whether a pack's entry has the next records of a partition. Records that the

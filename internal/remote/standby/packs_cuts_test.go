@@ -60,7 +60,7 @@ func TestNamedTransactions(t *testing.T) {
 		d := r.decided
 		d.cluster = 7
 		commits := func(cluster uint64, epoch kafka.LeaderEpoch, offset kafka.Offset) bool {
-			return d.commits(marker{decision: record.Decision{Cluster: cluster, Epoch: epoch, Offset: offset}, millis: 1})
+			return d.commits(record.Marker{EndTransaction: record.EndTransaction{Decision: record.Decision{Cluster: cluster, Epoch: epoch, Offset: offset}}, Millis: 1})
 		}
 		if commits(7, 1, 0) || d.complete(5000_000) != 0 {
 			t.Errorf("without a cut, a transaction is committed, or all are complete up to %d", d.complete(5000_000))
@@ -114,7 +114,7 @@ func TestUnnamedHistories(t *testing.T) {
 			d.published(map[kafka.TopicPartition]format.PackEnd{states: {}, left: {}, right: {}}, now)
 			d.settle(img)
 			for i, x := range history {
-				first, last := d.commits(marker{producer: producer, millis: x.at - skew}), d.commits(marker{producer: producer, millis: x.done + skew})
+				first, last := d.commits(record.Marker{Producer: producer, Millis: x.at - skew}), d.commits(record.Marker{Producer: producer, Millis: x.done + skew})
 				switch {
 				case first != last:
 					t.Fatalf("seed %d: transaction %d is divided", seed, i)

@@ -55,7 +55,7 @@ type reader struct {
 	broken   map[kafka.TopicPartition]*brokenLog          // logs that cannot continue
 	compared map[kafka.TopicPartition]kafka.EpochOffset   // log ends that compareEnds has already verified
 	decided  *decisions                                   // decides which transactions may commit
-	held     map[kafka.TopicPartition]marker              // logs that wait for the other partitions of a transaction
+	held     map[kafka.TopicPartition]record.Marker       // logs that wait for the other partitions of a transaction
 	loads    map[kafka.TopicPartition]*load               // the progress of each log that ends before its copy in the bucket
 	starts   map[kafka.TopicPartition][]kafka.EpochOffset // for each leader epoch, the first offset in the packs that may be appended
 	final    bool                                         // the followed cluster publishes no more, because this cluster owns the directory
@@ -103,7 +103,7 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 		r.wrong, r.compared, r.gap, r.noPacks = nil, nil, gap{}, false
 		r.applied, r.broken = map[kafka.BrokerID]int64{}, map[kafka.TopicPartition]*brokenLog{}
 		r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
-		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]marker{}
+		r.decided, r.held = newDecisions(), map[kafka.TopicPartition]record.Marker{}
 		r.partial, r.loads = map[string]bool{}, nil
 		r.losses = newLosses()
 		r.cached = 0
@@ -375,12 +375,14 @@ func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batche
 		return false
 	}
 	end := p.LogEnd()
-	batches, to := r.valid(e, batches)
+	to := r.validEnd(e)
 	if to <= end {
 		return false
 	}
-	before, batches := split(batches, end)
-	err := r.compare(ctx, p, e, before)
+	before, batches, err := between(batches, end, to)
+	if err == nil {
+		err = r.compare(ctx, p, e, before)
+	}
 	if err == nil {
 		batches, to, err = r.settle(p, batches, to)
 	}
@@ -411,18 +413,25 @@ func (r *reader) failed(p *led, err error) {
 	p.waits = err.Error()
 }
 
-// split divides batches at the offset at. It returns the leader epoch of the last batch before that
-// offset (NoLeaderEpoch if there is none), and the batches from that offset on.
-func split(batches []byte, at kafka.Offset) (before kafka.LeaderEpoch, rest []byte) {
+// between returns the batches that end after the offset from, up to the offset to. before is the
+// leader epoch of the batch before them, or NoLeaderEpoch.
+func between(batches []byte, from, to kafka.Offset) (before kafka.LeaderEpoch, _ []byte, _ error) {
 	before = kafka.NoLeaderEpoch
-	for len(batches) > 0 {
-		b, next, err := record.Next(batches)
-		if err != nil || b.NextOffset() > at {
+	var first, end int
+	for b, err := range record.Batches(batches) {
+		if err != nil {
+			return before, nil, err
+		}
+		if b.NextOffset() > to {
 			break
 		}
-		before, batches = b.LeaderEpoch(), next
+		end += len(b)
+		if b.NextOffset() <= from {
+			before = b.LeaderEpoch()
+			first = end
+		}
 	}
-	return before, batches
+	return before, batches[first:end], nil
 }
 
 // restart lets partitions continue at the end of the followed cluster's uploaded segments (the

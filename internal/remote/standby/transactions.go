@@ -144,11 +144,11 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 		}
 		at := len(batches) - len(rest)
 		rest = next
-		m, ok, err := markerIn(&r.decided.codecs, b)
+		m, _, err := r.decided.codecs.ReadMarker(b)
 		if err != nil {
 			return nil, 0, err
 		}
-		if !ok || r.decided.commits(m) {
+		if !m.Commits() || r.decided.commits(m) {
 			continue
 		}
 		if !r.final {
@@ -157,11 +157,11 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 		}
 		if !r.aborted[p.Topic()] {
 			r.s.o.Logger.Warn("aborting transactions that the replaced cluster has not published completely",
-				"topic", p.Topic(), "partition", p.ID().Partition, "from", int64(b.BaseOffset()), "producer", m.producer)
+				"topic", p.Topic(), "partition", p.ID().Partition, "from", int64(b.BaseOffset()), "producer", m.Producer)
 		}
 		r.aborted[p.Topic()] = true
 		abort := record.EndTransaction{Type: record.ControlAbort}
-		marker := record.Batch(record.AppendEndTransaction(nil, m.producer.ID, m.producer.Epoch, abort, m.millis))
+		marker := record.Batch(record.AppendEndTransaction(nil, m.Producer.ID, m.Producer.Epoch, abort, m.Millis))
 		marker.SetBaseOffset(b.BaseOffset())
 		marker.SetLeaderEpoch(b.LeaderEpoch())
 		batches = slices.Concat(batches[:at], marker, next)
@@ -251,11 +251,18 @@ func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format
 	if err != nil {
 		return err
 	}
-	for b, rest, _ := record.Next(batches); b != nil && b.BaseOffset() < p.Tier.End; b, rest, _ = record.Next(rest) {
-		if m, ok, err := markerIn(&r.decided.codecs, b); err == nil && ok && !r.decided.commits(m) {
+	for b, err := range record.Batches(batches) {
+		var m record.Marker
+		if err == nil {
+			m, _, err = r.decided.codecs.ReadMarker(b)
+		}
+		if err != nil {
+			return fmt.Errorf("read %s: %w", o.Key, err)
+		}
+		if m.Offset < p.Tier.End && m.Commits() && !r.decided.commits(m) {
 			topic := img.TopicByID(e.Partition.Topic).Name
 			r.partial[topic] = true
-			if m.decision.IsZero() {
+			if m.Decision.IsZero() {
 				r.decided.force(m)
 			}
 		}

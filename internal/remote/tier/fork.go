@@ -242,9 +242,8 @@ func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis 
 					return
 				}
 				i++
-				for len(own) > 0 {
-					var batch record.Batch
-					if batch, own, err = record.Next(own); err == nil && batch.BaseOffset() >= o.End { // a shared object can have records beyond this topic's o.End
+				for batch, err := range record.Batches(own) {
+					if err == nil && batch.BaseOffset() >= o.End { // a shared object can have records beyond this topic's o.End
 						return
 					}
 					if !yield(batch, err) || err != nil {
@@ -275,9 +274,8 @@ func (p *forkedPartition) latest(ctx context.Context, o *format.Object) (int64, 
 	if err := s.Check(last, b); err != nil {
 		return 0, fmt.Errorf("read %s: %w", o.Key, err)
 	}
-	for len(b) > 0 {
-		var batch record.Batch
-		if batch, b, err = record.Next(b); err != nil {
+	for batch, err := range record.Batches(b) {
+		if err != nil {
 			return 0, fmt.Errorf("read %s: %w", o.Key, err)
 		}
 		if batch.BaseOffset() < o.End && batch.Count() > 0 {
@@ -348,7 +346,7 @@ const transactionMargin = time.Minute
 // transaction.max.timeout.ms, so it reads objects backwards only that far. It takes the age of an
 // object from its transaction markers, because producers can give records any timestamp.
 // It calls seen for each commit marker on the way.
-func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset, seen func(commit)) ([]format.Undecided, error) {
+func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset, seen func(record.Marker)) ([]format.Undecided, error) {
 	var objects []format.Object
 	for o, err := range p.objects(ctx, math.MinInt64) {
 		if err != nil {
@@ -401,7 +399,7 @@ func (p *forkedPartition) undecided(ctx context.Context, end kafka.Offset, seen 
 
 // transactions reads an object up to an offset. It returns the first offset of each transaction
 // that has no marker there, and the time of each producer's last marker.
-func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, end kafka.Offset, seen func(commit)) (
+func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, end kafka.Offset, seen func(record.Marker)) (
 	open map[kafka.ProducerID]kafka.Offset, ended map[kafka.ProducerID]int64, err error) {
 	open, ended = map[kafka.ProducerID]kafka.Offset{}, map[kafka.ProducerID]int64{}
 	for batch, err := range p.batches(ctx, o, math.MinInt64) {
@@ -411,10 +409,10 @@ func (p *forkedPartition) transactions(ctx context.Context, o *format.Object, en
 		if batch.BaseOffset() >= end {
 			break
 		}
-		if c, ok, err := commitIn(batch); err != nil {
+		if m, _, err := markerCodecs.ReadMarker(batch); err != nil {
 			return nil, nil, err
-		} else if ok {
-			seen(c)
+		} else if m.Commits() {
+			seen(m)
 		}
 		switch _, began := open[batch.ProducerID()]; {
 		case batch.Control():

@@ -204,7 +204,10 @@ func (p *forkedPartition) readPacks(ctx context.Context, lost format.Object, add
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			for b, rest, _ := record.Next(content); b != nil; b, rest, _ = record.Next(rest) {
+			for b, err := range record.Batches(content) {
+				if err != nil {
+					return err
+				}
 				add(b)
 			}
 			return nil
@@ -250,7 +253,7 @@ type batchRun struct {
 func (r *batchRun) findAborted() (decided int, err error) {
 	open := map[kafka.ProducerID]int{} // the index of each transaction's first batch
 	for i, b := range r.batches {
-		_, committed, err := commitIn(b)
+		m, _, err := markerCodecs.ReadMarker(b)
 		if err != nil {
 			return 0, err
 		}
@@ -258,7 +261,7 @@ func (r *batchRun) findAborted() (decided int, err error) {
 		switch {
 		case b.Control():
 			delete(open, b.ProducerID())
-			if began && !committed {
+			if began && !m.Commits() {
 				r.aborted = append(r.aborted, log.AbortedTransaction{ProducerID: b.ProducerID(),
 					FirstOffset: r.batches[first].BaseOffset(), LastOffset: b.BaseOffset()})
 			}

@@ -16,23 +16,6 @@ import (
 // partition's end, which name their transactions (record.Decision), and ends partition 0 before its
 // marker, too. That may leave out further markers, so it is repeated until nothing changes.
 
-// commit is a commit marker.
-type commit struct {
-	offset   kafka.Offset
-	producer kafka.ProducerID
-	decision record.Decision // zero if the cluster wrote no cuts at that time
-	millis   int64
-}
-
-// commitIn returns the commit marker that a batch is; ok is false for other batches.
-func commitIn(b record.Batch) (c commit, ok bool, err error) {
-	if !b.Control() || !b.HasProducerID() {
-		return c, false, nil
-	}
-	end, millis, ok, err := markerCodecs.ReadEndTransaction(b)
-	return commit{b.BaseOffset(), b.ProducerID(), end.Decision, millis}, ok && end.Type == record.ControlCommit, err
-}
-
 // markerCodecs stays empty, because markers are not compressed.
 var markerCodecs record.Codecs
 
@@ -42,7 +25,7 @@ type restoring struct {
 	Restored
 	found   bool               // the uploaded records reach beyond the time of the restore
 	open    []format.Undecided // the transactions that are open at Tier.End
-	commits []commit           // the last markers before Tier.End, in any order
+	commits []record.Marker    // the last commit markers before Tier.End, in any order
 	omitted omitted            // by the markers from Tier.End on
 	fillers []filler
 }
@@ -51,7 +34,7 @@ type restoring struct {
 func (p *restoring) survey(ctx context.Context) (err error) {
 	p.commits, p.open = nil, nil
 	if !p.Tier.Empty() {
-		p.open, err = p.undecided(ctx, p.Tier.End, func(c commit) { p.commits = append(p.commits, c) })
+		p.open, err = p.undecided(ctx, p.Tier.End, func(c record.Marker) { p.commits = append(p.commits, c) })
 	}
 	return err
 }
@@ -66,9 +49,9 @@ func (o omitted) add(producer kafka.ProducerID, d record.Decision) {
 	}
 }
 
-func (o omitted) has(c commit) bool {
-	first := o[c.producer]
-	return !first.IsZero() && first.Cluster == c.decision.Cluster && !c.decision.Before(first)
+func (o omitted) has(c record.Marker) bool {
+	first := o[c.Producer.ID]
+	return !first.IsZero() && first.Cluster == c.Decision.Cluster && !c.Decision.Before(first)
 }
 
 // lookAhead reads the markers after the partition's end, until its open transactions have ended and
@@ -89,10 +72,10 @@ func (p *restoring) lookAhead(ctx context.Context, r *Restore, last int64) (ende
 			if !b.Control() || b.BaseOffset() < p.Tier.End {
 				continue
 			}
-			if c, ok, err := commitIn(b); err != nil {
+			if c, _, err := markerCodecs.ReadMarker(b); err != nil {
 				return false, err
-			} else if ok {
-				p.omitted.add(c.producer, c.decision)
+			} else if c.Commits() {
+				p.omitted.add(c.Producer.ID, c.Decision)
 			}
 			open = slices.DeleteFunc(open, func(t format.Undecided) bool { return t.Producer == b.ProducerID() })
 			if len(open) == 0 && b.MaxTimestamp() > last+transactionMargin.Milliseconds() {
@@ -122,7 +105,7 @@ func (m *Manager) keepTransactionsWhole(ctx context.Context, r *Restore, all []*
 	last := record.NoTimestamp
 	for _, p := range all {
 		for _, c := range p.commits {
-			last = max(last, c.millis)
+			last = max(last, c.Millis)
 		}
 	}
 	if last == record.NoTimestamp || len(all) == 1 {
@@ -162,9 +145,9 @@ func lowerEnds(all []*restoring) {
 		}
 	}
 	for _, p := range all {
-		p.Unmatched = slices.ContainsFunc(p.commits, func(c commit) bool {
-			_, continues := out[c.producer]
-			return continues && c.decision.IsZero()
+		p.Unmatched = slices.ContainsFunc(p.commits, func(c record.Marker) bool {
+			_, continues := out[c.Producer.ID]
+			return continues && c.Decision.IsZero()
 		})
 	}
 }
@@ -174,13 +157,13 @@ func lowerEnds(all []*restoring) {
 func (p *restoring) omit(out omitted) bool {
 	end := p.Tier.End
 	for _, c := range p.commits {
-		if c.offset >= p.Tier.Start && out.has(c) {
-			end = min(end, c.offset)
+		if c.Offset >= p.Tier.Start && out.has(c) {
+			end = min(end, c.Offset)
 		}
 	}
 	for _, c := range p.commits {
-		if c.offset >= end {
-			out.add(c.producer, c.decision)
+		if c.Offset >= end {
+			out.add(c.Producer.ID, c.Decision)
 		}
 	}
 	lowered := p.Tier.End - end

@@ -23,8 +23,7 @@ type completeness struct {
 
 // add checks the next batches of the object.
 func (c *completeness) add(batches []byte) error {
-	for len(batches) > 0 {
-		b, rest, err := record.Next(batches)
+	for b, err := range record.Batches(batches) {
 		if err == nil {
 			err = c.checkTransaction(b)
 		}
@@ -33,7 +32,7 @@ func (c *completeness) add(batches []byte) error {
 		}
 		c.reach(b.BaseOffset())
 		c.compacted = c.compacted || b.Count() != b.LastOffsetDelta()+1 // the topic was compacted earlier
-		c.next, batches = b.NextOffset(), rest
+		c.next = b.NextOffset()
 	}
 	return nil
 }
@@ -47,7 +46,7 @@ func (c *completeness) checkTransaction(b record.Batch) error {
 		}
 		return nil
 	}
-	m, _, ok, err := c.codecs.ReadEndTransaction(b)
+	m, ok, err := c.codecs.ReadMarker(b)
 	if err != nil || !ok {
 		return err
 	}
@@ -55,7 +54,7 @@ func (c *completeness) checkTransaction(b record.Batch) error {
 	listed := func(a log.AbortedTransaction) bool {
 		return a.ProducerID == id && a.FirstOffset <= first && a.LastOffset == b.BaseOffset()
 	}
-	if open && m.Type == record.ControlAbort && !slices.ContainsFunc(c.s.Aborted, listed) {
+	if open && !m.Commits() && !slices.ContainsFunc(c.s.Aborted, listed) {
 		return fmt.Errorf("it does not show that the transaction at the offsets %d to %d was aborted", first, b.BaseOffset())
 	}
 	return nil

@@ -120,10 +120,10 @@ func (p *Partition) readTombstones(l *log.Log, from, to kafka.Offset) (tombstone
 		if err = errors.Join(err, p.cleanPace(int64(len(batches)))); err != nil {
 			return nil, from, err
 		}
-		for rest := batches; len(rest) > 0; {
-			var b record.Batch
-			if b, rest, err = record.Next(rest); err == nil {
-				err = found.add(&filter, b, aborted)
+		aborts := record.NewAbortFilter(aborted)
+		for b, err := range record.Batches(batches) {
+			if err == nil && !b.Control() && !aborts.Aborts(b) {
+				err = found.add(&filter, b)
 			}
 			if err != nil {
 				return nil, from, err
@@ -134,13 +134,7 @@ func (p *Partition) readTombstones(l *log.Log, from, to kafka.Offset) (tombstone
 	return found, from, nil
 }
 
-func (t tombstones) add(filter *record.Filter, b record.Batch, aborted []log.AbortedTransaction) error {
-	covers := func(a log.AbortedTransaction) bool {
-		return a.ProducerID == b.ProducerID() && a.FirstOffset <= b.LastOffset() && b.BaseOffset() <= a.LastOffset
-	}
-	if b.Control() || b.Transactional() && slices.ContainsFunc(aborted, covers) {
-		return nil
-	}
+func (t tombstones) add(filter *record.Filter, b record.Batch) error {
 	return filter.Each(b, func(e *record.Entry) bool {
 		if e.Null && e.Key != nil {
 			t[sha256.Sum256(e.Key)] = kafka.EpochOffset{Epoch: b.LeaderEpoch(), Offset: e.Offset}

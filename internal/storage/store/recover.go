@@ -282,9 +282,8 @@ func (pl *plan) postpone() error {
 			return fmt.Errorf("replay WAL record %d (append of partition %s): offset %d to %d, the log ends at %d: %w",
 				rec.LSN, op.id, op.first, op.end, end, log.ErrNotAtEnd)
 		case op.kind == opAppend && op.end > end:
-			for len(batches) > 0 {
-				var b record.Batch
-				if b, batches, err = record.Next(batches); err != nil {
+			for b, err := range record.Batches(batches) {
+				if err != nil {
 					return fmt.Errorf("WAL record %d, an append to partition %s: %w", rec.LSN, op.id, err)
 				}
 				if e := b.LeaderEpoch(); e >= 0 && e != epoch.Epoch {

@@ -388,9 +388,8 @@ func eachBatch(ctx context.Context, l *log.Log, visit func(end kafka.Offset, b r
 		if buf, next, err = l.ReadCopy(buf[:0], from, 1<<20, l.LogEnd(), true); err != nil {
 			return end, fmt.Errorf("cannot read offset %d: %w", from, err)
 		}
-		for rest := buf; len(rest) > 0; {
-			var b record.Batch
-			if b, rest, err = record.Next(rest); err != nil {
+		for b, err := range record.Batches(buf) {
+			if err != nil {
 				return end, fmt.Errorf("no batch at offset %d: %w", end, err)
 			}
 			if err = visit(end, b); err != nil {

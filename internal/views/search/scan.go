@@ -379,12 +379,13 @@ func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error
 
 // reader reads committed batches of a log. It reuses its memory.
 type reader struct {
-	codecs *record.Codecs
-	batch  []byte
-	plain  []byte
-	since  int64 // leave out batches whose records are all older
-	scan   query.Scanner
-	staged staged
+	codecs  *record.Codecs
+	batch   []byte
+	plain   []byte
+	since   int64 // leave out batches whose records are all older
+	scan    query.Scanner
+	staged  staged
+	aborted record.AbortFilter[log.AbortedTransaction]
 }
 
 // Sizes of single reads, in bytes. With the largest size, the records are still in the processor's
@@ -431,13 +432,12 @@ func (r *reader) read(ctx context.Context, l Log, from, to kafka.Offset, expecte
 }
 
 func (r *reader) batches(all []byte, from, to kafka.Offset, aborted []log.AbortedTransaction, visit func(record.Batch, []byte) bool) (more bool, err error) {
-	for len(all) > 0 {
-		var b record.Batch
-		if b, all, err = record.Next(all); err != nil {
-			return false, err
-		}
+	r.aborted.Reset(aborted)
+	for b, err := range record.Batches(all) {
 		switch {
-		case b.NextOffset() <= from || b.Control() || b.MaxTimestamp() < r.since || isAborted(b, aborted):
+		case err != nil:
+			return false, err
+		case b.NextOffset() <= from || b.Control() || b.MaxTimestamp() < r.since || r.aborted.Aborts(b):
 			continue
 		case b.BaseOffset() >= to:
 			return false, nil
@@ -453,16 +453,4 @@ func (r *reader) batches(all []byte, from, to kafka.Offset, aborted []log.Aborte
 		}
 	}
 	return true, nil
-}
-
-func isAborted(b record.Batch, aborted []log.AbortedTransaction) bool {
-	if !b.Transactional() {
-		return false
-	}
-	for i := range aborted {
-		if a := &aborted[i]; a.ProducerID == b.ProducerID() && a.FirstOffset <= b.BaseOffset() && b.BaseOffset() <= a.LastOffset {
-			return true
-		}
-	}
-	return false
 }

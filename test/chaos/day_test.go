@@ -339,7 +339,7 @@ func (d *day) replaceDisk() {
 // while it runs. All nodes are on one disk, which would hold up their syncs to free the rest at
 // once.
 func (d *day) awaitFreed(m *node.Member) {
-	d.cluster.Eventually("deleted files are closed", func(context.Context) error {
+	d.cluster.Within(5*node.Patience, "deleted files are closed", func(context.Context) error {
 		descriptors, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", m.Pid()))
 		for _, fd := range descriptors {
 			if name, _ := os.Readlink(fd); strings.HasSuffix(name, ".log (deleted)") || strings.HasSuffix(name, ".wal (deleted)") {

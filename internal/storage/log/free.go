@@ -12,6 +12,12 @@ import (
 // syncs for a fifth of a second when a gigabyte is deleted at once. So a large file is deleted in
 // steps: its name first, and then its blocks from the end, while it is still open. If the process
 // exits meanwhile, the file system frees the rest.
+//
+// A step also frees the file's cached pages. Many virtual machines hand free memory back to their
+// host every two seconds (free page reporting), and their disk may stand still meanwhile. Suppose
+// that a topic with 2.6 GB in the page cache is freed at 200 MB/s. Each step takes a millisecond,
+// and yet syncs wait for up to a quarter of a second, at other times. The steps' duration does not
+// show that cost, so cached steps have a slower pace of their own.
 const (
 	// freeAtOnce is the size up to which a file is deleted at once.
 	freeAtOnce = 4 << 20
@@ -28,6 +34,10 @@ const (
 	// freeWithin is the time in which all waiting blocks should be freed. The more bytes wait, the
 	// shorter the pauses.
 	freeWithin = 10 * time.Second
+	// freeCachedPause is the pause after a step that was cached, which frees 20 MB/s. It gets
+	// shorter if the waiting blocks would take longer than freeCachedWithin.
+	freeCachedPause  = 100 * time.Millisecond
+	freeCachedWithin = 2 * time.Minute
 	// freeMax is the maximum number of files that can wait to be freed in steps. Further files are
 	// deleted at once.
 	freeMax = 128
@@ -150,13 +160,15 @@ func (f *Files) shrink(file vfs.File) int64 {
 		return size
 	}
 	for size > freeStep && !f.ended() {
-		began, step := time.Now(), (size-1)%freeStep+1
+		step := (size-1)%freeStep + 1
+		cached := file.Cached(size-step, step)
+		began := time.Now()
 		if file.Truncate(size-step) != nil {
 			return size
 		}
 		size -= step
 		select {
-		case <-time.After(f.freed(step, time.Since(began))):
+		case <-time.After(f.freed(step, cached, time.Since(began))):
 		case <-f.done:
 		}
 	}
@@ -164,14 +176,19 @@ func (f *Files) shrink(file vfs.File) int64 {
 }
 
 // freed accounts for a step, and returns the pause after it.
-func (f *Files) freed(step int64, took time.Duration) time.Duration {
+func (f *Files) freed(step int64, cached bool, took time.Duration) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.freeingBytes -= step
 	if f.mu.hurry || len(f.mu.freeing) > freeMax/2 {
 		return freePause
 	}
-	return max(freePause, min(freeIdle*took, freeWithin/time.Duration(f.mu.freeingBytes/freeStep+1), freePauseMax))
+	steps := time.Duration(f.mu.freeingBytes/freeStep + 1)
+	pause := max(freePause, min(freeIdle*took, freeWithin/steps, freePauseMax))
+	if cached {
+		return max(pause, min(freeCachedPause, freeCachedWithin/steps))
+	}
+	return pause
 }
 
 // Hurry sets whether the space of deleted files is needed so urgently that freeing it may delay

@@ -21,6 +21,7 @@ type truncations struct {
 	mu     sync.Mutex
 	sizes  []int64
 	closed bool
+	cached bool // all files are in the page cache
 }
 
 type truncated struct {
@@ -47,6 +48,8 @@ func (f truncated) Truncate(size int64) error {
 	f.of.sizes = append(f.of.sizes, size)
 	return f.File.Truncate(size)
 }
+
+func (f truncated) Cached(int64, int64) bool { return f.of.cached }
 
 func (f truncated) Close() error {
 	f.of.mu.Lock()
@@ -163,6 +166,52 @@ func TestRemovesFileInSteps(t *testing.T) {
 	})
 }
 
+// A virtual machine's disk can stand still while the host takes freed memory back, so cached files
+// are freed slowly, unless their space is needed.
+func TestCachedFilesAreFreedSlowly(t *testing.T) {
+	const size = 100 << 20
+	for _, c := range []struct {
+		name          string
+		cached, hurry bool
+		least, most   int64 // bytes that are freed in a second
+	}{
+		{"cached", true, false, 16 << 20, 24 << 20},
+		{"not cached", false, false, size, size},
+		{"cached, on a full disk", true, true, size, size},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			name := filepath.Join(t.TempDir(), "file")
+			if err := errors.Join(os.WriteFile(name, nil, 0o644), os.Truncate(name, size)); err != nil {
+				t.Fatal(err)
+			}
+			disk := &truncations{cached: c.cached}
+			files := NewFiles(disk, 8, nil)
+			files.Hurry(c.hurry)
+			if err := files.Remove(name); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			if freed := size - files.Freeing(); freed < c.least || freed > c.most {
+				t.Errorf("%s: %d bytes were freed in a second, want %d to %d", c.name, freed, c.least, c.most)
+			}
+			time.Sleep(time.Minute)
+			disk.inSteps(t, size)
+		})
+	}
+}
+
+// Retention on a busy node deletes far more than the slow pace would free.
+func TestCachedFilesDoNotPileUp(t *testing.T) {
+	for _, waiting := range []int64{4 << 30, 40 << 30} {
+		f := NewFiles(vfs.OS{}, 8, nil)
+		f.mu.freeingBytes = waiting
+		pause := f.freed(freeStep, true, time.Millisecond)
+		if all := pause * time.Duration(waiting/freeStep); all > freeCachedWithin {
+			t.Errorf("with pauses of %v, freeing %d bytes takes %v", pause, waiting, all)
+		}
+	}
+}
+
 // Syncs wait while a disk frees blocks, so it gets little of its time for that, unless the space is
 // needed or the deleted files pile up.
 func TestPauseAfterFreeing(t *testing.T) {
@@ -185,7 +234,7 @@ func TestPauseAfterFreeing(t *testing.T) {
 		f := NewFiles(vfs.OS{}, 8, nil)
 		f.mu.freeing, f.mu.freeingBytes = make([]vfs.File, c.files), c.steps*freeStep
 		f.Hurry(c.hurry)
-		if got := f.freed(freeStep, c.took); got != c.want {
+		if got := f.freed(freeStep, false, c.took); got != c.want {
 			t.Errorf("%s: the pause is %v, want %v", c.name, got, c.want)
 		}
 	}

@@ -1,0 +1,10 @@
+// Package compare measures chronik beside Apache Kafka (`make compare`), and prints the tables of
+// docs/reference/benchmarks.md. It asserts no time, but each round checks that its work was done.
+//
+// TestEveryday runs what applications do on one node of each product, in alternating rounds.
+// TestOperations measures what happens rarely and takes long, with new brokers for each round.
+// Both products keep their default durability: chronik fsyncs before it acknowledges, and Apache
+// Kafka does not. product_test.go has the settings that differ from the defaults, and why.
+//
+// The suite needs Linux. Start reading at everyday_test.go and operations_test.go.
+package compare

@@ -214,6 +214,9 @@ func (s *Streams) keepPace() {
 		case <-s.ctx.Done():
 			return
 		case <-tick.C():
+			// Traffic is also measured while nothing is copied. Otherwise the next copy would take
+			// the records of the last hours for present traffic, and begin throttled.
+			s.traffic.rate(s.clock.Now(), s.hot.Load())
 			s.pacer.read(reading{s.clock.Now(), s.o.Syncs(), s.stats.limitedBytes.Load() + s.stats.copiesReceived.Load(), s.hot.Load()})
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/rebalance"
+	"chronik/internal/storage/wal"
 )
 
 // movingImage has one partition, led by broker 1, that a reassignment adds broker 2 to, with a
@@ -175,6 +176,21 @@ func TestTrafficOutlastsAStall(t *testing.T) {
 			t.Errorf("after %d ms: %.0f bytes per second", step.millis, rate)
 		}
 	}
+}
+
+// A copy that begins after the producers have stopped has no limit from its first frame on.
+func TestPastTrafficLimitsNoCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStreams(Options{Syncs: func() wal.Syncs { return wal.Syncs{} }}, nil)
+		s.ctx = t.Context()
+		go s.keepPace()
+		s.hot.Add(1 << 30)
+		time.Sleep(trafficPause + 2*paceInterval)
+		lagging := limit{&s.sent.catchUp, rebalance.Automatic, &s.lagging}
+		if _, normal := s.check(s.clock.Now(), &lagging); normal > 0 {
+			t.Errorf("the copy is limited to %.0f bytes per second", normal)
+		}
+	})
 }
 
 // Hurry lifts the automatic limit of replicas that lag for a short time, and no other limit.

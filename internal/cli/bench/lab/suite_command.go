@@ -29,7 +29,7 @@ partitions, it measures delay, CPU time and disk writes at fixed rates, and the
 highest sustained rate on this disk and on a limited one. With --peer, it
 alternates with another broker, whose data must be on the disk of --dir. As
 root, it moves all brokers into cgroups of its own until the end.
-docs/reference/benchmarks.md describes the method.
+docs/internals/performance.md describes the method.
 
 With --workloads, it measures short rounds of many kinds of requests at full
 speed instead, each alternating with its reference.

@@ -5,5 +5,5 @@
 // delay counts from that time, so a stall shows in all records that it holds up.
 //
 // Start reading at [Run], which measures one rate, and at [Comparison], which decides on the runs
-// and does no I/O itself. docs/reference/benchmarks.md describes the method.
+// and does no I/O itself. docs/internals/performance.md describes the method.
 package steady

@@ -332,9 +332,11 @@ func lz4Level(l Level) lz4.CompressionLevel {
 	return levels[min(max(int(l), 1), len(levels))-1]
 }
 
+// zstdLevel returns the level of the zstd package. It never selects SpeedUltraCompression, which is
+// up to 40 times as slow as the level below, while the connection's requests wait.
 func zstdLevel(l Level) zstd.EncoderLevel {
 	if l == 0 {
 		return zstd.SpeedDefault
 	}
-	return zstd.EncoderLevelFromZstd(int(l))
+	return min(zstd.EncoderLevelFromZstd(int(l)), zstd.SpeedBestCompression)
 }

@@ -171,3 +171,9 @@ func TestZstdFarReferences(t *testing.T) {
 		}
 	}
 }
+
+func TestHighestZstdLevel(t *testing.T) {
+	if got := zstdLevel(22); got != zstd.SpeedBestCompression {
+		t.Errorf("level 22 selects the encoder %s, want %s", got, zstd.SpeedBestCompression)
+	}
+}

@@ -1,9 +1,7 @@
 package record
 
 import (
-	"bytes"
 	"io"
-	"sync"
 
 	"chronik/internal/base/kafka"
 )
@@ -27,39 +25,58 @@ type walker struct {
 	unfinished bool // the inspector has not seen all records
 }
 
-// walk checks uncompressed records without copying or allocating. It is the hot path of Produce:
-// lengths and deltas of one or two bytes, the most common ones, are decoded inline.
+// walk checks uncompressed records without copying or allocating.
 func (w *walker) walk(data []byte) error {
 	w.max = NoTimestamp
-	p := 0
-	for i := int32(0); i < w.count; i++ {
-		var size, n int32
-		if p+2 <= len(data) && data[p+1] < 0x80 && data[p] >= 0x80 {
-			u := uint32(data[p]&0x7f) | uint32(data[p+1])<<7
-			size = int32(u>>1) ^ -int32(u&1)
-			p += 2
-		} else if size, p = varint32(data, p); p < 0 {
+	i, rest, err := w.walkWhole(0, data)
+	switch {
+	case err != nil:
+		return err
+	case i < w.count:
+		size, p := varint32(rest, 0)
+		if p < 0 {
 			return errEnd(i)
 		}
+		return errSize(i, size, len(rest)-p)
+	case len(rest) > 0:
+		return kafka.ErrInvalidRecord.With("%d bytes after the last of %d records", len(rest), w.count)
+	}
+	return nil
+}
+
+// walkWhole checks the records from number i on, up to the first one that data does not contain
+// completely. It returns the number of that record, and the bytes from its start on. It is the hot
+// path of Produce: lengths and deltas of one or two bytes, the most common ones, are decoded
+// inline.
+func (w *walker) walkWhole(i int32, data []byte) (next int32, rest []byte, err error) {
+	for ; i < w.count; i++ {
+		var size, n int32
+		p := 2
+		if len(data) >= 2 && data[1] < 0x80 && data[0] >= 0x80 {
+			u := uint32(data[0]&0x7f) | uint32(data[1])<<7
+			size = int32(u>>1) ^ -int32(u&1)
+		} else if size, p = varint32(data, 0); p < 0 {
+			break
+		}
 		if size < 0 || int64(size) > int64(len(data)-p) {
-			return errSize(i, size, len(data)-p)
+			break
 		}
 		r := data[p : p+int(size)]
-		p += int(size)
+		data = data[p+int(size):]
 
 		var delta int64
 		q := 2 // skip the unused attributes byte and a one-byte timestamp delta
 		if len(r) > 1 && r[1] < 0x80 {
 			delta = int64(r[1]>>1) ^ -int64(r[1]&1)
 		} else if delta, q = varint(r, 1); q < 0 {
-			return errRecord(i)
+			return i, nil, errRecord(i)
 		}
 		if u := uint32(i) << 1; u < 0x80 && q < len(r) && r[q] == byte(u) {
 			q++
 		} else if u >= 0x80 && u < 0x4000 && q+2 <= len(r) && r[q] == byte(u|0x80) && r[q+1] == byte(u>>7) {
 			q += 2
 		} else if d, behind := varint32(r, q); behind < 0 || d != i {
-			return errRecordOffset(i)
+			return i, nil, errRecordOffset(i)
 		} else {
 			q = behind
 		}
@@ -69,7 +86,7 @@ func (w *walker) walk(data []byte) error {
 		} else {
 			keySize, q = varint32(r, q)
 			if q < 0 || int64(keySize) > int64(len(r)-q) {
-				return errRecord(i)
+				return i, nil, errRecord(i)
 			}
 			keyAt = q
 			q += int(max(keySize, 0))
@@ -79,26 +96,23 @@ func (w *walker) walk(data []byte) error {
 			n = int32(u>>1) ^ -int32(u&1)
 			q += 2
 		} else if n, q = varint32(r, q); q < 0 {
-			return errRecord(i)
+			return i, nil, errRecord(i)
 		}
 		if int64(n) > int64(len(r)-q) {
-			return errRecord(i)
+			return i, nil, errRecord(i)
 		}
 		valueAt := q
 		q += int(max(n, 0))
 		// Most records have no headers, which is a single 0.
 		if (q != len(r)-1 || r[q] != 0) && headers(r, q) != len(r) {
-			return errRecord(i)
+			return i, nil, errRecord(i)
 		}
 		w.take(i, delta, keySize < 0)
 		if w.inspector != nil && !w.exempt.passes(r, span{keyAt, keySize}, span{valueAt, n}) {
 			w.inspect(i, r)
 		}
 	}
-	if p != len(data) {
-		return kafka.ErrInvalidRecord.With("%d bytes after the last of %d records", len(data)-p, w.count)
-	}
-	return nil
+	return i, data, nil
 }
 
 // take checks the timestamp and key of a record.
@@ -234,69 +248,6 @@ func (w *walker) inspect(i int32, r []byte) {
 	}
 }
 
-// gatherShared is the record size, in bytes, up to which any number of streams may buffer a record
-// at the same time. Only one stream at a time buffers a larger record, because a small compressed
-// request can contain a record of hundreds of megabytes.
-const gatherShared = 2 << 20
-
-// gather makes the window contain the next n bytes. If it returns false, err is set.
-func (s *stream) gather(n int) bool {
-	for s.end-s.p < n {
-		if s.err != nil {
-			return false
-		}
-		if s.p > 0 {
-			s.p, s.end = 0, copy(s.buf, s.buf[s.p:s.end])
-		}
-		if s.end == len(s.buf) { // grow with the data, not with the length that the record claims
-			s.grow()
-		}
-		var read int
-		read, s.err = s.r.Read(s.buf[s.end:])
-		s.end += read
-		if s.left -= int64(read); s.left < 0 {
-			s.p, s.end, s.err = 0, 0, errTooMuchOutput
-		}
-	}
-	return true
-}
-
-func (s *stream) grow() {
-	size := 2 * len(s.buf)
-	if size <= cap(s.buf) {
-		s.buf = s.buf[:size]
-		return
-	}
-	if len(s.buf) == gatherShared {
-		s.large.Lock()
-	}
-	s.buf = append(make([]byte, 0, size), s.buf...)[:size]
-}
-
-// shrink returns the window to its normal size after a large record, and lets other streams hold
-// large records again.
-func (s *stream) shrink() {
-	if len(s.buf) > gatherShared {
-		s.buf = make([]byte, streamWindow)
-		s.large.Unlock()
-	}
-	s.buf = s.buf[:streamWindow]
-}
-
-// streamWindow is the memory for validating a compressed batch, without the decoder's own, in
-// bytes.
-const streamWindow = 32 << 10
-
-// stream reads records from a decoder through a window of fixed size and counts the bytes consumed.
-type stream struct {
-	r      io.Reader
-	buf    []byte
-	p, end int         // the unread bytes are buf[p:end]
-	left   int64       // bytes that may still be decoded
-	err    error       // the first error; io.EOF at the end of the input
-	large  *sync.Mutex // locked while buf exceeds gatherShared
-}
-
 // walkCompressed applies the checks of walk to compressed records without decompressing them into
 // memory as a whole. It returns how many bytes of data contain the records: Kafka's clients and
 // brokers ignore the bytes after a gzip, lz4 or snappy stream.
@@ -309,70 +260,32 @@ func (c *Codecs) walkCompressed(w *walker, codec Codec, data []byte, limit int64
 		}
 		data = data[:n]
 	}
-	c.decoders.take()
-	defer c.decoders.release()
 	fresh := *w
-	windows, n := c.windows(limit)
-	used, again, err := c.walkOnce(w, codec, data, limit, windows[0])
-	for i := 1; again && i < n; i++ {
+	used, err = c.readStream(codec, data, limit, func(s *stream) error {
 		*w = fresh
-		used, again, err = c.walkOnce(w, codec, data, limit, windows[i])
-	}
+		return w.walkStream(s)
+	})
 	if err != nil && codec == LZ4 && len(data) < given {
 		err = kafka.ErrInvalidRecord.With("%v; %d bytes after the lz4 frame: all records of a batch must be in one frame", err, given-len(data))
 	}
 	return used, err
 }
 
-func (c *Codecs) walkOnce(w *walker, codec Codec, data []byte, limit int64, window uint64) (used int, again bool, err error) {
-	src := bytes.NewReader(data)
-	r, err := c.open(codec, src, window, limit)
-	if err != nil {
-		return 0, err == errTooMuchOutput, decodeError(codec, err, limit)
-	}
-	defer r.put()
-	s, ok := c.walk.Get().(*stream)
-	if !ok {
-		s = &stream{buf: make([]byte, streamWindow), large: &c.large}
-	}
-	s.r, s.p, s.end, s.left, s.err = r, 0, 0, limit, nil
-	defer func() { s.r = nil; s.shrink(); c.walk.Put(s) }()
-	err = w.walkStream(s)
-	switch {
-	case err == nil && (codec == Gzip || codec == Snappy):
-		return len(data) - src.Len(), false, nil
-	case err == nil:
-		return len(data), false, nil
-	case s.err != nil && s.err != io.EOF:
-		return 0, s.err != errTooMuchOutput && r.needsMemory(s.err), decodeError(codec, s.err, limit)
-	}
-	return 0, false, err
-}
-
+// walkStream checks the records that lie in the window like uncompressed ones. Only a record that
+// crosses the end of the window is read field by field, which takes five times as long.
 func (w *walker) walkStream(s *stream) error {
 	w.max = NoTimestamp
-	for i := int32(0); i < w.count; i++ {
-		size, ok := s.varint(maxVarint32)
-		if !ok {
-			return errEnd(i)
-		}
-		if size < 0 {
-			return errSize(i, int32(size), s.end-s.p)
-		}
-		if w.inspector != nil && int(size) > s.end-s.p && !s.gather(int(size)) {
-			return errRecord(i)
-		}
-		start := s.taken()
-		delta, key, value, err := w.streamRecord(s, i)
+	for i := int32(0); ; i++ {
+		next, rest, err := w.walkWhole(i, s.buf[s.p:s.end])
 		if err != nil {
 			return err
 		}
-		if s.taken()-start != size {
-			return errRecord(i)
+		s.p = s.end - len(rest)
+		if i = next; i >= w.count {
+			break
 		}
-		w.take(i, delta, key.size < 0)
-		if w.inspector != nil && !w.exempt.passes(s.buf[:s.p], key, value) {
-			w.inspect(i, s.buf[s.p-int(size):s.p])
+		if err := w.walkCrossing(s, i); err != nil {
+			return err
 		}
 	}
 	if s.more() {
@@ -380,6 +293,33 @@ func (w *walker) walkStream(s *stream) error {
 	}
 	if s.err != io.EOF {
 		return s.err // the decoder's own checksum comes after the last byte
+	}
+	return nil
+}
+
+// walkCrossing checks record i, which may extend beyond the window.
+func (w *walker) walkCrossing(s *stream, i int32) error {
+	size, ok := s.varint(maxVarint32)
+	if !ok {
+		return errEnd(i)
+	}
+	if size < 0 {
+		return errSize(i, int32(size), s.end-s.p)
+	}
+	if w.inspector != nil && int(size) > s.end-s.p && !s.gather(int(size)) {
+		return errRecord(i)
+	}
+	start := s.taken()
+	delta, key, value, err := w.streamRecord(s, i)
+	if err != nil {
+		return err
+	}
+	if s.taken()-start != size {
+		return errRecord(i)
+	}
+	w.take(i, delta, key.size < 0)
+	if w.inspector != nil && !w.exempt.passes(s.buf[:s.p], key, value) {
+		w.inspect(i, s.buf[s.p-int(size):s.p])
 	}
 	return nil
 }
@@ -418,75 +358,4 @@ func (w *walker) streamRecord(s *stream, i int32) (delta int64, key, value span,
 		}
 	}
 	return delta, key, value, nil
-}
-
-// taken returns the number of bytes consumed, plus a constant. Only differences are meaningful.
-func (s *stream) taken() int64 { return -s.left - int64(s.end-s.p) }
-
-// more reports whether the window has at least one byte, after reading more if necessary. If not,
-// err is set.
-func (s *stream) more() bool {
-	for s.p == s.end {
-		if s.err != nil {
-			return false
-		}
-		n, err := s.r.Read(s.buf)
-		s.p, s.end, s.err = 0, n, err
-		if s.left -= int64(n); s.left < 0 {
-			s.p, s.end, s.err = 0, 0, errTooMuchOutput
-		}
-	}
-	return true
-}
-
-// varint decodes a zigzag varint of at most most bytes.
-func (s *stream) varint(most int) (int64, bool) {
-	if most == maxVarint32 && s.end-s.p >= maxVarint32 {
-		v, p := varint32(s.buf[:s.end], s.p)
-		if p < 0 {
-			return 0, false
-		}
-		s.p = p
-		return int64(v), true
-	}
-	if most != maxVarint32 && s.end-s.p >= most {
-		v, p := varint(s.buf[:s.end], s.p)
-		if p < 0 {
-			return 0, false
-		}
-		s.p = p
-		return v, true
-	}
-	var tmp [10]byte
-	for n := 0; n < most; {
-		if !s.more() {
-			return 0, false
-		}
-		tmp[n] = s.buf[s.p]
-		s.p++
-		n++
-		if tmp[n-1] >= 0x80 {
-			continue
-		}
-		if most == maxVarint32 {
-			v, _ := varint32(tmp[:n], 0)
-			return int64(v), true
-		}
-		v, _ := varint(tmp[:n], 0)
-		return v, true
-	}
-	return 0, false
-}
-
-// skip consumes n bytes; none if n is negative, which stands for null.
-func (s *stream) skip(n int64) bool {
-	for n > 0 {
-		if !s.more() {
-			return false
-		}
-		step := min(n, int64(s.end-s.p))
-		s.p += int(step)
-		n -= step
-	}
-	return true
 }

@@ -196,6 +196,10 @@ func errEnd(i int32) error {
 	return kafka.ErrInvalidRecord.With("the record batch ends before record %d", i)
 }
 
+func errAfterLast(count int32) error {
+	return kafka.ErrInvalidRecord.With("bytes after the last of %d records", count)
+}
+
 func errSize(i, size int32, left int) error {
 	return kafka.ErrInvalidRecord.With("record %d claims %d bytes, %d are left", i, size, left)
 }
@@ -289,7 +293,7 @@ func (w *walker) walkStream(s *stream) error {
 		}
 	}
 	if s.more() {
-		return kafka.ErrInvalidRecord.With("bytes after the last of %d records", w.count)
+		return errAfterLast(w.count)
 	}
 	if s.err != io.EOF {
 		return s.err // the decoder's own checksum comes after the last byte

@@ -145,13 +145,8 @@ func (r *Reader) searchBatches(b []byte, millis int64, from kafka.Offset) (found
 		if batch.MaxTimestamp() < millis || batch.NextOffset() <= from {
 			continue
 		}
-		for rec, err := range r.o.Codecs.Records(batch, 0) {
-			if err != nil {
-				return found, false, err
-			}
-			if rec.Timestamp >= millis && rec.Offset >= from {
-				return kafka.TimestampOffset{Timestamp: rec.Timestamp, Offset: rec.Offset, LeaderEpoch: batch.LeaderEpoch()}, true, nil
-			}
+		if found, ok, err = r.o.Codecs.Search(batch, millis, from); ok || err != nil {
+			return found, ok, err
 		}
 	}
 	return found, false, nil

@@ -3,6 +3,7 @@ package log
 import (
 	"errors"
 	"slices"
+	"sync"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -58,6 +59,13 @@ func (l *Log) offsetForTimestamp(millis int64, limit kafka.Offset) (kafka.Timest
 	return kafka.TimestampOffset{}, false, nil
 }
 
+// searchBuffers hold the batch in which a search ends. Allocating a buffer for each search takes
+// longer than reading the batch.
+var searchBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// searchBufferMax is the size of the largest buffer that is kept in searchBuffers, in bytes.
+const searchBufferMax = 2 << 20
+
 // searchTimestamp returns the first record of a segment with a timestamp of at least millis. The
 // index skips the intervals whose largest timestamp so far is lower.
 func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafka.TimestampOffset, bool, error) {
@@ -77,6 +85,14 @@ func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafk
 	defer s.data.release()
 	r := batchReader{scanner: newScanner(s.data.path, file, e.end(), size, s.base+kafka.Offset(e.base))}
 	defer r.close()
+	buffer := searchBuffers.Get().(*[]byte)
+	r.whole = *buffer
+	defer func() {
+		if cap(r.whole) <= searchBufferMax {
+			*buffer = r.whole
+			searchBuffers.Put(buffer)
+		}
+	}()
 	for unverified := e.end(); ; {
 		b, at, err := r.next()
 		if err != nil {
@@ -99,13 +115,8 @@ func (l *Log) searchTimestamp(s *segment, millis int64, from kafka.Offset) (kafk
 		if b, _, err = r.nextWhole(); err != nil {
 			return kafka.TimestampOffset{}, false, err
 		}
-		for rec, err := range l.codecs.Records(b, 0) {
-			if err != nil {
-				return kafka.TimestampOffset{}, false, err
-			}
-			if rec.Timestamp >= millis && rec.Offset >= from {
-				return kafka.TimestampOffset{Timestamp: rec.Timestamp, Offset: rec.Offset, LeaderEpoch: b.LeaderEpoch()}, true, nil
-			}
+		if found, ok, err := l.codecs.Search(b, millis, from); ok || err != nil {
+			return found, ok, err
 		}
 	}
 }

@@ -79,7 +79,7 @@ var (
 		"Remove the cause, such as an offline partition or a bucket that refuses deletions; the node tries again.", "chronik tier check"}
 	Tables = Kind{"tables", api.HealthWarning, "Node {node} cannot continue a table", false,
 		"Remove the cause; the table then catches up.", "chronik table list"}
-	Region = Kind{"region", api.HealthWarning, "Node {node} does not keep the second region up to date", false,
+	Region = Kind{"region", api.HealthWarning, "Node {node} does not upload recent records for the second region or the backup", false,
 		"Check the access of both regions to the bucket.", "chronik region status"}
 	AwaitsRestore = Kind{"awaits_restore", api.HealthWarning, "Node {node} keeps Kafka clients waiting until the cluster is restored", false,
 		"Run the restore. To start with an empty cluster instead, restart the nodes without restore.await.", "chronik restore --dry-run"}

@@ -51,7 +51,7 @@ var (
 	StreamsGroups    = from(11, "streams groups")
 	DelegationTokens = from(11, "delegation tokens")
 
-	Backups       = from(12, "backups of topics without tiered storage")
+	Backups       = from(12, "backups of topics without tiered storage (`backup on`)")
 	KeptDeletions = from(12, "undoing deletions")
 	// Commit markers name their transaction, and cuts in the bucket say which are fully uploaded.
 	Cuts              = from(12, "atomic transactions in restores")
@@ -99,7 +99,7 @@ var (
 	TierEpochs        = from(14, "the leader epochs of tiered records in the metadata")
 	Vouching          = from(14, "healthy partitions that continue without a controller")
 	MoreFaults        = from(14, "naming faults of the CPU, file system, open files and bandwidth")
-	DemotionSwitch    = from(14, "turning demotion off")
+	DemotionSwitch    = from(14, "changing `broker.demotion.enable` at run time")
 )
 
 // What a node can do as soon as it runs a release that supports the level, whatever the cluster's

@@ -118,6 +118,29 @@ func TestCatchUp(t *testing.T) {
 	})
 }
 
+// A copy begins on the hot connection, and must not take these frames for producer traffic.
+func TestCopyDoesNotThrottleItself(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, 2, Options{Limits: Limits{CatchUpBytes: 256 << 10, PartitionWindow: 128 << 10, FrameBytes: 32 << 10, CatchUpRate: 1 << 20}})
+		far := partitionID(0)
+		c.nodes[1].apply(far, 1, 0, 1, 2)
+		p := c.nodes[1].part(far)
+		p.behind = true
+		for range 5000 {
+			p.produce(1, 1000)
+		}
+		p.mu.Lock()
+		p.hw = p.end // as without this follower in the ISR
+		p.mu.Unlock()
+		c.nodes[2].setSync(time.Millisecond)
+		c.nodes[2].apply(far, 1, 0, 1, 2)
+		if !reaches(c.nodes[2].part(far), p.end, time.Second) {
+			t.Error("without producers, 5 MB were not copied in a second")
+		}
+		c.close()
+	})
+}
+
 func TestFollowerBelowLogStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, 2, Options{})

@@ -186,7 +186,7 @@ func (in *inbound) received(id sessionID, epoch kafka.LeaderEpoch, r arrival, do
 	}
 	if in.kind.CatchesUp() {
 		in.receivedLate(f, r)
-	} else {
+	} else if isAwaited(r.base, r.highWatermark) {
 		in.s.hot.Add(r.bytes)
 	}
 }

@@ -233,14 +233,9 @@ func (o *outbound) look(f *feed) {
 	if o.kind.Relayed() && got.HighWatermark != f.highWatermark { // consumers of the follower need not wait for the frame
 		o.marks = append(o.marks, watermark{r.session, r.leaderEpoch, got.HighWatermark, got.LogStart})
 	}
+	o.charge(f, bytes, got.LogEnd, isAwaited(f.next, got.HighWatermark))
 	f.next, f.highWatermark, f.logStart = got.Next, got.HighWatermark, got.LogStart
 	o.unsent += bytes
-	if fresh := f.spend(bytes, got.LogEnd); len(f.limits) == 0 {
-		o.hot += bytes
-	} else {
-		o.hot += fresh
-		o.s.stats.limitedBytes.Add(bytes)
-	}
 	o.s.stats.framesSent.Add(1)
 	o.s.stats.bytesSent.Add(bytes)
 	if o.kind.Relayed() {

@@ -186,6 +186,11 @@ func (s *Streams) paused(l *limit, normal float64) bool {
 	return l.rate == rebalance.Automatic && normal > 0 && s.pacer.pause.Load() > 0
 }
 
+// isAwaited reports whether producers may be waiting for a frame that begins at base, so that it
+// counts as their traffic. A copy sends its first frames over the hot connection, too. Counting
+// those would make it throttle itself.
+func isAwaited(base, highWatermark kafka.Offset) bool { return base >= highWatermark }
+
 // traffic measures the rate of a counter of bytes.
 type traffic struct {
 	mu    sync.Mutex
@@ -254,6 +259,20 @@ func (f *feed) spend(bytes int64, logEnd kafka.Offset) (fresh int64) {
 		}
 	}
 	return bytes - charged
+}
+
+// charge counts a frame against the replica's limits, and as producer traffic as far as it is that.
+func (o *outbound) charge(f *feed, bytes int64, logEnd kafka.Offset, awaited bool) {
+	fresh := f.spend(bytes, logEnd)
+	switch {
+	case len(f.limits) > 0:
+		o.hot += fresh
+		o.s.stats.limitedBytes.Add(bytes)
+	case awaited:
+		o.hot += bytes
+	default:
+		o.hot += fresh
+	}
 }
 
 // hold stops sending to a replica until its limits allow more.

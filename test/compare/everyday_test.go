@@ -75,14 +75,15 @@ func TestEveryday(t *testing.T) {
 		t.Run(w.name, func(t *testing.T) {
 			theirs := newSide(t, kafka)
 			ours := newSide(t, chronik)
-			theirRound := w.prepare(theirs)
-			if !w.measure.lowWins { // the row with latency warms up in prepare, because its rounds are long
-				limit := warmUpLeft / time.Duration(len(rows)-i)
-				if i == 0 { // all rows need the code that the first one has compiled
-					limit = min(4*limit, warmUpLeft)
-				}
-				warmUpLeft -= warm(theirRound, limit)
+			limit := warmUpLeft / time.Duration(len(rows)-i)
+			if i == 0 { // all rows need the code that the first one has compiled
+				limit = min(4*limit, warmUpLeft)
 			}
+			if w.measure.lowWins { // the row with latency warms up in prepare, because its rounds are long
+				limit = 0
+			}
+			theirRound, took := theirs.prepareWarm(w, limit)
+			warmUpLeft -= took
 			ourRound := w.prepare(ours)
 			syscall.Sync() // or the records of the warm-up would be written during chronik's fsyncs
 			var ourResults, theirResults []result
@@ -95,6 +96,23 @@ func TestEveryday(t *testing.T) {
 			settle(theirs.clear() + ours.clear())
 		})
 	}
+}
+
+// prepareWarm prepares a workload and warms it up. It starts over with new topics after each
+// gigabyte, so that a long warm-up does not fill the disk.
+func (s *side) prepareWarm(w workload, limit time.Duration) (run round, took time.Duration) {
+	run = w.prepare(s)
+	var freed int64
+	took = warm(func() result {
+		r := run()
+		if s.stored() > int64(scaled(1<<30)) {
+			freed = s.clear()
+			run = w.prepare(s)
+		}
+		return r
+	}, limit)
+	settle(freed)
+	return run, took
 }
 
 // warm runs rounds until the JIT compilers are nearly idle or the limit is over, and returns how

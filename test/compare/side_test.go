@@ -140,8 +140,8 @@ func (s *side) deleteTopic(topic kadm.CreateTopicResponse) {
 // clear closes the row's clients, deletes its topics, and returns how many bytes that has freed.
 func (s *side) clear() (freed int64) {
 	s.closeClients()
+	freed = s.stored()
 	for _, topic := range s.topics {
-		freed += s.sizeOf(s.brokers[0], topic)
 		s.deleteTopic(topic)
 	}
 	for _, topic := range s.topics {
@@ -155,6 +155,14 @@ func (s *side) clear() (freed int64) {
 	s.topics = nil
 	s.freeDeletedFiles()
 	return freed
+}
+
+// stored returns the bytes of the row's topics on the first broker.
+func (s *side) stored() (bytes int64) {
+	for _, topic := range s.topics {
+		bytes += s.sizeOf(s.brokers[0], topic)
+	}
+	return bytes
 }
 
 func (s *side) sizeOf(b broker, topic kadm.CreateTopicResponse) (bytes int64) {

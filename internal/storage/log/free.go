@@ -34,10 +34,11 @@ const (
 	// freeWithin is the time in which all waiting blocks should be freed. The more bytes wait, the
 	// shorter the pauses.
 	freeWithin = 10 * time.Second
-	// freeCachedPause is the pause after a step that was cached, which frees 20 MB/s. It gets
-	// shorter if the waiting blocks would take longer than freeCachedWithin.
-	freeCachedPause  = 100 * time.Millisecond
-	freeCachedWithin = 2 * time.Minute
+	// freeCachedPause is the pause after a step that was cached, which frees 20 MB/s. Retention may
+	// delete faster than that, so it applies only to the last freeCachedMax bytes that wait, and
+	// while few files do.
+	freeCachedPause = 100 * time.Millisecond
+	freeCachedMax   = 3 << 30
 	// freeMax is the maximum number of files that can wait to be freed in steps. Further files are
 	// deleted at once.
 	freeMax = 128
@@ -185,8 +186,9 @@ func (f *Files) freed(step int64, cached bool, took time.Duration) time.Duration
 	}
 	steps := time.Duration(f.mu.freeingBytes/freeStep + 1)
 	pause := max(freePause, min(freeIdle*took, freeWithin/steps, freePauseMax))
-	if cached {
-		return max(pause, min(freeCachedPause, freeCachedWithin/steps))
+	if cached && len(f.mu.freeing) <= freeMax/4 {
+		excess := time.Duration(max(0, f.mu.freeingBytes-freeCachedMax)/freeStep + 1)
+		return max(pause, min(freeCachedPause, freeWithin/excess))
 	}
 	return pause
 }

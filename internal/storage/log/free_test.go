@@ -202,12 +202,23 @@ func TestCachedFilesAreFreedSlowly(t *testing.T) {
 
 // Retention on a busy node deletes far more than the slow pace would free.
 func TestCachedFilesDoNotPileUp(t *testing.T) {
-	for _, waiting := range []int64{4 << 30, 40 << 30} {
+	timeToFree := func(bytes int64, files int, cached bool) (sum time.Duration) {
 		f := NewFiles(vfs.OS{}, 8, nil)
-		f.mu.freeingBytes = waiting
-		pause := f.freed(freeStep, true, time.Millisecond)
-		if all := pause * time.Duration(waiting/freeStep); all > freeCachedWithin {
-			t.Errorf("with pauses of %v, freeing %d bytes takes %v", pause, waiting, all)
+		f.mu.freeing = make([]vfs.File, files)
+		f.mu.freeingBytes = bytes
+		for f.mu.freeingBytes > 0 {
+			sum += f.freed(freeStep, cached, time.Millisecond)
+		}
+		return sum
+	}
+	slowPart := freeCachedPause * (freeCachedMax / freeStep)
+	for _, bytes := range []int64{4 << 30, 40 << 30, 400 << 30} {
+		uncached := timeToFree(bytes, 1, false)
+		if cached := timeToFree(bytes, 1, true); cached > uncached+slowPart+2*freeWithin {
+			t.Errorf("freeing %d bytes takes %v if they are cached, and %v otherwise", bytes, cached, uncached)
+		}
+		if cached := timeToFree(bytes, freeMax/2, true); cached != uncached {
+			t.Errorf("freeing %d bytes in many files takes %v if they are cached, and %v otherwise", bytes, cached, uncached)
 		}
 	}
 }

@@ -29,4 +29,5 @@ run() { "$java" -Xms256m -Xmx1g -XX:+UseG1GC -cp "$jars/*" "$@"; }
   { cat "$dir/format.log" >&2; exit 1; }
 # The options of kafka-server-start.sh. With a smaller initial heap, benchmarks would count more garbage collections.
 options=(-Xms1g -Xmx1g -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent)
+options+=(-XX:-UseDynamicNumberOfCompilerThreads) # benchmarks subtract the CPU time of these threads, so none may end
 exec "$java" "${options[@]}" -cp "$jars/*" kafka.Kafka "$dir/server.properties" >"$dir/kafka.log" 2>&1

@@ -5,6 +5,7 @@ package compare
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"syscall"
 	"time"
@@ -94,6 +95,8 @@ func shortLivedConsumers(s *side) round {
 func latencyAfterBulkLoad(s *side) round {
 	s.latency(max(time.Second, time.Duration(scaled(4000))*time.Millisecond)) // warms up
 	return func() result {
+		// Some machines drop their page cache periodically. Rounds must not fall in step with that.
+		time.Sleep(rand.N(time.Duration(scaled(10_000)) * time.Millisecond))
 		bulk := s.createTopic(partitions)
 		s.load(bulk, scaled(2600/partitions))
 		syscall.Sync()

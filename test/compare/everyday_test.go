@@ -85,10 +85,10 @@ func TestEveryday(t *testing.T) {
 			theirRound, took := theirs.prepareWarm(w, limit)
 			warmUpLeft -= took
 			ourRound := w.prepare(ours)
-			syscall.Sync() // or the records of the warm-up would be written during chronik's fsyncs
 			var ourResults, theirResults []result
 			for n := range *rounds {
 				theirResults = append(theirResults, theirRound())
+				syscall.Sync() // or Kafka's records would be written during chronik's fsyncs
 				ourResults = append(ourResults, ourRound())
 				t.Logf("round %d: %s / %s %s", n+1, figure(w.measure.of(ourResults[n])), figure(w.measure.of(theirResults[n])), w.measure.unit)
 			}

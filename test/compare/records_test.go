@@ -97,11 +97,17 @@ const batchRecords = 4300
 
 // buildBatch encodes n orders. key may be nil.
 func buildBatch(n int, key func(i int) []byte) []byte {
-	now := time.Now().UnixMilli()
-	batch := kmsg.RecordBatch{Magic: 2, LastOffsetDelta: int32(n - 1), NumRecords: int32(n), FirstTimestamp: now, MaxTimestamp: now,
+	return buildTimedBatch(n, key, time.Now().UnixMilli(), n)
+}
+
+// buildTimedBatch is like buildBatch. The timestamps begin at first, and rise after each perMilli
+// records.
+func buildTimedBatch(n int, key func(i int) []byte, first int64, perMilli int) []byte {
+	last := first + int64((n-1)/perMilli)
+	batch := kmsg.RecordBatch{Magic: 2, LastOffsetDelta: int32(n - 1), NumRecords: int32(n), FirstTimestamp: first, MaxTimestamp: last,
 		PartitionLeaderEpoch: -1, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1}
 	for i := range n {
-		r := kmsg.Record{OffsetDelta: int32(i), Value: order("", i).Value}
+		r := kmsg.Record{OffsetDelta: int32(i), TimestampDelta64: int64(i / perMilli), Value: order("", i).Value}
 		if key != nil {
 			r.Key = key(i)
 		}

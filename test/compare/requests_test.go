@@ -5,7 +5,6 @@ package compare
 import (
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"time"
 
@@ -37,27 +36,29 @@ func metadata(s *side) round {
 
 // offsetsByTimestamp looks up a random time in all partitions of a topic with 2 million orders.
 func offsetsByTimestamp(s *side) round {
-	const perMilli = 1000
-	topic := s.createTopic(partitions).Topic
-	millis := scaled(2000)
-	first := time.Now().UnixMilli() - int64(millis)
+	const perMilli = 100
+	const batchMillis = batchRecords / perMilli
+	topic := s.createTopic(partitions)
+	millis := int64(scaled(2_000_000/partitions/batchRecords) * batchMillis)
+	first := time.Now().UnixMilli() - millis
 	client := s.client()
-	_, err := s.produce(client, func(i int) *kgo.Record {
-		if i == millis*perMilli {
-			return nil
+	for at := first; at < first+millis; at += batchMillis {
+		batch := buildTimedBatch(batchRecords, nil, at, perMilli)
+		for p := range int32(partitions) {
+			_, err := s.send(client, topic, batch, p)
+			s.must(err)
 		}
-		r := order(topic, i)
-		r.Timestamp = time.UnixMilli(first + int64(i/perMilli))
-		return r
-	})
-	s.must(err)
+	}
 	return func() result {
-		return s.repeat(func() error { return s.lookUp(client, topic, first+rand.Int64N(int64(millis))) })
+		return s.repeat(func() error {
+			after := rand.Int64N(millis)
+			return s.lookUp(client, topic.Topic, first+after, after*perMilli)
+		})
 	}
 }
 
-// lookUp checks that the earliest record from a timestamp on has exactly that timestamp.
-func (s *side) lookUp(client *kgo.Client, topic string, timestamp int64) error {
+// lookUp checks that all partitions have their first record with a timestamp at that offset.
+func (s *side) lookUp(client *kgo.Client, topic string, timestamp, offset int64) error {
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
 	for p := range int32(partitions) {
@@ -68,17 +69,16 @@ func (s *side) lookUp(client *kgo.Client, topic string, timestamp int64) error {
 	if err != nil {
 		return err
 	}
-	earliest := int64(math.MaxInt64)
+	if found := len(response.Topics[0].Partitions); found != partitions {
+		return fmt.Errorf("%d of %d partitions have answered", found, partitions)
+	}
 	for _, p := range response.Topics[0].Partitions {
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 			return err
 		}
-		if p.Offset >= 0 {
-			earliest = min(earliest, p.Timestamp)
+		if p.Timestamp != timestamp || p.Offset != offset {
+			return fmt.Errorf("found timestamp %d at offset %d, want %d at %d", p.Timestamp, p.Offset, timestamp, offset)
 		}
-	}
-	if earliest != timestamp {
-		return fmt.Errorf("found timestamp %d, want %d", earliest, timestamp)
 	}
 	return nil
 }

@@ -59,12 +59,12 @@ type Key struct {
 	Member bool
 	// Reported keys report the node's state, not the value that was set: see [Reported].
 	Reported bool
-	// Feature is what the cluster's level must have before clients can set the key: until then, the
-	// cluster may have nodes that do not know the key. Known lists the values that need only
-	// KnownFrom.
-	Feature   compat.Feature
+	// Level is the cluster level from which clients can set the key: below that level, the cluster
+	// may have nodes that do not know the key. Known lists the values that may be set earlier, from
+	// level KnownFrom on.
+	Level     compat.Level
 	Known     []string
-	KnownFrom compat.Feature
+	KnownFrom compat.Level
 
 	set func(*Config, string) error
 }
@@ -224,8 +224,13 @@ func (k Key) own() Key              { k.Own = true; return k }
 func (k Key) flag(name string) Key  { k.Flag = name; return k.own() }
 func (k Key) valid(what string) Key { k.Valid = what; return k }
 
-func (k Key) needs(f compat.Feature, known ...string) Key { k.Feature, k.Known = f, known; return k }
-func (k Key) knownFrom(f compat.Feature) Key              { k.KnownFrom = f; return k }
+func (k Key) needs(f compat.Feature, known ...string) Key {
+	k.Level = f.Level
+	k.Known = known
+	return k
+}
+
+func (k Key) knownFrom(f compat.Feature) Key { k.KnownFrom = f.Level; return k }
 
 // CheckLevel returns an error if clients cannot set the key to this value in a cluster of that
 // level. It accepts a nil key.
@@ -233,15 +238,15 @@ func (k *Key) CheckLevel(l compat.Level, value string) error {
 	if k == nil {
 		return nil
 	}
-	needed := k.Feature
+	needed := k.Level
 	if slices.Contains(k.Known, strings.ToLower(strings.TrimSpace(value))) {
 		needed = k.KnownFrom
 	}
-	if l.Has(needed) {
+	if needed <= l {
 		return nil
 	}
 	return fmt.Errorf("%s=%s requires cluster level %d; the cluster is at level %d, which allows nodes of an older release. "+
-		"After upgrading all nodes, run `chronik cluster upgrade`", k.Name, value, needed.Level, l)
+		"After upgrading all nodes, run `chronik cluster upgrade`", k.Name, value, needed, l)
 }
 
 // ForLevel returns the overrides for a topic that is created in a cluster of that level. It omits

@@ -363,7 +363,7 @@ var accessKeys = []Key{
 		c.Access.Control = c.Access.Control || value != ""
 		return nil
 	}},
-	{Name: "super.users", Type: String, Valid: "User:NAME;...", Dynamic: true, Feature: compat.SuperUsers,
+	{Name: "super.users", Type: String, Valid: "User:NAME;...", Dynamic: true, Level: compat.SuperUsers.Level,
 		Doc: "The principals that may do everything, separated by semicolons. A node's own list adds to the " +
 			"cluster's list (chronik acl super). Use it to regain access if none of the cluster's super users can log in.",
 		set: func(c *Config, value string) error {

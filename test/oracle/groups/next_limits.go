@@ -66,7 +66,7 @@ func (s *side) nextConfigs() {
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeGroupConfig, group
 		for _, k := range config.GroupKeys() {
 			// Apache Kafka 4.3.1 lacks the keys of level 11. For the interval, see OfApacheKafka.
-			if k.Feature.Level < compat.ShareGroups.Level && k.Name != "consumer.assignment.interval.ms" {
+			if k.Level < compat.ShareGroups.Level && k.Name != "consumer.assignment.interval.ms" {
 				r.ConfigNames = append(r.ConfigNames, k.Name)
 			}
 		}

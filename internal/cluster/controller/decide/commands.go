@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"sync"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -80,34 +81,37 @@ func hasBase(c metadata.SetConfig) bool { return c.Base > 0 }
 // Encode sets the kind of m to a command.
 func Encode(m *pb.Command, command any) error {
 	r := rowOf(command)
-	if r.field == nil {
+	if r.field == "" {
 		return fmt.Errorf("commands of type %T cannot be forwarded", command)
 	}
 	value, err := r.encode(command)
 	if err == nil {
-		m.ProtoReflect().Set(r.field, protoreflect.ValueOf(value))
+		m.ProtoReflect().Set(kinds().Fields().ByName(r.field), protoreflect.ValueOf(value))
 	}
 	return err
 }
 
 // Decode is the inverse of Encode. The message comes from another node and is not trusted.
 func Decode(m *pb.Command) (command any, err error) {
-	field := m.ProtoReflect().WhichOneof(kinds)
-	i := slices.IndexFunc(commands, func(r row) bool { return r.field == field })
-	if field == nil || i < 0 {
+	field := m.ProtoReflect().WhichOneof(kinds())
+	i := slices.IndexFunc(commands, func(r row) bool { return field != nil && r.field == field.Name() })
+	if i < 0 {
 		return nil, errors.New("unknown command; all nodes of a cluster should run the same release")
 	}
 	return commands[i].decode(m.ProtoReflect().Get(field))
 }
 
-var kinds = new(pb.Command).ProtoReflect().Descriptor().Oneofs().ByName("kind")
+// kinds is not called at the start, because the first use of a descriptor unpacks its whole file.
+var kinds = sync.OnceValue(func() protoreflect.OneofDescriptor {
+	return new(pb.Command).ProtoReflect().Descriptor().Oneofs().ByName("kind")
+})
 
 // row is a row of commands. Its functions take commands of the type typ.
 type row struct {
 	typ        reflect.Type
 	decide     func(State, any) (Decision, error)
 	repeatable func(any) bool
-	field      protoreflect.FieldDescriptor
+	field      protoreflect.Name
 	encode     func(any) (any, error) // returns the value of field
 	decode     func(protoreflect.Value) (any, error)
 }
@@ -138,7 +142,7 @@ func local[C any](decide decider[C]) row {
 // forwarded returns the row of a command that any node can send to the controller.
 func forwarded[C any, M proto.Message](field protoreflect.Name, decide decider[C], encode func(C) M, decode func(*decoder, M) C, repeatable func(C) bool) row {
 	r := local(decide)
-	r.field = kinds.Fields().ByName(field)
+	r.field = field
 	r.repeatable = func(c any) bool { return repeatable(c.(C)) }
 	r.encode = func(c any) (any, error) { return encode(c.(C)).ProtoReflect(), nil }
 	r.decode = func(v protoreflect.Value) (any, error) {
@@ -153,7 +157,7 @@ func forwarded[C any, M proto.Message](field protoreflect.Name, decide decider[C
 // which come from a later release: ignoring them would do less than the sender asked.
 func forwardedAsJSON[C any](field protoreflect.Name, decide decider[C], repeatable func(C) bool) row {
 	r := local(decide)
-	r.field = kinds.Fields().ByName(field)
+	r.field = field
 	r.repeatable = func(c any) bool { return repeatable(c.(C)) }
 	r.encode = func(c any) (any, error) { return json.Marshal(c) }
 	r.decode = func(v protoreflect.Value) (any, error) {

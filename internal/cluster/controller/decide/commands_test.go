@@ -33,10 +33,10 @@ func TestEachCommandHasACodec(t *testing.T) {
 		if got, _ := Decode(&m); reflect.TypeOf(got) != r.typ { // some zero values are invalid
 			t.Errorf("%v was decoded as %T", r.typ, got)
 		}
-		fields[string(r.field.Name())] = true
+		fields[string(r.field)] = true
 	}
-	if len(fields) != kinds.Fields().Len() {
-		t.Errorf("pb.Command has %d kinds, but only these have a row: %v", kinds.Fields().Len(), slices.Sorted(maps.Keys(fields)))
+	if len(fields) != kinds().Fields().Len() {
+		t.Errorf("pb.Command has %d kinds, but only these have a row: %v", kinds().Fields().Len(), slices.Sorted(maps.Keys(fields)))
 	}
 }
 

@@ -232,7 +232,7 @@ func TestSweepAfterBackupWasOff(t *testing.T) {
 		w.pass(time.Minute)
 		w.nodes[1].stop()
 		w.turn(false)
-		w.pass(uploadAge + sweepInterval/2)
+		w.pass(uploadAge + 3*sweepInterval/2) // exactly one sweep has found the packs unneeded
 		before := w.packed()
 		w.turn(true)
 		w.setTier(0, 0, 10)

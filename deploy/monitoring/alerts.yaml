@@ -61,7 +61,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} has not finished an operation for {{ $value | humanize }} s."
       - alert: ChronikWritesFailing
-        expr: chronik_writes_failing > 0 or chronik_partitions_stalled > 0
+        expr: chronik_writes_failing > 0 or chronik_writes_stalled_partitions > 0
         for: 30s
         labels:
           severity: critical

@@ -124,7 +124,7 @@ func (a *API) symptomSamples(out metrics.Samples, img *metadata.Image) {
 		"Mean latency of the slowest kind of disk operation in the last few seconds.", vitals.Disk.Latency.Seconds())
 	out.Gauge("chronik_writes_failing", "1 while writes to this node fail or hang: its disk is full, read-only or hung, "+
 		"it has no file descriptors, or appends to a partition fail.", metrics.Truth(vitals.Unwritable(img, a.NodeID) != ""))
-	out.Gauge("chronik_partitions_stalled", "Replicated partitions that this node leads, in which a record has waited 5 s for its commit.",
+	out.Gauge("chronik_writes_stalled_partitions", "Replicated partitions that this node leads, in which a record has waited 5 s for its commit.",
 		int64(len(vitals.Stalls)))
 	out.Gauge("chronik_overloaded", "1 while this node is much slower than the others because of its load.", metrics.Truth(vitals.Spared.Overloaded))
 	out.Fraction("chronik_cpu_delay_seconds", "Mean time that this node has waited for a processor in the last few seconds.",

@@ -107,7 +107,7 @@ func TestStalledCommitsAreNamed(t *testing.T) {
 		waiting := fmt.Sprint("waiting for broker ", 3-id)
 		shows(t, leader, "/v1/health", 200, `"status": ?"critical"`, "commits_stalled", "orders/0", waiting)
 		shows(t, leader, "/v1/cluster", 200, "commits stall in 1 partition, "+waiting)
-		shows(t, leader, "/metrics", 200, "\nchronik_partitions_stalled 1", "\nchronik_writes_failing 0")
+		shows(t, leader, "/metrics", 200, "\nchronik_writes_stalled_partitions 1", "\nchronik_writes_failing 0")
 		heal()
 		time.Sleep(20 * time.Second)
 		shows(t, leader, "/v1/health", 200, `"status": ?"ok"`)
@@ -125,7 +125,7 @@ func TestReplacedDiskIsNotCritical(t *testing.T) {
 		defer disks[2].Add(vfstest.Rule{Op: vfstest.OpSync, Hang: true})()
 		time.Sleep(15 * time.Second)
 		shows(t, c.Nodes[0], "/v1/health", 200, `"status": ?"warning"`, "Node 3 is demoted because of its disk")
-		shows(t, c.Nodes[2], "/metrics", 200, "\nchronik_partitions_stalled 0")
+		shows(t, c.Nodes[2], "/metrics", 200, "\nchronik_writes_stalled_partitions 0")
 	})
 }
 

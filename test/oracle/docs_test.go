@@ -100,7 +100,7 @@ var notCompared = []string{
 		"matches, but `__consumer_.*` and `.*` do not. In Apache Kafka, all three match.",
 	"**New partitions**: if a partition is created after a group has subscribed to its topic, chronik commits offset 0 " +
 		"in that partition for the group. Consumers with `auto.offset.reset=latest` therefore do not skip the partition's " +
-		"first records. Apache Kafka commits no offset ([more](../../internal/coord/group/format-consumer-offsets.md#new-partitions)).",
+		"first records. Apache Kafka commits no offset.",
 	"**Committed offsets** are kept longer. Apache Kafka deletes an unused offset after " +
 		"`offsets.retention.minutes` (7 days by default). chronik adds the topic's `retention.ms`, " +
 		"which makes 14 days by default. [When offsets expire](client-state.md#when-offsets-expire) " +

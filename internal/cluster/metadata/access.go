@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/base/acl"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // ACLs returns the cluster's ACLs.
@@ -103,7 +104,7 @@ func (f *fold) firstUsers(m *pb.ClusterFormed) {
 		f.img.setCredential(ScramOf(u))
 	}
 	if list := m.GetSuperUsers(); list != "" {
-		f.img.configs = f.img.configs.with(allBrokers, &resourceConfig{values: map[string]string{SuperUsersKey: list}, offset: f.img.offset})
+		f.img.configs = tree.With(f.img.configs, allBrokers, &resourceConfig{values: map[string]string{SuperUsersKey: list}, offset: f.img.offset})
 		f.img.findSuperUsers()
 	}
 }

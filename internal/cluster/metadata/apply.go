@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // deletedLength is the number of deleted topics whose IDs an image remembers.
@@ -26,7 +27,7 @@ func (img *Image) Apply(offset Offset, e *pb.Entry) (*Image, []Event) {
 	for _, r := range e.GetRecords() {
 		f.record(r)
 	}
-	if next.level != img.level || next.brokers.root != img.brokers.root || !next.SameConfigs(img) {
+	if next.level != img.level || !tree.Same(next.brokers, img.brokers) || !next.SameConfigs(img) {
 		next.findMinInsync()
 	}
 	return &next, f.events
@@ -69,7 +70,7 @@ func (f *fold) record(r *pb.Record) {
 	case *pb.Record_BrokerRemoved:
 		id := kafka.BrokerID(k.BrokerRemoved.GetId())
 		if f.img.Broker(id) != nil {
-			f.img.brokers = f.img.brokers.without(id)
+			f.img.brokers = tree.Without(f.img.brokers, id)
 			f.events = append(f.events, BrokerRemoved{meta, id})
 		}
 	case *pb.Record_LevelRaised:
@@ -115,7 +116,7 @@ func (f *fold) clusterFormed(meta EventMeta, m *pb.ClusterFormed) {
 	for _, v := range f.img.formation {
 		b := &Broker{ID: v.ID, Directory: v.Directory, ClusterAddress: v.Address, Fenced: true, Since: f.time,
 			StateOffset: f.img.offset, Reason: meta.Reason}
-		f.img.brokers = f.img.brokers.with(b.ID, b)
+		f.img.brokers = tree.With(f.img.brokers, b.ID, b)
 		f.events = append(f.events, BrokerRegistered{meta, b})
 	}
 }
@@ -129,7 +130,7 @@ func (f *fold) levelRaised(meta EventMeta, m *pb.LevelRaised) {
 		if old := f.img.Broker(kafka.BrokerID(r.GetId())); old != nil {
 			b := *old
 			b.Release = releaseOf(r.GetRelease())
-			f.img.brokers = f.img.brokers.with(b.ID, &b)
+			f.img.brokers = tree.With(f.img.brokers, b.ID, &b)
 		}
 	}
 	f.events = append(f.events, LevelRaised{meta, f.img.level})
@@ -163,12 +164,12 @@ func (f *fold) topicCreated(meta EventMeta, m *pb.TopicCreated) {
 }
 
 func (img *Image) addTopic(topic *Topic) {
-	img.topics = img.topics.with(topic.ID, topic)
-	img.names = img.names.with(topic.Name, topic.ID)
+	img.topics = tree.With(img.topics, topic.ID, topic)
+	img.names = tree.With(img.names, topic.Name, topic.ID)
 	img.partitionCount += topic.Partitions.Len()
 	img.addForks(topic)
 	if unified, has := unify(topic.Name); has {
-		img.unified = img.unified.with(unified, topic.Name)
+		img.unified = tree.With(img.unified, unified, topic.Name)
 	}
 }
 
@@ -177,14 +178,14 @@ func (f *fold) topicDeleted(meta EventMeta, id kafka.TopicID) {
 	if topic == nil {
 		return
 	}
-	f.img.topics = f.img.topics.without(id)
-	f.img.names = f.img.names.without(topic.Name)
+	f.img.topics = tree.Without(f.img.topics, id)
+	f.img.names = tree.Without(f.img.names, topic.Name)
 	f.img.partitionCount -= topic.Partitions.Len()
 	f.img.removeForks(topic)
 	f.dropTier(topic)
 	f.img.unlink(topic)
 	if r := queuesOf(id); f.img.Config(r) != nil {
-		f.img.configs = f.img.configs.without(r)
+		f.img.configs = tree.Without(f.img.configs, r)
 	}
 	deleted := f.img.deleted
 	if len(deleted) >= deletedLength {
@@ -192,7 +193,7 @@ func (f *fold) topicDeleted(meta EventMeta, id kafka.TopicID) {
 	}
 	f.img.deleted = slices.Concat(deleted, []kafka.TopicID{id})
 	if unified, has := unify(topic.Name); has {
-		f.img.unified = f.img.unified.without(unified)
+		f.img.unified = tree.Without(f.img.unified, unified)
 	}
 	f.events = append(f.events, TopicDeleted{meta, topic})
 }
@@ -291,7 +292,7 @@ func (f *fold) leaderEpochsRaised(meta EventMeta, m *pb.LeaderEpochsRaised) {
 		}
 		next := *topic
 		next.Partitions = PartitionsOf(partitions...)
-		f.img.topics = f.img.topics.with(next.ID, &next)
+		f.img.topics = tree.With(f.img.topics, next.ID, &next)
 		for _, index := range raised {
 			f.events = append(f.events, PartitionLeaderChanged{meta, &next, partitions[index]})
 		}
@@ -325,7 +326,7 @@ func (f *fold) recorded(meta EventMeta, p *Partition, before []Change) *Partitio
 func (f *fold) replace(topic *Topic, p *Partition) *Topic {
 	next := *topic
 	next.Partitions = Partitions{topic.Partitions.v.with(int(p.Index), p)}
-	f.img.topics = f.img.topics.with(next.ID, &next)
+	f.img.topics = tree.With(f.img.topics, next.ID, &next)
 	return &next
 }
 
@@ -357,12 +358,12 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 		next := *topic
 		next.Config, next.ConfigOffset = values, f.img.offset
 		next.markSchemas()
-		f.img.topics = f.img.topics.with(next.ID, &next)
+		f.img.topics = tree.With(f.img.topics, next.ID, &next)
 	case values == nil:
-		f.img.configs = f.img.configs.without(r)
+		f.img.configs = tree.Without(f.img.configs, r)
 		f.img.configsEmptied = f.img.offset
 	default:
-		f.img.configs = f.img.configs.with(r, &resourceConfig{values: values, offset: f.img.offset})
+		f.img.configs = tree.With(f.img.configs, r, &resourceConfig{values: values, offset: f.img.offset})
 	}
 	if r == allBrokers {
 		f.img.findSuperUsers()
@@ -381,7 +382,7 @@ func (f *fold) brokerRegistered(meta EventMeta, m *pb.BrokerRegistered) {
 	if old := f.img.Broker(b.ID); f.img.Has(compat.CrashLoops) && old != nil && old.Fenced && b.Fenced && old.Directory == b.Directory {
 		b.Since = old.Since
 	}
-	f.img.brokers = f.img.brokers.with(b.ID, b)
+	f.img.brokers = tree.With(f.img.brokers, b.ID, b)
 	f.events = append(f.events, BrokerRegistered{meta, b})
 }
 
@@ -398,7 +399,7 @@ func (f *fold) brokerFencing(meta EventMeta, m *pb.BrokerFencing) {
 	}
 	b.AbsentAt = 0
 	b.Since, b.StateOffset, b.Reason = f.time, f.img.offset, meta.Reason
-	f.img.brokers = f.img.brokers.with(b.ID, &b)
+	f.img.brokers = tree.With(f.img.brokers, b.ID, &b)
 	f.events = append(f.events, brokerStateEvents(meta, old, &b)...)
 }
 

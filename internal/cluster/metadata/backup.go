@@ -7,6 +7,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // With BackupKey, each topic without tiered storage gets a backup copy in the bucket. A copy is a
@@ -135,7 +136,7 @@ func (t *Topic) Epochs() (sum int64) {
 // Dropped returns the entry of a deleted topic whose objects are still in the bucket; the zero
 // value if there is none.
 func (img *Image) Dropped(id kafka.TopicID) DroppedTier {
-	d, _ := img.dropped.get(id)
+	d, _ := tree.Get(img.dropped, id)
 	return d
 }
 

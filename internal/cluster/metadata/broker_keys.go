@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // BrokerConfig returns the resource with the configuration of one broker.
@@ -16,7 +17,7 @@ func BrokerConfig(id kafka.BrokerID) Resource {
 }
 
 // SameConfigs reports whether no configuration of a broker or group has changed between two images.
-func (img *Image) SameConfigs(other *Image) bool { return img.configs.root == other.configs.root }
+func (img *Image) SameConfigs(other *Image) bool { return tree.Same(img.configs, other.configs) }
 
 // Advertised returns the endpoints that clients get for a broker: those of its registration, unless
 // config.AdvertisedKey was set for the broker at run time. The caller must not change the result.

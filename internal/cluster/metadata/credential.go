@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // The mechanisms of SCRAM credentials.
@@ -81,14 +82,14 @@ func (img *Image) setCredential(u ScramUser, c ScramCredential) {
 	img.countUserForm(u.Name, -1)
 	defer img.countUserForm(u.Name, 1)
 	if c.Iterations == 0 {
-		img.credentials = img.credentials.without(u)
+		img.credentials = tree.Without(img.credentials, u)
 		return
 	}
 	c.Since = img.offset
-	if old, ok := img.credentials.get(u); ok {
+	if old, ok := tree.Get(img.credentials, u); ok {
 		c.Since = old.Since
 	}
-	img.credentials = img.credentials.with(u, c)
+	img.credentials = tree.With(img.credentials, u, c)
 }
 
 // Succeeding prepares img, which comes from a snapshot, to replace the image earlier. Each
@@ -96,10 +97,10 @@ func (img *Image) setCredential(u ScramUser, c ScramCredential) {
 // snapshot does not tell whether they were removed meanwhile.
 func (img *Image) Succeeding(earlier *Image) *Image {
 	next := *img
-	for u, old := range earlier.credentials.all() {
-		if c, ok := img.credentials.get(u); ok && bytes.Equal(c.StoredKey, old.StoredKey) {
+	for u, old := range tree.All(earlier.credentials) {
+		if c, ok := tree.Get(img.credentials, u); ok && bytes.Equal(c.StoredKey, old.StoredKey) {
 			c.Since = old.Since
-			next.credentials = next.credentials.with(u, c)
+			next.credentials = tree.With(next.credentials, u, c)
 		}
 	}
 	return &next
@@ -122,16 +123,16 @@ func (ScramCredential) MarshalText() ([]byte, error) { return []byte(hidden), ni
 
 // ScramCredential returns a user's credential for a mechanism such as ScramSHA256.
 func (img *Image) ScramCredential(user, mechanism string) (ScramCredential, bool) {
-	return img.credentials.get(ScramUser{user, mechanism})
+	return tree.Get(img.credentials, ScramUser{user, mechanism})
 }
 
 // ScramCredentials yields all credentials, sorted by user and mechanism.
 func (img *Image) ScramCredentials() iter.Seq2[ScramUser, ScramCredential] {
-	return img.credentials.all()
+	return tree.All(img.credentials)
 }
 
 // ScramCredentialCount returns the number of credentials.
-func (img *Image) ScramCredentialCount() int { return img.credentials.len() }
+func (img *Image) ScramCredentialCount() int { return tree.Len(img.credentials) }
 
 // ScramMessage converts a credential; the zero credential in a ScramCredentialChanged removes the
 // user's credential.
@@ -225,7 +226,7 @@ func (img *Image) UserForm(user string) UserForm {
 }
 
 // UserForms yields the forms of the cluster's users, and how many users have each of them.
-func (img *Image) UserForms() iter.Seq2[UserForm, int] { return img.userForms.all() }
+func (img *Image) UserForms() iter.Seq2[UserForm, int] { return tree.All(img.userForms) }
 
 // countUserForm adds change to the number of users who have the same form as this user.
 func (img *Image) countUserForm(user string, change int) {
@@ -233,9 +234,9 @@ func (img *Image) countUserForm(user string, change int) {
 	if f == (UserForm{}) {
 		return
 	}
-	if n, _ := img.userForms.get(f); n+change > 0 {
-		img.userForms = img.userForms.with(f, n+change)
+	if n, _ := tree.Get(img.userForms, f); n+change > 0 {
+		img.userForms = tree.With(img.userForms, f, n+change)
 	} else {
-		img.userForms = img.userForms.without(f)
+		img.userForms = tree.Without(img.userForms, f)
 	}
 }

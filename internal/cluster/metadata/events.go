@@ -169,7 +169,7 @@ func (d *difference) brokers() {
 
 func (d *difference) configs() {
 	resources := slices.AppendSeq(slices.Collect(d.before.ConfiguredResources()), d.after.ConfiguredResources())
-	slices.SortFunc(resources, d.after.configs.compare)
+	slices.SortFunc(resources, compareResources)
 	for _, r := range slices.Compact(resources) {
 		if !maps.Equal(d.before.Config(r), d.after.Config(r)) {
 			d.emit(ConfigChanged{d.meta, r})

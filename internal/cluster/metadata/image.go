@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // Image is the cluster's metadata at one offset. It is immutable. A changed image shares all
@@ -33,22 +34,22 @@ type Image struct {
 	level          compat.Level
 	formationLevel compat.Level
 
-	topics  tree[kafka.TopicID, *Topic]
-	names   tree[string, kafka.TopicID]
-	unified tree[string, string] // topic names that contain '.' or '_', keyed by the name with each '.' replaced by '_'
-	brokers tree[kafka.BrokerID, *Broker]
-	configs tree[Resource, *resourceConfig] // configurations of brokers and groups; empty ones are removed
+	topics  tree.Map[kafka.TopicID, *Topic]
+	names   tree.Map[string, kafka.TopicID]
+	unified tree.Map[string, string] // topic names that contain '.' or '_', keyed by the name with each '.' replaced by '_'
+	brokers tree.Map[kafka.BrokerID, *Broker]
+	configs tree.Map[Resource, *resourceConfig] // configurations of brokers and groups; empty ones are removed
 
 	minInsync int // derived from level, brokers and configs; see findMinInsync
 
 	acls        *acl.Set
-	credentials tree[ScramUser, ScramCredential]
-	userForms   tree[UserForm, int] // the number of users by the iterations and salt format of their credentials
+	credentials tree.Map[ScramUser, ScramCredential]
+	userForms   tree.Map[UserForm, int] // the number of users by the iterations and salt format of their credentials
 	quotas      *Quotas
 	tokens      tokens
 
-	dropped tree[kafka.TopicID, DroppedTier]
-	forks   tree[kafka.TopicID, []kafka.TopicID] // for each topic, the forks that share its objects in the bucket
+	dropped tree.Map[kafka.TopicID, DroppedTier]
+	forks   tree.Map[kafka.TopicID, []kafka.TopicID] // for each topic, the forks that share its objects in the bucket
 	secret  []byte
 	claims  []Claim // the latest claims on the bucket directory, oldest first; replaced by each change
 
@@ -60,30 +61,32 @@ type resourceConfig struct {
 	offset Offset // the metadata offset of the last change
 }
 
+func compareResources(a, b Resource) int {
+	return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name))
+}
+
 // Empty returns the image before the first record.
 func Empty() *Image {
 	byID := func(a, b kafka.TopicID) int { return bytes.Compare(a[:], b[:]) }
 	return &Image{
-		topics:  newTree[kafka.TopicID, *Topic](byID),
-		names:   newTree[string, kafka.TopicID](strings.Compare),
-		unified: newTree[string, string](strings.Compare),
-		brokers: newTree[kafka.BrokerID, *Broker](cmp.Compare[kafka.BrokerID]),
-		configs: newTree[Resource, *resourceConfig](func(a, b Resource) int {
-			return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name))
-		}),
-		acls: &acl.Set{},
-		credentials: newTree[ScramUser, ScramCredential](func(a, b ScramUser) int {
+		topics:  tree.New[kafka.TopicID, *Topic](byID),
+		names:   tree.New[string, kafka.TopicID](strings.Compare),
+		unified: tree.New[string, string](strings.Compare),
+		brokers: tree.New[kafka.BrokerID, *Broker](cmp.Compare[kafka.BrokerID]),
+		configs: tree.New[Resource, *resourceConfig](compareResources),
+		acls:    &acl.Set{},
+		credentials: tree.New[ScramUser, ScramCredential](func(a, b ScramUser) int {
 			return cmp.Or(strings.Compare(a.Name, b.Name), strings.Compare(a.Mechanism, b.Mechanism))
 		}),
 		quotas:    noQuotas,
 		tokens:    noTokens(),
-		dropped:   newTree[kafka.TopicID, DroppedTier](byID),
-		forks:     newTree[kafka.TopicID, []kafka.TopicID](byID),
-		userForms: newTree[UserForm, int](compareUserForms),
+		dropped:   tree.New[kafka.TopicID, DroppedTier](byID),
+		forks:     tree.New[kafka.TopicID, []kafka.TopicID](byID),
+		userForms: tree.New[UserForm, int](compareUserForms),
 		links: links{
-			byName:     newTree[string, *Link](strings.Compare),
-			topics:     newTree[kafka.TopicID, *LinkedTopic](byID),
-			partitions: newTree[kafka.TopicPartition, LinkedPartition](kafka.TopicPartition.Compare),
+			byName:     tree.New[string, *Link](strings.Compare),
+			topics:     tree.New[kafka.TopicID, *LinkedTopic](byID),
+			partitions: tree.New[kafka.TopicPartition, LinkedPartition](kafka.TopicPartition.Compare),
 		},
 	}
 }
@@ -127,7 +130,7 @@ func (img *Image) NextProducerID() kafka.ProducerID { return img.nextProducerID 
 
 // Topic returns the topic with that name, nil if there is none.
 func (img *Image) Topic(name string) *Topic {
-	id, ok := img.names.get(name)
+	id, ok := tree.Get(img.names, name)
 	if !ok {
 		return nil
 	}
@@ -136,7 +139,7 @@ func (img *Image) Topic(name string) *Topic {
 
 // TopicByID returns the topic with that ID, nil if there is none.
 func (img *Image) TopicByID(id kafka.TopicID) *Topic {
-	topic, _ := img.topics.get(id)
+	topic, _ := tree.Get(img.topics, id)
 	return topic
 }
 
@@ -161,7 +164,7 @@ func (img *Image) TierOf(tp kafka.TopicPartition) Tier {
 // Topics yields all topics, sorted by name.
 func (img *Image) Topics() iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
-		for _, id := range img.names.all() {
+		for _, id := range tree.All(img.names) {
 			if !yield(img.TopicByID(id)) {
 				return
 			}
@@ -193,7 +196,7 @@ func (img *Image) KnowsDeletionsSince(earlier *Image) bool {
 }
 
 // TopicCount returns the number of topics.
-func (img *Image) TopicCount() int { return img.topics.len() }
+func (img *Image) TopicCount() int { return tree.Len(img.topics) }
 
 // PartitionCount returns the number of partitions of all topics.
 func (img *Image) PartitionCount() int { return img.partitionCount }
@@ -205,7 +208,7 @@ func (img *Image) Collision(name string) string {
 	if !has {
 		return ""
 	}
-	other, _ := img.unified.get(unified)
+	other, _ := tree.Get(img.unified, unified)
 	if other == name {
 		return ""
 	}
@@ -218,14 +221,14 @@ func unify(name string) (unified string, has bool) {
 
 // Broker returns a registered broker, nil if there is none.
 func (img *Image) Broker(id kafka.BrokerID) *Broker {
-	broker, _ := img.brokers.get(id)
+	broker, _ := tree.Get(img.brokers, id)
 	return broker
 }
 
 // Brokers yields the registered brokers, sorted by ID.
 func (img *Image) Brokers() iter.Seq[*Broker] {
 	return func(yield func(*Broker) bool) {
-		for _, b := range img.brokers.all() {
+		for _, b := range tree.All(img.brokers) {
 			if !yield(b) {
 				return
 			}
@@ -234,7 +237,7 @@ func (img *Image) Brokers() iter.Seq[*Broker] {
 }
 
 // BrokerCount returns the number of registered brokers, fenced ones included.
-func (img *Image) BrokerCount() int { return img.brokers.len() }
+func (img *Image) BrokerCount() int { return tree.Len(img.brokers) }
 
 // Config returns the configuration that was set on a resource; the map must not be changed.
 func (img *Image) Config(r Resource) map[string]string {
@@ -244,7 +247,7 @@ func (img *Image) Config(r Resource) map[string]string {
 		}
 		return nil
 	}
-	if c, ok := img.configs.get(r); ok {
+	if c, ok := tree.Get(img.configs, r); ok {
 		return c.values
 	}
 	return nil
@@ -259,7 +262,7 @@ func (img *Image) ConfigChangedAt(r Resource) Offset {
 		}
 		return img.offset
 	}
-	if c, ok := img.configs.get(r); ok {
+	if c, ok := tree.Get(img.configs, r); ok {
 		return c.offset
 	}
 	return img.configsEmptied
@@ -269,7 +272,7 @@ func (img *Image) ConfigChangedAt(r Resource) Offset {
 // name.
 func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 	return func(yield func(Resource) bool) {
-		for r := range img.configs.all() {
+		for r := range tree.All(img.configs) {
 			if r.Type != QueuesResource && r.Type != StaticResource && r != recoveryResource && !yield(r) {
 				return
 			}
@@ -281,7 +284,7 @@ func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 // voters. It compares the brokers only by the root pointers of their trees, so it may return false
 // for equal images that do not share a tree.
 func (img *Image) SameMembers(other *Image) bool {
-	return img.brokers.root == other.brokers.root && slices.Equal(img.voters, other.voters)
+	return tree.Same(img.brokers, other.brokers) && slices.Equal(img.voters, other.voters)
 }
 
 // DefaultReplicationFactor returns 3 if at least three brokers are registered, fenced or not,

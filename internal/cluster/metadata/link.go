@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // Link copies topics from another Kafka cluster, the source, with their offsets. It is immutable.
@@ -174,26 +175,28 @@ func (p LinkedPartition) Stopped() bool { return p.Stop.Cause != "" }
 
 // links is the part of an image that is about links.
 type links struct {
-	byName     tree[string, *Link]
-	topics     tree[kafka.TopicID, *LinkedTopic]
-	partitions tree[kafka.TopicPartition, LinkedPartition] // partitions whose state is the zero value are left out
+	byName     tree.Map[string, *Link]
+	topics     tree.Map[kafka.TopicID, *LinkedTopic]
+	partitions tree.Map[kafka.TopicPartition, LinkedPartition] // partitions whose state is the zero value are left out
 }
 
-func (l links) len() int64 { return int64(l.byName.len() + l.topics.len() + l.partitions.len()) }
+func (l links) len() int64 {
+	return int64(tree.Len(l.byName) + tree.Len(l.topics) + tree.Len(l.partitions))
+}
 
 // Link returns the link of that name, nil if there is none.
 func (img *Image) Link(name string) *Link {
-	l, _ := img.links.byName.get(name)
+	l, _ := tree.Get(img.links.byName, name)
 	return l
 }
 
 // LinkCount returns the number of links.
-func (img *Image) LinkCount() int { return img.links.byName.len() }
+func (img *Image) LinkCount() int { return tree.Len(img.links.byName) }
 
 // Links yields the links, sorted by name.
 func (img *Image) Links() iter.Seq[*Link] {
 	return func(yield func(*Link) bool) {
-		for _, l := range img.links.byName.all() {
+		for _, l := range tree.All(img.links.byName) {
 			if !yield(l) {
 				return
 			}
@@ -203,14 +206,14 @@ func (img *Image) Links() iter.Seq[*Link] {
 
 // LinkedTopic returns the state of a topic in its link; nil if it has no link.
 func (img *Image) LinkedTopic(id kafka.TopicID) *LinkedTopic {
-	t, _ := img.links.topics.get(id)
+	t, _ := tree.Get(img.links.topics, id)
 	return t
 }
 
 // LinkedTopics yields the topics of a link, sorted by ID.
 func (img *Image) LinkedTopics(link string) iter.Seq2[*Topic, *LinkedTopic] {
 	return func(yield func(*Topic, *LinkedTopic) bool) {
-		for id, t := range img.links.topics.all() {
+		for id, t := range tree.All(img.links.topics) {
 			if t.Link == link && !yield(img.TopicByID(id), t) {
 				return
 			}
@@ -220,7 +223,7 @@ func (img *Image) LinkedTopics(link string) iter.Seq2[*Topic, *LinkedTopic] {
 
 // LinkedPartition returns the state of a partition in its link.
 func (img *Image) LinkedPartition(id kafka.TopicPartition) LinkedPartition {
-	p, _ := img.links.partitions.get(id)
+	p, _ := tree.Get(img.links.partitions, id)
 	return p
 }
 
@@ -228,13 +231,13 @@ func (img *Image) LinkedPartition(id kafka.TopicPartition) LinkedPartition {
 // the partitions whose state has changed. The time depends on the number of changes.
 func (img *Image) LinkChanges(before *Image) (topics []kafka.TopicID, partitions []kafka.TopicPartition) {
 	old, now := before.links, img.links
-	topics = slices.DeleteFunc(old.topics.unshared(nil, now.topics.root), func(id kafka.TopicID) bool {
+	topics = slices.DeleteFunc(tree.Unshared(old.topics, nil, now.topics), func(id kafka.TopicID) bool {
 		return before.LinkedTopic(id) == img.LinkedTopic(id)
 	})
-	removed := slices.DeleteFunc(now.partitions.unshared(nil, old.partitions.root), func(id kafka.TopicPartition) bool {
+	removed := slices.DeleteFunc(tree.Unshared(now.partitions, nil, old.partitions), func(id kafka.TopicPartition) bool {
 		return img.LinkedPartition(id) != LinkedPartition{}
 	})
-	return topics, slices.DeleteFunc(old.partitions.unshared(removed, now.partitions.root), func(id kafka.TopicPartition) bool {
+	return topics, slices.DeleteFunc(tree.Unshared(old.partitions, removed, now.partitions), func(id kafka.TopicPartition) bool {
 		return before.LinkedPartition(id) == img.LinkedPartition(id)
 	})
 }
@@ -242,7 +245,7 @@ func (img *Image) LinkChanges(before *Image) (topics []kafka.TopicID, partitions
 // LinkRefusal returns the error for clients that write to a topic that a link controls; nil if they
 // may write.
 func (img *Image) LinkRefusal(topic *Topic) error {
-	for _, l := range img.links.byName.all() {
+	for _, l := range tree.All(img.links.byName) {
 		if l.Claims(topic.ID) {
 			return kafka.ErrPolicyViolation.With("link %s is taking over the empty topic %s: change it at the link's source", l.Name, topic.Name)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // linkRecord applies a record about a link.
@@ -20,7 +21,7 @@ func (f *fold) linkRecord(meta EventMeta, r *pb.Record) {
 		for topic := range f.img.LinkedTopics(name) {
 			f.img.unlink(topic)
 		}
-		f.img.links.byName = f.img.links.byName.without(name)
+		f.img.links.byName = tree.Without(f.img.links.byName, name)
 	case *pb.Record_TopicLinked:
 		name = f.img.putLinkedTopic(k.TopicLinked)
 	case *pb.Record_PartitionLinked:
@@ -35,7 +36,7 @@ func (f *fold) linkRecord(meta EventMeta, r *pb.Record) {
 // putLink stores a link. Like the next two functions, it returns the name of the link that has
 // changed, or "".
 func (img *Image) putLink(m *pb.Link, offset Offset) string {
-	img.links.byName = img.links.byName.with(m.GetName(), &Link{
+	img.links.byName = tree.With(img.links.byName, m.GetName(), &Link{
 		Name: m.GetName(), Bootstrap: m.GetBootstrap(), ClusterID: m.GetClusterId(), Topics: m.GetTopics(), Exclude: m.GetExclude(),
 		BytesPerSecond: m.GetBytesPerSecond(), Paused: m.GetPaused(), Login: m.GetLogin(),
 		TopicConfig: ConfigOf(m.GetTopicConfig()), Options: ConfigOf(m.GetOptions()), Created: TimeOrZero(m.GetCreatedMs()),
@@ -49,7 +50,7 @@ func (img *Image) putLinkedTopic(m *pb.LinkedTopic) string {
 	if img.TopicByID(id) == nil || img.Link(m.GetLink()) == nil {
 		return ""
 	}
-	img.links.topics = img.links.topics.with(id, &LinkedTopic{
+	img.links.topics = tree.With(img.links.topics, id, &LinkedTopic{
 		ID: id, Link: m.GetLink(), SourceID: kafka.TopicID(m.GetSourceId()), State: LinkState(m.GetState()),
 		Created: TimeOrZero(m.GetCreatedMs()), Since: TimeOrZero(m.GetSinceMs()), Notes: ConfigOf(m.GetNotes()),
 	})
@@ -68,9 +69,9 @@ func (img *Image) putLinkedPartition(m *pb.LinkedPartition) string {
 		AcceptedTo: kafka.Offset(m.GetAcceptedTo()), Cutover: kafka.Offset(m.GetCutover()), Since: TimeOrZero(m.GetSinceMs()),
 	}
 	if p == (LinkedPartition{}) {
-		img.links.partitions = img.links.partitions.without(id)
+		img.links.partitions = tree.Without(img.links.partitions, id)
 	} else {
-		img.links.partitions = img.links.partitions.with(id, p)
+		img.links.partitions = tree.With(img.links.partitions, id, p)
 	}
 	return topic.Link
 }
@@ -80,9 +81,9 @@ func (img *Image) unlink(topic *Topic) {
 	if img.LinkedTopic(topic.ID) == nil {
 		return
 	}
-	img.links.topics = img.links.topics.without(topic.ID)
+	img.links.topics = tree.Without(img.links.topics, topic.ID)
 	for p := range topic.Partitions.All() {
-		img.links.partitions = img.links.partitions.without(topic.TopicPartition(p.Index))
+		img.links.partitions = tree.Without(img.links.partitions, topic.TopicPartition(p.Index))
 	}
 }
 
@@ -123,10 +124,10 @@ func (w *chunkWriter) addLinks(img *Image) {
 		m.Offset = int64(l.Offset)
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Link{Link: m}})
 	}
-	for _, t := range img.links.topics.all() {
+	for _, t := range tree.All(img.links.topics) {
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_LinkedTopic{LinkedTopic: LinkedTopicMessage(t)}})
 	}
-	for id, p := range img.links.partitions.all() {
+	for id, p := range tree.All(img.links.partitions) {
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_LinkedPartition{LinkedPartition: LinkedPartitionMessage(id, p)}})
 	}
 }
@@ -156,7 +157,7 @@ func (r *SnapshotReader) linkItem(item *pb.SnapshotItem) error {
 // links emits a LinkChanged for every link if anything about any link differs.
 func (d *difference) links() {
 	a, b := d.before.links, d.after.links
-	if a.byName.root == b.byName.root && a.topics.root == b.topics.root && a.partitions.root == b.partitions.root {
+	if tree.Same(a.byName, b.byName) && tree.Same(a.topics, b.topics) && tree.Same(a.partitions, b.partitions) {
 		return
 	}
 	for l := range d.before.Links() {

@@ -7,6 +7,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // LogReport says where a replica's log ends. Only a partition without a leader has reports, because
@@ -124,7 +125,7 @@ func (f *fold) brokerAbsent(m *pb.BrokerAbsent) {
 	if old := f.img.Broker(kafka.BrokerID(m.GetId())); old != nil {
 		b := *old
 		b.AbsentAt = f.img.offset
-		f.img.brokers = f.img.brokers.with(b.ID, &b)
+		f.img.brokers = tree.With(f.img.brokers, b.ID, &b)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // Retention waits for share groups, whose progress only their coordinators know. Topics without
@@ -45,7 +46,7 @@ func (img *Image) QueueShards(id kafka.TopicID) (shards []int32) {
 // QueueTopics yields the topics that share groups have read, sorted by ID.
 func (img *Image) QueueTopics() iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
-		for r := range img.configs.all() {
+		for r := range tree.All(img.configs) {
 			if r.Type != QueuesResource {
 				continue
 			}

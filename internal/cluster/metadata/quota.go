@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // The keys of client quotas.
@@ -53,10 +54,10 @@ func (e QuotaEntity) String() string {
 // Quotas are the client quotas of an Image. They are immutable; images share them until a quota
 // changes, so that callers can compare the pointer.
 type Quotas struct {
-	entities tree[QuotaEntity, map[string]float64] // the quotas of each entity, by key; no map is empty
+	entities tree.Map[QuotaEntity, map[string]float64] // the quotas of each entity, by key; no map is empty
 }
 
-var noQuotas = &Quotas{newTree[QuotaEntity, map[string]float64](CompareEntities)}
+var noQuotas = &Quotas{tree.New[QuotaEntity, map[string]float64](CompareEntities)}
 
 // CompareEntities orders entities by user, client ID and address, defaults first.
 func CompareEntities(a, b QuotaEntity) int {
@@ -76,16 +77,16 @@ func CompareEntities(a, b QuotaEntity) int {
 func (img *Image) Quotas() *Quotas { return img.quotas }
 
 // Len returns the number of entities that have quotas.
-func (q *Quotas) Len() int { return q.entities.len() }
+func (q *Quotas) Len() int { return tree.Len(q.entities) }
 
 // Of returns the quotas of exactly that entity by key; the map must not be changed.
 func (q *Quotas) Of(e QuotaEntity) map[string]float64 {
-	values, _ := q.entities.get(e)
+	values, _ := tree.Get(q.entities, e)
 	return values
 }
 
 // All yields the entities that have quotas, sorted.
-func (q *Quotas) All() iter.Seq2[QuotaEntity, map[string]float64] { return q.entities.all() }
+func (q *Quotas) All() iter.Seq2[QuotaEntity, map[string]float64] { return tree.All(q.entities) }
 
 // Client returns the quota of a key for a client, from the most specific entity that has the key
 // (KIP-546), and this entity. ok is false if there is no quota.
@@ -163,9 +164,9 @@ func (f *fold) quotaChanged(m *pb.QuotaChanged) {
 	}
 	entities := f.img.quotas.entities
 	if len(values) == 0 {
-		entities = entities.without(entity)
+		entities = tree.Without(entities, entity)
 	} else {
-		entities = entities.with(entity, values)
+		entities = tree.With(entities, entity, values)
 	}
 	f.img.quotas = &Quotas{entities}
 }

@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/crc32c"
 	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // A snapshot is a sequence of chunks (internal/cluster/controller/format-metadata-wal.md). Each
@@ -104,20 +105,20 @@ func (w *chunkWriter) addImage(img *Image) {
 		ClusterId:      img.clusterID,
 		NextProducerId: int64(img.nextProducerID),
 		ConfigsEmptied: int64(img.configsEmptied),
-		Topics:         int64(img.topics.len()),
-		Brokers:        int64(img.brokers.len()),
-		Configs:        int64(img.configs.len()),
+		Topics:         int64(tree.Len(img.topics)),
+		Brokers:        int64(tree.Len(img.brokers)),
+		Configs:        int64(tree.Len(img.configs)),
 		Level:          int32(img.level),
 		FormationLevel: int32(img.formationLevel),
 
 		Acls:             int64(img.acls.Len()),
-		ScramCredentials: int64(img.credentials.len()),
+		ScramCredentials: int64(tree.Len(img.credentials)),
 		Quotas:           int64(img.quotas.Len()),
-		DroppedTiers:     int64(img.dropped.len()),
+		DroppedTiers:     int64(tree.Len(img.dropped)),
 		Secret:           img.secret,
 		FormedWithUsers:  img.formedWithUsers,
 		LinkItems:        img.links.len(),
-		Tokens:           int64(img.tokens.byID.len()),
+		Tokens:           int64(tree.Len(img.tokens.byID)),
 	}
 	header.Voters, header.Formation = VoterMessages(img.voters), VoterMessages(img.formation)
 	header.Claims = lists.Map(img.claims, ClaimMessage)
@@ -131,7 +132,7 @@ func (w *chunkWriter) addImage(img *Image) {
 			Fault: int32(b.Fault), AbsentAt: int64(b.AbsentAt)}
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Broker{Broker: broker}})
 	}
-	for r, c := range img.configs.all() {
+	for r, c := range tree.All(img.configs) {
 		config := &pb.SnapshotConfig{
 			ResourceType: int32(r.Type),
 			ResourceName: r.Name,
@@ -143,7 +144,7 @@ func (w *chunkWriter) addImage(img *Image) {
 	for r := range img.acls.Rules() {
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_Acl{Acl: ACLMessage(r)}})
 	}
-	for u, c := range img.credentials.all() {
+	for u, c := range tree.All(img.credentials) {
 		w.add(&pb.SnapshotItem{Item: &pb.SnapshotItem_ScramCredential{ScramCredential: ScramMessage(u, c)}})
 	}
 	for e, values := range img.quotas.All() {

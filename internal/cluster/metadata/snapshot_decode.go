@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // ErrCorruptSnapshot is wrapped by all errors about damaged snapshots.
@@ -113,18 +114,18 @@ func (r *SnapshotReader) Image() (*Image, error) {
 	r.img.findMembers()
 	r.img.findMinInsync()
 	switch {
-	case int64(r.img.topics.len()) != h.GetTopics(), int64(r.img.names.len()) != h.GetTopics(),
-		int64(r.img.brokers.len()) != h.GetBrokers(), int64(r.img.configs.len()) != h.GetConfigs():
+	case int64(tree.Len(r.img.topics)) != h.GetTopics(), int64(tree.Len(r.img.names)) != h.GetTopics(),
+		int64(tree.Len(r.img.brokers)) != h.GetBrokers(), int64(tree.Len(r.img.configs)) != h.GetConfigs():
 		return nil, fmt.Errorf("%w: it has %d topics, %d brokers and %d configurations instead of %d, %d and %d",
-			ErrCorruptSnapshot, r.img.topics.len(), r.img.brokers.len(), r.img.configs.len(),
+			ErrCorruptSnapshot, tree.Len(r.img.topics), tree.Len(r.img.brokers), tree.Len(r.img.configs),
 			h.GetTopics(), h.GetBrokers(), h.GetConfigs())
-	case int64(r.img.acls.Len()) != h.GetAcls(), int64(r.img.credentials.len()) != h.GetScramCredentials(), int64(r.img.quotas.Len()) != h.GetQuotas():
+	case int64(r.img.acls.Len()) != h.GetAcls(), int64(tree.Len(r.img.credentials)) != h.GetScramCredentials(), int64(r.img.quotas.Len()) != h.GetQuotas():
 		return nil, fmt.Errorf("%w: it has %d ACLs, %d credentials and quotas of %d entities instead of %d, %d and %d",
-			ErrCorruptSnapshot, r.img.acls.Len(), r.img.credentials.len(), r.img.quotas.Len(), h.GetAcls(), h.GetScramCredentials(), h.GetQuotas())
-	case int64(r.img.dropped.len()) != h.GetDroppedTiers():
-		return nil, fmt.Errorf("%w: it has %d dropped tiers instead of %d", ErrCorruptSnapshot, r.img.dropped.len(), h.GetDroppedTiers())
-	case int64(r.img.tokens.byID.len()) != h.GetTokens():
-		return nil, fmt.Errorf("%w: it has %d delegation tokens instead of %d", ErrCorruptSnapshot, r.img.tokens.byID.len(), h.GetTokens())
+			ErrCorruptSnapshot, r.img.acls.Len(), tree.Len(r.img.credentials), r.img.quotas.Len(), h.GetAcls(), h.GetScramCredentials(), h.GetQuotas())
+	case int64(tree.Len(r.img.dropped)) != h.GetDroppedTiers():
+		return nil, fmt.Errorf("%w: it has %d dropped tiers instead of %d", ErrCorruptSnapshot, tree.Len(r.img.dropped), h.GetDroppedTiers())
+	case int64(tree.Len(r.img.tokens.byID)) != h.GetTokens():
+		return nil, fmt.Errorf("%w: it has %d delegation tokens instead of %d", ErrCorruptSnapshot, tree.Len(r.img.tokens.byID), h.GetTokens())
 	case r.img.links.len() != h.GetLinkItems():
 		return nil, fmt.Errorf("%w: it has %d items of links instead of %d", ErrCorruptSnapshot, r.img.links.len(), h.GetLinkItems())
 	}
@@ -148,11 +149,11 @@ func (r *SnapshotReader) item(item *pb.SnapshotItem) error {
 		b.InControlledShutdown, b.Demoted = k.Broker.GetInControlledShutdown(), k.Broker.GetSlow()
 		b.Fault = Fault(k.Broker.GetFault())
 		b.AbsentAt = Offset(k.Broker.GetAbsentAt())
-		r.img.brokers = r.img.brokers.with(b.ID, b)
+		r.img.brokers = tree.With(r.img.brokers, b.ID, b)
 		return nil
 	case *pb.SnapshotItem_Config:
 		res := Resource{Type: ResourceType(k.Config.GetResourceType()), Name: k.Config.GetResourceName()}
-		r.img.configs = r.img.configs.with(res,
+		r.img.configs = tree.With(r.img.configs, res,
 			&resourceConfig{values: ConfigOf(k.Config.GetConfig()), offset: Offset(k.Config.GetConfigOffset())})
 		return nil
 	case *pb.SnapshotItem_Topic:

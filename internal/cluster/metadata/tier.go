@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // Tier is the part of a partition's log that is in the bucket: the offsets from Start up to End. It
@@ -165,7 +166,7 @@ func (img *Image) HasTier(t *Topic) bool {
 // Store.ForgetTier removes a topic from the list.
 func (img *Image) DroppedTiers() iter.Seq[DroppedTier] {
 	return func(yield func(DroppedTier) bool) {
-		for _, d := range img.dropped.all() {
+		for _, d := range tree.All(img.dropped) {
 			if !yield(d) {
 				return
 			}
@@ -175,18 +176,18 @@ func (img *Image) DroppedTiers() iter.Seq[DroppedTier] {
 
 // HasDroppedTier reports whether the topic is one of DroppedTiers.
 func (img *Image) HasDroppedTier(id kafka.TopicID) bool {
-	_, ok := img.dropped.get(id)
+	_, ok := tree.Get(img.dropped, id)
 	return ok
 }
 
 // DroppedTierCount returns the number of DroppedTiers.
-func (img *Image) DroppedTierCount() int { return img.dropped.len() }
+func (img *Image) DroppedTierCount() int { return tree.Len(img.dropped) }
 
 // SharesOf returns the offset ranges in a partition's objects that forks still need, one range for
 // each such fork. The partition's topic may have been deleted.
 func (img *Image) SharesOf(tp kafka.TopicPartition) []OffsetRange {
 	var ranges []OffsetRange
-	forks, _ := img.forks.get(tp.Topic)
+	forks, _ := tree.Get(img.forks, tp.Topic)
 	for _, id := range forks {
 		if r := img.TopicOrKept(id).shared(tp); r.Start < r.End {
 			ranges = append(ranges, r)
@@ -199,7 +200,7 @@ func (img *Image) SharesOf(tp kafka.TopicPartition) []OffsetRange {
 // deleted. They include deleted topics that can be restored.
 func (img *Image) ForksOf(id kafka.TopicID) []*Topic {
 	var topics []*Topic
-	forks, _ := img.forks.get(id)
+	forks, _ := tree.Get(img.forks, id)
 	for _, fork := range forks {
 		topic := img.TopicOrKept(fork)
 		for p := range topic.Partitions.All() {
@@ -269,19 +270,19 @@ func (t *Topic) InheritedShares(ends []kafka.Offset) []Share {
 // addForks registers topic as a fork of each topic in its Shares.
 func (img *Image) addForks(topic *Topic) {
 	for _, s := range topic.Shares {
-		forks, _ := img.forks.get(s.Topic)
-		img.forks = img.forks.with(s.Topic, append(forks[:len(forks):len(forks)], topic.ID))
+		forks, _ := tree.Get(img.forks, s.Topic)
+		img.forks = tree.With(img.forks, s.Topic, append(forks[:len(forks):len(forks)], topic.ID))
 	}
 }
 
 func (img *Image) removeForks(topic *Topic) {
 	for _, s := range topic.Shares {
-		forks, _ := img.forks.get(s.Topic)
+		forks, _ := tree.Get(img.forks, s.Topic)
 		rest := slices.DeleteFunc(slices.Clone(forks), func(id kafka.TopicID) bool { return id == topic.ID })
 		if len(rest) == 0 {
-			img.forks = img.forks.without(s.Topic)
+			img.forks = tree.Without(img.forks, s.Topic)
 		} else {
-			img.forks = img.forks.with(s.Topic, rest)
+			img.forks = tree.With(img.forks, s.Topic, rest)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 func (f *fold) tierChanged(meta EventMeta, m *pb.TierChanged) {
@@ -200,14 +201,14 @@ func (r *SnapshotReader) droppedTier(m *pb.DroppedTier) error {
 // deleted fork that can still be restored keeps its sources' objects alive.
 func (img *Image) setDropped(d DroppedTier) {
 	img.forgetDropped(d.Topic)
-	if img.dropped = img.dropped.with(d.Topic, d); d.Kept != nil {
+	if img.dropped = tree.With(img.dropped, d.Topic, d); d.Kept != nil {
 		img.addForks(d.Kept)
 	}
 }
 
 func (img *Image) forgetDropped(id kafka.TopicID) {
-	if old, _ := img.dropped.get(id); old.Kept != nil {
+	if old, _ := tree.Get(img.dropped, id); old.Kept != nil {
 		img.removeForks(old.Kept)
 	}
-	img.dropped = img.dropped.without(id)
+	img.dropped = tree.Without(img.dropped, id)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/metadata/tree"
 )
 
 // TokenDigest is the SHA-256 of a token's HMAC. It identifies the token, but allows no login.
@@ -82,44 +83,46 @@ type RenewToken struct {
 
 // tokens are the delegation tokens of an image.
 type tokens struct {
-	byID     tree[string, *Token]
-	byDigest tree[TokenDigest, *Token]
-	owned    tree[string, int] // the weight of the tokens of each owner
-	weight   int               // the total weight of all tokens
+	byID     tree.Map[string, *Token]
+	byDigest tree.Map[TokenDigest, *Token]
+	owned    tree.Map[string, int] // the weight of the tokens of each owner
+	weight   int                   // the total weight of all tokens
 }
 
 func noTokens() tokens {
 	return tokens{
-		byID:     newTree[string, *Token](strings.Compare),
-		byDigest: newTree[TokenDigest, *Token](func(a, b TokenDigest) int { return bytes.Compare(a[:], b[:]) }),
-		owned:    newTree[string, int](strings.Compare),
+		byID:     tree.New[string, *Token](strings.Compare),
+		byDigest: tree.New[TokenDigest, *Token](func(a, b TokenDigest) int { return bytes.Compare(a[:], b[:]) }),
+		owned:    tree.New[string, int](strings.Compare),
 	}
 }
 
 func (s *tokens) set(t *Token) {
 	s.remove(t.ID)
-	n, _ := s.owned.get(t.Owner)
-	s.byID, s.byDigest, s.owned = s.byID.with(t.ID, t), s.byDigest.with(t.Digest, t), s.owned.with(t.Owner, n+t.Weight())
+	n, _ := tree.Get(s.owned, t.Owner)
+	s.byID = tree.With(s.byID, t.ID, t)
+	s.byDigest = tree.With(s.byDigest, t.Digest, t)
+	s.owned = tree.With(s.owned, t.Owner, n+t.Weight())
 	s.weight += t.Weight()
 }
 
 func (s *tokens) remove(id string) {
-	t, ok := s.byID.get(id)
+	t, ok := tree.Get(s.byID, id)
 	if !ok {
 		return
 	}
-	s.byID, s.byDigest = s.byID.without(id), s.byDigest.without(t.Digest)
+	s.byID, s.byDigest = tree.Without(s.byID, id), tree.Without(s.byDigest, t.Digest)
 	s.weight -= t.Weight()
-	if n, _ := s.owned.get(t.Owner); n > t.Weight() {
-		s.owned = s.owned.with(t.Owner, n-t.Weight())
+	if n, _ := tree.Get(s.owned, t.Owner); n > t.Weight() {
+		s.owned = tree.With(s.owned, t.Owner, n-t.Weight())
 	} else {
-		s.owned = s.owned.without(t.Owner)
+		s.owned = tree.Without(s.owned, t.Owner)
 	}
 }
 
 // removeUser removes the tokens that a user owns or has requested.
 func (s *tokens) removeUser(user string) {
-	for id, t := range s.byID.all() {
+	for id, t := range tree.All(s.byID) {
 		if t.Owner == user || t.Requester == user {
 			s.remove(id)
 		}
@@ -128,22 +131,22 @@ func (s *tokens) removeUser(user string) {
 
 // Token returns a delegation token, which may have expired; nil if there is none.
 func (img *Image) Token(id string) *Token {
-	t, _ := img.tokens.byID.get(id)
+	t, _ := tree.Get(img.tokens.byID, id)
 	return t
 }
 
 // TokenByDigest is like Token, but looks the token up by its digest.
 func (img *Image) TokenByDigest(d TokenDigest) *Token {
-	t, _ := img.tokens.byDigest.get(d)
+	t, _ := tree.Get(img.tokens.byDigest, d)
 	return t
 }
 
 // Tokens yields all delegation tokens, sorted by ID.
-func (img *Image) Tokens() iter.Seq2[string, *Token] { return img.tokens.byID.all() }
+func (img *Image) Tokens() iter.Seq2[string, *Token] { return tree.All(img.tokens.byID) }
 
 // TokenWeight returns the weight of all delegation tokens, and of those of one owner.
 func (img *Image) TokenWeight(owner string) (all, owned int) {
-	owned, _ = img.tokens.owned.get(owner)
+	owned, _ = tree.Get(img.tokens.owned, owner)
 	return img.tokens.weight, owned
 }
 

@@ -100,6 +100,8 @@ var (
 	Vouching          = from(14, "healthy partitions that continue without a controller")
 	MoreFaults        = from(14, "naming faults of the CPU, file system, open files and bandwidth")
 	DemotionSwitch    = from(14, "changing `broker.demotion.enable` at run time")
+
+	DecompressedLimit = from(15, "`max.decompressed.message.bytes`")
 )
 
 // What a node can do as soon as it runs a release that supports the level, whatever the cluster's

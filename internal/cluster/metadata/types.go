@@ -30,7 +30,7 @@ func (t *Topic) TopicPartition(index int32) kafka.TopicPartition {
 
 // Partitions are a topic's partitions by index. Versions share structure, so that a change of one
 // partition is cheap in a topic with thousands.
-type Partitions struct{ v vector[*Partition] }
+type Partitions struct{ v vector }
 
 // PartitionsOf builds Partitions from a slice, in which partitions[i].Index must be i.
 func PartitionsOf(partitions ...*Partition) Partitions { return Partitions{vectorOf(partitions)} }

@@ -5,19 +5,19 @@ import (
 	"slices"
 )
 
-// vector is a persistent list: a trie of 32-wide nodes whose changes copy one path. A vector is a
-// small value that stands for one version. The list of benbjohnson/immutable copies almost three
-// times as many bytes for a change, and takes six times the memory for ten elements.
-type vector[T any] struct {
-	root  *vectorNode[T]
+// vector is a persistent list of partitions: a trie of 32-wide nodes whose changes copy one path. A
+// vector is a small value that stands for one version. The list of benbjohnson/immutable copies
+// almost three times as many bytes for a change, and takes six times the memory for ten elements.
+type vector struct {
+	root  *vectorNode
 	count int
 	depth int // levels of inner nodes above the leaves
 }
 
 // vectorNode has children if it is an inner node, and values if it is a leaf.
-type vectorNode[T any] struct {
-	children []*vectorNode[T]
-	values   []T
+type vectorNode struct {
+	children []*vectorNode
+	values   []*Partition
 }
 
 const (
@@ -25,10 +25,10 @@ const (
 	vectorWidth = 1 << vectorBits
 )
 
-func (v vector[T]) len() int { return v.count }
+func (v vector) len() int { return v.count }
 
 // at returns element i. It panics if i is out of range.
-func (v vector[T]) at(i int) T {
+func (v vector) at(i int) *Partition {
 	if uint(i) >= uint(v.count) {
 		panic("metadata: index out of range of a vector")
 	}
@@ -40,13 +40,13 @@ func (v vector[T]) at(i int) T {
 }
 
 // with returns the vector with element i set. If i is the length, it appends.
-func (v vector[T]) with(i int, value T) vector[T] {
+func (v vector) with(i int, value *Partition) vector {
 	if uint(i) > uint(v.count) {
 		panic("metadata: index out of range of a vector")
 	}
 	if i == v.count {
 		if v.root != nil && v.count == 1<<((v.depth+1)*vectorBits) { // the trie is full: add a level
-			v.root = &vectorNode[T]{children: []*vectorNode[T]{v.root}}
+			v.root = &vectorNode{children: []*vectorNode{v.root}}
 			v.depth++
 		}
 		v.count++
@@ -55,10 +55,10 @@ func (v vector[T]) with(i int, value T) vector[T] {
 	return v
 }
 
-func (n *vectorNode[T]) with(level, i int, value T) *vectorNode[T] {
-	var m vectorNode[T]
+func (n *vectorNode) with(level, i int, value *Partition) *vectorNode {
+	var m vectorNode
 	if n != nil {
-		m = vectorNode[T]{children: slices.Clone(n.children), values: slices.Clone(n.values)}
+		m = vectorNode{children: slices.Clone(n.children), values: slices.Clone(n.values)}
 	}
 	slot := i >> (level * vectorBits) & (vectorWidth - 1)
 	if level == 0 {
@@ -77,19 +77,19 @@ func (n *vectorNode[T]) with(level, i int, value T) *vectorNode[T] {
 }
 
 // vectorOf returns a vector with a copy of values.
-func vectorOf[T any](values []T) vector[T] {
-	v := vector[T]{count: len(values)}
+func vectorOf(values []*Partition) vector {
+	v := vector{count: len(values)}
 	if len(values) == 0 {
 		return v
 	}
-	var row []*vectorNode[T]
+	var row []*vectorNode
 	for leaf := range slices.Chunk(values, vectorWidth) {
-		row = append(row, &vectorNode[T]{values: slices.Clone(leaf)})
+		row = append(row, &vectorNode{values: slices.Clone(leaf)})
 	}
 	for ; len(row) > 1; v.depth++ {
-		var above []*vectorNode[T]
+		var above []*vectorNode
 		for group := range slices.Chunk(row, vectorWidth) {
-			above = append(above, &vectorNode[T]{children: slices.Clone(group)})
+			above = append(above, &vectorNode{children: slices.Clone(group)})
 		}
 		row = above
 	}
@@ -97,11 +97,11 @@ func vectorOf[T any](values []T) vector[T] {
 	return v
 }
 
-func (v vector[T]) all() iter.Seq[T] {
-	return func(yield func(T) bool) { v.root.walk(yield) }
+func (v vector) all() iter.Seq[*Partition] {
+	return func(yield func(*Partition) bool) { v.root.walk(yield) }
 }
 
-func (n *vectorNode[T]) walk(yield func(T) bool) bool {
+func (n *vectorNode) walk(yield func(*Partition) bool) bool {
 	if n == nil {
 		return true
 	}

@@ -10,19 +10,20 @@ func TestVectorModel(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		n := []int{0, 1, 31, 32, 33, 1023, 1024, 1025, 5000}[rng.IntN(9)]
-		model := make([]int, n)
+		model := make([]*Partition, n)
 		for i := range model {
-			model[i] = i
+			model[i] = new(Partition)
 		}
 		v := vectorOf(model)
 		for step := range 200 {
 			i := rng.IntN(len(model) + 1)
 			before, frozen := v, slices.Clone(model)
-			v = v.with(i, -step)
+			p := &Partition{Index: int32(step)}
+			v = v.with(i, p)
 			if i == len(model) {
-				model = append(model, -step)
+				model = append(model, p)
 			} else {
-				model[i] = -step
+				model[i] = p
 			}
 			if got := slices.Collect(before.all()); !slices.Equal(got, frozen) {
 				t.Fatalf("seed %d: an older version changed", seed)
@@ -33,16 +34,18 @@ func TestVectorModel(t *testing.T) {
 		}
 		for i, want := range model {
 			if v.at(i) != want {
-				t.Fatalf("seed %d: at(%d) = %d, want %d", seed, i, v.at(i), want)
+				t.Fatalf("seed %d: at(%d) = %p, want %p", seed, i, v.at(i), want)
 			}
 		}
 	}
 	// Built by appending only, with two levels of inner nodes.
-	var v vector[int]
+	var v vector
+	var model []*Partition
 	for i := range 2100 {
-		v = v.with(i, i)
+		model = append(model, new(Partition))
+		v = v.with(i, model[i])
 	}
-	if got := slices.Collect(v.all()); len(got) != 2100 || !slices.IsSorted(got) {
+	if got := slices.Collect(v.all()); !slices.Equal(got, model) {
 		t.Fatalf("appended to %v", got)
 	}
 }

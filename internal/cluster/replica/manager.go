@@ -25,7 +25,6 @@ import (
 // Options configure a Manager.
 type Options struct {
 	Metadata metadata.Store
-	Store    *store.Store
 	Broker   kafka.BrokerID
 	Config   *config.Config // the configuration at startup; later changes come from the image
 	Codecs   *record.Codecs // shared with the node's logs; if nil, the manager creates its own
@@ -115,7 +114,7 @@ type Manager struct {
 const retryDelay = time.Second
 
 // NewManager returns a manager that does nothing before Run.
-func NewManager(o Options) *Manager { return newManager(o, onStore{o.Store}) }
+func NewManager(s *store.Store, o Options) *Manager { return newManager(o, onStore{s}) }
 
 func newManager(o Options, s storage) *Manager {
 	o.Concurrency = cmp.Or(o.Concurrency, 256)

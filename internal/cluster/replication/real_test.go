@@ -155,8 +155,8 @@ func (n *realNode) start() {
 	o.Peers, o.Clock, o.Logger = n.peers, clock.System{}, logger
 	o.BrokerEpoch = func() kafka.BrokerEpoch { return kafka.BrokerEpoch(n.epoch.Load()) }
 	n.streams = New(o)
-	n.manager = replica.NewManager(replica.Options{
-		Metadata: n.view, Store: n.store, Broker: n.id, Config: &cfg, Clock: clock.System{}, Logger: logger, Streams: n.streams, LagMax: n.c.lag,
+	n.manager = replica.NewManager(n.store, replica.Options{
+		Metadata: n.view, Broker: n.id, Config: &cfg, Clock: clock.System{}, Logger: logger, Streams: n.streams, LagMax: n.c.lag,
 		BrokerEpoch: o.BrokerEpoch,
 	})
 	n.streams.Serve(n.manager)

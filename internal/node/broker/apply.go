@@ -33,14 +33,27 @@ type Inside struct {
 	File   string
 	Clock  clock.Clock
 	Logger *slog.Logger
-
-	b *Broker
+	applier
 }
 
-// applying is the node's progress in applying the file that apply.file names; see [Inside.Report].
+// applier has the methods of Inside. The interface keeps the types of all the node's parts out of
+// the packages that use Deps, where Go would compile their generic methods again.
+type applier interface {
+	Request(context.Context, kmsg.Request) (kmsg.Response, error)
+	Registry(context.Context) (*serde.Client, error)
+	Formed(context.Context) (whole bool, err error)
+	Resize(ctx context.Context, topic string, replicas int) error
+	Identify(digest string)
+	Report(since time.Time, err error)
+}
+
+// inside implements applier.
+type inside struct{ b *Broker }
+
+// applying is the node's progress in applying the file that apply.file names; see inside.Report.
 type applying struct {
 	problem atomic.Pointer[health.Finding]
-	digest  atomic.Value // the digest of the file's content, as a string; see Inside.Identify
+	digest  atomic.Value // the digest of the file's content, as a string; see inside.Identify
 	failed  atomic.Bool  // applying has failed, and waiting for other nodes will not help
 	done    atomic.Bool  // the whole file has been applied at least once since the start
 }
@@ -50,7 +63,7 @@ func (a *applying) status() (digest string, problem *health.Finding) {
 	return digest, a.problem.Load()
 }
 
-// errUnformed marks the errors of [Inside.Formed].
+// errUnformed marks the errors of inside.Formed.
 var errUnformed = errors.New("waiting for the cluster to form")
 
 // Applied is like Ready, but also requires that the node has applied all of apply.file once. A
@@ -73,13 +86,13 @@ func (b *Broker) startApply(ctx context.Context) error {
 	if b.deps.Apply == nil {
 		return errors.New("apply.file is not supported by this program; use `chronik apply`")
 	}
-	in := &Inside{File: b.cfg.ApplyFile, Clock: b.deps.Clock, Logger: b.logger("apply"), b: b}
+	in := &Inside{File: b.cfg.ApplyFile, Clock: b.deps.Clock, Logger: b.logger("apply"), applier: inside{b}}
 	b.run(ctx, func(ctx context.Context) { b.deps.Apply(ctx, in) })
 	return nil
 }
 
 // Request runs a request of Kafka's API in its newest version.
-func (in *Inside) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+func (in inside) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	req.SetVersion(kafkaapi.NewestVersion(req.Key()))
 	conn := &kafkaapi.Conn{
 		Own: true, Principal: applyPrincipal, Listener: in.b.cfg.Kafka[0].Name, Remote: netip.IPv6Loopback(),
@@ -88,7 +101,7 @@ func (in *Inside) Request(ctx context.Context, req kmsg.Request) (kmsg.Response,
 }
 
 // Registry returns a client of the node's schema registry.
-func (in *Inside) Registry(context.Context) (*serde.Client, error) {
+func (in inside) Registry(context.Context) (*serde.Client, error) {
 	if in.b.schemaServer == nil {
 		return nil, errors.New("the node has no schema registry: set schemas=true")
 	}
@@ -100,7 +113,7 @@ func (in *Inside) Registry(context.Context) (*serde.Client, error) {
 // Formed waits until this node's metadata are current. It then returns an error unless all voters
 // of a new cluster have registered, because topics created earlier would get too few replicas by
 // default. whole reports whether all brokers are live.
-func (in *Inside) Formed(ctx context.Context) (whole bool, err error) {
+func (in inside) Formed(ctx context.Context) (whole bool, err error) {
 	if err := in.b.controller.Barrier(ctx); err != nil {
 		return false, fmt.Errorf("%w: no controller responds: %w", errUnformed, err)
 	}
@@ -120,7 +133,7 @@ func (in *Inside) Formed(ctx context.Context) (whole bool, err error) {
 }
 
 // Resize starts the moves that give a topic's partitions a different number of replicas.
-func (in *Inside) Resize(ctx context.Context, name string, replicas int) error {
+func (in inside) Resize(ctx context.Context, name string, replicas int) error {
 	if in.b.balancer == nil {
 		return errors.New("the replication factor cannot change on a single node, which has one replica of each partition")
 	}
@@ -147,10 +160,10 @@ func (in *Inside) Resize(ctx context.Context, name string, replicas int) error {
 
 // Identify records the digest of the file's content, or "" if the file is invalid. Health checks
 // compare the digests to find nodes with different files.
-func (in *Inside) Identify(digest string) { in.b.applying.digest.Store(digest) }
+func (in inside) Identify(digest string) { in.b.applying.digest.Store(digest) }
 
 // Report sets the error that health checks show for apply.file; nil means that the file is applied.
-func (in *Inside) Report(since time.Time, err error) {
+func (in inside) Report(since time.Time, err error) {
 	a := &in.b.applying
 	a.failed.Store(err != nil && !errors.Is(err, errUnformed))
 	if err == nil {

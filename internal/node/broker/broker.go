@@ -33,6 +33,7 @@ import (
 	"chronik/internal/cluster/replication"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/schemas"
+	"chronik/internal/coord/schemas/validate"
 	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/deadletter"
@@ -181,6 +182,7 @@ type Broker struct {
 	tables       *table.Service
 
 	schemas      *schemas.Service
+	validator    *validate.Validator
 	schemaAPI    *schemaapi.API // nil unless the key "schemas" is set, as is schemaServer
 	schemaServer *web.Server
 

@@ -298,7 +298,7 @@ func (b *Broker) serveSchemas(context.Context) error {
 	if b.schemaServer == nil {
 		return nil
 	}
-	b.schemaServer.Attach(&web.Node{NodeID: b.id, Metadata: b.controller, Kafka: b.handlers})
+	b.schemaServer.Attach(&web.Node{NodeID: b.id, Metadata: b.controller, Kafka: b.handlers.Facade()})
 	b.onStop(b.schemaServer.Shutdown)
 	return nil
 }

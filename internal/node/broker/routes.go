@@ -44,10 +44,10 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 	content := &recordapi.API{Node: n, Records: reader, Search: b.search, Schemas: b.schemas, Bounds: b.bounds}
 	groups := &groupapi.API{
 		Node: n, Groups: b.groups, Transactions: b.txns, Bounds: b.bounds, ShareLeaders: b.shareLeaders, Retention: b.retention.Load(),
-		Skipper: b.skipper, ReaderOf: content.ReaderOf,
+		Shares: b.shares, Skipper: b.skipper, ReaderOf: content.ReaderOf,
 	}
 	clients := &clientapi.API{Node: n, Rates: rates, Groups: groups.VisitViews}
-	subjects := &subjectapi.API{Node: n, Schemas: b.schemas}
+	subjects := &subjectapi.API{Node: n, Schemas: b.schemas, Validator: b.validator}
 	links := &linkapi.API{Node: n, Links: b.linked}
 	bucket := &bucketapi.API{
 		Node: n, Replicas: b.replicas, Tier: b.uploads, TierReader: b.remote, Backups: b.backups, Restores: b.restores,
@@ -126,7 +126,7 @@ func (b *Broker) attachEarly(m web.Metadata) {
 // too, because other nodes forward HTTP requests to it.
 func (b *Broker) attachComplete(ctx context.Context) {
 	n := &web.Node{
-		NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Kafka: b.handlers, Listener: b.server, Calls: b.calls,
+		NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Kafka: b.handlers.Facade(), Listener: b.server, Calls: b.calls,
 		Now: b.deps.Clock.Now,
 	}
 	if b.peers != nil {

@@ -174,7 +174,8 @@ func (b *Broker) completeHandlers(context.Context) error {
 		state.LogRefusals(h.Logger, b.deps.Clock)
 	}
 	h.ReloadStores = b.server.ReloadStores
-	h.Validator = validate.New(b.schemas, b.deps.Clock, b.logger("schemas"))
+	b.validator = validate.New(b.schemas, b.deps.Clock, b.logger("schemas"))
+	h.Validator = b.validator
 	if b.bucket != nil {
 		h.Bucket = &kafkaapi.Bucket{Tier: b.uploads, Undo: b.undo, Owner: b.backups, Publisher: b.publisher}
 	}

@@ -218,8 +218,8 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 		return err
 	}
 	keeper := &tier.Keeper{Broker: b.id, Metadata: b.controller}
-	b.replicas = replica.NewManager(replica.Options{
-		Metadata: b.controller, Store: b.store, Broker: b.id, Config: b.cfg, Codecs: b.codecs,
+	b.replicas = replica.NewManager(b.store, replica.Options{
+		Metadata: b.controller, Broker: b.id, Config: b.cfg, Codecs: b.codecs,
 		Clock: b.deps.Clock, Logger: b.logger("replica"), Lease: b.leaseValid, Stale: b.stale, BrokerEpoch: b.brokerEpoch,
 		LagMax: b.cfg.ReplicaLagMax, DamageChanged: b.damageChanged, SawDeleted: b.controller.SawDeleted,
 		Peers:   b.endpointFrom(compat.ReplicaComparison),

@@ -35,7 +35,7 @@ const (
 // Node runs the requests of clients. Its fields must not change once it is in use.
 type Node struct {
 	ID       kafka.BrokerID
-	Kafka    *kafkaapi.Handlers
+	Kafka    *kafkaapi.Facade
 	Listener *listener.Server // applies quotas
 	Peers    peer.Endpoint    // nil on a node without a cluster listener
 	Memory   memory.Limit

@@ -30,6 +30,7 @@ type API struct {
 	Transactions *txn.Service
 	Bounds       *bounds.Finder
 	ShareLeaders *lag.Leaders
+	Shares       *share.Service
 	Retention    *share.Retention
 	Skipper      *share.Skipper
 	ReaderOf     func(web.Client, *metadata.Topic) *records.Reader // decodes dead letters

@@ -27,7 +27,7 @@ func (a *API) collect(out metrics.Samples) {
 	defer cancel()
 	a.groupSamples(ctx, out)
 	a.transactionSamples(ctx, out)
-	shareSamples(out, a.Kafka.Shares.Stats())
+	shareSamples(out, a.Shares.Stats())
 }
 
 // groupSamples collects the state of the groups that this node coordinates.

@@ -140,14 +140,14 @@ func (a *API) CheckHealth(r *web.Request, b *health.Builder) {
 		}
 		b.Add(f)
 	}
-	for _, s := range a.Kafka.Shares.Statuses() {
+	for _, s := range a.Shares.Statuses() {
 		if s.DeadLetterError != "" {
 			cause := shownCause(r, s.Key.Group, a.keysOf(s.Key.Group).DeadLetterTopic, s.DeadLetterError)
 			add(&health.DeadLetters, s.Key, time.Time{}, "a share group keeps the records that it has given up", cause)
 		}
 	}
 	const deleted, unread = "deleted by retention, compaction or a client, and count as dead", "no member reads the topic, and retention or compaction waits"
-	for _, l := range a.Kafka.Shares.Losses() {
+	for _, l := range a.Shares.Losses() {
 		add(&health.QueueLoss, l.Key, l.First, "records were "+deleted, fmt.Sprintf("%d offsets were %s", l.Offsets, deleted))
 	}
 	for _, h := range a.Retention.Unread() {

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/diff"
 	"chronik/internal/coord/schemas/serde"
+	"chronik/internal/coord/schemas/validate"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/observe/metrics"
@@ -21,7 +22,8 @@ import (
 // API serves the routes.
 type API struct {
 	*web.Node
-	Schemas *schemas.Service
+	Schemas   *schemas.Service
+	Validator *validate.Validator
 }
 
 // Feature returns the routes and the metrics.
@@ -233,8 +235,8 @@ func (a *API) compareVersions(from, to schemas.Version) (string, error) {
 }
 
 func (a *API) collect(out metrics.Samples) {
-	if a.Kafka.Validator != nil {
-		for cause, n := range a.Kafka.Validator.Refusals() {
+	if a.Validator != nil {
+		for cause, n := range a.Validator.Refusals() {
 			out.Counter("chronik_schemas_refused_batches_total",
 				"Produced batches that schema validation refused, by cause: no_id (no schema ID), wrong_id (not an ID of the subject), payload "+
 					"(does not decode), budget (too costly to check), or unavailable (the registry was unavailable; producers retry).", n, "cause", cause)

@@ -48,7 +48,8 @@ func guardedServer(t testing.TB) *Server {
 	t.Cleanup(func() { _ = s.Shutdown(t.Context()) })
 	s.closing, s.collect = t.Context(), func(metrics.Samples) {}
 	f := webtest.Three()
-	attach(s, &Node{NodeID: 1, Metadata: f, Kafka: &kafkaapi.Handlers{Static: &config.Config{}, Store: oneStore{img: f.Image()}, Authorizer: &acl.Authorizer{SuperUsers: map[string]bool{"User:alice": true}}}})
+	handlers := &kafkaapi.Handlers{Static: &config.Config{}, Store: oneStore{img: f.Image()}, Authorizer: &acl.Authorizer{SuperUsers: map[string]bool{"User:alice": true}}}
+	attach(s, &Node{NodeID: 1, Metadata: f, Kafka: handlers.Facade()})
 	return s
 }
 

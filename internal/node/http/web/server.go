@@ -240,7 +240,7 @@ type Node struct {
 	Metadata Metadata     // nil until the metadata are open
 
 	// The following are nil until the node has started all its services.
-	Kafka    *kafkaapi.Handlers
+	Kafka    *kafkaapi.Facade
 	Listener *listener.Server
 	Calls    *inproc.Node
 	Now      func() time.Time

@@ -66,7 +66,9 @@ type Request struct {
 	sender  budget.Client // a copy, because the connection may authenticate again
 	created []string      // topics that a Metadata or StreamsGroupHeartbeat request has created
 	changed string        // for the audit log: describes a change that Body does not show
-	produce *produce      // reused by the next Produce request
+	// produce is a *produce, which the next Produce request reuses. The interface hides the
+	// handlers from importers; see Facade.
+	produce interface{ clear() }
 }
 
 // Reset prepares the Request for reuse. The response of the previous request must no longer be in

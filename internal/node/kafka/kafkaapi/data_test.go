@@ -61,7 +61,7 @@ func startData(t testing.TB, fs vfs.FS, dir string, process byte, set ...string)
 		leaseChecks.Add(1)
 		return true
 	}
-	m := replica.NewManager(replica.Options{Lease: lease, Metadata: ctrl, Store: s, Broker: 1, Config: cfg, Clock: clock.System{}, Logger: logger})
+	m := replica.NewManager(s, replica.Options{Lease: lease, Metadata: ctrl, Broker: 1, Config: cfg, Clock: clock.System{}, Logger: logger})
 	stop := testkit.Run(t, m.Run)
 	if err := m.WaitApplied(t.Context(), ctrl.Image().Offset()); err != nil {
 		t.Fatal(err)

@@ -31,7 +31,7 @@ import (
 // awaits the acknowledgement on the write side. Partitions that this node may not know yet are
 // appended there, too; see produce_deferred.go.
 func (h *Handlers) produce(_ context.Context, r *Request) Reply {
-	p := r.produce
+	p, _ := r.produce.(*produce)
 	if p == nil {
 		p = &produce{}
 		p.replyFunc = p.reply

@@ -23,6 +23,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/remote/bucket"
@@ -36,8 +37,8 @@ type Options struct {
 	Replicas *replica.Manager
 	// CheckTopic returns why a new topic cannot have a configuration.
 	CheckTopic func(name string, config map[string]string) error
-	Groups     *group.Service
-	Schemas    *schemas.Service
+	Groups     Groups
+	Schemas    Schemas
 	Config     *config.Live
 	// Setting returns the value of a broker key on this node.
 	Setting func(key string) string
@@ -53,6 +54,23 @@ type Options struct {
 	Poll   time.Duration
 	Clock  clock.Clock
 	Logger *slog.Logger
+}
+
+// Groups is the part of [group.Service] that links use.
+type Groups interface {
+	LeaderOf(group string) kafka.BrokerID
+	Coordinator(ctx context.Context, group string) (kafka.BrokerID, error)
+	ShardViews(context.Context) (all []group.View, responded map[int32]bool)
+	Copy(*group.Copy) *coordinator.Promise[group.NotCopied]
+	CopyShares(*group.ShareCopy) *coordinator.Promise[group.NotCopied]
+}
+
+// Schemas is the part of [schemas.Service] that links use.
+type Schemas interface {
+	PlanMerge(ctx context.Context, theirs *schemas.Foreign, follow bool) (*schemas.Merger, error)
+	Merge(context.Context, *schemas.Merger) error
+	Unknown(ctx context.Context, theirs *schemas.Foreign) (names []string, err error)
+	Unparsed(ctx context.Context, theirs *schemas.Foreign) (names []string, err error)
 }
 
 const (

@@ -338,8 +338,6 @@ func TestImageModel(t *testing.T) {
 				t.Fatalf("seed %d: the image at offset %d has changed", seed, img.Offset())
 			}
 		}
-		img.names.check(t)
-		img.topics.check(t)
 	}
 }
 

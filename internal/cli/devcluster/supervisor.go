@@ -121,9 +121,8 @@ func (s *Supervisor) Run(ctx context.Context, kill <-chan struct{}) error {
 func (s *Supervisor) keep(run context.Context, kill <-chan struct{}, n Node) error {
 	st := Status{Node: n}
 	for failures := 0; run.Err() == nil; failures++ {
-		args := []string{"start", "--config", n.ConfigFile(), "--supervised"}
 		line := func(line string, stderr bool) { s.Line(n.ID, line, stderr) }
-		p, err := Start(Command{Binary: s.Binary, Node: n, Args: args, Held: s.Held, Orphan: syscall.SIGTERM, Line: line})
+		p, err := Start(Command{Binary: s.Binary, Node: n, Held: s.Held, Supervised: true, Line: line})
 		if err != nil {
 			return err
 		}
@@ -190,8 +189,10 @@ type Command struct {
 	Args   []string   // nil means start --config node.toml
 	Env    []string   // in addition to Environ
 	Held   []*os.File // files that stay open in the process until it ends
-	// Orphan is the signal that the process gets when its parent ends: SIGTERM, or SIGKILL in
-	// tests. On other systems than Linux, the process continues instead.
+	// Supervised makes the node stop cleanly when this process ends, on any system. The node's
+	// standard input is a pipe, whose other end only this process has.
+	Supervised bool
+	// Orphan is the signal that Linux sends to the process when its parent ends; 0 for none.
 	Orphan syscall.Signal
 	// Line is called for each line of output, from two goroutines; stderr reports whether it was
 	// written to standard error. May be nil.
@@ -240,12 +241,20 @@ func Start(c Command) (*Process, error) {
 	if args == nil {
 		args = []string{"start", "--config", c.Node.ConfigFile()}
 	}
+	if c.Supervised {
+		args = append(slices.Clip(args), "--supervised")
+	}
 	p := &Process{Node: c.Node, cmd: exec.Command(c.Binary, args...), serves: make(chan struct{}), ended: make(chan struct{})}
 	p.cmd.Env, p.cmd.ExtraFiles = append(Environ(), c.Env...), c.Held
 	p.cmd.SysProcAttr = Orphaned(&syscall.SysProcAttr{Setpgid: true}, c.Orphan)
 	line := c.Line
 	if line == nil {
 		line = func(string, bool) {}
+	}
+	if c.Supervised {
+		if _, err := p.cmd.StdinPipe(); err != nil { // cmd keeps it open until the process has ended
+			return nil, fmt.Errorf("start node %d: %w", c.Node.ID, err)
+		}
 	}
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {

@@ -95,23 +95,43 @@ or the value of ` + input.EnvNewPassword + `.`,
 			if held {
 				return hold(cmd.Context(), cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}
-			supervised, _ := cmd.Flags().GetBool("supervised")
+			var orphaned <-chan struct{}
+			if supervised, _ := cmd.Flags().GetBool("supervised"); supervised {
+				orphaned = watchParent(cmd)
+			}
 			deps := broker.Deps{Version: version, Release: release, Machine: pod.machine, FirstUser: firstUserOf(cmd, cfg)}
-			err = runNode(cmd.Context(), cfg, files, deps, supervised, output.Unchecked(cmd.OutOrStdout()), cmd.ErrOrStderr())
+			err = runNode(cmd.Context(), cfg, files, deps, orphaned, output.Unchecked(cmd.OutOrStdout()), cmd.ErrOrStderr())
 			return withOwner(err, os.Geteuid())
 		},
 	}
 	AddConfigFlags(cmd)
 	cmd.Flags().Bool("secure", false, "set up authentication, TLS and access control of a single node")
-	cmd.Flags().Bool("supervised", false, "ignore a second SIGTERM; for chronik dev")
+	cmd.Flags().Bool("supervised", false, "stop when standard input closes, and ignore a second SIGTERM; for chronik dev")
 	_ = cmd.Flags().MarkHidden("supervised") // the flag exists
 	pod.add(cmd)
 	return cmd
 }
 
+// watchParent returns a channel that is closed when the parent has ended, which closes the pipe of
+// standard input. The command then gets no other input.
+func watchParent(cmd *cobra.Command) <-chan struct{} {
+	orphaned := make(chan struct{})
+	// Earlier releases of chronik dev pass no pipe, and may restart a node with a newer binary.
+	if info, err := os.Stdin.Stat(); err != nil || info.Mode().Type() != fs.ModeNamedPipe {
+		return orphaned
+	}
+	cmd.SetIn(strings.NewReader(""))
+	go func() {
+		defer close(orphaned)
+		_, _ = io.Copy(io.Discard, os.Stdin) // an error ends the pipe, too
+	}()
+	return orphaned
+}
+
 // runNode runs a node until a signal, the end of ctx or a fatal error. files is nil without
-// --secure. runNode fills in the fields of deps that depend on the operating system.
-func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps broker.Deps, supervised bool, stdout, stderr io.Writer) error {
+// --secure, and orphaned without --supervised. runNode fills in the fields of deps that depend on
+// the operating system.
+func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps broker.Deps, orphaned <-chan struct{}, stdout, stderr io.Writer) error {
 	logger := newLogger(cfg, stderr)
 	if err := checkDirectory(cfg.DataDir); err != nil {
 		return exit.Usage(files.Undo(err))
@@ -166,14 +186,15 @@ func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps b
 		case err := <-fatal:
 			return fatalExit(err)
 		case stop = <-signals:
-			if !serving {
-				cancel()
-			}
+		case <-orphaned:
+			stop = syscall.SIGTERM
 		}
 	}
-	// Ignore further SIGTERMs in a child process: when its parent is killed, Linux sends the signal
-	// once for each of the parent's threads, however long these take to end.
-	if supervised {
+	if !serving {
+		cancel()
+	}
+	// A SIGTERM to all of a user's processes arrives twice, because the parent passes it on.
+	if orphaned != nil {
 		signal.Ignore(syscall.SIGTERM)
 	}
 	process.DropEcho(signals)

@@ -1,3 +1,5 @@
+//go:build !portable
+
 package vfs
 
 import (
@@ -11,12 +13,6 @@ import (
 
 // errFileSystemCorrupt is what ext4, XFS and btrfs return for damaged metadata.
 const errFileSystemCorrupt = unix.EUCLEAN
-
-// boot returns the kernel's random ID of this boot.
-func boot() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // without /proc, the ID stays empty (unknown)
-	return string(id)
-}
 
 func datasyncFile(f *os.File) error { return control(f, "fdatasync", unix.Fdatasync) }
 

@@ -1,4 +1,4 @@
-//go:build !linux
+//go:build !linux || portable
 
 package vfs
 
@@ -11,12 +11,6 @@ import (
 
 // errFileSystemCorrupt has no error number of its own on this operating system.
 const errFileSystemCorrupt = unix.EIO
-
-// boot returns the kernel's random ID of this boot.
-func boot() string {
-	id, _ := unix.Sysctl("kern.bootsessionuuid") // only macOS has it
-	return id
-}
 
 // datasyncFile uses fsync, which does more than fdatasync, never less.
 func datasyncFile(f *os.File) error { return f.Sync() }

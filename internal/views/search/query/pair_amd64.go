@@ -1,3 +1,5 @@
+//go:build !portable
+
 package query
 
 // vectorBytes is the size of a register of SSE2, which all amd64 processors have.

@@ -1,3 +1,5 @@
+//go:build !portable
+
 #include "textflag.h"
 
 // FIND sets the bits of DX for the positions from AX on that have the pair, and clears the zero flag if there is one.

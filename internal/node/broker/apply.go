@@ -16,6 +16,7 @@ import (
 	"chronik/internal/cluster/rebalance"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/inproc"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/observe/health"
 )
@@ -91,13 +92,12 @@ func (b *Broker) startApply(ctx context.Context) error {
 	return nil
 }
 
-// Request runs a request of Kafka's API in its newest version.
+// Request runs a request of Kafka's API on this node.
 func (in inside) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	req.SetVersion(kafkaapi.NewestVersion(req.Key()))
 	conn := &kafkaapi.Conn{
 		Own: true, Principal: applyPrincipal, Listener: in.b.cfg.Kafka[0].Name, Remote: netip.IPv6Loopback(),
 	}
-	return in.b.server.Call(ctx, conn, applyClient, req)
+	return in.b.server.Call(ctx, conn, applyClient, inproc.AsReceived(req))
 }
 
 // Registry returns a client of the node's schema registry.

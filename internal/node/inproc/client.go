@@ -82,14 +82,27 @@ func (c Client) Require(o acl.Operation, resource acl.Resource, name string) err
 	return c.Node.Kafka.CheckAccess(c.Conn, o, resource, name)
 }
 
-// Call runs a request on this or another node. Goroutines may share c and req. A request of version
-// 0 runs in the newest version, in which Produce and Fetch name topics by their IDs. Produce needs
-// acks other than 0. If the request does not get through, the error is an [*Error].
+// AsReceived returns a shallow copy of a request as a handler would get it from a connection: it
+// has kmsg's own type and a version. A request of version 0 gets the newest version that it allows,
+// in which Produce and Fetch name topics by their IDs. To allow only older versions, code that is
+// written for a Kafka client embeds the request in a struct with another method MaxVersion.
+func AsReceived(req kmsg.Request) kmsg.Request {
+	plain := kmsg.RequestForKey(req.Key())
+	to, from := reflect.ValueOf(plain).Elem(), reflect.Indirect(reflect.ValueOf(req))
+	for from.Type() != to.Type() {
+		from = reflect.Indirect(from.Field(0))
+	}
+	to.Set(from)
+	newest := min(req.MaxVersion(), kafkaapi.NewestVersion(req.Key()))
+	plain.SetVersion(cmp.Or(req.GetVersion(), newest))
+	return plain
+}
+
+// Call runs a request on this or another node, in the version that [AsReceived] chooses. Goroutines
+// may share c and req. Produce needs acks other than 0. If the request does not get through, the
+// error is an [*Error].
 func (c Client) Call(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
-	copied := reflect.New(reflect.TypeOf(req).Elem())
-	copied.Elem().Set(reflect.ValueOf(req).Elem())
-	req = copied.Interface().(kmsg.Request)
-	req.SetVersion(cmp.Or(req.GetVersion(), kafkaapi.NewestVersion(req.Key())))
+	req = AsReceived(req)
 	var body []byte
 	var err error
 	switch {

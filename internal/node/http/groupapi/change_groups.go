@@ -26,17 +26,14 @@ import (
 	"chronik/internal/node/http/web"
 )
 
-// adminOf returns a client that routes requests as a Kafka client does: those about the group go to
-// its coordinator, and those for offsets in logs to the leaders.
+// adminOf is like [web.Request.Admin], but sends the requests about a group to its coordinator.
 func (a *API) adminOf(r *web.Request, name string) admin.Client {
 	c := r.Admin()
 	send := c.Send
 	c.Send = func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
 		var err error
-		switch req := req.(type) {
-		case *kmsg.MetadataRequest:
-		case *kmsg.ListOffsetsRequest:
-			return a.listAtLeaders(ctx, r, req)
+		switch req.(type) {
+		case *kmsg.MetadataRequest, *kmsg.ListOffsetsRequest:
 		// Answer here: Kafka's handler would need the coordinator's address on the client's
 		// listener, which an HTTP client does not have.
 		case *kmsg.FindCoordinatorRequest:
@@ -55,29 +52,6 @@ func (a *API) adminOf(r *web.Request, name string) admin.Client {
 		return send(ctx, node, req)
 	}
 	return c
-}
-
-// listAtLeaders splits a request by leaders. It stops at the first one that does not respond.
-func (a *API) listAtLeaders(ctx context.Context, r *web.Request, req *kmsg.ListOffsetsRequest) (kmsg.Response, error) {
-	img, byLeader := a.Metadata.Image(), map[kafka.BrokerID][]kmsg.ListOffsetsRequestTopic{}
-	for _, t := range req.Topics {
-		for i, p := range t.Partitions {
-			if topic := img.Topic(t.Topic); topic != nil && topic.Partitions.At(p.Partition) != nil {
-				leader := topic.Partitions.At(p.Partition).Leader
-				byLeader[leader] = append(byLeader[leader], kmsg.ListOffsetsRequestTopic{Topic: t.Topic, Partitions: t.Partitions[i : i+1]})
-			}
-		}
-	}
-	all, part := kmsg.NewPtrListOffsetsResponse(), *req
-	for leader, topics := range byLeader {
-		part.Topics = topics
-		resp, err := r.Client.Call(ctx, leader, &part)
-		if err != nil {
-			return all, err
-		}
-		all.Topics = append(all.Topics, resp.(*kmsg.ListOffsetsResponse).Topics...)
-	}
-	return all, nil
 }
 
 // idleGroup is a group without members, with the offsets that the client may see.

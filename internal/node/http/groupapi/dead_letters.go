@@ -76,7 +76,7 @@ func (a *API) openLetters(ctx context.Context, r *web.Request, name string, note
 			}
 		case *kmsg.OffsetFetchRequest, *kmsg.OffsetCommitRequest, *kmsg.TxnOffsetCommitRequest:
 			return ofPosition(ctx, node, req)
-		case *kmsg.DescribeShareGroupOffsetsRequest, *kmsg.ListOffsetsRequest:
+		case *kmsg.DescribeShareGroupOffsetsRequest:
 			return ofGroup(ctx, node, req)
 		}
 		return here(ctx, node, req)

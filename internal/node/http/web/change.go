@@ -22,7 +22,6 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/textfile"
 	"chronik/internal/base/units"
-	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -101,18 +100,6 @@ func (r *Request) PathNode(o acl.Operation) (kafka.BrokerID, error) {
 		return 0, err
 	}
 	return FindNode(r.node.Metadata.Image(), r.PathValue("node"))
-}
-
-// Admin returns a client that administers the cluster with the permissions of the request's client,
-// and changes nothing in a dry run. It runs routed requests on this node.
-func (r *Request) Admin() admin.Client {
-	send := func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
-		if node == admin.Routed {
-			node = r.node.NodeID
-		}
-		return r.Client.Call(ctx, node, req)
-	}
-	return admin.Client{Send: send, DryRun: r.DryRun, Timeout: ChangeMax}
 }
 
 // CheckKeys refuses a change of configuration that is empty, or that removes a key which check

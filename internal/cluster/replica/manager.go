@@ -413,7 +413,7 @@ type disk interface {
 	Bytes() (int64, error)
 	BeginTransactionCheck(p kafka.Producer, v2 bool) (*log.TransactionCheck, error)
 	EndTransactionCheck(c *log.TransactionCheck, agreed bool)
-	NoteRefused(b record.Batch)
+	NoteRetry(id kafka.ProducerID)
 	Backdate(ages log.ProducerAges)
 }
 

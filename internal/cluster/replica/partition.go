@@ -68,6 +68,7 @@ type guarded struct {
 	gone        error        // the error for all requests once this node no longer has the partition
 	leader      bool         // this node leads, and the start of leaderEpoch is durable
 	follower    bool         // this node follows leaderID in leaderEpoch
+	elected     time.Time    // when this node last began to lead the partition, in the epoch leadsSince
 	resigned    time.Time    // when this node last stopped leading the partition
 	promised    time.Time    // this follower does not lead before then; see vouch.go
 	resigning   bool         // an append failed: no further appends in this epoch
@@ -376,6 +377,8 @@ type AppendRequest struct {
 	// LeaderEpoch is the only epoch in which the append may happen, or NoLeaderEpoch for any. A
 	// coordinator passes the one in which it loaded its state.
 	LeaderEpoch kafka.LeaderEpoch
+	// Order says whether the producer may have an earlier batch to resend.
+	Order Order
 	// Hold, if not nil, delays the sync and the replication until its Release.
 	Hold *Hold
 	// Inspector, if not nil, can refuse the records of a batch FromClient.

@@ -18,14 +18,14 @@ import (
 
 // Append appends as the leader, in the order of the calls, without waiting for the disk. On an
 // error nothing was appended. The error is a *kafka.Error, or a *record.BatchError that wraps one:
-// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS for AcksAll, or an error that describes an invalid
-// batch.
+// NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS for AcksAll or a batch that is early (see Order), or
+// an error that describes an invalid batch.
 func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	p.appending.Add(1)
 	defer p.appending.Add(-1)
 	epoch, err := p.admit(r)
 	if err != nil {
-		return Appended{}, p.refuseAppend(&r, err)
+		return Appended{}, err
 	}
 	batches, valid, err := p.prepare(r)
 	if err != nil || r.ValidateOnly {
@@ -41,7 +41,7 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 		p.noteAppend(err, false)
 	}
 	if err != nil {
-		return Appended{}, p.refuseAppend(&r, p.appendError(epoch, err))
+		return Appended{}, p.appendError(epoch, err)
 	}
 	if !res.Duplicate {
 		p.noteExpired(r.Client, &valid)
@@ -61,29 +61,14 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 	}, nil
 }
 
-// refuseAppend returns err, and calls NoteRefused if a client will retry after it. That includes a
-// follower's refusal, because this node may lead by the time the producer's next batch arrives.
-func (p *Partition) refuseAppend(r *AppendRequest, err error) error {
-	retried := errors.Is(err, kafka.ErrNotEnoughReplicas) || errors.Is(err, kafka.ErrNotLeaderOrFollower) || errors.Is(err, kafka.ErrKafkaStorageError)
-	if retried && r.Origin == record.FromClient {
-		p.NoteRefused(r.Batches)
-	}
-	return err
-}
-
 func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEpoch) (store.Result, error) {
+	if err := p.checkOrder(batches, r.Order); err != nil {
+		return store.Result{}, err
+	}
 	if r.Hold != nil {
 		return p.disk.AppendHeld(batches, epoch, r.Origin)
 	}
 	return p.disk.Append(batches, epoch, r.Origin)
-}
-
-// NoteRefused records that a batch was refused with a retriable error, so that the producer's later
-// batches cannot overtake it; see log.Log.NoteRefused.
-func (p *Partition) NoteRefused(b record.Batch) {
-	if len(b) >= record.HeaderSize && b.Magic() == 2 && b.HasProducerID() {
-		p.disk.NoteRefused(b)
-	}
 }
 
 // admit checks whether this node may append, and returns the epoch. Leadership may end right

@@ -107,6 +107,7 @@ func (p *Partition) lead(ctx context.Context, m *metadata.Partition) error {
 		return nil
 	}
 	p.mu.leader, p.mu.leadsSince = true, m.LeaderEpoch
+	p.mu.elected = p.node.clock.Now()
 	p.settled.Store(unsettled)
 	p.checkRefillLocked()
 	p.mu.progress.begin(p.node.clock.Now(), p.disk.LogEnd()) // only a leader appends, so the log end is stable here

@@ -31,6 +31,9 @@ func TestClientsOfTheLostNodesContinue(t *testing.T) {
 
 		c.recover(1)
 		c.start(1)
+		if err := produce(5); !errors.Is(err, kerr.NotEnoughReplicas) {
+			t.Errorf("a gap that the producer may still fill: %v", err)
+		}
 		c.must(produce(5))
 		if err := produce(9); !errors.Is(err, kerr.OutOfOrderSequenceNumber) {
 			t.Errorf("a second gap: %v", err)

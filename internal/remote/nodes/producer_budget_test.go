@@ -145,7 +145,7 @@ func TestEvictedProducerKeepsItsOrderInAFailover(t *testing.T) {
 		c.Stop(int(leader) - 1)
 		time.Sleep(10 * time.Second)
 		next := c.Nodes[survivors[0].Image().Topic("a").Partitions.At(0).Leader-1]
-		wantAnswer(t, "the next batch, too early", next.ProduceAs(t, client, "a", 1000, 8).ErrorCode, kafka.ErrOutOfOrderSequenceNumber)
+		wantAnswer(t, "the next batch, too early", next.ProduceAs(t, client, "a", 1000, 8).ErrorCode, kafka.ErrNotEnoughReplicas)
 		wantAnswer(t, "the retry", next.ProduceAs(t, client, "a", 1000, 7).ErrorCode, nil)
 		wantAnswer(t, "the next batch", next.ProduceAs(t, client, "a", 1000, 8).ErrorCode, nil)
 	})

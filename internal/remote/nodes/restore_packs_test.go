@@ -132,7 +132,7 @@ func TestRestoreProducers(t *testing.T) {
 			sequence int32
 			offset   int64
 			err      error
-		}{{2, 2, nil}, {4, 3, nil}, {6, -1, kerr.OutOfOrderSequenceNumber}, {5, 4, nil}, {2, 2, nil}} {
+		}{{2, 2, nil}, {4, -1, kerr.NotEnoughReplicas}, {4, 3, nil}, {6, -1, kerr.OutOfOrderSequenceNumber}, {5, 4, nil}, {2, 2, nil}} {
 			at, err := sendSequence(ctx, found, client, c.sequence)
 			if at != c.offset || err != c.err {
 				t.Errorf("sequence number %d: offset %d, %v, want %d, %v", c.sequence, at, err, c.offset, c.err)

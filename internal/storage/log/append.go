@@ -223,7 +223,6 @@ func (l *Log) commit(s *segment) (full bool) {
 			s.aborted, s.abortedDirty = append(s.aborted, *aborted), true
 		}
 		l.endCheckLocked(b, l.w.markers[i])
-		delete(l.mu.refused, b.ProducerID())
 	}
 	l.accountLocked()
 	l.mu.end = s.end

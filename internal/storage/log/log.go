@@ -58,9 +58,7 @@ type Log struct {
 		epochsLost  bool // Open has rebuilt the history from the batches
 		producers   producers
 		accounted   int64 // the producers that Options.Producers knows of
-		refusedScan int64 // when old entries of refused were last removed, in milliseconds
 		checks      map[kafka.ProducerID]*TransactionCheck
-		refused     map[kafka.ProducerID]refusedBatch
 		snapshots   []kafka.Offset    // offsets of the producer snapshot files, ascending
 		stale       []kafka.Offset    // snapshot files that FinishRecovery removes
 		pending     []pendingSnapshot // producer snapshots that the next sync writes, ascending

@@ -2,15 +2,12 @@ package log
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"sort"
-	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
-	"chronik/internal/base/wall"
 )
 
 // duplicateWindow is the number of batches per producer that are kept to recognize duplicates.
@@ -305,11 +302,7 @@ func (p *producer) check(l *Log, b record.Batch, m *marker, origin record.Origin
 		return p.checkMarker(l, b, origin)
 	}
 	if origin == record.FromClient {
-		err := p.checkSequence(l, b)
-		if err != nil && p.resumes(l, b) {
-			err = l.checkFirst(b)
-		}
-		if err != nil {
+		if err := p.checkSequence(l, b); err != nil && !p.resumes(l, b) {
 			return err
 		}
 		if err := l.checkBegins(p, b); err != nil {
@@ -325,7 +318,7 @@ func (p *producer) check(l *Log, b record.Batch, m *marker, origin record.Origin
 func (p *producer) checkSequence(l *Log, b record.Batch) error {
 	first := b.BaseSequence()
 	if p.epoch == record.NoProducerEpoch { // a producer without state (expired, deleted or new) may begin anywhere
-		return l.checkFirst(b)
+		return nil
 	}
 	if b.ProducerEpoch() != p.epoch { // a new producer epoch must begin with sequence 0
 		if first != 0 {
@@ -390,7 +383,7 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 		p := &l.w.staged[at].p
 		if origin == record.FromClient {
 			if d := p.duplicate(b); d != nil {
-				l.noteRetry(id)
+				l.NoteRetry(id)
 				copied := *d
 				return &copied, nil
 			}
@@ -417,67 +410,30 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 	return nil, nil
 }
 
-// refusedBatch is a valid client batch that was refused, for example for lack of replicas. The
-// client sends it again.
-type refusedBatch struct {
-	epoch    kafka.ProducerEpoch
-	sequence int32
-	at       int64 // wall-clock time of the refusal, in milliseconds
-}
-
-// refusedKept is how long producers retry a batch: the default of delivery.timeout.ms.
-const refusedKept = 2 * time.Minute
-
-// refusedMax is the number of refused batches at which expired entries are removed, once a second.
-const refusedMax = 1000
-
-// NoteRefused records that a client's batch was refused with a retriable error, so that the
-// producer's later batches cannot overtake it.
-//
-// A producer without state in this log may begin with any sequence number, because its state may
-// have expired. Suppose that its first batch, 0 to 9, is refused for lack of replicas, and the
-// second, 10 to 19, arrives just after the replicas are back. If the second batch were accepted,
-// every retry of the first would be out of order. So checkFirst rejects it until the first one is
-// in the log. The same holds for a producer that resumes after a restore.
-func (l *Log) NoteRefused(b record.Batch) {
-	if !b.HasProducerID() || b.BaseSequence() < 0 {
-		return
-	}
-	l.noteRetry(b.ProducerID())
-	now := wall.Now(l.o.Clock).UnixMilli()
+// Skips reports whether a client's batch begins after the sequence number that the log expects of
+// its producer, which is 0 for an unknown producer or a new producer epoch. If so, last is the
+// leader epoch of the producer's last batch, or NoLeaderEpoch if the log remembers none.
+func (l *Log) Skips(b record.Batch) (skips bool, last kafka.LeaderEpoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if have, ok := l.mu.refused[b.ProducerID()]; ok && have.epoch == b.ProducerEpoch() && have.sequence < b.BaseSequence() {
-		return
+	p := l.mu.producers.byID[b.ProducerID()]
+	switch {
+	case p == nil:
+		skips = b.BaseSequence() > 0
+	case b.ProducerEpoch() < p.epoch: // it is fenced
+	case b.ProducerEpoch() > p.epoch, p.count == 0:
+		skips = b.BaseSequence() > 0
+	default:
+		skips = SequenceBefore(record.AddSequence(p.lastSequence(), 1), b.BaseSequence())
 	}
-	if len(l.mu.refused) >= refusedMax && now-l.mu.refusedScan >= time.Second.Milliseconds() {
-		l.expireRefusedLocked(now)
+	if !skips || p == nil || p.count == 0 {
+		return skips, kafka.NoLeaderEpoch
 	}
-	if l.mu.refused == nil {
-		l.mu.refused = map[kafka.ProducerID]refusedBatch{}
-	}
-	l.mu.refused[b.ProducerID()] = refusedBatch{b.ProducerEpoch(), b.BaseSequence(), now}
+	return true, l.mu.epochs.at(p.batches[p.count-1].lastOffset)
 }
 
-func (l *Log) expireRefusedLocked(now int64) {
-	l.mu.refusedScan = now
-	maps.DeleteFunc(l.mu.refused, func(_ kafka.ProducerID, r refusedBatch) bool { return r.old(now) })
-	if len(l.mu.refused) == 0 {
-		l.mu.refused = nil // frees the map
-	}
-}
-
-func (r *refusedBatch) old(now int64) bool { return now-r.at > refusedKept.Milliseconds() }
-
-// checkFirst rejects the first batch of a producer if an earlier batch was refused and its retry is
-// still expected.
-func (l *Log) checkFirst(b record.Batch) error {
-	l.mu.Lock()
-	r, ok := l.mu.refused[b.ProducerID()]
-	l.mu.Unlock()
-	if !ok || r.epoch != b.ProducerEpoch() || b.BaseSequence() <= r.sequence || r.old(wall.Now(l.o.Clock).UnixMilli()) {
-		return nil
-	}
-	return kafka.ErrOutOfOrderSequenceNumber.With("producer %d sent sequence number %d to %s, but must first resend %d, which was refused",
-		b.ProducerID(), b.BaseSequence(), l.o.Name, r.sequence)
+// SequenceBefore reports whether sequence number a comes before b. Sequence numbers wrap around.
+func SequenceBefore(a, b int32) bool {
+	distance := (b - a) & math.MaxInt32
+	return distance > 0 && distance <= math.MaxInt32/2
 }

@@ -94,14 +94,13 @@ func (l *Log) ExpireProducers(c Cutoff) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.accountLocked()
-	l.expireRefusedLocked(wall.Now(l.o.Clock).UnixMilli())
 	return l.mu.producers.expire(c)
 }
 
-// noteRetry counts an attempt that stores nothing as a producer's activity. Suppose that a batch is
+// NoteRetry counts an attempt that stores nothing as a producer's activity. Suppose that a batch is
 // stored, and then the partition lacks replicas for ten minutes. Its producer keeps retrying, and
 // must not look idle once the batch is committed: after an eviction, it would be stored again.
-func (l *Log) noteRetry(id kafka.ProducerID) {
+func (l *Log) NoteRetry(id kafka.ProducerID) {
 	now := wall.Now(l.o.Clock).UnixMilli()
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -131,7 +131,7 @@ func TestRetryingProducersAreNotEvicted(t *testing.T) {
 		writeOnce(t, p, 0, 100)
 		time.Sleep(2 * RetryWindow) // nothing is committed
 		writeOnce(t, p, 0, 1)
-		p.NoteRefused(idempotent(1, 0))
+		p.NoteRetry(1)
 		p.SetHighWatermark(100)
 		time.Sleep(time.Minute)
 		if logOf(p).HasProducer(2) {

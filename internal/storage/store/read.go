@@ -19,6 +19,7 @@ type Reader interface {
 	ProducerStates() []log.ProducerState
 	ProducerAges(batches []byte) log.ProducerAges
 	HasProducer(id kafka.ProducerID) bool
+	Skips(b record.Batch) (skips bool, last kafka.LeaderEpoch)
 	HasMarkers() bool
 	Size() int64
 	SealedFrom(from kafka.Offset) (s log.Sealed, ok bool, err error)
@@ -181,10 +182,10 @@ func (p *Partition) FirstUnstable() kafka.Offset {
 	return l.FirstUnstable()
 }
 
-// NoteRefused records that a client's batch was refused temporarily; see log.Log.NoteRefused.
-func (p *Partition) NoteRefused(b record.Batch) {
+// NoteRetry records that a producer's batch was refused temporarily; see log.Log.NoteRetry.
+func (p *Partition) NoteRetry(id kafka.ProducerID) {
 	if l, err := p.opened(); err == nil {
-		l.NoteRefused(b)
+		l.NoteRetry(id)
 	}
 }
 

@@ -83,6 +83,7 @@ type Handlers struct {
 	offsetSenders offsetSenders
 	backlogs      backlogs
 	barriers      barriers
+	refusals      refusals
 	asked         func(Ask) // lets tests observe each permission that a handler checks
 }
 

@@ -48,6 +48,7 @@ func (h *Handlers) produce(_ context.Context, r *Request) Reply {
 		p.appendAll()
 	}
 	if p.countDeferred(); !p.deferred() {
+		p.noteOutcomes()
 		r.Pending = p
 		if bulk {
 			p.dropRecords()
@@ -73,6 +74,7 @@ type produce struct {
 	queued   bool             // nothing appended yet: an earlier request of the connection comes first
 	checks   bool             // the request is a dry run that appends nothing; see CheckAppend
 	failed   bool
+	retries  bool // the node remembers a refusal for one of the batches; see produce_order.go
 	noRoom   bool // the budget for producers has refused a batch
 	relayed  bool // the acknowledgement waits for a topic that replicates through the bucket
 	wait     produceProgress
@@ -94,7 +96,7 @@ func (p *produce) start(h *Handlers, r *Request) {
 	}
 	p.deadline = p.received.Add(max(time.Duration(p.req.TimeoutMillis)*time.Millisecond, minWait))
 	p.waits, p.stale, p.begins, p.queued, p.failed = p.oneWait[:0], nil, nil, false, false
-	p.noRoom = false
+	p.noRoom, p.retries = false, false
 	p.wait, p.unsure, p.caughtUp, p.steps, p.checks, p.relayed = produceProgress{}, nil, false, 0, false, false
 }
 
@@ -223,11 +225,10 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		return err
 	}
 	if p.r.OverQuota != nil {
-		// Keep the producer's next batch, which may be within the quota, from overtaking this one.
-		partition.NoteRefused(in.Records)
 		return p.r.OverQuota
 	}
-	if err := p.admitProducer(partition, in.Records); err != nil {
+	order := p.order(topic, in)
+	if err := p.admitProducer(partition, in.Records, order); err != nil {
 		p.noRoom = true
 		return err
 	}
@@ -245,6 +246,7 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		Version:      p.req.Version,
 		Client:       p.r.ClientID,
 		LeaderEpoch:  kafka.NoLeaderEpoch,
+		Order:        order,
 		Hold:         hold,
 		ValidateOnly: p.checks,
 	})

@@ -67,6 +67,7 @@ func (p *produce) appendDeferred(ctx context.Context) {
 	if len(p.unsure) > 0 {
 		p.appendUnsure(ctx)
 	}
+	p.noteOutcomes()
 	if p.r.Conn != nil {
 		p.r.Conn.deferredProduces.Add(-1)
 	}

@@ -56,7 +56,6 @@ func (p *produce) beginTransaction(ctx context.Context) {
 	add := &txn.Add{ID: strings.Clone(*p.req.TransactionID), VerifyOnly: p.req.Version < producedV2, Version: transactionVersion(p.req.Version, producedV2)}
 	type check struct {
 		partition *replica.Partition
-		batch     record.Batch
 		*log.TransactionCheck
 	}
 	var checks []check
@@ -69,7 +68,7 @@ func (p *produce) beginTransaction(ctx context.Context) {
 			continue // the append to this partition will report the error
 		}
 		if c, err := partition.BeginTransactionCheck(add.Producer, !add.VerifyOnly); err == nil && c != nil {
-			checks = append(checks, check{partition, in.Records, c})
+			checks = append(checks, check{partition, c})
 		}
 	}
 	waiting, cancel := p.h.within(ctx, p.req.TimeoutMillis)
@@ -79,15 +78,8 @@ func (p *produce) beginTransaction(ctx context.Context) {
 		c.partition.EndTransactionCheck(c.TransactionCheck, err == nil)
 	}
 	refused := p.beginError(err)
-	// The producer will retry. Keep its later batches on this connection from beginning the
-	// transaction first.
-	if unanswered(refused) {
-		for _, c := range checks {
-			c.partition.NoteRefused(c.batch)
-		}
-		if p.h.stale() { // after the other errors, the producer would retry at this node
-			refused = kafka.ErrNotLeaderOrFollower.With("this broker has no contact with the controller: %v", err)
-		}
+	if unanswered(refused) && p.h.stale() { // after the other errors, the producer would retry at this node
+		refused = kafka.ErrNotLeaderOrFollower.With("this broker has no contact with the controller: %v", err)
 	}
 	defer p.hold.Release()
 	for _, l := range begins {

@@ -27,7 +27,6 @@ func (p *produce) appendValid(partition *replica.Partition, r replica.AppendRequ
 		return partition.Append(r)
 	}
 	if p.steps > validate.RequestSteps {
-		partition.NoteRefused(r.Batches)
 		p.h.Validator.ReportPostponed(partition.Topic())
 		return replica.Appended{}, kafka.ErrNotEnoughReplicas.With(
 			"the other batches of the request have used up its steps for schema validation; send this batch again")
@@ -66,11 +65,6 @@ func (p *produce) appendUnsure(ctx context.Context) {
 		case errBegins: // a transaction marker was written meanwhile
 			err = p.beginError(kafka.ErrTransactionAbortable.With("the transaction was aborted"))
 		case errUnsure:
-			if partition, err := p.h.partition(topic.Name, in.Partition); err == nil {
-				// Keep the producer's next batch, whose schemas may be known, from overtaking this
-				// one.
-				partition.NoteRefused(in.Records)
-			}
 			p.h.Validator.ReportUnavailable(topic.Name, unavailable)
 			// This is the only error on which all clients retry.
 			err = kafka.ErrNotEnoughReplicas.With("cannot look up the schema of a record: %v", unavailable)

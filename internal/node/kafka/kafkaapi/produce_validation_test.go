@@ -111,7 +111,7 @@ func TestValidationWithoutRegistry(t *testing.T) {
 		}
 		r.down.Store(true)
 		c.wantCode("unknown ID", send(0, known+1), kafka.ErrNotEnoughReplicas)
-		c.wantCode("next batch", send(1, known), kafka.ErrOutOfOrderSequenceNumber)
+		c.wantCode("next batch", send(1, known), kafka.ErrNotEnoughReplicas)
 		c.wantCode("no ID", c.produceOne(topic, -1, batchOf(nil, "plain text")).ErrorCode, kafka.ErrInvalidRecord)
 		c.mustProduce(topic, framedString(known, "a"))
 		r.down.Store(false)
@@ -191,7 +191,7 @@ func TestValidationBudgets(t *testing.T) {
 			t.Errorf("the large batch: %s", message)
 		}
 		next := batch(1, 1)
-		c.wantCode("the batch after a postponed one", send(small, small, next)[2].ErrorCode, kafka.ErrOutOfOrderSequenceNumber)
+		c.wantCode("the batch after a postponed one", send(small, small, next)[2].ErrorCode, kafka.ErrNotEnoughReplicas)
 		c.wantCode("the postponed batch", send(next, next, small)[2].ErrorCode, nil)
 	})
 }

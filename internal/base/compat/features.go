@@ -102,6 +102,7 @@ var (
 	DemotionSwitch    = from(14, "changing `broker.demotion.enable` at run time")
 
 	DecompressedLimit = from(15, "`max.decompressed.message.bytes`")
+	CompactionHistory = from(15, "replicas that inherit how far their records were compacted")
 )
 
 // What a node can do as soon as it runs a release that supports the level, whatever the cluster's

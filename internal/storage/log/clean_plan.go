@@ -219,7 +219,11 @@ const (
 	expiryMax   = 1<<48 - 1 // the file has 6 bytes for cleanerState.expiry
 )
 
-var cleanerFormat = vfs.Format{Magic: "chronCLN", Version: 1, HeaderSize: cleanerSize, Order: binary.BigEndian}
+var (
+	cleanerFormat = vfs.Format{Magic: "chronCLN", Version: 1, HeaderSize: cleanerSize, Order: binary.BigEndian}
+	// cleanerFormat2 adds cleanerState.everBelow.
+	cleanerFormat2 = vfs.Format{Magic: "chronCLN", Version: 2, HeaderSize: cleanerSize + 8, Order: binary.BigEndian}
+)
 
 // cleanerState is guarded by Log.mu.
 type cleanerState struct {
@@ -232,6 +236,9 @@ type cleanerState struct {
 	// begunBelow is the end offset of the last compaction that has replaced a segment, whether or
 	// not that compaction has finished. It is not stored in the file.
 	begunBelow kafka.Offset
+	// everBelow is the end of the last range that a compaction has rewritten, in this log or in one
+	// that it was copied from. It stays 0 below compat.CompactionHistory.
+	everBelow kafka.Offset
 	// expiry is the earliest delete horizon of a tombstone below firstDirty, in milliseconds since
 	// 1970; 0 if none is known.
 	expiry int64
@@ -245,25 +252,44 @@ func (c *cleanerState) allowGaps() {
 	c.gaps = true
 }
 
+func (c *cleanerState) noteCompacted(below kafka.Offset) {
+	if below > c.everBelow {
+		c.everBelow, c.dirty = below, true
+	}
+}
+
 func (c cleanerState) encode(generation uint64) []byte {
-	be := binary.BigEndian
-	b := cleanerFormat.Begin(0)
+	be, format := binary.BigEndian, &cleanerFormat
+	if c.everBelow > 0 {
+		format = &cleanerFormat2
+	}
+	b := format.Begin(0)
 	b = be.AppendUint16(b, uint16(c.expiry>>32))
 	b = be.AppendUint32(b, uint32(c.expiry))
 	b = be.AppendUint64(b, generation)
 	b = be.AppendUint64(b, uint64(c.firstDirty))
 	b = be.AppendUint64(b, uint64(c.deletesBelow))
-	return cleanerFormat.Seal(b)
+	if c.everBelow > 0 {
+		b = be.AppendUint64(b, uint64(c.everBelow))
+	}
+	return format.Seal(b)
 }
 
 func decodeCleaner(b []byte) (s cleanerState, generation uint64, err error) {
-	c, err := cleanerFormat.Open(b)
+	format := &cleanerFormat
+	if len(b) > cleanerFormat2.HeaderSize {
+		format = &cleanerFormat2
+	}
+	c, err := format.Open(b)
 	if err != nil {
 		return s, 0, err
 	}
 	s.expiry = int64(c.Uint16())<<32 | int64(c.Uint32())
 	generation, s.firstDirty, s.deletesBelow = c.Uint64(), c.Offset(), c.Offset()
-	if c.Done() != nil || s.firstDirty < 0 || s.deletesBelow < 0 {
+	if format == &cleanerFormat2 {
+		s.everBelow = c.Offset()
+	}
+	if c.Done() != nil || s.firstDirty < 0 || s.deletesBelow < 0 || s.everBelow < 0 {
 		return cleanerState{}, 0, fmt.Errorf("the file (%d bytes) has an invalid field or the wrong size", len(b))
 	}
 	return s, generation, nil
@@ -300,6 +326,7 @@ func (l *Log) openCleaner() error {
 		c.deletesBelow, c.dirty, l.mu.unsaved = known.deletesBelow, true, true
 	}
 	c.firstDirty, c.deletesBelow, c.gaps = min(c.firstDirty, l.mu.end), min(c.deletesBelow, l.mu.end), true
+	c.everBelow = min(c.everBelow, l.mu.end)
 	l.mu.cleaner = c
 	return nil
 }
@@ -307,7 +334,8 @@ func (l *Log) openCleaner() error {
 // cut updates the cleaner's state after a truncation. It marks the file for rewriting, because the
 // file must record the new generation.
 func (c *cleanerState) cut(end kafka.Offset) {
-	c.dirty = c.dirty || c.firstDirty > 0 || c.deletesBelow > 0
+	c.dirty = c.dirty || c.firstDirty > 0 || c.deletesBelow > 0 || c.everBelow > 0
+	c.everBelow = min(c.everBelow, end)
 	c.firstDirty, c.deletesBelow, c.begunBelow = min(c.firstDirty, end), min(c.deletesBelow, end), min(c.begunBelow, end)
 }
 
@@ -336,4 +364,14 @@ func (l *Log) CompactedBelow() kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return max(l.mu.cleaner.firstDirty, l.mu.cleaner.deletesBelow, l.mu.cleaner.begunBelow)
+}
+
+// EverCompactedBelow returns the offset below which compaction explains missing records, whatever
+// the topic's policy is now. Unlike CompactedBelow, it includes a compaction that a crash has
+// ended, and those of the logs that this one was copied from.
+func (l *Log) EverCompactedBelow() kafka.Offset {
+	own := l.CompactedBelow()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(own, l.mu.cleaner.everBelow)
 }

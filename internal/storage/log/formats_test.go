@@ -38,6 +38,9 @@ func TestFormats(t *testing.T) {
 	state, generation, err := decodeCleaner(golden.Check(t, "cleaner", c.encode(79)))
 	same("cleaner", err, state, c)
 	same("cleaner's generation", err, generation, uint64(79))
+	c.everBelow = 1 << 36
+	state, _, err = decodeCleaner(golden.Check(t, "cleaner, version 2", c.encode(79)))
+	same("cleaner, version 2", err, state, c)
 
 	damage := []damageIn{{100, Damage{Position: 1, Length: 1 << 33, First: 101, End: 1 << 34, Differs: true, Reason: "why"}}, {1 << 34, Damage{First: 1 << 34, End: 1 << 35}}}
 	ranges, generation, err := decodeDamage(golden.Check(t, "damage", encodeDamage(damage, 81)))

@@ -29,7 +29,10 @@ type CompactedRange struct {
 	// Deletes is the sender's [Log.DeletesRemovedBelow]. The receiver raises its own value to it,
 	// up to its end, because it does not get the removed tombstones and markers either.
 	Deletes kafka.Offset
-	Batches []byte // empty if compaction removed all batches
+	// Compacted is the sender's [Log.EverCompactedBelow], which the receiver takes over likewise.
+	// It must be 0 below compat.CompactionHistory.
+	Compacted kafka.Offset
+	Batches   []byte // empty if compaction removed all batches
 }
 
 // AppendCompacted appends a part of another replica's log. The error is ErrNotAtEnd unless the
@@ -116,21 +119,21 @@ func (l *Log) checkNumbered(s *CompactedRange) error {
 		return kafka.ErrCorruptMessage.With("compacted range of %s up to offset %d ends at offset %d, with %d leader epochs left",
 			l.o.Name, s.Next, next, len(epochs))
 	}
-	l.w.epochs, l.w.deletes = s.Epochs, s.Deletes
+	l.w.epochs, l.w.deletes, l.w.compacted = s.Epochs, s.Deletes, s.Compacted
 	return nil
 }
 
 // checkEmpty checks a compacted range without batches.
 func (l *Log) checkEmpty(s *CompactedRange) error {
 	l.w.batches, l.w.markers, l.w.crcs, l.w.epochs = l.w.batches[:0], l.w.markers[:0], l.w.crcs[:0], nil
-	l.w.deletes = 0
+	l.w.deletes, l.w.compacted = 0, 0
 	if err := l.checkCompacted(s, s.Next); err != nil {
 		return err
 	}
 	if last := l.Epoch().Epoch; len(s.Epochs) > 0 && s.Epochs[0].Epoch < last {
 		return fmt.Errorf("%s is in leader epoch %d, but the compacted range begins in epoch %d: %w", l.o.Name, last, s.Epochs[0].Epoch, ErrNotAtEnd)
 	}
-	l.w.epochs, l.w.deletes = s.Epochs, s.Deletes
+	l.w.epochs, l.w.deletes, l.w.compacted = s.Epochs, s.Deletes, s.Compacted
 	return nil
 }
 
@@ -196,12 +199,13 @@ func (l *Log) skipLocked(next kafka.Offset) {
 		s.end = next
 	}
 	l.mu.end, l.mu.producers.end = next, next
-	l.noteMissingDeletesLocked()
+	l.inheritCompactionLocked()
 }
 
-// noteMissingDeletesLocked records that the appended range may lack tombstones and markers that
-// compaction removed.
-func (l *Log) noteMissingDeletesLocked() {
+// inheritCompactionLocked records that the appended range may lack records, tombstones and markers
+// that compaction removed.
+func (l *Log) inheritCompactionLocked() {
+	l.mu.cleaner.noteCompacted(min(l.w.compacted, l.mu.end))
 	if to := min(l.w.deletes, l.mu.end); to > l.mu.cleaner.deletesBelow {
 		l.mu.cleaner.deletesBelow, l.mu.cleaner.dirty = to, true
 	}

@@ -85,14 +85,15 @@ type Log struct {
 
 // writer is the state of the current change. Changes are serialized by the caller.
 type writer struct {
-	batches  []record.Batch
-	markers  []*marker
-	crcs     []uint32
-	staged   []staged
-	epochs   []kafka.EpochOffset // epochs of the compacted range that are not in the history yet
-	deletes  kafka.Offset        // the value of CompactedRange.Deletes in the current append
-	indexBuf []byte
-	window   referenceWindow // read-ahead buffer for replaying appends by reference
+	batches   []record.Batch
+	markers   []*marker
+	crcs      []uint32
+	staged    []staged
+	epochs    []kafka.EpochOffset // epochs of the compacted range that are not in the history yet
+	deletes   kafka.Offset        // the value of CompactedRange.Deletes in the current append
+	compacted kafka.Offset        // likewise, of CompactedRange.Compacted
+	indexBuf  []byte
+	window    referenceWindow // read-ahead buffer for replaying appends by reference
 }
 
 // forget drops the references to the batches. They point into a request's buffer, which would

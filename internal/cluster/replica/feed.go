@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/wall"
@@ -156,22 +157,36 @@ func (f Feed) append(r log.CompactedRange, ages log.ProducerAges) error {
 func (f Feed) write(r log.CompactedRange) error {
 	p := f.p
 	s, gaps, err := f.scan(&r)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	s.Compacted = f.compactedBelow(&r, gaps || s.Next < r.Next)
+	switch {
 	case len(r.Batches) == 0:
-	case gaps || r.From < r.Deletes:
+	case gaps || r.From < max(r.Deletes, s.Compacted):
 		_, err = p.disk.AppendCompacted(s)
 	default:
 		_, err = p.disk.AppendReplicated(r.Batches, false)
 	}
 	if err == nil && s.Next < r.Next {
-		_, err = p.disk.AppendCompacted(&log.CompactedRange{From: s.Next, Next: r.Next, Epochs: r.Epochs, Deletes: r.Deletes})
+		_, err = p.disk.AppendCompacted(&log.CompactedRange{From: s.Next, Next: r.Next, Epochs: r.Epochs, Deletes: r.Deletes, Compacted: s.Compacted})
 	}
 	if err != nil {
 		return p.appendError(f.epoch, err)
 	}
 	return nil
+}
+
+// compactedBelow returns the log.CompactedRange.Compacted to store with r. Another cluster does not
+// say how far it has compacted, so its gaps count as compaction if the topic is compacted.
+func (f Feed) compactedBelow(r *log.CompactedRange, gaps bool) kafka.Offset {
+	switch {
+	case !f.p.node.has(compat.CompactionHistory):
+		return 0
+	case gaps && f.p.Config().CleanupPolicy.Compact:
+		return r.Next
+	}
+	return r.Compacted
 }
 
 // Now returns the time on the clock from which ages count.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -313,6 +314,9 @@ type node struct {
 }
 
 const defaultLagMax = 10 * time.Second
+
+// has reports whether the cluster's level allows a feature.
+func (n *node) has(f compat.Feature) bool { return n.metadata.Image().Has(f) }
 
 // leased reports whether the lease is valid; see Options.Lease.
 func (n *node) leased() bool { return n.lease == nil || n.lease() }

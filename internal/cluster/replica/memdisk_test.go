@@ -258,6 +258,8 @@ func (d *memDisk) FirstDirty() kafka.Offset {
 
 func (d *memDisk) CompactedBelow() kafka.Offset { return d.FirstDirty() }
 
+func (d *memDisk) EverCompactedBelow() kafka.Offset { return d.FirstDirty() }
+
 func (d *memDisk) VerifyRange(_, _ kafka.Offset) error { return nil }
 func (d *memDisk) Swaps() uint64                       { return 0 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -113,6 +114,7 @@ type FollowerRead struct {
 	Gaps          bool                // compaction removed records or deletions: the follower has to use AppendCompacted
 	Epochs        []kafka.EpochOffset // with gaps: the leader epochs that start in the range
 	Deletes       kafka.Offset        // tombstones and markers below this offset may be missing; see log.CompactedRange
+	Compacted     kafka.Offset        // compaction explains missing records below this offset; likewise
 	Ages          log.ProducerAges    // of the producers of old batches in Records
 	HighWatermark kafka.Offset
 	LogStart      kafka.Offset // the first offset in the leader's files
@@ -418,7 +420,10 @@ func (s *session) copy(l store.Reader, r *FollowerRead, maxBytes int) (err error
 	if err = s.checkDeletes(r.Deletes, from); err != nil {
 		return err
 	}
-	r.Gaps = r.Gaps || from < r.Deletes && r.Next > from
+	if p.node.has(compat.CompactionHistory) {
+		r.Compacted = l.EverCompactedBelow()
+	}
+	r.Gaps = r.Gaps || from < max(r.Deletes, r.Compacted) && r.Next > from
 	if from < r.HighWatermark || p.Source() != nil { // otherwise clients have just written the batches
 		r.Ages = l.ProducerAges(r.Records[n:])
 	}

@@ -59,7 +59,9 @@ func TestFormats(t *testing.T) {
 	m := move{session: 1, to: peer.CatchUp}
 	check("21 Move", m.appendTo(nil), m, func(b []byte) (any, error) { return decodeMove(b) })
 	s := appendCompacted{session: 1, leaderEpoch: 2, highWatermark: 3, logStart: 4, CompactedRange: log.CompactedRange{From: 5, Next: 60, Epochs: epochs, Deletes: 7, Batches: batches}}
-	check("22 AppendCompacted", s.appendTo(nil), s, func(b []byte) (any, error) { return decodeAppendCompacted(b) })
+	check("22 AppendCompacted", s.appendTo(nil), s, func(b []byte) (any, error) { return decodeAppendCompacted(22, b) })
+	s.Compacted = 8
+	check("24 AppendCompacted", s.appendTo(nil), s, func(b []byte) (any, error) { return decodeAppendCompacted(24, b) })
 
 	types := []byte{frameFollow, frameStop, frameAck, frameTruncate, frameReset, frameAppend, frameWatermark, frameRefuse, frameMove, frameAppendCompacted}
 	golden.Check(t, "types", types)

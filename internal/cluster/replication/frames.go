@@ -25,6 +25,8 @@ const (
 	frameMove            byte = 21
 	frameAppendCompacted byte = 22
 	frameAges            byte = 23
+	// frameAppendCompacted2 adds log.CompactedRange.Compacted; with compat.CompactionHistory.
+	frameAppendCompacted2 byte = 24
 )
 
 // sessionID numbers the Follows that a process sends, from 1, across all its connections. If two
@@ -281,6 +283,13 @@ type appendCompacted struct {
 	log.CompactedRange
 }
 
+func (m appendCompacted) frameType() byte {
+	if m.Compacted > 0 {
+		return frameAppendCompacted2
+	}
+	return frameAppendCompacted
+}
+
 func (m appendCompacted) appendTo(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
 	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
@@ -289,11 +298,14 @@ func (m appendCompacted) appendTo(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.highWatermark))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.logStart))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Deletes))
+	if m.frameType() == frameAppendCompacted2 {
+		b = binary.LittleEndian.AppendUint64(b, uint64(m.Compacted))
+	}
 	return append(log.AppendEpochs(b, m.Epochs), m.Batches...)
 }
 
 // decodeAppendCompacted returns batches that point into b.
-func decodeAppendCompacted(b []byte) (m appendCompacted, err error) {
+func decodeAppendCompacted(frameType byte, b []byte) (m appendCompacted, err error) {
 	if len(b) < appendCompactedSize {
 		return m, errSize(b, "AppendCompacted")
 	}
@@ -302,6 +314,10 @@ func decodeAppendCompacted(b []byte) (m appendCompacted, err error) {
 	m.From, m.Next = c.Offset(), c.Offset()
 	m.highWatermark, m.logStart = c.Offset(), c.Offset()
 	m.Deletes = c.Offset()
+	if frameType == frameAppendCompacted2 {
+		m.Compacted = c.Offset()
+		c.Require(m.Compacted > 0)
+	}
 	if m.Epochs = log.ReadEpochs(&c, epochsMax); c.Err() != nil || m.From < 0 || m.Next <= m.From || m.Deletes < 0 {
 		return m, fmt.Errorf("invalid AppendCompacted frame of %d bytes: from %d to %d, deletions %d", len(b), m.From, m.Next, m.Deletes)
 	}

@@ -64,8 +64,8 @@ func recode(typ byte, b []byte) ([]byte, error) {
 		head := make([]byte, appendSize)
 		m.put(head)
 		return append(head, batches...), nil
-	case frameAppendCompacted:
-		m, err := decodeAppendCompacted(b)
+	case frameAppendCompacted, frameAppendCompacted2:
+		m, err := decodeAppendCompacted(typ, b)
 		return m.appendTo(nil), err
 	case frameWatermark:
 		if err := checkWatermarks(b); err != nil {

@@ -78,8 +78,8 @@ func (in *inbound) handle(frame peer.Frame) error {
 	switch frame.Type {
 	case frameAppend:
 		return in.append(frame.Body)
-	case frameAppendCompacted:
-		return in.appendCompacted(frame.Body)
+	case frameAppendCompacted, frameAppendCompacted2:
+		return in.appendCompacted(frame)
 	case frameAges:
 		return in.backdate(frame.Body)
 	case frameWatermark:
@@ -156,8 +156,8 @@ func (in *inbound) append(body []byte) error {
 	return nil
 }
 
-func (in *inbound) appendCompacted(body []byte) error {
-	m, err := decodeAppendCompacted(body)
+func (in *inbound) appendCompacted(frame peer.Frame) error {
+	m, err := decodeAppendCompacted(frame.Type, frame.Body)
 	if err != nil {
 		return err
 	}

@@ -57,8 +57,8 @@ func LoadOf(f peer.Frame) Load {
 			marker := err == nil && len(rest) == 0 && first.Control()
 			return Load{Head: f.Body[:appendSize], Batches: batches, Run: Run{m.session, m.logStart}, Prompt: marker}
 		}
-	case frameAppendCompacted:
-		if m, err := decodeAppendCompacted(f.Body); err == nil {
+	case frameAppendCompacted, frameAppendCompacted2:
+		if m, err := decodeAppendCompacted(f.Type, f.Body); err == nil {
 			return Load{Head: f.Body[:len(f.Body)-len(m.Batches)], Batches: m.Batches}
 		}
 	}

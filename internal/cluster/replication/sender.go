@@ -251,10 +251,11 @@ func (o *outbound) sendCompacted(f *feed, got *replica.FollowerRead, batches []b
 	batches = append(o.gapped[:0], batches...) // copy them, because the frame is built in the buffer that holds them
 	o.gapped = batches
 	r := &f.request
-	o.conn.EndFrame(appendCompacted{
+	m := appendCompacted{
 		session: r.session, leaderEpoch: r.leaderEpoch, highWatermark: got.HighWatermark, logStart: got.LogStart,
-		CompactedRange: log.CompactedRange{From: f.next, Next: got.Next, Epochs: got.Epochs, Deletes: got.Deletes, Batches: batches},
-	}.appendTo(o.conn.BeginFrame(frameAppendCompacted)))
+		CompactedRange: log.CompactedRange{From: f.next, Next: got.Next, Epochs: got.Epochs, Deletes: got.Deletes, Compacted: got.Compacted, Batches: batches},
+	}
+	o.conn.EndFrame(m.appendTo(o.conn.BeginFrame(m.frameType())))
 }
 
 // prepare returns how many bytes a feed may send, and false if there is nothing to do. due means

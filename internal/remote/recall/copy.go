@@ -22,11 +22,12 @@ type Copy struct {
 	Objects []format.Object // ascending; not empty
 	Deletes kafka.Offset    // below it, compaction may have removed tombstones; see format.Manifest
 
-	bucket bucket.Bucket
-	id     kafka.TopicPartition
-	start  kafka.Offset
-	key    string // the key of the object that index belongs to
-	index  *format.Segment
+	compacted kafka.Offset // see format.Manifest
+	bucket    bucket.Bucket
+	id        kafka.TopicPartition
+	start     kafka.Offset
+	key       string // the key of the object that index belongs to
+	index     *format.Segment
 
 	salvages bool   // absorbed objects stand in for an unreadable one
 	absorber string // the key of the object that absorbed belongs to
@@ -77,7 +78,7 @@ func OpenCopy(ctx context.Context, b bucket.Bucket, directory string, id kafka.T
 	if err != nil {
 		return nil, err
 	}
-	c := &Copy{Deletes: m.Deletes, bucket: b, id: id, start: tier.Start}
+	c := &Copy{Deletes: m.Deletes, compacted: m.Compacted, bucket: b, id: id, start: tier.Start}
 	for _, part := range m.Older {
 		if part.End > tier.Start {
 			older, err := read(part.Key)
@@ -170,7 +171,7 @@ func (c *Copy) Read(ctx context.Context, from kafka.Offset, maxBytes int64) (*lo
 }
 
 func (c *Copy) readObject(ctx context.Context, o *format.Object, from kafka.Offset, maxBytes int64) (part *log.CompactedRange, err error) {
-	part = &log.CompactedRange{From: from, Deletes: c.Deletes}
+	part = &log.CompactedRange{From: from, Deletes: c.Deletes, Compacted: c.compacted}
 	if part.Batches, part.Next, err = c.read(ctx, o, max(from, c.start), max(maxBytes, format.IndexStep)); err != nil {
 		c.key = ""
 		return nil, err

@@ -109,7 +109,8 @@ func (p *Partition) appendReplicated(batches []byte, hold bool) (Result, error) 
 // log.ErrNotAtEnd if the range does not start there. The caller may reuse the range.
 func (p *Partition) AppendCompacted(s *log.CompactedRange) (Result, error) {
 	p.leads.Store(p.mirrors.Load())
-	return p.append(operation{kind: opAppendCompacted, epochs: s.Epochs, deletes: s.Deletes}, s.Batches, byFollower, func(l *log.Log) (log.Placement, error) {
+	op := operation{kind: opAppendCompacted, epochs: s.Epochs, deletes: s.Deletes, compacted: s.Compacted}
+	return p.append(op, s.Batches, byFollower, func(l *log.Log) (log.Placement, error) {
 		at, err := l.AppendCompacted(s)
 		at.BaseOffset = s.From
 		return at, err

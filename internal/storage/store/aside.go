@@ -151,10 +151,12 @@ func (p *Partition) checkFiles() {
 // the formats of all levels.
 func (s *Store) FollowLevel(level func() compat.Level) { s.level.Store(&level) }
 
-func (s *Store) listsSegments() bool {
+func (s *Store) has(f compat.Feature) bool {
 	level := s.level.Load()
-	return level != nil && (*level)().Has(compat.SegmentLists)
+	return level != nil && (*level)().Has(f)
 }
+
+func (s *Store) listsSegments() bool { return s.has(compat.SegmentLists) }
 
 // gapsOf returns what a topic's configuration says about gaps between its segments.
 func gapsOf(c *config.Topic) log.Gaps {

@@ -291,6 +291,8 @@ const (
 	opCreate          opKind = 6
 	opDelete          opKind = 7
 	opAppendCompacted opKind = 8 // an append of a compacted range, perhaps without batches
+	// opAppendCompacted2 is how an opAppendCompacted is encoded if it has operation.compacted.
+	opAppendCompacted2 opKind = 9
 )
 
 var opNames = map[opKind]string{
@@ -307,14 +309,15 @@ type operation struct {
 	generation uint64
 
 	// For an append: where the bytes were written, and what they contain.
-	segment  kafka.Offset
-	position int64
-	length   uint32
-	crc      uint32
-	first    kafka.Offset // for a compacted range, its start: the first batch may be above it
-	end      kafka.Offset
-	epochs   []kafka.EpochOffset // the epochs that start in a compacted range
-	deletes  kafka.Offset        // for a compacted range, its CompactedRange.Deletes
+	segment   kafka.Offset
+	position  int64
+	length    uint32
+	crc       uint32
+	first     kafka.Offset // for a compacted range, its start: the first batch may be above it
+	end       kafka.Offset
+	epochs    []kafka.EpochOffset // the epochs that start in a compacted range
+	deletes   kafka.Offset        // for a compacted range, its CompactedRange.Deletes
+	compacted kafka.Offset        // likewise, its CompactedRange.Compacted
 
 	epoch  kafka.LeaderEpoch
 	offset kafka.Offset   // for opEpoch, opTruncate and opReset
@@ -338,7 +341,11 @@ const (
 
 // encode appends the operation to b, without the batches.
 func (o *operation) encode(b []byte) []byte {
-	b = append(b, byte(o.kind))
+	kind := o.kind
+	if o.compacted > 0 {
+		kind = opAppendCompacted2
+	}
+	b = append(b, byte(kind))
 	b = append(b, o.id.Topic[:]...)
 	b = binary.LittleEndian.AppendUint32(b, uint32(o.id.Partition))
 	switch o.kind {
@@ -353,6 +360,9 @@ func (o *operation) encode(b []byte) []byte {
 		if o.kind == opAppendCompacted {
 			b = binary.LittleEndian.AppendUint64(b, uint64(o.deletes))
 			b = log.AppendEpochs(b, o.epochs)
+		}
+		if kind == opAppendCompacted2 {
+			b = binary.LittleEndian.AppendUint64(b, uint64(o.compacted))
 		}
 	case opTruncate:
 		b = binary.LittleEndian.AppendUint64(b, o.generation)
@@ -393,14 +403,18 @@ func readReset(c *cursor.Cursor, offset kafka.Offset) log.ResetState {
 // compactedRange returns the range of an opAppendCompacted, with batches unless they are stored by
 // reference.
 func (o *operation) compactedRange(batches []byte) *log.CompactedRange {
-	return &log.CompactedRange{From: o.first, Next: o.end, Epochs: o.epochs, Deletes: o.deletes, Batches: batches}
+	return &log.CompactedRange{From: o.first, Next: o.end, Epochs: o.epochs, Deletes: o.deletes, Compacted: o.compacted, Batches: batches}
 }
 
 // decodeOperation decodes a WAL record. For an append that is not by reference, batches points into
 // r.Data.
 func decodeOperation(r wal.Record) (o operation, batches []byte, err error) {
 	c := cursor.LittleEndian(r.Data)
-	o.kind, o.id = opKind(c.Uint8()), c.TopicPartition()
+	kind := opKind(c.Uint8())
+	o.kind, o.id = kind, c.TopicPartition()
+	if kind == opAppendCompacted2 {
+		o.kind = opAppendCompacted
+	}
 	switch o.kind {
 	case opAppend, opAppendCompacted:
 		o.generation = c.Uint64()
@@ -409,6 +423,9 @@ func decodeOperation(r wal.Record) (o operation, batches []byte, err error) {
 		o.first, o.end = c.Offset(), c.Offset()
 		if o.kind == opAppendCompacted {
 			o.deletes, o.epochs = c.Offset(), log.ReadEpochs(&c, math.MaxUint32)
+		}
+		if kind == opAppendCompacted2 {
+			o.compacted = c.Offset()
 		}
 		if !r.ByReference {
 			batches = c.Bytes(int(o.length))

@@ -71,9 +71,13 @@ func TestFormats(t *testing.T) {
 		{kind: opCreate},
 		{kind: opDelete},
 		{kind: opAppendCompacted, generation: 1, segment: 20, position: 3, length: uint32(len(batches)), crc: 5, first: 30, end: 1 << 33, deletes: 7, epochs: epochs},
+		{kind: opAppendCompacted, generation: 1, segment: 20, position: 3, length: uint32(len(batches)), crc: 5, first: 30, end: 1 << 33, epochs: epochs, compacted: 1 << 32},
 	} {
 		o.id = tp
 		name := fmt.Sprintf("operation %d, %s", o.kind, opNames[o.kind])
+		if o.compacted > 0 {
+			name = "operation 9, append-compacted"
+		}
 		stored := golden.Check(t, name, o.encode(nil))
 		record, want := wal.Record{Data: stored}, []byte(nil)
 		if o.length > 0 {

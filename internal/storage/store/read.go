@@ -40,6 +40,7 @@ type Reader interface {
 
 	FirstDirty() kafka.Offset
 	CompactedBelow() kafka.Offset
+	EverCompactedBelow() kafka.Offset
 	DeletesRemovedBelow() kafka.Offset
 	Swaps() uint64
 	VerifyRange(from, to kafka.Offset) error

@@ -8,7 +8,7 @@ import (
 // background runs the jobs that a partition must not do inline, because they block. Each kind of
 // job is queued at most once per partition. The number of goroutines is limited, and they end when
 // the queue is empty. At most half of them run jobs that wait for the disk, so that requests to the
-// controller are not delayed.
+// controller are not delayed. Comparisons need megabytes each, so they run one at a time.
 type background struct {
 	ctx     context.Context // ends with the manager
 	workers int
@@ -16,11 +16,13 @@ type background struct {
 
 	mu struct {
 		sync.Mutex
-		urgent  []job // requests to the controller
-		queue   []job // jobs that wait for the disk
-		waiting map[job]struct{}
-		running int
-		onDisk  int // number of running jobs that wait for the disk
+		urgent    []job // requests to the controller
+		queue     []job // jobs that wait for the disk
+		comparing bool  // a comparison is in queue, or runs
+		compares  []job // the comparisons that wait for it
+		waiting   map[job]struct{}
+		running   int
+		onDisk    int // number of running jobs that wait for the disk
 	}
 }
 
@@ -56,10 +58,14 @@ func (b *background) add(p *Partition, kind jobKind) {
 		b.mu.waiting = map[job]struct{}{}
 	}
 	b.mu.waiting[j] = struct{}{}
-	if kind.urgent() {
+	switch {
+	case kind.urgent():
 		b.mu.urgent = append(b.mu.urgent, j)
-	} else {
+	case kind == jobCompare && b.mu.comparing:
+		b.mu.compares = append(b.mu.compares, j)
+	default:
 		b.mu.queue = append(b.mu.queue, j)
+		b.mu.comparing = b.mu.comparing || kind == jobCompare
 	}
 	b.callLocked()
 }
@@ -127,9 +133,17 @@ func (b *background) take() (j job, ok bool) {
 }
 
 func (b *background) did(j job) {
-	if !j.kind.urgent() {
-		b.mu.Lock()
-		b.mu.onDisk--
-		b.mu.Unlock()
+	if j.kind.urgent() {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.onDisk--
+	if j.kind != jobCompare {
+		return
+	}
+	if b.mu.comparing = len(b.mu.compares) > 0; b.mu.comparing {
+		b.mu.queue = append(b.mu.queue, b.mu.compares[0])
+		b.mu.compares = b.mu.compares[1:]
 	}
 }

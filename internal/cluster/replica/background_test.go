@@ -2,7 +2,9 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,12 +12,48 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/store"
 )
 
 // hungDisk takes an hour to scrub.
 type hungDisk struct{ testDisk }
 
 func (d *hungDisk) Scrub() error { time.Sleep(time.Hour); return nil }
+
+// slowLog takes a minute to fail to open, and counts the attempts.
+type slowLog struct {
+	testDisk
+	opened *atomic.Int32
+}
+
+func (d *slowLog) Log() (store.Reader, error) {
+	d.opened.Add(1)
+	time.Sleep(time.Minute)
+	return nil, errors.New("no log")
+}
+
+// A node that has repaired many replicas compares them one after the other.
+func TestComparisonsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 5
+		var done sync.WaitGroup
+		var opened atomic.Int32
+		n := testNode(1)
+		n.background = &background{ctx: t.Context(), workers: 256, done: &done}
+		for i := range int32(partitions) {
+			p := newPartition(kafka.TopicPartition{Partition: i}, "orders", &slowLog{opened: &opened}, config.Default().Topic, n)
+			p.mu.leader = true
+			n.background.add(p, jobCompare)
+		}
+		for i := range int32(partitions) {
+			if synctest.Wait(); opened.Load() != i+1 {
+				t.Errorf("%d comparisons have begun after %d minutes", opened.Load(), i)
+			}
+			time.Sleep(time.Minute)
+		}
+		done.Wait()
+	})
+}
 
 // Requests to the controller do not wait for disk jobs, however many there are, and all jobs are
 // eventually done.

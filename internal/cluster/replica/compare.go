@@ -19,14 +19,14 @@ import (
 // with those of the other in-sync replicas. Only batch headers are compared, which include the CRCs
 // of the records.
 //
-// Each replica compacts at its own time. So in a compacted topic, ranges that any replica has
-// compacted are compared by their keys instead (compare_content.go).
+// Each replica compacts at its own time. So ranges that differ because a replica has compacted them
+// (compare_history.go) are compared by their keys instead (compare_keys.go).
 
 const (
 	// compareBatches is the number of batches that are compared at once.
 	compareBatches = 4096
-	// compactedBatches replaces compareBatches for compacted topics, where one compacted batch
-	// excludes its whole range from the comparison.
+	// compactedBatches replaces compareBatches where replicas may have compacted, because one
+	// compacted batch excludes its whole range from the comparison.
 	compactedBatches = 64
 	// compareHeaderBytes is the most that reading one batch header counts towards the scrub's rate
 	// limit.
@@ -54,14 +54,14 @@ type Comparison struct {
 
 // comparison is one pass over a partition.
 type comparison struct {
-	p       *Partition
-	ctx     context.Context
-	pace    func(bytes int64) error
-	epoch   kafka.LeaderEpoch
-	log     store.Reader
-	results map[kafka.BrokerID]*Comparison
-	compact bool
-	fed     bool // the records come from another cluster
+	p              *Partition
+	ctx            context.Context
+	pace           func(bytes int64) error
+	epoch          kafka.LeaderEpoch
+	log            store.Reader
+	results        map[kafka.BrokerID]*Comparison
+	compactedBelow kafka.Offset // the highest offset up to which a replica is known to be compacted
+	fed            bool         // the records come from another cluster
 	// committed and stable are the high watermark and the last stable offset at the start.
 	committed, stable kafka.Offset
 	compacted         map[kafka.BrokerID]kafka.Offset // the start of the first range that was skipped
@@ -72,7 +72,7 @@ type comparison struct {
 
 // compare is called by the store after each scrub of the partition.
 func (p *Partition) compare(ctx context.Context, pace func(bytes int64) error) {
-	c := comparison{p: p, ctx: ctx, pace: pace, results: map[kafka.BrokerID]*Comparison{}, compact: p.Config().CleanupPolicy.Compact}
+	c := comparison{p: p, ctx: ctx, pace: pace, results: map[kafka.BrokerID]*Comparison{}}
 	p.mu.Lock()
 	from, to, led := p.disk.LogStart(), p.mu.progress.highWatermark, p.mu.leader
 	c.epoch, c.committed, c.fed = p.mu.leaderEpoch, to, p.mu.source != nil
@@ -172,18 +172,14 @@ func (c *comparison) run(from, to kafka.Offset) (err error) {
 		c.stable = to
 	}
 	c.compacted = map[kafka.BrokerID]kafka.Offset{}
-	if dirty := min(c.log.FirstDirty(), to); c.compact && dirty > from {
-		for _, id := range c.open() {
-			c.skip(c.results[id], from, dirty)
+	c.compactedBelow = c.log.EverCompactedBelow()
+	for _, id := range c.open() {
+		if err := c.learnCompaction(id); err != nil {
+			c.results[id].Unchecked = err.Error()
 		}
-		from = dirty
-	}
-	n := compareBatches
-	if c.compact {
-		n = compactedBatches
 	}
 	for from < to && (len(c.open()) > 0 || c.seeksHole()) {
-		own, err := c.own(from, to, n)
+		own, err := c.next(from, to)
 		if err != nil {
 			return err
 		}
@@ -218,6 +214,18 @@ func (c *comparison) skip(r *Comparison, from, to kafka.Offset) {
 	r.To, r.Compacted = to, true
 }
 
+// next returns the leader's copy of the next range to compare. No range crosses c.compactedBelow,
+// so that compaction excuses no loss above it.
+func (c *comparison) next(from, to kafka.Offset) (rangeCopy, error) {
+	if from < c.compactedBelow {
+		to = min(to, c.compactedBelow)
+	}
+	if c.mayBeCompacted(from) {
+		return c.own(from, to, compactedBatches)
+	}
+	return c.own(from, to, compareBatches)
+}
+
 // own returns the fingerprints of the leader's next batches in [from, to). The result covers the
 // whole range unless there are more than n batches.
 func (c *comparison) own(from, to kafka.Offset, n int) (rangeCopy, error) {
@@ -236,10 +244,7 @@ func (c *comparison) chunk(own rangeCopy) error {
 	c.skipped = c.skipped[:0]
 	for _, id := range c.open() {
 		r := c.results[id]
-		theirs, err := c.ask(id, &own, askDigest)
-		if err == nil && theirs.sum != own.digest() {
-			theirs, err = c.ask(id, &own, askBatches)
-		}
+		theirs, err := c.copyOf(id, &own)
 		if err == nil && theirs.sum == own.digest() {
 			err = c.compareAborted(r, &own)
 		}
@@ -249,10 +254,10 @@ func (c *comparison) chunk(own rangeCopy) error {
 		case r.Difference != "":
 		case theirs.sum == own.digest(), theirs.from >= own.to: // the copies are equal, or retention has deleted the replica's whole range
 			r.To = own.to
-		case c.compact && (own.gaps || theirs.gaps):
+		case c.excuses(&own, &theirs):
 			c.skip(r, own.from, own.to)
 			c.skipped = append(c.skipped, id)
-		case own.gaps && theirs.gaps && (c.fed || c.log.CompactedBelow() > 0):
+		case own.gaps && theirs.gaps && (c.fed || c.compactedBelow > 0):
 			r.Unchecked = fmt.Sprintf("offsets %d to %d were compacted; only their checksums are verified", own.from, own.to-1)
 		default:
 			differ = append(differ, theirs)
@@ -268,6 +273,19 @@ func (c *comparison) chunk(own rangeCopy) error {
 		return err
 	}
 	return c.settle(own, differ)
+}
+
+// copyOf returns another replica's copy of the range of own. It has the fingerprints only if the
+// copy differs, and compaction does not explain that.
+func (c *comparison) copyOf(id kafka.BrokerID, own *rangeCopy) (rangeCopy, error) {
+	theirs, err := c.ask(id, own, askDigest)
+	if err != nil || theirs.sum == own.digest() || c.excuses(own, &theirs) {
+		return theirs, err
+	}
+	if theirs, err = c.ask(id, own, askBatches); err != nil {
+		return theirs, err
+	}
+	return theirs, c.learnCompaction(id) // a compaction may have begun since the last question
 }
 
 // ask requests another replica's batches in the range of own. If retention has moved its log start,

@@ -27,15 +27,16 @@ var compareRPC = peer.RPC[*compareRequest, []byte]{
 type compareAction uint8
 
 const (
-	askDigest   compareAction = 0 // asks for the digest of the batches in [from, to)
-	askBatches  compareAction = 1 // asks for the fingerprints of the batches in [from, to)
-	markDamaged compareAction = 2 // tells the replica that its copy, with the digest sum, is wrong in [first, end)
-	askRecords  compareAction = 3 // asks for the batches in [from, to); sent by any replica
-	askIntact   compareAction = 4 // asks how far the records in [from, to) are intact; sent by a follower
-	askPiece    compareAction = 5 // like askRecords, with what a compacted range needs; with compat.ReplicaRepair
-	askAborted  compareAction = 6 // asks for the aborted transactions in [from, to); with compat.ReplicaRepair
-	askEpochs   compareAction = 7 // asks for the leader epochs of the records up to to; with compat.ReplicaRepair
-	noteRepair  compareAction = 8 // asks for a comparison once all replicas are in sync; with compat.ReplicaRepair
+	askDigest    compareAction = 0 // asks for the digest of the batches in [from, to)
+	askBatches   compareAction = 1 // asks for the fingerprints of the batches in [from, to)
+	markDamaged  compareAction = 2 // tells the replica that its copy, with the digest sum, is wrong in [first, end)
+	askRecords   compareAction = 3 // asks for the batches in [from, to); sent by any replica
+	askIntact    compareAction = 4 // asks how far the records in [from, to) are intact; sent by a follower
+	askPiece     compareAction = 5 // like askRecords, with what a compacted range needs; with compat.ReplicaRepair
+	askAborted   compareAction = 6 // asks for the aborted transactions in [from, to); with compat.ReplicaRepair
+	askEpochs    compareAction = 7 // asks for the leader epochs of the records up to to; with compat.ReplicaRepair
+	noteRepair   compareAction = 8 // asks for a comparison once all replicas are in sync; with compat.ReplicaRepair
+	askCompacted compareAction = 9 // asks for log.Log.EverCompactedBelow; with compat.CompactionHistory
 )
 
 type compareRequest struct {
@@ -46,6 +47,20 @@ type compareRequest struct {
 	first, end kafka.Offset
 	sum        [sha256.Size]byte
 	reason     string
+}
+
+// recordsRequest asks for about maxBytes of the batches in [from, to). The size takes the place of
+// first, which releases before 0.15.0 ignore in this action: they send up to mendBytesMax.
+func recordsRequest(id kafka.TopicPartition, from, to kafka.Offset, maxBytes int) *compareRequest {
+	return &compareRequest{action: askRecords, id: id, from: from, to: to, first: kafka.Offset(maxBytes)}
+}
+
+// maxBytes returns the size of the answer that a request for records allows.
+func (q *compareRequest) maxBytes() int {
+	if q.first <= 0 {
+		return mendBytesMax
+	}
+	return int(min(q.first, mendBytesMax))
 }
 
 const (
@@ -73,7 +88,7 @@ func decodeCompareRequest(b []byte) (*compareRequest, error) {
 	q.from, q.to, q.first, q.end = c.Offset(), c.Offset(), c.Offset(), c.Offset()
 	copy(q.sum[:], c.Bytes(sha256.Size))
 	q.reason = string(c.Rest())
-	if c.Err() != nil || q.action > noteRepair {
+	if c.Err() != nil || q.action > askCompacted {
 		return nil, errCompareMessage
 	}
 	return q, nil
@@ -141,15 +156,17 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 	}
 	switch q.action {
 	case askRecords:
-		piece, err := p.readPiece(min(p.disk.PastPresumed(q.from), q.to), q.to) // see noneHas
+		piece, err := p.readPiece(min(p.disk.PastPresumed(q.from), q.to), q.to, q.maxBytes()) // see noneHas
 		return piece.Batches, err
 	case askPiece:
-		piece, err := p.readPiece(q.from, q.to)
+		piece, err := p.readPiece(q.from, q.to, mendBytesMax)
 		return encodePiece(&piece), err
 	case askIntact:
 		return p.answerIntact(q.from, q.to)
 	case askEpochs:
 		return p.answerEpochs(q.from, q.to)
+	case askCompacted:
+		return p.answerCompacted()
 	case noteRepair:
 		p.compareSoon()
 		return nil, nil

@@ -137,7 +137,7 @@ func (c *copier) fetch(id kafka.BrokerID, from, to kafka.Offset) (*log.Piece, er
 			return nil, fmt.Errorf("its answer is damaged: %w", err)
 		}
 	}
-	compacted := c.p.Config().CleanupPolicy.Compact || max(piece.FirstDirty, c.log.CompactedBelow()) > from
+	compacted := c.p.Config().CleanupPolicy.Compact || max(piece.FirstDirty, c.log.EverCompactedBelow()) > from
 	if q.action == askRecords || !compacted { // a gap may be a loss, and another replica may have the records
 		keepWhile(piece, from, func(b record.Batch, next kafka.Offset) bool {
 			return b.BaseOffset() <= next && (q.action == askPiece || b.Count() == b.LastOffsetDelta()+1)
@@ -325,17 +325,17 @@ func damagedUpTo(damage []log.Damage, offset kafka.Offset) kafka.Offset {
 	return offset
 }
 
-// readPiece returns the first batches in [from, to), up to any damage. The requesting replica
-// verifies them.
-func (p *Partition) readPiece(from, to kafka.Offset) (piece log.Piece, err error) {
+// readPiece returns the first batches in [from, to), up to any damage: at least one, and otherwise
+// at most maxBytes. The requesting replica verifies them.
+func (p *Partition) readPiece(from, to kafka.Offset, maxBytes int) (piece log.Piece, err error) {
 	l, err := p.disk.Log()
 	if err != nil {
 		return piece, err
 	}
 	piece.Next, piece.FirstDirty = from, l.FirstDirty() // before the read: it must not be too high
-	for err == nil && piece.Next < to && len(piece.Batches) < mendBytesMax {
+	for err == nil && piece.Next < to && len(piece.Batches) < maxBytes {
 		var next kafka.Offset
-		piece.Batches, next, err = l.ReadCopy(piece.Batches, piece.Next, mendBytesMax-len(piece.Batches), to, len(piece.Batches) == 0)
+		piece.Batches, next, err = l.ReadCopy(piece.Batches, piece.Next, maxBytes-len(piece.Batches), to, len(piece.Batches) == 0)
 		if next <= piece.Next {
 			break
 		}

@@ -148,8 +148,10 @@ func (c *compared) state(replica int) string {
 }
 
 // atLevel puts the cluster at the level of askPiece.
-func (c *compared) atLevel() {
-	raised := &pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.ReplicaRepair.Level)}}}
+func (c *compared) atLevel() { c.raise(compat.ReplicaRepair.Level) }
+
+func (c *compared) raise(level compat.Level) {
+	raised := &pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(level)}}}
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{raised}})
 	for _, p := range c.parts {
 		p.node.metadata.(*testMetadata).image = img

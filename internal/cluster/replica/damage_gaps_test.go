@@ -164,7 +164,7 @@ func TestOnlyReplicaNeedsSignOfGaps(t *testing.T) {
 			if want > 0 {
 				return
 			}
-			piece, err := c.parts[0].readPiece(0, 250)
+			piece, err := c.parts[0].readPiece(0, 250, mendBytesMax)
 			if all := slices.Concat(dense(0, 50), dense(100, 150), dense(200, 220), dense(resume, 250)); err != nil || !slices.Equal(piece.Batches, slices.Concat(all...)) {
 				t.Errorf("read up to offset %d, %v", piece.Next, err)
 			}

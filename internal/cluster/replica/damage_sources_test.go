@@ -37,7 +37,7 @@ func TestGapIsNotCopiedWhileAnotherHasRecords(t *testing.T) {
 				c.remove(0, func(name string) bool { return name == second })
 			})
 			c.repair(0)
-			piece, err := c.parts[0].readPiece(71, 90)
+			piece, err := c.parts[0].readPiece(71, 90, mendBytesMax)
 			if err != nil || !bytes.Equal(piece.Batches, slices.Concat(dense(71, 90)...)) {
 				t.Errorf("broker 3 is %s: %d bytes, %v\n%s", third, len(piece.Batches), err, &c.lines)
 			}

@@ -1,0 +1,84 @@
+package replica
+
+import (
+	"encoding/binary"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/cursor"
+	"chronik/internal/base/kafka"
+)
+
+// Whether a missing record is damage depends on the history of the logs, not on the topic's policy.
+//
+// Suppose that brokers 1 and 2 have compacted up to offset 500, broker 3 has not, and the policy
+// then changes to delete. The replicas differ below 500 for good, and a repair from broker 3 would
+// bring erased values back. So each log records how far it was compacted, and passes that on to the
+// replicas that copy it (log.Log.EverCompactedBelow). Above that offset, a gap is still a loss.
+//
+// A log that was copied below compat.CompactionHistory has no such record. So the highest offset of
+// any replica counts for all, and so does a policy that compacts now.
+
+// mayBeCompacted reports whether compaction may have removed the record at an offset.
+func (c *comparison) mayBeCompacted(offset kafka.Offset) bool {
+	return offset < c.compactedBelow || c.p.Config().CleanupPolicy.Compact
+}
+
+// excuses reports whether compaction explains that two copies of a range differ.
+func (c *comparison) excuses(own, theirs *rangeCopy) bool {
+	return (own.gaps || theirs.gaps) && c.mayBeCompacted(own.from)
+}
+
+// learnCompaction raises c.compactedBelow to the offsets of the leader and of a follower. A log
+// raises its offset before it removes anything, so the answers cover all gaps seen before the call.
+func (c *comparison) learnCompaction(id kafka.BrokerID) error {
+	theirs, err := c.compactedOn(id)
+	c.compactedBelow = max(c.compactedBelow, c.log.EverCompactedBelow(), theirs)
+	return err
+}
+
+// compactedOn asks a follower how far it was compacted; 0 if the cluster's level has no such
+// request.
+func (c *comparison) compactedOn(id kafka.BrokerID) (kafka.Offset, error) {
+	if !c.p.node.has(compat.ReplicaRepair) {
+		return 0, nil
+	}
+	if !c.p.node.has(compat.CompactionHistory) {
+		return c.compactedByPiece(id)
+	}
+	b, err := c.p.ask(c.ctx, id, &compareRequest{action: askCompacted, id: c.p.id})
+	if err != nil {
+		return 0, err
+	}
+	in := cursor.LittleEndian(b)
+	below := in.Offset()
+	if in.Done() != nil {
+		return 0, errCompareMessage
+	}
+	return below, nil
+}
+
+// compactedByPiece takes the offset from the description of an empty piece.
+func (c *comparison) compactedByPiece(id kafka.BrokerID) (kafka.Offset, error) {
+	b, err := c.p.ask(c.ctx, id, &compareRequest{action: askPiece, id: c.p.id})
+	if err != nil {
+		return 0, err
+	}
+	piece, err := decodePiece(b)
+	if err != nil || piece.FirstDirty == 0 && piece.Deletes == 0 {
+		return 0, err
+	}
+	// The first dirty offset of a log that was never compacted is its start.
+	start, err := c.call(id, &compareRequest{action: askDigest, id: c.p.id, epoch: c.epoch})
+	if err != nil || piece.FirstDirty <= start.from {
+		return piece.Deletes, err
+	}
+	return max(piece.FirstDirty, piece.Deletes), nil
+}
+
+func (p *Partition) answerCompacted() ([]byte, error) {
+	l, err := p.disk.Log()
+	if err != nil {
+		return nil, err
+	}
+	return binary.LittleEndian.AppendUint64(nil, uint64(l.EverCompactedBelow())), nil
+}

@@ -1,0 +1,148 @@
+package replica
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
+	"chronik/internal/storage/log"
+	"chronik/internal/testing/testkit"
+)
+
+// updates returns batches of one record for the offsets [from, to), with five keys.
+func updates(from, to kafka.Offset) (all []record.Batch) {
+	for i := from; i < to; i++ {
+		b := record.NewBuilder()
+		b.BaseOffset, b.LeaderEpoch = i, 9
+		b.Add(1000, fmt.Append(nil, i%5), []byte("v"))
+		all = append(all, b.Build())
+	}
+	return all
+}
+
+func compactedTopic() config.Topic {
+	topic := smallSegments()
+	topic.CleanupPolicy = config.CleanupPolicy{Compact: true}
+	return topic
+}
+
+// runCleaner runs a replica's cleaner.
+func (c *compared) runCleaner(replica int) {
+	c.t.Helper()
+	c.stores[replica].FollowLevel(c.parts[replica].node.metadata.Image().Level)
+	c.disks[replica].SetHighWatermark(c.disks[replica].LogEnd())
+	before := len(c.content(replica))
+	if c.stores[replica].Clean(); len(c.content(replica)) == before {
+		c.t.Fatalf("replica %d is not compacted", replica)
+	}
+}
+
+func (c *compared) configure(topic config.Topic) {
+	for i, p := range c.parts {
+		c.stores[i].Reconfigure(testID, topic)
+		p.reconfigure(topic)
+	}
+}
+
+// extend appends a range with gaps to a replica, and commits it.
+func (c *compared) extend(replica int, r *log.CompactedRange) {
+	c.t.Helper()
+	d, p := c.disks[replica], c.parts[replica]
+	if _, err := d.AppendCompacted(r); err != nil {
+		c.t.Fatal(err)
+	}
+	testkit.Eventually(c.t, "records are durable", func() bool { return d.DurableEnd() == d.LogEnd() })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.progress.highWatermark = d.LogEnd()
+}
+
+// TestCompactionOutlastsThePolicy: whichever replicas have compacted, none is damaged after a
+// change to cleanup.policy=delete. A record that one of them loses afterwards is still found.
+func TestCompactionOutlastsThePolicy(t *testing.T) {
+	for _, level := range []compat.Level{compat.ReplicaRepair.Level, compat.CompactionHistory.Level} {
+		for cleaned := 1; cleaned < 1<<3; cleaned++ {
+			synctest.Test(t, func(t *testing.T) {
+				all := updates(0, 200)
+				c := newCompared(t, compactedTopic(), all, all, all)
+				c.raise(level)
+				for i := range 3 {
+					if cleaned>>i&1 == 1 {
+						c.runCleaner(i)
+					}
+				}
+				c.configure(smallSegments())
+				for _, r := range c.run() {
+					if ids, _ := c.damaged(); len(ids) > 0 || r.Difference+r.Unchecked+c.parts[0].Audit().Missing != "" || r.To != 200 {
+						t.Fatalf("level %d, compacted %03b: damaged %v, %+v", level, cleaned, ids, c.parts[0].Audit())
+					}
+				}
+				victim := cleaned % 3
+				for i := range 3 {
+					more := updates(200, 220)
+					if i == victim {
+						more = more[1:]
+					}
+					c.extend(i, &log.CompactedRange{From: 200, Next: 220, Batches: slices.Concat(more...)})
+				}
+				c.run()
+				if ids, first := c.damaged(); !slices.Equal(ids, []kafka.BrokerID{kafka.BrokerID(victim + 1)}) || first != 200 {
+					t.Errorf("level %d, compacted %03b: broker %d lost offset 200, but damaged are %v from %d on", level, cleaned, victim+1, ids, first)
+				}
+			})
+		}
+	}
+}
+
+// TestLostKeyOfOnceCompactedTopic: compaction does not excuse the loss of a key's last value.
+func TestLostKeyOfOnceCompactedTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompared(t, smallSegments(), nil, nil)
+		c.raise(compat.CompactionHistory.Level)
+		c.extend(0, &log.CompactedRange{Next: 20, Batches: slices.Concat(updates(0, 20)...)})
+		c.extend(1, &log.CompactedRange{Next: 20, Compacted: 20, Batches: slices.Concat(updates(16, 20)...)})
+		if r := c.run()[0]; !strings.Contains(r.Difference, "offset 15 is the last of its key on broker 1, but broker 2 lacks it") {
+			t.Errorf("%+v", r)
+		}
+	})
+}
+
+// TestCopiesInheritCompaction: a replica that copies a compacted log knows why it has gaps, also
+// after a power loss. It is not told at a level whose releases could not read that.
+func TestCopiesInheritCompaction(t *testing.T) {
+	for _, level := range []compat.Level{compat.ReplicaRepair.Level, compat.CompactionHistory.Level} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCompared(t, compactedTopic(), updates(0, 200), nil)
+			c.raise(level)
+			c.runCleaner(0)
+			c.configure(smallSegments())
+			s := c.parts[0].Follow(FollowRequest{Follower: 2, LeaderEpoch: 9, LastEpoch: kafka.NoLeaderEpoch}).Session
+			for from := kafka.Offset(0); from < 200; from = c.disks[1].LogEnd() {
+				r, err := s.Read(nil, from, 500)
+				if err != nil {
+					t.Fatal(err)
+				}
+				c.extend(1, &log.CompactedRange{From: from, Next: r.Next, Epochs: r.Epochs, Compacted: r.Compacted, Batches: r.Records})
+			}
+			source, _ := c.disks[0].Log()
+			want := source.EverCompactedBelow()
+			if !level.Has(compat.CompactionHistory) {
+				want = 0
+			}
+			c.files[1] = c.files[1].PowerLoss(rand.New(rand.NewPCG(1, 1)))
+			for _, from := range []string{"the WAL", "its file"} {
+				c.reopen(1, func() {})
+				if l, err := c.disks[1].Log(); err != nil || l.EverCompactedBelow() != want {
+					t.Fatalf("level %d, from %s: compacted below %d, want %d; %v", level, from, l.EverCompactedBelow(), want, err)
+				}
+			}
+		})
+	}
+}

@@ -2,27 +2,30 @@ package replica
 
 import (
 	"context"
+	"math"
 	"sync"
+
+	"chronik/internal/base/memory"
 )
 
 // background runs the jobs that a partition must not do inline, because they block. Each kind of
 // job is queued at most once per partition. The number of goroutines is limited, and they end when
 // the queue is empty. At most half of them run jobs that wait for the disk, so that requests to the
-// controller are not delayed. Comparisons need megabytes each, so they run one at a time.
+// controller are not delayed. Jobs that read records need megabytes each, and have lower limits.
 type background struct {
 	ctx     context.Context // ends with the manager
 	workers int
+	memory  memory.Limit
 	done    *sync.WaitGroup
 
 	mu struct {
 		sync.Mutex
-		urgent    []job // requests to the controller
-		queue     []job // jobs that wait for the disk
-		comparing bool  // a comparison is in queue, or runs
-		compares  []job // the comparisons that wait for it
-		waiting   map[job]struct{}
-		running   int
-		onDisk    int // number of running jobs that wait for the disk
+		urgent  []job // requests to the controller
+		queue   []job // jobs that wait for the disk
+		kinds   [jobKinds]jobsOfKind
+		waiting map[job]struct{}
+		running int
+		onDisk  int // number of running jobs that wait for the disk
 	}
 }
 
@@ -42,7 +45,14 @@ const (
 	jobCompare                  // compare the replicas after a repair
 	jobDropAside                // delete the damaged files that were set aside
 	jobProducers                // read the state of the producers at the end of the records in the bucket
+	jobKinds
 )
+
+// jobsOfKind are the disk jobs of one kind.
+type jobsOfKind struct {
+	admitted int   // number of those that are in the queue or run
+	held     []job // those that wait for the kind's limit
+}
 
 func (k jobKind) urgent() bool { return k == jobPropose || k == jobResign }
 
@@ -58,16 +68,33 @@ func (b *background) add(p *Partition, kind jobKind) {
 		b.mu.waiting = map[job]struct{}{}
 	}
 	b.mu.waiting[j] = struct{}{}
-	switch {
-	case kind.urgent():
+	if kind.urgent() {
 		b.mu.urgent = append(b.mu.urgent, j)
-	case kind == jobCompare && b.mu.comparing:
-		b.mu.compares = append(b.mu.compares, j)
-	default:
-		b.mu.queue = append(b.mu.queue, j)
-		b.mu.comparing = b.mu.comparing || kind == jobCompare
+	} else {
+		b.mu.kinds[kind].held = append(b.mu.kinds[kind].held, j)
+		b.admitLocked(kind)
 	}
 	b.callLocked()
+}
+
+// admitLocked moves the next job of a kind to the queue, unless the kind has reached its limit.
+func (b *background) admitLocked(kind jobKind) {
+	if k := &b.mu.kinds[kind]; len(k.held) > 0 && k.admitted < b.limit(kind) {
+		b.mu.queue = append(b.mu.queue, k.held[0])
+		k.held = k.held[1:]
+		k.admitted++
+	}
+}
+
+// limit returns how many disk jobs of a kind may run at a time.
+func (b *background) limit(kind jobKind) int {
+	switch kind {
+	case jobCompare:
+		return 1
+	case jobRepair, jobScrub: // a repair holds up to mendBytesMax from each other replica
+		return b.memory.Count(32, 2)
+	}
+	return math.MaxInt
 }
 
 // callLocked starts another worker if there is work that it could take and the limit allows one.
@@ -139,11 +166,6 @@ func (b *background) did(j job) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.onDisk--
-	if j.kind != jobCompare {
-		return
-	}
-	if b.mu.comparing = len(b.mu.compares) > 0; b.mu.comparing {
-		b.mu.queue = append(b.mu.queue, b.mu.compares[0])
-		b.mu.compares = b.mu.compares[1:]
-	}
+	b.mu.kinds[j.kind].admitted--
+	b.admitLocked(j.kind)
 }

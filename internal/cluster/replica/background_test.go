@@ -32,27 +32,30 @@ func (d *slowLog) Log() (store.Reader, error) {
 	return nil, errors.New("no log")
 }
 
-// A node that has repaired many replicas compares them one after the other.
-func TestComparisonsTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const partitions = 5
-		var done sync.WaitGroup
-		var opened atomic.Int32
-		n := testNode(1)
-		n.background = &background{ctx: t.Context(), workers: 256, done: &done}
-		for i := range int32(partitions) {
-			p := newPartition(kafka.TopicPartition{Partition: i}, "orders", &slowLog{opened: &opened}, config.Default().Topic, n)
-			p.mu.leader = true
-			n.background.add(p, jobCompare)
-		}
-		for i := range int32(partitions) {
-			if synctest.Wait(); opened.Load() != i+1 {
-				t.Errorf("%d comparisons have begun after %d minutes", opened.Load(), i)
+// A node with many damaged replicas repairs and compares only as many at a time as its memory
+// allows.
+func TestLargeJobsTakeTurns(t *testing.T) {
+	for kind, atOnce := range map[jobKind]int32{jobCompare: 1, jobRepair: 4} {
+		synctest.Test(t, func(t *testing.T) {
+			const rounds = 5
+			var done sync.WaitGroup
+			var opened atomic.Int32
+			n := testNode(1)
+			n.background = &background{ctx: t.Context(), workers: 256, memory: 256 << 20, done: &done}
+			for i := range rounds * atOnce {
+				p := newPartition(kafka.TopicPartition{Partition: i}, "orders", &slowLog{opened: &opened}, config.Default().Topic, n)
+				p.mu.leader = true
+				n.background.add(p, kind)
 			}
-			time.Sleep(time.Minute)
-		}
-		done.Wait()
-	})
+			for i := range int32(rounds) {
+				if synctest.Wait(); opened.Load() != (i+1)*atOnce {
+					t.Errorf("%d jobs of kind %d have begun after %d minutes", opened.Load(), kind, i)
+				}
+				time.Sleep(time.Minute)
+			}
+			done.Wait()
+		})
+	}
 }
 
 // Requests to the controller do not wait for disk jobs, however many there are, and all jobs are

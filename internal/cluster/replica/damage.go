@@ -254,7 +254,7 @@ func (p *Partition) limitRefill(ctx context.Context, leader kafka.BrokerID) {
 		return
 	}
 	// After an error, checkDamage asks again.
-	if more, err := p.ask(ctx, leader, &compareRequest{action: askRecords, id: p.id, from: end, to: math.MaxInt64}); err != nil || len(more) > 0 {
+	if more, err := p.ask(ctx, leader, recordsRequest(p.id, end, math.MaxInt64, 1)); err != nil || len(more) > 0 {
 		return
 	}
 	p.mu.Lock()

@@ -75,6 +75,7 @@ func (c *compared) reopen(replica int, meanwhile func()) {
 	d := s.Partition(testID)
 	old.node.background.mu.queue = nil
 	clear(old.node.background.mu.waiting)
+	clear(old.node.background.mu.kinds[:])
 	p := newPartition(testID, "orders", d, cfg.Topic, old.node)
 	apply(c.t, p, &metadata.Partition{Replicas: old.mu.meta.Replicas, ISR: []kafka.BrokerID{1}, Leader: kafka.NoLeader, LeaderEpoch: 10, PartitionEpoch: 2})
 	c.parts[replica], c.disks[replica], c.stores[replica] = p, d, s

@@ -134,6 +134,9 @@ func newManager(o Options, s storage) *Manager {
 		lease: o.Lease, brokerEpoch: o.BrokerEpoch, lagMax: o.LagMax, onDamage: o.DamageChanged, peers: o.Peers,
 		background: &background{workers: o.Concurrency, done: &m.done}, refusal: o.Refusal, applied: m.WaitApplied, again: m.applyAgain,
 	}
+	if o.Config != nil {
+		m.node.background.memory = o.Config.Memory
+	}
 	m.SetStreams(o.Streams)
 	if o.Keeper != nil {
 		o.Keeper.OnRelease(m.released)

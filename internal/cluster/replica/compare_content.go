@@ -47,15 +47,12 @@ func (c *comparison) compareAborted(r *Comparison, own *rangeCopy) error {
 			return err
 		}
 	}
-	if slices.Equal(lists[0], lists[1]) {
-		return nil
-	}
 	for i, list := range lists {
 		for _, a := range list {
 			// Compaction forgets a transaction together with its records.
 			at, found := slices.BinarySearchFunc(own.batches, a.FirstOffset, func(f log.Fingerprint, o kafka.Offset) int { return cmp.Compare(f.Base, o) })
 			begins := found && own.batches[at].Size > record.HeaderSize
-			if !begins || a.LastOffset >= c.committed || hasAborted(lists[1-i], a, own.from) {
+			if !begins || a.LastOffset >= c.committed || log.HasAborted(lists[1-i], a, own.from) {
 				continue
 			}
 			if !c.lacksAborted(ids[1-i], a) {
@@ -75,7 +72,7 @@ func (c *comparison) lacksAborted(id kafka.BrokerID, a log.AbortedTransaction) b
 		return false
 	}
 	list, _, err := c.abortedOf(id, a.FirstOffset, a.FirstOffset+1)
-	return err == nil && !hasAborted(list, a, a.FirstOffset) && c.has(id, a.FirstOffset) && !c.p.damaged.Load()
+	return err == nil && !log.HasAborted(list, a, a.FirstOffset) && c.has(id, a.FirstOffset) && !c.p.damaged.Load()
 }
 
 // replicateAgain is the next step after a difference that is not repaired.

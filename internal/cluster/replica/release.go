@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -118,7 +117,7 @@ func (p *Partition) compareObject(l store.Reader, remote RemoteLog, from kafka.O
 	// Replicas of a topic that was once compacted may differ. Records of another leader epoch are
 	// left from an unclean election, and the bucket has the committed ones.
 	uploaded := log.EndOfEpoch(o.Epochs, l.EpochForOffset(end-1), o.Start, o.End)
-	if l.CompactedBelow() > 0 || len(o.Epochs) > 0 && uploaded.Offset < end && uploaded.Epoch != kafka.NoLeaderEpoch {
+	if l.EverCompactedBelow() > 0 || len(o.Epochs) > 0 && uploaded.Offset < end && uploaded.Epoch != kafka.NoLeaderEpoch {
 		return end, "", nil
 	}
 	before, _ := l.SplitSize(from)
@@ -133,18 +132,11 @@ func (p *Partition) compareObject(l store.Reader, remote RemoteLog, from kafka.O
 		return 0, "", err
 	}
 	for _, a := range aborted {
-		if !hasAborted(o.Aborted, a, from) {
+		if !log.HasAborted(o.Aborted, a, from) {
 			return end, fmt.Sprintf("the bucket does not show that the transaction at offset %d was aborted", a.FirstOffset), nil
 		}
 	}
 	return end, "", nil
-}
-
-// hasAborted reports whether a list covers the records of an aborted transaction from an offset on.
-func hasAborted(list []log.AbortedTransaction, a log.AbortedTransaction, from kafka.Offset) bool {
-	return slices.ContainsFunc(list, func(b log.AbortedTransaction) bool {
-		return b.ProducerID == a.ProducerID && b.LastOffset == a.LastOffset && b.FirstOffset <= max(a.FirstOffset, from)
-	})
 }
 
 // checkRelease repeats a deletion that has waited for the comparison with the bucket.

@@ -2,7 +2,6 @@ package tier
 
 import (
 	"fmt"
-	"slices"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -51,10 +50,8 @@ func (c *completeness) checkTransaction(b record.Batch) error {
 		return err
 	}
 	delete(c.open, id)
-	listed := func(a log.AbortedTransaction) bool {
-		return a.ProducerID == id && a.FirstOffset <= first && a.LastOffset == b.BaseOffset()
-	}
-	if open && !m.Commits() && !slices.ContainsFunc(c.s.Aborted, listed) {
+	aborted := log.AbortedTransaction{ProducerID: id, FirstOffset: first, LastOffset: b.BaseOffset()}
+	if open && !m.Commits() && !log.HasAborted(c.s.Aborted, aborted, first) {
 		return fmt.Errorf("it does not show that the transaction at the offsets %d to %d was aborted", first, b.BaseOffset())
 	}
 	return nil

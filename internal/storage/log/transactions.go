@@ -53,6 +53,17 @@ func ReadAborted(b []byte) ([]AbortedTransaction, bool) {
 	return list, c.Done() == nil
 }
 
+// HasAborted reports whether a list, in the order of the markers, has a's marker and covers the
+// records of a from an offset on.
+func HasAborted(list []AbortedTransaction, a AbortedTransaction, from kafka.Offset) bool {
+	i, found := slices.BinarySearchFunc(list, a.LastOffset, compareMarker)
+	return found && list[i].ProducerID == a.ProducerID && list[i].FirstOffset <= max(a.FirstOffset, from)
+}
+
+func compareMarker(a AbortedTransaction, offset kafka.Offset) int {
+	return cmp.Compare(a.LastOffset, offset)
+}
+
 func decodeAborted(b []byte, base kafka.Offset) ([]AbortedTransaction, error) {
 	c, err := abortedFormat.Open(b)
 	if err != nil {
@@ -82,7 +93,7 @@ func (l *Log) AbortedTransactions(from, to kafka.Offset) ([]AbortedTransaction, 
 		if done {
 			break
 		}
-		first, _ := slices.BinarySearchFunc(list, from, func(a AbortedTransaction, from kafka.Offset) int { return cmp.Compare(a.LastOffset, from) })
+		first, _ := slices.BinarySearchFunc(list, from, compareMarker)
 		for _, a := range list[first:] { // the list is sorted by the offsets of the markers
 			if a.FirstOffset < to {
 				found = append(found, a)

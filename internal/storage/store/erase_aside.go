@@ -107,7 +107,7 @@ func (p *Partition) readTombstones(l *log.Log, from, to kafka.Offset) (tombstone
 	found := tombstones{}
 	filter := record.Filter{Codecs: p.s.o.Codecs}
 	var batches []byte
-	for from < to && len(found) < tombstonesMax {
+	for from < to {
 		var next kafka.Offset
 		var err error
 		if batches, next, err = l.ReadCopy(batches[:0], from, keptStepBytes, to, true); err != nil {
@@ -123,10 +123,13 @@ func (p *Partition) readTombstones(l *log.Log, from, to kafka.Offset) (tombstone
 		aborts := record.NewAbortFilter(aborted)
 		for b, err := range record.Batches(batches) {
 			if err == nil && !b.Control() && !aborts.Aborts(b) {
-				err = found.add(&filter, b)
+				from, err = found.add(&filter, b, from)
 			}
 			if err != nil {
 				return nil, from, err
+			}
+			if len(found) == tombstonesMax {
+				return found, from, nil
 			}
 		}
 		from = next
@@ -134,13 +137,17 @@ func (p *Partition) readTombstones(l *log.Log, from, to kafka.Offset) (tombstone
 	return found, from, nil
 }
 
-func (t tombstones) add(filter *record.Filter, b record.Batch) error {
-	return filter.Each(b, func(e *record.Entry) bool {
-		if e.Null && e.Key != nil {
+// add adds the tombstones of a batch from an offset on, and returns the offset after the last one.
+// It stops at tombstonesMax, because one compressed batch can have millions.
+func (t tombstones) add(filter *record.Filter, b record.Batch, from kafka.Offset) (kafka.Offset, error) {
+	err := filter.Each(b, func(e *record.Entry) bool {
+		if e.Null && e.Key != nil && e.Offset >= from {
 			t[sha256.Sum256(e.Key)] = kafka.EpochOffset{Epoch: b.LeaderEpoch(), Offset: e.Offset}
+			from = e.Offset + 1
 		}
-		return true
+		return len(t) < tombstonesMax
 	})
+	return from, err
 }
 
 // eraseKept durably replaces a kept file by one without the deleted records, if it has any.

@@ -409,6 +409,35 @@ func TestTombstoneErasesOnlyEarlierKeptRecords(t *testing.T) {
 	})
 }
 
+// One batch may have more tombstones than a pass over the kept files remembers.
+func TestTombstonesAreReadInParts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := reopen(t, vfstest.NewMem(0), lagging)
+		defer s.Close()
+		p := create(t, s, 1)
+		const n = tombstonesMax + 7
+		b := record.NewBuilder()
+		b.LeaderEpoch = 0
+		for i := range n {
+			b.Add(1000, fmt.Append(nil, i), nil)
+		}
+		_, err := p.AppendReplicated(b.Build(), false)
+		must(t, err)
+		l, err := p.opened()
+		must(t, err)
+		var sizes []int
+		for from := kafka.Offset(0); from < n; {
+			var found tombstones
+			found, from, err = p.readTombstones(l, from, n)
+			must(t, err)
+			sizes = append(sizes, len(found))
+		}
+		if !slices.Equal(sizes, []int{tombstonesMax, 7}) {
+			t.Errorf("the parts have %v tombstones", sizes)
+		}
+	})
+}
+
 func TestSetAsideFilesGoOnlyWithErasedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfstest.NewMem(0)

@@ -226,7 +226,8 @@ func (p *forkedPartition) batches(ctx context.Context, o *format.Object, millis 
 			return
 		}
 		i, ok := s.FindTime(millis)
-		for n := 1; ok && i < len(s.Intervals); n = min(2*n, intervalsMax) {
+		most := p.m.o.Config.Load().Memory.Count(intervalsMax, 1) // forksMax partitions read at once
+		for n := 1; ok && i < len(s.Intervals); n = min(2*n, most) {
 			part := s.Intervals[i:min(i+n, len(s.Intervals))]
 			last := part[len(part)-1]
 			b := make([]byte, last.Position+last.Length-part[0].Position)

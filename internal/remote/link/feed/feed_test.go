@@ -5,9 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/link/source"
 	"chronik/internal/remote/link/target"
 	"chronik/internal/storage/log"
 )
@@ -37,6 +41,17 @@ func TestEpochsNeverFall(t *testing.T) {
 	}
 	if _, report := take(7, 250); report == nil || *report.SourceEpoch != 250 {
 		t.Errorf("an epoch above the leader's: %v", report)
+	}
+}
+
+func TestFetchesFitTheMemoryLimit(t *testing.T) {
+	for limit, want := range map[memory.Limit]int32{0: fetchBytesMax, 256 << 20: 2 << 20} {
+		f := &Fetcher{s: target.New(target.Options{Memory: limit})}
+		s := &session{f: f, epoch: 1, states: map[source.Name]*fetchState{{Topic: "orders"}: nil}}
+		f.mu.sessions = map[kafka.BrokerID]*session{1: s, 2: nil}
+		if got := s.request().(*kmsg.FetchRequest).MaxBytes; got != want {
+			t.Errorf("with a limit of %d bytes, each of two sessions fetches %d, want %d", limit, got, want)
+		}
 	}
 }
 

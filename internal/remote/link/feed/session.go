@@ -155,7 +155,7 @@ func (s *session) request() kmsg.Request {
 		delete(f.mu.sessions, s.broker)
 		return nil
 	}
-	size := float64(linkBytes / len(f.mu.sessions))
+	size := float64(f.s.Memory.Scale(linkBytes) / int64(len(f.mu.sessions)))
 	if rate := f.mu.rate.PerSecond; rate > 0 {
 		size = min(size, rate/4)
 	}

@@ -173,13 +173,13 @@ func TestVetoNamesTheWaysOut(t *testing.T) {
 	}
 }
 
-// An existing release has a field that gives a stalled revision to every pod that is replaced. The
+// The chart of 0.13.0 has a field that gives a stalled revision to every pod that is replaced. The
 // upgrade must remove it, also with the client-side patches of Helm 3.
 func TestUpgradeRemovesPartition(t *testing.T) {
 	c := startAPIServer(t)
 	dir := t.TempDir()
 	const extract = `git -C "$0" archive "$1" deploy | tar -C "$2" -x`
-	if out, err := exec.Command("sh", "-c", extract, node.Root(t), node.Last, dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("sh", "-c", extract, node.Root(t), node.BeforeMarks, dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for _, serverSide := range []string{"true", "false"} {

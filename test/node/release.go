@@ -17,13 +17,14 @@ const (
 	BeforeRegistry = "ce8a998d" // level 7: without the schema registry and queues
 	BeforeReaders  = "c4a305c2" // level 11: without GET /v1/readers
 	BeforeDemotion = "b1dddd87" // level 12: 0.12.0, which does not demote sick nodes
-	Last           = "68b9e42e" // 0.13.0, the newest release
-	LastLevel      = 13
+	BeforeMarks    = "68b9e42e" // level 13: 0.13.0, which does not notice lost metadata or segments
+	Last           = "a382e562" // 0.14.0, the newest release
+	LastLevel      = 14
 )
 
 // Older are the releases with levels before [Last]. A test of a live upgrade from these or from
 // [Released] has OlderRelease in its name, which puts it in the scheduled stage of CI.
-var Older = []string{BeforeRegistry, BeforeReaders, BeforeDemotion}
+var Older = []string{BeforeRegistry, BeforeReaders, BeforeDemotion, BeforeMarks}
 
 // EachRelease runs a subtest with the binary of each release that has levels.
 func EachRelease(t *testing.T, test func(t *testing.T, binary string)) {

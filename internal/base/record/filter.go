@@ -2,6 +2,7 @@ package record
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"chronik/internal/base/kafka"
 )
@@ -25,11 +26,12 @@ func (b Batch) DeleteHorizon() (int64, bool) {
 
 // Filter removes records from batches, for compaction. It preserves the fields that identify a
 // batch: base and last offset, leader epoch, producer, sequence numbers and codec. The zero value
-// is ready to use. It reuses memory and is not safe for concurrent use.
+// is ready to use. It reuses memory and is not safe for concurrent use. The functions that it calls
+// must not wait, as with [Codecs.Plain].
 type Filter struct {
 	Codecs *Codecs
 
-	plain, kept, moved []byte
+	kept, moved []byte
 }
 
 // Keep selects the parts of one batch that Apply keeps.
@@ -54,7 +56,9 @@ type Applied struct {
 // Each calls visit for the records of a batch until visit returns false. It decompresses the whole
 // batch. Errors are those of Codecs.Records.
 func (f *Filter) Each(b Batch, visit func(*Entry) bool) error {
-	data, err := f.records(b)
+	var m Buffer
+	defer m.Release()
+	data, err := f.Codecs.Plain(&m, b, 0)
 	if err != nil {
 		return err
 	}
@@ -75,13 +79,20 @@ func (f *Filter) Each(b Batch, visit func(*Entry) bool) error {
 // Apply appends the batch to dst without the records that k drops, or nothing if neither a record
 // nor the header is kept. It does not check the CRC. Errors are those of Codecs.Records.
 func (f *Filter) Apply(dst []byte, b Batch, k *Keep) ([]byte, Applied, error) {
-	data, err := f.records(b)
+	var m Buffer
+	defer m.Release()
+	defer f.shrink()
+	data, err := f.Codecs.plain(&m, b, 0, claim{copies: 2}) // rebase makes a copy
 	if err != nil {
 		return dst, Applied{}, err
 	}
 	var e Entry
 	var a Applied
-	f.kept = f.kept[:0]
+	kept := data[:0] // decompressed records move down in place
+	if b.Codec() == None {
+		kept = f.kept[:0]
+		defer func() { f.kept = kept }()
+	}
 	all, tombstones, largest := data, false, NoTimestamp
 	for i := range b.Count() {
 		rest, delta, err := e.parse(b, data, i)
@@ -90,21 +101,21 @@ func (f *Filter) Apply(dst []byte, b Batch, k *Keep) ([]byte, Applied, error) {
 		}
 		if k.Record == nil || k.Record(&e) {
 			if a.Dropped > 0 {
-				f.kept = append(f.kept, data[:len(data)-len(rest)]...)
+				kept = append(kept, data[:len(data)-len(rest)]...)
 			}
 			a.Records++
 			tombstones = tombstones || e.Null
 			largest = max(largest, b.BaseTimestamp()+delta)
 		} else {
 			if a.Dropped == 0 {
-				f.kept = append(f.kept, all[:len(all)-len(data)]...)
+				kept = append(kept, all[:len(all)-len(data)]...)
 			}
 			a.Dropped++
 		}
 		data = rest
 	}
 	if len(data) > 0 {
-		return dst, a, kafka.ErrInvalidRecord.With("%d bytes after the last of %d records", len(data), b.Count())
+		return dst, a, errBytesAfter(len(data), b.Count())
 	}
 	_, has := b.DeleteHorizon()
 	set := !has && k.Horizon != NoTimestamp && a.Records > 0 && (tombstones || k.Marker)
@@ -118,7 +129,7 @@ func (f *Filter) Apply(dst []byte, b Batch, k *Keep) ([]byte, Applied, error) {
 		return AppendEmpty(dst, b), a, nil
 	}
 	if a.Dropped > 0 {
-		all = f.kept
+		all = kept
 	}
 	if set && b.TimestampType() == CreateTime {
 		if all, err = f.rebase(b, all, a.Records, k.Horizon); err != nil {
@@ -133,16 +144,11 @@ func (f *Filter) Apply(dst []byte, b Batch, k *Keep) ([]byte, Applied, error) {
 	return dst, a, err
 }
 
-func (f *Filter) records(b Batch) ([]byte, error) {
-	if b.Codec() == None {
-		return b.Records(), nil
+// shrink drops the copy of a large batch, which the budget no longer covers.
+func (f *Filter) shrink() {
+	if cap(f.moved) > smallPlain {
+		f.moved = nil
 	}
-	if b.Count() == 0 {
-		return nil, nil
-	}
-	var err error
-	f.plain, err = f.Codecs.Decompress(f.plain[:0], b.Codec(), b.Records(), DefaultMaxUncompressed)
-	return f.plain, err
 }
 
 // parse decodes the record at the start of data. It also returns the bytes after the record, and
@@ -169,7 +175,7 @@ func (e *Entry) parse(b Batch, data []byte, i int32) (rest []byte, delta int64, 
 
 // rebase rewrites records with timestamps relative to another base.
 func (f *Filter) rebase(b Batch, records []byte, n int, base int64) ([]byte, error) {
-	f.moved = f.moved[:0]
+	f.moved = slices.Grow(f.moved[:0], len(records)+n*binary.MaxVarintLen32)
 	shift := b.BaseTimestamp() - base
 	for i := range int32(n) {
 		size, p := varint32(records, 0)

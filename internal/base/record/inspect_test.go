@@ -123,10 +123,10 @@ func TestInspectorSeesRecords(t *testing.T) {
 	for _, size := range []int{streamWindow - 1, 3 * streamWindow, gatherShared + 1, 10} {
 		records = append(records, Record{Value: bytes.Repeat([]byte("x"), size), Headers: []Header{{"h", []byte("v")}}})
 	}
-	var c Codecs
+	c := NewCodecs(0)
 	for codec := None; codec.Known(); codec++ {
 		var got []Record
-		_, err := c.Validate(batchIn(t, &c, codec, records), inspecting(func(key, value []byte, h RawHeaders) error {
+		_, err := c.Validate(batchIn(t, c, codec, records), inspecting(func(key, value []byte, h RawHeaders) error {
 			r := Record{Key: bytes.Clone(key), Value: bytes.Clone(value)}
 			for len(h) > 0 {
 				var name []byte
@@ -139,10 +139,7 @@ func TestInspectorSeesRecords(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, records) {
 			t.Errorf("%s: got %d records that differ from the %d sent: %v", codec, len(got), len(records), err)
 		}
-		if !c.large.TryLock() {
-			t.Fatalf("%s: the turn for large records is still taken", codec)
-		}
-		c.large.Unlock()
+		wantIdle(t, c)
 	}
 }
 
@@ -186,7 +183,7 @@ func TestInspectorOfDamagedRecords(t *testing.T) {
 			for _, codec := range []Codec{None, Snappy} {
 				damaged := bytes.Clone(good)
 				damaged[at] = byte(value)
-				out, err := c.compress(bytes.Clone(good[:HeaderSize]), codec, 0, damaged[HeaderSize:])
+				out, err := c.compress(bytes.Clone(good[:HeaderSize]), codec, 0, damaged[HeaderSize:], math.MaxInt)
 				if err != nil {
 					t.Fatal(err)
 				}

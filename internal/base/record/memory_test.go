@@ -26,7 +26,7 @@ func TestBatchesUnderAMemoryLimit(t *testing.T) {
 			if fits != (err == nil) || !fits && !(errors.Is(err, kafka.ErrMessageTooLarge) && strings.Contains(err.Error(), "8 MiB that the node's memory limit")) {
 				t.Errorf("%s, %d bytes: %v", codec, size, err)
 			}
-			if data, _, err := c.Plain(nil, batch); err != nil || len(data) < size {
+			if data, err := c.Decompress(nil, codec, Batch(batch).Records(), DefaultMaxUncompressed); err != nil || len(data) < size {
 				t.Errorf("%s, %d stored bytes: read %d: %v", codec, size, len(data), err)
 			}
 		}

@@ -309,8 +309,8 @@ func TestZstdWindows(t *testing.T) {
 			t.Fatal(err)
 		}
 		out.Bytes()[5] = (26 - 10) << 3
-		if w, ok := zstdWindowOf(out.Bytes()); w != 64<<20 || !ok {
-			t.Fatalf("window size of the frame is %d", w)
+		if f, err := readZstdFrame(out.Bytes()); f.window != 64<<20 || err != nil {
+			t.Fatalf("window size of the frame is %d: %v", f.window, err)
 		}
 		got, err := c.Decompress(nil, Zstd, out.Bytes(), 1<<30)
 		if err != nil || !bytes.Equal(got, noise[:size/100*100]) {

@@ -23,35 +23,6 @@ type Header struct {
 	Value []byte
 }
 
-// Records iterates over the records of a batch. It decompresses the whole batch, at most limit
-// bytes (0 is DefaultMaxUncompressed), and does not check the CRC. It ends after an error:
-// INVALID_RECORD, MESSAGE_TOO_LARGE or UNSUPPORTED_COMPRESSION_TYPE.
-func (c *Codecs) Records(b Batch, limit int64) iter.Seq2[Record, error] {
-	return func(yield func(Record, error) bool) {
-		data := b.Records()
-		if codec := b.Codec(); codec != None {
-			if limit <= 0 {
-				limit = DefaultMaxUncompressed
-			}
-			var err error
-			if data, err = c.Decompress(nil, codec, data, limit); err != nil {
-				yield(Record{}, err)
-				return
-			}
-		}
-		for i := range b.Count() {
-			r, rest, err := parseRecord(b, data, i)
-			if !yield(r, err) || err != nil {
-				return
-			}
-			data = rest
-		}
-		if len(data) > 0 {
-			yield(Record{}, kafka.ErrInvalidRecord.With("%d bytes after the last of %d records", len(data), b.Count()))
-		}
-	}
-}
-
 // parseRecord decodes the record at the start of data.
 func parseRecord(b Batch, data []byte, i int32) (Record, []byte, error) {
 	size, p := varint32(data, 0)
@@ -298,24 +269,4 @@ func (c *Cursor) View(v *View) bool {
 	}
 	v.headers = f.b[f.p:]
 	return true
-}
-
-// Plain returns the decompressed records of a batch. data is a part of the batch or, for a
-// compressed batch, is in dst, which Plain overwrites and grows. memory is the buffer to pass as
-// dst next time.
-func (c *Codecs) Plain(dst []byte, b Batch) (data, memory []byte, err error) {
-	return c.PlainWithin(dst, b, DefaultMaxUncompressed)
-}
-
-// PlainWithin is like Plain, but returns MESSAGE_TOO_LARGE for compressed records of more than
-// limit bytes.
-func (c *Codecs) PlainWithin(dst []byte, b Batch, limit int64) (data, memory []byte, err error) {
-	if b.Codec() == None {
-		return b.Records(), dst, nil
-	}
-	if b.Count() == 0 {
-		return nil, dst, nil
-	}
-	data, err = c.Decompress(dst[:0], b.Codec(), b.Records(), limit)
-	return data, data, err
 }

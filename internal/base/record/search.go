@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 	"io"
+	"math"
 
 	"chronik/internal/base/kafka"
 )
@@ -14,19 +15,35 @@ const recordHeadMax = maxVarint32 + 1 + binary.MaxVarintLen64 + maxVarint32
 // Search returns the first record at or after the offset from whose timestamp is at least millis;
 // false if the batch has none. It reads only the head of each record, decompresses only up to the
 // match, and does not check the CRC. The errors are those of [Codecs.Records].
-func (c *Codecs) Search(b Batch, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
+func (c *Codecs) Search(b Batch, millis int64, from kafka.Offset) (kafka.TimestampOffset, bool, error) {
+	found, ok, err := c.search(b, millis, from)
+	if !ok {
+		return kafka.TimestampOffset{}, false, err
+	}
+	return found, true, err
+}
+
+// Newest returns the first record with the batch's largest timestamp; false if no record has a
+// timestamp. It reads the batch as Search does.
+func (c *Codecs) Newest(b Batch) (kafka.TimestampOffset, bool, error) {
+	found, _, err := c.search(b, math.MaxInt64, b.BaseOffset())
+	return found, err == nil && found.Timestamp != NoTimestamp, err
+}
+
+func (c *Codecs) search(b Batch, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
 	if data := b.Records(); b.Codec() == None || b.Count() == 0 {
 		return search(b, &stream{buf: data, end: len(data), err: io.EOF}, millis, from)
 	}
-	_, err = c.readStream(b.Codec(), b.Records(), DefaultMaxUncompressed, func(s *stream) (err error) {
+	_, err = c.readStream(input{codec: b.Codec(), data: b.Records(), limit: DefaultMaxUncompressed}, func(s *stream) (err error) {
 		found, ok, err = search(b, s, millis, from)
 		return err
 	})
 	return found, ok, err
 }
 
-// search is Search on the stream of b's records.
+// search is Search on the stream of b's records. Without a match it returns the newest record.
 func search(b Batch, s *stream, millis int64, from kafka.Offset) (kafka.TimestampOffset, bool, error) {
+	newest := kafka.TimestampOffset{Timestamp: NoTimestamp, LeaderEpoch: b.LeaderEpoch()}
 	for i := range b.Count() {
 		if s.end-s.p < recordHeadMax {
 			s.gather(recordHeadMax) // the last records may be shorter
@@ -45,7 +62,11 @@ func search(b Batch, s *stream, millis int64, from kafka.Offset) (kafka.Timestam
 		if b.TimestampType() == LogAppendTime {
 			timestamp = b.MaxTimestamp()
 		}
-		if offset := b.BaseOffset() + kafka.Offset(offsetDelta); timestamp >= millis && offset >= from {
+		offset := b.BaseOffset() + kafka.Offset(offsetDelta)
+		if timestamp > newest.Timestamp {
+			newest.Timestamp, newest.Offset = timestamp, offset
+		}
+		if timestamp >= millis && offset >= from {
 			return kafka.TimestampOffset{Timestamp: timestamp, Offset: offset, LeaderEpoch: b.LeaderEpoch()}, true, nil
 		}
 	}
@@ -55,5 +76,5 @@ func search(b Batch, s *stream, millis int64, from kafka.Offset) (kafka.Timestam
 	if s.err != io.EOF {
 		return kafka.TimestampOffset{}, false, s.err
 	}
-	return kafka.TimestampOffset{}, false, nil
+	return newest, false, nil
 }

@@ -72,6 +72,27 @@ func TestSearchAgreesWithRecords(t *testing.T) {
 	}
 }
 
+func TestNewest(t *testing.T) {
+	c := new(Codecs)
+	for _, codec := range codecs {
+		for want, timestamps := range map[int][]int64{1: {5, 9, 3, 9}, 0: {math.MaxInt64, 7}, -1: {NoTimestamp}} {
+			b := NewBuilder()
+			b.Codec, b.BaseOffset = codec, 100
+			for _, timestamp := range timestamps {
+				b.Add(timestamp, nil, nil)
+			}
+			batch, err := b.AppendTo(nil, c)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got, ok, err := c.Newest(batch)
+			if err != nil || ok != (want >= 0) || ok && (int(got.Offset) != 100+want || got.Timestamp != timestamps[want]) {
+				t.Errorf("%s, timestamps %v: %+v, %v, %v", codec, timestamps, got, ok, err)
+			}
+		}
+	}
+}
+
 // A search must not conclude that a batch has no match unless it has seen all records.
 func TestSearchOfIncompleteBatches(t *testing.T) {
 	var c Codecs

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -37,6 +38,7 @@ type Limits struct {
 	Origin          Origin
 	MaxBatchBytes   int   // size limit of the batch as stored (max.message.bytes)
 	MaxUncompressed int64 // size limit of the decompressed records; 0 means DefaultMaxUncompressed
+	MaxRecordBytes  int32 // size limit of a record in a compressed batch (max.decompressed.message.bytes); 0 for none
 	Compacted       bool  // cleanup.policy has compact: every record needs a key
 	Codec           Codec // compression.type; KeepCodec for "producer"
 	Level           Level // compression level for Codec, if a batch is recompressed
@@ -81,6 +83,7 @@ const maxRecordErrors = 128
 // the header, and may patch buf in place. The rules and error codes are those of Kafka's
 // ProduceRequest, UnifiedLog and LogValidator. It is stricter in two points: the offset deltas of
 // records must count up from 0, and the length of a compressed record must match its content.
+// A compressed batch must be one that Kafka's Java client can decode.
 //
 // Errors: CORRUPT_MESSAGE, INVALID_RECORD, INVALID_TIMESTAMP, MESSAGE_TOO_LARGE,
 // UNSUPPORTED_COMPRESSION_TYPE.
@@ -100,19 +103,20 @@ func (c *Codecs) Validate(buf []byte, l *Limits) (Valid, error) {
 	}
 	codec := b.Codec()
 	w := walker{count: b.Count(), base: b.BaseTimestamp(), needKeys: l.Compacted, low: math.MinInt64, high: math.MaxInt64, now: l.Now}
-	w.inspector = l.Inspector
+	w.inspector, w.sizeMax = l.Inspector, math.MaxInt32
 	if b.TimestampType() == LogAppendTime && (l.TimestampType == LogAppendTime || b.MaxTimestamp() == NoTimestamp) {
 		w.fixed, w.base, w.refuseAll = true, b.MaxTimestamp(), true
 	} // otherwise the records' own timestamps are checked
 	if l.TimestampType == CreateTime {
 		w.low, w.high = clock.AddMillis(l.Now, -l.BeforeMax), clock.AddMillis(l.Now, l.AfterMax)
 	}
+	var f framing
 	if codec == None {
 		err = w.walk(b.Records())
 	} else {
-		var used int
-		if used, err = c.walkCompressed(&w, codec, b.Records(), plainMax); err == nil {
-			b = b.cut(used)
+		w.sizeMax = cmp.Or(l.MaxRecordBytes, w.sizeMax)
+		if f, err = c.walkCompressed(&w, codec, b.Records(), plainMax); err == nil {
+			b = b.cut(len(b.Records()) - f.trailing)
 		} else if plainMax == c.batchMax && errors.Is(err, kafka.ErrMessageTooLarge) {
 			err = c.errNoMemory("the decompressed record batch")
 		}
@@ -127,7 +131,11 @@ func (c *Codecs) Validate(buf []byte, l *Limits) (Valid, error) {
 	if l.TimestampType == LogAppendTime {
 		v.MaxTimestamp, v.LogAppendTime = l.Now, l.Now
 	}
-	if target := l.Codec; target != KeepCodec && target != codec && !(b.Control() && codec == None) {
+	target := l.Codec
+	if target == KeepCodec || b.Control() && codec == None {
+		target = codec
+	}
+	if target != codec || f.members { // librdkafka reads only the first gzip member
 		if err := c.recompress(&v, target, l, plainMax); err != nil {
 			return Valid{}, err
 		}
@@ -206,22 +214,23 @@ func checkHeader(b Batch, l *Limits) error {
 	return nil
 }
 
-// recompress rebuilds the batch with another codec. The records' bytes stay the same.
+// recompress rebuilds the batch with a codec. The records' bytes stay the same.
 func (c *Codecs) recompress(v *Valid, target Codec, l *Limits, limit int64) error {
-	c.recompressors.take()
-	defer c.recompressors.release()
 	if target == None {
 		limit = min(limit, int64(l.MaxBatchBytes))
 	}
-	raw, err := v.Batch.Records(), error(nil)
-	if codec := v.Batch.Codec(); codec != None {
-		if raw, err = c.Decompress(nil, codec, raw, limit); err != nil {
-			return err
-		}
+	var m Buffer
+	defer m.Release()
+	raw, err := c.Plain(&m, v.Batch, limit)
+	if err != nil {
+		return err
 	}
-	out := make([]byte, HeaderSize, HeaderSize+len(raw)/2+64)
+	out := make([]byte, HeaderSize, HeaderSize+min(len(raw)/2, len(v.Batch))+64)
 	copy(out, v.Batch)
-	if out, err = c.compress(out, target, l.Level, raw); err != nil {
+	out, err = c.compress(out, target, l.Level, raw, l.MaxBatchBytes)
+	if errors.Is(err, errTooMuchOutput) {
+		return kafka.ErrMessageTooLarge.With("record batch, compressed with %s, exceeds the topic's max.message.bytes of %d", target, l.MaxBatchBytes)
+	} else if err != nil {
 		return fmt.Errorf("compress records with %s: %w", target, err)
 	}
 	if len(out) > l.MaxBatchBytes {

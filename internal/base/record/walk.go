@@ -12,6 +12,7 @@ type walker struct {
 	base      int64 // the records' timestamps are relative to this
 	fixed     bool  // all timestamps are base, because the batch has LogAppendTime
 	needKeys  bool
+	sizeMax   int32 // size limit of a record, without its length prefix
 	low, high int64 // bounds of a timestamp, inclusive
 	refuseAll bool  // reject all records: a producer may not set LogAppendTime
 	now       int64 // the current time, in milliseconds since 1970
@@ -39,15 +40,15 @@ func (w *walker) walk(data []byte) error {
 		}
 		return errSize(i, size, len(rest)-p)
 	case len(rest) > 0:
-		return kafka.ErrInvalidRecord.With("%d bytes after the last of %d records", len(rest), w.count)
+		return errBytesAfter(len(rest), w.count)
 	}
 	return nil
 }
 
 // walkWhole checks the records from number i on, up to the first one that data does not contain
-// completely. It returns the number of that record, and the bytes from its start on. It is the hot
-// path of Produce: lengths and deltas of one or two bytes, the most common ones, are decoded
-// inline.
+// completely, or that is too large. It returns the number of that record, and the bytes from its
+// start on. It is the hot path of Produce: lengths and deltas of one or two bytes, the most common
+// ones, are decoded inline.
 func (w *walker) walkWhole(i int32, data []byte) (next int32, rest []byte, err error) {
 	for ; i < w.count; i++ {
 		var size, n int32
@@ -58,7 +59,7 @@ func (w *walker) walkWhole(i int32, data []byte) (next int32, rest []byte, err e
 		} else if size, p = varint32(data, 0); p < 0 {
 			break
 		}
-		if size < 0 || int64(size) > int64(len(data)-p) {
+		if uint32(size) > uint32(w.sizeMax) || int64(size) > int64(len(data)-p) {
 			break
 		}
 		r := data[p : p+int(size)]
@@ -200,6 +201,10 @@ func errAfterLast(count int32) error {
 	return kafka.ErrInvalidRecord.With("bytes after the last of %d records", count)
 }
 
+func errBytesAfter(n int, count int32) error {
+	return kafka.ErrInvalidRecord.With("%d bytes after the last of %d records", n, count)
+}
+
 func errSize(i, size int32, left int) error {
 	return kafka.ErrInvalidRecord.With("record %d claims %d bytes, %d are left", i, size, left)
 }
@@ -216,7 +221,7 @@ func errRecordOffset(i int32) error {
 type Inspector interface {
 	// Inspect returns an error if the record is refused. It may also return an Exempt, which
 	// describes later records for which Inspect need not be called. Inspect must not wait for I/O,
-	// nor keep the slices. It may be called twice for one record.
+	// nor keep the slices. It may be called several times for one record.
 	Inspect(key, value []byte, headers RawHeaders) (*Exempt, error)
 }
 
@@ -253,26 +258,17 @@ func (w *walker) inspect(i int32, r []byte) {
 }
 
 // walkCompressed applies the checks of walk to compressed records without decompressing them into
-// memory as a whole. It returns how many bytes of data contain the records: Kafka's clients and
-// brokers ignore the bytes after a gzip, lz4 or snappy stream.
-func (c *Codecs) walkCompressed(w *walker, codec Codec, data []byte, limit int64) (used int, err error) {
-	given := len(data)
-	if codec == LZ4 {
-		n, err := lz4Frame(data)
-		if err != nil {
-			return 0, decodeError(codec, err, limit)
-		}
-		data = data[:n]
-	}
+// memory as a whole.
+func (c *Codecs) walkCompressed(w *walker, codec Codec, data []byte, limit int64) (framing, error) {
 	fresh := *w
-	used, err = c.readStream(codec, data, limit, func(s *stream) error {
+	f, err := c.readStream(input{codec: codec, data: data, limit: limit, strict: true}, func(s *stream) error {
 		*w = fresh
 		return w.walkStream(s)
 	})
-	if err != nil && codec == LZ4 && len(data) < given {
-		err = kafka.ErrInvalidRecord.With("%v; %d bytes after the lz4 frame: all records of a batch must be in one frame", err, given-len(data))
+	if err != nil && codec == LZ4 && f.trailing > 0 {
+		err = kafka.ErrInvalidRecord.With("%v; %d bytes after the lz4 frame: all records of a batch must be in one frame", err, f.trailing)
 	}
-	return used, err
+	return f, err
 }
 
 // walkStream checks the records that lie in the window like uncompressed ones. Only a record that
@@ -309,6 +305,10 @@ func (w *walker) walkCrossing(s *stream, i int32) error {
 	}
 	if size < 0 {
 		return errSize(i, int32(size), s.end-s.p)
+	}
+	if size > int64(w.sizeMax) {
+		return kafka.ErrInvalidRecord.With("record %d has %d bytes when decompressed, which exceeds the topic's max.decompressed.message.bytes of %d",
+			i, size, w.sizeMax)
 	}
 	if w.inspector != nil && int(size) > s.end-s.p && !s.gather(int(size)) {
 		return errRecord(i)

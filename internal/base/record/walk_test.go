@@ -7,7 +7,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"reflect"
-	"sync"
 	"testing"
 
 	"chronik/internal/base/kafka"
@@ -73,7 +72,7 @@ type pieces struct {
 func (p pieces) Read(b []byte) (int, error) { return p.Reader.Read(b[:min(len(b), p.size)]) }
 
 func streamOf(data []byte, size int) *stream {
-	return &stream{r: pieces{bytes.NewReader(data), size}, buf: make([]byte, streamWindow), left: math.MaxInt32, large: new(sync.Mutex)}
+	return &stream{r: pieces{bytes.NewReader(data), size}, buf: make([]byte, streamWindow)}
 }
 
 // walkFields is the plain walk: it reads every record field by field.
@@ -107,7 +106,7 @@ func TestWalksAgree(t *testing.T) {
 		for range rng.IntN(3) {
 			data = mutilate(rng, data)
 		}
-		rules := walker{count: b.Count(), base: b.BaseTimestamp(), needKeys: rng.IntN(4) == 0, high: 1 << (36 + rng.IntN(20))}
+		rules := walker{sizeMax: math.MaxInt32, count: b.Count(), base: b.BaseTimestamp(), needKeys: rng.IntN(4) == 0, high: 1 << (36 + rng.IntN(20))}
 		if rng.IntN(10) == 0 {
 			rules.count += rng.Int32N(3) - 1
 		}

@@ -1,6 +1,7 @@
 package bounds
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -40,14 +41,14 @@ type Options struct {
 	// MaxAge returns how long HasRecord may use a cached response of another node.
 	MaxAge func() time.Duration
 	Clock  clock.Clock
+	Codecs *record.Codecs // the node's; nil for private codecs
 }
 
 // Finder finds the bounds of partitions. It is safe for concurrent use.
 type Finder struct {
-	o      Options
-	wake   chan struct{}
-	codecs record.Codecs
-	mu     struct {
+	o    Options
+	wake chan struct{}
+	mu   struct {
 		sync.Mutex
 		wanted  map[kafka.TopicPartition]bool
 		known   map[kafka.TopicPartition]known
@@ -72,6 +73,7 @@ const (
 // New returns a Finder, and registers the handlers that answer other nodes' queries. HasRecord
 // works only while Run runs.
 func New(o Options) *Finder {
+	o.Codecs = cmp.Or(o.Codecs, new(record.Codecs))
 	f := &Finder{o: o, wake: make(chan struct{}, 1)}
 	f.mu.wanted, f.mu.known = map[kafka.TopicPartition]bool{}, map[kafka.TopicPartition]known{}
 	f.mu.tallies, f.mu.times = map[Span]Tally{}, map[Span]int64{}

@@ -96,11 +96,10 @@ const (
 
 // counter holds the buffers and the remaining read budget of one request.
 type counter struct {
-	f     *Finder
-	left  int // bytes that may still be read
-	buf   []byte
-	plain []byte // decompressed records
-	wake  chan struct{}
+	f    *Finder
+	left int // bytes that may still be read
+	buf  []byte
+	wake chan struct{}
 }
 
 // count returns the number of skipped offsets in each span, reading this node's replicas; see

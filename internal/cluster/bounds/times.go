@@ -109,8 +109,10 @@ func (c *counter) timeAt(offset kafka.Offset) int64 {
 		return noTime
 	}
 	b = b[:b.Size()]
-	data, memory, err := c.f.codecs.PlainWithin(c.plain, b, plainMax)
-	c.plain, c.left = memory, c.left-len(data)
+	var buffer record.Buffer
+	defer buffer.Release()
+	data, err := c.f.o.Codecs.Plain(&buffer, b, plainMax)
+	c.left -= len(data)
 	if errors.Is(err, kafka.ErrMessageTooLarge) { // use the batch's time: its records have nearly the same time
 		c.left -= plainMax
 		return b.MaxTimestamp()

@@ -346,7 +346,7 @@ func (p *Partition) ReadCommitted(ctx context.Context, from kafka.Offset, maxByt
 // Records returns the records from the requested offset on, without control records and records of
 // aborted transactions. It verifies each batch, and ends after an error. The records may refer to
 // Batches.
-func (c *Committed) Records() iter.Seq2[record.Record, error] {
+func (c *Committed) Records(ctx context.Context) iter.Seq2[record.Record, error] {
 	return func(yield func(record.Record, error) bool) {
 		aborted := record.NewAbortFilter(c.aborted)
 		for b, err := range record.Batches(c.Batches) {
@@ -360,7 +360,7 @@ func (c *Committed) Records() iter.Seq2[record.Record, error] {
 			if b.Control() || aborted.Aborts(b) {
 				continue
 			}
-			for r, err := range c.codecs.Records(b, 0) {
+			for r, err := range c.codecs.BorrowRecords(ctx, b) {
 				if err == nil && r.Offset < c.from {
 					continue
 				}

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/base/record"
 	"chronik/internal/base/service"
 )
 
@@ -27,6 +28,7 @@ type Options[M Machine] struct {
 	Open      Opener
 	Clock     clock.Clock
 	Logger    *slog.Logger
+	Codecs    *record.Codecs // the node's, if the topic may have compressed batches
 
 	// BatchBytes returns the size up to which operations share a batch, at most the topic's
 	// max.message.bytes.

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -282,7 +283,7 @@ func (s *shard[M]) replay(m M, from, end kafka.Offset) error {
 	}
 	defer s.rt.loads.Release()
 	var buf []byte
-	var codecs record.Codecs
+	codecs := cmp.Or(s.rt.opts.Codecs, new(record.Codecs))
 	for from < end {
 		if err := s.ctx.Err(); err != nil {
 			return err
@@ -294,7 +295,7 @@ func (s *shard[M]) replay(m M, from, end kafka.Offset) error {
 		if len(buf) == 0 {
 			return nil // compaction removed all records up to the end
 		}
-		next, err := replayBatches(&codecs, buf, from, m.Replay)
+		next, err := replayBatches(codecs, buf, from, m.Replay)
 		if err != nil {
 			return fmt.Errorf("replay partition %d of %s from offset %d: %w", s.partition, s.rt.opts.Topic, from, err)
 		}

@@ -1,6 +1,7 @@
 package schemas
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,11 +36,12 @@ type reader struct {
 	// log of a later leader may lack records that the reader has applied.
 	led     kafka.LeaderEpoch
 	decoder decoder
-	codecs  record.Codecs
+	codecs  *record.Codecs
 }
 
-func newReader(topic kafka.TopicID) *reader {
-	return &reader{readRequest: readRequest{Topic: topic, Epoch: kafka.NoLeaderEpoch}, state: newState(), led: kafka.NoLeaderEpoch}
+func newReader(topic kafka.TopicID, codecs *record.Codecs) *reader {
+	return &reader{readRequest: readRequest{Topic: topic, Epoch: kafka.NoLeaderEpoch}, state: newState(), led: kafka.NoLeaderEpoch,
+		codecs: cmp.Or(codecs, new(record.Codecs))}
 }
 
 // The pauses between attempts that wait for a leader.
@@ -52,7 +54,7 @@ func (s *Service) follow(ctx context.Context) {
 	for failures := 0; ctx.Err() == nil; {
 		at := s.place()
 		if r == nil || r.Topic != at.topic || s.mayMissTombstones(r) || r.mayMissTruncation(at) {
-			r = newReader(at.topic)
+			r = newReader(at.topic, s.opts.Codecs)
 		}
 		if at.topic.IsZero() {
 			s.show(r, nil)

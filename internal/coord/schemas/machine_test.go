@@ -29,7 +29,7 @@ type rig struct {
 }
 
 func newRig(t *testing.T, log ...coordinator.Record) *rig {
-	r := &rig{Driver: coordtest.NewDriver(), t: t, m: replayed(t, log), s: idleService(), reader: newReader([16]byte{1})}
+	r := &rig{Driver: coordtest.NewDriver(), t: t, m: replayed(t, log), s: idleService(), reader: newReader([16]byte{1}, nil)}
 	r.Log = log
 	r.show()
 	return r

@@ -166,7 +166,7 @@ func pagesOf(t testing.TB, schemas int) (pages []*page) {
 }
 
 func loadView(t testing.TB, pages []*page) *state {
-	s, r := idleService(), newReader(kafka.TopicID{1})
+	s, r := idleService(), newReader(kafka.TopicID{1}, nil)
 	s.opts.Parse = nil // a load parses nothing
 	for _, p := range pages {
 		entries, err := r.decode(p, func(err error) { t.Fatal(err) })

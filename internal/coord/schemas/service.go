@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
@@ -36,6 +37,7 @@ type Options struct {
 	Config   *config.Live
 	Clock    clock.Clock
 	Logger   *slog.Logger
+	Codecs   *record.Codecs // the node's; nil for private codecs
 }
 
 // Service is the registry on one node. It is idle until its first use, which may be a call of
@@ -98,7 +100,7 @@ func (s *Service) start() {
 		New: func(int32) *machine {
 			return &machine{state: newState(), archived: o.Archive != nil, recordMax: s.recordMax}
 		},
-		Open: coordinator.OpenerOf(o.Store, metadata.SchemasTopic, s.openLog), Clock: o.Clock, Logger: o.Logger,
+		Open: coordinator.OpenerOf(o.Store, metadata.SchemasTopic, s.openLog), Clock: o.Clock, Logger: o.Logger, Codecs: o.Codecs,
 		BatchBytes: func() int { return min(s.batchMax(), coordinator.BatchBytesMax) }, BatchMax: s.batchMax,
 	})
 	for _, run := range []func(context.Context){s.runtime.Run, s.watch, s.follow, s.keep} {

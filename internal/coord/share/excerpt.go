@@ -26,7 +26,6 @@ type excerpt struct {
 	spans    []span
 	buffer   []byte // bytes read from a file
 	position int    // the position of buffer in that file
-	plain    []byte
 	aborted  record.AbortFilter[log.AbortedTransaction]
 }
 
@@ -128,8 +127,10 @@ func (s *scanner) views(e *excerpt, records *replica.Records, b batch, f func(*r
 	if err != nil {
 		return err
 	}
-	var data []byte
-	if data, e.plain, err = s.codecs.Plain(e.plain, whole); err != nil {
+	var buffer record.Buffer
+	defer buffer.Release()
+	data, err := s.codecs.Plain(&buffer, whole, 0)
+	if err != nil {
 		return err
 	}
 	return whole.Views(data, func(v *record.View) bool {

@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/node/kafka/kafkaapi"
 )
 
@@ -34,11 +35,13 @@ type Client struct {
 	Timeout time.Duration
 	// With Waits, a read that finds no leader or coordinator waits for one until its context ends.
 	Waits bool
+	// Codecs decompresses records within a node's budget. With nil, there is no budget.
+	Codecs *record.Codecs
 }
 
 // Over returns a Client that uses a Kafka client.
 func Over(client *kgo.Client) Client {
-	return Client{Waits: true, Send: func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
+	return Client{Waits: true, Codecs: new(record.Codecs), Send: func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
 		if node == Routed {
 			return client.Request(ctx, req)
 		}

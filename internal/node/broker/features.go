@@ -142,7 +142,7 @@ func (b *Broker) serveShareStatus() *lag.Leaders {
 
 func (b *Broker) openDeadLetters(context.Context) error {
 	b.calls = &inproc.Node{
-		ID: b.id, Kafka: b.handlers.Facade(), Listener: b.server, Peers: b.endpoint(), Memory: b.cfg.Memory,
+		ID: b.id, Kafka: b.handlers.Facade(), Listener: b.server, Peers: b.endpoint(), Memory: b.cfg.Memory, Codecs: b.codecs,
 		Releases: b.controller.Releases, Serves: func() bool { return b.state.Load() == nil },
 	}
 	b.letters = deadletter.New(deadletter.Options{

@@ -279,7 +279,7 @@ func (b *Broker) schemasClientCA() (file, password string) {
 func (b *Broker) startSchemas(ctx context.Context) error {
 	o := schemas.Options{
 		NodeID: b.id, Store: b.controller, Replicas: b.replicas, Peers: b.endpoint(), Parse: serde.Parse,
-		Bounds: b.bounds, Config: b.live, Clock: b.deps.Clock, Logger: b.logger("schemas"),
+		Bounds: b.bounds, Config: b.live, Clock: b.deps.Clock, Logger: b.logger("schemas"), Codecs: b.codecs,
 	}
 	if b.backups != nil {
 		o.Archive = b.backups.Schemas()

@@ -260,7 +260,7 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 // those of this node's replicas to other nodes.
 func (b *Broker) startBounds(ctx context.Context) error {
 	b.bounds = bounds.New(bounds.Options{
-		Node: b.id, Image: b.controller.Image, Clock: b.deps.Clock, Peers: b.endpoint(),
+		Node: b.id, Image: b.controller.Image, Clock: b.deps.Clock, Peers: b.endpoint(), Codecs: b.codecs,
 		// b.txns and b.search are still nil here, so these functions read them at each call.
 		Coordinated: func(ctx context.Context, ids []kafka.TopicPartition) []bounds.Named {
 			return b.txns.OpenIn(ctx, ids)

@@ -152,9 +152,9 @@ func (w *Writer) addBatch(b *bundle, batch record.Batch) error {
 	case batch.Control():
 		b.pass()
 	default:
-		w.unpack.Lock()
-		defer w.unpack.Unlock()
-		data, _, err := w.o.Codecs.Plain(nil, batch)
+		var buffer record.Buffer
+		defer buffer.Release()
+		data, err := w.o.Codecs.Plain(&buffer, batch, 0)
 		switch {
 		case err != nil && b.common.Copy != Full:
 			b.addBelow(end, b.common.Copy)

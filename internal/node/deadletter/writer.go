@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -45,7 +44,6 @@ type Writer struct {
 	o        Options
 	producer producer.Producer
 	slots    chans.Semaphore // limits the bundles in progress
-	unpack   sync.Mutex      // decompress one batch at a time: 1 MiB can expand to 256 MiB
 }
 
 // New returns a Writer. It runs nothing in the background.

@@ -18,6 +18,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
+	"chronik/internal/base/record"
 	"chronik/internal/base/wire"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -39,6 +40,7 @@ type Node struct {
 	Listener *listener.Server // applies quotas
 	Peers    peer.Endpoint    // nil on a node without a cluster listener
 	Memory   memory.Limit
+	Codecs   *record.Codecs
 	Releases func() map[kafka.BrokerID]compat.Release
 	// Serves reports whether the node has finished its start and is not stopping.
 	Serves func() bool

@@ -20,7 +20,7 @@ import (
 // cluster answers ListOffsets and Fetch from logs in memory. Partition p is on node p+1.
 type cluster struct {
 	t      *testing.T
-	codecs record.Codecs
+	codecs *record.Codecs
 
 	mu      sync.Mutex
 	logs    []*testLog
@@ -56,7 +56,7 @@ type stored struct {
 func (s stored) String() string { return fmt.Sprintf("%d@%d", s.partition, s.offset) }
 
 func newCluster(t *testing.T, partitions int) *cluster {
-	c := &cluster{t: t}
+	c := &cluster{codecs: new(record.Codecs), t: t}
 	for range partitions {
 		c.logs = append(c.logs, &testLog{})
 	}
@@ -64,7 +64,7 @@ func newCluster(t *testing.T, partitions int) *cluster {
 }
 
 func (c *cluster) reader() *Reader {
-	s := New(Options{Codecs: &c.codecs, Clock: clock.System{}, HasRegistry: func() bool { return false }})
+	s := New(Options{Codecs: c.codecs, Clock: clock.System{}, HasRegistry: func() bool { return false }})
 	return s.Reader(Topic{
 		Name: "t", ID: kafka.TopicID{1}, Call: c.call, Leader: func(p int32) kafka.BrokerID { return kafka.BrokerID(p + 1) },
 		Partitions: func() int32 {
@@ -95,7 +95,7 @@ func (c *cluster) add(p int32, codec record.Codec, producer kafka.ProducerID, va
 		b.Add(at, []byte(s.String()), make([]byte, valueBytes))
 		l.records = append(l.records, s)
 	}
-	batch, err := b.AppendTo(nil, &c.codecs)
+	batch, err := b.AppendTo(nil, c.codecs)
 	if err != nil {
 		c.t.Fatal(err)
 	}

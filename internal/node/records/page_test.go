@@ -165,27 +165,36 @@ func TestLargeBatchesShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.add(0, record.Snappy, 0, 0, 1)
-		c.add(1, record.Snappy, 0, plainFree, 2, 3)
+		c.add(1, record.Snappy, 0, 2<<20, 2, 3)
+		c.codecs = record.NewCodecs(0)
+		b := record.NewBuilder()
+		b.Codec = record.Snappy
+		b.Add(0, nil, make([]byte, 3<<20))
+		large, err := b.AppendTo(nil, c.codecs)
+		if err != nil {
+			t.Fatal(err)
+		}
+		all := record.Buffer{Twin: new(record.Buffer)} // takes all memory, once everybody has returned theirs
+		takeAll := func() {
+			if _, err := c.codecs.Borrow(t.Context(), &all, large, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		takeAll()
 		for _, newest := range []bool{false, true} {
 			r := c.reader()
 			r.Cut = 10
-			r.large.Force(largeBytes)
-			ctx, cancel := context.WithCancel(t.Context())
-			go func() {
-				for !r.large.Waiting() && ctx.Err() == nil {
-					time.Sleep(time.Millisecond)
-				}
-				cancel()
-			}()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			g := c.whole(newest)
 			page, err := r.Page(ctx, g, roomy)
 			if cancel(); err != nil || len(page.Records) > 1 || page.Limit != "time" || !page.More {
 				t.Fatalf("without memory: %+v, %v", page, err)
 			}
-			r.large.Release(largeBytes)
-			if rest := c.pages(r, g, roomy); len(page.Records)+len(rest) != 3 || r.large.Used() != 0 {
-				t.Errorf("then %v; %d bytes stay reserved", rest, r.large.Used())
+			all.Release()
+			if rest := c.pages(r, g, roomy); len(page.Records)+len(rest) != 3 {
+				t.Errorf("then %v", rest)
 			}
+			takeAll()
 		}
 	})
 }

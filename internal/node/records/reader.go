@@ -10,11 +10,9 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/memory"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
 	"chronik/internal/base/record/decoder"
-	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
 )
@@ -22,7 +20,6 @@ import (
 // Options configure a Service.
 type Options struct {
 	Codecs *record.Codecs
-	Memory memory.Limit
 	Clock  clock.Clock
 	// Registry has the schemas of records. It is used only while HasRegistry returns true.
 	Registry    Registry
@@ -33,12 +30,11 @@ type Options struct {
 type Service struct {
 	o       Options
 	schemas *serde.Codec // caches schemas by GUID, since a GUID's meaning never changes
-	large   *wire.Budget // memory for decompressed batches larger than plainFree
 }
 
 // New returns a service. It runs nothing in the background.
 func New(o Options) *Service {
-	return &Service{o: o, schemas: serde.NewCodec(o.Registry, o.Clock, time.Minute), large: wire.NewBudget(o.Memory.Scale(largeBytes))}
+	return &Service{o: o, schemas: serde.NewCodec(o.Registry, o.Clock, time.Minute)}
 }
 
 // Topic is one client's access to a topic.

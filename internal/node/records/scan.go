@@ -2,7 +2,6 @@ package records
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -16,9 +15,6 @@ const (
 	growth             = 8
 	// viewsMax bounds the records of a batch that a backward scan holds at once.
 	viewsMax = 1024
-	// A batch of 1 MiB can have 256 MiB of records. Each scanner may decompress plainFree bytes;
-	// larger batches share largeBytes, and wait for each other.
-	plainFree, largeBytes = 2 << 20, 512 << 20
 )
 
 // visitor gets a record that is valid during the call. It returns false to leave the record unread
@@ -28,8 +24,7 @@ type visitor func(*record.View) bool
 // scanner walks over partitions, one at a time, and reuses its memory.
 type scanner struct {
 	*Reader
-	plain []byte
-	held  int64 // bytes reserved in Service.large
+	plain record.Buffer
 	views []record.View
 }
 
@@ -44,32 +39,19 @@ func (s *scanner) each(b record.Batch, data []byte, from, to kafka.Offset, visit
 
 // decompress returns the records of a batch. They are valid until the next call, or until release.
 func (s *scanner) decompress(ctx context.Context, b record.Batch) (data []byte, err error) {
-	s.release()
-	data, s.plain, err = s.o.Codecs.PlainWithin(s.plain, b, plainFree)
-	for _, limit := range []int64{16 * plainFree, record.DefaultMaxUncompressed} {
-		if !errors.Is(err, kafka.ErrMessageTooLarge) {
-			break
-		}
-		reserved := min(limit, s.o.Memory.Scale(largeBytes)) // under a memory limit, a larger batch takes the whole budget
-		if s.large.Acquire(reserved, ctx.Done()) != nil {
+	if data, err = s.o.Codecs.Borrow(ctx, &s.plain, b, 0); err != nil {
+		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		data, _, err = s.o.Codecs.PlainWithin(nil, b, limit)
-		s.held = min(int64(cap(data)), reserved)
-		s.large.Release(reserved - s.held)
-	}
-	if err != nil {
 		return nil, fmt.Errorf("the batch at offset %d: %w", b.BaseOffset(), err)
 	}
 	return data, nil
 }
 
-// release returns the memory of a large batch.
+// release returns the memory of the batch.
 func (s *scanner) release() {
-	if s.held > 0 {
-		s.large.Release(s.held)
-		s.held, s.views = 0, nil
-	}
+	s.plain.Release()
+	clear(s.views[:cap(s.views)])
 }
 
 // forward visits the records in [p.from, p.to) in order, and advances p.from past the records read.

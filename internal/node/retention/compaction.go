@@ -5,10 +5,9 @@ import (
 	"hash/maphash"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/rangeread"
+	"chronik/internal/base/record"
 	"chronik/internal/node/admin"
 )
 
@@ -79,40 +78,43 @@ func (l *leader) readKeys(ctx context.Context, name admin.Partition, p *partitio
 			counted.held++
 		}
 	}
+	visit := func(r *record.Record) bool {
+		if *budget <= 0 {
+			return false
+		}
+		*budget -= int64(recordBytes + len(r.Key) + len(r.Value))
+		key := maphash.Bytes(seed, r.Key)
+		if values && (r.Key == nil || seen[key]) { // compaction removes a record without a key, too
+			count(int64(r.Offset))
+		}
+		if r.Key != nil {
+			seen[key] = true
+		}
+		if tombstones && r.Key != nil && r.Value == nil {
+			count(int64(r.Offset))
+		}
+		return true
+	}
 	for next := p.start; next < p.end; {
 		if *budget <= 0 || p.bytes > keysBytesMax {
 			return counted, false
 		}
-		var records []*kgo.Record
-		if records, next, ok = l.fetch(ctx, name, next); !ok {
+		if next, ok = l.fetch(ctx, name, next, visit); !ok {
 			return counted, false
-		}
-		for _, r := range records {
-			*budget -= int64(recordBytes + len(r.Key) + len(r.Value))
-			key := maphash.Bytes(seed, r.Key)
-			if values && (r.Key == nil || seen[key]) { // compaction removes a record without a key, too
-				count(r.Offset)
-			}
-			if r.Key != nil {
-				seen[key] = true
-			}
-			if tombstones && r.Key != nil && r.Value == nil {
-				count(r.Offset)
-			}
 		}
 	}
 	return counted, true
 }
 
-// fetch returns the records at an offset, and the offset after them. ok is false if there are none.
-func (l *leader) fetch(ctx context.Context, name admin.Partition, from int64) (_ []*kgo.Record, next int64, ok bool) {
+// fetch visits the records at an offset, and returns the offset after them. ok is false if there
+// are none.
+func (l *leader) fetch(ctx context.Context, name admin.Partition, from int64, visit func(*record.Record) bool) (next int64, ok bool) {
 	const size = 1 << 20
 	at := rangeread.Position{Topic: name.Topic, Partition: name.Index, Offset: kafka.Offset(from), MaxBytes: size}
 	results, err := rangeread.Request{From: []rangeread.Position{at}, Uncommitted: true, MaxBytes: size}.Send(ctx, l.client.Request)
 	if err != nil || results[0].Err != nil {
-		return nil, from, false
+		return from, false
 	}
-	opts := kgo.ProcessFetchPartitionOpts{Offset: from, IsolationLevel: kgo.ReadUncommitted(), Topic: name.Topic, Partition: name.Index}
-	found, next := kgo.ProcessFetchPartition(opts, &results[0].FetchResponseTopicPartition, kgo.DefaultDecompressor(), nil)
-	return found.Records, next, found.Err == nil && next > from
+	next, err = l.client.EachRecord(&results[0], from, visit)
+	return next, err == nil && next > from
 }

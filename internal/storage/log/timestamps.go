@@ -165,16 +165,7 @@ func (l *Log) findMaxTimestamp() (kafka.TimestampOffset, bool, error) {
 	if b == nil || err != nil {
 		return kafka.TimestampOffset{}, false, err
 	}
-	found := kafka.TimestampOffset{Timestamp: record.NoTimestamp}
-	for rec, err := range l.codecs.Records(b, 0) {
-		if err != nil {
-			return kafka.TimestampOffset{}, false, err
-		}
-		if rec.Timestamp > found.Timestamp {
-			found = kafka.TimestampOffset{Timestamp: rec.Timestamp, Offset: rec.Offset, LeaderEpoch: b.LeaderEpoch()}
-		}
-	}
-	return found, found.Timestamp != record.NoTimestamp, nil
+	return l.codecs.Newest(b)
 }
 
 func (s *segment) sizeOf(l *Log) int64 {

@@ -381,7 +381,6 @@ func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error
 type reader struct {
 	codecs  *record.Codecs
 	batch   []byte
-	plain   []byte
 	since   int64 // leave out batches whose records are all older
 	scan    query.Scanner
 	staged  staged
@@ -420,7 +419,7 @@ func (r *reader) read(ctx context.Context, l Log, from, to kafka.Offset, expecte
 			return from, err
 		}
 		expected -= len(r.batch)
-		if more, err := r.batches(r.batch, from, to, res.Aborted, visit); err != nil || !more {
+		if more, err := r.batches(ctx, r.batch, from, to, res.Aborted, visit); err != nil || !more {
 			return from, err
 		}
 		if res.Next <= from {
@@ -431,7 +430,10 @@ func (r *reader) read(ctx context.Context, l Log, from, to kafka.Offset, expecte
 	return from, ctx.Err()
 }
 
-func (r *reader) batches(all []byte, from, to kafka.Offset, aborted []log.AbortedTransaction, visit func(record.Batch, []byte) bool) (more bool, err error) {
+func (r *reader) batches(ctx context.Context, all []byte, from, to kafka.Offset, aborted []log.AbortedTransaction,
+	visit func(record.Batch, []byte) bool) (more bool, err error) {
+	var buffer record.Buffer
+	defer buffer.Release()
 	r.aborted.Reset(aborted)
 	for b, err := range record.Batches(all) {
 		switch {
@@ -444,8 +446,8 @@ func (r *reader) batches(all []byte, from, to kafka.Offset, aborted []log.Aborte
 		case !b.VerifyCRC():
 			return false, kafka.ErrCorruptMessage.With("the batch at offset %d is damaged", b.BaseOffset())
 		}
-		var data []byte
-		if data, r.plain, err = r.codecs.Plain(r.plain, b); err != nil {
+		data, err := r.codecs.Borrow(ctx, &buffer, b, 0)
+		if err != nil {
 			return false, err
 		}
 		if !visit(b, data) {

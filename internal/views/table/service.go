@@ -363,7 +363,7 @@ func (r Replicas) Read(ctx context.Context, id kafka.TopicPartition, from kafka.
 	if err != nil {
 		return from, err
 	}
-	for rec, err := range c.Records() {
+	for rec, err := range c.Records(ctx) {
 		if err == nil {
 			err = each(&rec)
 		}

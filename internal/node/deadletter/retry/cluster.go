@@ -1,6 +1,7 @@
 package retry
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/rangeread"
+	"chronik/internal/base/record"
 	"chronik/internal/node/admin"
 )
 
@@ -33,6 +35,7 @@ type passing struct{ error }
 func (p passing) Unwrap() error { return p.error }
 
 func newCluster(c admin.Client, timeout time.Duration) *cluster {
+	c.Codecs = cmp.Or(c.Codecs, new(record.Codecs))
 	send := c.Send
 	c.Waits, c.Send = true, func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {
 		resp, err := send(ctx, node, req)
@@ -102,13 +105,43 @@ func (c *cluster) describe(ctx context.Context, topic string) (t kmsg.MetadataRe
 // earliestLocal is the special timestamp that selects the first offset on the leader's disk.
 const earliestLocal = -4
 
-// read returns the records of one fetch, and the offset at which to continue, which is above from.
-func (c *cluster) read(ctx context.Context, l *admin.Log, from int64, size int32, uncommitted bool) (records []*kgo.Record, next int64, _ error) {
-	at := rangeread.Position{Topic: l.Topic, ID: l.ID.Topic, Partition: l.Index, Offset: kafka.Offset(from), MaxBytes: size}
-	opts := kgo.ProcessFetchPartitionOpts{Offset: from, IsolationLevel: kgo.ReadCommitted(), Topic: l.Topic, Partition: l.Index}
-	if uncommitted {
-		opts.IsolationLevel = kgo.ReadUncommitted()
+// keptMax is the size at which read stops copying records, in bytes. recordBytes is what a record
+// or a header counts besides its content.
+const keptMax, recordBytes = 16 << 20, 160
+
+// read returns copies of those records of one fetch that it should keep, and the offset at which
+// to continue, which is above from.
+func (c *cluster) read(ctx context.Context, l *admin.Log, from int64, size int32, uncommitted bool,
+	keep func(*record.Record) bool) (records []*kgo.Record, next int64, err error) {
+	kept := 0
+	next, err = c.eachRecord(ctx, l, from, size, uncommitted, func(r *record.Record) bool {
+		if kept >= keptMax {
+			return false
+		}
+		if !keep(r) {
+			return true
+		}
+		copied := &kgo.Record{Topic: l.Topic, Partition: l.Index, Offset: int64(r.Offset), Timestamp: time.UnixMilli(r.Timestamp),
+			Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}
+		kept += recordBytes + len(r.Key) + len(r.Value)
+		for _, h := range r.Headers {
+			copied.Headers = append(copied.Headers, kgo.RecordHeader{Key: h.Key, Value: bytes.Clone(h.Value)})
+			kept += recordBytes + len(h.Key) + len(h.Value)
+		}
+		records = append(records, copied)
+		return true
+	})
+	if err != nil {
+		return nil, from, err
 	}
+	return records, next, nil
+}
+
+// eachRecord visits the records of one fetch. visit must accept the first, and must not wait.
+func (c *cluster) eachRecord(ctx context.Context, l *admin.Log, from int64, size int32, uncommitted bool,
+	visit func(*record.Record) bool) (next int64, _ error) {
+	at := rangeread.Position{Topic: l.Topic, ID: l.ID.Topic, Partition: l.Index, Offset: kafka.Offset(from), MaxBytes: size}
+	var unreadable error // not repeated, because visit has seen some of the records
 	err := c.atLeader(ctx, l.Partition, func(ctx context.Context, leader admin.Client) error {
 		results, err := rangeread.Request{From: []rangeread.Position{at}, Uncommitted: uncommitted, MaxBytes: size}.Send(ctx, leader.Request)
 		if err != nil {
@@ -118,9 +151,8 @@ func (c *cluster) read(ctx context.Context, l *admin.Log, from int64, size int32
 		if err := cmp.Or(admin.Err(got.ErrorCode, nil), got.Err); err != nil {
 			return err
 		}
-		found, passed := kgo.ProcessFetchPartition(opts, &got.FetchResponseTopicPartition, kgo.DefaultDecompressor(), nil)
-		if records, next = found.Records, passed; found.Err != nil || next > from {
-			return found.Err
+		if next, unreadable = c.EachRecord(got, from, visit); unreadable != nil || next > from {
+			return nil
 		}
 		if got.Throttled || len(got.RecordBatches) > 0 || int64(got.End) <= from {
 			return passing{errors.New("no record arrived within the time limit; an open transaction or a quota may hold it back")}
@@ -135,10 +167,10 @@ func (c *cluster) read(ctx context.Context, l *admin.Log, from int64, size int32
 		next = int64(got.End)
 		return nil
 	})
-	if err != nil {
-		return nil, from, fmt.Errorf("read %v@%d: %w", l.Partition, from, admin.Needs(err, "read", acl.Topic, l.Topic))
+	if err = cmp.Or(err, unreadable); err != nil {
+		return from, fmt.Errorf("read %v@%d: %w", l.Partition, from, admin.Needs(err, "read", acl.Topic, l.Topic))
 	}
-	return records, next, nil
+	return next, nil
 }
 
 // groupKey returns a key of a group's configuration.

@@ -8,10 +8,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/config"
-	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/deadletter"
@@ -152,18 +150,17 @@ func (t *transfer) catchUp(ctx context.Context, h *keyHistory) error {
 // readKeys adds the records from h.next up to end to states, and returns the offset after them.
 func (t *transfer) readKeys(ctx context.Context, h *keyHistory, end int64, uncommitted bool, states map[digest]*keyState) (next int64, err error) {
 	for next = h.next; next < end && err == nil; {
-		var records []*kgo.Record
-		records, next, err = t.read(ctx, &h.log, next, 1<<20, uncommitted)
-		for _, r := range records {
+		next, err = t.eachRecord(ctx, &h.log, next, 1<<20, uncommitted, func(r *record.Record) bool {
 			if h.counts(r) {
-				states[digestOf(r.Key)] = &keyState{r.Offset, r.Timestamp.UnixMilli(), digestOf(r.Value), r.Value == nil}
+				states[digestOf(r.Key)] = &keyState{int64(r.Offset), r.Timestamp, digestOf(r.Value), r.Value == nil}
 			}
-		}
+			return true
+		})
 	}
 	return next, err
 }
 
-func (h *keyHistory) counts(r *kgo.Record) bool {
+func (h *keyHistory) counts(r *record.Record) bool {
 	if r.Key == nil || !h.compacted && r.Value != nil || !h.wanted[digestOf(r.Key)] {
 		return false
 	}
@@ -171,6 +168,6 @@ func (h *keyHistory) counts(r *kgo.Record) bool {
 		return true
 	}
 	// The letter of a tombstone deletes nothing here: it may be from another topic.
-	_, _, isLetter := deadletter.Parse(lists.Map(r.Headers, func(h kgo.RecordHeader) record.Header { return record.Header(h) }))
+	_, _, isLetter := deadletter.Parse(r.Headers)
 	return !isLetter
 }

@@ -218,20 +218,23 @@ func (q *Letters) scan(ctx context.Context, l *admin.Log, next, end int64, visit
 
 // scanOnce is like scan, for the records of one fetch. It also returns the offset after them.
 func (q *Letters) scanOnce(ctx context.Context, l *admin.Log, from, end int64, visit func(*Letter) error) (next int64, foreign int, _ error) {
-	records, next, err := q.read(ctx, l, from, 1<<20, false)
-	var headers []record.Header
-	for i := 0; i < len(records) && records[i].Offset < end && err == nil; i++ {
-		r := records[i]
-		headers = headers[:0]
-		for _, h := range r.Headers {
-			headers = append(headers, record.Header(h))
-		}
-		if one, copied, ok := deadletter.Parse(headers); !ok {
+	var letters []deadletter.Letter
+	var copied []int // how many headers of each letter are those of its record
+	records, next, err := q.read(ctx, l, from, 1<<20, false, func(r *record.Record) bool {
+		one, headers, ok := deadletter.Parse(r.Headers)
+		switch {
+		case int64(r.Offset) >= end:
+		case !ok:
 			foreign++
-		} else if one.Group == q.Group {
-			r.Headers = r.Headers[:copied]
-			err = visit(&Letter{one, r})
+		case one.Group == q.Group:
+			letters, copied = append(letters, one), append(copied, headers)
+			return true
 		}
+		return false
+	})
+	for i := 0; i < len(records) && err == nil; i++ {
+		records[i].Headers = records[i].Headers[:copied[i]]
+		err = visit(&Letter{letters[i], records[i]})
 	}
 	return next, foreign, err
 }

@@ -12,7 +12,6 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
-	"chronik/internal/base/record"
 	"chronik/internal/node/admin"
 )
 
@@ -65,7 +64,6 @@ type run struct {
 	Selection
 	Result
 	*sources
-	codecs record.Codecs
 	// singly gives each record its own transaction, after a topic has refused a batch.
 	singly bool
 

@@ -199,7 +199,7 @@ func (s *sender) fill(b *record.Builder, records []outgoing, smallest bool) ([]b
 	if b.Codec = record.Snappy; smallest {
 		b.Codec = record.Zstd
 	}
-	batch, err := b.AppendTo(nil, &s.codecs)
+	batch, err := b.AppendTo(nil, s.Codecs)
 	if err == nil && len(batch) >= b.Size() {
 		b.Codec = record.None
 		batch = b.Build()

@@ -138,7 +138,7 @@ func (s *sources) original(ctx context.Context, l *Letter) (_ *kgo.Record, err e
 		return r, nil
 	}
 	// Read uncommitted records too, because the group may have done so.
-	s.last, _, err = s.read(ctx, s.topics[l.Topic][l.Partition], l.Offset, 64<<10, true)
+	s.last, _, err = s.read(ctx, s.topics[l.Topic][l.Partition], l.Offset, 64<<10, true, func(*record.Record) bool { return true })
 	if err != nil && !errors.Is(err, kerr.OffsetOutOfRange) {
 		return nil, err
 	}

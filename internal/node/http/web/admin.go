@@ -15,7 +15,7 @@ import (
 // routes as that one does: offsets come from the leaders, and a node's configuration from that
 // node. Other routed requests run on this node, so a caller must find coordinators itself.
 func (r *Request) Admin() admin.Client {
-	return admin.Client{Send: r.send, DryRun: r.DryRun, Timeout: ChangeMax}
+	return admin.Client{Send: r.send, DryRun: r.DryRun, Timeout: ChangeMax, Codecs: r.Client.Node.Codecs}
 }
 
 func (r *Request) send(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error) {

@@ -106,6 +106,7 @@ func newComparison(here, there *Side, r *Result) *comparison {
 
 func (c *comparison) run(ctx context.Context) error {
 	here, there := c.here, c.there
+	defer Pair(here, there)()
 	err := errors.Join(here.Advance(ctx), there.Advance(ctx))
 	for err == nil && (here.OK || there.OK) {
 		first, other := here, there
@@ -302,6 +303,7 @@ func (l *lastValues) compare(ctx context.Context, here, there *Side, r *Result) 
 // compaction may have removed their older records.
 func (l *lastValues) dropRewritten(ctx context.Context, s *Side, r *Result) (err error) {
 	c := &Cursor{Side: s, Name: source.Name{Topic: r.Topic, Index: r.Partition}, From: r.To, Compacted: true}
+	defer c.release()
 	if len(l.byHash) > 0 {
 		c.To, err = s.End(ctx, c.Name, readCommitted)
 	}

@@ -179,7 +179,22 @@ type Cursor struct {
 	next    kafka.Offset // the offset of the next fetch
 	skip    kafka.Offset // the offset of the last fetch; a response may repeat earlier batches
 	Records record.Cursor
-	memory  []byte
+	buffer  record.Buffer
+}
+
+// Pair prepares two cursors for use by one goroutine, which must call release when it is done.
+func Pair(a, b *Cursor) (release func()) {
+	a.buffer.Twin, b.buffer.Twin = &b.buffer, &a.buffer
+	return func() {
+		a.release()
+		b.release()
+	}
+}
+
+// release returns the memory of the current batch.
+func (c *Cursor) release() {
+	c.buffer.Release()
+	c.Records, c.View = record.Cursor{}, record.View{}
 }
 
 // Advance moves to the next record, or clears ok.
@@ -195,7 +210,7 @@ func (c *Cursor) Advance(ctx context.Context) error {
 		case c.Records.Err != nil:
 			err = c.unreadable(c.Records.Err)
 		case c.Batch.Next():
-			err = c.beginBatch()
+			err = c.beginBatch(ctx)
 		case max(c.next, c.From) >= c.To:
 			return nil
 		default:
@@ -211,22 +226,23 @@ func (c *Cursor) unreadable(err error) error {
 	return finding.Refusal("%s in %s: the batch at offset %d cannot be read: %v", c.Name, c.Side.name, c.Batch.BaseOffset(), err)
 }
 
-func (c *Cursor) beginBatch() error {
+func (c *Cursor) beginBatch(ctx context.Context) error {
+	c.release()
 	b := c.Batch.Batch
 	if b.NextOffset() <= c.skip {
-		c.Records = record.Cursor{}
 		return nil
 	}
-	data, memory, err := c.Side.Cluster.Codecs.PlainWithin(c.memory, b, source.ResponseMax)
+	data, err := c.Side.Cluster.Codecs.Borrow(ctx, &c.buffer, b, source.ResponseMax)
 	if err != nil {
-		return c.unreadable(err)
+		return cmp.Or(ctx.Err(), c.unreadable(err))
 	}
-	c.Records, c.memory = b.Cursor(data), memory
+	c.Records = b.Cursor(data)
 	return nil
 }
 
 // fetch reads the next batches, and advances next.
 func (c *Cursor) fetch(ctx context.Context) error {
+	c.release()
 	at, size, empty := max(c.next, c.From), 0, 0
 	c.Batch, c.skip = rangeread.Batches{}, at
 	err := c.Side.AtLeader(ctx, c.Name, func(ctx context.Context, leader kafka.BrokerID, id kafka.TopicID) error {

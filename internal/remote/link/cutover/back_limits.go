@@ -139,6 +139,7 @@ func (c *steps) checkRecords(status *target.Status, catalog *source.Catalog, top
 
 // rehearse describes, for each limit of the source, the first unsent record that breaks it.
 func (d *sender) rehearse(ctx context.Context) (refused []string, err error) {
+	defer compare.Pair(&d.own, &d.sent)()
 	if err := d.next(ctx); err != nil {
 		return nil, err
 	}

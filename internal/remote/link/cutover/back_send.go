@@ -177,6 +177,7 @@ func (d *sender) warn(format string, args ...any) {
 }
 
 func (d *sender) run(ctx context.Context) error {
+	defer compare.Pair(&d.own, &d.sent)()
 	from := d.own.From
 	for ; len(d.groups) > 0 && d.groups[0].here <= from; d.groups = d.groups[1:] {
 		d.groups[0].there = d.groups[0].here

@@ -113,6 +113,8 @@ const legacyMax = ResponseMax
 // that it has converted from older formats. If nothing was converted, the result is a slice of
 // data.
 func WholeBatches(codecs *record.Codecs, data []byte) (batches []byte, converted int, err error) {
+	var buffer record.Buffer
+	defer buffer.Release()
 	batches = data[:0]
 	for rest := data; ; {
 		entry, err := nextEntry(rest)
@@ -121,7 +123,7 @@ func WholeBatches(codecs *record.Codecs, data []byte) (batches []byte, converted
 		}
 		rest = rest[len(entry):]
 		if entry[magicAt] < 2 {
-			messages, err := readMessages(codecs, entry)
+			messages, err := readMessages(codecs, &buffer, entry)
 			if err == nil {
 				if converted == 0 {
 					batches = batches[:len(batches):len(batches)] // the next append must not overwrite data
@@ -176,8 +178,8 @@ func readMessage(entry []byte) (m kmsg.MessageV1, err error) {
 }
 
 // readMessages decodes a message. For a compressed message it returns the inner messages, with the
-// outer one's attributes.
-func readMessages(codecs *record.Codecs, entry []byte) (all []kmsg.MessageV1, err error) {
+// outer one's attributes. They are in buffer.
+func readMessages(codecs *record.Codecs, buffer *record.Buffer, entry []byte) (all []kmsg.MessageV1, err error) {
 	outer, err := readMessage(entry)
 	if err != nil || outer.Attributes&codecMask == 0 {
 		return []kmsg.MessageV1{outer}, err
@@ -186,7 +188,7 @@ func readMessages(codecs *record.Codecs, entry []byte) (all []kmsg.MessageV1, er
 	if codec == record.LZ4 && outer.Magic == 0 {
 		outer.Value = repairLZ4(outer.Value)
 	}
-	data, err := codecs.Decompress(nil, codec, outer.Value, legacyMax)
+	data, err := codecs.Unpack(buffer, codec, outer.Value, legacyMax)
 	if err != nil {
 		return nil, err
 	}

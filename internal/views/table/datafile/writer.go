@@ -88,6 +88,9 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 	w.own(partition, r, kept)
 	w.rows++
 	w.group += len(r.Key) + len(r.Value) + 64
+	for _, h := range r.Headers {
+		w.group += len(h.Key) + len(h.Value)
+	}
 	switch {
 	case w.group >= rowGroupBytes:
 		if err := w.Flush(); err != nil {

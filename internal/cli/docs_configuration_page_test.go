@@ -29,7 +29,7 @@ var keySubjects = []keySubject{
 	{"Creating topics", "", `auto.create.topics.enable num.partitions default.replication.factor
 		delete.topic.enable partitions.max`},
 	{"Durability", "", `sync min.insync.replicas unclean.* log.sync.interval.ms replica.lag.* chronik.replication.via`},
-	{"Records", "", `max.message.bytes compression.type compression.* message.timestamp.type
+	{"Records", "", `max.message.bytes max.decompressed.* compression.type compression.* message.timestamp.type
 		message.timestamp.* producer.id.*`},
 	{"Retention", "", `cleanup.policy retention.ms retention.bytes segment.bytes segment.ms
 		log.retention.* log.roll.* disk.*`},

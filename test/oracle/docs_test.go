@@ -37,6 +37,10 @@ var notCompared = []string{
 		"the records.",
 	"**Produce** rejects a batch that is larger than 256 MiB after decompression. Apache Kafka has no such " +
 		"limit.",
+	"**Produce** stores a gzip batch of several members as one member, because librdkafka reads only the first. " +
+		"Apache Kafka stores it unchanged.",
+	"**`max.decompressed.message.bytes`** applies only to Produce. In Apache Kafka, stored records above the limit also " +
+		"make compaction and lookups by timestamp fail.",
 	"**Produce** responses list at most 128 invalid records per batch. Apache Kafka has no such limit.",
 	"**Produce**: if one request lists the same partition twice, chronik appends the batches of both entries and returns " +
 		"a result for each. Apache Kafka appends only the last entry's batch.",

@@ -16,7 +16,7 @@ func TestDefaultsAreKafkas(t *testing.T) {
 	}
 	want := Topic{
 		RetentionMillis: 604_800_000, RetentionBytes: -1, SegmentBytes: 1 << 30, SegmentMillis: 604_800_000,
-		MaxMessageBytes: 1_048_588, CompressionType: CompressionProducer, TimestampType: CreateTime,
+		MaxMessageBytes: 1_048_588, MaxDecompressedBytes: 2147483639, CompressionType: CompressionProducer, TimestampType: CreateTime,
 		TimestampBeforeMaxMillis: 1<<63 - 1, TimestampAfterMaxMillis: 3_600_000, CleanupPolicy: CleanupPolicy{Delete: true},
 		DeleteRetentionMillis: 86_400_000, MaxCompactionLagMillis: 1<<63 - 1, MinCleanableDirtyRatio: 0.5,
 		MinInsyncReplicas: 1, Sync: SyncCommit, IndexIntervalBytes: 4096, CompressionLevels: CompressionLevels{Gzip: -1, LZ4: 9, Zstd: 3},

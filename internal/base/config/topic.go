@@ -18,6 +18,7 @@ type Topic struct {
 	SegmentBytes             int32
 	SegmentMillis            int64
 	MaxMessageBytes          int32 // size limit of a stored batch, including its 12 bytes of offset and length
+	MaxDecompressedBytes     int32 // size limit of a record in a compressed batch, without its length prefix
 	CompressionType          CompressionType
 	CompressionLevels        CompressionLevels
 	TimestampType            TimestampType
@@ -255,6 +256,9 @@ var topicKeys = []Key{
 			"-2 for retention.ms. Only used with remote.storage.enable.").needs(compat.KafkaTopicKeys),
 	number("max.compaction.lag.ms", Long, math.MaxInt64, 1, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.MaxCompactionLagMillis },
 		"The maximum time that a record of a compacted topic stays uncompacted, in milliseconds. The active segment is closed after this time, even without further appends."),
+	number("max.decompressed.message.bytes", Int, math.MaxInt32-8, 1, math.MaxInt32-8, func(c *Config) *int32 { return &c.Topic.MaxDecompressedBytes },
+		"The maximum size of one record of a compressed batch after decompression, in bytes. A batch with a larger record is rejected "+
+			"with INVALID_RECORD. Records that are already stored are not affected.").hidden().needs(compat.DecompressedLimit),
 	number("max.message.bytes", Int, mib+12, 0, math.MaxInt32, func(c *Config) *int32 { return &c.Topic.MaxMessageBytes },
 		"The maximum size of a batch after compression, in bytes. A larger one is rejected with MESSAGE_TOO_LARGE."),
 	inert("message.downconversion.enable", Boolean, "true", "").because("Kafka 4 removed down-conversion, and no longer supports the " +

@@ -194,6 +194,7 @@ func (p *Partition) prepare(r AppendRequest) ([]byte, record.Valid, error) {
 	limits := record.Limits{
 		Origin:         r.Origin,
 		MaxBatchBytes:  int(c.MaxMessageBytes),
+		MaxRecordBytes: c.MaxDecompressedBytes,
 		Compacted:      c.CleanupPolicy.Compact,
 		Codec:          record.KeepCodec,
 		TimestampType:  record.TimestampType(c.TimestampType),

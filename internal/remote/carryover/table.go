@@ -88,6 +88,7 @@ var noted = []string{
 	"auto.create.topics.enable",
 	"disk.full.retention.ms",
 	"log.sync",
+	"max.decompressed.message.bytes",
 	"min.insync.replicas",
 	"region.publish.interval.ms",
 	"table.value",

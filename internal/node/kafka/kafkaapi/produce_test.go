@@ -118,6 +118,25 @@ func TestProduceErrors(t *testing.T) {
 	})
 }
 
+func TestDecompressedRecordLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		topic := c.create("orders", 1, "max.decompressed.message.bytes", "1000")
+		for size, want := range map[int]*kafka.Error{900: nil, 1000: kafka.ErrInvalidRecord} {
+			b := record.NewBuilder()
+			b.Codec = record.Gzip
+			b.Add(time.Now().UnixMilli(), nil, make([]byte, size))
+			b.Add(time.Now().UnixMilli(), nil, make([]byte, size))
+			batch, err := b.AppendTo(nil, new(record.Codecs))
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.wantCode("compressed", c.produceOne(topic, 1, batch).ErrorCode, want)
+			c.wantCode("uncompressed", c.produceOne(topic, 1, batchOf(nil, strings.Repeat("x", size))).ErrorCode, nil)
+		}
+	})
+}
+
 func stamped(at time.Time) []byte {
 	b := record.NewBuilder()
 	b.Add(at.UnixMilli(), nil, []byte("v"))

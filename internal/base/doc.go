@@ -9,6 +9,7 @@
 //   - memory: the memory limit of the process, and the size of budgets under it
 //   - budget: limits on the state that clients create, and who creates it
 //   - service: how the parts of a node start and stop
+//   - contain: which panics end only a request or job, and which end the process
 //   - certs, textfile, crc32c, cursor: certificates, text encodings, checksums, binary decoding
 //   - keystore: JKS and PKCS #12 files
 //   - lists: functions on slices that the standard library lacks

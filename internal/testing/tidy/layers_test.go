@@ -17,7 +17,7 @@ var wings = []struct {
 	name     string
 	packages string
 }{
-	{"base", "lists kafka chans human clock wall pace memory budget service shell units textfile histogram loglevel crc32c cursor compat acl wire record rangeread vfs keystore certs config kerberos login"},
+	{"base", "lists kafka chans human clock wall pace memory budget service contain shell units textfile histogram loglevel crc32c cursor compat acl wire record rangeread vfs keystore certs config kerberos login"},
 	{"storage", "wal log store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds skew"},
 	{"coord", "coordinator share sharestore group txn schemas nodes"},
@@ -118,7 +118,7 @@ func TestWingsAreDescribed(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"os":                    {"internal/testing/webtest", "internal/base/wire", "internal/base/certs", "internal/remote/bucket", "internal/base/kerberos", "internal/node/observe/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/web", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
+	"os":                    {"internal/testing/webtest", "internal/base/contain", "internal/base/wire", "internal/base/certs", "internal/remote/bucket", "internal/base/kerberos", "internal/node/observe/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/web", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
 	"net/http":              {"internal/node/http", "internal/node/observe/metrics", "internal/testing/webtest", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
 	"github.com/spf13":      {"internal/cli"},

@@ -148,6 +148,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has found damaged records."
+      - alert: ChronikPanics
+        expr: >-
+          increase(chronik_panics_total[1h]) > 0
+          or (chronik_panics_total > 0 and time() - process_start_time_seconds < 3600)
+        labels:
+          severity: warning
+        annotations:
+          summary: "A bug has ended requests or background jobs on {{ $labels.instance }}."
       - alert: ChronikReplicasDiffer
         expr: increase(chronik_replica_differences_total[1h]) > 0
         labels:

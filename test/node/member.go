@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/cli/devcluster"
 	"chronik/internal/testing/testkit"
 )
@@ -185,6 +187,9 @@ func (m *Member) print(line string, _ bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.mu.log = fmt.Appendf(m.mu.log, "%s %s\n", time.Now().Format("15:04:05.000"), line)
+	if strings.Contains(line, contain.Message) {
+		m.t.Errorf("node %d has contained a panic: %s", m.ID, line)
+	}
 	if len(m.mu.log) > 2*logMax { // keep the end
 		m.mu.log = append(m.mu.log[:0], m.mu.log[len(m.mu.log)-logMax:]...)
 	}

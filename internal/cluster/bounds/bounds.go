@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -49,7 +50,7 @@ type Finder struct {
 	o    Options
 	wake chan struct{}
 	mu   struct {
-		sync.Mutex
+		contain.Mutex
 		wanted  map[kafka.TopicPartition]bool
 		known   map[kafka.TopicPartition]known
 		tallies map[Span]Tally // cached results, because a group that has read everything asks for the same span again
@@ -183,7 +184,12 @@ func (f *Finder) ask(
 	defer cancel()
 	found := map[kafka.TopicPartition]Bounds{}
 	var mu sync.Mutex
-	var calls sync.WaitGroup
+	add := func(response []Bounds, ids []kafka.TopicPartition) {
+		mu.Lock()
+		defer mu.Unlock()
+		addKnown(response, ids, found)
+	}
+	var calls contain.Group
 	for leader, ids := range byLeader {
 		calls.Go(func() {
 			for ids := range slices.Chunk(ids, callPartitions) {
@@ -191,9 +197,7 @@ func (f *Finder) ask(
 				if err != nil { // the leader is down, or runs an older release
 					return
 				}
-				mu.Lock()
-				addKnown(response, ids, found)
-				mu.Unlock()
+				add(response, ids)
 			}
 		})
 	}
@@ -239,6 +243,16 @@ func (f *Finder) recent(id kafka.TopicPartition) (Bounds, bool) {
 
 func (f *Finder) outdated(k known) bool { return f.o.Clock.Now().Sub(k.at) > f.o.MaxAge() }
 
+// takeWanted returns the partitions that HasRecord needs, and forgets outdated responses.
+func (f *Finder) takeWanted() []kafka.TopicPartition {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	ids := slices.Collect(maps.Keys(f.mu.wanted))
+	clear(f.mu.wanted)
+	maps.DeleteFunc(f.mu.known, func(_ kafka.TopicPartition, k known) bool { return f.outdated(k) })
+	return ids
+}
+
 // Run queries other nodes on behalf of HasRecord until ctx ends.
 func (f *Finder) Run(ctx context.Context) {
 	for {
@@ -247,12 +261,7 @@ func (f *Finder) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		f.mu.Lock()
-		ids := slices.Collect(maps.Keys(f.mu.wanted))
-		clear(f.mu.wanted)
-		maps.DeleteFunc(f.mu.known, func(_ kafka.TopicPartition, k known) bool { return f.outdated(k) })
-		f.mu.Unlock()
-		found, now := f.askLeaders(ctx, ids), f.o.Clock.Now()
+		found, now := f.askLeaders(ctx, f.takeWanted()), f.o.Clock.Now()
 		f.mu.Lock()
 		for id, b := range found {
 			f.mu.known[id] = known{b, now}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/peer"
 )
@@ -39,7 +40,7 @@ func (f *Finder) OpenTransactions(ctx context.Context, ids []kafka.TopicPartitio
 	defer cancel()
 	all := f.openHere(ctx, ids)
 	var mu sync.Mutex
-	var calls sync.WaitGroup
+	var calls contain.Group
 	for b := range f.o.Image().Brokers() {
 		if b.ID == f.o.Node || b.Fenced || f.o.Peers == nil {
 			continue

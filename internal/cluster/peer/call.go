@@ -93,7 +93,7 @@ func (c *control) run(id uint64, m Method, millis uint32, body []byte, release f
 		if millis > 0 {
 			ctx, cancel = context.WithTimeout(ctx, time.Duration(millis)*time.Millisecond)
 		}
-		result, err := (*handler)(ctx, from, body)
+		result, err := handler.serve(ctx, from, body)
 		interrupted := err != nil && ctx.Err() != nil
 		cancel()
 		release()

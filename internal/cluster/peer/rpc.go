@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 )
 
@@ -83,12 +84,18 @@ func (r RPC[Req, Resp]) Handle(e Endpoint, serve func(ctx context.Context, from 
 	})
 }
 
+// serve calls the handler. A panic fails only this call if the handler is that of an optional
+// feature or of a client's request; see package contain.
+func (h Handler) serve(ctx context.Context, from Identity, body []byte) ([]byte, error) {
+	return contain.Get(func() ([]byte, error) { return h(ctx, from, body) })
+}
+
 // AskAll calls ask concurrently for each node with its question, and returns the answers once it
 // has all. It sends nothing itself, so ask can answer for this node without a call.
 func AskAll[Q, A any](questions map[kafka.BrokerID]Q, ask func(kafka.BrokerID, Q) A) map[kafka.BrokerID]A {
 	answers := make(map[kafka.BrokerID]A, len(questions))
 	var mu sync.Mutex
-	var calls sync.WaitGroup
+	var calls contain.Group
 	for node, q := range questions {
 		calls.Go(func() {
 			a := ask(node, q)

@@ -207,7 +207,7 @@ func (p *Partition) prepare(r AppendRequest) ([]byte, record.Valid, error) {
 	if c.CompressionType != config.CompressionProducer {
 		limits.Codec, limits.Level = record.Codec(c.CompressionType), record.Level(c.CompressionLevels.Of(c.CompressionType))
 	}
-	valid, err := p.node.codecs.Validate(r.Batches, &limits)
+	valid, err := validate(p.node.codecs, r.Batches, &limits)
 	if err != nil {
 		return nil, record.Valid{}, err
 	}

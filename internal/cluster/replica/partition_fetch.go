@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"iter"
 	"slices"
 	"time"
 
@@ -339,35 +338,6 @@ func (p *Partition) ReadCommitted(ctx context.Context, from kafka.Offset, maxByt
 		}
 		if !pace.SleepOrWake(ctx, p.node.clock, remotePoll, wake) {
 			return Committed{}, ctx.Err()
-		}
-	}
-}
-
-// Records returns the records from the requested offset on, without control records and records of
-// aborted transactions. It verifies each batch, and ends after an error. The records may refer to
-// Batches.
-func (c *Committed) Records(ctx context.Context) iter.Seq2[record.Record, error] {
-	return func(yield func(record.Record, error) bool) {
-		aborted := record.NewAbortFilter(c.aborted)
-		for b, err := range record.Batches(c.Batches) {
-			if err == nil && !b.VerifyCRC() {
-				err = kafka.ErrCorruptMessage.With("wrong CRC of the batch at offset %d", b.BaseOffset())
-			}
-			if err != nil {
-				yield(record.Record{}, err)
-				return
-			}
-			if b.Control() || aborted.Aborts(b) {
-				continue
-			}
-			for r, err := range c.codecs.BorrowRecords(ctx, b) {
-				if err == nil && r.Offset < c.from {
-					continue
-				}
-				if !yield(r, err) || err != nil {
-					return
-				}
-			}
 		}
 	}
 }

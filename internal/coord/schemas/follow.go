@@ -166,6 +166,7 @@ func (s *Service) show(r *reader, entries []entry) {
 	v := &s.view
 	v.Lock()
 	defer v.Unlock()
+	v.state = nil // so that a panic hides the state, which may be half changed, until follow has reloaded it
 	s.applyAll(r.state, entries)
 	v.state, v.topic, v.next, v.led = r.state, r.Topic, r.From, r.led
 	s.updateMembersLocked(entries, !r.shown)

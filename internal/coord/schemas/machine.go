@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/coordinator"
 )
 
@@ -30,15 +31,17 @@ var errUnsaved = errors.New("the registry assigns no new schema IDs until its sc
 	"see the node's log and `chronik tier check`")
 
 // Replay skips invalid records, because the topic may have had other writers. The view skips them
-// too, and reports them.
+// too, and reports them. A panic fails the load, which the shard repeats with a new machine: to
+// skip a record that may be valid could give its ID a second meaning.
 func (m *machine) Replay(rec coordinator.Replayed) error {
 	if rec.Control {
 		return nil
 	}
-	if e, err := m.decoder.decode(rec.Record); err == nil {
-		_ = m.apply(e)
-	}
-	return nil
+	return contain.Run(func() {
+		if e, err := m.decoder.decode(rec.Record); err == nil {
+			_ = m.apply(e)
+		}
+	})
 }
 
 // Loaded writes the record with the highest IDs (see mark) again if it is outdated or deleted,

@@ -5,6 +5,8 @@ import (
 	"context"
 	"maps"
 	"slices"
+
+	"chronik/internal/base/kafka"
 )
 
 // ByID returns a version with an ID. subject is the subject or the context in which the client
@@ -151,7 +153,7 @@ func (s *Service) Read(ctx context.Context, read func(View) error) error {
 	}
 	if s.refresh(ctx, refreshMax) != nil {
 		s.view.RLock()
-		loaded := s.view.state != nil && !s.view.topic.IsZero()
+		loaded := s.view.state != nil && s.view.topic != kafka.TopicID{}
 		s.view.RUnlock()
 		if loaded {
 			if err := read(View{s}); CodeOf(err).Status() != 404 && CodeOf(err) != InvalidSchema { // InvalidSchema may mean that this node still lacks a reference

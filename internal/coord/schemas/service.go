@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/service"
@@ -103,9 +104,10 @@ func (s *Service) start() {
 		Open: coordinator.OpenerOf(o.Store, metadata.SchemasTopic, s.openLog), Clock: o.Clock, Logger: o.Logger, Codecs: o.Codecs,
 		BatchBytes: func() int { return min(s.batchMax(), coordinator.BatchBytesMax) }, BatchMax: s.batchMax,
 	})
-	for _, run := range []func(context.Context){s.runtime.Run, s.watch, s.follow, s.keep} {
-		s.running.Go(run)
-	}
+	s.running.Go(s.runtime.Run)
+	s.running.Go(s.watch)
+	s.running.Go(contain.Restarting(o.Clock, s.follow))
+	s.running.Go(contain.Restarting(o.Clock, s.keep))
 	s.started.Store(true)
 }
 
@@ -171,7 +173,7 @@ func (s *Service) awaitMove(ctx context.Context, at place) bool {
 func (s *Service) while(ctx context.Context, at place, limit time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	go func() {
-		s.awaitMove(ctx, at)
+		_ = contain.Run(func() { s.awaitMove(ctx, at) })
 		cancel()
 	}()
 	return ctx, cancel

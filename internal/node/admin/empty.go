@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/node/http/api"
@@ -31,7 +31,7 @@ func (c Client) EmptyTopic(ctx context.Context, name string) (*api.TopicDeletion
 	if err != nil || c.DryRun {
 		return undo, err
 	}
-	var calls sync.WaitGroup
+	var calls contain.Group
 	failures := make(chan error, len(byLeader))
 	for leader, partitions := range byLeader {
 		calls.Go(func() { failures <- c.On(leader).deleteRecords(ctx, name, partitions) })

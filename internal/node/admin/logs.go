@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/node/http/api"
@@ -114,7 +114,7 @@ const (
 // Measure sets Start and End of each log, or else Err.
 func (c Client) Measure(ctx context.Context, logs []*Log) {
 	var ends []Listed
-	var both sync.WaitGroup
+	var both contain.Group
 	both.Go(func() { ends = c.List(ctx, logs, Latest, false) })
 	starts := c.List(ctx, logs, Earliest, false)
 	both.Wait()

@@ -205,6 +205,7 @@ type Broker struct {
 	state  atomic.Pointer[string] // why the node does not serve; nil while it does
 	broken atomic.Pointer[error]  // the error that was passed to Fatal
 
+	panics   panics
 	applying applying // the progress of apply.file; see Applied
 	recovery recovery // tracks the replicas that have yet to catch up; see InSync
 

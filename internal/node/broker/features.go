@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/coord/schemas"
@@ -57,7 +58,7 @@ func (b *Broker) startTables(ctx context.Context) error {
 	}
 	b.tables = table.New(o)
 	b.run(ctx, b.tables.Run)
-	b.run(ctx, b.tables.ResumeErasures)
+	b.run(ctx, contain.Restarting(b.deps.Clock, b.tables.ResumeErasures))
 	return nil
 }
 

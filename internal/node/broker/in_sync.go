@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -24,7 +24,7 @@ import (
 
 // recovery tracks the replicas of a node that have not been in sync since its start.
 type recovery struct {
-	sync.Mutex
+	contain.Mutex
 	listed bool
 	behind []kafka.TopicPartition
 

@@ -59,7 +59,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 		API: cluster, Transactions: b.txns, Balancer: b.balancer, Certificates: certificates, Budgets: b.budgets,
 		Checks: []diagnosis.Check{
 			bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth, b.clockCheck(), b.checkLostMetadata,
-			b.checkRivals,
+			b.checkRivals, b.checkPanics,
 		},
 		ClusterProblems: groups.DeadLetterProblems,
 		Explainers:      []diagnosis.Explainer{bucket.Explain, racks.Explain, links.Explain},
@@ -148,7 +148,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 		})
 		own := metrics.Node{
 			Listener: b.server, Store: b.store, Streams: b.streams, Peers: b.peers, Audit: b.handlers.Audit,
-			Certificates: b.certificates(), Budgets: b.budgets(), Now: n.Now, ClockSkew: b.wall.Skew,
+			Certificates: b.certificates(), Budgets: b.budgets(), Now: n.Now, ClockSkew: b.wall.Skew, Panics: b.panics.total,
 		}
 		features := append(b.features(cluster, reader, b.startRates(ctx), own.Certificates), web.Feature{Metrics: own.Collect})
 		if b.schemaServer != nil {

@@ -35,6 +35,7 @@ var services = []struct {
 	state string
 	start func(*Broker, context.Context) error
 }{
+	{openingListeners, (*Broker).watchPanics},
 	{openingListeners, (*Broker).openListeners}, // the audit log, all ports, HTTP
 	{openingStorage, (*Broker).openStorage},
 	{joining, (*Broker).joinCluster},          // also sets up the connections to other nodes

@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/wall"
@@ -62,14 +63,15 @@ func (w *Writer) Write(ctx context.Context, key share.Key, runs []share.Run) (ka
 	end := runs[len(runs)-1].End
 	for runs = slices.Clone(runs); len(runs) > 0; {
 		first := runs[0].First
-		b, err := w.begin(ctx, key, runs)
+		b, err := contain.Get(func() (*bundle, error) { return w.begin(ctx, key, runs) })
 		if err != nil {
 			return first, err
 		}
 		if b == nil {
 			break
 		}
-		if committed, err := w.write(ctx, key.Partition, b); err != nil {
+		committed, err := contain.Get(func() (kafka.Offset, error) { return w.write(ctx, key.Partition, b) })
+		if err != nil {
 			return max(first, committed), err
 		}
 		runs = b.runs

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
@@ -144,7 +144,7 @@ func (d *delivery) round(ctx context.Context, queues []*queue) (progress bool) {
 		c.queues, c.bytes = append(c.queues, q), c.bytes+len(batch)
 		c.partitions = append(c.partitions, kmsg.ProduceRequestTopicPartition{Partition: q.partition, Records: batch})
 	}
-	var running sync.WaitGroup
+	var running contain.Group
 	for to, c := range calls {
 		running.Go(func() { d.send(ctx, to.leader, c) })
 	}

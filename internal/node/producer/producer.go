@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
@@ -93,7 +93,7 @@ type Producer struct {
 	Clock clock.Clock
 
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		idle []kafka.Producer // producer IDs that are not in use, each with its next unused epoch
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/jsontree"
@@ -37,12 +38,17 @@ const (
 // registryState remembers that a reader has caught up with the registry. After that, waiting again
 // would not help to find the unknown schema of a record that was already committed.
 type registryState struct {
-	sync.Mutex
+	contain.Mutex
 	attempt func() error // nil until the first attempt to catch up with the registry
 }
 
 func (r *Reader) catchUp(ctx context.Context) error {
+	return r.attempt(ctx)()
+}
+
+func (r *Reader) attempt(ctx context.Context) func() error {
 	r.registry.Lock()
+	defer r.registry.Unlock()
 	if r.registry.attempt == nil {
 		r.registry.attempt = sync.OnceValue(func() error {
 			ctx, cancel := context.WithTimeout(ctx, catchUpMax)
@@ -50,9 +56,7 @@ func (r *Reader) catchUp(ctx context.Context) error {
 			return r.o.Registry.CatchUp(ctx)
 		})
 	}
-	attempt := r.registry.attempt
-	r.registry.Unlock()
-	return attempt()
+	return r.registry.attempt
 }
 
 // describe returns the JSON form of a record, which shares no memory with it, and roughly its size.

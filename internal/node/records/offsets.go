@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 )
 
@@ -103,7 +103,7 @@ func (r *Reader) list(ctx context.Context, parts []*part, timestamp int64, found
 			leader := r.topic.Leader(p.Partition)
 			byLeader[leader] = append(byLeader[leader], p)
 		}
-		var calls sync.WaitGroup
+		var calls contain.Group
 		for leader, led := range byLeader {
 			calls.Go(func() { r.listOn(ctx, leader, led, timestamp, found) })
 		}

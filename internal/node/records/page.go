@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/node/http/api"
@@ -91,7 +92,7 @@ func after(parts []*part, all bool) *Range {
 // a partition ends at the first record that best refuses.
 func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *selection) {
 	var taken atomic.Int64
-	var scanners sync.WaitGroup
+	var scanners contain.Group
 	for range min(scannersMax, len(parts)) {
 		scanners.Go(func() {
 			s := &scanner{Reader: r}

@@ -10,12 +10,12 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/admin"
@@ -56,7 +56,7 @@ func Count(ctx context.Context, c admin.Client, changes map[string]Change, now t
 	ctx, cancel := context.WithTimeout(ctx, countMax)
 	defer cancel()
 	leaders, err := findLeaders(ctx, c, changes)
-	var calls sync.WaitGroup
+	var calls contain.Group
 	for _, l := range leaders {
 		calls.Go(func() { l.describe(ctx, now) })
 	}

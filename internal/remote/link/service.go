@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/metadata"
@@ -32,7 +32,7 @@ type Service struct {
 	check.Checker
 	*cutover.Runner
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		running map[string]*running
 	}
 }
@@ -44,7 +44,7 @@ type running struct {
 	stop    func()
 	copier  *settings.Copier // used only by Service.lead
 
-	mu       sync.Mutex
+	mu       contain.Mutex
 	failed   map[string]string // why each failing activity fails
 	problems []string          // the problems that the last discovery on this node found
 	// found has the findings of this node's last copy of each kind of data, such as ACLs or quotas.
@@ -89,7 +89,7 @@ func (s *Service) Run(ctx context.Context) {
 	img := s.Store.Image()
 	cursor := s.Store.Subscribe("links", img.Offset())
 	changed := make(chan struct{}, 1)
-	defer service.Start(ctx, func(ctx context.Context) { s.Logins.Sweep(ctx, changed) })()
+	defer service.Start(ctx, contain.Restarting(s.Clock, func(ctx context.Context) { s.Logins.Sweep(ctx, changed) }))()
 	defer s.reconcile(ctx, metadata.Empty())
 	defer s.StopJobs()
 	s.reconcile(ctx, img)
@@ -123,7 +123,7 @@ func (s *Service) reconcile(ctx context.Context, img *metadata.Image) (changed b
 		if after[l.Name] == nil && img.Follows() == "" {
 			r := &running{link: l, failed: map[string]string{}, found: map[string]finding.List{}}
 			r.fetcher = feed.NewFetcher(s.Cluster, l, img, func(ctx context.Context, what string, err error) { s.note(ctx, r, what, err) })
-			r.stop = service.Start(ctx, func(ctx context.Context) { s.run(ctx, r) })
+			r.stop = service.Start(ctx, contain.Restarting(s.Clock, func(ctx context.Context) { s.run(ctx, r) }))
 			after[l.Name], changed = r, true
 		}
 	}
@@ -143,7 +143,7 @@ const releasing = "release empty topics"
 
 // run connects to the source, and reconnects when the link's credentials have changed.
 func (s *Service) run(ctx context.Context, r *running) {
-	defer service.Start(ctx, r.fetcher.Measure)()
+	defer service.Start(ctx, contain.Restarting(s.Clock, r.fetcher.Measure))()
 	for ctx.Err() == nil {
 		src, err := s.Connect(ctx, r.link) // also while paused, so that the node fetches the credentials from its peers
 		if s.note(ctx, r, connecting, err); err != nil {
@@ -160,13 +160,21 @@ func (s *Service) run(ctx context.Context, r *running) {
 			src.Close()
 			return
 		}
-		stop := service.Start(ctx, func(ctx context.Context) { r.fetcher.Run(ctx, src) })
-		for ctx.Err() == nil && s.Logins.Current(r.link, src.Properties) {
-			s.lead(ctx, r, src)
-			clock.Sleep(ctx, s.Clock, s.Poll)
+		s.copy(ctx, r, src)
+	}
+}
+
+// copy runs a link until its credentials change, and then closes src.
+func (s *Service) copy(ctx context.Context, r *running, src *source.Client) {
+	defer src.Close()
+	defer service.Start(ctx, func(ctx context.Context) { r.fetcher.Run(ctx, src) })()
+	for ctx.Err() == nil && s.Logins.Current(r.link, src.Properties) {
+		err := contain.Run(func() { s.lead(ctx, r, src) }) // the records are copied nevertheless
+		if err != nil {
+			r.copier = nil
 		}
-		stop()
-		src.Close()
+		s.note(ctx, r, "copy topics and settings", err)
+		clock.Sleep(ctx, s.Clock, s.Poll)
 	}
 }
 
@@ -215,10 +223,11 @@ func (s *Service) note(ctx context.Context, r *running, what string, err error) 
 	if ctx.Err() != nil {
 		return
 	}
+	text := fmt.Sprint(err)
 	r.mu.Lock()
 	_, failed := r.failed[what]
 	if delete(r.failed, what); err != nil {
-		r.failed[what] = err.Error()
+		r.failed[what] = text
 	}
 	r.mu.Unlock()
 	switch {

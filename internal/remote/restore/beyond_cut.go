@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -132,7 +133,7 @@ func (s *source) beyondCut(ctx context.Context, c *ownership.Chain, img *metadat
 			if p.Tier.Empty() {
 				continue
 			}
-			reads.Go(func() error {
+			reads.Go(contain.Func(func() error {
 				search := tierSearch{chain: c, id: topic.TopicPartition(p.Index), tier: *p.Tier}
 				search.CommitSearch = CommitSearch{Cut: final.Cut, Cluster: record.ClusterSum(cluster)}
 				err := search.readManifest(ctx, format.ManifestKey(c.Directory, search.id, p.Tier.Manifest))
@@ -142,7 +143,7 @@ func (s *source) beyondCut(ctx context.Context, c *ownership.Chain, img *metadat
 					all = append(all, search.id)
 				}
 				return err
-			})
+			}))
 		}
 	}
 	err = reads.Wait()

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -53,13 +54,13 @@ func Find(ctx context.Context, b bucket.Bucket, q Search) (*Found, error) {
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(findsAtOnce)
 	for _, l := range all {
-		reads.Go(func() error {
+		reads.Go(contain.Func(func() error {
 			l.findMissing()
 			if err := l.continueTier(ctx, b, q); err != nil {
 				return fmt.Errorf("partition %s: %w", l.id, err)
 			}
 			return nil
-		})
+		}))
 	}
 	if err := reads.Wait(); err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -316,7 +317,7 @@ func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 			if own == nil || p.Tier.Empty() || own.Tier != nil && own.Tier.Manifest == p.Tier.Manifest {
 				continue
 			}
-			checks.Go(func() error {
+			checks.Go(contain.Func(func() error {
 				key, usable, a, err := f.check(ctx, id, own.Tier, awaited{p.Tier, now})
 				if key == "" || err != nil {
 					return err
@@ -329,7 +330,7 @@ func (f *Follower) holdBack(ctx context.Context, c *copier) error {
 						fmt.Sprintf("newest uploads of %s/%d: %s has not arrived in the bucket", topic.Name, p.Index, key))
 				}
 				return nil
-			})
+			}))
 		}
 	}
 	if err := checks.Wait(); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -40,7 +41,7 @@ func listPartitions(ctx context.Context, b bucket.Bucket, q Search) ([]*listing,
 	lists, ctx := errgroup.WithContext(ctx)
 	lists.SetLimit(findsAtOnce)
 	for _, s := range spans {
-		lists.Go(func() error { return s.list(ctx, b, q) })
+		lists.Go(contain.Func(func() error { return s.list(ctx, b, q) }))
 	}
 	if err := lists.Wait(); err != nil {
 		return nil, err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/human"
 	"chronik/internal/remote/bucket"
 )
@@ -76,7 +77,7 @@ type planning struct {
 type plans struct {
 	running sync.WaitGroup
 	mu      struct {
-		sync.Mutex
+		contain.Mutex
 		byDirectory map[string]*planning
 		closed      bool
 	}
@@ -114,7 +115,7 @@ func (s *Service) planningOf(directory string) (*planning, error) {
 	p.abandon = s.o.Clock.AfterFunc(planAbandoned, cancel)
 	s.plans.mu.byDirectory[directory] = p
 	s.plans.running.Go(func() {
-		p.result, p.err = s.plan(ctx, &p.tally, directory)
+		p.result, p.err = contain.Get(func() (*Result, error) { return s.plan(ctx, &p.tally, directory) })
 		close(p.done)
 		clock.Sleep(ctx, s.o.Clock, planFresh)
 		s.plans.forget(directory, p)
@@ -134,11 +135,11 @@ func (all *plans) forget(directory string, p *planning) {
 
 // Close cancels the plans that run in the background, and waits for them.
 func (s *Service) Close() {
+	defer s.plans.running.Wait()
 	s.plans.mu.Lock()
+	defer s.plans.mu.Unlock()
 	s.plans.mu.closed = true
 	for _, p := range s.plans.mu.byDirectory {
 		p.cancel()
 	}
-	s.plans.mu.Unlock()
-	s.plans.running.Wait()
 }

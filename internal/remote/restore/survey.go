@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
@@ -77,7 +78,7 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 	reads.SetLimit(surveysAtOnce)
 	for _, o := range final.Objects() {
 		survey.newest[o.Node] = o.Time
-		reads.Go(func() error {
+		reads.Go(contain.Func(func() error {
 			pack, damaged, err := readIntact(ctx, c.Bucket, o, survey.shallow)
 			if errors.Is(err, bucket.ErrNotFound) {
 				return nil
@@ -97,7 +98,7 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 				}
 			}
 			return nil
-		})
+		}))
 	}
 	s.inPacks = survey
 	return reads.Wait()
@@ -152,10 +153,10 @@ func (s *source) surveySegments(ctx context.Context, c *ownership.Chain, found *
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(surveysAtOnce)
 	for i, id := range all {
-		reads.Go(func() (err error) {
+		reads.Go(contain.Func(func() (err error) {
 			unreadable[i], err = unreadableIn(ctx, c, id, s.img.TierOf(id))
 			return err
-		})
+		}))
 	}
 	err := reads.Wait()
 	found.Missing = append(found.Missing, slices.Concat(unreadable...)...)

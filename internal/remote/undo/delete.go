@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/memory"
@@ -153,10 +154,10 @@ func (s *Service) closeRound(ctx context.Context, topic *metadata.Topic, c tier.
 	var writers []kafka.ProducerID
 	var leaders errgroup.Group
 	if s.o.Store.Image().Uploads(topic) {
-		leaders.Go(func() (err error) {
+		leaders.Go(contain.Func(func() (err error) {
 			writers, err = s.o.Tier.Close(ctx, topic, c)
 			return err
-		})
+		}))
 	}
 	readers, err := s.survey(ctx, &topicGroups{Name: topic.Name, ID: topic.ID, Close: &closing{c.Attempt, c.For.Milliseconds(), c.Allowed}})
 	err = cmp.Or(leaders.Wait(), err)

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wall"
 	"chronik/internal/cluster/peer"
@@ -190,7 +191,7 @@ func (s *Service) commit(ctx context.Context, name string, id kafka.TopicID, gro
 	var all errgroup.Group
 	all.SetLimit(commitsMax)
 	for _, g := range groups {
-		all.Go(func() error {
+		all.Go(contain.Func(func() error {
 			return s.retry(ctx, func() error {
 				node, err := s.o.Groups.Coordinator(ctx, string(g.ID))
 				if err == nil && node == kafka.NoLeader {
@@ -201,7 +202,7 @@ func (s *Service) commit(ctx context.Context, name string, id kafka.TopicID, gro
 				}
 				return err
 			})
-		})
+		}))
 	}
 	return all.Wait()
 }

@@ -67,8 +67,9 @@ func hideSettings(t *testing.T) {
 	}
 }
 
-// With returns t with a sandbox in its context.
+// With returns t with a sandbox in its context. The test fails if a node contains a panic.
 func With(t testing.TB, s process.Sandbox) testing.TB {
+	testkit.FailOnPanics(t)
 	return sandboxed{t, process.WithSandbox(t.Context(), s)}
 }
 

@@ -65,6 +65,7 @@ const brisk = 100 * time.Millisecond
 
 // NewNode returns a node that is not started.
 func NewNode(t *testing.T, cfg *config.Config, fs vfs.FS) *Node {
+	testkit.FailOnPanics(t)
 	n := &Node{ID: kafka.BrokerID(cfg.NodeID), Config: cfg, Log: &testkit.Buffer{}, Fatal: make(chan error, 1), t: t}
 	n.Deps = broker.Deps{
 		FS: fs, Clock: clock.System{}, Listen: Listen(t), Dial: Dial(t), Logger: slog.New(slog.NewTextHandler(n.Log, nil)),

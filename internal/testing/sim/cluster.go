@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -287,7 +288,8 @@ const replicasDiffer = "replicas have different committed records"
 // alarms are log messages that mean a violated invariant, with the file that logs each message.
 var alarms = map[string]string{
 	"rejected truncation of committed records": "../../cluster/replica/follower_guard.go", // invariant 6
-	replicasDiffer: "../../cluster/replica/compare.go", // invariant 5
+	replicasDiffer:  "../../cluster/replica/compare.go", // invariant 5
+	contain.Message: "../../base/contain/contain.go",
 }
 
 func newTrace() *trace { return &trace{began: time.Now()} }

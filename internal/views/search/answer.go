@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/replica"
@@ -46,14 +46,14 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 		queue <- &scans[i]
 	}
 	work := func(readers chan *reader) {
-		var workers sync.WaitGroup
+		var workers contain.Group
 		for range min(cap(readers), len(r.Parts)) {
 			workers.Go(func() { searchAll(ctx, queue, readers) })
 		}
 		workers.Wait()
 	}
 	running, done := context.WithCancel(soon)
-	var spare sync.WaitGroup
+	var spare contain.Group
 	if len(r.Parts) > cap(s.readers) {
 		spare.Go(func() {
 			if s.staysIdle(running) {

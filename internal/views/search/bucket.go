@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"sync"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/replica"
@@ -139,7 +139,7 @@ func (c *scan) skipBucket(reason string) {
 // records during an outage. So the waits of consecutive calls are summed. After 5 s
 // (bucketPatience) the scan reports the bucket's part as missing and goes on with the disk.
 type outages struct {
-	mu   sync.Mutex
+	mu   contain.Mutex
 	byID map[kafka.TopicPartition]outage
 }
 

@@ -9,9 +9,9 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
@@ -53,7 +53,7 @@ type folder struct {
 	dir string
 
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		read  bool
 		files []indexFile // sorted, without overlaps; replaced, never changed
 		older []indexFile // files of an older release, which are not in files; sorted; replaced, never changed
@@ -149,11 +149,15 @@ func (f *folder) retire(file indexFile) error {
 	return nil
 }
 
+func (f *folder) forget(files []indexFile) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.files, f.mu.older = lists.Without(f.mu.files, files), lists.Without(f.mu.older, files)
+}
+
 // remove deletes files of the index.
 func (f *folder) remove(files ...indexFile) error {
-	f.mu.Lock()
-	f.mu.files, f.mu.older = lists.Without(f.mu.files, files), lists.Without(f.mu.older, files)
-	f.mu.Unlock()
+	f.forget(files)
 	var errs []error
 	for _, file := range files {
 		if err := f.fs.Remove(path.Join(f.dir, file.name())); err != nil && !errors.Is(err, fs.ErrNotExist) {

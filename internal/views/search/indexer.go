@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
@@ -58,13 +59,17 @@ func newIndexer(s *Service) *indexer {
 // Run builds indexes until ctx ends. Searches in progress end when Run returns.
 func (s *Service) Run(ctx context.Context) {
 	defer close(s.stopped)
+	contain.Restarting(s.o.Clock, s.index)(ctx)
+}
+
+func (s *Service) index(ctx context.Context) {
 	x := newIndexer(s)
 	var swept time.Time
 	for ctx.Err() == nil {
 		if now := s.o.Clock.Now(); now.Sub(swept) >= sweepInterval {
-			x.review(ctx)
-			x.erase()
-			x.sweep()
+			for _, chore := range []func(){func() { x.review(ctx) }, x.erase, x.sweep} {
+				_ = contain.Run(chore) // it must not hold up the others, or the indexes
+			}
 			swept = now
 		}
 		if more := x.pass(ctx); !more && !clock.Sleep(ctx, s.o.Clock, indexInterval) {
@@ -84,7 +89,10 @@ func (x *indexer) pass(ctx context.Context) (more bool) {
 		if err != nil {
 			continue
 		}
-		built, err := x.partition(ctx, id, l)
+		built, err := contain.Get(func() (bool, error) { return x.partition(ctx, id, l) })
+		if errors.Is(err, contain.ErrPanic) {
+			x.r, x.words, x.builder = reader{codecs: x.s.o.Codecs, since: NoTime}, text.Splitter{}, index.Builder{}
+		}
 		if err != nil && ctx.Err() == nil && !moved(err) {
 			x.later[id] = x.s.o.Clock.Now().Add(buildRetry)
 			x.s.o.Logger.Warn("cannot build the search index; trying again later", "partition", id, "error", err)
@@ -245,7 +253,6 @@ func (x *indexer) enough(id kafka.TopicPartition, l Log, from, to kafka.Offset) 
 func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, leader kafka.LeaderEpoch, from, to kafka.Offset) (indexFile, error) {
 	b := &x.builder
 	b.Reset(from)
-	job := x.pacer.start()
 	d := x.s.newDecoder(id.Topic)
 	full := func() bool { return b.Blocks() >= x.s.blocksMax || len(d.uses) >= usesMax }
 	var invalid, undecoded error
@@ -267,7 +274,6 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 		})
 		return invalid == nil && undecoded == nil && !full() && x.pacer.pause(ctx)
 	})
-	job.End()
 	if err = errors.Join(err, invalid, undecoded, ctx.Err()); err != nil {
 		return indexFile{}, err
 	}
@@ -286,8 +292,9 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 }
 
 // read is like reader.read, but waits for the bucket: records may leave the disk while they are
-// indexed.
+// indexed. visit may call the pacer.
 func (x *indexer) read(ctx context.Context, l Log, from, to kafka.Offset, visit func(record.Batch, []byte) bool) error {
+	defer x.pacer.start().End()
 	wake := make(chan struct{}, 1)
 	for advanced := x.s.o.Clock.Now(); ; {
 		next, err := x.r.read(ctx, l, from, to, math.MaxInt, wake, visit)

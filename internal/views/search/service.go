@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"runtime"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/pace"
@@ -84,7 +84,7 @@ type Service struct {
 	spares      chan *reader    // more free readers, which use the other processors while the node is idle
 	searches    chans.Semaphore // limits the searches that this node coordinates to searchesMax
 	folders     struct {
-		sync.Mutex
+		contain.Mutex
 		byID map[kafka.TopicPartition]*folder
 	}
 	codec   *serde.Codec // only for schemas named by GUID, whose meaning never changes

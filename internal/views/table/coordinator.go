@@ -10,12 +10,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
@@ -87,7 +87,7 @@ type coordinator struct {
 	strayed bool      // a sweep has found a path outside of the table's location
 
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		status Status
 	}
 }
@@ -142,7 +142,10 @@ func (c *coordinator) run() {
 	failures := 0
 	for {
 		began := c.s.o.Clock.Now()
-		more, err := c.cycle()
+		more, err := contain.Get(c.cycle)
+		if errors.Is(err, contain.ErrPanic) {
+			c.table = nil // it may be half changed, so load it again
+		}
 		if c.ctx.Err() != nil {
 			return
 		}
@@ -181,11 +184,12 @@ const failuresMin = 4
 
 // report logs a problem once, and logs when it has ended.
 func (c *coordinator) report(err error, failures int) {
+	text := fmt.Sprint(err)
 	c.mu.Lock()
 	before := c.mu.status.Error
 	switch {
 	case failures >= failuresMin:
-		c.mu.status.Error = err.Error()
+		c.mu.status.Error = text
 	case failures == 0:
 		c.mu.status.Error = ""
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -72,7 +73,7 @@ func (s *Service) erase(ctx context.Context, e *erasure) {
 	began := s.o.Clock.Now()
 	for pause := erasePauseMin; ; pause = min(2*pause, erasePauseMax) {
 		settled := s.o.Clock.Now().Sub(began) > eraseSettle
-		err := s.deleteFiles(ctx, e)
+		err := contain.Do(func() error { return s.deleteFiles(ctx, e) })
 		if err == nil {
 			e.emptied()
 		}

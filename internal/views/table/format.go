@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/config"
-	registered "chronik/internal/coord/schemas/schema"
+	"chronik/internal/base/contain"
 	"chronik/internal/views/table/datafile"
 	"chronik/internal/views/table/registry"
 	"chronik/internal/views/table/schema"
@@ -33,7 +33,7 @@ func valuesOf(t *config.Topic) values { return values{t.TableValue, t.TableSchem
 
 // format returns the Format for writing the values. decoders come from the node's schema registry.
 func (v values) format(decoders *registry.Decoders) (f datafile.Format, err error) {
-	defer registered.Recover(&err)
+	defer contain.Recover(&err)
 	switch {
 	case v.Kind == config.TableAvro && v.Schema != "":
 		var d *avro.Decoder

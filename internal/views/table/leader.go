@@ -6,11 +6,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"strings"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/remote/bucket"
@@ -36,13 +36,12 @@ const (
 
 // build answers a coordinator with a file of as many committed records as fit, from the given
 // offsets on.
-func (s *Service) build(ctx context.Context, q *request) (a *answer, err error) {
-	defer s.contain(q, &err)
+func (s *Service) build(ctx context.Context, q *request) (*answer, error) {
 	id, err := parseTopic(q.Topic)
 	if err != nil {
 		return nil, err
 	}
-	a = &answer{Partitions: make([]span, len(q.Partitions))}
+	a := &answer{Partitions: make([]span, len(q.Partitions))}
 	records := false
 	for i, p := range q.Partitions {
 		a.Partitions[i] = s.offsets(ctx, id, p)
@@ -55,8 +54,11 @@ func (s *Service) build(ctx context.Context, q *request) (a *answer, err error) 
 	if err != nil {
 		return nil, err
 	}
-	for {
-		a, missing, err := s.write(ctx, q, id, format)
+	for poisoned := map[int]bool{}; ; {
+		a, missing, err := s.write(ctx, q, id, format, poisoned)
+		if errors.Is(err, errPoisoned) {
+			continue
+		}
 		if err != nil || len(missing) == 0 {
 			return a, err
 		}
@@ -66,14 +68,8 @@ func (s *Service) build(ctx context.Context, q *request) (a *answer, err error) 
 	}
 }
 
-// contain recovers from a panic that a record or its schema causes, so that only this attempt fails
-// and the node keeps running.
-func (s *Service) contain(q *request, err *error) {
-	if p := recover(); p != nil {
-		s.o.Logger.Error("writing a file of a table has failed", "table", q.Directory, "panic", p, "stack", string(debug.Stack()))
-		*err = fmt.Errorf("write a file of table %s: %v; the node's log has the details", q.Directory, p)
-	}
-}
+// errPoisoned means that a partition has caused a panic, which has made the file unusable.
+var errPoisoned = errors.New("the file must be written again without a partition")
 
 // loadMax bounds the time for loading a schema. Meanwhile other tables continue.
 const loadMax = 30 * time.Second
@@ -94,8 +90,9 @@ func (s *Service) load(ctx context.Context, a *answer, missing map[int]*registry
 }
 
 // write writes and uploads a file. It also returns the schemas that must be loaded before
-// partitions can continue, by the partition's index in the request.
-func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, format datafile.Format) (*answer, map[int]*registry.MissingError, error) {
+// partitions can continue, by the partition's index in the request. It leaves out the partitions
+// in poisoned, and adds one before it returns errPoisoned.
+func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, format datafile.Format, poisoned map[int]bool) (*answer, map[int]*registry.MissingError, error) {
 	times, err := s.begin(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -107,12 +104,20 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	w := datafile.NewWriter(q.Schema, format)
 	stuck := false // a partition's next record needs more columns, so it can add nothing
 	for i, p := range q.Partitions {
+		if poisoned[i] {
+			a.Partitions[i] = s.offsets(ctx, id, p)
+			a.Partitions[i].Error = contain.ErrPanic.Error()
+			continue
+		}
 		share := (s.fileBytes() - w.Size()) / (len(q.Partitions) - i)
 		rows, m := w.Rows(), (*registry.MissingError)(nil)
 		t := times.slice(len(q.Partitions) - i)
-		a.Partitions[i], err = s.fill(ctx, w, id, p, share, t)
+		a.Partitions[i], err = contain.Get(func() (span, error) { return s.fill(ctx, w, id, p, share, t) })
 		t.end()
 		switch {
+		case errors.Is(err, contain.ErrPanic):
+			poisoned[i] = true
+			return nil, nil, errPoisoned
 		case errors.As(err, &m):
 			missing[i] = m
 		case errors.Is(err, datafile.ErrColumns):

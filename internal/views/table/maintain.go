@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/wall"
-	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/views/table/datafile"
 	"chronik/internal/views/table/iceberg"
@@ -154,7 +154,7 @@ func (c *coordinator) copyFile(ctx context.Context, w *datafile.Writer, path str
 }
 
 func copyRows(w *datafile.Writer, content []byte, drop func(partition int32, offset int64) bool) (err error) {
-	defer schema.Recover(&err) // a damaged file can contain anything
+	defer contain.Recover(&err) // a damaged file can contain anything
 	return w.Copy(content, drop)
 }
 

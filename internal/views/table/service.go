@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/pace"
@@ -86,7 +87,7 @@ type Service struct {
 	stopped  chan struct{} // closed when nobody receives from erasures any more
 
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		coordinators map[kafka.TopicID]*coordinator
 	}
 }
@@ -217,7 +218,7 @@ func (s *Service) ClientConfig() map[string]string {
 
 func (s *Service) answer(ctx context.Context, q *request) (*answer, error) {
 	if !q.Status {
-		return s.build(ctx, q)
+		return contain.Get(func() (*answer, error) { return s.build(ctx, q) })
 	}
 	id, err := parseTopic(q.Topic)
 	if err != nil {

@@ -3,12 +3,14 @@ package table
 import (
 	"context"
 	"log/slog"
+	"math"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -39,20 +41,28 @@ func TestFollowing(t *testing.T) {
 	})
 }
 
-// brokenLog fails like a library that does not expect what a user has written.
+// brokenLog fails in partition 0, like a library that does not expect what a user has written.
 type brokenLog struct{ oldLog }
 
-func (brokenLog) Read(context.Context, kafka.TopicPartition, kafka.Offset, int, func(*record.Record) error) (kafka.Offset, error) {
-	panic("a poisoned record")
+func (brokenLog) Read(_ context.Context, p kafka.TopicPartition, _ kafka.Offset, _ int, _ func(*record.Record) error) (kafka.Offset, error) {
+	if p.Partition == 0 {
+		panic("a poisoned record")
+	}
+	return math.MaxInt64, nil
 }
 
-func TestPanic(t *testing.T) {
+func TestPanicHoldsUpOnePartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Options{NodeID: 1, Log: brokenLog{}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)})
-		q := &request{Topic: topicID.Hex(), Directory: "t", Schema: schema.First(), Partitions: []span{{From: kafka.NoOffset}}}
+		q := &request{Topic: topicID.Hex(), Directory: "t", Schema: schema.First(), Partitions: []span{{From: kafka.NoOffset}, {Partition: 1, From: kafka.NoOffset}}}
 		for range 2 { // it also frees what others need
-			if a, err := s.answer(testkit.Context(t, time.Minute), q); err == nil || !strings.Contains(err.Error(), "a poisoned record") {
-				t.Errorf("%+v, %v", a, err)
+			a, err := s.answer(testkit.Context(t, time.Minute), q)
+			if err != nil {
+				t.Fatal(err)
+			}
+			broken, other := a.Partitions[0], a.Partitions[1]
+			if broken.Error != contain.ErrPanic.Error() || broken.From == broken.End || other.Error != "" || other.From != other.End {
+				t.Errorf("%+v", a.Partitions)
 			}
 		}
 	})

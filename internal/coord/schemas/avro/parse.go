@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/avro"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
@@ -105,7 +106,7 @@ func (s *Schema) Records() []string { return s.records }
 
 // Parse parses an Avro schema.
 func Parse(source *schema.Source) (_ schema.Schema, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	references, err := source.Flatten()
 	if err != nil {
 		return nil, err

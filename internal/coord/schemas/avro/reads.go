@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/avro"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/lists"
 	"chronik/internal/coord/schemas/schema"
 )
@@ -15,7 +16,7 @@ import (
 // Reads implements schema.Schema with the schema resolution of Avro's specification. As in Java,
 // the precision of a decimal may change, which leaves the meaning of its bytes alone.
 func (s *Schema) Reads(writer schema.Schema, o schema.Options) (_ []schema.Problem, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	w, ok := writer.(*Schema)
 	if !ok {
 		return nil, errors.New("an Avro schema can only be compared with another Avro schema")

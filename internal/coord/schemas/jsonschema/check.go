@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
@@ -24,7 +25,7 @@ func (s *Schema) Check(payload []byte) error {
 
 // CheckWithin is like Check, and takes its steps from a budget.
 func (s *Schema) CheckWithin(payload []byte, shared *schema.Budget) (err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	defer catch(&err)
 	if err := cmp.Or(checkSize(payload), shared.Spend(decodeSteps+len(payload))); err != nil {
 		return err

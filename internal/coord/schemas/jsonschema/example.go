@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -30,7 +31,7 @@ const (
 
 // Example implements schema.Schema.
 func (s *Schema) Example() (text []byte, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	defer catch(&err)
 	e := exampler{
 		budget: budget{task: "finding an example", limit: schema.StepsMax},

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -24,7 +25,7 @@ func (s *Schema) Records() []string { return s.records }
 // Parse parses a JSON Schema. A $ref finds a reference by its name or its $id, and nothing outside
 // source. As in Confluent's registry, a definition that nothing refers to may be invalid.
 func Parse(source *schema.Source) (_ schema.Schema, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	defer catch(&err)
 	references, err := source.Flatten()
 	if err != nil {

@@ -6,13 +6,14 @@ import (
 	"fmt"
 	"slices"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
 // Reads implements schema.Schema: s must accept every document that writer accepts. As in
 // Confluent's registry, a property with a default may become required.
 func (s *Schema) Reads(writer schema.Schema, o schema.Options) (_ []schema.Problem, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	defer catch(&err)
 	w, ok := writer.(*Schema)
 	if !ok {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -115,7 +116,7 @@ func (s *Schema) CheckMessage(indexes, message []byte) error {
 // error if the payload fits several of the messages that the indexes can name. Unknown fields
 // decide nothing, because a valid record may have them.
 func (f *File) check(encoded, message []byte, decide bool) (c checker, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	var room [4]protoreflect.MessageDescriptor
 	var misfit error
 	all, err := f.named(room[:0], encoded, func(m protoreflect.MessageDescriptor) bool {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -21,7 +22,7 @@ import (
 // that differ into the original. If the user changes customer.name, an unknown field of customer
 // is in neither text, and so stays.
 func (s *Schema) Edit(indexes, message, text []byte, name string) (edited []byte, ok bool, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	printed, err := s.AppendMessageJSON(nil, indexes, message, false)
 	if err != nil || name != "" && !s.IsMessage(indexes, message, name) {
 		return nil, false, nil
@@ -51,7 +52,7 @@ func (s *Schema) Edit(indexes, message, text []byte, name string) (edited []byte
 // version. It returns an error if the text would become this schema's first message although the
 // original looks like another one. The indexes cannot settle that, because messages may have moved.
 func (s *Schema) CheckType(indexes, message, text []byte) (err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	c, invalid := s.file.check(indexes, message, true)
 	chosen, withoutType, err := s.typed(text, "")
 	if err != nil || invalid != nil || chosen == c.root || !bytes.Equal(withoutType, text) {

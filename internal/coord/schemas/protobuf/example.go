@@ -5,12 +5,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
 // Example implements schema.Schema for the first message.
 func (s *Schema) Example() (text []byte, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	first, err := s.file.Message("")
 	if err != nil {
 		return nil, err

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -61,7 +62,7 @@ func Compile(text string, references map[string]string) (*File, error) {
 }
 
 func compile(text string, references map[string]string, bare bool) (_ *File, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	c := compiler{
 		set: map[string]*descriptorpb.FileDescriptorProto{}, texts: map[string]string{}, bare: bare,
 		implicit: map[protoreflect.FullName]bool{}, files: map[string]*compiled{},

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -33,7 +34,7 @@ func (s *Schema) AppendJSON(dst, payload []byte) ([]byte, error) {
 // names the message.
 func (s *Schema) AppendMessageJSON(dst, indexes, message []byte, typed bool) (out []byte, err error) {
 	out = dst
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	c, err := s.file.check(indexes, message, true)
 	if err != nil {
 		return dst, err
@@ -169,7 +170,7 @@ func (b bytesIfForeign) FindMessageByURL(url string) (protoreflect.MessageType, 
 // AppendPayload implements schema.Schema.
 func (s *Schema) AppendPayload(dst, json []byte, message string) (out []byte, err error) {
 	out = dst
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	descriptor, json, err := s.typed(json, message)
 	if err != nil {
 		return dst, err

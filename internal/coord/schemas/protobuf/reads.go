@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -16,7 +17,7 @@ import (
 // imported messages that fields use. Rules have Confluent's names, which describe the change from
 // the writer to the reader.
 func (s *Schema) Reads(writer schema.Schema, o schema.Options) (_ []schema.Problem, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	other, ok := writer.(*Schema)
 	if !ok {
 		return nil, errors.New("a Protobuf schema can only be compared with another Protobuf schema")

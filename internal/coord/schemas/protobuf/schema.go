@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -31,7 +32,7 @@ type Schema struct {
 
 // Parse parses the source of a .proto file, or a descriptor in base64.
 func Parse(source *schema.Source) (_ schema.Schema, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	flat, err := source.Flatten()
 	if err != nil {
 		return nil, err

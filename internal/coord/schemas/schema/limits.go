@@ -38,14 +38,6 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Recover turns a panic, which would end the node, into an error. Defer it where libraries read
-// schemas and payloads, which can be anything that users write.
-func Recover(err *error) {
-	if p := recover(); p != nil {
-		*err = fmt.Errorf("the parser failed on this schema or payload: %v", p)
-	}
-}
-
 // Flatten returns the direct and indirect references, each after the references that it needs. Of
 // several with one name, only the first is returned. The error wraps ErrLimit if the texts or the
 // references exceed their limits.

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/coord/schemas/avro"
 	"chronik/internal/coord/schemas/jsonschema"
 	"chronik/internal/coord/schemas/protobuf"
@@ -44,7 +44,7 @@ type Cache[T any] struct {
 	retryAfter time.Duration
 
 	mu struct {
-		sync.RWMutex
+		contain.RWMutex
 		entries map[ID]*entry[T]
 		loading map[ID]chan struct{}
 		loads   int64 // counts loads, and serves as the logical clock for entry.used
@@ -104,13 +104,7 @@ func (c *Cache[T]) Get(ctx context.Context, id ID) (T, error) {
 		if !errors.Is(err, ErrNotLoaded) {
 			return value, err
 		}
-		c.mu.Lock()
-		loaded, busy := c.mu.loading[id]
-		arrived := c.current(c.mu.entries[id])
-		if !busy && !arrived {
-			c.mu.loading[id] = make(chan struct{})
-		}
-		c.mu.Unlock()
+		loaded, busy, arrived := c.claim(id)
 		if arrived {
 			continue
 		}
@@ -125,18 +119,34 @@ func (c *Cache[T]) Get(ctx context.Context, id ID) (T, error) {
 	}
 }
 
+// claim makes the caller load a schema, unless another call is busy with that or the schema has
+// arrived meanwhile. loaded is closed when the other call is done.
+func (c *Cache[T]) claim(id ID) (loaded chan struct{}, busy, arrived bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	loaded, busy = c.mu.loading[id]
+	arrived = c.current(c.mu.entries[id])
+	if !busy && !arrived {
+		c.mu.loading[id] = make(chan struct{})
+	}
+	return loaded, busy, arrived
+}
+
 func (c *Cache[T]) load(ctx context.Context, id ID) (T, error) {
 	e := new(entry[T])
-	source, err := c.registry.Schema(ctx, id)
-	if err == nil {
+	err := contain.Do(func() error { // other calls wait for this one
+		source, err := c.registry.Schema(ctx, id)
+		if err != nil {
+			return err
+		}
 		stored := *source
 		stored.Stored = true
 		if e.value, err = c.parse(&stored); err != nil {
-			err = fmt.Errorf("%w: %w", ErrUnreadable, err)
-		} else {
-			e.bytes = textBytes(source)
+			return fmt.Errorf("%w: %w", ErrUnreadable, err)
 		}
-	}
+		e.bytes = textBytes(source)
+		return nil
+	})
 	if err != nil {
 		e.err, e.until = err, c.clock.Now().Add(c.retryAfter)
 	}
@@ -185,7 +195,7 @@ func (c *Cache[T]) dropLocked(id ID) {
 // Parse parses a schema of any type; an empty type stands for Avro. The error wraps
 // schema.ErrLimit if the schema exceeds a limit.
 func Parse(source *schema.Source) (s schema.Schema, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	if !source.Stored {
 		if err := source.Conflict(); err != nil {
 			return nil, err

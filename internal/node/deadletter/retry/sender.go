@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/wall"
@@ -168,7 +169,7 @@ func (s *sender) produce(ctx context.Context, records []outgoing) error {
 	var running errgroup.Group
 	running.SetLimit(partitionsAtOnce)
 	for l, all := range batches {
-		running.Go(func() (err error) {
+		running.Go(contain.Func(func() (err error) {
 			for i := 0; i < len(all) && err == nil; i++ {
 				req := kmsg.NewPtrProduceRequest()
 				req.TransactionID, req.Acks, req.TimeoutMillis = new(ID(s.Group)), -1, int32(s.timeout.Milliseconds())
@@ -177,7 +178,7 @@ func (s *sender) produce(ctx context.Context, records []outgoing) error {
 				err = s.append(ctx, l, req)
 			}
 			return err
-		})
+		}))
 	}
 	return running.Wait()
 }

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,6 +14,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -69,7 +69,7 @@ func (a *API) Feature() web.Feature {
 
 func (a *API) getCluster(r *web.Request) (any, error) {
 	var unwritable []string
-	var asking sync.WaitGroup
+	var asking contain.Group
 	asking.Go(func() { unwritable = a.unwritable(r.Context()) })
 	v := a.View(a.Symptoms(r))
 	asking.Wait()

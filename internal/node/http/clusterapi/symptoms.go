@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/vfs"
@@ -59,7 +59,7 @@ func (a *API) askSymptoms(r *web.Request, id kafka.BrokerID) (text string) {
 func (a *API) Symptoms(r *web.Request) map[kafka.BrokerID]string {
 	brokers := slices.Collect(a.Metadata.Image().Brokers())
 	told := make([]string, len(brokers))
-	var asking sync.WaitGroup
+	var asking contain.Group
 	for i, b := range brokers {
 		if b.Fenced || b.ID == a.NodeID {
 			asking.Go(func() { told[i] = a.askSymptoms(r, b.ID) })
@@ -83,7 +83,7 @@ func (a *API) fitness(ctx context.Context, pick func(*metadata.Broker) bool) map
 	}
 	brokers := lists.Filter(slices.Collect(a.Metadata.Image().Brokers()), func(b *metadata.Broker) bool { return !b.Fenced && pick(b) })
 	told := make([]health.Fitness, len(brokers))
-	var asking sync.WaitGroup
+	var asking contain.Group
 	for i, b := range brokers {
 		asking.Go(func() { told[i] = a.FitnessOf(ctx, b.ID) })
 	}

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/shell"
 	"chronik/internal/node/http/api"
 )
@@ -262,7 +262,7 @@ const sentMax = 1024
 // sentForms has the digests of the latest confirmations. The zero value is ready.
 type sentForms struct {
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		digests [][sha256.Size]byte // the oldest first
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/http/api"
 )
@@ -92,7 +92,7 @@ func (n nodeRow) Disk() *bar {
 // loadNodes asks the nodes for their health and their rates at the same time, so that an
 // unresponsive node delays the page only once.
 func loadNodes(r *request, ratesOf string) (h part[api.HealthView], rates part[api.RatesView]) {
-	var loading sync.WaitGroup
+	var loading contain.Group
 	loading.Go(func() { rates = load[api.RatesView](r, link(v1("rates"), "node", ratesOf)) })
 	h = load[api.HealthView](r, v1("health"))
 	loading.Wait()
@@ -145,7 +145,7 @@ func nodePage(r *request) (*page, error) {
 		MayStop  part[api.MayStopView]
 		Errs     []error
 	}
-	var loading sync.WaitGroup
+	var loading contain.Group
 	loading.Go(func() { view.MayStop = load[api.MayStopView](r, v1("may-stop", id)) })
 	h, rates := loadNodes(r, name)
 	events := load[api.TimelineView](r, link(v1("timeline"), "node", id, "limit", overviewRows))

@@ -4,9 +4,9 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/node/http/api"
 )
 
@@ -35,7 +35,7 @@ type overviewView struct {
 
 func overviewPage(r *request) (*page, error) {
 	v := &overviewView{}
-	var loading sync.WaitGroup
+	var loading contain.Group
 	defer loading.Wait()
 	loading.Go(func() {
 		v.Lags = load[api.GroupPage](r, link(v1("consumer-groups"), "sort", "lag", "limit", overviewRows))

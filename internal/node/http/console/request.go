@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"strings"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/node/http/api"
 )
 
@@ -97,19 +98,15 @@ func load[T any](r *request, path string) (p part[T]) {
 func (r *request) get(path string, out any) error { return r.send(http.MethodGet, path, nil, out) }
 
 // send calls /v1 with body as JSON, and decodes the response into out. Both may be nil.
-func (r *request) send(method, path string, body, out any) (err error) {
-	// Pages call /v1 from goroutines of their own, in which a panic would stop the node.
-	defer func() {
-		if recover() != nil {
-			err = errors.New("the request has failed; the node's log has the reason")
-		}
-	}()
+func (r *request) send(method, path string, body, out any) error {
 	call, err := r.newCall(method, path, body)
 	if err != nil {
 		return err
 	}
 	response := &recorder{header: http.Header{}}
-	r.visitor.ServeHTTP(response, call)
+	if err := contain.Run(func() { r.visitor.ServeHTTP(response, call) }); err != nil {
+		return err // the page can show its other parts
+	}
 	if err := response.refusal(); err != nil || out == nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/observe/health"
 )
@@ -28,7 +29,7 @@ func fromDisk[T any](vitals health.Vitals, read func() (T, error)) (T, error) {
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		value, err = read()
+		value, err = contain.Get(read)
 		done <- err
 	}()
 	select {

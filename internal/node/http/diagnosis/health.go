@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/budget"
 	"chronik/internal/base/certs"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/rebalance"
@@ -68,7 +68,7 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 	}
 	var differences api.DifferencesView
 	var symptoms map[kafka.BrokerID]string
-	var comparing sync.WaitGroup
+	var comparing contain.Group
 	if visible == nil {
 		comparing.Go(func() { differences = a.Differences(r) })
 		comparing.Go(func() { symptoms = a.Symptoms(r) })
@@ -113,7 +113,7 @@ func (a *API) healthReport(ctx context.Context, r *web.Request, visible func(top
 			a.checkReplica(b, p)
 		}
 		for _, check := range a.Checks {
-			check(r, b)
+			_ = contain.Run(func() { check(r, b) }) // the last check reports the panic
 		}
 	}
 	a.checkCertificates(b)

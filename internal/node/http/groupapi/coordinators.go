@@ -8,10 +8,10 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/node/http/api"
@@ -124,7 +124,7 @@ func fromCoordinators[P any](
 	}
 	nodes := slices.Sorted(maps.Keys(leaders))
 	pages, missing = make([]P, len(nodes)), make([]string, len(nodes))
-	var calls sync.WaitGroup
+	var calls contain.Group
 	for i, node := range nodes {
 		calls.Go(func() {
 			if node == kafka.NoLeader {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/contain"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/deadletter/retry"
@@ -32,7 +33,7 @@ func (a *API) addOutcomes(r *web.Request, q *readersQuery, page *api.Readers) {
 		}
 		return s
 	})
-	var lookUps sync.WaitGroup
+	var lookUps contain.Group
 	defer lookUps.Wait()
 	started := 0
 	for i := range page.Groups {

@@ -9,12 +9,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
@@ -138,7 +138,7 @@ func (a *API) transactionPartitions(
 	}
 	ctx, cancel := context.WithTimeout(ctx, shardsWait)
 	defer cancel()
-	var calls sync.WaitGroup
+	var calls contain.Group
 	for leader, led := range byLeader {
 		calls.Go(func() { a.findStarts(ctx, r, leader, d.Producer.ID, led) })
 	}

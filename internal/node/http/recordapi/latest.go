@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/views/search"
@@ -140,5 +141,5 @@ func (q *exactRequest) exportLatest() error {
 	last := q.latestView(nil, nil)
 	last.Error = q.cause(q.Context(), searchFailure(q.Request, err)).Error()
 	_ = send(last) // the broken connection also tells the client
-	panic(http.ErrAbortHandler)
+	panic(contain.ErrAbort)
 }

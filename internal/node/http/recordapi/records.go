@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/bounds"
@@ -242,13 +243,15 @@ func (q *recordsRequest) page(ctx context.Context) error {
 	}
 	asked := *g
 	asked.Spans = slices.Clone(g.Spans) // the page changes them
-	warnings := make(chan []string, 1)
-	go func() { warnings <- q.reader.Warnings(ctx, asked) }() // meanwhile, so that a missing leader delays the page only once
+	var warnings []string
+	var warning contain.Group
+	warning.Go(func() { warnings = q.reader.Warnings(ctx, asked) }) // meanwhile, so that a missing leader delays the page only once
 	view, err := q.reader.Page(ctx, g, limits)
 	if err != nil {
 		return err
 	}
-	view.Warnings = <-warnings
+	warning.Wait()
+	view.Warnings = warnings
 	return q.replyJSON(view)
 }
 

@@ -6,8 +6,8 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"sync"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/record"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/http/api"
@@ -174,7 +174,7 @@ func (q *recordsRequest) export(ctx context.Context) error {
 	if err = cmp.Or(err, file.flush()); err != nil {
 		q.Logger().Info("export over HTTP ended early",
 			"topic", q.topic.Name, "remote", q.RemoteAddr, "error", err)
-		panic(http.ErrAbortHandler)
+		panic(contain.ErrAbort)
 	}
 	return nil
 }
@@ -215,7 +215,7 @@ const clientStreamsMax = web.StreamsMax / 2
 // streamCounts counts the open record streams by client.
 type streamCounts struct {
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		open map[string]int
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"chronik/internal/base/contain"
 )
 
 const (
@@ -55,8 +57,14 @@ func ProduceV3(w http.ResponseWriter, r *http.Request, c Client) {
 	}
 	_ = s.control.EnableFullDuplex() // this call is needed only for HTTP/1
 	ctx, cancel := context.WithCancel(context.Background())
-	go s.read(ctx)
+	go func() {
+		defer close(s.texts)
+		if err := contain.Run(func() { s.read(ctx) }); err != nil {
+			s.err = err
+		}
+	}()
 	defer func() {
+		s.stop() // after a panic, too
 		cancel()
 		for range s.texts { // the body must not be read after the handler has returned
 		}
@@ -138,7 +146,6 @@ func weightOf(text []byte) int64 { return int64(min(len(text), aheadBytes)) }
 
 // read passes the JSON values of the body to s.texts.
 func (s *stream) read(ctx context.Context) {
-	defer close(s.texts)
 	defer s.finish()
 	s.extend()
 	in := withoutMark(s)

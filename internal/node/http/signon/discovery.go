@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/node/auth"
 )
 
@@ -31,7 +32,9 @@ func (p *Provider) discover(ctx context.Context) (*endpoints, error) {
 	if e := p.discovered.Load(); e != nil && p.opts.Clock.Now().Sub(e.fetched) < endpointsMax {
 		return e, nil
 	}
-	_, err, _ := p.discovery.Do("", func() (any, error) { return nil, p.fetchEndpoints(context.WithoutCancel(ctx)) })
+	_, err, _ := p.discovery.Do("", func() (any, error) {
+		return nil, contain.Do(func() error { return p.fetchEndpoints(context.WithoutCancel(ctx)) })
+	})
 	if err != nil {
 		return nil, fmt.Errorf("cannot use the provider in %s: %w", config.SignOnIssuerKey, err)
 	}

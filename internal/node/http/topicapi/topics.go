@@ -12,11 +12,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -350,7 +350,7 @@ func (a *API) gatherSizes(r *web.Request, img *metadata.Image, topics []*metadat
 	defer cancel()
 	nodes := slices.Sorted(maps.Keys(holders))
 	responses, errs := make([]api.ReplicaSizes, len(nodes)), make([]error, len(nodes))
-	var asking sync.WaitGroup
+	var asking contain.Group
 	for i, id := range nodes {
 		switch b := img.Broker(id); {
 		case id == a.NodeID && a.Replicas != nil:

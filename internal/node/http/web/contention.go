@@ -3,8 +3,9 @@ package web
 import (
 	"net/http"
 	"runtime"
-	"sync"
 	"time"
+
+	"chronik/internal/base/contain"
 )
 
 // The runtime samples contention only on request, because that costs CPU time at each wait. Its
@@ -26,7 +27,7 @@ type sampler struct {
 	setRate func(int)
 
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		requests int
 	}
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"math"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/observe/auditlog"
 )
@@ -164,6 +166,9 @@ func (t ownTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	r.RemoteAddr = "127.0.0.1:0"
 	w := &bufferedResponse{header: http.Header{}, limit: math.MaxInt}
-	t.s.opts.Custom.Serve(w, r, CustomClient{s: t.s, r: r, who: &login{principal: t.principal}, own: true})
+	client := CustomClient{s: t.s, r: r, who: &login{principal: t.principal}, own: true}
+	if err := contain.Run(func() { t.s.opts.Custom.Serve(w, r, client) }); err != nil {
+		return nil, errors.Join(err, r.Body.Close())
+	}
 	return &http.Response{StatusCode: cmp.Or(w.status, http.StatusOK), Header: w.header, Body: io.NopCloser(&w.body)}, r.Body.Close()
 }

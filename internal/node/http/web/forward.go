@@ -10,15 +10,14 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
-	"runtime/debug"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -121,16 +120,10 @@ func (c Client) Get(ctx context.Context, node kafka.BrokerID, pathAndQuery strin
 }
 
 // getHere returns the status and the body of a response, as ClientGet encodes them.
-func (n *Node) getHere(ctx context.Context, client inproc.Client, request []byte) (_ []byte, err error) {
+func (n *Node) getHere(ctx context.Context, client inproc.Client, request []byte) ([]byte, error) {
 	body := kbin.Reader{Src: request}
 	limited := body.Bool()
 	pathAndQuery := string(body.Src)
-	defer func() { // as net/http does: a handler's panic must not stop the node
-		if p := recover(); p != nil {
-			n.server.opts.Logger.Error("forwarded request failed", "path", Clip(pathAndQuery), "panic", p, "stack", string(debug.Stack()))
-			err = errors.New("the request has failed; the node's log has the reason")
-		}
-	}()
 	if get := n.PeerOnly[pathAndQuery]; get != nil {
 		body, err := json.Marshal(get())
 		return append(kbin.AppendInt16(nil, http.StatusOK), body...), err
@@ -149,9 +142,9 @@ func (n *Node) getHere(ctx context.Context, client inproc.Client, request []byte
 	}
 	r.RemoteAddr = netip.AddrPortFrom(client.Remote, 0).String()
 	w := &bufferedResponse{header: http.Header{}, limit: inproc.BytesMax}
-	n.server.http.Handler.ServeHTTP(w, r)
-	if w.err != nil {
-		return nil, w.err
+	err = n.server.serveContained(w, r)
+	if err = cmp.Or(w.err, err); err != nil {
+		return nil, err
 	}
 	return append(kbin.AppendInt16(nil, int16(cmp.Or(w.status, http.StatusOK))), w.body.Bytes()...), nil
 }
@@ -216,7 +209,7 @@ func AskLive[T any](r *Request, path string, local func(context.Context) T) (
 	if n.Unreachable != nil {
 		lost = n.Unreachable()
 	}
-	var calls sync.WaitGroup
+	var calls contain.Group
 	for i, b := range brokers {
 		if b.Fenced {
 			errs[i] = errors.New("it is down")

@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 )
 
@@ -203,7 +204,7 @@ const (
 
 type loginLimit struct {
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		budgets map[budgetKey]*budget
 	}
 }

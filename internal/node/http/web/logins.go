@@ -15,12 +15,12 @@ import (
 	"net/netip"
 	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/textfile"
 	"chronik/internal/cluster/metadata"
@@ -201,7 +201,7 @@ func (s *Server) provePassword(ctx context.Context, user, password string) *logi
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var accepted atomic.Pointer[login]
-	var checks sync.WaitGroup
+	var checks contain.Group
 	for _, users := range s.opts.Passwords {
 		checks.Go(func() {
 			if proof, grant, err := users.ProvePassword(ctx, user, password); err == nil {
@@ -220,7 +220,7 @@ func (s *Server) provePassword(ctx context.Context, user, password string) *logi
 // their password with each request, and a check takes milliseconds by design.
 type verifiedPasswords struct {
 	mu struct {
-		sync.RWMutex
+		contain.RWMutex
 		offset metadata.Offset
 		byUser map[string]verifiedPassword
 	}

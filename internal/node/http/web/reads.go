@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 )
 
@@ -376,11 +377,14 @@ func (c *caller) while(permitted func() bool) {
 	}
 	var check func()
 	check = func() {
-		switch {
-		case c.ctx.Err() != nil:
-		case permitted():
+		if c.ctx.Err() != nil {
+			return
+		}
+		still := false
+		_ = contain.Run(func() { still = permitted() }) // a panic ends the request
+		if still {
 			time.AfterFunc(accessCheck, check)
-		default:
+		} else {
 			c.end()
 		}
 	}

@@ -123,14 +123,22 @@ func (s *Server) routes(features []Feature) []Route {
 // serveRoutes passes a request to the routes of the current Node.
 func (s *Server) serveRoutes(w http.ResponseWriter, r *http.Request) {
 	n := s.node.Load()
-	for _, f := range n.features {
-		if d := f.Dialect; d != nil && d.Serves(r.URL.Path) {
-			if w = (dialectWriter{w, d}); d.Normalize != nil {
-				r = d.Normalize(r)
-			}
+	if d := n.dialectOf(r); d != nil {
+		if w = (dialectWriter{w, d}); d.Normalize != nil {
+			r = d.Normalize(r)
 		}
 	}
 	n.routes().ServeHTTP(w, r)
+}
+
+// dialectOf returns the dialect of a request's path; nil for none.
+func (n *Node) dialectOf(r *http.Request) *Dialect {
+	for _, f := range n.features {
+		if d := f.Dialect; d != nil && d.Serves(r.URL.Path) {
+			return d
+		}
+	}
+	return nil
 }
 
 func (n *Node) mux() http.Handler {

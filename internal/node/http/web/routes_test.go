@@ -29,7 +29,13 @@ import (
 // it, because package web cannot import them.
 var Features func(*Node) []Feature
 
-func attach(s *Server, n *Node) { s.Attach(n, Features(n)...) }
+func attach(s *Server, n *Node) {
+	features := Features(n)
+	for i := range features {
+		features[i].Metrics = nil // they need the services of a node that serves
+	}
+	s.Attach(n, features...)
+}
 
 // versioned returns the routes below /v1 and /iceberg/v1, as method and path.
 func versioned() (all [][2]string) {

@@ -28,6 +28,7 @@ import (
 	"chronik/internal/base/chans"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/service"
@@ -124,6 +125,7 @@ type Server struct {
 	listener net.Listener
 	loopback bool // only this machine reaches the listener
 	http     *http.Server
+	handle   http.Handler // called by serveContained
 	running  service.Group
 	closing  context.Context // set by Run; canceled by Shutdown, which ends the event streams
 	origins  *http.CrossOriginProtection
@@ -177,8 +179,9 @@ func New(opts Options) (*Server, error) {
 	}
 	s.collect = s.collectAll
 	s.metrics = sync.OnceValue(func() http.Handler { return metrics.Handler(opts.Version, opts.Logger, s.collect) })
+	s.handle = s.handler()
 	s.http = &http.Server{
-		Handler:           s.handler(),
+		Handler:           http.HandlerFunc(s.serveClient),
 		ConnState:         s.watchHandshake,
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       requestMax,
@@ -348,7 +351,7 @@ func (s *Server) collectAll(out metrics.Samples) {
 	s.refusals.samples(out)
 	for _, f := range n.features {
 		if f.Metrics != nil {
-			f.Metrics(out)
+			_ = contain.Run(func() { f.Metrics(out) }) // the other features have the count of panics
 		}
 	}
 }

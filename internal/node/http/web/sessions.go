@@ -7,13 +7,12 @@ import (
 	"errors"
 	"maps"
 	"net/http"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
@@ -246,14 +245,6 @@ func (v *visitor) ReadOnly() string {
 }
 
 func (v *visitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	defer func() {
-		if p := recover(); p != nil {
-			if p != http.ErrAbortHandler {
-				v.opts.Logger.Error("request of the console failed", "path", Clip(r.URL.Path), "panic", p, "stack", string(debug.Stack()))
-			}
-			panic(http.ErrAbortHandler) // the response is incomplete
-		}
-	}()
 	v.routes.ServeHTTP(w, v.asVisitor(r))
 }
 
@@ -322,7 +313,7 @@ func logoutsOf(principal string) metadata.Resource {
 // ownLogouts are the logouts at this node that the cluster has not recorded.
 type ownLogouts struct {
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		byPrincipal map[string]logouts
 	}
 }

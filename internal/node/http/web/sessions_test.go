@@ -1,9 +1,7 @@
 package web
 
 import (
-	"bytes"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -64,17 +62,12 @@ func TestLiveViewEndsWithSession(t *testing.T) {
 // The first page loads the lags in another goroutine.
 func TestPanicBehindConsole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
 		s := guardedServer(t)
-		s.opts.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		r, w := httptest.NewRequest(http.MethodGet, "http://127.0.0.1"+console.Path, nil), httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer token-of-alice-20-bytes")
-		s.withConsole(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a bug") })).ServeHTTP(w, r)
-		if page := w.Body.String(); !strings.Contains(page, "The request has failed") || strings.Contains(page, "a bug") {
+		s.withConsole(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(testkit.Injected) })).ServeHTTP(w, r)
+		if page := w.Body.String(); !strings.Contains(page, "Internal error") || strings.Contains(page, testkit.Injected) {
 			t.Errorf("the page: %s", page)
-		}
-		if !strings.Contains(log.String(), `path=/v1/consumer-groups panic="a bug"`) {
-			t.Errorf("the log: %s", &log)
 		}
 	})
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"chronik/internal/base/chans"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
@@ -21,7 +21,7 @@ const barrierMillis = 2000
 // controller, a connection full of requests that each need such a wait would otherwise sit through
 // every timeout.
 type barriers struct {
-	mu     sync.Mutex
+	mu     contain.Mutex
 	failed time.Time
 }
 
@@ -40,8 +40,9 @@ func (h *Handlers) barrier(ctx context.Context) error {
 	ctx, cancel := h.within(ctx, barrierMillis)
 	defer cancel()
 	if err := h.Store.Barrier(ctx); err != nil {
+		now := h.Clock.Now()
 		h.barriers.mu.Lock()
-		h.barriers.failed = h.Clock.Now()
+		h.barriers.failed = now
 		h.barriers.mu.Unlock()
 		return kafka.ErrRequestTimedOut.With("metadata may be stale, no barrier: %v", err)
 	}
@@ -78,7 +79,7 @@ func (h *Handlers) partition(topic string, index int32) (*replica.Partition, err
 // barrierOnce waits for current metadata ([Handlers.barrier]) at most once for a request, however
 // many partitions it names. It can be used concurrently.
 type barrierOnce struct {
-	mu sync.Mutex
+	mu contain.Mutex
 	// done is closed when the wait has ended; nil before it starts. Unlike a sync.Once, a channel
 	// can be awaited on a simulated clock.
 	done chan struct{}
@@ -205,13 +206,13 @@ const changesAtOnce = 64
 
 // concurrently calls change for 0 to n-1 and waits for all.
 func concurrently(n int, change func(i int)) {
-	var changes sync.WaitGroup
+	var changes contain.Group
 	slots := make(chans.Semaphore, changesAtOnce)
 	for i := range n {
 		slots.Take()
 		changes.Go(func() {
+			defer slots.Release()
 			change(i)
-			slots.Release()
 		})
 	}
 	changes.Wait()

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
 )
@@ -39,7 +40,12 @@ func (h *Handlers) fetch(_ context.Context, r *Request) Reply {
 		if err != nil {
 			return f.encode(kafka.CodeOf(err), noSession)
 		}
-		return f.run(ctx, r.Fetchable)
+		var response Response
+		if err := contain.Run(func() { response = f.run(ctx, r.Fetchable) }); err != nil {
+			releaseRecords(f.entries) // or their segments would stay open
+			panic(err)
+		}
+		return response
 	}
 }
 

@@ -3,11 +3,11 @@ package kafkaapi
 import (
 	"context"
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/pace"
 )
 
@@ -50,7 +50,7 @@ type backlogs struct {
 	delayed atomic.Int64 // sum of the delays, in nanoseconds
 
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		at      time.Time // start of the period in which the write rate is being measured
 		written int64     // bytes written to the node's logs at that time
 		rate    float64   // write rate in the previous period, in bytes per second

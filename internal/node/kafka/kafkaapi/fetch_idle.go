@@ -3,11 +3,11 @@ package kafkaapi
 import (
 	"cmp"
 	"slices"
-	"sync"
 	"time"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/chans"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
@@ -55,7 +55,7 @@ func (f *fetch) basis() fetchBasis {
 // wakeups has the partitions that woke since their session last looked. Replicas take its mutex
 // while they hold their own, so nothing is called under it.
 type wakeups struct {
-	sync.Mutex
+	contain.Mutex
 	partitions []*sessionPartition
 	signal     chan<- struct{} // of the session's newest request
 }

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
@@ -53,8 +53,8 @@ type fetchSession struct {
 	slot      sessionSlot
 	wakeups   wakeups
 
-	mu                 sync.Mutex // guards the following fields; taken before a replica's mutex
-	epoch              int32      // the epoch that the next request must have
+	mu                 contain.Mutex // guards the following fields; taken before a replica's mutex
+	epoch              int32         // the epoch that the next request must have
 	closed             bool
 	partitions         map[fetchKey]*sessionPartition
 	turns              uint64    // the highest turn of a partition

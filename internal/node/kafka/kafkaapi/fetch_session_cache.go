@@ -3,9 +3,9 @@ package kafkaapi
 import (
 	"math"
 	"math/rand/v2"
-	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 )
 
@@ -21,7 +21,7 @@ const (
 // all sessions. Its mutex is not held for work that grows with a session's partitions.
 type fetchSessions struct {
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		byID       map[int32]*fetchSession
 		partitions int // number of partitions in all sessions together
 	}
@@ -64,10 +64,10 @@ func (c *fetchSessions) drop(id int32, principal string) {
 	if s == nil {
 		return
 	}
+	defer s.close() // after the cache is unlocked
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.removeLocked(s)
-	c.mu.Unlock()
-	s.close()
 }
 
 func (c *fetchSessions) removeLocked(s *fetchSession) {

@@ -1,8 +1,7 @@
 package kafkaapi
 
 import (
-	"sync"
-
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/replica"
@@ -23,7 +22,7 @@ const (
 
 // connProducer is what a connection remembers of the producer that uses it.
 type connProducer struct {
-	sync.Mutex
+	contain.Mutex
 	running  kafka.ProducerID // the last producer that was admitted, if admitted is set
 	admitted bool
 }

@@ -3,12 +3,12 @@ package kafkaapi
 import (
 	"hash/maphash"
 	"maps"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -143,7 +143,7 @@ const (
 // refusals are the refusals of a node, in shards so that connections seldom wait for each other.
 // The zero value is ready to use.
 type refusals [refusalShards]struct {
-	sync.Mutex
+	contain.Mutex
 	byStream map[uint64]refusedRun
 	// incompleteUntil is set when refusals are dropped early. Until then, any batch may be behind
 	// one of them.

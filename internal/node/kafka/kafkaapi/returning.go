@@ -4,11 +4,12 @@ import (
 	"hash/fnv"
 	"math"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/contain"
 )
 
 // Two libraries keep a stale coordinator when they return after all brokers were down. No error
@@ -94,7 +95,7 @@ func (c *Conn) IdleLimit(usual time.Duration) time.Duration {
 // offsetSenders are the pairs of a transactional ID and a group that this node has watched. Without
 // them, a slow application would lose its connection in every transaction.
 type offsetSenders struct {
-	sync.Mutex
+	contain.Mutex
 	byHash map[uint64]*hangWatch
 }
 

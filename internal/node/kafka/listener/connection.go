@@ -45,6 +45,7 @@ type connection struct {
 	clientID string
 	shownID  atomic.Pointer[string] // clientID, for other goroutines
 	quotas   *quota.Client
+	panicked bool          // a handler has panicked, so no more requests are read
 	session  *auth.Session // nil on a listener without SASL
 
 	current    *inflight    // taken from the queue; its reply has not run
@@ -90,6 +91,7 @@ type inflight struct {
 	quotas        *quota.Client       // nil without quotas
 	throttle      time.Duration       // time that the client must wait
 	bare          bool                // the response is a SASL token without a Kafka header
+	panicked      bool                // the handler or the reply has panicked, so the memory is not reused
 	produce       kmsg.ProduceRequest // request.Body points here for Produce, so that the memory is reused
 }
 

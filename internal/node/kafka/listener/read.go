@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/wire"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/kafka/kafkaapi"
@@ -53,13 +54,13 @@ func (c *connection) readLoop() {
 			c.frame.Release()
 			continue
 		}
-		if err := c.accept(); err != nil {
+		if err := contain.Do(c.accept); err != nil {
 			c.refuse(err)
 			c.frame.Release()
 			c.done.Add(1)
 			return
 		}
-		if c.session != nil && c.session.Failed() {
+		if c.panicked || c.session != nil && c.session.Failed() {
 			return
 		}
 	}
@@ -167,11 +168,8 @@ func (c *connection) accept() error {
 		return err
 	}
 	c.charge(it, size)
-	if c.session != nil && isSASL(h.Key) {
-		it.reply = c.authenticate(&it.request)
-	} else {
-		it.reply = c.server.opts.Handlers.Dispatch(c.ctx, &it.request)
-		c.chargeTime(it)
+	if contain.Run(func() { c.dispatch(it) }) != nil {
+		c.failDispatch(it)
 	}
 	if held {
 		it.reply = c.afterHold(it.request.ClientID, it.reply)
@@ -186,6 +184,16 @@ func (c *connection) accept() error {
 	}
 	c.enqueue(it)
 	return nil
+}
+
+// dispatch runs the first half of a request, and sets its reply.
+func (c *connection) dispatch(it *inflight) {
+	if c.session != nil && isSASL(it.key) {
+		it.reply = c.authenticate(&it.request)
+		return
+	}
+	it.reply = c.server.opts.Handlers.Dispatch(c.ctx, &it.request)
+	c.chargeTime(it)
 }
 
 // decode decodes a request that has passed wire.Check.
@@ -204,7 +212,7 @@ func (c *connection) decode(it *inflight, h *wire.Header, cost wire.Cost) error 
 	if h.Key == produceKey { // a decoded Produce request's strings point into c.frame, as its records do
 		read, keepsFrame = it.produce.UnsafeReadFrom, true
 	}
-	if err := read(h.Body); err != nil {
+	if err := contain.Do(func() error { return read(h.Body) }); err != nil {
 		it.releaseDecoded()
 		return err
 	}
@@ -286,7 +294,7 @@ func (s *Server) newInflight(key int16) *inflight {
 func (s *Server) recycle(it *inflight) {
 	it.frame.Release()
 	it.releaseDecoded()
-	if it.request.Body != kmsg.Request(&it.produce) {
+	if it.panicked || it.request.Body != kmsg.Request(&it.produce) {
 		return
 	}
 	topics := it.produce.Topics

@@ -87,7 +87,7 @@ func (c *connection) unsupported(it *inflight, h *wire.Header) ([]byte, error) {
 		echo(reflect.ValueOf(request).Elem(), reflect.ValueOf(response).Elem())
 	}
 	success := response.AppendTo(nil)
-	setErrors(reflect.ValueOf(response).Elem())
+	setErrors(reflect.ValueOf(response).Elem(), kafka.ErrUnsupportedVersion.Code)
 	body := response.AppendTo(nil)
 	if bytes.Equal(body, success) {
 		it.releaseDecoded()
@@ -138,15 +138,15 @@ func identify(from, to reflect.Value) {
 }
 
 // setErrors sets every error code.
-func setErrors(v reflect.Value) {
+func setErrors(v reflect.Value, code int16) {
 	for i := range v.NumField() {
 		field := v.Field(i)
 		switch {
 		case v.Type().Field(i).Name == "ErrorCode" && field.Kind() == reflect.Int16:
-			field.SetInt(int64(kafka.ErrUnsupportedVersion.Code))
+			field.SetInt(int64(code))
 		case field.Kind() == reflect.Slice && field.Type().Elem().Kind() == reflect.Struct:
 			for j := range field.Len() {
-				setErrors(field.Index(j))
+				setErrors(field.Index(j), code)
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/wire"
 	"chronik/internal/node/kafka/kafkaapi"
 )
@@ -22,8 +23,8 @@ func (c *connection) respond(it *inflight) (last bool) {
 	var response kafkaapi.Response
 	c.work.on = it.timed()
 	c.awaitResponses(it)
-	if it.reply != nil {
-		response = it.reply(c.ctx)
+	if it.reply != nil && contain.Run(func() { response = it.reply(c.ctx) }) != nil {
+		response = it.internalError()
 	}
 	if it.key != alterCredentialsKey { // a user who removes their own credential still gets the response
 		c.endIfRevoked()
@@ -34,7 +35,9 @@ func (c *connection) respond(it *inflight) (last bool) {
 	switch {
 	case c.broken.Load():
 	case response.Message != nil:
-		c.encode(it, response.Message)
+		if contain.Run(func() { c.encode(it, response.Message) }) != nil {
+			c.abort() // the output ends with a part of the response
+		}
 	case response.Payload != nil:
 		c.sendPayload(it, response.Payload)
 	default:

@@ -7,10 +7,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
@@ -41,7 +41,7 @@ const checkPause = 30 * time.Second
 // elsewhere. The zero value is ready, and safe for concurrent use.
 type Checker struct {
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		seen map[problemKey]sighting
 	}
 }

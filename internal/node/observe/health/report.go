@@ -101,6 +101,8 @@ var (
 		"Synchronize the clocks, for example with NTP. Until then, records expire by the majority's time, or by the earlier of two clocks.", ""}
 	ClockUnchecked = Kind{"clock_unchecked", api.HealthWarning, "Node {node} cannot compare its clock with other nodes'", false,
 		"Start the other nodes, or remove those that are lost; until then, nothing expires on this node.", "chronik cluster status"}
+	Panicked = Kind{"panic", api.HealthWarning, "A bug has ended requests or jobs on node {node}", false,
+		"Report the bug, with the stack from the node's log. Jobs are retried. This notice ends an hour after the last panic.", ""}
 	IgnoresRules = Kind{"acls_ignored", api.HealthWarning, "Node {node} ignores the cluster's ACLs", false,
 		"Set acl=true on the node, and restart it.", ""}
 	Unapplied = Kind{"apply_file", api.HealthWarning, "Node {node} has not applied all of apply.file", false,

@@ -3,10 +3,10 @@ package lag
 import (
 	"context"
 	"maps"
-	"sync"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/observe/history"
 )
@@ -35,7 +35,7 @@ type HistoryOptions struct {
 type History struct {
 	o  HistoryOptions
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		groups map[string]*series // nil while no goroutine samples
 	}
 }
@@ -62,7 +62,7 @@ func (h *History) Watch(groups ...api.GroupSummary) {
 	for i := range groups {
 		if h.mu.groups == nil {
 			h.mu.groups = map[string]*series{}
-			h.o.Go(h.run)
+			h.o.Go(contain.Restarting(h.o.Clock, h.run))
 		}
 		name := groups[i].ExactName()
 		if h.mu.groups[name] == nil {
@@ -129,14 +129,18 @@ func (h *History) run(ctx context.Context) {
 		if len(wanted) == 0 {
 			return
 		}
-		measured, now := h.o.Measure(ctx, wanted), h.o.Clock.Now()
-		h.mu.Lock()
-		for i := range measured {
-			if s := h.mu.groups[measured[i].ExactName()]; s != nil {
-				s.add(now, &measured[i])
-			}
+		h.record(h.o.Measure(ctx, wanted))
+	}
+}
+
+func (h *History) record(measured []api.GroupSummary) {
+	now := h.o.Clock.Now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for i := range measured {
+		if s := h.mu.groups[measured[i].ExactName()]; s != nil {
+			s.add(now, &measured[i])
 		}
-		h.mu.Unlock()
 	}
 }
 

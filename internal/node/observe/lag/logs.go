@@ -6,9 +6,9 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
@@ -51,7 +51,7 @@ func Find(ctx context.Context, img *metadata.Image, finder Finder, now time.Time
 		}
 	}
 	l := &Logs{img: img, finder: finder, skipped: map[bounds.Span]int64{}}
-	var queues sync.WaitGroup // ask concurrently, so that a leader that is down delays the request only once
+	var queues contain.Group // ask concurrently, so that a leader that is down delays the request only once
 	if slices.ContainsFunc(views, func(v group.View) bool { return len(v.Shares) > 0 }) {
 		queues.Go(func() { l.queues = findQueues(ctx, finder.Shares, views, now) })
 	}

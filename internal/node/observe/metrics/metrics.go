@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"chronik/internal/base/contain"
 )
 
 // Collector adds the metrics of one feature to a scrape. It must not wait for long.
@@ -18,8 +20,12 @@ type Collector func(Samples)
 // change with topics and connections.
 func (c Collector) Describe(chan<- *prometheus.Desc) {}
 
-// Collect implements [prometheus.Collector].
-func (c Collector) Collect(out chan<- prometheus.Metric) { c(Samples{out: out}) }
+// Collect implements [prometheus.Collector]. The library calls it in a goroutine of its own.
+func (c Collector) Collect(out chan<- prometheus.Metric) {
+	if err := contain.Run(func() { c(Samples{out: out}) }); err != nil {
+		out <- prometheus.NewInvalidMetric(prometheus.NewInvalidDesc(err), err)
+	}
+}
 
 // Samples receives the samples of one scrape. Labels are name, value, name, value, and so on.
 type Samples struct {

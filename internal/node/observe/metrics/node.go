@@ -25,10 +25,12 @@ type Node struct {
 	Budgets      []*budget.Budget
 	Now          func() time.Time
 	ClockSkew    func() time.Duration
+	Panics       func() int64
 }
 
 // Collect is a [Collector].
 func (n Node) Collect(out Samples) {
+	out.Counter("chronik_panics_total", "Requests and background jobs that a bug has ended while the node kept running. The log has the stacks.", n.Panics())
 	serverSamples(out, n.Listener.Stats())
 	storeSamples(out, n.Store.Stats())
 	for _, b := range n.Budgets {

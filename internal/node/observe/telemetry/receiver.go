@@ -5,12 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
@@ -49,7 +49,7 @@ type Receiver struct {
 	decoders                chans.Semaphore
 
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		instances map[instanceKey]*instance
 		users     map[string]usage // each principal's use of the limits on clients and series
 		swept     time.Time

@@ -2,8 +2,8 @@ package traffic
 
 import (
 	"strings"
-	"sync"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 )
 
@@ -12,7 +12,7 @@ const delayedMax = 100
 
 // delayedBatches counts the batches of a topic that waited for the bucket since the last sample.
 type delayedBatches struct {
-	mu         sync.Mutex
+	mu         contain.Mutex
 	byProducer map[Producer]*Batches
 }
 

@@ -6,10 +6,10 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/observe/history"
@@ -32,7 +32,7 @@ type Rates struct {
 	exists  func(kafka.TopicID) bool
 	clock   clock.Clock
 	mu      struct {
-		sync.Mutex
+		contain.Mutex
 		samples *history.Ring[totals]
 		sampled time.Time   // the time of the last sample
 		steps   []topicStep // the oldest first; elements are never overwritten

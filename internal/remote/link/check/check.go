@@ -16,6 +16,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/compat"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/login"
@@ -119,7 +120,7 @@ func (c *inspection) run(ctx context.Context, more ...func(context.Context) find
 	ctx, cancel := context.WithTimeout(ctx, target.InspectMax)
 	defer cancel()
 	c.report(c.checkNames())
-	var running sync.WaitGroup
+	var running contain.Group
 	for _, check := range append(more, c.checkNodes, c.checkGroupsLeft, c.checkAccess, c.checkQuotas, c.checkSchemas) {
 		running.Go(func() { c.report(check(ctx)) })
 	}
@@ -397,7 +398,7 @@ func checkVersions(v *kversion.Versions) (found finding.List) {
 func (c *inspection) checkNodes(ctx context.Context) (found finding.List) {
 	p := &target.Probe{Link: c.Link.Name, Seeds: c.Link.Bootstrap, Brokers: c.catalog.Addresses, Cluster: c.catalog.ClusterID, OwnLogin: c.Source.Link.Login == source.OwnLogin(c.Link.Name)}
 	var mu sync.Mutex
-	var asked sync.WaitGroup
+	var asked contain.Group
 	for b := range c.Store.Image().Brokers() {
 		if b.ID == c.NodeID {
 			continue

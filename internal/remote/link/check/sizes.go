@@ -9,7 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/rangeread"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/finding"
 	"chronik/internal/remote/link/source"
@@ -196,33 +198,37 @@ func (c *inspection) sample(ctx context.Context, from []source.Position, ends ma
 	}
 	var mu sync.Mutex
 	var total int64
-	var reading sync.WaitGroup
+	var reading contain.Group
 	samples = map[string]sampled{}
 	for leader, queue := range c.catalog.ByLeader(from) {
+		// add counts a response, and reports whether the budget allows another.
+		add := func(parts []rangeread.Result, asked []source.Position) bool {
+			mu.Lock()
+			defer mu.Unlock()
+			for i, part := range parts {
+				at := asked[i]
+				s, next := samples[at.Topic], at.Offset
+				total += int64(len(part.RecordBatches))
+				var converted int
+				part.RecordBatches, converted, _ = source.WholeBatches(c.Codecs, part.RecordBatches) // invalid batches are reported later, when they are copied
+				for w := part.Batches(); w.Next(); {
+					s.bytes, next = s.bytes+int64(len(w.Batch)), w.NextOffset()
+				}
+				if next > at.Offset {
+					samples[at.Topic] = sampled{s.bytes, s.offsets + int64(next-at.Offset), s.converted + int64(converted)}
+				}
+				if next > at.Offset && next < ends[at.Name] {
+					queue = append(queue, source.Position{Name: at.Name, Offset: next})
+				}
+			}
+			return total < budget
+		}
 		reading.Go(func() {
 			for more := true; more && len(queue) > 0; {
 				asked := queue[:min(len(queue), 32)]
 				parts, err := c.Source.FetchOnce(ctx, leader, asked, int32(min(512<<10, max(16<<10, budget/32))))
 				queue = queue[len(asked):]
-				mu.Lock()
-				for i, part := range parts {
-					at := asked[i]
-					s, next := samples[at.Topic], at.Offset
-					total += int64(len(part.RecordBatches))
-					var converted int
-					part.RecordBatches, converted, _ = source.WholeBatches(c.Codecs, part.RecordBatches) // invalid batches are reported later, when they are copied
-					for w := part.Batches(); w.Next(); {
-						s.bytes, next = s.bytes+int64(len(w.Batch)), w.NextOffset()
-					}
-					if next > at.Offset {
-						samples[at.Topic] = sampled{s.bytes, s.offsets + int64(next-at.Offset), s.converted + int64(converted)}
-					}
-					if next > at.Offset && next < ends[at.Name] {
-						queue = append(queue, source.Position{Name: at.Name, Offset: next})
-					}
-				}
-				more = err == nil && total < budget && c.Clock.Now().Sub(began) < sampleTime
-				mu.Unlock()
+				more = add(parts, asked) && err == nil && c.Clock.Now().Sub(began) < sampleTime
 			}
 		})
 	}

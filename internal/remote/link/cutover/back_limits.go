@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/record"
 	"chronik/internal/remote/link/compare"
 	"chronik/internal/remote/link/finding"
@@ -117,11 +118,11 @@ func (c *steps) checkRecords(status *target.Status, catalog *source.Catalog, top
 		group.SetLimit(partitionsAtOnce)
 		for i, d := range all {
 			d.own.To = status.Partitions[d.own.Name].LastStable
-			group.Go(func() (err error) {
+			group.Go(contain.Func(func() (err error) {
 				found[i], err = d.rehearse(reading)
 				d.own, d.sent = compare.Cursor{}, compare.Cursor{} // frees their buffers
 				return err
-			})
+			}))
 		}
 		if err := group.Wait(); err != nil {
 			return err

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -80,7 +81,7 @@ func (c *steps) sendAll(ctx context.Context, j *job, status *target.Status, cata
 	group.SetLimit(partitionsAtOnce)
 	for _, d := range all {
 		d.groups = offsets[d.own.Name]
-		group.Go(func() error { return d.run(sending) })
+		group.Go(contain.Func(func() error { return d.run(sending) }))
 	}
 	if err := group.Wait(); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/service"
 	"chronik/internal/cluster/metadata"
@@ -277,7 +278,7 @@ var errRuns = errors.New("in progress")
 type jobs struct {
 	working sync.WaitGroup
 	running atomic.Int32
-	mu      sync.Mutex
+	mu      contain.Mutex
 	byKey   map[string]*job
 	stopped bool
 }
@@ -359,7 +360,7 @@ func (all *jobs) startLocked(clk clock.Clock, key string, work func(context.Cont
 	all.running.Add(1)
 	all.working.Go(func() {
 		defer service.Start(ctx, func(ctx context.Context) {
-			j.err = work(ctx, j)
+			j.err = contain.Do(func() error { return work(ctx, j) })
 			all.running.Add(-1)
 			close(j.done)
 		})()
@@ -377,11 +378,11 @@ func (all *jobs) startLocked(clk clock.Clock, key string, work func(context.Cont
 // StopJobs cancels all jobs, and waits for them.
 func (s *Runner) StopJobs() {
 	all := &s.jobs
+	defer all.working.Wait()
 	all.mu.Lock()
+	defer all.mu.Unlock()
 	all.stopped = true
 	for _, j := range all.byKey {
 		j.cancel()
 	}
-	all.mu.Unlock()
-	all.working.Wait()
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -96,7 +97,7 @@ func (c *steps) compareAll(ctx context.Context, j *job, again compare.Depth) err
 	group.SetLimit(partitionsAtOnce)
 	for i := range all {
 		if all[i].Difference == "" {
-			group.Go(func() error { return compare.Partition(comparing, here, there, &all[i], known[i], again) })
+			group.Go(contain.Func(func() error { return compare.Partition(comparing, here, there, &all[i], known[i], again) }))
 		}
 	}
 	if err := group.Wait(); err != nil {

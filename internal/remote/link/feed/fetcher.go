@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
@@ -43,7 +44,7 @@ type Fetcher struct {
 	adopted *metadata.Image
 
 	mu struct {
-		sync.Mutex
+		contain.Mutex
 		partitions map[kafka.TopicPartition]*partition
 		sessions   map[kafka.BrokerID]*session
 		rate       pace.Rate // this node's share of the link's rate limit
@@ -68,12 +69,16 @@ func (f *Fetcher) Wake() { chans.Signal(f.wake) }
 // Run fetches until ctx ends.
 func (f *Fetcher) Run(ctx context.Context, src *source.Client) {
 	defer f.working.Wait() // sessions give their partitions back when they end
+	contain.Restarting(f.s.Clock, func(ctx context.Context) { f.run(ctx, src) })(ctx)
+}
+
+func (f *Fetcher) run(ctx context.Context, src *source.Client) {
 	for ctx.Err() == nil {
 		pause := idlePause
 		complete := f.adopt(f.s.Store.Image())
 		due, waiting := f.schedule(ctx)
 		if len(due) > 0 {
-			f.note(ctx, "fetch", f.prepare(ctx, src, due))
+			f.note(ctx, "fetch", f.prepareContained(ctx, src, due))
 		}
 		f.note(ctx, "report to the controller", f.report(ctx))
 		if !complete || waiting || len(due) > 0 {
@@ -83,6 +88,25 @@ func (f *Fetcher) Run(ctx context.Context, src *source.Client) {
 			pace.SleepOrWake(ctx, f.s.Clock, pause, f.wake)
 		}
 	}
+}
+
+// prepareContained calls prepare. After a panic it takes the partitions one by one, so that only
+// those that cause it have to wait.
+func (f *Fetcher) prepareContained(ctx context.Context, src *source.Client, due []*partition) error {
+	err := contain.Do(func() error { return f.prepare(ctx, src, due) })
+	if !errors.Is(err, contain.ErrPanic) {
+		return err
+	}
+	if len(due) > 1 {
+		for i := range due {
+			_ = f.prepareContained(ctx, src, due[i:i+1]) // the partition has the error
+		}
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.failLocked(due[0], err)
+	return err
 }
 
 // adopt makes the fetcher's set of partitions match the image. The result is false if a replica has
@@ -178,13 +202,15 @@ func (f *Fetcher) startTrimLocked(ctx context.Context, p *partition, start kafka
 	skips := p.beginAt != kafka.NoOffset
 	f.working.Go(func() {
 		var report *metadata.LinkReport
-		var err error
-		if skips {
-			report, err = p.skip(start)
-		}
-		if report == nil && err == nil {
-			err = p.raiseStart(ctx, start)
-		}
+		err := contain.Do(func() (err error) {
+			if skips {
+				report, err = p.skip(start)
+			}
+			if report != nil || err != nil {
+				return err
+			}
+			return p.raiseStart(ctx, start)
+		})
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.mu.trims--
@@ -240,9 +266,10 @@ func (f *Fetcher) report(ctx context.Context) error {
 					"from", int64(r.Skip.From), "to", int64(r.Skip.To))
 			}
 		}
+		retryAt := f.now().Add(target.RetryPause)
 		f.mu.Lock()
 		for _, p := range chunk {
-			p.report, p.retryAt = nil, f.now().Add(target.RetryPause) // usually the report changes the link state, and a new partition replaces p
+			p.report, p.retryAt = nil, retryAt // usually the report changes the link state, and a new partition replaces p
 		}
 		f.mu.Unlock()
 	}
@@ -300,7 +327,7 @@ const speedSamples = 12
 
 // speedometer keeps recent samples of a fetcher's counters.
 type speedometer struct {
-	mu      sync.Mutex
+	mu      contain.Mutex
 	samples []speedSample // oldest first
 }
 
@@ -320,8 +347,9 @@ func (f *Fetcher) Totals() (bytes int64, speed target.Speed, offsetBytes float64
 // Measure samples the speed until ctx ends.
 func (f *Fetcher) Measure(ctx context.Context) {
 	ends, grown := map[kafka.TopicPartition]kafka.Offset{}, 0.0
-	for {
+	measure := func() speedSample {
 		f.mu.Lock()
+		defer f.mu.Unlock()
 		if len(ends) > len(f.mu.partitions) { // the node leads fewer partitions
 			clear(ends)
 		}
@@ -335,9 +363,10 @@ func (f *Fetcher) Measure(ctx context.Context) {
 				grown += float64(p.sourceEnd-before) * p.offsetBytes(usual)
 			}
 		}
-		sample := speedSample{f.now(), float64(f.mu.bytes), grown}
-		f.mu.Unlock()
-		f.speed.add(sample)
+		return speedSample{f.now(), float64(f.mu.bytes), grown}
+	}
+	for {
+		f.speed.add(measure())
 		if !clock.Sleep(ctx, f.s.Clock, f.s.Poll) {
 			return
 		}

@@ -12,7 +12,9 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
 	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -118,20 +120,16 @@ func (s *session) run(ctx context.Context) {
 			return
 		}
 		began := f.now()
-		resp, err := s.source.Broker(int(s.broker)).Request(ctx, req)
 		var pieces []piece
 		var size int
-		if err == nil {
-			pieces, size, err = s.receive(resp.(*kmsg.FetchResponse), began)
-		}
-		f.mu.Lock()
-		rate := f.mu.rate
-		if err != nil {
-			for _, t := range s.states {
-				f.failLocked(t.partition, fmt.Errorf("fetch from broker %d of the source: %w", s.broker, err))
+		err := contain.Do(func() error {
+			resp, err := s.source.Broker(int(s.broker)).Request(ctx, req)
+			if err == nil {
+				pieces, size, err = s.receive(resp.(*kmsg.FetchResponse), began)
 			}
-		}
-		f.mu.Unlock()
+			return err
+		})
+		rate := s.conclude(err)
 		if len(pieces) > 0 {
 			responses <- pieces
 		}
@@ -144,6 +142,18 @@ func (s *session) run(ctx context.Context) {
 			clock.Sleep(ctx, f.s.Clock, pause)
 		}
 	}
+}
+
+// conclude hands all partitions back if a fetch has failed, and returns the current rate limit.
+func (s *session) conclude(err error) pace.Rate {
+	s.f.mu.Lock()
+	defer s.f.mu.Unlock()
+	if err != nil {
+		for _, t := range s.states {
+			s.f.failLocked(t.partition, fmt.Errorf("fetch from broker %d of the source: %w", s.broker, err))
+		}
+	}
+	return s.f.mu.rate
 }
 
 // request returns the next request, or ends the session and returns nil.
@@ -211,7 +221,8 @@ func (s *session) appendAll(ctx context.Context, responses <-chan []piece) {
 	for pieces := range responses {
 		for i := range pieces {
 			p := &pieces[i]
-			s.settle(p, len(p.Batches), p.feed().AppendAged(p.CompactedRange, producerAges(p.Batches, s.f.now())))
+			err := contain.Do(func() error { return p.feed().AppendAged(p.CompactedRange, producerAges(p.Batches, s.f.now())) })
+			s.settle(p, len(p.Batches), err)
 			p.Batches = nil
 		}
 		if uncommitted = append(uncommitted, pieces); len(uncommitted) > uncommittedMax {
@@ -258,7 +269,10 @@ func (s *session) receive(resp *kmsg.FetchResponse, began time.Time) (pieces []p
 		for j := range t.Partitions {
 			a := arrived{FetchResponseTopicPartition: &t.Partitions[j], id: t.TopicID, topic: t.Topic}
 			if a.err = kerr.ErrorForCode(a.ErrorCode); a.err == nil {
-				a.batches, a.converted, a.err = source.WholeBatches(f.s.Codecs, a.RecordBatches)
+				a.err = contain.Do(func() (err error) {
+					a.batches, a.converted, err = source.WholeBatches(f.s.Codecs, a.RecordBatches)
+					return err
+				})
 			}
 			all, size = append(all, a), size+len(a.RecordBatches)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/finding"
@@ -65,7 +66,9 @@ func (c *Copier) Discover(ctx context.Context) (problems []string, left finding.
 	group.SetLimit(target.ChangesMax) // concurrent commands share one entry of the metadata log
 	for i := range plan.Follow {
 		group.Go(func() error {
-			errs[i] = c.Change(ctx, metadata.ChangeLink{Link: c.Link.Name, Reason: "as in the source of link " + c.Link.Name, Follow: &plan.Follow[i]}, false)
+			errs[i] = contain.Do(func() error {
+				return c.Change(ctx, metadata.ChangeLink{Link: c.Link.Name, Reason: "as in the source of link " + c.Link.Name, Follow: &plan.Follow[i]}, false)
+			})
 			return nil
 		})
 	}

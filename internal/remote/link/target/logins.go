@@ -13,10 +13,10 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/login"
 	"chronik/internal/base/pace"
@@ -39,7 +39,7 @@ type Logins struct {
 	*Options
 	tokens *login.Tokens
 	// changing is read-locked from the time a login is saved until the link refers to it.
-	changing sync.RWMutex
+	changing contain.RWMutex
 }
 
 const (
@@ -185,10 +185,14 @@ func (g *Logins) Sweep(ctx context.Context, changed <-chan struct{}) {
 	}
 }
 
-func (g *Logins) removeUnused(ctx context.Context) error {
+func (g *Logins) fileNames() ([]string, error) {
 	g.changing.Lock()
-	names, err := g.FS.ReadDir(g.Dir)
-	g.changing.Unlock()
+	defer g.changing.Unlock()
+	return g.FS.ReadDir(g.Dir)
+}
+
+func (g *Logins) removeUnused(ctx context.Context) error {
+	names, err := g.fileNames()
 	names = slices.DeleteFunc(names, func(name string) bool {
 		return !strings.HasSuffix(strings.TrimSuffix(name, vfs.TempSuffix), sentSuffix)
 	})

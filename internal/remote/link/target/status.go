@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -128,7 +129,7 @@ func (s *Cluster) Status(ctx context.Context, link string) (*Status, error) {
 	status := &Status{Image: img, Link: l, Bytes: map[kafka.BrokerID]int64{}, Speeds: map[kafka.BrokerID]Speed{}, Partitions: map[source.Name]PartitionStatus{}}
 	status.Notes = nextSteps(img, link)
 	var mu sync.Mutex
-	var asked sync.WaitGroup
+	var asked contain.Group
 	for b := range img.Brokers() {
 		if b.Fenced {
 			continue

@@ -8,11 +8,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
@@ -180,7 +180,7 @@ func (s *Cluster) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) 
 	parts := make([]*Survey, len(live))
 	var asked errgroup.Group
 	for i, b := range live {
-		asked.Go(func() (err error) {
+		asked.Go(contain.Func(func() (err error) {
 			if b.ID == s.NodeID {
 				parts[i], err = s.serveSurvey(ctx, peer.Identity{}, &r)
 			} else {
@@ -190,7 +190,7 @@ func (s *Cluster) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) 
 				return fmt.Errorf("ask node %d: %w", b.ID, err)
 			}
 			return nil
-		})
+		}))
 	}
 	if err := asked.Wait(); err != nil {
 		return nil, err
@@ -269,7 +269,7 @@ func (s *Cluster) probe(ctx context.Context, p *Probe) error {
 	addresses := slices.Concat(p.Seeds, p.Brokers)
 	errs := make([]error, len(addresses))
 	var login error
-	var tried sync.WaitGroup
+	var tried contain.Group
 	for i, address := range addresses {
 		tried.Go(func() {
 			if conn, err := s.Dial(ctx, "tcp", address); err != nil {

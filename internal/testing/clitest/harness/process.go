@@ -10,11 +10,13 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cli/exit"
 	sandbox "chronik/internal/cli/process"
@@ -44,7 +46,8 @@ func StartCommand(t *testing.T, args ...string) *Process {
 	}
 	p := &Process{Cmd: exec.Command(exe, args...)}
 	p.Cmd.Env = append(os.Environ(), "CHRONIK_TEST_MAIN=1", "CHRONIK_SHUTDOWN_MAX_MS=50000") // longer than the limit of Wait
-	p.Cmd.Stderr = &p.Stderr
+	var output testkit.Buffer                                                                // unlike p.Stderr, it can be read while the process runs
+	p.Cmd.Stderr = io.MultiWriter(&p.Stderr, &output)
 	p.Cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stdout, err := p.Cmd.StdoutPipe()
 	if err != nil {
@@ -54,7 +57,12 @@ func StartCommand(t *testing.T, args ...string) *Process {
 	if err := p.Cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = p.Cmd.Process.Kill() })
+	t.Cleanup(func() {
+		_ = p.Cmd.Process.Kill()
+		if strings.Contains(output.String(), contain.Message) {
+			t.Errorf("the process has contained a panic:\n%s", &output)
+		}
+	})
 	return p
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress/zstd"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/record"
-	registered "chronik/internal/coord/schemas/schema"
 	"chronik/internal/views/table/schema"
 	"chronik/internal/views/table/typed"
 )
@@ -337,7 +337,7 @@ func (w *Writer) typed(r *record.Record) ([]byte, error) {
 }
 
 func (w *Writer) decode(d typed.Decoder, encoded []byte) (values []typed.Value, complete bool, err error) {
-	defer registered.Recover(&err)
+	defer contain.Recover(&err)
 	return d.Decode(&w.arena, encoded)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/schemas/schema"
@@ -112,7 +113,7 @@ func (d *Decoders) Load(ctx context.Context, id ID) error {
 }
 
 func compile(s *Schema) (l *loaded, err error) {
-	defer schema.Recover(&err)
+	defer contain.Recover(&err)
 	references, err := s.Flatten()
 	if err != nil {
 		return nil, err

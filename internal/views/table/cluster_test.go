@@ -19,6 +19,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -38,6 +39,7 @@ type cluster struct {
 	mu     *state
 
 	isolated error // of barriers, if meta is outdated
+	memory   memory.Limit
 	schemas  registry.Schemas
 	view     func(kafka.BrokerID) bucket.Bucket // what a new process of a node sees; nil for the bucket itself
 }
@@ -80,7 +82,7 @@ func (c *cluster) start(id kafka.BrokerID) *process {
 	}
 	s := New(Options{
 		NodeID: id, Metadata: c.meta, Config: config.NewLive(config.Default()), Bucket: b, Log: &nodeLog{c, id}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
-		Schemas: c.schemas, Barrier: func(context.Context) error { return c.isolated },
+		Memory: c.memory, Schemas: c.schemas, Barrier: func(context.Context) error { return c.isolated },
 		Fenced: func() error {
 			c.mu.Lock()
 			defer c.mu.Unlock()

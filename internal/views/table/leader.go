@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/views/table/datafile"
@@ -223,6 +224,9 @@ func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 			if r.Offset < p.From || r.Offset >= p.End { // the first batch may begin below p.From
 				return nil
 			}
+			if err := s.checkSize(r); err != nil {
+				return err
+			}
 			if failed = w.Add(p.Partition, r); failed == nil {
 				p.From = r.Offset + 1
 			}
@@ -246,6 +250,21 @@ func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 		}
 		p.From = min(next, p.End)
 		job.Pause(ctx, min(time.Since(began), readWorkMax))
+	}
+	return nil
+}
+
+// recordCopies is how many times writing a file may hold a value: in a dictionary, in pages, and
+// as both bounds in the statistics of its page and of the file. 28 were measured.
+const recordCopies = 32
+
+// checkSize refuses a record that would take the node beyond its memory limit. A compressed batch
+// of a few kilobytes can have one.
+func (s *Service) checkSize(r *record.Record) error {
+	size := datafile.SizeOf(r)
+	if needed := memory.Limit(size) * recordCopies; s.o.Memory > 0 && needed > s.o.Memory {
+		return fmt.Errorf("the record at offset %d has %d MiB; to write it to the table, give the nodes a memory limit of at least %d MiB",
+			r.Offset, size>>20, needed>>20+1)
 	}
 	return nil
 }

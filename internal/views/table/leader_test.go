@@ -104,6 +104,24 @@ func TestStalledPartition(t *testing.T) {
 	})
 }
 
+// TestRecordBeyondTheMemoryLimit: a record that would end the node stops only its partition.
+func TestRecordBeyondTheMemoryLimit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := backlog(t, 3, 0, 0)
+		h.memory = 128 << 20
+		h.mu.logs[0][1].Value = make([]byte, 5<<20)
+		s := h.start(1)
+		defer h.kill(1)
+		time.Sleep(2 * time.Hour)
+		if next := h.committed(t); next[0] != 1 || next[1] != 3 {
+			t.Errorf("the table ends at %v", next)
+		}
+		if status := s.Statuses()[0]; !strings.Contains(status.Error, "partition 0: the record at offset 1 has 5 MiB") {
+			t.Errorf("status %+v", status)
+		}
+	})
+}
+
 // TestSlowAbortedRecords: if the time of a file ends within aborted records, the next one does not
 // wait for the interval.
 func TestSlowAbortedRecords(t *testing.T) {

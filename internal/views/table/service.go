@@ -47,7 +47,7 @@ type Backups interface {
 
 // Options configure a Service.
 type Options struct {
-	Memory   memory.Limit // a memory limit lowers the size of data files
+	Memory   memory.Limit // a memory limit lowers the size of data files and of records
 	NodeID   kafka.BrokerID
 	Metadata interface {
 		Image() *metadata.Image

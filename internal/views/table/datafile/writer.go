@@ -87,10 +87,7 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 	}
 	w.own(partition, r, kept)
 	w.rows++
-	w.group += len(r.Key) + len(r.Value) + 64
-	for _, h := range r.Headers {
-		w.group += len(h.Key) + len(h.Value)
-	}
+	w.group += SizeOf(r) + 64
 	switch {
 	case w.group >= rowGroupBytes:
 		if err := w.Flush(); err != nil {
@@ -102,6 +99,15 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 		return w.Flush()
 	}
 	return nil
+}
+
+// SizeOf returns the bytes of a record's key, value and headers.
+func SizeOf(r *record.Record) int {
+	size := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += len(h.Key) + len(h.Value)
+	}
+	return size
 }
 
 // json writes the columns of a JSON object. It returns nil if the columns hold all of the object,

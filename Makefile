@@ -3,26 +3,27 @@
 # make help    list the targets
 #
 # On two cores with an empty cache, the build takes 3 to 7 minutes, and the tests about as long again.
-SHELL := /bin/bash
-.SHELLFLAGS := -o pipefail -c
+#
+# The targets run, test and install also work on macOS, with GNU make 3.81, bash 3.2 and BSD's tools.
+SHELL := /bin/bash -o pipefail
 export CGO_ENABLED := 0
-# The same for all, so that packages are compiled once. Tests are vetted by lint, and linked without DWARF in half the time.
-export GOFLAGS := $(strip $(GOFLAGS) -trimpath -buildvcs=false -ldflags=-w -vet=off)
+# The same for all, so that packages are compiled once. Tests are vetted by lint. Stack traces and
+# profiles need no DWARF, which slows down the compiler and the linker, and adds 20 MB.
+export GOFLAGS := $(strip $(GOFLAGS) -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-w -vet=off)
 GO ?= go
-# Fewer garbage collections save a fifth of the CPU time of the compiler and the linker.
-FAST_GO = GOGC=400 $(GO)
+# The compiler and the linker collect garbage only near 1 GiB, which saves a quarter of their CPU time.
+FAST_GO = GOGC=off GOMEMLIMIT=1GiB $(GO)
 BINARY = bin/chronik
 ARCHITECTURES ?= amd64 arm64
 
 # The commit that `chronik version` prints. Outside a repository it is empty, and the build information of Go is used.
 COMMIT = $(shell git describe --always --abbrev=40 --dirty --exclude='*' 2>/dev/null)
-# Stack traces and profiles need no DWARF, which slows down the linker and adds 20 MB.
 LDFLAGS = -w -X chronik/internal/cli.builtFrom=$(COMMIT)
 
 .PHONY: help run build install package image test cover check vulncheck integration soak ci bench proto docs clean
 
 help: ## list these targets
-	@grep -hE '^[a-z]+:.* ## ' Makefile | sed -E 's/:.* ## /\t/' | expand -t 13
+	@grep -hE '^[a-z]+:.* ## ' Makefile | awk -F ':.* ## ' '{ printf "%-13s%s\n", $$1, $$2 }'
 
 run: build ## build, and run a cluster of three nodes on this machine
 	@bin/chronik dev --nodes 3 --data chronik-dev
@@ -44,7 +45,7 @@ image: ## write the container image for ARCHITECTURES (amd64 arm64) to dist/chro
 
 include test/suites.mk
 
-test: ## test storage, replication, the controller, the coordinators, three real nodes and each feature; needs only Go
+test: ## test storage, replication, the coordinators, Kafka's API, three real nodes and each feature; needs only Go
 
 cover: ## print the coverage of each wing of internal/ by all tests that need only Go; the profile is .run/cover.out
 	@mkdir -p .run

@@ -65,20 +65,26 @@ UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... | grep -v '/tes
 # tests that need the machine or real time, and the long ones.
 TAGS = -tags integration,synctests
 REPORT = | $(GO) run ./test/report
-# Only Go's tools get GOGC: tests and their nodes collect garbage as they do for users.
-GO_TEST = $(FAST_GO) test -exec 'env -u GOGC'
+# Only Go's tools get the variables of FAST_GO: tests and their nodes collect garbage as for users.
+USUAL_GC = env -u GOGC -u GOMEMLIMIT
+# Tests on fake time measure no memory, and run faster with fewer collections.
+QUICK_TEST = $(FAST_GO) test -exec '$(USUAL_GC) GOGC=400'
+GO_TEST = $(FAST_GO) test -exec '$(USUAL_GC)'
 RUN_TESTS = CHRONIK_BIN='$(CURDIR)/bin/chronik' $(GO_TEST) -tags integration -count=$(COUNT) -v
-QUIET_NET = -exec 'env -u GOGC "$(CURDIR)/scripts/quiet-net.sh"'
+QUIET_NET = -exec '$(USUAL_GC) "$(CURDIR)/scripts/quiet-net.sh"'
 QUIETLY = 2>&1 | scripts/quiet-test.sh
 INSTALL = scripts/clients.sh
 REQUIRE = CHRONIK_REQUIRE_CLIENTS=1 scripts/clients.sh
 # Tests that run an earlier release, which they build from the repository's history.
 UPGRADES = Release|Upgrade
 
-# `make test` may take as much CPU time again as the build. Nearly all of that goes into compiling
-# and linking, so it chooses packages; the suite units runs all of them. A new package in one of
-# these three wings joins both, and any other only units.
-CORE = $$($(GO) list ./internal/storage/... ./internal/cluster/... ./internal/coord/... | grep -vE '/nodes$$|/schemas/')
+# Most of the time of `make test` goes into compiling and linking, so it chooses the packages that
+# every record passes through; the suite units runs all. A new package in one of these three wings
+# joins both, and any other only units.
+CORE = $$($(GO) list ./internal/storage/... ./internal/cluster/... ./internal/coord/... | grep -vE '/nodes$$|/schemas/') \
+  ./internal/base/record ./internal/base/wire
+# These run franz-go's client on fake time.
+KAFKA_API = ./internal/node/kafka/kafkaapi ./internal/node/kafka/listener ./internal/node/broker
 # One test of each feature, on whole nodes. These names follow "Test".
 FEATURES = GroupRebalancesAndRestart Transactions QueueReadsCommittedRecords DeadLettersWithoutCopies \
   SchemasSurviveRestart ValidationByID TieredTopic ForkAtTime RestoreFromBucket UndoTopic \
@@ -90,23 +96,32 @@ FEATURES = GroupRebalancesAndRestart Transactions QueueReadsCommittedRecords Dea
 # Go reuses a result while the code, and the files and variables that the test has read, are the
 # same. It does not see what rapid reads before the tests begin. COUNT=1 runs them all again.
 AGAIN = $(or $(filter-out file,$(origin COUNT)),$(LONG),$(filter RAPID_%,$(.VARIABLES)))
-SHORT_TEST = $(FAST_GO) test -short -json -p 3 $(if $(AGAIN),-count=$(COUNT)) -timeout 30m
+SHORT_TEST = $(QUICK_TEST) -short -json -p 3 $(if $(AGAIN),-count=$(COUNT)) -timeout 30m
+
+FAKE_TIME = -tags synctests$(if $(PORTABLE),$(comma)portable)
 
 # The three real nodes come first, because they mostly wait. -short runs fewer seeds of each history.
 # Only whole nodes get the tag synctests, with which all that imports franz-go's client is compiled
 # a second time.
-test: build ## quick: storage, replication, the controller, the coordinators, three real nodes, and one test of each feature
+test: build ## quick: storage, replication, the controller, the coordinators, Kafka's API, three real nodes, and one test of each feature
 	@echo 'Testing three real nodes, storage, replication and the coordinators. Each package is printed as it ends.'
-	@CHRONIK_BIN='$(CURDIR)/bin/chronik' $(SHORT_TEST) ./test/smoke ./internal/testing/tidy $(CORE) $(REPORT)
+	@CHRONIK_BIN='$(abspath $(BINARY))' $(SHORT_TEST) ./test/smoke ./internal/testing/tidy $(CORE) $(REPORT)
+	@echo "Testing Kafka's API and the assembly of a node."
+	@$(SHORT_TEST) $(FAKE_TIME) $(KAFKA_API) $(REPORT)
 	@echo 'Testing each feature on whole nodes.'
-	@$(SHORT_TEST) -tags synctests -run '^Test($(call alternatives,$(FEATURES)))$$' ./internal/.../nodes $(REPORT)
+	@$(SHORT_TEST) $(FAKE_TIME) -run '^Test($(call alternatives,$(FEATURES)))$$' ./internal/.../nodes $(REPORT)
+	@echo 'All passed. Left to `make units`: the commands, the HTTP API, object storage, search, tables, schema formats, the rest of base, and more seeds.'
 
-lint: build ## quick: gofmt, vet and staticcheck
-	@test -z "$$(gofmt -l tools/image chroniktest cmd internal test | tee /dev/stderr)"
+TYPECHECK = $(GO) run -modfile=tools/go.mod tools/typecheck/main.go
+lint: build ## quick: gofmt, vet and staticcheck; the types for macOS; the functions that the build repeats
+	@test -z "$$(gofmt -l tools/*/ chroniktest cmd internal test | tee /dev/stderr)"
 	$(FAST_GO) vet $(TAGS) ./...
 	$(FAST_GO) vet -tags synctests ./... # the files of `go test ./...` must compile without the others
 	GOGC=200 $(GO) tool -modfile=tools/go.mod staticcheck $(TAGS) ./...
-	$(GO) -C tools vet ./image && $(GO) -C tools tool staticcheck ./image
+	$(GO) -C tools vet ./... && $(GO) -C tools tool staticcheck ./...
+	$(TYPECHECK) darwin/arm64 synctests ./...
+	$(TYPECHECK) linux/amd64 synctests,portable ./...
+	GO='$(GO)' scripts/repeats.sh
 
 repository: build ## quick: the notices, the workflow, this file, .ci/run and the mutations' patches
 	$(GO) test -tags integration -count=1 -timeout $(TIMEOUT) -skip Vulncheck ./test/mutate ./test/release
@@ -121,8 +136,8 @@ lint-scripts: ## quick: ShellCheck, Ruff, ESLint and TypeScript
 
 # One processor for each package: in Go 1.26 the timers of a bubble share a context of the detector,
 # which crashes if two threads run timers at once. The detector compares the order of events, so it
-# needs no parallelism. Its reports need no DWARF either.
-RACE = CGO_ENABLED=1 $(GO_TEST) $(TAGS) -gcflags=all=-dwarf=false -race -cpu 1
+# needs no parallelism.
+RACE = CGO_ENABLED=1 $(GO_TEST) $(TAGS) -race -cpu 1
 # The packages whose code starts goroutines or has locks, and the tests of whole nodes, but not the
 # simulation, which would take as long as all others.
 CONCURRENT = $$(grep -rlE --include='*.go' --exclude='*_test.go' '^\s+go |\.Go\(|sync\.(RW)?Mutex|atomic\.' chroniktest internal | xargs -n 1 dirname | sort -u | sed '/\/sim$$/d; s,^,./,') ./internal/.../nodes
@@ -141,7 +156,7 @@ units: build ## seeds: all tests beside the code, with all seeds, also those wit
 
 simulation: ## seeds: whole clusters on fake time under faults, with fixed seeds (docs/internals/simulation.md). Long: also storage and streams, with new seeds, or from SEED on
 ifndef LONG
-	$(FAST_GO) test $(TAGS) -count=$(COUNT) -timeout $(TIMEOUT) -v ./internal/testing/sim $(QUIETLY)
+	$(QUICK_TEST) $(TAGS) -count=$(COUNT) -timeout $(TIMEOUT) -v ./internal/testing/sim $(QUIETLY)
 else
 	CHRONIK_SEEDS=$(SEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
 	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/replication ./internal/cluster/replica ./internal/views/search ./internal/views/table
@@ -254,10 +269,13 @@ pods: build ## scheduled: the Helm chart on a real Kubernetes cluster, under Jav
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run LastRelease ./test/node $(QUIETLY) # builds it; the tests have no network
 	$(RUN_TESTS) -timeout $(TIMEOUT) -parallel 3 ./test/kubernetes/pods $(FLAGS) $(QUIETLY)
 
-ageing: ## scheduled: three nodes with backups stop growing under churn, in ten retention periods of fake time
-	$(FAST_GO) test $(TAGS) -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/ageing $(FLAGS)
+portable: ## scheduled: make test with the code for macOS and other processors (*_other.go), which compiles everything again
+	GOFLAGS=-tags=portable $(MAKE) --no-print-directory test PORTABLE=1 BINARY=.run/chronik-portable COUNT=$(COUNT)
 
-ARM64_TEST = GOARCH=arm64 $(FAST_GO) test -exec qemu-aarch64 -tags synctests -short -json -count=$(COUNT) -timeout $(TIMEOUT)
+ageing: ## scheduled: three nodes with backups stop growing under churn, in ten retention periods of fake time
+	$(QUICK_TEST) $(TAGS) -count=$(COUNT) -timeout $(TIMEOUT) -v ./test/ageing $(FLAGS)
+
+ARM64_TEST = GOARCH=arm64 $(FAST_GO) test -exec '$(USUAL_GC) qemu-aarch64' -tags synctests -short -json -count=$(COUNT) -timeout $(TIMEOUT)
 WITH_FORMATS = $$(grep -rl --include='*_test.go' '"chronik/test/golden"' ./internal | xargs -n 1 dirname | sort -u)
 arm64: build ## scheduled: under QEMU, the tests of formats and storage, and a node that opens data written on amd64
 	$(REQUIRE) qemu

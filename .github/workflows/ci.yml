@@ -1,5 +1,5 @@
-# docs/internals/testing.md describes the tests. They run as root in Debian, which has the packages
-# that they install.
+# docs/internals/testing.md describes the tests. The suites run as root in Debian, which has the
+# packages that they install.
 name: CI
 on:
   push:
@@ -38,6 +38,18 @@ jobs:
           key: ${{ matrix.stage }}-${{ hashFiles('**/go.sum', '**/pom.xml', '**/package-lock.json', '**/requirements.txt', 'scripts/clients.sh', 'test/node/release.go') }}
           restore-keys: ${{ matrix.stage }}-
       - run: .ci/run ${{ matrix.stage }}
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+      - run: make test
+      - run: make install PREFIX="$RUNNER_TEMP/chronik"
   vulncheck:
     runs-on: ubuntu-latest
     timeout-minutes: 30

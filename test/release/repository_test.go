@@ -39,6 +39,7 @@ func TestGeneratedFilesAreMarked(t *testing.T) {
 func TestWorkflow(t *testing.T) {
 	var workflow struct {
 		Jobs map[string]struct {
+			RunsOn    string `yaml:"runs-on"`
 			Container struct{ Image, Options string }
 			Strategy  struct{ Matrix struct{ Stage []string } }
 			Steps     []struct {
@@ -54,18 +55,24 @@ func TestWorkflow(t *testing.T) {
 		t.Errorf("the workflow runs the stages %q, want %q", jobs, stages)
 	}
 	commands := map[string]bool{}
+	testsMac := false
 	for name, job := range workflow.Jobs {
-		if !strings.Contains(read(t, root+"/Dockerfile"), " "+job.Container.Image+" AS build\n") {
+		onMac := strings.HasPrefix(job.RunsOn, "macos")
+		if !onMac && !strings.Contains(read(t, root+"/Dockerfile"), " "+job.Container.Image+" AS build\n") {
 			t.Errorf("%s: the Dockerfile does not build with %q", name, job.Container.Image)
 		}
 		history := false
 		for _, step := range job.Steps {
 			history = history || step.With["fetch-depth"] == "0"
 			commands[step.Run] = true
+			testsMac = testsMac || onMac && step.Run == "make test"
 			if step.Run == runStage && (!history || !strings.Contains(job.Container.Options, "--privileged")) {
 				t.Errorf("%s: .ci/run needs the whole history and a privileged container", name)
 			}
 		}
+	}
+	if !testsMac {
+		t.Error("no job runs make test on macOS")
 	}
 	for _, want := range []string{runStage, "make vulncheck"} {
 		if !commands[want] {

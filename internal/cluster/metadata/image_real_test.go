@@ -26,3 +26,25 @@ func TestChangeCopiesAPath(t *testing.T) {
 		}
 	}
 }
+
+// Each request looks up topics and brokers.
+func TestLookUpsDoNotAllocate(t *testing.T) {
+	img := bigImage(100, 3)
+	found := 0
+	allocations := testing.AllocsPerRun(10, func() {
+		topic := img.Topic("topic-7")
+		if img.TopicByID(topic.ID) == topic && img.Partition(topic.TopicPartition(2)) != nil {
+			found++
+		}
+		img.Broker(1)
+		img.Config(Resource{Name: "1"})
+		img.LinkedTopic(topic.ID)
+		for range img.Brokers() {
+		}
+		for range img.Partitions() {
+		}
+	})
+	if allocations > 0 || found == 0 {
+		t.Errorf("%v allocations, %d look-ups succeeded", allocations, found)
+	}
+}

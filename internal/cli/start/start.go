@@ -112,22 +112,6 @@ or the value of ` + input.EnvNewPassword + `.`,
 	return cmd
 }
 
-// watchParent returns a channel that is closed when the parent has ended, which closes the pipe of
-// standard input. The command then gets no other input.
-func watchParent(cmd *cobra.Command) <-chan struct{} {
-	orphaned := make(chan struct{})
-	// Earlier releases of chronik dev pass no pipe, and may restart a node with a newer binary.
-	if info, err := os.Stdin.Stat(); err != nil || info.Mode().Type() != fs.ModeNamedPipe {
-		return orphaned
-	}
-	cmd.SetIn(strings.NewReader(""))
-	go func() {
-		defer close(orphaned)
-		_, _ = io.Copy(io.Discard, os.Stdin) // an error ends the pipe, too
-	}()
-	return orphaned
-}
-
 // runNode runs a node until a signal, the end of ctx or a fatal error. files is nil without
 // --secure, and orphaned without --supervised. runNode fills in the fields of deps that depend on
 // the operating system.
@@ -174,11 +158,7 @@ func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps b
 				return err
 			}
 			serving = true
-			if files != nil {
-				if err := files.WriteSettings(); err != nil {
-					logger.Error("the settings for clients were not written", "error", err)
-				}
-			}
+			writeSettings(files, logger)
 			announce(stdout, deps.Version, cfg, node, files) // scripts wait for the first line of this output
 			if !shared {
 				process.ReleaseProgram()
@@ -203,6 +183,16 @@ func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps b
 		return exit.With(exit.Cut, fmt.Errorf("%v while starting", stop))
 	}
 	return stopNode(cfg, node, logger, signals, fatal)
+}
+
+// writeSettings writes the settings for the clients of a node with --secure.
+func writeSettings(files *secure.Node, logger *slog.Logger) {
+	if files == nil {
+		return
+	}
+	if err := files.WriteSettings(); err != nil {
+		logger.Error("the settings for clients were not written", "error", err)
+	}
 }
 
 // ownProcess tunes the process for a node, gives deps the machine's disks, and returns the

@@ -39,44 +39,77 @@ func newCaller(c *cluster, process *simnet.Process, clientID string) *caller {
 // request is unknown.
 func (c *caller) call(node int, req kmsg.Request, limit time.Duration) (kmsg.Response, error) {
 	deadline := time.Now().Add(limit)
+	s, err := c.send(node, req, deadline)
+	if err != nil {
+		return nil, err
+	}
+	return c.receive(s, deadline)
+}
+
+// sentRequest is a request whose response has not been read.
+type sentRequest struct {
+	node        int
+	conn        net.Conn
+	correlation int32
+	req         kmsg.Request
+}
+
+// send writes a request. The responses of a node must be received in the order of the requests.
+func (c *caller) send(node int, req kmsg.Request, deadline time.Time) (sentRequest, error) {
 	conn := c.conns[node]
 	if conn == nil {
 		ctx, cancel := context.WithDeadline(context.Background(), deadline)
 		defer cancel()
 		var err error
 		if conn, err = c.process.Dial(ctx, "tcp", fmt.Sprintf("%s:%d", c.nodeIP(node), kafkaPort)); err != nil {
-			return nil, err
+			return sentRequest{}, err
 		}
 		c.conns[node] = conn
 	}
-	resp, err := c.exchange(conn, req, deadline)
+	c.last++
+	s := sentRequest{node, conn, c.last, req}
+	err := conn.SetDeadline(deadline)
+	if err == nil {
+		_, err = conn.Write(c.formatter.AppendRequest(nil, req, s.correlation))
+	}
 	if err != nil {
-		_ = conn.Close()
-		delete(c.conns, node)
+		c.hangUp(s)
+	}
+	return s, err
+}
+
+func (c *caller) receive(s sentRequest, deadline time.Time) (kmsg.Response, error) {
+	resp, err := s.read(deadline)
+	if err != nil {
+		c.hangUp(s)
 	}
 	return resp, err
 }
 
-func (c *caller) exchange(conn net.Conn, req kmsg.Request, deadline time.Time) (kmsg.Response, error) {
-	if err := conn.SetDeadline(deadline); err != nil {
-		return nil, err
+// hangUp closes the connection of a request, which fails the later requests on it.
+func (c *caller) hangUp(s sentRequest) {
+	if c.conns[s.node] == s.conn {
+		_ = s.conn.Close()
+		delete(c.conns, s.node)
 	}
-	c.last++
-	if _, err := conn.Write(c.formatter.AppendRequest(nil, req, c.last)); err != nil {
+}
+
+func (s sentRequest) read(deadline time.Time) (kmsg.Response, error) {
+	if err := s.conn.SetDeadline(deadline); err != nil {
 		return nil, err
 	}
 	var head [8]byte
-	if _, err := io.ReadFull(conn, head[:]); err != nil {
+	if _, err := io.ReadFull(s.conn, head[:]); err != nil {
 		return nil, err
 	}
 	body := make([]byte, binary.BigEndian.Uint32(head[:])-4)
-	if _, err := io.ReadFull(conn, body); err != nil {
+	if _, err := io.ReadFull(s.conn, body); err != nil {
 		return nil, err
 	}
-	if got := int32(binary.BigEndian.Uint32(head[4:])); got != c.last {
-		return nil, fmt.Errorf("got the response to request %[2]d, want %[1]d", c.last, got)
+	if got := int32(binary.BigEndian.Uint32(head[4:])); got != s.correlation {
+		return nil, fmt.Errorf("got the response to request %[2]d, want %[1]d", s.correlation, got)
 	}
-	resp := req.ResponseKind()
+	resp := s.req.ResponseKind()
 	if resp.IsFlexible() { // the header's tags, always empty
 		body = body[1:]
 	}
@@ -102,10 +135,14 @@ func (c *caller) coordinator(node int, group string) (int, error) {
 }
 
 func (c *caller) leaderOf(node int, p int32) (leader int, id [16]byte, err error) {
+	return c.leaderIn(node, partition{topic, p})
+}
+
+func (c *caller) leaderIn(node int, p partition) (leader int, id [16]byte, err error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Version = 12
 	one := kmsg.NewMetadataRequestTopic()
-	one.Topic = kmsg.StringPtr(topic)
+	one.Topic = kmsg.StringPtr(p.topic)
 	req.Topics = append(req.Topics, one)
 	resp, err := c.call(node, req, 5*time.Second)
 	if err != nil {
@@ -116,11 +153,11 @@ func (c *caller) leaderOf(node int, p int32) (leader int, id [16]byte, err error
 		return -1, id, err
 	}
 	for _, row := range t.Partitions {
-		if row.Partition == p {
+		if row.Partition == p.number {
 			return int(row.Leader), t.TopicID, kerr.ErrorForCode(row.ErrorCode)
 		}
 	}
-	return -1, id, fmt.Errorf("unknown partition %d", p)
+	return -1, id, fmt.Errorf("unknown partition %s", p)
 }
 
 // produce sends a batch with acks=all and returns its offset. The leader has until the timeout.
@@ -139,6 +176,18 @@ func (c *caller) produce(leader int, id [16]byte, p int32, batch []byte, timeout
 	}
 	got := resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
 	return got.BaseOffset, kerr.ErrorForCode(got.ErrorCode)
+}
+
+// initProducer asks a node for the ID of an idempotent producer.
+func (c *caller) initProducer(node int) (p producerIdentity, ok bool) {
+	req := kmsg.NewPtrInitProducerIDRequest()
+	req.Version = 4
+	resp, err := c.call(node, req, callLimit)
+	if err != nil {
+		return noProducer, false
+	}
+	r := resp.(*kmsg.InitProducerIDResponse)
+	return producerIdentity{id: r.ProducerID, epoch: r.ProducerEpoch}, r.ErrorCode == 0
 }
 
 func (c *caller) close() {
@@ -221,12 +270,8 @@ func (w *repeater) run(_ int, rng *rand.Rand) {
 
 // register asks a node for a producer ID, and reports whether the producer has one.
 func (w *repeater) register(c *caller, node int) bool {
-	req := kmsg.NewPtrInitProducerIDRequest()
-	req.Version = 4
-	if resp, err := c.call(node, req, callLimit); err == nil {
-		if r := resp.(*kmsg.InitProducerIDResponse); r.ErrorCode == 0 {
-			w.pid, w.epoch = r.ProducerID, r.ProducerEpoch
-		}
+	if p, ok := c.initProducer(node); ok {
+		w.pid, w.epoch = p.id, p.epoch
 	}
 	return w.pid >= 0
 }

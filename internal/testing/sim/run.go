@@ -72,7 +72,7 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 	c.background.Go(func() { images.watch(done) })
 	defer close(done)
 	w.start()
-	if !w.startTransactions() || !w.startLoose() || !w.startTrimmed() {
+	if !w.startTransactions() || !w.startLoose() || !w.startTrimmed() || !w.startPipelined() {
 		w.cancel()
 		return
 	}
@@ -113,6 +113,7 @@ func (c *cluster) phases(w *workload, m *nemesis) {
 	w.checkTransactions()
 	w.checkLoose()
 	w.checkTrimmed()
+	w.checkPipelined()
 	w.checkTables()
 	time.Sleep(time.Second) // for the deletion of replicas that moved away
 	if len(c.failures()) > 0 || !c.converge("at the end") {

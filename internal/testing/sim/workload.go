@@ -40,6 +40,7 @@ type workload struct {
 	txns         transactions
 	loose        loose
 	trimmed      trimmed
+	pipelined    pipelined
 
 	// Each of these fields is written by one client, and read after the clients have ended.
 	configAcked int

@@ -41,5 +41,5 @@
 //
 // Store.mu guards the partitions, Partition.mu a partition's fields, and two slots order a
 // partition's changes (partition.go). Start reading at store.go, append.go, then recover.go and
-// replay.go. Formats: format-node.md, checkpoint.md, wal.md.
+// replay.go. Formats: format-node.md, format-checkpoint.md, ../wal/format-wal.md.
 package store

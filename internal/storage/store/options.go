@@ -61,7 +61,7 @@ type Options struct {
 	// sync; 0 means 64 KiB.
 	WriteBackBytes int64
 	// TailAfter is the number of small appends in quick succession after which a log buffers
-	// further ones in memory; 0 means 32, a negative number never.
+	// further ones in memory; 0 means 8, a negative number never.
 	TailAfter int
 	// LeaveWAL keeps Open from moving the WAL to Config.WALDir. It is for tools.
 	LeaveWAL bool

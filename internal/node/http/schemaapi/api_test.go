@@ -20,6 +20,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/node/broker"
 	"chronik/internal/testing/sim/simnet"
+	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -42,6 +43,7 @@ func start(t testing.TB, deps broker.Deps) server {
 		t.Fatal(err)
 	}
 	deps.FS, deps.Clock, deps.Logger = vfstest.NewMem(0), clock.System{}, slog.New(slog.DiscardHandler)
+	testkit.FailOnPanics(t)
 	node := broker.New(cfg, deps)
 	if err := node.Start(t.Context()); err != nil {
 		t.Fatal(err)

@@ -40,10 +40,20 @@ type Limiter struct {
 	paid time.Time // the time up to which the debt is paid off
 }
 
+// recheck is how often a waiter asks for the rate. One that slept off its whole debt could miss for
+// a day that an operator has lifted a tiny limit.
+const recheck = time.Second
+
 // Wait spends n units, and waits until the units before them are paid off. If ctx has ended, Wait
 // returns its error.
-func (l *Limiter) Wait(ctx context.Context, c clock.Clock, r Rate, n float64) error {
-	clock.Sleep(ctx, c, r.Time(l.Reserve(c.Now(), r, n)))
+func (l *Limiter) Wait(ctx context.Context, c clock.Clock, rate func() Rate, n float64) error {
+	r := rate()
+	debt := l.Reserve(c.Now(), r, n)
+	for r.Time(debt) > recheck && clock.Sleep(ctx, c, recheck) {
+		debt -= r.PerSecond * recheck.Seconds()
+		r = rate()
+	}
+	clock.Sleep(ctx, c, r.Time(debt))
 	return ctx.Err()
 }
 

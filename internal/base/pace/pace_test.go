@@ -58,11 +58,31 @@ func TestLimiter(t *testing.T) {
 	}
 }
 
+func TestWaiterFollowsTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l Limiter
+		l.Spend(1010)
+		l.paid = time.Now()
+		rate := func() Rate {
+			if time.Since(l.paid) < 10*time.Second {
+				return Rate{PerSecond: 1}
+			}
+			return Rate{PerSecond: 500}
+		}
+		if err := l.Wait(t.Context(), clock.System{}, rate, 1); err != nil {
+			t.Fatal(err)
+		}
+		if waited := time.Since(l.paid); waited != 12*time.Second {
+			t.Errorf("waited %v, want 10 s at the old rate and 2 s at the new one", waited)
+		}
+	})
+}
+
 func TestWaitersShareTheRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l Limiter
 		var all sync.WaitGroup
-		began, rate := time.Now(), Rate{PerSecond: 100}
+		began, rate := time.Now(), func() Rate { return Rate{PerSecond: 100} }
 		for range 4 {
 			all.Go(func() {
 				if err := l.Wait(t.Context(), clock.System{}, rate, 200); err != nil {

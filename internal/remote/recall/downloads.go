@@ -268,11 +268,11 @@ func (d *downloads) clientError(j *job) error {
 // pace waits until the next n bytes may be downloaded
 // (remote.log.manager.fetch.max.bytes.per.second).
 func (d *downloads) pace(ctx context.Context, n int64) error {
-	rate := d.o.Config.Load().RemoteFetchBytesPerSecond
-	if rate == math.MaxInt64 {
+	rate := func() pace.Rate { return pace.Rate{PerSecond: float64(d.o.Config.Load().RemoteFetchBytesPerSecond)} }
+	if rate().PerSecond == math.MaxInt64 {
 		return ctx.Err()
 	}
-	return d.limiter.Wait(ctx, d.o.Clock, pace.Rate{PerSecond: float64(rate)}, float64(n))
+	return d.limiter.Wait(ctx, d.o.Clock, rate, float64(n))
 }
 
 // waiting returns the number of jobs that wait or run.

@@ -306,9 +306,9 @@ func (t *traffic) measure(now time.Time, total int64) {
 // awaitRate returns once the next n bytes may be uploaded, within the limit for all uploads
 // together.
 func (m *Manager) awaitRate(ctx context.Context, n int64, urgent bool) error {
-	rate := m.rate(urgent)
-	if rate == math.MaxInt64 || n == 0 {
+	if m.rate(urgent) == math.MaxInt64 || n == 0 {
 		return nil
 	}
-	return m.limiter.Wait(ctx, m.o.Clock, pace.Rate{PerSecond: float64(rate), Credit: creditMax}, float64(n))
+	rate := func() pace.Rate { return pace.Rate{PerSecond: float64(m.rate(urgent)), Credit: creditMax} }
+	return m.limiter.Wait(ctx, m.o.Clock, rate, float64(n))
 }

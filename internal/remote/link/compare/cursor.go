@@ -89,7 +89,9 @@ func There(s *target.Cluster, src *source.Client, catalog *source.Catalog) *Side
 		return src.Broker(int(node)).Request(ctx, req)
 	}
 	var limiter pace.Limiter
-	rate := pace.Rate{PerSecond: float64(src.Link.BytesPerSecond), Credit: 100 * time.Millisecond}
+	rate := func() pace.Rate {
+		return pace.Rate{PerSecond: float64(src.Link.BytesPerSecond), Credit: 100 * time.Millisecond}
+	}
 	spend := func(ctx context.Context, bytes int) {
 		_ = limiter.Wait(ctx, s.Clock, rate, float64(bytes)) // the next request fails if ctx has ended
 	}

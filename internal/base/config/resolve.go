@@ -356,8 +356,15 @@ func (c *Config) CheckTopicTogether(overrides map[string]string, internal bool) 
 	if _, given := overrides["cleanup.policy"]; internal && given && !t.CleanupPolicy.Compact {
 		return fmt.Errorf("cleanup.policy=%s: internal topics need compact, or retention would delete their records", overrides["cleanup.policy"])
 	}
+	if _, given := overrides["max.message.bytes"]; internal && given && t.MaxMessageBytes < internalBatchMin {
+		return fmt.Errorf("max.message.bytes=%d: internal topics need at least %d, or their coordinators cannot write", t.MaxMessageBytes, internalBatchMin)
+	}
 	return nil
 }
+
+// internalBatchMin is the lowest max.message.bytes of an internal topic. A coordinator must be able
+// to write its smallest records, such as tombstones, or it reloads again and again.
+const internalBatchMin = 1024
 
 // DecidesWhatIsKept reports whether a topic key, or the broker key for its default, controls which
 // records are kept. It also recognizes misspellings of such keys.

@@ -88,6 +88,9 @@ func Check(args []string) error {
 	return cmd.ValidateArgs(cmd.Flags().Args())
 }
 
+// Root returns the tree of all commands.
+func Root() *cobra.Command { return newRoot() }
+
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "chronik",

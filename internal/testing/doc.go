@@ -13,5 +13,6 @@
 //   - nodetest: whole nodes and their clients on fake time, for the tests of features
 //   - webtest: metadata and checks of responses, for the tests of routes
 //   - clitest: commands on fake time
+//   - matrix: each operation on each kind of topic and group
 //   - tidy: the rules of the source tree and the manual
 package testing

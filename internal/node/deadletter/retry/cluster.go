@@ -25,8 +25,9 @@ import (
 // cluster sends requests, and repeats them during elections. It is safe for concurrent use.
 type cluster struct {
 	admin.Client
-	timeout time.Duration // time limit of one step, including its retries
-	leaders sync.Map      // caches the kafka.BrokerID of the leader, by admin.Partition
+	timeout   time.Duration // time limit of one step, including its retries
+	recordMax int           // see Options.RecordMax
+	leaders   sync.Map      // caches the kafka.BrokerID of the leader, by admin.Partition
 }
 
 // passing marks an error as temporary, although it has no retriable code.
@@ -113,28 +114,45 @@ const keptMax, recordBytes = 16 << 20, 160
 // to continue, which is above from.
 func (c *cluster) read(ctx context.Context, l *admin.Log, from int64, size int32, uncommitted bool,
 	keep func(*record.Record) bool) (records []*kgo.Record, next int64, err error) {
-	kept := 0
+	kept, room := 0, min(keptMax, cmp.Or(c.recordMax, keptMax))
+	var refused error
 	next, err = c.eachRecord(ctx, l, from, size, uncommitted, func(r *record.Record) bool {
-		if kept >= keptMax {
+		if kept >= room {
 			return false
 		}
 		if !keep(r) {
 			return true
 		}
+		size := sizeOf(r)
+		if kept += size; c.recordMax > 0 && size > c.recordMax {
+			if len(records) > 0 { // the caller may not need it
+				return false
+			}
+			refused = kafka.ErrMessageTooLarge.With("the record %v@%d exceeds the %d MiB that the node's memory limit allows; use `chronik queue`",
+				l.Partition, r.Offset, c.recordMax>>20)
+			return true
+		}
 		copied := &kgo.Record{Topic: l.Topic, Partition: l.Index, Offset: int64(r.Offset), Timestamp: time.UnixMilli(r.Timestamp),
 			Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}
-		kept += recordBytes + len(r.Key) + len(r.Value)
 		for _, h := range r.Headers {
 			copied.Headers = append(copied.Headers, kgo.RecordHeader{Key: h.Key, Value: bytes.Clone(h.Value)})
-			kept += recordBytes + len(h.Key) + len(h.Value)
 		}
 		records = append(records, copied)
 		return true
 	})
-	if err != nil {
+	if err = cmp.Or(err, refused); err != nil {
 		return nil, from, err
 	}
 	return records, next, nil
+}
+
+// sizeOf returns roughly the memory of a copy of a record, in bytes.
+func sizeOf(r *record.Record) int {
+	size := recordBytes + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += recordBytes + len(h.Key) + len(h.Value)
+	}
+	return size
 }
 
 // eachRecord visits the records of one fetch. visit must accept the first, and must not wait.

@@ -28,6 +28,9 @@ type Options struct {
 	Group   string
 	Topic   string        // by default the group's dead-letter topic
 	Timeout time.Duration // time limit of each step, not of the whole run
+	// RecordMax is the size of the largest letter or record that may be read, in bytes; 0 for no
+	// limit. A compressed batch of a few kilobytes can have a record that would end a node.
+	RecordMax int
 	// Note gets remarks for the user, such as about letters that are left out.
 	Note func(format string, args ...any)
 }
@@ -47,6 +50,7 @@ var ErrNoTopic = errors.New("has no dead-letter topic")
 // Open finds the dead-letter topic and the ends of its partitions.
 func Open(ctx context.Context, o Options) (q *Letters, err error) {
 	q = &Letters{cluster: newCluster(o.Client, o.Timeout), Group: o.Group, Topic: o.Topic, note: o.Note}
+	q.recordMax = o.RecordMax
 	if q.Topic == "" {
 		if q.Topic, err = q.groupKey(ctx, q.Group, config.DeadLetterTopicKey); err != nil {
 			return nil, err

@@ -34,6 +34,9 @@ const (
 	letterBytes = 200 // maximum bytes of a key or value that a list shows
 	notesMax    = 20
 	countedMax  = 10_000 // letters after a page that a list reads only to count them
+	// letterShare is the part of the memory limit that a record may take. Twelve lists and retries
+	// can run at a time, and each holds several copies.
+	letterShare = 128
 )
 
 var errCounted = errors.New("enough letters are counted")
@@ -81,11 +84,15 @@ func (a *API) openLetters(ctx context.Context, r *web.Request, name string, note
 		}
 		return here(ctx, node, req)
 	}
-	q, err := retry.Open(ctx, retry.Options{Client: c, Group: name, Timeout: letterStep, Note: func(format string, args ...any) {
+	o := retry.Options{Client: c, Group: name, Timeout: letterStep, Note: func(format string, args ...any) {
 		if len(*notes) < notesMax {
 			*notes = append(*notes, fmt.Sprintf(format, args...))
 		}
-	}})
+	}}
+	if a.Memory > 0 {
+		o.RecordMax = max(int(a.Memory/letterShare), 2<<20)
+	}
+	q, err := retry.Open(ctx, o)
 	if err != nil {
 		return nil, err
 	}

@@ -143,7 +143,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 	}
 	if b.admin != nil {
 		reader := records.New(records.Options{
-			Codecs: b.codecs, Clock: b.deps.Clock, Registry: b.schemas,
+			Codecs: b.codecs, Clock: b.deps.Clock, Memory: b.cfg.Memory, Registry: b.schemas,
 			HasRegistry: func() bool { return schemas.Exists(b.controller.Image()) },
 		})
 		own := metrics.Node{

@@ -3,6 +3,7 @@ package records
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -94,6 +95,9 @@ func (f *follower) round(ctx context.Context) (offsets int64, err error) {
 		if fatal(p.err) {
 			return 0, p.err
 		}
+		if errors.Is(p.err, kafka.ErrMessageTooLarge) { // each further round would decompress it again
+			return 0, cmp.Or(f.flush(), fmt.Errorf("partition %d: %w", p.Partition, p.err))
+		}
 		f.watch(p)
 	}
 	if !f.event.Empty() || f.o.Clock.Now().Sub(f.sentAt) >= quietMax {
@@ -123,13 +127,21 @@ func (f *follower) skip(parts []*part) {
 // read fetches once from a partition and adds the records to the stream. It returns only errors of
 // send; others are stored in p.err.
 func (f *follower) read(ctx context.Context, p *part) (err error) {
-	_, p.err = f.step(ctx, p, fetchMax, func(v *record.View) bool {
-		one, size := f.describe(ctx, p.Partition, v)
-		f.event.Records, p.From = append(f.event.Records, one), v.Offset+1
-		if f.bytes += size; f.bytes >= eventBytes {
-			err = f.flush()
-		}
-		return err == nil
+	defer f.Release()
+	p.err = f.copying(ctx, func(mayCopy visitor) error {
+		_, failed := f.step(ctx, p, fetchMax, func(v *record.View) bool {
+			if !mayCopy(v) {
+				return false
+			}
+			one, size := f.describe(ctx, p.Partition, v)
+			f.event.Records, p.From = append(f.event.Records, one), v.Offset+1
+			if f.bytes += size; f.bytes >= eventBytes {
+				err = f.flush()
+				f.Release()
+			}
+			return err == nil
+		})
+		return failed
 	})
 	p.From = p.from
 	return err

@@ -106,15 +106,17 @@ func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *
 					continue
 				}
 				at := rank{time: math.MinInt64, partition: p.Partition}
-				p.err = scan(ctx, p, func(v *record.View) bool {
-					at.time, at.offset = max(at.time, sign*v.Timestamp), sign*int64(v.Offset)
-					if !best.wants(at) {
-						return false
-					}
-					c := &candidate{rank: at}
-					c.record, c.size = r.describe(ctx, p.Partition, v)
-					best.add(c)
-					return true
+				p.err = r.copying(ctx, func(mayCopy visitor) error {
+					return scan(ctx, p, func(v *record.View) bool {
+						at.time, at.offset = max(at.time, sign*v.Timestamp), sign*int64(v.Offset)
+						if !best.wants(at) || !mayCopy(v) {
+							return false
+						}
+						c := &candidate{rank: at}
+						c.record, c.size = r.describe(ctx, p.Partition, v)
+						best.add(c)
+						return true
+					})
 				})
 			}
 		})

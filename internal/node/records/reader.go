@@ -10,9 +10,11 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/memory"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
 	"chronik/internal/base/record/decoder"
+	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
 )
@@ -21,6 +23,7 @@ import (
 type Options struct {
 	Codecs *record.Codecs
 	Clock  clock.Clock
+	Memory memory.Limit
 	// Registry has the schemas of records. It is used only while HasRegistry returns true.
 	Registry    Registry
 	HasRegistry func() bool
@@ -30,11 +33,12 @@ type Options struct {
 type Service struct {
 	o       Options
 	schemas *serde.Codec // caches schemas by GUID, since a GUID's meaning never changes
+	turns   *wire.Budget // one reader at a time copies large records; see large.go
 }
 
 // New returns a service. It runs nothing in the background.
 func New(o Options) *Service {
-	return &Service{o: o, schemas: serde.NewCodec(o.Registry, o.Clock, time.Minute)}
+	return &Service{o: o, schemas: serde.NewCodec(o.Registry, o.Clock, time.Minute), turns: wire.NewBudget(1)}
 }
 
 // Topic is one client's access to a topic.
@@ -61,15 +65,20 @@ type Reader struct {
 	Cut int
 	// Decoders are the client's. Without them, only schemas are applied.
 	Decoders decoder.Choice
+	// InPlace says that the caller copies no records, so that they may have any size.
+	InPlace bool
 
 	*Service
 	topic    Topic
 	patience patience
 	registry registryState
+	turn     turn
 }
 
 // Reader returns a reader that reads only committed records, and does not cut them.
-func (s *Service) Reader(t Topic) *Reader { return &Reader{Service: s, topic: t, patience: brief} }
+func (s *Service) Reader(t Topic) *Reader {
+	return &Reader{Service: s, topic: t, patience: brief, turn: turn{asking: wire.NewBudget(1)}}
+}
 
 // patience sets how long failed calls are retried.
 type patience struct {
@@ -159,20 +168,24 @@ func (r *Reader) Each(ctx context.Context, g *Range, visit func(partition int32,
 		}
 	}
 	r.patience = lasting
+	defer r.Release()
 	s, more := &scanner{Reader: r}, true
 	for _, p := range parts {
 		// Records that retention deletes before the first one is read are skipped. Later deletions
 		// would leave a hole, and are an error.
 		begun := false
-		err := s.forward(ctx, p, func(v *record.View) bool {
-			if g.Until != NoTime && v.Timestamp >= g.Until {
-				return false
-			}
-			if !begun {
-				begun, p.deleted = true, 0
-			}
-			more = p.deleted == 0 && visit(p.Partition, v)
-			return more
+		err := r.copying(ctx, func(mayCopy visitor) error {
+			return s.forward(ctx, p, func(v *record.View) bool {
+				if g.Until != NoTime && v.Timestamp >= g.Until || !mayCopy(v) {
+					return false
+				}
+				if !begun {
+					begun, p.deleted = true, 0
+				}
+				more = p.deleted == 0 && visit(p.Partition, v)
+				r.Release()
+				return more
+			})
 		})
 		if err == nil && begun && p.deleted > 0 {
 			err = kafka.ErrOffsetOutOfRange.With("the offsets below %d were deleted while they were read", p.start)
@@ -207,10 +220,13 @@ func (r *Reader) One(ctx context.Context, partition int32, offset kafka.Offset, 
 	}
 	p, found := parts[0], false
 	if p.err == nil {
-		p.err = (&scanner{Reader: r}).forward(ctx, p, func(v *record.View) bool {
-			visit(v)
-			found = true
-			return true
+		p.err = r.copying(ctx, func(mayCopy visitor) error {
+			return (&scanner{Reader: r}).forward(ctx, p, func(v *record.View) bool {
+				if found = mayCopy(v); found {
+					visit(v)
+				}
+				return found
+			})
 		})
 	}
 	why := "it was compacted, is a transaction marker, or belongs to an aborted transaction"

@@ -98,6 +98,7 @@ func (a *API) read(pattern string, pool web.Pool, parameters string, serve func(
 			r.ClearDeadlines()
 			q, err := a.accept(r, parameters)
 			if err == nil {
+				defer q.reader.Release()
 				err = serve(q, r.Context())
 			}
 			if err == nil {
@@ -217,6 +218,8 @@ func readFailure(err error) error {
 		return kafka.ErrTopicAuthorizationFailed.With("%v", err) // the leader has already audited the refusal
 	case errors.Is(err, kafka.ErrThrottlingQuotaExceeded):
 		status = http.StatusTooManyRequests
+	case errors.Is(err, kafka.ErrMessageTooLarge):
+		status = http.StatusRequestEntityTooLarge
 	case errors.Is(err, kafka.ErrCorruptMessage), errors.Is(err, kafka.ErrInvalidRecord):
 		status = http.StatusInternalServerError
 	case errors.Is(err, context.DeadlineExceeded):
@@ -284,6 +287,7 @@ func (q *recordsRequest) raw(ctx context.Context) error {
 	if part != "key" && part != "value" {
 		return web.RefuseField("part", "want key or value")
 	}
+	q.reader.InPlace = true
 	return q.at(ctx, func(partition int32, v *record.View) {
 		data := v.Value
 		if part == "key" {

@@ -153,9 +153,8 @@ func (q *recordsRequest) export(ctx context.Context) error {
 	file.buffer = file.AppendHeader(nil)
 	var count int64
 	var unsent error
-	var described api.Record
 	err = q.reader.Each(ctx, g, func(partition int32, v *record.View) bool {
-		described = q.reader.Describe(ctx, partition, v)
+		described := q.reader.Describe(ctx, partition, v)
 		file.remarks.Add(&described)
 		file.buffer = file.Append(file.buffer, described)
 		if len(file.buffer) >= web.FlushBytes {
@@ -204,7 +203,7 @@ func (f *exportFile) flush() error {
 	if _, err := f.q.W.Write(f.buffer); err != nil {
 		return err
 	}
-	f.buffer = f.buffer[:0]
+	f.buffer = web.Emptied(f.buffer)
 	return http.NewResponseController(f.q.W).Flush()
 }
 

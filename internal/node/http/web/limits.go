@@ -164,6 +164,14 @@ func (o *EventWriter) Comment(text string) error {
 // FlushBytes is the size at which a long response sends its buffer.
 const FlushBytes = 64 << 10
 
+// Emptied returns the buffer of a long response for reuse, unless a large record has grown it.
+func Emptied(buf []byte) []byte {
+	if cap(buf) > 16*FlushBytes {
+		return nil
+	}
+	return buf[:0]
+}
+
 // Event adds an event to the buffer. id may be empty.
 func (o *EventWriter) Event(id, kind string, v any) {
 	if id != "" {
@@ -183,7 +191,7 @@ func (o *EventWriter) Flush() error {
 		return err
 	}
 	_, err := o.w.Write(o.Buf)
-	o.Buf = o.Buf[:0]
+	o.Buf = Emptied(o.Buf)
 	return errors.Join(err, o.control.Flush())
 }
 

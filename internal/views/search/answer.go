@@ -186,21 +186,30 @@ func (c *scan) finish() {
 // matches collects the matching records of one step of a scan, in the order of their offsets. Its
 // memory stays below about twice the size of the answer, however large and many the records are.
 type matches struct {
-	ask     *Request
-	room    int // how many more records the answer may have
-	records []Record
-	size    int  // the size of records, in bytes
-	more    bool // further matching records were left out
+	ask      *Request
+	room     int // how many more records the answer may have
+	wholeMax int // size limit of a record's key and headers, which cannot be truncated
+	records  []Record
+	size     int  // the size of records, in bytes
+	more     bool // further matching records were left out
 }
 
 // add adds a record. json has its decoded key and value, if they have a schema.
-func (m *matches) add(v *record.View, json [2][]byte) {
+func (m *matches) add(v *record.View, json [2][]byte) error {
 	if v.Timestamp < m.ask.Since || v.Timestamp >= m.ask.Until || m.ask.Oldest && m.more {
-		return
+		return nil
 	}
 	if m.ask.Oldest && (len(m.records) == m.room || m.size >= m.ask.Bytes) {
 		m.more = true
-		return
+		return nil
+	}
+	whole := len(v.Key)
+	for name, value := range v.Headers() {
+		whole += headerBytes + len(name) + len(value)
+	}
+	if whole > m.wholeMax {
+		return kafka.ErrMessageTooLarge.With("the key and headers of the record at offset %d exceed the %d MiB that a search returns; "+
+			"read it with chronik consume", v.Offset, m.wholeMax>>20)
 	}
 	r := recordOf(v)
 	if key := json[serde.Key]; len(key) <= ValueMax {
@@ -215,6 +224,7 @@ func (m *matches) add(v *record.View, json [2][]byte) {
 	if !m.ask.Oldest && (len(m.records) >= 2*m.room || m.size >= 2*m.ask.Bytes) {
 		m.keepLast()
 	}
+	return nil
 }
 
 // keepLast keeps only the last records, as many as fill the answer.

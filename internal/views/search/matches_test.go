@@ -16,7 +16,9 @@ func TestMatches(t *testing.T) {
 	for _, oldest := range []bool{false, true} {
 		m := matches{ask: &Request{Since: NoTime, Until: math.MaxInt64, Bytes: 10_000, Oldest: oldest}, room: 1000}
 		for i := range kafka.Offset(100) {
-			m.add(&record.View{Offset: i, Value: make([]byte, 1000)}, [2][]byte{})
+			if err := m.add(&record.View{Offset: i, Value: make([]byte, 1000)}, [2][]byte{}); err != nil {
+				t.Fatal(err)
+			}
 			if len(m.records) > 20 {
 				t.Fatalf("oldest %v: %d records of 1000 bytes are kept for an answer of %d", oldest, len(m.records), m.ask.Bytes)
 			}
@@ -30,6 +32,25 @@ func TestMatches(t *testing.T) {
 			t.Errorf("oldest %v: %d records from offset %d on, more %v", oldest, len(m.records), m.records[0].Offset, m.more)
 		}
 	}
+}
+
+// A search does not copy a key or headers of any size, and says what it has left out.
+func TestOversizedKeyAndHeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 7, 1)
+		for _, s := range w.nodes {
+			s.resultBytes = 4 << 20
+		}
+		for value, r := range map[string]record.Record{"key": {Key: make([]byte, 2<<20)}, "headers": {Headers: make([]record.Header, 30_000)}} {
+			b := record.NewBuilder()
+			b.Add(w.time, r.Key, []byte(value), r.Headers...)
+			w.logs[0].append(b, &w.codecs)
+			found, names := w.search(&Search{Query: value, Since: NoTime, Until: math.MaxInt64, Limit: 1})
+			if len(names) > 0 || len(found.Missing) != 1 || !strings.Contains(found.Missing[0].Reason, "exceed the 1 MiB") {
+				t.Errorf("%s: %d records, missing %v", value, len(names), found.Missing)
+			}
+		}
+	})
 }
 
 // A search for a few large records does not read thousands of them, with or without an index.

@@ -146,6 +146,9 @@ type Header struct {
 // ValueMax is the maximum number of bytes of a value that a search returns.
 const ValueMax = 1 << 20
 
+// headerBytes is the memory of a Header, without its content.
+const headerBytes = 48
+
 // recordOf copies a record.
 func recordOf(v *record.View) Record {
 	r := Record{Offset: v.Offset, Timestamp: v.Timestamp, Key: bytes.Clone(v.Key), Value: v.Value}
@@ -162,7 +165,7 @@ func recordOf(v *record.View) Record {
 func (r *Record) size() int {
 	n := 100 + len(r.Key) + len(r.Value) + len(r.KeyJSON) + len(r.ValueJSON)
 	for _, h := range r.Headers {
-		n += len(h.Name) + len(h.Value)
+		n += headerBytes + len(h.Name) + len(h.Value)
 	}
 	return n
 }

@@ -240,7 +240,7 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 // range. Matches that do not fit into the answer stay in the remaining range. The range must adjoin
 // the part that was searched before, apart from blocks that the index excludes.
 func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err error) {
-	found := matches{ask: c.ask, room: c.ask.Limit - len(c.answer.Records)}
+	found := matches{ask: c.ask, room: c.ask.Limit - len(c.answer.Records), wholeMax: c.s.resultBytes / 4}
 	large := false
 	var invalid error
 	err = c.batches(ctx, from, to, func(b record.Batch, data []byte) bool {
@@ -249,7 +249,13 @@ func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err 
 			c.window, large = max((b.BaseOffset()-from)/4, 1), true
 			return false
 		}
-		invalid = c.compare(b, data, from, to, func(v, _ *record.View) { found.add(v, c.decoder.printed()) })
+		var refused error
+		invalid = c.compare(b, data, from, to, func(v, _ *record.View) {
+			if refused == nil {
+				refused = found.add(v, c.decoder.printed())
+			}
+		})
+		invalid = errors.Join(invalid, refused)
 		return invalid == nil && (!c.ask.Oldest || !found.more)
 	})
 	if errors.Is(err, errBucket) {

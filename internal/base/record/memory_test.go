@@ -32,3 +32,18 @@ func TestBatchesUnderAMemoryLimit(t *testing.T) {
 		}
 	}
 }
+
+// The budget counts decompressed bytes, which must bound the memory of a Record's headers too.
+func TestRecordsLimitHeaders(t *testing.T) {
+	for count, want := range map[int]error{headersMax: nil, headersMax + 1: kafka.ErrMessageTooLarge} {
+		b := NewBuilder()
+		b.Add(1000, nil, nil, make([]Header, count)...)
+		var got error = kafka.ErrInvalidRecord
+		for _, err := range new(Codecs).Records(b.Build(), 0) {
+			got = err
+		}
+		if !errors.Is(got, want) {
+			t.Errorf("%d headers: %v, want %v", count, got, want)
+		}
+	}
+}

@@ -23,6 +23,10 @@ type Header struct {
 	Value []byte
 }
 
+// headersMax limits the headers of a [Record]. Each takes 40 bytes of memory, but may take only 2
+// in a batch, and next to nothing compressed. An uncompressed batch of 1 MiB cannot have more.
+const headersMax = 1 << 19
+
 // parseRecord decodes the record at the start of data.
 func parseRecord(b Batch, data []byte, i int32) (Record, []byte, error) {
 	size, p := varint32(data, 0)
@@ -51,6 +55,9 @@ func parseRecord(b Batch, data []byte, i int32) (Record, []byte, error) {
 	n := f.varint32()
 	if n < 0 || int(n) > len(f.b)-f.p {
 		f.p = -1
+	}
+	if n > headersMax && f.p >= 0 {
+		return Record{}, nil, kafka.ErrMessageTooLarge.With("the record at offset %d has %d headers, but at most %d can be read", r.Offset, n, headersMax)
 	}
 	if n > 0 && f.p >= 0 {
 		r.Headers = make([]Header, 0, min(n, 16))

@@ -22,8 +22,9 @@ const (
 	largeBytes = 4 << 20 // shrinks with the memory limit, down to largeLeast
 	largeLeast = 1 << 20
 	// recordShare is the part of the memory limit that a record in a response may take. As escaped
-	// JSON, and while buffers grow, it needs up to ten times its size.
-	recordShare = 32
+	// JSON, and while buffers grow, it needs up to ten times its size. Below a limit of 2 GiB,
+	// Produce accepts no larger batch.
+	recordShare = 16
 )
 
 // errNoTurn ends a scan that has to wait for the turn.

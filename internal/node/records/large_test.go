@@ -99,7 +99,7 @@ func TestLargeRecordsTakeTurns(t *testing.T) {
 
 func TestRecordTooLargeForTheNode(t *testing.T) {
 	manyHeaders := record.NewBuilder()
-	manyHeaders.Add(2, nil, nil, make([]record.Header, 200_000)...)
+	manyHeaders.Add(2, nil, nil, make([]record.Header, 400_000)...)
 	for name, read := range waysToRead {
 		synctest.Test(t, func(t *testing.T) {
 			for _, headers := range []bool{false, true} {
@@ -108,9 +108,9 @@ func TestRecordTooLargeForTheNode(t *testing.T) {
 				if headers {
 					c.logs[0].append(manyHeaders.Build())
 				} else {
-					c.add(0, record.Snappy, 0, 5<<20, 2)
+					c.add(0, record.Snappy, 0, 9<<20, 2)
 				}
-				if got, err := read(t.Context(), reader(), c.whole(false), 1); got != 0 || err == nil || !strings.Contains(err.Error(), "the 4 MiB") {
+				if got, err := read(t.Context(), reader(), c.whole(false), 1); got != 0 || err == nil || !strings.Contains(err.Error(), "the 8 MiB") {
 					t.Errorf("%s, headers %v: %d records, %v", name, headers, got, err)
 				}
 				cutting, inPlace := reader(), reader()

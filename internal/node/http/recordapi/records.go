@@ -219,7 +219,7 @@ func readFailure(err error) error {
 	case errors.Is(err, kafka.ErrThrottlingQuotaExceeded):
 		status = http.StatusTooManyRequests
 	case errors.Is(err, kafka.ErrMessageTooLarge):
-		status = http.StatusRequestEntityTooLarge
+		status = http.StatusBadRequest
 	case errors.Is(err, kafka.ErrCorruptMessage), errors.Is(err, kafka.ErrInvalidRecord):
 		status = http.StatusInternalServerError
 	case errors.Is(err, context.DeadlineExceeded):

@@ -298,6 +298,8 @@ func (a *API) readCopies(
 		return fits()
 	})
 	switch {
+	case errors.Is(err, kafka.ErrMessageTooLarge):
+		err = web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With("%v", err))
 	case err != nil:
 		err = readFailure(err)
 	case len(originals) == 0:

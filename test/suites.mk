@@ -84,7 +84,7 @@ UPGRADES = Release|Upgrade
 CORE = $$($(GO) list ./internal/storage/... ./internal/cluster/... ./internal/coord/... | grep -vE '/nodes$$|/schemas/') \
   ./internal/base/record ./internal/base/wire
 # These run franz-go's client on fake time.
-KAFKA_API = ./internal/node/kafka/kafkaapi ./internal/node/kafka/listener ./internal/node/broker
+KAFKA_API = ./internal/node/kafka/kafkaapi ./internal/node/kafka/listener ./internal/node/broker/...
 # One test of each feature, on whole nodes. These names follow "Test".
 FEATURES = GroupRebalancesAndRestart Transactions QueueReadsCommittedRecords DeadLettersWithoutCopies \
   SchemasSurviveRestart ValidationByID TieredTopic ForkAtTime RestoreFromBucket UndoTopic \

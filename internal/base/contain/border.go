@@ -20,6 +20,12 @@ var border = map[string]bool{
 	// The parts of the cluster that only read. An image of the metadata never changes.
 	"cluster/metadata": true, "cluster/metadata/bus.go": false,
 	"cluster/bounds": true, "cluster/peer/rpc.go": true, "cluster/replica/decode.go": true,
+	"coord/group/batches.go": true, "coord/group/view.go": true, // a shard's loop calls them without Do
+	// The planner of moves is pure.
+	"cluster/rebalance": true, "cluster/rebalance/balancer.go": false, "cluster/rebalance/postpone.go": false,
+	"cluster/rebalance/progress.go": false, "cluster/rebalance/throttle.go": false,
+	// An iterator over a bucket's objects is on the stack of the loop's body.
+	"remote/bucket/azure_read.go": true, "remote/bucket/dir.go": true, "remote/bucket/s3_read.go": true,
 
 	// Optional features, and the previews of restores.
 	"coord/schemas": true, "remote/link": true, "remote/restore": true, "remote/undo": true, "views": true,
@@ -29,7 +35,7 @@ var border = map[string]bool{
 	"node/protection": true, "node/records": true, "node/retention": true,
 	"node/kafka/delegation": true, "node/kafka/kafkaapi": true,
 	"node/kafka/listener/authenticate.go": true, "node/kafka/listener/call.go": true, "node/kafka/listener/panics.go": true,
-	"node/kafka/listener/read.go": true, "node/kafka/listener/write.go": true,
+	"node/kafka/listener/read.go": true, "node/kafka/listener/unsupported.go": true, "node/kafka/listener/write.go": true,
 	"node/auth": true, "node/auth/keys.go": false,
 	"node/observe": true, "node/observe/auditlog": false, "node/observe/timeline": false,
 	"node/broker": true, "node/broker/machine.go": false, // for the callbacks that it gives to handlers

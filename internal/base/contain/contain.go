@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -116,9 +115,11 @@ func report(value any, site string) error {
 	return ErrPanic
 }
 
-// exit ends the process as an unrecovered panic does. To panic again would not do: net/http,
-// text/template and Prometheus's library recover from any panic.
+// exit ends the process with a panic in a new goroutine. In this one, net/http, text/template or
+// Prometheus's library would recover from it. Unlike a message and os.Exit, a panic stops all
+// goroutines before it writes, so a blocked standard error does not keep the node running.
 func exit(value any, why string) {
-	fmt.Fprintf(os.Stderr, "panic: %v\n\nThe process ends, because %s.\n\n%s", value, why, debug.Stack())
-	os.Exit(2)
+	text := fmt.Sprintf("%v\nThe process ends, because %s.\n%s", value, why, debug.Stack())
+	go func() { panic(text) }()
+	select {}
 }

@@ -118,7 +118,7 @@ func TestWingsAreDescribed(t *testing.T) {
 
 // reserved lists imports and the packages that may use them.
 var reserved = map[string][]string{
-	"os":                    {"internal/testing/webtest", "internal/base/contain", "internal/base/wire", "internal/base/certs", "internal/remote/bucket", "internal/base/kerberos", "internal/node/observe/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/web", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
+	"os":                    {"internal/testing/webtest", "internal/base/wire", "internal/base/certs", "internal/remote/bucket", "internal/base/kerberos", "internal/node/observe/auditlog", "internal/node/auth", "internal/cluster/peer", "internal/base/vfs", "internal/node/kafka/listener", "internal/node/http/web", "internal/node/broker", "internal/cli", "internal/testing/seeded", "internal/testing/sim", "internal/testing/testkit", "internal/testing/vfstest", "internal/testing/clitest", "internal/testing/nodetest"},
 	"net/http":              {"internal/node/http", "internal/node/observe/metrics", "internal/testing/webtest", "internal/cli", "internal/node/auth", "internal/remote/bucket", "internal/views/table", "internal/coord/schemas", "internal/testing/sim", "internal/testing/clitest", "internal/testing/nodetest"},
 	"go.etcd.io/raft/v3":    {"internal/cluster/controller"},
 	"github.com/spf13":      {"internal/cli"},

@@ -46,7 +46,7 @@ func TestPanicBeyondTheBorder(t *testing.T) {
 		child.Env = append(os.Environ(), variable+"="+name)
 		out, err := child.CombinedOutput()
 		failed, _ := errors.AsType[*exec.ExitError](err)
-		_, reason, _ := strings.Cut(string(out), "panic: "+testkit.Injected+"\n\n")
+		_, reason, _ := strings.Cut(string(out), "panic: "+testkit.Injected+"\n")
 		reason, _, _ = strings.Cut(reason, "\n")
 		if failed == nil || failed.ExitCode() != 2 || !strings.Contains(reason, c.why) {
 			t.Errorf("%s: %v\n%s", name, err, out)

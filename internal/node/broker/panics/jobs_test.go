@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/contain"
+	"chronik/internal/remote/bucket"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
@@ -81,4 +83,23 @@ func TestLink(t *testing.T) {
 		}
 		wantMetric(t, n, panicsTotal, 2)
 	})
+}
+
+// The iterator's functions are between Do and the panic.
+func TestLoopOverBucket(t *testing.T) {
+	b, err := bucket.Open(bucket.Config{URL: "file://" + t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := b.Create(t.Context(), "a/b", strings.NewReader("x"), 1); err != nil {
+		t.Fatal(err)
+	}
+	err = contain.Run(func() {
+		for range b.List(t.Context(), "", "") {
+			panic(testkit.Injected)
+		}
+	})
+	if err != contain.ErrPanic {
+		t.Errorf("got %v", err)
+	}
 }

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/replica"
+	"chronik/internal/coord/group"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/testing/nodetest"
@@ -132,5 +133,22 @@ func TestForwardedRequest(t *testing.T) {
 			t.Errorf("%d nodes have responded with an internal error", silent)
 		}
 		c.Nodes[0].AwaitProblems(t, "panic", "panic", "panic")
+	})
+}
+
+// The console's overview asks each coordinator for its groups, which calls back into the request.
+func TestVisitorOfGroups(t *testing.T) {
+	nodetest.RunAlone(t, func(t *testing.T) {
+		n, _ := start(t)
+		if _, err := n.Groups.Coordinator(t.Context(), "g"); err != nil {
+			t.Fatal(err)
+		}
+		err := contain.Run(func() {
+			n.Groups.VisitViews(t.Context(), time.Second, func([]group.View) { panic(testkit.Injected) })
+		})
+		if err != contain.ErrPanic {
+			t.Errorf("got %v", err)
+		}
+		wantMetric(t, n, panicsTotal, 1)
 	})
 }

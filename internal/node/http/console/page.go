@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"embed"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"html/template"
+	"io"
 	"net/http"
 	"net/url"
+	"runtime"
 	"slices"
 	"strconv"
 	"time"
@@ -23,6 +26,16 @@ var files embed.FS
 const sendMax = 30 * time.Second
 
 type templates = template.Template
+
+// execute runs a template. The library turns a panic in one of the template's functions into an
+// error, so execute raises a run-time error again, to have it reported as the bug that it is.
+func execute(t *templates, w io.Writer, name string, data any) error {
+	err := t.ExecuteTemplate(w, name, data)
+	if _, bug := errors.AsType[runtime.Error](err); bug {
+		panic(err)
+	}
+	return err
+}
 
 func parseTemplates() *templates {
 	return template.Must(template.New("").Funcs(functions()).ParseFS(files, "templates/*.html"))
@@ -92,7 +105,7 @@ func (r *request) render(w http.ResponseWriter, p *page) {
 		if each.template == "" {
 			continue
 		}
-		if err := r.console.templates.ExecuteTemplate(&html, each.template, each.data); err != nil {
+		if err := execute(r.console.templates, &html, each.template, each.data); err != nil {
 			http.Error(w, "cannot render the page: "+err.Error(), http.StatusInternalServerError)
 			return
 		}

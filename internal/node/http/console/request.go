@@ -235,7 +235,7 @@ func (r *request) renderEvent(event []byte, show func(string, []byte) (string, a
 	}
 	if data != nil {
 		if template, view := show(name, bytes.Join(data, []byte("\n"))); template != "" {
-			if err := r.console.templates.ExecuteTemplate(&html, template, view); err != nil {
+			if err := execute(r.console.templates, &html, template, view); err != nil {
 				return nil, err
 			}
 			// A carriage return in a user's text would end the line, too.

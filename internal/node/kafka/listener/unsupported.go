@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wire"
 	"chronik/internal/node/kafka/kafkaapi"
@@ -29,8 +30,9 @@ func (c *connection) acceptUnsupported(h *wire.Header, known bool, minVersion, m
 		it.version = 0
 		response.Message = unsupportedApiVersions(minVersion, maxVersion)
 	} else {
-		body, err := c.unsupported(it, h)
+		body, err := contain.Get(func() ([]byte, error) { return c.unsupported(it, h) })
 		if err != nil {
+			it.releaseDecoded()
 			return err
 		}
 		if body == nil {
@@ -77,7 +79,6 @@ func (c *connection) unsupported(it *inflight, h *wire.Header) ([]byte, error) {
 			return nil, err
 		}
 		if err := request.ReadFrom(h.Body); err != nil {
-			it.releaseDecoded()
 			return nil, err
 		}
 		if p, ok := request.(*kmsg.ProduceRequest); ok && p.Acks == 0 { // acks=0 gets no response

@@ -348,7 +348,11 @@ func (s *session) receiveLocked(t *fetchState, a *arrived, began time.Time) (r l
 		return r, false
 	}
 	before := t.offset()
-	r, report := t.take(a.batches, began)
+	var report *metadata.LinkReport
+	if err := contain.Run(func() { r, report = t.take(a.batches, began) }); err != nil {
+		f.failLocked(p, fmt.Errorf("copy offset %d from the source: %w", before, err)) // discards t
+		return r, false
+	}
 	if report != nil {
 		f.reportLocked(p, report)
 		return r, false

@@ -66,7 +66,7 @@ func (p *produce) noteOutcomes() {
 			if !p.resends(in.Records) {
 				continue
 			}
-			refused := retriable(answer.ErrorCode)
+			refused := retriable(answer.ErrorCode) || p.splitsFirst(name, in, answer.ErrorCode)
 			p.h.refusals.note(p.attempt(t.Topic, t.TopicID, in), refused)
 			if !refused {
 				continue
@@ -76,6 +76,22 @@ func (p *produce) noteOutcomes() {
 			}
 		}
 	}
+}
+
+// splitsFirst reports whether the producer may resend its first batch to a partition in parts, as
+// Java does with one that is too large. If the next batch were accepted as the producer's first,
+// the parts would be out of order until they expire.
+func (p *produce) splitsFirst(topic string, in *kmsg.ProduceRequestTopicPartition, code int16) bool {
+	b := record.Batch(in.Records)
+	if code != kafka.ErrMessageTooLarge.Code || b.Count() < 2 {
+		return false
+	}
+	partition, err := p.h.partition(topic, in.Partition)
+	if err != nil {
+		return false
+	}
+	known, err := partition.HasProducer(b.ProducerID())
+	return err != nil || !known
 }
 
 // stream identifies the batches that share a series of sequence numbers.

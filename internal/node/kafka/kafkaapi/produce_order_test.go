@@ -108,6 +108,14 @@ func TestGapsAfterRefusals(t *testing.T) {
 			s.value = ""
 			s.want(errGap, 2)
 		},
+		"the first batch is too large, and is split": func(s *sequencer) {
+			s.value = strings.Repeat("x", 600)
+			from := func(b *record.Builder) { b.ProducerID, b.ProducerEpoch, b.BaseSequence = s.id, 0, 0 }
+			got := call[*kmsg.ProduceResponse](s.cluster, 12, produceOf(s.topic, -1, batchOf(from, s.value, s.value)))
+			s.wantCode("two records", got.Topics[0].Partitions[0].ErrorCode, kafka.ErrMessageTooLarge)
+			s.want(errEarly, 2)
+			s.want(nil, 0, 1, 2)
+		},
 		"requests of an abandoned connection arrive in between": func(s *sequencer) {
 			const abandoned, current = 1, 2
 			on := func(conn uint64) *sequencer { s.conn.ID = conn; return s }

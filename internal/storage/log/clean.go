@@ -25,9 +25,6 @@ type CleanOptions struct {
 	// KeepDeletes, unless nil, is the offset from which tombstones and transaction markers are kept
 	// even after DeleteRetention has passed.
 	KeepDeletes *kafka.Offset
-	// KeepsHistory says that the cluster's level allows the format that [Log.EverCompactedBelow]
-	// needs.
-	KeepsHistory bool
 	// Pace is called before each read and write with its size. An error ends the compaction.
 	Pace func(bytes int64) error
 	// Found is called for each newly found damaged range. The log already refuses to serve the

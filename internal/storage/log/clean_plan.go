@@ -239,6 +239,9 @@ type cleanerState struct {
 	// everBelow is the end of the last range that a compaction has rewritten, in this log or in one
 	// that it was copied from. It stays 0 below compat.CompactionHistory.
 	everBelow kafka.Offset
+	// rememberedBelow is the same for what this process has seen, at any level. writeCleaner moves it
+	// to everBelow once the level allows that. A log may be opened before the level is known.
+	rememberedBelow kafka.Offset
 	// expiry is the earliest delete horizon of a tombstone below firstDirty, in milliseconds since
 	// 1970; 0 if none is known.
 	expiry int64
@@ -256,6 +259,10 @@ func (c *cleanerState) noteCompacted(below kafka.Offset) {
 	if below > c.everBelow {
 		c.everBelow, c.dirty = below, true
 	}
+}
+
+func (c *cleanerState) remember(below kafka.Offset) {
+	c.rememberedBelow = max(c.rememberedBelow, below)
 }
 
 func (c cleanerState) encode(generation uint64) []byte {
@@ -320,6 +327,7 @@ func (l *Log) openCleaner() error {
 		l.o.Logger.Warn("damaged compaction state; the log counts as never compacted", "partition", l.o.Name, "file", l.cleanerPath(), "reason", err)
 		c = cleanerState{deletesBelow: l.mu.end, dirty: true} // assume the worst: all tombstones and markers were removed
 	} else if generation != l.mu.generation {
+		c.remember(min(c.firstDirty, l.mu.end))
 		c.firstDirty, c.dirty = 0, true
 	}
 	if known.deletesBelow > c.deletesBelow { // the file is an older copy
@@ -335,12 +343,17 @@ func (l *Log) openCleaner() error {
 // file must record the new generation.
 func (c *cleanerState) cut(end kafka.Offset) {
 	c.dirty = c.dirty || c.firstDirty > 0 || c.deletesBelow > 0 || c.everBelow > 0
-	c.everBelow = min(c.everBelow, end)
+	c.everBelow, c.rememberedBelow = min(c.everBelow, end), min(c.rememberedBelow, end)
 	c.firstDirty, c.deletesBelow, c.begunBelow = min(c.firstDirty, end), min(c.deletesBelow, end), min(c.begunBelow, end)
 }
 
 // writeCleaner makes the state durable if it changed. The caller holds l.maintenance.
 func (l *Log) writeCleaner() error {
+	if l.o.KeepsHistory != nil && l.o.KeepsHistory() {
+		l.mu.Lock()
+		l.mu.cleaner.noteCompacted(l.mu.cleaner.rememberedBelow)
+		l.mu.Unlock()
+	}
 	newFormats := l.o.ListsSegments != nil && l.o.ListsSegments()
 	return l.replaceIfDirty(l.cleanerPath(), &l.mu.cleaner.dirty, func() []byte {
 		state := l.mu.cleaner
@@ -373,5 +386,5 @@ func (l *Log) EverCompactedBelow() kafka.Offset {
 	own := l.CompactedBelow()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return max(own, l.mu.cleaner.everBelow)
+	return max(own, l.mu.cleaner.everBelow, l.mu.cleaner.rememberedBelow)
 }

@@ -208,9 +208,7 @@ func (c *cleaner) replace() error {
 		if s.begunBelow = max(s.begunBelow, c.r.To); c.deletesTo > s.deletesBelow {
 			s.deletesBelow, s.dirty = c.deletesTo, true
 		}
-		if c.o.KeepsHistory {
-			s.noteCompacted(o.end) // aborted batches are also removed above c.r.To
-		}
+		s.remember(o.end) // aborted batches are also removed above c.r.To
 	}
 	l.mu.Unlock()
 	if err := l.swap(o.seg, o.inputs, c.plan.generation, o.data, o.index, true); err != nil {

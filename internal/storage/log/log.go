@@ -372,6 +372,9 @@ type Options struct {
 	LostBetween func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool
 	// ListsSegments reports whether the cluster's level allows the file "segments". nil means no.
 	ListsSegments func() bool
+	// KeepsHistory reports whether the cluster's level allows storing [Log.EverCompactedBelow]. nil
+	// means no.
+	KeepsHistory func() bool
 
 	// Checkpoint is the last state that is known to be synced. The log opens exactly there. Later
 	// bytes in the files are ignored until replay accepts them or FinishRecovery truncates them.

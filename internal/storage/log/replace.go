@@ -31,6 +31,7 @@ type Replacement struct {
 	limit      kafka.Offset // the end of the range that Missing has asked for
 	epochs     epochHistory // the log's history, with the epochs of the new batches
 	compaction Compaction   // of the log with the pieces so far
+	compacted  kafka.Offset // the end of the last range that came from a compacted part of a log
 	ownBelow   bool         // records below next come from this log
 	state      derivation
 	buf        []byte
@@ -174,6 +175,9 @@ func (r *Replacement) Add(p *Piece) error {
 		c.FirstDirty = max(c.FirstDirty, r.l.damagedUpTo(r.next))
 	}
 	c.FirstDirty = min(c.FirstDirty, max(p.FirstDirty, r.next))
+	if p.FirstDirty > r.next {
+		r.compacted = min(p.FirstDirty, p.Next)
+	}
 	if p.Deletes > r.next {
 		c.Deletes = max(c.Deletes, min(p.Deletes, p.Next))
 	}

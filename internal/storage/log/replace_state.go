@@ -161,6 +161,7 @@ func (r *Replacement) adoptLocked() {
 	if r.gaps {
 		c.allowGaps()
 	}
+	c.remember(max(c.firstDirty, r.compacted)) // the gaps stay, even if firstDirty is lowered
 	if c.firstDirty != r.compaction.FirstDirty || c.deletesBelow < r.compaction.Deletes {
 		c.firstDirty, c.deletesBelow, c.dirty = r.compaction.FirstDirty, max(c.deletesBelow, r.compaction.Deletes), true
 	}

@@ -94,3 +94,50 @@ func TestReplacementOfCompactedSegment(t *testing.T) {
 		t.Errorf("%d replaced, %d refused", replaced, refused)
 	}
 }
+
+// TestHistoryOutlastsFirstDirty: a log keeps the reason for its gaps when its first dirty offset
+// says nothing about them, and stores it once the level allows that.
+func TestHistoryOutlastsFirstDirty(t *testing.T) {
+	for _, event := range []string{"repair from a dirty log", "repair from a compacted log", "new generation"} {
+		var logs [2]*Log
+		for i := range logs {
+			logs[i] = openFresh(t, options(vfstest.NewMem(0), Config{SegmentBytes: 400, IndexIntervalBytes: 1}))
+			for n := range 40 {
+				mustAppend(t, logs[i], keyed(100, kv{fmt.Sprint("k", n%25), "v"}), 0)
+			}
+		}
+		l, other := logs[0], logs[1]
+		durable, err := l.Sync()
+		if err == nil {
+			limits := CleanLimits{Committed: l.LogEnd(), Durable: durable, Now: 1000, MaxLag: 1 << 60}
+			_, err = l.Clean(&CleanOptions{CleanLimits: limits, MapBytes: 1 << 16, MapLoad: 0.9, IOBytes: 1 << 16})
+		}
+		reload := func() error {
+			l.mu.cleaner = cleanerState{gaps: true}
+			return l.openCleaner()
+		}
+		if err = errors.Join(err, reload()); err != nil || l.mu.cleaner.everBelow > 0 {
+			t.Fatalf("below the level, the file has the offset %d; %v", l.mu.cleaner.everBelow, err)
+		}
+		want, s := l.FirstDirty(), l.mu.segments[0]
+		if event == "repair from a compacted log" {
+			l, other = other, l
+			s = l.mu.segments[1] // the dirty segment before it keeps the first dirty offset at 0
+			want = s.end
+		}
+		if event == "new generation" {
+			l.mu.generation++
+			err = reload()
+			l.o.KeepsHistory = func() bool { return true }
+			err = errors.Join(err, l.writeCleaner())
+		} else {
+			l.o.KeepsHistory = func() bool { return true }
+			l.addDamage(s, l.Generation(), Damage{Length: s.size, First: s.base, End: s.end})
+			_, err = l.Sync()
+			err = errors.Join(err, replaceFrom(l, other))
+		}
+		if err = errors.Join(err, reload()); err != nil || want == 0 || l.EverCompactedBelow() != want {
+			t.Errorf("%s: compacted below %d, want %d; %v", event, l.EverCompactedBelow(), want, err)
+		}
+	}
+}

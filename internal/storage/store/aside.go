@@ -158,6 +158,8 @@ func (s *Store) has(f compat.Feature) bool {
 
 func (s *Store) listsSegments() bool { return s.has(compat.SegmentLists) }
 
+func (s *Store) keepsHistory() bool { return s.has(compat.CompactionHistory) }
+
 // gapsOf returns what a topic's configuration says about gaps between its segments.
 func gapsOf(c *config.Topic) log.Gaps {
 	switch {

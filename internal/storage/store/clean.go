@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/vfs"
@@ -342,7 +341,7 @@ func (p *Partition) clean(c log.Cleanable) bool {
 	begun := s.o.Clock.Now()
 	r, err := l.Clean(&log.CleanOptions{
 		CleanLimits: limits, DeleteRetention: topic.DeleteRetentionMillis, KeepDeletes: keepDeletes,
-		Stamp: wall.Now(s.o.Clock).UnixMilli(), KeepsHistory: s.has(compat.CompactionHistory),
+		Stamp:    wall.Now(s.o.Clock).UnixMilli(),
 		MapBytes: cfg.CleanerDedupeBytes / int64(n), MapLoad: cfg.CleanerLoadFactor, IOBytes: cfg.CleanerIOBytes / n,
 		Pace: p.cleanPace, Found: p.damaged,
 	})

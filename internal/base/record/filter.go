@@ -11,7 +11,8 @@ import (
 type Entry struct {
 	Offset kafka.Offset
 	Key    []byte // nil if null
-	Null   bool   // the value is null: a tombstone
+	Value  []byte
+	Null   bool // the value is null: a tombstone
 }
 
 // DeleteHorizon returns the time from which the batch's tombstones, or its transaction marker, may
@@ -170,6 +171,7 @@ func (e *Entry) parse(b Batch, data []byte, i int32) (rest []byte, delta int64, 
 	if f.p < 0 || int(max(value, 0)) > len(f.b)-f.p {
 		return nil, 0, errRecord(i)
 	}
+	e.Value = f.b[f.p:][:max(value, 0)]
 	return data[p+int(size):], delta, nil
 }
 

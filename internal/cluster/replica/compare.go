@@ -25,8 +25,8 @@ import (
 const (
 	// compareBatches is the number of batches that are compared at once.
 	compareBatches = 4096
-	// compactedBatches replaces compareBatches where replicas may have compacted, because one
-	// compacted batch excludes its whole range from the comparison.
+	// compactedBatches replaces compareBatches in the part of a compacted topic that no replica is
+	// known to have compacted, because one compacted batch leaves its whole range to compareKeys.
 	compactedBatches = 64
 	// compareHeaderBytes is the most that reading one batch header counts towards the scrub's rate
 	// limit.
@@ -60,13 +60,14 @@ type comparison struct {
 	epoch          kafka.LeaderEpoch
 	log            store.Reader
 	results        map[kafka.BrokerID]*Comparison
-	compactedBelow kafka.Offset // the highest offset up to which a replica is known to be compacted
-	fed            bool         // the records come from another cluster
+	compactedBelow kafka.Offset     // the highest offset up to which a replica is known to be compacted
+	unknown        []kafka.BrokerID // replicas that have not said how far they were compacted
+	fed            bool             // the records come from another cluster
 	// committed and stable are the high watermark and the last stable offset at the start.
 	committed, stable kafka.Offset
 	compacted         map[kafka.BrokerID]kafka.Offset // the start of the first range that was skipped
 	hole              hole
-	repairs           bool             // a replica is being repaired, so the comparison is repeated
+	repairs           bool             // a repair is due, so the comparison is repeated
 	skipped           []kafka.BrokerID // replicas skipped because they or the leader have compacted the current range
 }
 
@@ -172,12 +173,7 @@ func (c *comparison) run(from, to kafka.Offset) (err error) {
 		c.stable = to
 	}
 	c.compacted = map[kafka.BrokerID]kafka.Offset{}
-	c.compactedBelow = c.log.EverCompactedBelow()
-	for _, id := range c.open() {
-		if err := c.learnCompaction(id); err != nil {
-			c.results[id].Unchecked = err.Error()
-		}
-	}
+	c.learnHistory()
 	for from < to && (len(c.open()) > 0 || c.seeksHole()) {
 		own, err := c.next(from, to)
 		if err != nil {
@@ -218,7 +214,7 @@ func (c *comparison) skip(r *Comparison, from, to kafka.Offset) {
 // so that compaction excuses no loss above it.
 func (c *comparison) next(from, to kafka.Offset) (rangeCopy, error) {
 	if from < c.compactedBelow {
-		to = min(to, c.compactedBelow)
+		return c.own(from, min(to, c.compactedBelow), compareBatches)
 	}
 	if c.mayBeCompacted(from) {
 		return c.own(from, to, compactedBatches)
@@ -335,6 +331,9 @@ func (c *comparison) settle(own rangeCopy, differ []rangeCopy) error {
 	}
 	wrong, why := wrongCopies(all, first, len(c.results)+1)
 	c.repairs = c.repairs || len(wrong) > 0
+	if len(wrong) > 0 && len(c.unknown) > 0 && slices.ContainsFunc(all, func(d rangeCopy) bool { return d.gaps }) {
+		wrong, why = nil, fmt.Sprintf("%s. They are repaired once broker %d confirms that it has not compacted them", why, c.unknown[0])
+	}
 	for i := range differ {
 		r := c.results[differ[i].broker]
 		r.Difference = fmt.Sprintf("offsets %d to %d differ from those of leader %d: %s", first, end-1, own.broker, why)

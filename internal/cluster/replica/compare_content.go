@@ -87,7 +87,8 @@ func (c *comparison) differs(r *Comparison, what string) {
 
 // findHole notes the first missing offsets of the leader's log, unless compaction explains them.
 func (c *comparison) findHole(own *rangeCopy) {
-	if !c.seeksHole() || !own.gaps || c.log.CompactedBelow() > 0 { // a compaction may have begun during the pass
+	compacted := max(c.compactedBelow, c.log.EverCompactedBelow()) // a compaction may have begun during the pass
+	if !c.seeksHole() || !own.gaps || own.from < compacted {
 		return
 	}
 	// The range may start within a batch, which is not among the fingerprints.
@@ -109,7 +110,9 @@ func (c *comparison) findHole(own *rangeCopy) {
 
 // seeksHole reports whether the pass still looks for a hole. A log that is fed from another cluster
 // has the gaps of its source.
-func (c *comparison) seeksHole() bool { return !c.mayBeCompacted(0) && !c.fed && c.hole == hole{} }
+func (c *comparison) seeksHole() bool {
+	return !c.p.Config().CleanupPolicy.Compact && !c.fed && c.hole == hole{}
+}
 
 // hole is a range of offsets without records.
 type hole struct{ first, end kafka.Offset }

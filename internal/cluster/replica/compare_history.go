@@ -1,7 +1,10 @@
 package replica
 
 import (
+	"cmp"
 	"encoding/binary"
+	"maps"
+	"slices"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/cursor"
@@ -16,7 +19,8 @@ import (
 // replicas that copy it (log.Log.EverCompactedBelow). Above that offset, a gap is still a loss.
 //
 // A log that was copied below compat.CompactionHistory has no such record. So the highest offset of
-// any replica counts for all, and so does a policy that compacts now.
+// any replica counts for all, and so does a policy that compacts now. While a replica does not
+// answer, it may be the only one with the record, so gaps are reported, but not filled.
 
 // mayBeCompacted reports whether compaction may have removed the record at an offset.
 func (c *comparison) mayBeCompacted(offset kafka.Offset) bool {
@@ -26,6 +30,20 @@ func (c *comparison) mayBeCompacted(offset kafka.Offset) bool {
 // excuses reports whether compaction explains that two copies of a range differ.
 func (c *comparison) excuses(own, theirs *rangeCopy) bool {
 	return (own.gaps || theirs.gaps) && c.mayBeCompacted(own.from)
+}
+
+// learnHistory asks all replicas how far they were compacted, also those that are not in sync.
+func (c *comparison) learnHistory() {
+	c.compactedBelow = c.log.EverCompactedBelow()
+	for _, id := range slices.Sorted(maps.Keys(c.results)) {
+		r := c.results[id]
+		if b := c.p.node.metadata.Image().Broker(id); r.Unchecked != "" && b != nil && b.Fenced {
+			c.unknown = append(c.unknown, id) // asking could take compareTimeout for each partition
+		} else if err := c.learnCompaction(id); err != nil {
+			c.unknown = append(c.unknown, id)
+			r.Unchecked = cmp.Or(r.Unchecked, err.Error())
+		}
+	}
 }
 
 // learnCompaction raises c.compactedBelow to the offsets of the leader and of a follower. A log

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
 	"chronik/internal/testing/testkit"
 )
@@ -142,6 +143,84 @@ func TestCopiesInheritCompaction(t *testing.T) {
 				if l, err := c.disks[1].Log(); err != nil || l.EverCompactedBelow() != want {
 					t.Fatalf("level %d, from %s: compacted below %d, want %d; %v", level, from, l.EverCompactedBelow(), want, err)
 				}
+			}
+		})
+	}
+}
+
+// TestGapsWaitForAllReplicas: broker 2 has copied the gaps of broker 3, but not their reason. They
+// are not filled while broker 3 is down or out of sync. A real loss is repaired once it answers.
+func TestGapsWaitForAllReplicas(t *testing.T) {
+	for _, compacted := range []kafka.Offset{0, 20} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCompared(t, smallSegments(), nil, nil, nil)
+			c.raise(compat.CompactionHistory.Level)
+			c.extend(0, &log.CompactedRange{Next: 20, Batches: slices.Concat(updates(0, 20)...)})
+			c.extend(1, &log.CompactedRange{Next: 20, Batches: slices.Concat(updates(15, 20)...)})
+			c.extend(2, &log.CompactedRange{Next: 20, Compacted: compacted, Batches: slices.Concat(updates(15, 20)...)})
+			c.down[3] = true
+			for _, isr := range [][]kafka.BrokerID{{1, 2, 3}, {1, 2}} {
+				apply(t, c.parts[0], &metadata.Partition{Replicas: []kafka.BrokerID{1, 2, 3}, ISR: isr, Leader: 1, LeaderEpoch: 9, PartitionEpoch: kafka.PartitionEpoch(5 - len(isr))})
+				r := c.run()[0]
+				if ids, _ := c.damaged(); len(ids) > 0 || !strings.Contains(r.Difference, "once broker 3 confirms") || c.parts[0].audited().again.IsZero() {
+					t.Fatalf("in sync %v: damaged %v, %+v", isr, ids, r)
+				}
+			}
+			c.down[3] = false
+			found := c.run()
+			if ids, _ := c.damaged(); (len(ids) > 0) != (compacted == 0) || (found[0].Difference != "") != (compacted == 0) || found[1].Unchecked != "it is not in sync" {
+				t.Errorf("compacted below %d: damaged %v, %+v", compacted, ids, found)
+			}
+		})
+	}
+}
+
+// TestSharedHoleAboveCompaction: an earlier compaction excuses only the gaps below its end.
+func TestSharedHoleAboveCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompared(t, compactedTopic(), updates(0, 200))
+		c.raise(compat.CompactionHistory.Level)
+		c.runCleaner(0)
+		c.configure(smallSegments())
+		c.extend(0, &log.CompactedRange{From: 200, Next: 220, Batches: slices.Concat(updates(203, 220)...)})
+		if c.run(); !strings.Contains(c.parts[0].Audit().Missing, "offsets 200 to 202") {
+			t.Errorf("%+v", c.parts[0].Audit())
+		}
+	})
+}
+
+// TestCompactedPartTakesFewRanges: each range costs a round trip to each follower.
+func TestCompactedPartTakesFewRanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n = 20 * compactedBatches
+		c := newCompared(t, compactedTopic(), nil, nil)
+		c.raise(compat.CompactionHistory.Level)
+		for i := range 2 {
+			c.extend(i, &log.CompactedRange{Next: n, Compacted: n, Batches: slices.Concat(updates(1, n)...)})
+		}
+		ranges := 0
+		c.parts[0].compare(t.Context(), func(int64) error { ranges++; return nil })
+		if r := c.parts[0].Audit().Compared[0]; ranges != 1 || r.To != n || r.Difference+r.Unchecked != "" {
+			t.Errorf("%d ranges: %+v", ranges, r)
+		}
+	})
+}
+
+// TestChangedRecordAmongCompactedOnes: records at the same offset have the same key and value.
+func TestChangedRecordAmongCompactedOnes(t *testing.T) {
+	for _, other := range [][2][]byte{{[]byte("x"), []byte("v")}, {[]byte("2"), []byte("x")}, {[]byte("2"), nil}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCompared(t, compactedTopic(), nil, nil)
+			c.raise(compat.CompactionHistory.Level)
+			b := record.NewBuilder()
+			b.BaseOffset, b.LeaderEpoch = 17, 9
+			b.Add(1000, other[0], other[1])
+			changed := updates(15, 20)
+			changed[2] = b.Build()
+			c.extend(0, &log.CompactedRange{Next: 20, Batches: slices.Concat(updates(0, 20)...)})
+			c.extend(1, &log.CompactedRange{Next: 20, Compacted: 20, Batches: slices.Concat(changed...)})
+			if r := c.run()[0]; !strings.Contains(r.Difference, "different records at offset 17") {
+				t.Errorf("%q: %+v", other, r)
 			}
 		})
 	}

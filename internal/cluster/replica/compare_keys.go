@@ -35,6 +35,7 @@ var keySeed = maphash.MakeSeed()
 // keyed is a record in the comparison of keys.
 type keyed struct {
 	key   uint64 // a hash
+	value uint64 // a hash; 0 for a tombstone
 	delta int32  // of the offset, within the batch
 	// live is false for what compaction may remove although no later record has its key.
 	live bool
@@ -51,6 +52,7 @@ type keyComparison struct {
 	*comparison
 	leader, follower kafka.BrokerID
 	lacking          map[uint64]lacking // by key, until a later record has it
+	changed          kafka.Offset       // the first offset at which the replicas have different records, or NoOffset
 	filter           record.Filter
 	listed           []keyed // the records of the smaller batch in merge
 }
@@ -58,7 +60,7 @@ type keyComparison struct {
 // compareKeys compares the last value of each key with a follower's, from the first range that one
 // of the two has compacted.
 func (c *comparison) compareKeys(r *Comparison, from kafka.Offset) error {
-	k := keyComparison{comparison: c, leader: c.p.node.broker, follower: r.Broker, lacking: map[uint64]lacking{}}
+	k := keyComparison{comparison: c, leader: c.p.node.broker, follower: r.Broker, lacking: map[uint64]lacking{}, changed: kafka.NoOffset}
 	k.filter.Codecs = c.p.node.codecs
 	deletes := c.log.DeletesRemovedBelow()
 	for from < c.committed {
@@ -68,6 +70,10 @@ func (c *comparison) compareKeys(r *Comparison, from kafka.Offset) error {
 		}
 		if err != nil {
 			return err
+		}
+		if k.changed != kafka.NoOffset {
+			c.differs(r, fmt.Sprintf("brokers %d and %d have different records at offset %d. %s", k.leader, k.follower, k.changed, replicateAgain))
+			return nil
 		}
 		from = own.to
 	}
@@ -161,6 +167,9 @@ func (k *keyComparison) merge(small, large *batchStream) error {
 			k.note(large.broker, base, r)
 			return
 		}
+		if k.changed == kafka.NoOffset && (r.key != rest[0].key || r.value != rest[0].value) {
+			k.changed = base + kafka.Offset(r.delta)
+		}
 		delete(k.lacking, r.key)
 		rest = rest[1:]
 	})
@@ -191,9 +200,14 @@ func (k *keyComparison) eachKeyed(s *batchStream, visit func(keyed)) error {
 		return err
 	}
 	return k.filter.Each(b, func(e *record.Entry) bool {
-		if e.Key != nil && e.Offset >= s.from {
-			visit(keyed{maphash.Bytes(keySeed, e.Key), int32(e.Offset - b.BaseOffset()), committed && !e.Null})
+		if e.Key == nil || e.Offset < s.from {
+			return true
 		}
+		r := keyed{key: maphash.Bytes(keySeed, e.Key), delta: int32(e.Offset - b.BaseOffset())}
+		if !e.Null {
+			r.value, r.live = maphash.Bytes(keySeed, e.Value), committed
+		}
+		visit(r)
 		return true
 	})
 }

@@ -20,7 +20,8 @@ import (
 // RemoteObject describes an object in the bucket.
 type RemoteObject struct {
 	Start, End kafka.Offset
-	Bytes      int64 // the size of its batches
+	Bytes      int64        // the size of its batches
+	Compacted  kafka.Offset // the uploader's log was compacted below this offset
 	Epochs     []kafka.EpochOffset
 	Aborted    []log.AbortedTransaction // nil unless they were asked for
 }
@@ -114,10 +115,11 @@ func (p *Partition) compareObject(l store.Reader, remote RemoteLog, from kafka.O
 	if end <= from {
 		return 0, "", ErrPending
 	}
-	// Replicas of a topic that was once compacted may differ. Records of another leader epoch are
-	// left from an unclean election, and the bucket has the committed ones.
+	// The copies may differ where this replica or the uploader has compacted. Records of another
+	// leader epoch are left from an unclean election, and the bucket has the committed ones.
+	compacted := from < max(l.EverCompactedBelow(), o.Compacted)
 	uploaded := log.EndOfEpoch(o.Epochs, l.EpochForOffset(end-1), o.Start, o.End)
-	if l.EverCompactedBelow() > 0 || len(o.Epochs) > 0 && uploaded.Offset < end && uploaded.Epoch != kafka.NoLeaderEpoch {
+	if compacted || len(o.Epochs) > 0 && uploaded.Offset < end && uploaded.Epoch != kafka.NoLeaderEpoch {
 		return end, "", nil
 	}
 	before, _ := l.SplitSize(from)

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/log"
 )
 
 // oneObject is a bucket with one object, which takes two attempts to download.
@@ -65,6 +66,23 @@ func TestSegmentsStayUnlessBucketHasThem(t *testing.T) {
 				if missing := p.Audit().Missing; (c.disks[i].LogStart() > 0) != (want == "") || !strings.Contains(missing, want) || want == "" && missing != "" {
 					t.Errorf("without %s, replica %d starts at %d, and reports %q", lacks, i, c.disks[i].LogStart(), missing)
 				}
+			}
+		})
+	}
+}
+
+// TestCompactionExcusesOnlyEarlierObjects: an object may be smaller than the local records if the
+// replica or the uploader has compacted its offsets, but not because of a compaction before them.
+func TestCompactionExcusesOnlyEarlierObjects(t *testing.T) {
+	for _, tc := range []struct{ own, uploader kafka.Offset }{{100, 0}, {200, 0}, {0, 100}, {0, 200}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCompared(t, smallSegments(), nil)
+			c.extend(0, &log.CompactedRange{Next: 200, Compacted: tc.own, Batches: slices.Concat(updates(0, 200)...)})
+			p := c.parts[0]
+			p.node.remote = &oneObject{asked: 1, object: RemoteObject{Start: 100, End: 200, Bytes: 1, Compacted: tc.uploader}}
+			p.tier.Store(&metadata.Tier{Start: 100, End: 200})
+			if got := p.inBucket(200); got != max(tc.own, tc.uploader) {
+				t.Errorf("%+v: deletes below %d, and reports %q", tc, got, p.bucketLacks())
 			}
 		})
 	}

@@ -89,6 +89,9 @@ func OpenCopy(ctx context.Context, b bucket.Bucket, directory string, id kafka.T
 		}
 	}
 	c.Objects = slices.DeleteFunc(append(c.Objects, m.Objects...), func(o format.Object) bool { return o.End <= tier.Start })
+	for _, o := range c.Objects {
+		c.compacted = max(c.compacted, o.Compacted)
+	}
 	return c, nil
 }
 

@@ -175,7 +175,7 @@ func (r *Reader) EpochAt(ctx context.Context, l replica.RemoteLog, offset kafka.
 func (r *Reader) Object(l replica.RemoteLog, offset kafka.Offset, aborted bool) (found replica.RemoteObject, err error) {
 	o, err := r.catalog.object(l, offset, nil)
 	if err == nil {
-		found = replica.RemoteObject{Start: o.Start, End: o.End, Bytes: o.Bytes, Epochs: o.Epochs}
+		found = replica.RemoteObject{Start: o.Start, End: o.End, Bytes: o.Bytes, Epochs: o.Epochs, Compacted: o.Compacted}
 	}
 	if err == nil && aborted && o.Aborted {
 		var s *format.Segment

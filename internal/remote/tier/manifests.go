@@ -307,6 +307,7 @@ func (r *pass) list(
 	m.LeaderEpoch, m.Written = r.epoch, r.stamp
 	epochs := r.tier().Epochs
 	for _, o := range objects {
+		o.Compacted = max(o.Compacted, r.compactedIn(&o))
 		epochs = epochs.Append(o.Epochs)
 		var older *format.Manifest
 		if m, older = m.Extend(start, o); older != nil {
@@ -323,6 +324,15 @@ func (r *pass) list(
 	next.Objects, next.Bytes = int32(min(n, math.MaxInt32)), bytes
 	next.Manifest, err = r.m.manifests.create(ctx, r.directory(), r.id, m)
 	return next, err
+}
+
+// compactedIn returns an object's format.Object.Compacted according to the log.
+func (r *pass) compactedIn(o *format.Object) kafka.Offset {
+	below := r.log.EverCompactedBelow()
+	if below <= o.Start || !r.m.o.Metadata.Image().Has(compat.CompactionHistory) {
+		return 0
+	}
+	return min(below, o.End)
 }
 
 // repaired calls repair if err means that the bucket has lost a manifest.

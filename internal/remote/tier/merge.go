@@ -152,6 +152,9 @@ func (r *pass) merge(ctx context.Context, run []format.Object) error {
 		return err
 	}
 	merged := w.Object(format.NewSegmentKey(r.directory(), r.id, run[0].Start, run[len(run)-1].End, r.epoch))
+	for _, o := range run {
+		merged.Compacted = max(merged.Compacted, o.Compacted)
+	}
 	if err := r.m.o.Bucket.Create(ctx, merged.Key, bytes.NewReader(content), merged.Size); err != nil {
 		return err
 	}

@@ -292,7 +292,7 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 		return nil
 	}
 	if c.o.Read {
-		if err := c.m.verifyContent(ctx, o, c.compacted || o.Bytes == 0); err != nil {
+		if err := c.m.verifyContent(ctx, o, c.compacted || o.Compacted > 0 || o.Bytes == 0); err != nil {
 			if _, temporary := missingOrDamaged(err); temporary {
 				return err
 			}

@@ -55,9 +55,9 @@ type Object struct {
 	Aborted      bool         `json:"aborted,omitempty"`      // there are records of aborted transactions
 	Transactions bool         `json:"transactions,omitempty"` // there are records of transactions, or markers
 	Untimed      bool         `json:"untimed,omitempty"`      // some batches may lack a timestamp while others have one
-	// Compacted is the offset below which compaction explains the object's gaps, whatever the topic's
-	// policy is now; with compat.CompactionHistory. Unlike Manifest.Compacted, it includes what the
-	// uploader has copied from other logs, and does not say that any value is erased.
+	// Compacted is the offset below which compaction explains the object's gaps, whatever the
+	// topic's policy is now; with compat.CompactionHistory. Unlike Manifest.Compacted, it includes
+	// what the uploader has copied from other logs, and does not say that any value is erased.
 	Compacted kafka.Offset `json:"compacted,omitempty"`
 	// Undecided are the transactions that were open at the offset where the topic was forked from
 	// another one. For the fork they count as aborted, whatever happened later in the source.

@@ -239,8 +239,8 @@ type cleanerState struct {
 	// everBelow is the end of the last range that a compaction has rewritten, in this log or in one
 	// that it was copied from. It stays 0 below compat.CompactionHistory.
 	everBelow kafka.Offset
-	// rememberedBelow is the same for what this process has seen, at any level. writeCleaner moves it
-	// to everBelow once the level allows that. A log may be opened before the level is known.
+	// rememberedBelow is the same for what this process has seen, at any level. writeCleaner moves
+	// it to everBelow once the level allows that. A log may be opened before the level is known.
 	rememberedBelow kafka.Offset
 	// expiry is the earliest delete horizon of a tombstone below firstDirty, in milliseconds since
 	// 1970; 0 if none is known.

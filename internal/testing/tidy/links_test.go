@@ -100,6 +100,21 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+// An operator's question is answered in the manual, not beside the code.
+func TestOperatorsPagesDoNotLinkIntoTheCode(t *testing.T) {
+	for name, page := range pages(t) {
+		inManual := strings.HasPrefix(name, "docs/") && !strings.HasPrefix(name, "docs/internals/")
+		if !inManual && name != "README.md" && name != "CHANGELOG.md" {
+			continue
+		}
+		for _, m := range link.FindAllStringSubmatch(inlineCode.ReplaceAllString(page, ""), -1) {
+			if strings.HasPrefix(path.Join(path.Dir(name), m[1]), "internal/") {
+				t.Errorf("%s links to %s: state the fact in the manual instead", name, m[1])
+			}
+		}
+	}
+}
+
 func TestParagraphs(t *testing.T) {
 	const maxWords = 150
 	for name, page := range pages(t) {

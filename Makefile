@@ -49,7 +49,7 @@ test: ## test storage, replication, the coordinators, Kafka's API, three real no
 
 cover: ## print the coverage of each wing of internal/ by all tests that need only Go; the profile is .run/cover.out
 	@mkdir -p .run
-	@$(GO_TEST) -tags synctests -short -json -timeout 30m -coverpkg=./internal/... -coverprofile=.run/cover.out $(UNITS) $(REPORT)
+	@$(GO_TEST) -tags synctests -short -json -timeout 30m -coverpkg=./internal/... -coverprofile=.run/cover.out $(UNITS) ./internal/testing/matrix $(REPORT)
 	@scripts/cover.sh .run/cover.out
 
 check: ## run gofmt, vet, staticcheck, the linters of scripts, and the race detector (needs gcc)

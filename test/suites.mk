@@ -47,7 +47,7 @@ SUITES := $(call members,$(STAGES) scheduled soak)
 CHECKS = lint lint-scripts repository race
 INTEGRATION = seeds clusters ecosystem
 # These suites keep all processors busy, which tests in real time beside them would notice.
-ALONE = $(if $(LONG),$(SUITES),test race units simulation arm64 $(call members,soak))
+ALONE = $(if $(LONG),$(SUITES),test race units matrix simulation arm64 portable $(call members,soak))
 # These only compute, so they can use the CPU time that other suites leave while they wait.
 BACKGROUND = lint
 
@@ -59,8 +59,8 @@ $(call members,$(STAGES) scheduled): export RAPID_SEED ?= 1
 $(call members,$(STAGES) scheduled): export CHURN_SEED ?= 1
 endif
 
-# The tests that stand beside the code, but for the simulation of whole clusters.
-UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... | grep -v '/testing/sim$$')
+# The tests that stand beside the code, but for the simulation of whole clusters and the matrix.
+UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... | grep -vE '/testing/(sim|matrix)$$')
 # With the tag synctests, franz-go's client does not stop fake time. The tag integration adds the
 # tests that need the machine or real time, and the long ones.
 TAGS = -tags integration,synctests
@@ -106,11 +106,11 @@ FAKE_TIME = -tags synctests$(if $(PORTABLE),$(comma)portable)
 test: build ## quick: storage, replication, the controller, the coordinators, Kafka's API, three real nodes, and one test of each feature
 	@echo 'Testing three real nodes, storage, replication and the coordinators. Each package is printed as it ends.'
 	@CHRONIK_BIN='$(abspath $(BINARY))' $(SHORT_TEST) ./test/smoke ./internal/testing/tidy $(CORE) $(REPORT)
-	@echo "Testing Kafka's API and the assembly of a node."
-	@$(SHORT_TEST) $(FAKE_TIME) $(KAFKA_API) $(REPORT)
+	@echo "Testing Kafka's API, the assembly of a node, and a sample of all operations on all kinds of topic."
+	@$(SHORT_TEST) $(FAKE_TIME) $(KAFKA_API) ./internal/testing/matrix $(REPORT)
 	@echo 'Testing each feature on whole nodes.'
 	@$(SHORT_TEST) $(FAKE_TIME) -run '^Test($(call alternatives,$(FEATURES)))$$' ./internal/.../nodes $(REPORT)
-	@echo 'All passed. Left to `make units`: the commands, the HTTP API, object storage, search, tables, schema formats, the rest of base, and more seeds.'
+	@echo 'All passed. Left to `make units`: the commands, the HTTP API, object storage, search, tables, schema formats, the rest of base, and all seeds.'
 
 TYPECHECK = $(GO) run -modfile=tools/go.mod tools/typecheck/main.go
 lint: build ## quick: gofmt, vet and staticcheck; the types for macOS; the functions that the build repeats
@@ -153,6 +153,9 @@ endif
 # TestS3… and TestAzurite… need a server, and run in buckets.
 units: build ## seeds: all tests beside the code, with all seeds, also those with real sockets, processes and allocation counts
 	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) -timeout $(TIMEOUT) ./test/report ./test/oracle $(UNITS) $(REPORT)
+
+matrix: ## seeds: each route, command, Kafka API and dynamic setting on each kind of topic and group
+	$(QUICK_TEST) $(TAGS) -json -count=$(COUNT) -timeout $(TIMEOUT) ./internal/testing/matrix $(REPORT)
 
 simulation: ## seeds: whole clusters on fake time under faults, with fixed seeds (docs/internals/simulation.md). Long: also storage and streams, with new seeds, or from SEED on
 ifndef LONG

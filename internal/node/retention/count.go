@@ -152,11 +152,27 @@ func (l *leader) describe(ctx context.Context, now time.Time) {
 	l.list(ctx, false, func(Change) int64 { return admin.Latest }, func(p *partition, o int64) { p.end, p.onDisk = max(o, p.start), o })
 	l.list(ctx, true, func(Change) int64 { return admin.Latest }, func(p *partition, o int64) { p.held = min(max(o, p.start), p.end) })
 	l.listYounger(ctx, now, "retention.ms", func(p *partition, o int64) { p.young = o })
+	l.skipCompactedStart(ctx)
 	if l.node != kafka.NoLeader {
 		l.measure(ctx)
 		l.measureTiered(ctx)
 		l.measureCompaction(ctx, now)
 	}
+}
+
+// skipCompactedStart finds the compacted logs whose first record is young. The offsets before it
+// have no records left, so retention deletes nothing.
+func (l *leader) skipCompactedStart(ctx context.Context) {
+	l.list(ctx, false, func(c Change) int64 {
+		if c.Before.has("compact") {
+			return 0 // the time of the first record, or earlier
+		}
+		return admin.Earliest
+	}, func(p *partition, first int64) {
+		if first >= p.young {
+			p.young = p.start
+		}
+	})
 }
 
 // listYounger calls found with each partition's first offset whose record is younger than the new

@@ -22,20 +22,21 @@ import (
 
 // delivery produces records to one topic in order and counts acknowledgements.
 type delivery struct {
-	cmd        *cobra.Command
-	flags      *connect.Flags
-	topic      string
-	open       func(batchBytes int) (*kgo.Client, error)
-	client     *kgo.Client
-	batchBytes int // maximum batch size of d.client
-	large      *kgo.Client
-	largeBytes int      // maximum batch size of d.large
-	partitions int      // known partitions of the topic
-	validation []string // the topic's keys that turn on schema validation, with their values
-	topicBytes int      // the topic's max.message.bytes; 0 if unknown
-	compacted  bool
-	expiry     expiry
-	timestamps timestampLimits
+	cmd         *cobra.Command
+	flags       *connect.Flags
+	topic       string
+	open        func(batchBytes int) (*kgo.Client, error)
+	client      *kgo.Client
+	batchBytes  int // maximum batch size of d.client
+	large       *kgo.Client
+	largeBytes  int      // maximum batch size of d.large
+	partitions  int      // known partitions of the topic
+	validation  []string // the topic's keys that turn on schema validation, with their values
+	recordLimit string   // the value of recordLimitKey, if it is set
+	topicBytes  int      // the topic's max.message.bytes; 0 if unknown
+	compacted   bool
+	expiry      expiry
+	timestamps  timestampLimits
 
 	ctx    context.Context // used by all produce calls; canceled with a cause on timeout
 	stop   context.CancelCauseFunc
@@ -71,6 +72,9 @@ func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic s
 			}
 			if config.Key == "cleanup.policy" {
 				d.compacted = strings.Contains(config.MaybeValue(), "compact")
+			}
+			if config.Key == recordLimitKey { // listed only if it is set
+				d.recordLimit = config.MaybeValue()
 			}
 			if strings.HasSuffix(config.Key, ".schema.validation") && !strings.EqualFold(config.MaybeValue(), "false") {
 				d.validation = append(d.validation, config.Key+"="+config.MaybeValue())
@@ -275,7 +279,12 @@ func (d *delivery) explain(index int32, err error) error {
 	return d.flags.ExplainIn(partition, err)
 }
 
+const recordLimitKey = "max.decompressed.message.bytes"
+
 func (d *delivery) explainInvalid(err error) error {
+	if d.recordLimit != "" {
+		err = fmt.Errorf("%w\nTopic %s refuses a compressed record above %s bytes (%s)", err, d.topic, d.recordLimit, recordLimitKey)
+	}
 	if len(d.validation) == 0 { // also empty if the user may not read the topic's configuration
 		return fmt.Errorf("%w\nA compacted topic needs keys, and a topic that validates schemas needs --schema or --key-schema", err)
 	}

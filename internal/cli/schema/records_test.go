@@ -69,6 +69,11 @@ func TestRecordsWithSchemas(t *testing.T) {
 				Want: "Topic strict validates records (confluent.value.schema.validation=true)"},
 			{Args: "topic create keyed -c cleanup.policy=compact"},
 			{Stdin: order, Args: "produce keyed", Code: 1, Want: "A compacted topic needs keys"},
+			{Args: "topic create capped"},
+			{Args: "cluster config -c max.decompressed.message.bytes=1000"},
+			{Stdin: strings.Repeat("a", 5000), Args: "produce capped --compression zstd", Code: 1,
+				Want: "refuses a compressed record above 1000 bytes (max.decompressed.message.bytes)"},
+			{Args: "cluster config --delete-config max.decompressed.message.bytes"},
 
 			{Stdin: "\ufeff{\r\n" + order[1:] + "\r\n", Args: "produce whole --whole --schema 1"},
 			{Args: "consume whole --from start", Want: "=" + order + "\n"},

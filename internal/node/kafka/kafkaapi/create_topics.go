@@ -264,7 +264,7 @@ func (h *Handlers) fillCreated(a *access, rt *kmsg.CreateTopicsResponseTopic, to
 	rt.Configs = make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(config.TopicKeys()))
 	for i := range config.TopicKeys() {
 		e := topicEntry(img, layers, &config.TopicKeys()[i], topic)
-		if e.Key.Hidden && e.Source != config.FromTopic {
+		if e.Key.Hidden && e.Source == config.FromDefault {
 			continue
 		}
 		c := kmsg.NewCreateTopicsResponseTopicConfig()

@@ -170,8 +170,8 @@ func (h *Handlers) TopicConfig(img *metadata.Image, topic *metadata.Topic) []con
 	var entries []config.Entry
 	layers, keys := h.layers(img), config.TopicKeys()
 	for i := range keys {
-		if _, set := topic.Config[keys[i].Name]; set || !keys[i].Hidden {
-			entries = append(entries, topicEntry(img, layers, &keys[i], topic))
+		if e := topicEntry(img, layers, &keys[i], topic); e.Source != config.FromDefault || !keys[i].Hidden {
+			entries = append(entries, e)
 		}
 	}
 	return append(entries, unknownEntries(topic.Config, config.TopicKey, config.FromTopic)...)

@@ -115,7 +115,8 @@ var clusterOperations = []*operation{
 	),
 	onCluster("drain a node",
 		step{http: "PUT /v1/nodes/4/drain", command: "cluster drain 4", adds: "broker.drain: true"},
-		step{command: "cluster may-shrink 3"},
+		step{command: "cluster may-shrink 4"},
+		step{command: "cluster may-shrink 5"},
 		step{http: "DELETE /v1/nodes/4/drain", command: "cluster undrain 4", removes: "broker.drain: true"},
 	),
 	onCluster("replace a node", step{

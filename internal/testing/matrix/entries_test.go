@@ -65,6 +65,7 @@ var exemptions = map[string]string{
 var alwaysRefused = map[string]string{
 	"DELETE /v1/nodes/{node}":              needsDeadNode,
 	"chronik cluster unregister":           needsDeadNode,
+	"chronik cluster remove":               needsDeadNode,
 	"UnregisterBroker":                     needsDeadNode,
 	"AddRaftVoter":                         "it needs a node that is no voter, and all nodes of a world are voters",
 	"RemoveRaftVoter":                      "the request is generated, and names no voter",

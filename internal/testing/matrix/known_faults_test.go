@@ -24,11 +24,6 @@ var knownFaults = []*knownFault{
 		cells:     `queue/topic setting retention\.ms`,
 		message:   "the preview says that this deletes about",
 	},
-	{
-		behaviour: "the preview counts the offsets that compaction has removed at the start of a log as records that retention deletes",
-		cells:     `(once )?compacted/topic setting cleanup\.policy`,
-		message:   "the preview says that this deletes about",
-	},
 }
 
 func knownFaultOf(c cell, fault string) *knownFault {

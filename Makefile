@@ -8,8 +8,9 @@
 SHELL := /bin/bash -o pipefail
 export CGO_ENABLED := 0
 # The same for all, so that packages are compiled once. Tests are vetted by lint. Stack traces and
-# profiles need no DWARF, which slows down the compiler and the linker, and adds 20 MB.
-export GOFLAGS := $(strip $(GOFLAGS) -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-w -vet=off)
+# profiles need no DWARF, which slows down the compiler and the linker, and adds 20 MB. Packages
+# compile in parallel, so one thread for each (-c=1) is enough, and saves a tenth of the CPU time.
+export GOFLAGS := $(strip $(GOFLAGS) -trimpath -buildvcs=false '-gcflags=all=-dwarf=false -c=1' -ldflags=-w -vet=off)
 GO ?= go
 # The compiler and the linker collect garbage only near 1 GiB, which saves a quarter of their CPU time.
 FAST_GO = GOGC=off GOMEMLIMIT=1GiB $(GO)

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
@@ -64,20 +63,4 @@ func TestConfigFile(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-}
-
-// Compaction has left no records at the first offsets, so retention finds nothing to delete there.
-func TestPreviewSkipsCompactedOffsets(t *testing.T) {
-	clitest.Bubble(t, func(t testing.TB) {
-		addr, _, _ := harness.PlainNode(t)
-		harness.RunSteps(t, addr, []harness.Step{
-			{Args: "topic create c -p 1 -c cleanup.policy=compact -c max.compaction.lag.ms=1000"},
-			{Stdin: "1\n2\n3\n4\n", Args: "produce c --key k"},
-		})
-		time.Sleep(10 * time.Minute)
-		harness.RunSteps(t, addr, []harness.Step{
-			{Args: "consume c --from start", Want: "=4\n"},
-			{Args: "topic alter c -c cleanup.policy=delete --dry-run", Want: "deletes no"},
-		})
-	})
 }

@@ -2,6 +2,7 @@ package topic_test
 
 import (
 	"testing"
+	"time"
 
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/clitest/harness"
@@ -38,6 +39,22 @@ func TestTopicCommands(t *testing.T) {
 			{Args: "topic alter orders", Code: 2, Want: "nothing to change"},
 			{Args: "topic delete orders nope", Code: 1, Want: "deleted orders"},
 			{Args: "topic list", Want: "=TOPIC  PARTITIONS  REPLICAS\n"},
+		})
+	})
+}
+
+// Compaction has left no records at the first offsets, so retention finds nothing to delete there.
+func TestPreviewSkipsCompactedOffsets(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create c -p 1 -c cleanup.policy=compact -c max.compaction.lag.ms=1000"},
+			{Stdin: "1\n2\n3\n4\n", Args: "produce c --key k"},
+		})
+		time.Sleep(10 * time.Minute)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "consume c --from start", Want: "=4\n"},
+			{Args: "topic alter c -c cleanup.policy=delete --dry-run", Want: "deletes no"},
 		})
 	})
 }

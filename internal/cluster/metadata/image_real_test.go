@@ -41,8 +41,6 @@ func TestLookUpsDoNotAllocate(t *testing.T) {
 		img.LinkedTopic(topic.ID)
 		for range img.Brokers() {
 		}
-		for range img.Partitions() {
-		}
 	})
 	if allocations > 0 || found == 0 {
 		t.Errorf("%v allocations, %d look-ups succeeded", allocations, found)

@@ -67,19 +67,21 @@ type Log struct {
 		hints       readHints
 		cleaner     cleanerState
 		swaps       uint64 // counts the times that segments left the log; see Swaps
-		recovering  bool   // true until FinishRecovery
 		damageFile  []byte // content of the file "damage"; nil if there is none
-		cutting     bool   // StateAt announced a truncation that is not done yet: no segment may be replaced
-		failed      bool
-		closed      bool
-		dirMade     bool
-		unsyncedDir bool // the partition's directory was created and its parent is not synced
 
-		list         listState
-		unexplained  []offsets     // gaps that are holes unless the topic is compacted; see explainGaps
-		faults       []*Corruption // see derivedFault
-		transactions bool          // there is a sign that the log has had transactions
-		unsaved      bool          // holes or rebuilt files wait for the next sync; see writeDerived
+		list        listState
+		unexplained []offsets     // gaps that are holes unless the topic is compacted; see explainGaps
+		faults      []*Corruption // see derivedFault
+
+		// The flags stand together, because each byte counts in thousands of idle logs.
+		recovering   bool // true until FinishRecovery
+		cutting      bool // StateAt announced a truncation that is not done yet: no segment may be replaced
+		failed       bool
+		closed       bool
+		dirMade      bool
+		unsyncedDir  bool // the partition's directory was created and its parent is not synced
+		transactions bool // there is a sign that the log has had transactions
+		unsaved      bool // holes or rebuilt files wait for the next sync; see writeDerived
 	}
 }
 

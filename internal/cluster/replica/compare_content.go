@@ -91,6 +91,11 @@ func (c *comparison) findHole(own *rangeCopy) {
 	if !c.seeksHole() || !own.gaps || own.from < compacted {
 		return
 	}
+	// A log that was copied below compat.CompactionHistory knows only the last removed tombstone,
+	// and may have gaps above it.
+	if c.log.CompactedBelow() > 0 {
+		return
+	}
 	// The range may start within a batch, which is not among the fingerprints.
 	_, next, err := c.log.ReadCopy(nil, own.from, 1, own.to, true)
 	if err != nil {

@@ -175,15 +175,27 @@ func TestGapsWaitForAllReplicas(t *testing.T) {
 	}
 }
 
-// TestSharedHoleAboveCompaction: an earlier compaction excuses only the gaps below its end.
+// TestSharedHoleAboveCompaction: an inherited compaction excuses only the gaps below its end.
 func TestSharedHoleAboveCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCompared(t, compactedTopic(), updates(0, 200))
+		c := newCompared(t, smallSegments(), nil)
 		c.raise(compat.CompactionHistory.Level)
-		c.runCleaner(0)
-		c.configure(smallSegments())
+		c.extend(0, &log.CompactedRange{Next: 200, Compacted: 200, Batches: slices.Concat(updates(190, 200)...)})
 		c.extend(0, &log.CompactedRange{From: 200, Next: 220, Batches: slices.Concat(updates(203, 220)...)})
 		if c.run(); !strings.Contains(c.parts[0].Audit().Missing, "offsets 200 to 202") {
+			t.Errorf("%+v", c.parts[0].Audit())
+		}
+	})
+}
+
+// TestOldCopyHasNoHole: a copy from an earlier release has inherited only the last removed
+// tombstone, and compaction went further.
+func TestOldCopyHasNoHole(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompared(t, smallSegments(), nil)
+		c.raise(compat.CompactionHistory.Level)
+		c.extend(0, &log.CompactedRange{Next: 200, Deletes: 100, Batches: slices.Concat(updates(190, 200)...)})
+		if c.run(); c.parts[0].Audit().Missing != "" {
 			t.Errorf("%+v", c.parts[0].Audit())
 		}
 	})

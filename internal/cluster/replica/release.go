@@ -117,7 +117,9 @@ func (p *Partition) compareObject(l store.Reader, remote RemoteLog, from kafka.O
 	}
 	// The copies may differ where this replica or the uploader has compacted. Records of another
 	// leader epoch are left from an unclean election, and the bucket has the committed ones.
-	compacted := from < max(l.EverCompactedBelow(), o.Compacted)
+	// Objects from below compat.CompactionHistory do not say how far the uploader had compacted.
+	unknown := o.Compacted == 0 && l.CompactedBelow() > 0
+	compacted := unknown || from < max(l.EverCompactedBelow(), o.Compacted)
 	uploaded := log.EndOfEpoch(o.Epochs, l.EpochForOffset(end-1), o.Start, o.End)
 	if compacted || len(o.Epochs) > 0 && uploaded.Offset < end && uploaded.Epoch != kafka.NoLeaderEpoch {
 		return end, "", nil

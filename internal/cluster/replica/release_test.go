@@ -71,6 +71,21 @@ func TestSegmentsStayUnlessBucketHasThem(t *testing.T) {
 	}
 }
 
+// TestOldObjectOfCompactedTopic: the uploader may have compacted further than this replica, and
+// earlier releases did not record that.
+func TestOldObjectOfCompactedTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCompared(t, smallSegments(), nil)
+		c.extend(0, &log.CompactedRange{Next: 200, Deletes: 100, Batches: slices.Concat(updates(0, 200)...)})
+		p := c.parts[0]
+		p.node.remote = &oneObject{asked: 1, object: RemoteObject{Start: 100, End: 200, Bytes: 1}}
+		p.tier.Store(&metadata.Tier{Start: 100, End: 200})
+		if got := p.inBucket(200); got != 200 {
+			t.Errorf("deletes below %d, and reports %q", got, p.bucketLacks())
+		}
+	})
+}
+
 // TestCompactionExcusesOnlyEarlierObjects: an object may be smaller than the local records if the
 // replica or the uploader has compacted its offsets, but not because of a compaction before them.
 func TestCompactionExcusesOnlyEarlierObjects(t *testing.T) {

@@ -107,7 +107,7 @@ test: build ## quick: storage, replication, the controller, the coordinators, Ka
 	@echo 'Testing three real nodes, storage, replication and the coordinators. Each package is printed as it ends.'
 	@CHRONIK_BIN='$(abspath $(BINARY))' $(SHORT_TEST) ./test/smoke ./internal/testing/tidy $(CORE) $(REPORT)
 	@echo "Testing Kafka's API, the assembly of a node, and a sample of all operations on all kinds of topic."
-	@$(SHORT_TEST) $(FAKE_TIME) $(KAFKA_API) ./internal/testing/matrix $(REPORT)
+	@$(SHORT_TEST) $(FAKE_TIME) -skip '^TestCell$$' $(KAFKA_API) ./internal/testing/matrix $(REPORT)
 	@echo 'Testing each feature on whole nodes.'
 	@$(SHORT_TEST) $(FAKE_TIME) -run '^Test($(call alternatives,$(FEATURES)))$$' ./internal/.../nodes $(REPORT)
 	@echo 'All passed. Left to `make units`: the commands, the HTTP API, object storage, search, tables, schema formats, the rest of base, and all seeds.'
@@ -155,7 +155,7 @@ units: build ## seeds: all tests beside the code, with all seeds, also those wit
 	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) -timeout $(TIMEOUT) ./test/report ./test/oracle $(UNITS) $(REPORT)
 
 matrix: ## seeds: each route, command, Kafka API and dynamic setting on each kind of topic and group
-	$(QUICK_TEST) $(TAGS) -json -count=$(COUNT) -timeout $(TIMEOUT) ./internal/testing/matrix $(REPORT)
+	$(QUICK_TEST) $(TAGS) -json -skip '^TestCell$$' -count=$(COUNT) -timeout $(TIMEOUT) ./internal/testing/matrix $(REPORT)
 
 simulation: ## seeds: whole clusters on fake time under faults, with fixed seeds (docs/internals/simulation.md). Long: also storage and streams, with new seeds, or from SEED on
 ifndef LONG

@@ -2,7 +2,7 @@
 # make test    run the main tests, which need only Go
 # make help    list the targets
 #
-# On two cores with an empty cache, the build takes 3 to 7 minutes, and the tests about as long again.
+# On two slow cores with an empty cache, the build takes about 4 minutes, and the tests 5 more.
 #
 # The targets run, test and install also work on macOS, with GNU make 3.81, bash 3.2 and BSD's tools.
 SHELL := /bin/bash -o pipefail
@@ -31,7 +31,7 @@ run: build ## build, and run a cluster of three nodes on this machine
 
 build: ## build bin/chronik, a static binary
 	@mkdir -p bin
-	@test -e '$(BINARY)' || echo 'The first build downloads and compiles all libraries, which takes 3 to 7 minutes on two cores.'
+	@test -e '$(BINARY)' || echo 'The first build downloads and compiles all libraries, which takes about 4 minutes on two slow cores.'
 	$(FAST_GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o '$(BINARY)' ./cmd/chronik
 
 install: ## install the binary, manual, licences, completions and systemd unit below DESTDIR and PREFIX (/usr/local)

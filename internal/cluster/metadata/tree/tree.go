@@ -59,9 +59,27 @@ func Without[K, V any](t Map[K, V], key K) Map[K, V] {
 	return t
 }
 
-// All yields the entries by key.
+// heightMax is above the height of any tree that fits in memory.
+const heightMax = 64
+
+// All yields the entries by key. It calls no other generic function: in a package that inlines All,
+// the compiler would not analyze that one, and move the body of each loop to the heap.
 func All[K, V any](t Map[K, V]) iter.Seq2[K, V] {
-	return func(yield func(K, V) bool) { walk(t.root, yield) }
+	return func(yield func(K, V) bool) {
+		var above [heightMax]*node[K, V] // the nodes whose left subtree is being visited
+		depth := 0
+		for n := t.root; n != nil || depth > 0; n = n.right {
+			for ; n != nil; n = n.left {
+				above[depth] = n
+				depth++
+			}
+			depth--
+			n = above[depth]
+			if !yield(n.key, n.value) {
+				return
+			}
+		}
+	}
 }
 
 // Same reports whether two maps are the same version. It does not compare their entries.
@@ -87,10 +105,6 @@ func unshared[K, V any](t Map[K, V], keys []K, n *node[K, V]) []K {
 		}
 	}
 	return unshared(t, append(unshared(t, keys, n.left), n.key), n.right)
-}
-
-func walk[K, V any](n *node[K, V], yield func(K, V) bool) bool {
-	return n == nil || walk(n.left, yield) && yield(n.key, n.value) && walk(n.right, yield)
 }
 
 func set[K, V any](t Map[K, V], n *node[K, V], key K, value V) (_ *node[K, V], added bool) {

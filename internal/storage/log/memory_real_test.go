@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"chronik/internal/base/record"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
 )
@@ -14,14 +15,15 @@ import (
 func TestIdleLogIsSmall(t *testing.T) {
 	mem := vfstest.NewMem(0)
 	files := NewFiles(mem, 64, nil)
+	codecs := new(record.Codecs) // a node has one for all logs
 	size := testkit.HeapOf(1000, func(i int) any {
-		l, err := Open(Options{FS: mem, Dir: fmt.Sprintf("partitions/%032d", i), Files: files, Checkpoint: &Checkpoint{}})
+		l, err := Open(Options{FS: mem, Dir: fmt.Sprintf("partitions/%032d", i), Files: files, Codecs: codecs, Checkpoint: &Checkpoint{}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		return l
 	})
-	if t.Logf("%d bytes", size); size > 2200 {
-		t.Errorf("an empty log takes %d bytes, want at most 2200", size)
+	if t.Logf("%d bytes", size); size > 1800 {
+		t.Errorf("an empty log takes %d bytes, want at most 1800", size)
 	}
 }

@@ -90,7 +90,7 @@ func (c *call) send(req kmsg.Request, tolerated ...error) kmsg.Response {
 			c.answer = answer{refused: true, text: fmt.Sprint(name, ": ", err), fault: "no response"}
 			return req.ResponseKind()
 		}
-		refusal, message := errorIn(reflect.ValueOf(resp).Elem())
+		message, refusal := errorIn(reflect.ValueOf(resp).Elem())
 		if slices.Contains(askAnother, refusal) && attempt < 60 {
 			c.node = (c.node + 1) % len(c.w.cluster.Nodes)
 			time.Sleep(time.Duration(attempt/3) * 10 * time.Millisecond)
@@ -122,7 +122,7 @@ func (c *call) note(api string, refusal error, message *string, tolerated bool) 
 
 // errorIn returns the first error anywhere in a response. Its message is nil if the response has no
 // field for one.
-func errorIn(v reflect.Value) (refusal error, message *string) {
+func errorIn(v reflect.Value) (message *string, refusal error) {
 	var parts []reflect.Value
 	switch v.Kind() {
 	case reflect.Struct:
@@ -131,7 +131,7 @@ func errorIn(v reflect.Value) (refusal error, message *string) {
 				if text := v.FieldByName(prefix + "ErrorMessage"); text.IsValid() {
 					message = new(kafka.OrEmpty(text.Interface().(*string)))
 				}
-				return kerr.ErrorForCode(int16(code.Int())), message
+				return message, kerr.ErrorForCode(int16(code.Int()))
 			}
 		}
 		for _, field := range v.Fields() {
@@ -143,9 +143,9 @@ func errorIn(v reflect.Value) (refusal error, message *string) {
 		}
 	}
 	for _, part := range parts {
-		if refusal, message = errorIn(part); refusal != nil {
+		if message, refusal = errorIn(part); refusal != nil {
 			break
 		}
 	}
-	return refusal, message
+	return message, refusal
 }

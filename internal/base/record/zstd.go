@@ -47,7 +47,8 @@ func (c *Codecs) openZstd(d *decoding) error {
 			return err
 		}
 	}
-	if d.r, d.put = z, z.Close; window <= zstdWindow {
+	d.r, d.put = z, z.Close
+	if window <= zstdWindow {
 		d.put = func() { _ = z.Reset(nil); c.zstd.Put(z) }
 	}
 	return z.Reset(&d.src)
@@ -115,7 +116,8 @@ func readZstdFrame(data []byte) (f zstdFrame, err error) {
 	if err := h.Decode(data); err != nil {
 		return f, err
 	}
-	if f.window, f.single = h.WindowSize, h.SingleSegment; f.single {
+	f.window, f.single = h.WindowSize, h.SingleSegment
+	if f.single {
 		f.window = h.FrameContentSize
 	}
 	end := int64(h.HeaderSize) + int64(h.SkippableSize)

@@ -290,9 +290,9 @@ func (l *Layers) Topic(k *Key, overrides map[string]string) Entry {
 	return e
 }
 
-// Inherited returns the default that a topic would get for a key if the cluster-wide broker
-// settings were allBrokers. synonyms come from the topic's present [Entry].
-func Inherited(k *Key, synonyms []Synonym, allBrokers map[string]string) string {
+// Inherited returns the default that a topic would get for a key, and its source, if the
+// cluster-wide broker settings were allBrokers. synonyms come from the topic's present [Entry].
+func Inherited(k *Key, synonyms []Synonym, allBrokers map[string]string) (string, Source) {
 	all := slices.DeleteFunc(slices.Clone(synonyms), func(s Synonym) bool {
 		return s.Source == FromTopic || s.Source == FromAllBrokers
 	})
@@ -302,9 +302,10 @@ func Inherited(k *Key, synonyms []Synonym, allBrokers map[string]string) string 
 		}
 	}
 	if len(all) == 0 {
-		return k.Default
+		return k.Default, FromDefault
 	}
-	return inTopicUnit(slices.MinFunc(all, func(a, b Synonym) int { return int(a.Source - b.Source) }))
+	first := slices.MinFunc(all, func(a, b Synonym) int { return int(a.Source - b.Source) })
+	return inTopicUnit(first), first.Source
 }
 
 // Group returns the entry of a group key for a group with these values.

@@ -52,6 +52,9 @@ type Topic struct {
 	TableSchema         string // the schema of the record values (chronik.table.schema)
 	TableMessage        string
 
+	// LimitSources says where each of LimitKeys is set. The replica manager fills it in.
+	LimitSources [len(LimitKeys)]Source
+
 	Validation  Validation
 	DeadLetters bool // share groups may write their dead letters to the topic
 
@@ -59,6 +62,12 @@ type Topic struct {
 	// is from a newer release. The missing part may be a setting that protects records.
 	KeepsAll bool
 }
+
+// LimitKeys are the limits of retention. The broker key for each has "log." in front.
+var LimitKeys = [...]string{"retention.ms", "retention.bytes"}
+
+// Limits returns the fields of LimitKeys.
+func (t *Topic) Limits() []*int64 { return []*int64{&t.RetentionMillis, &t.RetentionBytes} }
 
 // CompressionLevels are the levels for recompression, with Kafka's numbers.
 type CompressionLevels struct{ Gzip, LZ4, Zstd int32 }

@@ -446,7 +446,22 @@ func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.
 	if c.Sync == config.SyncBackground && !m.maySyncInBackground(image, t, p) {
 		c.Sync = config.SyncCommit
 	}
+	for i, key := range config.LimitKeys {
+		c.LimitSources[i] = m.sourceOfLimit(image, t, key)
+	}
 	return c
+}
+
+func (m *Manager) sourceOfLimit(image *metadata.Image, t *metadata.Topic, key string) config.Source {
+	switch {
+	case t.Config[key] != "":
+		return config.FromTopic
+	case image.Config(metadata.BrokerConfig(m.o.Broker))["log."+key] != "":
+		return config.FromBroker
+	case image.Config(metadata.Resource{Type: metadata.BrokerResource})["log."+key] != "":
+		return config.FromAllBrokers
+	}
+	return config.FromStart
 }
 
 // maySyncInBackground reports whether sync=background applies to this node's replica.

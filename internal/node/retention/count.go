@@ -108,17 +108,20 @@ func (c Change) in(p *partition) api.Loss {
 		}
 	}
 	if c.After.has("delete") {
-		l.Records = min(p.young, p.held) - p.start
+		byTime := min(p.young, p.held) - p.start
+		l.Records = byTime
 		switch limit := c.After.limit("retention.bytes"); {
 		case p.bytes > limit:
 			l.Records = max(l.Records, int64(math.Ceil(float64(all)*float64(p.bytes-limit)/float64(p.bytes))))
 		case p.bytes < 0 && limit < math.MaxInt64 && (limit < c.Before.limit("retention.bytes") || !c.Before.has("delete")):
 			l.Records, l.AtMost = all, l.Records < all
 		}
-		// Only a lowered limit applies at once, within a segment. The bucket loses whole objects.
-		lowered := c.Before.lowers(c.After, "retention.ms") || c.Before.lowers(c.After, "retention.bytes")
-		l.Later = l.Records > 0 && (!lowered || p.inBucket)
-		l.AtMost = l.AtMost || l.Later
+		deciding := "retention.ms"
+		if l.Records > byTime {
+			deciding = "retention.bytes"
+		}
+		l.Later = l.Records > 0 && (!c.appliesNow(deciding) || p.inBucket) // the bucket loses whole objects
+		l.AtMost = l.AtMost || l.Later || (l.Records > 0 && !c.setsLower(deciding))
 	}
 	if c.Before.has("compact") && 0 < l.Records && l.Records < all { // the oldest offsets have the most gaps
 		l.AtMost = true
@@ -141,6 +144,20 @@ func (c Change) in(p *partition) api.Loss {
 		}
 	}
 	return l
+}
+
+// appliesNow reports whether a limit deletes at once, within a segment. One that is in force already
+// does so if the other is set lower.
+func (c Change) appliesNow(key string) bool {
+	if c.Before.has("delete") && !c.Before.lowers(c.After, key) {
+		return slices.ContainsFunc(config.LimitKeys[:], c.setsLower)
+	}
+	return c.setsLower(key)
+}
+
+// setsLower reports whether a limit falls, and not because an override is gone.
+func (c Change) setsLower(key string) bool {
+	return c.Before.lowers(c.After, key) && c.After[key+sourceSuffix] <= c.Before[key+sourceSuffix]
 }
 
 // leader is a node, with the affected partitions that it leads.

@@ -25,8 +25,11 @@ const (
 // Keys are the topic keys that decide which records a topic keeps.
 var Keys = []string{policyKey, "retention.ms", "retention.bytes", tombstonesKey, minLagKey, maxLagKey, dirtyRatioKey, metadata.RemoteStorageKey}
 
-// Keeping has a topic's effective values of the retention settings in Keys.
+// Keeping has a topic's effective values of the retention settings in Keys. An inherited one also
+// has its config.Source, under its key with sourceSuffix.
 type Keeping map[string]string
+
+const sourceSuffix = " source"
 
 // Of returns the effective values that a topic would have with these topic and cluster settings.
 // synonyms are the current synonyms of the topic's keys. cluster is nil if the cluster's settings
@@ -45,7 +48,9 @@ func Of(synonyms map[string][]config.Synonym, own, cluster map[string]string) Ke
 		}
 		value, set := own[key]
 		if !set {
-			value = config.Inherited(config.TopicKey(key), synonyms[key], defaults)
+			var source config.Source
+			value, source = config.Inherited(config.TopicKey(key), synonyms[key], defaults)
+			k[key+sourceSuffix] = fmt.Sprint(source)
 		}
 		k[key] = strings.TrimSpace(value)
 	}

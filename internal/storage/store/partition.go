@@ -66,7 +66,7 @@ type Partition struct {
 	checkpointed   atomic.Pointer[log.Checkpoint] // the log's state in the last durable checkpoint
 	aside          atomic.Bool                    // damaged files of the partition were moved to damaged/; see setAside
 	lowered        atomic.Bool                    // a limit of retention has fallen, and is not applied yet
-	newPolicy      atomic.Bool                    // cleanup.policy has gained delete since the last regular check
+	interim        atomic.Pointer[config.Topic]   // if set, retention applies it until the next regular check
 	retained       atomic.Pointer[retained]       // caches when retention next has work in a closed log; see mayExpire
 	copyEnd        atomic.Int64                   // where the log's copy in the bucket ends; see SetCopyEnd
 	copyAwaited    atomic.Pointer[copyAwaited]    // nil unless compaction or retention waits for the copy in the bucket
@@ -244,8 +244,10 @@ func (p *Partition) reconfigure(c config.Topic) {
 		p.bypass.CompareAndSwap(nil, new(bypass))
 	}
 	shared := p.s.configs.Of(c)
-	if old := p.config.Swap(shared); old != shared && p.configured.Load() {
-		p.retentionChanged(old, shared)
+	if old := p.topic(); old != shared && p.configured.Load() {
+		p.changeRetention(old, shared)
+	} else {
+		p.config.Store(shared)
 	}
 	p.reviewBypass()
 	if !p.configured.Swap(true) {

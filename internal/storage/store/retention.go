@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -40,7 +41,7 @@ func (s *Store) retentionLoop() {
 // rolled requests retention for a partition with retention.bytes that has a new segment. Otherwise
 // the partition could grow far above the limit before the next regular check.
 func (p *Partition) rolled() {
-	if c := p.topic(); c.CleanupPolicy.Delete && c.RetentionBytes >= 0 && !p.newPolicy.Load() {
+	if c := p.topic(); c.CleanupPolicy.Delete && c.RetentionBytes >= 0 {
 		p.retainSoon()
 	}
 }
@@ -64,27 +65,42 @@ func (s *Store) retainDue() {
 	})
 }
 
-// retentionChanged applies a lowered limit at once. Any other change waits for the next regular
-// check, as in Kafka: tools add delete to a compacted topic's policy for the seconds that a
-// DeleteRecords takes, and nobody then thinks of the inherited retention.ms.
-func (p *Partition) retentionChanged(before, after *config.Topic) {
+// changeRetention replaces the configuration. A limit applies at once if somebody has set it lower.
+// Any other limit that would delete more waits for the next regular check, as in Kafka: one that is
+// inherited because an override is gone, or that counts because the policy has gained delete. Tools
+// make both changes for the seconds that a DeleteRecords takes, and nobody then thinks of the
+// default retention.ms.
+func (p *Partition) changeRetention(before, after *config.Topic) {
+	lower := func(old, now int64) bool { return now >= 0 && (now < old || old < 0) }
+	current, next := p.retaining(), *after
+	lowered := false
+	for i, limit := range next.Limits() {
+		switch {
+		case lower(*before.Limits()[i], *limit) && after.LimitSources[i] <= before.LimitSources[i]:
+			lowered = true
+		case !current.CleanupPolicy.Delete:
+			*limit = -1
+		case lower(*current.Limits()[i], *limit):
+			*limit = *current.Limits()[i]
+		}
+	}
+	p.interim.Store(p.s.configs.Of(next)) // first, so that retention never sees the new limits alone
+	p.config.Store(after)
 	if !after.CleanupPolicy.Delete {
 		return
 	}
-	if !before.CleanupPolicy.Delete {
-		p.newPolicy.Store(true)
-	}
-	lower := func(old, now int64) bool { return now >= 0 && (now < old || old < 0) }
-	total := lower(before.RetentionMillis, after.RetentionMillis) || lower(before.RetentionBytes, after.RetentionBytes)
-	if total {
+	if lowered {
 		p.lowered.Store(true)
 	}
 	oldMillis, oldBytes := before.LocalRetention()
 	millis, bytes := after.LocalRetention()
-	if total || lower(oldMillis, millis) || lower(oldBytes, bytes) {
+	if lowered || lower(oldMillis, millis) || lower(oldBytes, bytes) {
 		p.retainSoon()
 	}
 }
+
+// retaining returns the configuration that retention applies now.
+func (p *Partition) retaining() *config.Topic { return cmp.Or(p.interim.Load(), p.topic()) }
 
 // ApplyRetention deletes segments of all partitions with cleanup.policy=delete, below their high
 // watermarks: according to retention.ms and retention.bytes, or to local.retention.ms and
@@ -101,7 +117,7 @@ func (s *Store) ApplyRetention() {
 		if l := p.log.Load(); l != nil {
 			l.UnloadAborted()
 		}
-		p.newPolicy.Store(false)
+		p.interim.Store(nil)
 		p.retain()
 	}
 	s.saveProducersSoon()
@@ -131,7 +147,7 @@ func (p *Partition) applyRetention() error {
 
 // raiseStart returns the log start that the limits ask for. The bucket may hold it back.
 func (p *Partition) raiseStart(lowered bool) (wanted kafka.Offset, err error) {
-	c := p.topic()
+	c := p.retaining()
 	if !c.CleanupPolicy.Delete || c.KeepsAll || p.LogEnd() == p.LogStart() || p.is(roleFollowing) {
 		return 0, nil
 	}
@@ -165,7 +181,7 @@ func (p *Partition) deleteExpired(l *log.Log, c *config.Topic, tier *tierRange, 
 	if start = p.permit(Deletion{Below: start}); start <= p.LogStart() {
 		return nil
 	}
-	if p.topic() != c || p.tier.Load() != tier { // the configuration or the range in the bucket changed while the log was opened or read
+	if p.retaining() != c || p.tier.Load() != tier { // one of them changed while the log was opened or read
 		p.retainSoon()
 		return nil
 	}

@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/lists"
 	"chronik/internal/node/http/api"
@@ -57,4 +59,41 @@ func TestCausesOfDeletionsOutlastTheLeader(t *testing.T) {
 			t.Errorf("notes %q", notes)
 		}
 	})
+}
+
+// A limit that applies only because an override is gone waits for the regular check, as in Kafka.
+func TestInheritedLimitWaitsForTheCheck(t *testing.T) {
+	const topic, cluster = "PATCH /v1/topics/clicks", "PATCH /v1/cluster/config"
+	for name, c := range map[string]struct {
+		request, before, change string
+		now                     bool
+	}{
+		"a topic's time":   {topic, `"retention.ms": "-1"`, `"retention.ms": null`, false},
+		"a cluster's time": {cluster, `"log.retention.ms": "-1"`, `"log.retention.ms": null`, false},
+		"and a size":       {topic, `"retention.ms": "-1"`, `"retention.ms": null, "retention.bytes": "9999"`, false},
+		"a new policy":     {topic, `"cleanup.policy": ""`, `"cleanup.policy": null, "retention.bytes": "9999"`, false},
+		"only a size":      {topic, `"retention.ms": "3600000"`, `"retention.bytes": "9999"`, true},
+		"a lower time":     {topic, `"retention.ms": "-1"`, `"retention.ms": "3600000"`, true},
+		"a lower default":  {cluster, `"log.retention.ms": "-1"`, `"log.retention.ms": "3600000"`, true},
+	} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			n := nodetest.Start(t, "log.retention.hours=1", "http.admin.tokens="+nodetest.TokenFile(t))
+			client := n.Client(t, kgo.RecordDeliveryTimeout(0))
+			nodetest.CreateTopic(t, kadm.NewClient(client), "clicks", 1)
+			n.Change(t, c.request, `{"config": {`+c.before+`}}`)
+			nodetest.MustProduce(t, client, &kgo.Record{Topic: "clicks", Timestamp: time.Now().Add(-2 * time.Hour)})
+			body := `{"config": {` + c.change + `}}`
+			if loss := n.Change(t, c.request+"?dry_run=true", body).Loss; loss.Records != 1 || loss.Later == c.now {
+				t.Errorf("the preview is %+v", loss)
+			}
+			n.Change(t, c.request, body)
+			time.Sleep(time.Minute)
+			if deleted := n.Partition(t, "clicks").LogStart() > 0; deleted != c.now {
+				t.Errorf("deleted before the regular check: %v", deleted)
+			}
+			if time.Sleep(5 * time.Minute); n.Partition(t, "clicks").LogStart() == 0 {
+				t.Error("the regular check has deleted nothing")
+			}
+		})
+	}
 }

@@ -110,3 +110,18 @@ func TestDemotedFollowerServesWhileInSync(t *testing.T) {
 		t.Errorf("out of the ISR: %v", err)
 	}
 }
+
+// A follower may leave the ISR for no fault of its node, such as a broken link to the leader.
+func TestReferredConsumerNeedsAFollowerInSync(t *testing.T) {
+	c := newTestCluster(t, 2)
+	c.settle()
+	fetch := FetchRequest{LeaderEpoch: kafka.NoLeaderEpoch, AnyReplica: true, InSync: true}
+	if _, _, err := c.node(2).p.readable(fetch); err != nil {
+		t.Errorf("in the ISR: %v", err)
+	}
+	c.change("broker 2 lags", func(p *metadata.Partition) { p.ISR = []kafka.BrokerID{1, 3} })
+	c.node(2).deliver()
+	if _, _, err := c.node(2).p.readable(fetch); !errors.Is(err, kafka.ErrNotLeaderOrFollower) {
+		t.Errorf("out of the ISR: %v", err)
+	}
+}

@@ -425,6 +425,7 @@ type FetchRequest struct {
 	LeaderEpoch      kafka.LeaderEpoch // the client's current leader epoch (KIP-320), or NoLeaderEpoch
 	LastFetchedEpoch kafka.LeaderEpoch // the epoch of the record before From (KIP-595), or NoLeaderEpoch
 	AnyReplica       bool              // a follower may answer, up to its high watermark (KIP-392)
+	InSync           bool              // but only from the ISR, to which leaders refer consumers
 	Wake             chan<- struct{}   // signalled when a pending download from the bucket may have a result; see RemoteRead
 }
 

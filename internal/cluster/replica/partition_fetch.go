@@ -123,7 +123,7 @@ func (p *Partition) fetchSlice(r FetchRequest, res FetchResult, limit kafka.Offs
 // readable returns the offsets that the request may see: those of a leader or of a follower.
 func (p *Partition) readable(r FetchRequest) (s Snapshot, led bool, err error) {
 	p.mu.Lock()
-	follows := p.mu.role == roleFollowing && r.AnyReplica && !p.leftBehindLocked()
+	follows := p.mu.role == roleFollowing && r.AnyReplica && !p.leftBehindLocked(r)
 	if !follows {
 		if err = p.checkLeaderLocked(r.LeaderEpoch); err == nil && r.Isolation != ReadToEnd && !p.mayReadLocked() {
 			err = p.leaseError()
@@ -143,8 +143,9 @@ func (p *Partition) readable(r FetchRequest) (s Snapshot, led bool, err error) {
 
 // leftBehindLocked reports whether this follower may get no more records for a long time. A
 // consumer that reads from it would see an idle partition, and never return to the leader.
-func (p *Partition) leftBehindLocked() bool {
-	return p.node.stale() || !p.mu.progress.inISR(p.node.broker) && (p.node.demoted() || p.failing.Load())
+func (p *Partition) leftBehindLocked(r FetchRequest) bool {
+	outside := !p.mu.progress.inISR(p.node.broker)
+	return p.node.stale() || (outside && (r.InSync || p.node.demoted() || p.failing.Load()))
 }
 
 // fetchCopy copies the records, because those above the high watermark may be truncated while a

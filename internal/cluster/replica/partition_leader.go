@@ -89,8 +89,8 @@ func (p *Partition) redescribe(m *metadata.Partition) {
 		p.advanceLocked()
 		p.failUnderMinInsyncLocked()
 		p.reviewLocked()
-		p.signalLocked() // DeleteRecords may wait for a replica that is no longer in sync
 	}
+	p.signalLocked() // DeleteRecords or a consumer may wait for a replica that is no longer in sync
 	epoch := p.mu.leaderEpoch
 	p.mu.Unlock()
 	if led && reassigned {

@@ -262,11 +262,14 @@ func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
 		LeaderEpoch:      e.currentLeaderEpoch,
 		LastFetchedEpoch: e.lastFetchedEpoch,
 		AnyReplica:       f.req.version >= 11,
+		InSync:           f.req.rack != "",
 		Wake:             f.wake,
 	})
 	if err != nil {
 		e.fail(err)
 		switch e.code {
+		case kafka.ErrNotLeaderOrFollower.Code:
+			f.sendBack(e)
 		case kafka.ErrUnknownServerError.Code, kafka.ErrKafkaStorageError.Code, kafka.ErrCorruptMessage.Code:
 			if e.from < e.partition.LocalStart() { // package tier logs why the bucket cannot be read
 				// Let the fetch wait instead of failing at once: most clients would retry without a

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/store"
@@ -137,9 +138,12 @@ func (o onStore) partitions() []kafka.TopicPartition {
 	return lists.Map(o.s.Partitions(), (*store.Partition).ID)
 }
 
+// restartMax is how long a node that is down may be just restarting.
+const restartMax = 5 * time.Minute
+
 // cramped reports whether this node leads a partition, and all other replicas are short of space
-// too. One that is down may have room. It is disregarded only if a disk is full, so that
-// producers are about to be refused, and most replicas are known to be short.
+// too. One that is down may have room. It is disregarded only if it stays away, a disk is full,
+// so that producers are about to be refused, and most replicas are known to be short.
 func (n *node) cramped(m *metadata.Partition) bool {
 	if m == nil || m.Leader != n.broker {
 		return false
@@ -148,6 +152,8 @@ func (n *node) cramped(m *metadata.Partition) bool {
 	for _, id := range m.Replicas {
 		switch b := n.registered(id); {
 		case id == n.broker:
+		case b != nil && b.Fenced && wall.Confirmed(n.clock).Sub(b.Since) < restartMax:
+			return false
 		case b == nil || b.Fenced:
 			down++
 		case n.short == nil || !n.short(id):

@@ -59,8 +59,11 @@ func (a *API) checkDisk(b *health.Builder, vitals health.Vitals) (total, free in
 	stats := a.Store.Stats()
 	switch {
 	case stats.DiskFull:
-		least := human.Size(float64(a.Store.Space().Least()))
-		b.Add(health.Finding{Kind: &health.DiskFull, Why: why + "; appends are refused below disk.free.min.bytes, which is " + least})
+		why += "; appends are refused below disk.free.min.bytes, which is " + human.Size(a.Store.Space().Least())
+		if a.Kafka.Config.Load().DiskFullRetentionMillis >= 0 {
+			why += "; disk.full.retention.ms deletes nothing while another replica may have room"
+		}
+		b.Add(health.Finding{Kind: &health.DiskFull, Why: why})
 	case errors.Is(err, errDiskSilent) && vitals.Starved():
 		b.Add(health.Finding{Kind: &health.CPUShort, Why: fmt.Sprintf("it waits %v for a processor", vitals.Usage.CPUDelay.Round(time.Millisecond))})
 	case errors.Is(err, errDiskSilent) && vitals.Hung(): // the vitals report it

@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/testkit"
 )
 
 const mebibyte = 1 << 20
@@ -98,13 +99,59 @@ func TestEarlyDeletionNeedsAllReplicasShort(t *testing.T) {
 	})
 }
 
-func TestFullMajorityDeletesEarlyWithoutTheRest(t *testing.T) {
+func TestFullMajorityWaitsForARestartButNoLonger(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newShortCluster(t, nil, "disk.full.retention.ms=3600000")
-		c.Stop(c.other)
+		c.leave(mebibyte/2, c.leader, c.follower)
+		c.wantDeleted("with two full replicas", false)
+		if _, text := c.Nodes[c.leader].Get(t, "/v1/health"); !strings.Contains(text, "disk.full.retention.ms") {
+			t.Errorf("health does not say why nothing is deleted: %s", text)
+		}
 		c.leave(mebibyte, c.leader, c.follower)
-		c.wantDeleted("with two full replicas, and one that is down", true)
+		c.Stop(c.other)
+		c.wantDeleted("while the replica with room is down", false)
+		c.Start(c.other)
+		c.wantDeleted("after its start", false)
+		c.Stop(c.other)
+		time.Sleep(4 * time.Minute)
+		c.wantDeleted("during a slow restart", false)
+		time.Sleep(time.Minute)
+		c.wantDeleted("with two full replicas, and one that stays down", true)
 	})
+}
+
+// franz-go stays with a follower for 30 minutes, whatever errors it gets there.
+func TestConsumerLeavesAFollowerThatIsLeftBehind(t *testing.T) {
+	for name, fail := range map[string]func(*shortCluster){
+		"its disk is full": func(c *shortCluster) { c.leave(mebibyte, c.follower) },
+		"it stops":         func(c *shortCluster) { c.Stop(c.follower) },
+	} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			c := newShortCluster(t, nil, "rack=rNODE")
+			consumer := c.Client(kgo.ConsumeTopics("clicks"), kgo.Rack(fmt.Sprint("r", c.follower+1)))
+			var next int64
+			readUntil := func(end int64) {
+				t.Helper()
+				for ctx := testkit.Context(t, time.Minute); next < end; {
+					fetches := consumer.PollFetches(ctx)
+					if err := fetches.Err(); err != nil {
+						t.Fatalf("at offset %d: %v", next, err)
+					}
+					for r := range fetches.RecordsAll() {
+						if r.Offset != next {
+							t.Fatalf("offset %d, want %d", r.Offset, next)
+						}
+						next++
+					}
+				}
+			}
+			readUntil(128)
+			fail(c)
+			time.Sleep(10 * time.Second)
+			nodetest.ProduceAll(t, c.Client(), "clicks", 0, 10)
+			readUntil(138)
+		})
+	}
 }
 
 func TestShortReplicaGetsOpenSegmentsUploaded(t *testing.T) {

@@ -107,8 +107,11 @@ func (p *Partition) fenceFirstUpload(ctx context.Context, c cut) error {
 	if c.reason != byDeleteRecords || c.to == 0 || !awaitsUpload || !p.node.has(compat.RecordedDeletions) {
 		return nil
 	}
-	_, epoch, _ := p.Leader()
-	below := kafka.EpochOffset{Epoch: epoch, Offset: p.disk.LogStart()} // a retry may ask for less
+	_, epoch, led := p.Leader()
+	if !led { // the epoch is the successor's, which may use the offsets again
+		return kafka.ErrNotLeaderOrFollower
+	}
+	below := kafka.EpochOffset{Epoch: epoch, Offset: p.LogStart()} // a retry may ask for less
 	command := metadata.RecordDeletion{Partition: p.id, Below: below}
 	if err := p.node.metadata.RecordDeletion(ctx, command); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -228,6 +229,23 @@ func TestCausesWaitForAController(t *testing.T) {
 		}
 		if !slices.Equal(c.meta.Deletions, want) || c.meta.Deleted.Offset != 7 || c.recorded != 3 {
 			t.Errorf("%d records say %+v, %+v", c.recorded, c.meta.Deleted, c.meta.Deletions)
+		}
+	})
+}
+
+func TestFormerLeaderFencesNoUpload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDeleting(t, compat.DeletionCauses.Level)
+		c.elect(2)
+		c.node(1).deliver()
+		p := c.node(1).p
+		tiered := *p.Config()
+		tiered.RemoteStorage = true
+		p.config.Store(&tiered)
+		p.node.applied = func(context.Context, metadata.Offset) error { return nil }
+		err := p.deleteBelow(t.Context(), cut{reason: byDeleteRecords, to: 6})
+		if !errors.Is(err, kafka.ErrNotLeaderOrFollower) || c.recorded > 0 {
+			t.Errorf("%v, and the metadata have %+v", err, c.meta.Deleted)
 		}
 	})
 }

@@ -105,6 +105,20 @@ func TestFirstUploadUndoesNoDeletion(t *testing.T) {
 	}
 }
 
+func TestBackupThatBecomesTheTierUndoesNoDeletion(t *testing.T) {
+	o := newOutageOf(t, compat.Newest, 3, 2)
+	tier := metadata.Tier{End: 200, Manifest: [16]byte{1}, Objects: 1, Bytes: 10, Copy: true}
+	change := metadata.ChangeTier{Partition: o.id, LeaderEpoch: o.partition().LeaderEpoch, Tier: tier}
+	o.do(change)
+	o.do(o.deletion(change.LeaderEpoch, 100))
+	change.Base, change.Tier.Copy = tier.Manifest, false
+	if _, err := o.s.Decide(change); !errors.Is(err, kafka.ErrInvalidUpdateVersion) {
+		t.Errorf("with the deleted records: %v", err)
+	}
+	change.Tier.Start = 100
+	o.do(change)
+}
+
 func TestAddedReplicaWinsOnlyWithALongerLog(t *testing.T) {
 	const emptied = kafka.NoLeaderEpoch
 	for _, test := range []struct {

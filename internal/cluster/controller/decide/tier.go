@@ -48,7 +48,7 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	case c.LeaderEpoch < p.LeaderEpoch:
 		return refuse(kafka.ErrFencedLeaderEpoch, "leader epoch %d is outdated; the current one is %d", c.LeaderEpoch, p.LeaderEpoch)
 	}
-	first := old.Empty() && !tier.Served().Empty() && !s.Image.Mirrors(topic)
+	first := old.Served().Empty() && !tier.Served().Empty() && !s.Image.Mirrors(topic)
 	switch {
 	case first && p.Deleted.Epoch == c.LeaderEpoch && tier.Start < p.Deleted.Offset:
 		return refuse(kafka.ErrInvalidUpdateVersion, "the records below offset %d were deleted meanwhile", p.Deleted.Offset)

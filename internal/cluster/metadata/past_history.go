@@ -9,7 +9,8 @@ import (
 )
 
 // This file derives the past of a partition that has not changed since the cluster reached
-// compat.StoredPast. It is the only place where the history or a reason leads to a decision.
+// compat.StoredPast, and compares backups from below compat.BucketClaims. It is the only place
+// where the history or a reason leads to a decision.
 
 // Below that level, these texts are part of the format, and must not change.
 const (
@@ -52,4 +53,17 @@ func reservesFromHistory(p *Partition, minInsync int) []kafka.BrokerID {
 		}
 	}
 	return nil // the ISR has been too small for as long as the history tells
+}
+
+// Contradicts reports whether p and an earlier state disagree about the last change up to the
+// metadata offset at. It tells the copies of a cluster apart in backups that have no claim: they
+// may count the same epochs, but at other times. A history that is too short contradicts nothing.
+func (p *Partition) Contradicts(was *Partition, at Offset) bool {
+	for _, change := range slices.Backward(p.History) {
+		if change.Offset <= at && len(was.History) > 0 {
+			last := was.History[len(was.History)-1]
+			return change.Offset != last.Offset || !change.Time.Equal(last.Time)
+		}
+	}
+	return false
 }

@@ -347,24 +347,15 @@ func divergence(e *Entry, saved, img *metadata.Image) string {
 	for topic := range saved.Topics() {
 		for was := range topic.Partitions.All() {
 			p := img.Partition(topic.TopicPartition(was.Index))
-			if p != nil && (was.LeaderEpoch > p.LeaderEpoch || later(was.Tier, p.Tier) || changedOtherwise(was, p, saved.Offset())) {
+			if p == nil {
+				continue
+			}
+			if was.LeaderEpoch > p.LeaderEpoch || later(was.Tier, p.Tier) || p.Contradicts(was, saved.Offset()) {
 				return fmt.Sprintf("it has another state of partition %s/%d", topic.Name, was.Index)
 			}
 		}
 	}
 	return ""
-}
-
-// changedOtherwise reports whether two states of a partition, p and was, disagree about its last
-// change up to the metadata offset at. Every restart of the partition's leader counts as a change.
-func changedOtherwise(was, p *metadata.Partition, at metadata.Offset) bool {
-	for _, change := range slices.Backward(p.History) {
-		if change.Offset <= at && len(was.History) > 0 {
-			last := was.History[len(was.History)-1]
-			return change.Offset != last.Offset || !change.Time.Equal(last.Time)
-		}
-	}
-	return false
 }
 
 // later reports whether tier a is ahead of b, so that b cannot be a later state of a.

@@ -11,7 +11,7 @@ import (
 // owners lists the irreversible steps, and the only functions that may take each.
 var owners = []struct {
 	step      string
-	below     string // the folder in which the rule holds
+	below     string // a pattern for the folders in which the rule holds
 	code      *regexp.Regexp
 	functions []string
 }{
@@ -29,8 +29,8 @@ var owners = []struct {
 		"store.assume", "store.noteReplicated",
 	}},
 	{"sets a leader", "internal/cluster/controller/decide", regexp.MustCompile(`\.Leader(, [\w.]+)* = `), []string{"decide.setLeader"}},
-	{"reads a partition's history", "internal/cluster/", regexp.MustCompile(`\.History\b`), []string{
-		"metadata.pastFromHistory", "metadata.reservesFromHistory", // the decoder for older data
+	{"reads a partition's history", "internal/(cluster|remote|storage)/", regexp.MustCompile(`\.History\b`), []string{
+		"metadata.pastFromHistory", "metadata.reservesFromHistory", "metadata.Contradicts", // the decoder for older data
 		"metadata.Creation", "metadata.partitionChanged", "metadata.leaderEpochsRaised", "metadata.recorded",
 		"metadata.withHistory", "metadata.partition",
 	}},
@@ -39,8 +39,9 @@ var owners = []struct {
 func TestIrreversibleStepsHaveOneOwner(t *testing.T) {
 	for _, o := range owners {
 		var found []string
+		below := regexp.MustCompile("^" + o.below)
 		for _, s := range sources(t) {
-			if s.test || !strings.HasPrefix(s.dir, o.below) || strings.HasPrefix(s.dir, "internal/testing") {
+			if s.test || !below.MatchString(s.dir) || strings.HasPrefix(s.dir, "internal/testing") {
 				continue
 			}
 			for _, d := range s.file.Decls {

@@ -28,7 +28,8 @@ const (
 	// The sizes of segments: the least, and the default, with which a topic has a single one.
 	smallSegments, largeSegments = 1 << 20, 1 << 30
 
-	day = 24 * time.Hour
+	day              = 24 * time.Hour
+	defaultRetention = 7 * day
 	// deletionRounds is the number of random rounds, which follow the seed's opening.
 	deletionRounds = 2
 )
@@ -206,7 +207,7 @@ func (d *deletions) setUp() bool {
 
 func (d *deletions) addTopic(name string, valueBytes int) {
 	l := &fatedLog{valueBytes: valueBytes, tableHas: map[int]bool{}}
-	l.settings = fate.Settings{Delete: true, Retention: 7 * day, RetentionBytes: fate.Unlimited}
+	l.settings = fate.Settings{Delete: true, Retention: defaultRetention, RetentionBytes: fate.Unlimited}
 	config := map[string]*string{"segment.bytes": new(fmt.Sprint(d.segmentBytes))}
 	switch {
 	case name == "keyed":

@@ -57,6 +57,7 @@ var openings = []opening{
 		needs: func(f *features) { f.keyed, f.checkInterval = true, 5*time.Minute },
 		play: func(d *deletions) {
 			d.trimCompacted(d.log("keyed"))
+			d.dropOverride(d.log("keyed"))
 			d.alterLog(d.plain(), func(s *fate.Settings) { s.RetentionBytes = 2 << 20 })
 		},
 	},

@@ -170,6 +170,28 @@ func (d *deletions) trimCompacted(l *fatedLog) {
 	d.alterBlindly(l, before)
 }
 
+// dropOverride guards a compacted topic with retention.ms=-1 while its policy has delete, and takes
+// both back in the wrong order.
+func (d *deletions) dropOverride(l *fatedLog) {
+	alter := func(change func(*fate.Settings)) {
+		next := l.settings
+		change(&next)
+		d.alterBlindly(l, next)
+	}
+	alter(func(s *fate.Settings) { s.Retention = fate.Unlimited })
+	alter(func(s *fate.Settings) { s.Delete = true })
+	inherited := l.settings
+	inherited.Retention = defaultRetention
+	l.RequestDefaults(inherited)
+	dropped := d.command("drop the retention of "+l.Name, func(ctx context.Context, admin *kadm.Client) error {
+		drop := []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: retentionKey}}
+		return altered(admin.AlterTopicConfigs(ctx, drop, l.Name))
+	})
+	d.confirm(l, inherited, dropped)
+	time.Sleep(2 * time.Second)
+	alter(func(s *fate.Settings) { s.Delete = false })
+}
+
 // purge lowers retention.ms until the records are gone, and sets it back.
 func (d *deletions) purge(l *fatedLog) {
 	before, brief := l.settings, l.settings

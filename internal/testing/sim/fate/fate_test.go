@@ -79,6 +79,15 @@ func TestStarts(t *testing.T) {
 		{"a regular check", keeping(3 * time.Hour), func(g *Log) { wait(6 * time.Minute) }, leader, 5, 7},
 		{"a brief policy", compacted, func(g *Log) { change(g, both); wait(3 * time.Second) }, leader, 0, 0},
 		{"a lasting policy", compacted, func(g *Log) { change(g, both); wait(briefly) }, leader, 0, 9},
+		{"a limit just inherited", forever, func(g *Log) { g.RequestDefaults(keeping(time.Hour)) }, leader, 0, 0},
+		{"an inherited limit", forever, func(g *Log) {
+			g.RequestDefaults(keeping(time.Hour))
+			g.Confirm()
+			wait(Patience)
+		}, leader, 0, 9},
+		{"a new policy with a lower size", compacted, func(g *Log) {
+			change(g, Settings{Delete: true, Retention: time.Hour, RetentionBytes: 100 * mib})
+		}, leader, 0, 0},
 		{"a hold", forever, func(g *Log) { g.Hold(2); change(g, keeping(time.Hour)); wait(Patience) }, leader, 2, 2},
 		{"a size despite a hold", forever, func(g *Log) {
 			g.Hold(2)

@@ -55,10 +55,10 @@ type Log struct {
 	dueBelow  int64     // the records below this offset must go without a regular check
 }
 
-// applied are settings, and the time from which their limits may delete.
+// applied are settings, and the times from which their limits may delete.
 type applied struct {
 	Settings
-	from time.Time
+	timeFrom, sizeFrom time.Time
 }
 
 // record is a record that was sent. One that was not acknowledged may be in the log or not.
@@ -124,20 +124,32 @@ func (g *Log) Acknowledge(number int, offset int64) {
 }
 
 // Request notes a change of the settings before it is sent.
-func (g *Log) Request(s Settings) {
+func (g *Log) Request(s Settings) { g.request(s, true) }
+
+// RequestDefaults is like Request for the removal of overrides. s has the inherited values.
+func (g *Log) RequestDefaults(s Settings) { g.request(s, false) }
+
+func (g *Log) request(s Settings, explicit bool) {
 	defer g.lock()()
 	before, now := g.newest(), time.Now()
 	lowered := Settings{
-		Delete:         s.Delete,
+		Delete:         s.Delete && explicit,
 		Retention:      ifLower(s.Retention, before.Retention),
 		RetentionBytes: ifLower(s.RetentionBytes, before.RetentionBytes),
 	}
-	next := applied{s, before.from}
-	switch {
-	case lowered.Retention != Unlimited || lowered.RetentionBytes != Unlimited:
-		next.from = now
-	case !before.Delete:
-		next.from = g.ledger.firstCheck(now)
+	from := func(falls bool, last time.Time) time.Time {
+		switch {
+		case falls && explicit:
+			return now
+		case falls || !before.Delete:
+			return g.ledger.firstCheck(now)
+		}
+		return last
+	}
+	next := applied{
+		Settings: s,
+		timeFrom: from(lowered.Retention != Unlimited, before.timeFrom),
+		sizeFrom: from(lowered.RetentionBytes != Unlimited, before.sizeFrom),
 	}
 	g.applying = append(g.applying, next)
 	g.compacted = g.compacted || s.Compact

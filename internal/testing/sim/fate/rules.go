@@ -9,8 +9,8 @@ import (
 const (
 	// Patience is the time that a healthy cluster has for a deletion that is due.
 	Patience = 15 * time.Second
-	// briefly is how long a policy with delete must be harmless if no limit was lowered with it,
-	// and no regular check comes in between.
+	// briefly is how long a limit must be harmless if nobody has lowered it, and no regular check
+	// comes in between: one that is inherited, or that a new policy brings into force.
 	briefly = 10 * time.Second
 	// overhead is the most that the log stores for a record, apart from its value.
 	overhead = 128
@@ -65,7 +65,8 @@ func (g *Log) review() {
 // allowBy notes the records that settings allow to delete now. A share group's hold stops retention
 // by time and compaction, but not retention by size or a short disk.
 func (g *Log) allowBy(s applied) {
-	expires := s.Delete && !time.Now().Before(s.from)
+	byTime := s.Delete && !time.Now().Before(s.timeFrom)
+	bySize := s.Delete && !time.Now().Before(s.sizeFrom)
 	short := g.ledger.shortNodes()
 	later := map[string]bool{} // keys
 	var after int64            // the most bytes that the log may have from a record on
@@ -74,9 +75,9 @@ func (g *Log) allowBy(s applied) {
 		free := r.acked && r.offset < g.held
 		after += r.bytes + overhead
 		switch {
-		case expires && free && olderThan(r, s.Retention):
+		case byTime && free && olderThan(r, s.Retention):
 			r.allow("it is older than retention.ms")
-		case expires && s.RetentionBytes != Unlimited && after >= s.RetentionBytes:
+		case bySize && s.RetentionBytes != Unlimited && after >= s.RetentionBytes:
 			r.allow("it is beyond retention.bytes")
 		}
 		if s.Compact && free && later[r.key] {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/testing/rights"
 )
 
 var update = flag.Bool("update", false, "write the generated pages of docs/")
@@ -81,7 +82,7 @@ CreateTopics needs CREATE on either the topic or the cluster.
 // DESCRIBE topic".
 func rightsOf(k *kafkaapi.Key) string {
 	var parts []string
-	for _, a := range k.Asks {
+	for _, a := range rights.Of(k.Key) {
 		resource := strings.ToLower(strings.ReplaceAll(a.Resource.String(), "_", " "))
 		if n := len(parts); n > 0 && strings.HasPrefix(parts[n-1], a.Operation.String()+" ") {
 			parts[n-1] += ", " + resource

@@ -12,6 +12,7 @@
 //   - sim: whole clusters on fake time, with faults
 //   - nodetest: whole nodes and their clients on fake time, for the tests of features
 //   - webtest: metadata and checks of responses, for the tests of routes
+//   - rights: the permissions that each of Kafka's APIs may check
 //   - clitest: commands on fake time
 //   - matrix: each operation on each kind of topic and group
 //   - lifecycle: what deletions, forks, restores and failovers do to each kind of state

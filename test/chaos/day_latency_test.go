@@ -48,9 +48,9 @@ func (d *day) totals() (changes, calm *phase) {
 		switch p := &d.phases[i]; {
 		case i == 0 && d.released != "": // the earlier release is slower
 		case p.name == calmPhase:
-			calm.Merge(&p.Interval)
+			merge(&calm.Interval, &p.Interval)
 		default:
-			changes.Merge(&p.Interval)
+			merge(&changes.Interval, &p.Interval)
 		}
 	}
 	return changes, calm

@@ -95,8 +95,8 @@ func (d *day) collect() *verify.Interval {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	i := d.writer.Interval()
-	d.mu.current.Merge(&i)
-	d.mu.restart.Merge(&i)
+	merge(&d.mu.current, &i)
+	merge(&d.mu.restart, &i)
 	return &i
 }
 
@@ -194,4 +194,16 @@ func processorTicks() (stolen, all float64) {
 		all += stolen
 	}
 	return stolen, all
+}
+
+// merge adds the interval that follows to i.
+func merge(i, next *verify.Interval) {
+	if i.Began.IsZero() {
+		i.Began = next.Began
+	}
+	i.Duration += next.Duration
+	i.Latency.Merge(&next.Latency)
+	if next.Gap.Duration > i.Gap.Duration {
+		i.Gap = next.Gap
+	}
 }

@@ -138,7 +138,7 @@ func (m *Member) Restart() {
 // Freeze stops the process with SIGSTOP and returns once it has stopped.
 func (m *Member) Freeze() {
 	m.t.Helper()
-	if err := m.process().Freeze(); err != nil {
+	if err := freeze(m.process()); err != nil {
 		m.t.Fatal(err)
 	}
 	m.mu.Lock()

@@ -69,7 +69,7 @@ advertised addresses are unreachable.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := nodeID(args[0])
 			if err != nil {
-				return exit.Usage(err)
+				return err
 			}
 			if reset == (len(args) > 1) {
 				return exit.Usage(errors.New("give either the addresses of the node or --reset"))
@@ -244,7 +244,7 @@ returns. The check covers the topics that you may describe.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := nodeID(args[0])
 			if err != nil {
-				return exit.Usage(err)
+				return err
 			}
 			if !loseData {
 				alone, err := partitionsWith(cmd, c, func(p kadm.PartitionDetail) bool {

@@ -47,7 +47,7 @@ so, and on a terminal asks for confirmation.`,
 		if len(args) > 0 {
 			id, err := nodeID(args[0])
 			if node = kafka.BrokerID(id); err != nil {
-				return exit.Usage(err)
+				return err
 			}
 		}
 		values, err := input.KeyValues(cmd, "config", set)

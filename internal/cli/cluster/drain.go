@@ -11,7 +11,6 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
-	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
@@ -34,7 +33,7 @@ If a node that must take replicas is down, these replicas move once it returns.`
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := nodeID(args[0])
 			if err != nil {
-				return exit.Usage(err)
+				return err
 			}
 			plan, err := getPlan(cmd.Context(), c, "?drain="+args[0])
 			if err != nil {
@@ -95,7 +94,7 @@ func newUndrain(c *connect.ClusterFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := nodeID(args[0])
 			if err != nil {
-				return exit.Usage(err)
+				return err
 			}
 			if dryRun {
 				plan, err := getPlan(cmd.Context(), c, "?undrain="+args[0])

@@ -110,7 +110,7 @@ partitions that depend on it are failing already.`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := nodeID(args[0]); err != nil {
-				return exit.Usage(err)
+				return err
 			}
 			var v api.MayStopView
 			if err := c.Get(cmd.Context(), "/v1/may-stop/"+args[0], &v); err != nil {
@@ -127,7 +127,7 @@ partitions that depend on it are failing already.`,
 func nodeID(arg string) (int32, error) {
 	id, err := strconv.ParseInt(arg, 10, 32)
 	if err != nil || id < 0 {
-		return 0, fmt.Errorf("%q is not a node ID", arg)
+		return 0, exit.Usagef("%q is not a node ID", arg)
 	}
 	return int32(id), nil
 }

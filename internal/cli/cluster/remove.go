@@ -56,7 +56,7 @@ it is started.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if r.node, err = nodeID(args[0]); err != nil {
-				return exit.Usage(err)
+				return err
 			}
 			if r.lost && r.wait {
 				return exit.Usagef("--lost removes the node at once; use it without --wait")
@@ -88,7 +88,7 @@ already has a replica of a partition, that partition moves to another node.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if r.node, err = nodeID(args[0]); err != nil {
-				return exit.Usage(err)
+				return err
 			}
 			if r.to < 0 || r.to == r.node {
 				return exit.Usagef("want the ID of another node with --with")

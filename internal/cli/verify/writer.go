@@ -284,18 +284,6 @@ type Interval struct {
 	Gap      Gap
 }
 
-// Merge adds the interval that follows.
-func (i *Interval) Merge(next *Interval) {
-	if i.Began.IsZero() {
-		i.Began = next.Began
-	}
-	i.Duration += next.Duration
-	i.Latency.Merge(&next.Latency)
-	if next.Gap.Duration > i.Gap.Duration {
-		i.Gap = next.Gap
-	}
-}
-
 // Interval returns the figures of the records acknowledged since the last call or, at the first
 // call, since the start.
 func (w *Writer) Interval() Interval {

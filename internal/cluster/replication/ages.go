@@ -22,8 +22,7 @@ type ages struct {
 }
 
 func (m ages) appendTo(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
-	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = appendSession(b, m.session, m.leaderEpoch)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(m.producers)))
 	for _, id := range slices.Sorted(maps.Keys(m.producers)) {
 		b = binary.LittleEndian.AppendUint64(b, uint64(id))

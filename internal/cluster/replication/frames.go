@@ -78,6 +78,12 @@ func decodeFollow(b []byte) (m follow, err error) {
 	return m, nil
 }
 
+// appendSession encodes the two fields with which most frames begin.
+func appendSession(b []byte, id sessionID, epoch kafka.LeaderEpoch) []byte {
+	b = binary.LittleEndian.AppendUint64(b, uint64(id))
+	return binary.LittleEndian.AppendUint32(b, uint32(epoch))
+}
+
 // appendStop encodes the end of a session by the follower.
 func appendStop(b []byte, id sessionID) []byte {
 	return binary.LittleEndian.AppendUint64(b, uint64(id))
@@ -101,8 +107,7 @@ type ack struct {
 }
 
 func (m ack) appendTo(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
-	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = appendSession(b, m.session, m.leaderEpoch)
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.durable))
 	return binary.LittleEndian.AppendUint64(b, uint64(m.logStart))
 }
@@ -125,8 +130,7 @@ type truncate struct {
 }
 
 func (m truncate) appendTo(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
-	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = appendSession(b, m.session, m.leaderEpoch)
 	b = binary.LittleEndian.AppendUint32(b, uint32(m.to.Epoch))
 	return binary.LittleEndian.AppendUint64(b, uint64(m.to.Offset))
 }
@@ -149,8 +153,7 @@ type reset struct {
 }
 
 func (m reset) appendTo(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
-	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = appendSession(b, m.session, m.leaderEpoch)
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.start.Offset))
 	return append(log.AppendEpochs(b, m.start.Epochs), m.start.Producers...)
 }
@@ -209,8 +212,7 @@ type watermark struct {
 }
 
 func (m watermark) appendTo(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
-	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = appendSession(b, m.session, m.leaderEpoch)
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.highWatermark))
 	return binary.LittleEndian.AppendUint64(b, uint64(m.logStart))
 }
@@ -234,8 +236,7 @@ type refuse struct {
 }
 
 func (m refuse) appendTo(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
-	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = appendSession(b, m.session, m.leaderEpoch)
 	b = binary.LittleEndian.AppendUint16(b, uint16(m.code))
 	return append(b, m.text[:min(len(m.text), refuseTextMax)]...)
 }
@@ -291,8 +292,7 @@ func (m appendCompacted) frameType() byte {
 }
 
 func (m appendCompacted) appendTo(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint64(b, uint64(m.session))
-	b = binary.LittleEndian.AppendUint32(b, uint32(m.leaderEpoch))
+	b = appendSession(b, m.session, m.leaderEpoch)
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.From))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.Next))
 	b = binary.LittleEndian.AppendUint64(b, uint64(m.highWatermark))

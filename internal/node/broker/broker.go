@@ -324,17 +324,6 @@ func (b *Broker) Serves() (kafkaAddrs []string, httpAddr string) {
 // Image returns the current metadata. It must not be called before Start has returned.
 func (b *Broker) Image() *metadata.Image { return b.controller.Image() }
 
-// LeaderEpoch returns the epoch in which this node's replica leads a partition, or NoLeaderEpoch.
-// It can lag behind Image, and must not be called before Start has returned.
-func (b *Broker) LeaderEpoch(id kafka.TopicPartition) kafka.LeaderEpoch {
-	if p, err := b.replicas.Partition(id); err == nil {
-		if _, epoch, led := p.Leader(); led {
-			return epoch
-		}
-	}
-	return kafka.NoLeaderEpoch
-}
-
 // inUse adds advice to an "address already in use" error.
 func (b *Broker) inUse(err error, key string) error {
 	if !strings.Contains(err.Error(), "address already in use") {

@@ -322,13 +322,3 @@ func (b *Broker) bucketAndRegionProblems() []string {
 	}
 	return problems
 }
-
-// LocalStart returns the first offset of a partition on this node's disk; 0 without a replica.
-// LocalStart must not be called before Start has returned.
-func (b *Broker) LocalStart(id kafka.TopicPartition) kafka.Offset {
-	p, err := b.replicas.Partition(id)
-	if err != nil {
-		return 0
-	}
-	return p.LocalStart()
-}

@@ -222,5 +222,9 @@ func (n *node) localStart() kafka.Offset {
 	if image == nil {
 		return 0
 	}
-	return n.running().broker.LocalStart(image.Topic(topic).TopicPartition(0))
+	p, err := n.running().broker.Parts().Replicas.Partition(image.Topic(topic).TopicPartition(0))
+	if err != nil {
+		return 0
+	}
+	return p.LocalStart()
 }

@@ -84,8 +84,14 @@ func (q *queues) moment(n *node) moment {
 // leaderEpoch returns the epoch in which the node believes that it is the leader, or -1. Successful
 // responses do not name it.
 func (n *node) leaderEpoch(id kafka.TopicPartition) kafka.LeaderEpoch {
-	if inc := n.running(); inc != nil && n.image() != nil && n.running() == inc {
-		return inc.broker.LeaderEpoch(id)
+	inc := n.running()
+	if inc == nil || n.image() == nil || n.running() != inc {
+		return kafka.NoLeaderEpoch
+	}
+	if p, err := inc.broker.Parts().Replicas.Partition(id); err == nil {
+		if _, epoch, led := p.Leader(); led {
+			return epoch
+		}
 	}
 	return kafka.NoLeaderEpoch
 }

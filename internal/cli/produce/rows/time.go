@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 	"unicode"
+
+	"chronik/internal/node/http/api"
 )
 
 // Without a unit, a number must be the milliseconds of a time from 1973 to 2286.
@@ -170,17 +172,10 @@ func (n *Notation) day(text string) (time.Time, error) {
 
 // inZone returns the time at which the clocks of a zone show wall, which is in UTC.
 func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
-	found := make([]time.Time, 0, 2)
-	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
-		_, offset := wall.Add(near).In(zone).Zone()
-		t := wall.Add(-time.Duration(offset) * time.Second).In(zone)
-		if _, then := t.Zone(); then == offset {
-			found = append(found, t)
-		}
-	}
-	if len(found) == 0 || !found[0].Equal(found[len(found)-1]) {
+	t, ok := api.InZone(wall, zone)
+	if !ok {
 		return wall, fmt.Errorf("%s is ambiguous or does not exist in %v, because the clocks change: add an offset such as +01:00",
 			wall.Format(time.DateTime), zone)
 	}
-	return found[0], nil
+	return t, nil
 }

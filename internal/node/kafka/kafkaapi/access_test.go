@@ -22,6 +22,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/auth"
+	"chronik/internal/testing/rights"
 	"chronik/internal/testing/testkit"
 )
 
@@ -231,12 +232,12 @@ func TestAsks(t *testing.T) {
 		for _, k := range keys {
 			got := slices.Collect(maps.Keys(g.asked[k.Key]))
 			for _, a := range got {
-				if !slices.Contains(k.Asks, a) {
-					t.Errorf("%s asks for %s on a %s, which its row in table.go lacks", k.Name(), a.Operation, a.Resource)
+				if !slices.Contains(rights.Of(k.Key), rights.Right(a)) {
+					t.Errorf("%s asks for %s on a %s, which its row in package rights lacks", k.Name(), a.Operation, a.Resource)
 				}
 			}
-			for _, a := range k.Asks {
-				if !slices.Contains(got, a) {
+			for _, a := range rights.Of(k.Key) {
+				if !slices.Contains(got, Ask(a)) {
 					t.Errorf("%s never asks for %s on a %s", k.Name(), a.Operation, a.Resource)
 				}
 			}

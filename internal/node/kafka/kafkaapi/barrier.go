@@ -169,6 +169,9 @@ func (h *Handlers) within(ctx context.Context, millis int32) (context.Context, c
 	return ctx, func() { timer.Stop(); cancel(context.Canceled) }
 }
 
+// codeAndText returns the error code and the error message of a response.
+func codeAndText(err error) (int16, *string) { return kafka.CodeOf(err), kafka.Message(err) }
+
 // clientError maps the error of a metadata change to the client's error.
 func (h *Handlers) clientError(what string, err error) error {
 	switch {

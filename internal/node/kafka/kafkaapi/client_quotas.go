@@ -40,7 +40,7 @@ func (h *Handlers) describeClientQuotas(ctx context.Context, r *Request,
 		err = h.barrier(ctx) // a quota that another node accepted must be in the response
 	}
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 		return
 	}
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}

@@ -58,7 +58,7 @@ func (h *Handlers) unregisterBroker(ctx context.Context, r *Request, req *kmsg.U
 	if err == nil {
 		err = h.Store.UnregisterBroker(ctx, id)
 	}
-	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+	resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 }
 
 // staleView refuses an operator's request whose answer depends on which brokers are live.
@@ -94,7 +94,7 @@ func (h *Handlers) updateFeatures(ctx context.Context, r *Request, req *kmsg.Upd
 		err = h.raiseLevel(ctx, r, req)
 	}
 	if r.Version >= 2 || err != nil { // as in Kafka 4, any error fails the whole request, in all versions
-		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 		return
 	}
 	for _, u := range req.FeatureUpdates {
@@ -161,7 +161,7 @@ func (h *Handlers) describeQuorum(ctx context.Context, r *Request, req *kmsg.Des
 	ctx, cancel := h.within(ctx, barrierMillis)
 	defer cancel()
 	if err := r.access.checkCluster(acl.Describe); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 		return
 	}
 	var quorum *metadata.Quorum
@@ -178,7 +178,7 @@ func (h *Handlers) describeQuorum(ctx context.Context, r *Request, req *kmsg.Des
 			if quorum == nil {
 				q, err := h.Store.DescribeQuorum(ctx)
 				if err = h.clientError("describe quorum", err); err != nil {
-					resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+					resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 					return
 				}
 				quorum, resp.Nodes = &q, quorumNodes(q)
@@ -235,7 +235,7 @@ func timestamp(t time.Time) int64 {
 func (h *Handlers) addRaftVoter(ctx context.Context, r *Request, req *kmsg.AddRaftVoterRequest, resp *kmsg.AddRaftVoterResponse) {
 	cmd := metadata.ChangeVoter{ID: kafka.BrokerID(req.VoterID), Directory: req.VoterDirectoryID, Add: true, Reason: reason(r, "AddRaftVoter")}
 	err := h.changeVoter(ctx, r, req.ClusterID, req.TimeoutMillis, cmd, r.Version < 1 || req.AckWhenCommitted)
-	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+	resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 }
 
 // removeRaftVoter (key 81, KIP-853). The controller does not make the broker a voter again by
@@ -243,7 +243,7 @@ func (h *Handlers) addRaftVoter(ctx context.Context, r *Request, req *kmsg.AddRa
 func (h *Handlers) removeRaftVoter(ctx context.Context, r *Request, req *kmsg.RemoveRaftVoterRequest, resp *kmsg.RemoveRaftVoterResponse) {
 	cmd := metadata.ChangeVoter{ID: kafka.BrokerID(req.VoterID), Directory: req.VoterDirectoryID, Reason: reason(r, "RemoveRaftVoter")}
 	err := h.changeVoter(ctx, r, req.ClusterID, removeVoterMillis, cmd, true)
-	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+	resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 }
 
 func (h *Handlers) changeVoter(ctx context.Context, r *Request, clusterID *string, millis int32, cmd metadata.ChangeVoter, wait bool) error {

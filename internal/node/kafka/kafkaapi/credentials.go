@@ -19,7 +19,7 @@ func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request,
 		err = h.barrier(ctx) // a user that another node accepted must be in the response
 	}
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 		return
 	}
 	var names []string // in the order of the answer

@@ -24,7 +24,7 @@ func (h *Handlers) alterPartitionReassignments(ctx context.Context, r *Request,
 	defer cancel()
 	resp.AllowReplicationFactorChange = r.Version < 1 || req.AllowReplicationFactorChange
 	if err := r.access.checkCluster(acl.Alter); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 		resp.Topics = refusedReassignments(req, err)
 		return
 	}
@@ -47,12 +47,12 @@ func (h *Handlers) alterPartitionReassignments(ctx context.Context, r *Request,
 				if err == nil {
 					err = kafka.ErrUnknownTopicOrPartition.With("unknown topic %q", t.Topic)
 				}
-				row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+				row.ErrorCode, row.ErrorMessage = codeAndText(err)
 				continue
 			}
 			base, err := baseOf(&p)
 			if err != nil {
-				row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+				row.ErrorCode, row.ErrorMessage = codeAndText(err)
 				continue
 			}
 			move := metadata.Reassign{Partition: topic.TopicPartition(p.Partition), Base: base, Placement: placementOf(&p, base)}
@@ -68,7 +68,7 @@ func (h *Handlers) alterPartitionReassignments(ctx context.Context, r *Request,
 	before := h.Store.Image()
 	errs, err := h.Store.ReassignPartitions(ctx, cmd)
 	if err = h.clientError("reassignment of partitions", err); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 		return
 	}
 	for i, row := range rows {
@@ -120,7 +120,7 @@ func (h *Handlers) listPartitionReassignments(ctx context.Context, r *Request,
 		err = h.barrier(ctx)
 	}
 	if err != nil { // a stale list could lack a reassignment that another node has accepted
-		resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+		resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 		return
 	}
 	img := h.Store.Image()

@@ -95,7 +95,7 @@ func (h *Handlers) shareAcknowledge(ctx context.Context, r *Request, req *kmsg.S
 		result, err = h.serveShare(ctx, r, request)
 		h.fillShareAcknowledge(r.Conn, resp, result)
 	}
-	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+	resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 }
 
 // shareRequest checks the group and the member of a request to a partition's leader.

@@ -178,5 +178,5 @@ func (h *Handlers) streamsGroupTopologyDescriptionUpdate(
 ) {
 	var unsupported error = kafka.ErrUnsupportedVersion.With("The broker has no streams group topology description plugin configured.")
 	err := cmp.Or(h.checkStreams(), r.access.check(acl.Read, acl.Group, req.Group), unsupported)
-	resp.ErrorCode, resp.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+	resp.ErrorCode, resp.ErrorMessage = codeAndText(err)
 }

@@ -124,7 +124,7 @@ func (h *Handlers) describeProducers(ctx context.Context, r *Request, req *kmsg.
 					return err
 				})
 			}
-			row.ErrorCode, row.ErrorMessage = kafka.CodeOf(err), kafka.Message(err)
+			row.ErrorCode, row.ErrorMessage = codeAndText(err)
 			topic.Partitions = append(topic.Partitions, row)
 		}
 		resp.Topics = append(resp.Topics, topic)

@@ -50,6 +50,11 @@ func TestRepairsOfGroupsAreAudited(t *testing.T) {
 			check(tool.CommitAllOffsets(ctx, "reset", offsets))
 		}
 
+		for _, partition := range []int32{-1, 0} { // the first is what a dry run sends
+			_, err := tool.DeleteOffsets(ctx, "reset", kadm.TopicsSet{"orders": {partition: {}}})
+			check(err)
+		}
+
 		join := func(opts ...kgo.Opt) (*kgo.Client, string) {
 			member := n.Client(t, append(opts, kgo.ConsumeTopics("orders"))...)
 			check(member.PollRecords(ctx, 1).Err())
@@ -82,7 +87,7 @@ func TestRepairsOfGroupsAreAudited(t *testing.T) {
 		want := []string{
 			"topic orders", "offsets of group alone: orders/0 at 10", "offsets of group alone: orders/0 at 5",
 			"offsets of group alone: orders/0 at 40", "offsets of group reset: orders/0 at 10",
-			"offsets of group reset: orders/0 at 20",
+			"offsets of group reset: orders/0 at 20", "offsets of group reset",
 			"member of group classic: removed", "member of group modern: removed",
 		}
 		if !slices.Equal(got, want) {

@@ -211,19 +211,16 @@ func clusterChanges(body kmsg.Request, add func(string, ...any)) {
 			add("group %s", g)
 		}
 	case *kmsg.OffsetDeleteRequest:
-		for _, t := range req.Topics {
-			// A dry run names only a partition that cannot exist.
-			if slices.ContainsFunc(t.Partitions, func(p kmsg.OffsetDeleteRequestTopicPartition) bool { return p.Partition >= 0 }) {
-				add("offsets of group %s: topic %s", req.Group, t.Topic)
-			}
+		if namesPartition(req) {
+			add("offsets of group %s", req.Group)
 		}
 	case *kmsg.AlterShareGroupOffsetsRequest:
-		for _, t := range req.Topics {
-			add("offsets of group %s: topic %s", req.GroupID, t.Topic)
+		if len(req.Topics) > 0 {
+			add("offsets of group %s", req.GroupID)
 		}
 	case *kmsg.DeleteShareGroupOffsetsRequest:
-		for _, t := range req.Topics {
-			add("offsets of group %s: topic %s", req.GroupID, t.Topic)
+		if len(req.Topics) > 0 {
+			add("offsets of group %s", req.GroupID)
 		}
 	case *kmsg.UnregisterBrokerRequest:
 		add("broker %d", req.BrokerID)

@@ -140,3 +140,16 @@ func (w *groupWork) progressOf(group string, now time.Time) *progress {
 	p.last = now
 	return p
 }
+
+// namesPartition reports whether a request can delete an offset. A dry run names only a partition
+// that cannot exist.
+func namesPartition(req *kmsg.OffsetDeleteRequest) bool {
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			if p.Partition >= 0 {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -63,6 +64,7 @@ func OnNode(ctx context.Context, node *broker.Inside) {
 		}
 		return node.Resize(ctx, topic, replicas)
 	}
+	w.Expect(w.declaredTopics())
 	for began := w.Clock.Now(); w.Clock.Now().Sub(began) < wholeWait; {
 		if whole, _ := w.formed(ctx); whole || !clock.Sleep(ctx, w.Clock, 50*time.Millisecond) {
 			break
@@ -76,6 +78,18 @@ func OnNode(ctx context.Context, node *broker.Inside) {
 		w.report(err)
 		w.wait(ctx)
 	}
+}
+
+// declaredTopics returns the topics of the file; none if it is invalid, which apply reports.
+func (w *watcher) declaredTopics() (names []string) {
+	_ = contain.Do(func() error {
+		want, _, err := readFile(w.File, nil)
+		if err == nil {
+			names = slices.Collect(maps.Keys(want.Topics))
+		}
+		return err
+	})
+	return names
 }
 
 func (w *watcher) formed(ctx context.Context) (whole bool, err error) {

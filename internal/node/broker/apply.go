@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -44,6 +45,7 @@ type applier interface {
 	Registry(context.Context) (*serde.Client, error)
 	Formed(context.Context) (whole bool, err error)
 	Resize(ctx context.Context, topic string, replicas int) error
+	Expect(topics []string)
 	Identify(digest string)
 	Report(since time.Time, err error)
 }
@@ -54,14 +56,26 @@ type inside struct{ b *Broker }
 // applying is the node's progress in applying the file that apply.file names; see inside.Report.
 type applying struct {
 	problem atomic.Pointer[health.Finding]
-	digest  atomic.Value // the digest of the file's content, as a string; see inside.Identify
-	failed  atomic.Bool  // applying has failed, and waiting for other nodes will not help
-	done    atomic.Bool  // the whole file has been applied at least once since the start
+	topics  atomic.Pointer[[]string] // those that the file declared at the start; nil until it is read
+	digest  atomic.Value             // the digest of the file's content, as a string; see inside.Identify
+	failed  atomic.Bool              // applying has failed, and waiting for other nodes will not help
+	done    atomic.Bool              // the whole file has been applied at least once since the start
 }
 
 func (a *applying) status() (digest string, problem *health.Finding) {
 	digest, _ = a.digest.Load().(string)
 	return digest, a.problem.Load()
+}
+
+// awaitsFile reports whether auto-creation must leave a topic to apply.file. That ends with the
+// first outcome, so that a file that cannot be applied keeps no client waiting.
+func (b *Broker) awaitsFile(topic string) bool {
+	a := &b.applying
+	if b.cfg.ApplyFile == "" || a.done.Load() || a.failed.Load() {
+		return false
+	}
+	declared := a.topics.Load()
+	return declared == nil || slices.Contains(*declared, topic)
 }
 
 // errUnformed marks the errors of inside.Formed.
@@ -157,6 +171,9 @@ func (in inside) Resize(ctx context.Context, name string, replicas int) error {
 	errs, err := in.b.handlers.Store.ReassignPartitions(ctx, cmd)
 	return errors.Join(append(errs, err)...)
 }
+
+// Expect names the topics that the file declares; see awaitsFile.
+func (in inside) Expect(topics []string) { in.b.applying.topics.Store(&topics) }
 
 // Identify records the digest of the file's content, or "" if the file is invalid. Health checks
 // compare the digests to find nodes with different files.

@@ -160,7 +160,7 @@ func (b *Broker) newHandlers(audit *auditlog.Log) {
 		NodeID: b.id, Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
 		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, LeaseValid: b.leaseValid, Stale: b.stale,
 		Volume: func() (int64, int64, error) { return b.store.Volume() },
-		Intake: intake.New(b.deps.Clock),
+		Intake: intake.New(b.deps.Clock), AwaitsFile: b.awaitsFile,
 	}
 	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
 	if b.cfg.HTTP != "" {

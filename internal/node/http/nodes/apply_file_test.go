@@ -1,11 +1,18 @@
 package nodes
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cli/apply"
+	"chronik/internal/node/broker"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
@@ -37,4 +44,64 @@ func TestApplyFileAddsReplicas(t *testing.T) {
 		awaitInSync(3)
 		c.Nodes[0].AwaitProblems(t)
 	})
+}
+
+// A client that comes before the file is applied creates only what the file will not create.
+func TestAutoCreationWaitsForApplyFile(t *testing.T) {
+	for name, row := range map[string]struct {
+		file       string
+		partitions int
+	}{
+		"applied": {"topics: {orders: {partitions: 7}}", 7},
+		"refused": {"topics: {orders: {partitions: 7, replicas: 9}}", 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, func(t *testing.T) {
+				file := filepath.Join(t.TempDir(), "state.yaml")
+				if err := os.WriteFile(file, []byte(row.file), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				c := nodetest.StoppedCluster(t, 1, "apply.file="+file, "num.partitions=2")
+				gate := make(chan struct{})
+				c.Prepare = func(n *nodetest.Node) {
+					n.Deps.Apply = func(ctx context.Context, in *broker.Inside) {
+						in.Clock = gatedClock{in.Clock, gate}
+						apply.OnNode(ctx, in)
+					}
+				}
+				c.StartAll()
+				n := c.Nodes[0]
+				client := n.Client(t)
+				ask := func(topic string) kmsg.MetadataResponseTopic {
+					req := kmsg.NewPtrMetadataRequest()
+					req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+					req.AllowAutoTopicCreation = true
+					return nodetest.Ask[*kmsg.MetadataResponse](t, client, int(n.ID), req).Topics[0]
+				}
+				time.Sleep(time.Second)
+				if got := ask("orders"); got.ErrorCode != kafka.ErrLeaderNotAvailable.Code {
+					t.Errorf("the file's topic has error %d and %d partitions", got.ErrorCode, len(got.Partitions))
+				}
+				if got := ask("other"); len(got.Partitions) != 2 {
+					t.Errorf("another topic has error %d and %d partitions", got.ErrorCode, len(got.Partitions))
+				}
+				close(gate)
+				testkit.Eventually(t, "the topic exists", func() bool { return ask("orders").ErrorCode == 0 })
+				if got := len(ask("orders").Partitions); got != row.partitions {
+					t.Errorf("the topic has %d partitions, want %d", got, row.partitions)
+				}
+			})
+		})
+	}
+}
+
+// gatedClock holds up whoever asks for the time until the gate is closed.
+type gatedClock struct {
+	clock.Clock
+	gate <-chan struct{}
+}
+
+func (c gatedClock) Now() time.Time {
+	<-c.gate
+	return c.Clock.Now()
 }

@@ -65,6 +65,8 @@ type Handlers struct {
 	LeaseValid func() bool
 	// Stale reports whether this node has lost touch with the controller. nil means never.
 	Stale func() bool
+	// AwaitsFile reports whether apply.file may be about to create a topic. nil means never.
+	AwaitsFile func(topic string) bool
 	// Bounds returns the log start and end offsets of the partitions whose leaders respond.
 	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	// APIs is Table(). It is a field because the table itself refers to the handlers.

@@ -262,7 +262,8 @@ func (h *Handlers) mayCreate(r *Request, req *kmsg.MetadataRequest) bool {
 }
 
 // autoCreate creates the missing topics. It returns an error if the outcome of a creation is
-// unknown. Other failures are not returned, because absent derives them from the topic's name.
+// unknown, or apply.file is about to create the topic. Other failures are not returned, because
+// absent derives them from the topic's name.
 func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (staleErr error) {
 	ctx, cancel := h.within(ctx, autoCreateMillis)
 	defer cancel()
@@ -271,6 +272,10 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 	var commands []metadata.CreateTopic
 	for _, name := range names {
 		if img.Topic(name) != nil || kafka.CheckTopicName(name) != nil || name == kafka.ClusterMetadataTopic || !r.access.mayCreateTopic(name) {
+			continue
+		}
+		if h.AwaitsFile != nil && h.AwaitsFile(name) {
+			staleErr = kafka.ErrLeaderNotAvailable // all clients ask again after this one
 			continue
 		}
 		cmd := metadata.CreateTopic{Name: name, ID: kafka.NewTopicID(), Partitions: -1, ReplicationFactor: -1,
@@ -289,7 +294,7 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 		commands = append(commands, cmd)
 	}
 	if len(commands) == 0 {
-		return nil
+		return staleErr
 	}
 	for i, result := range metadata.CreateAll(ctx, h.Store, h.Clock, commands, false) {
 		err := h.clientError("auto-create topic "+commands[i].Name, result.Err)

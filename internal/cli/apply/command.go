@@ -294,7 +294,7 @@ control, it includes only the topics and subjects that the user may describe.`,
 				e.note("apply reads at most %d MiB: split the file, for example with --only", state.BytesMax>>20)
 			}
 			if err == nil {
-				_, err = cmd.OutOrStdout().Write(text)
+				_, err = output.Raw(cmd.OutOrStdout()).Write(text) // YAML escapes what it must
 			}
 			return err
 		})

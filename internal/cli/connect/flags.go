@@ -403,7 +403,7 @@ func WithMessage(err error, message string) error {
 	if message == "" {
 		return err
 	}
-	message = kafkaapi.WithoutPhrase(message)
+	message = output.Indented(kafkaapi.WithoutPhrase(message))
 	if code, ok := errors.AsType[*kerr.Error](err); ok {
 		return rewordedError{code, code.Message + ": " + message}
 	}
@@ -421,5 +421,5 @@ func RefusedBy(code int16, text *string) error {
 	if err == nil || text == nil || *text == "" {
 		return err
 	}
-	return rewordedError{err, *text}
+	return rewordedError{err, output.Indented(*text)}
 }

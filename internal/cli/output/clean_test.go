@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"chronik/internal/node/admin"
+	"chronik/internal/node/http/api"
 )
 
 const hostile = "a\x1b[2J\r\u009b\x7f\nß"
@@ -39,6 +42,36 @@ func TestNamesStayText(t *testing.T) {
 		print()
 		if out.String() != want {
 			t.Errorf("%q, want %q", out.String(), want)
+		}
+	}
+}
+
+func TestNoNameReversesALine(t *testing.T) {
+	const name = "a\u202eb\u2067c"
+	var out strings.Builder
+	var got string
+	err := errors.Join(JSON(Clean{&out}, name), json.Unmarshal([]byte(out.String()), &got))
+	if err != nil || got != name || strings.ContainsAny(out.String(), "\u202e\u2067") {
+		t.Errorf("%q is decoded as %q: %v", out.String(), got, err)
+	}
+	if got := Printable(name); got != "a?b?c" {
+		t.Errorf("printed as %q", got)
+	}
+}
+
+func TestNoMessageOfANodeForgesALine(t *testing.T) {
+	const message = "no group a\nchronik: done"
+	const want = "first\nask: no group a\n  chronik: done"
+	for _, cause := range []error{&api.StatusError{Status: 404, Text: message}, admin.Err(69, new(message))} {
+		err := errors.Join(errors.New("first"), fmt.Errorf("ask: %w", cause))
+		var note strings.Builder
+		cmd := new(cobra.Command)
+		cmd.SetErr(&note)
+		Note(cmd, "%v", err)
+		for _, text := range []string{ErrorText(err, nil), note.String()} {
+			if got := strings.Replace(text, "GROUP_ID_NOT_FOUND: ", "", 1); !strings.Contains(got, want) {
+				t.Errorf("%T is printed as %q", cause, text)
+			}
 		}
 	}
 }

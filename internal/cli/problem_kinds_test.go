@@ -56,7 +56,8 @@ func declaredProblems(t *testing.T) (all []api.HealthProblem) {
 		s, _ := strconv.Unquote(e.(*ast.BasicLit).Value)
 		return s
 	}
-	fill := strings.NewReplacer("{node}", "1", "{example}", "orders/0", "{topic}", "orders", "{wanted}", "3", "{preview}", "").Replace
+	fill := strings.NewReplacer("{node}", "1", "{example}", "orders/0",
+		"{topic}", "orders", "{wanted}", "3", "{preview}", "").Replace
 	for _, row := range rows {
 		p := api.HealthProblem{Kind: text(row.Elts[0]), Severity: row.Elts[1].(*ast.Ident).Name, Why: "its cause",
 			Summary: fill(text(row.Elts[2])), Next: fill(text(row.Elts[3])), Command: fill(text(row.Elts[4]))}
@@ -86,7 +87,8 @@ func nodeWith(t testing.TB, p api.HealthProblem) string {
 }
 
 func oneLiveBroker() api.ClusterView {
-	return api.ClusterView{ClusterID: "c", Node: 1, Controller: 1, Brokers: []api.BrokerView{{ID: 1, State: api.StateLive}}}
+	return api.ClusterView{ClusterID: "c", Node: 1, Controller: 1,
+		Brokers: []api.BrokerView{{ID: 1, State: api.StateLive}}}
 }
 
 // serveViews responds with a view for each path, and with status 403 to all others.
@@ -102,7 +104,8 @@ func serveViews(t testing.TB, views map[string]any) string {
 
 // listing are the commands that print the list.
 var listing = []string{
-	"cluster status", "cluster status --check", "explain orders/0", "explain g", "explain --transaction t", "audit", "audit orders",
+	"cluster status", "cluster status --check", "explain orders/0", "explain g", "explain --transaction t",
+	"audit", "audit orders",
 }
 
 // acting are the other commands that a problem may name. They do not print the list, so a problem
@@ -152,7 +155,8 @@ func TestProblemsNameCommandsThatHelp(t *testing.T) {
 		}
 		if err != nil {
 			t.Errorf("%s: %s: %v", p.Kind, p.Command, err)
-		} else if !slices.Contains(listing, line) && !slices.Contains(acting, strings.TrimPrefix(cmd.CommandPath(), "chronik ")) {
+		} else if !slices.Contains(listing, line) &&
+			!slices.Contains(acting, strings.TrimPrefix(cmd.CommandPath(), "chronik ")) {
 			t.Errorf("%s refers to %s, which does not show it", p.Kind, p.Command)
 		}
 	}
@@ -163,7 +167,8 @@ func TestCommandsInMessagesExist(t *testing.T) {
 	reference := regexp.MustCompile("(?:['`]|\\b(?:see|run|with|by) )chronik ([a-z][^,.:;'`%)]*)")
 	root, checked := newRoot(), 0
 	err := filepath.WalkDir("..", func(path string, _ fs.DirEntry, err error) error {
-		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || strings.HasPrefix(path, "../testing") {
+		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") ||
+			strings.HasPrefix(path, "../testing") {
 			return err
 		}
 		for node := range ast.Preorder(parseSource(t, path)) {

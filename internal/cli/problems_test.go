@@ -15,7 +15,8 @@ import (
 const firstMember = "127.0.0.1:9101"
 
 func startMember(t testing.TB, id int, dir string, settings ...string) *harness.Node {
-	args := []string{"--data", dir, "--kafka", fmt.Sprint("127.0.0.1:", 9100+id), "--http", fmt.Sprint("127.0.0.1:", 6100+id),
+	args := []string{"--data", dir, "--kafka", fmt.Sprint("127.0.0.1:", 9100+id),
+		"--http", fmt.Sprint("127.0.0.1:", 6100+id),
 		"--set", fmt.Sprint("node.id=", id), "--set", fmt.Sprint("cluster.listen=127.0.0.1:", 7100+id)}
 	for _, setting := range settings {
 		args = append(args, "--set", setting)
@@ -95,7 +96,8 @@ func TestProblemsOfAGrowingCluster(t *testing.T) {
 			t.Fatalf("want the throttle:\n%s", out)
 		}
 		remedy, _, _ = strings.Cut(remedy, "\n")
-		harness.RunSteps(t, firstMember, []harness.Step{{Args: "topic alter" + remedy}, {Args: "cluster status --wait --wait-timeout 1m"}})
+		harness.RunSteps(t, firstMember, []harness.Step{{Args: "topic alter" + remedy},
+			{Args: "cluster status --wait --wait-timeout 1m"}})
 		wantNoProblem(t)
 	})
 }
@@ -107,9 +109,12 @@ func TestForcedSyncsAreAProblem(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		wantNoProblem(t)
 		for i := range 120 {
-			harness.RunSteps(t, firstMember, []harness.Step{{Args: fmt.Sprint("produce wide --partition ", i%40), Stdin: "a\n"}})
+			harness.RunSteps(t, firstMember, []harness.Step{
+				{Args: fmt.Sprint("produce wide --partition ", i%40), Stdin: "a\n"},
+			})
 		}
-		harness.RunSteps(t, firstMember, []harness.Step{{Args: "cluster status --check", Want: "files.open.max allows 16 open segment files"}})
+		harness.RunSteps(t, firstMember, []harness.Step{{Args: "cluster status --check",
+			Want: "files.open.max allows 16 open segment files"}})
 		time.Sleep(3 * time.Minute)
 		wantNoProblem(t)
 	})
@@ -143,14 +148,17 @@ func TestStatusWithoutPermissionForTheList(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		v := oneLiveBroker()
 		v.Brokers[0].AwaitsRestore = true
-		v.ReplicaProblems = []string{"node 1 turns clients away: in the last minute, it has refused connections: a limit per address"}
-		addr := serveViews(t, map[string]any{"/healthz": "healthy", "/v1/cluster": v, "/v1/differences": api.DifferencesView{}})
+		v.ReplicaProblems = []string{"node 1 turns clients away: in the last minute, it has refused connections: " +
+			"a limit per address"}
+		addr := serveViews(t, map[string]any{"/healthz": "healthy", "/v1/cluster": v,
+			"/v1/differences": api.DifferencesView{}})
 		if id, err := (api.Client{Addr: addr, Dial: clitest.Sandbox(t).Dial}).ClusterID(t.Context()); id != "c" {
 			t.Errorf("the cluster's ID is %q: %v", id, err)
 		}
 		harness.RunSteps(t, "", []harness.Step{
 			{Args: "cluster status --check --http " + addr, Want: "warning: Node 1 keeps Kafka clients waiting"},
-			{Args: "cluster status --check --http " + addr, Want: "there may be more problems: the complete list needs"},
+			{Args: "cluster status --check --http " + addr,
+				Want: "there may be more problems: the complete list needs"},
 		})
 		v.Brokers[0].State, v.ReplicaProblems = api.StateFenced, []string{"node 1 cannot write: its disk is full"}
 		addr = serveViews(t, map[string]any{"/v1/cluster": v})

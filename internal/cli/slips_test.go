@@ -85,7 +85,8 @@ func TestEstimatesLeaveOutUnfinishedJobs(t *testing.T) {
 			{Args: "consume t --share -g workers -n 2"},
 			{Args: dry + "-c retention.ms=2d", Want: "about 2 of 8 records now (140 B); up to 4 follow when share groups have finished them"},
 			{Args: dry + "-c cleanup.policy=compact", Want: "up to 1 of 8 records now (70 B); up to 6 follow"},
-			{Args: "topic empty t --dry-run", Want: "it does not wait for share groups, which have not finished up to 6 of them"},
+			{Args: "topic empty t --dry-run", Want: "it does not wait for share groups, " +
+				"which have not finished up to 6 of them"},
 			{Args: dry + "-c retention.bytes=280B", Want: "about 4 of 8 records now (280 B); each replica frees about 280 B"},
 			{Stdin: "topics: {}", Args: "apply - --dry-run --prune", Code: 5, Want: "about 8 of 8 records now (560 B); each replica frees about 560 B"},
 		})

@@ -37,7 +37,8 @@ func TestWaitForNodes(t *testing.T) {
 
 		third.Stop(t)
 		code, out, notes := harness.Run(t, strings.Fields("cluster status --json --wait --wait-timeout 20s -b 127.0.0.1:9101")...)
-		if code != 1 || !json.Valid([]byte(out)) || !strings.Contains(notes, "gave up waiting after 20s: Node 3 is down") {
+		if code != 1 || !json.Valid([]byte(out)) ||
+			!strings.Contains(notes, "gave up waiting after 20s: Node 3 is down") {
 			t.Errorf("without node 3: exit code %d\n%s%s", code, out, notes)
 		}
 	})

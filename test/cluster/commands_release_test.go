@@ -64,14 +64,16 @@ func commandsAt(t *testing.T, release string) {
 		n.Bin, n.Kafka = release, setup.scheme+n.Kafka
 		n.Launch()
 		must(release, "health --ready --wait "+n.HTTP)
-		for _, line := range []string{"topic create orders", "produce orders", "consume orders --group billing --from start -n 1"} {
+		for _, line := range []string{"topic create orders", "produce orders",
+			"consume orders --group billing --from start -n 1"} {
 			must(node.Binary(t), line+flags)
 		}
 		for _, line := range readingCommands {
 			before, errBefore := run(release, line+flags)
 			today, errToday := run(node.Binary(t), line+flags)
 			if (errBefore == nil) != (errToday == nil) || strings.Contains(before, "unknown command") {
-				t.Errorf("%s%s: %v\n%s\nwith the node's release: %v\n%s", line, flags, errToday, today, errBefore, before)
+				t.Errorf("%s%s: %v\n%s\nwith the node's release: %v\n%s",
+					line, flags, errToday, today, errBefore, before)
 			}
 		}
 		if out := must(node.Binary(t), "cluster status --check"+flags); !strings.Contains(out, "1 of 1 brokers live") {

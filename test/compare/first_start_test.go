@@ -35,7 +35,8 @@ func TestFirstStart(t *testing.T) {
 			})
 		}
 		if len(megabytes) == *rounds {
-			fmt.Printf("| %s | %s ms | %s ms CPU | %s MB RSS |\n", name, spread(millis), spread(cpuMillis), spread(megabytes))
+			fmt.Printf("| %s | %s ms | %s ms CPU | %s MB RSS |\n",
+				name, spread(millis), spread(cpuMillis), spread(megabytes))
 		}
 	}
 }

@@ -122,7 +122,8 @@ func testOtherVolumes(t *testing.T) {
 	start(t, "-v data:/kafka chronik").awaitHealthy()
 	_, err := os.Stat(filepath.Join(volume(t, "data"), "node"))
 	must(t, err)
-	if out := start(t, "-v other:/opt/broker chronik").awaitHealthy().output(); !strings.Contains(out, "volume=/opt/broker") {
+	if out := start(t, "-v other:/opt/broker chronik").awaitHealthy().output(); !strings.Contains(out,
+		"volume=/opt/broker") {
 		t.Errorf("no warning: %s", out)
 	}
 }

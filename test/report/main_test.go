@@ -29,8 +29,14 @@ func TestReport(t *testing.T) {
 			"x\nx\nx\nx\nFAIL     0.0s  a\n0 tests and 0 packages passed\nFAILED:\n  a TestA\n    x\n    x\n    x\n  a\n", false},
 		"the summary leaves out what was printed before the error": {`{"Action":"output","Package":"a","Test":"TestA","Output":"x\n"}
 {"Action":"output","Package":"a","Test":"TestA","Output":"a_test.go:1: y\n"}
-{"Action":"fail","Package":"a","Test":"TestA"}`, "x\na_test.go:1: y\nFAIL     0.0s  a\n0 tests and 0 packages passed\n" +
-			"FAILED:\n  a TestA\n    a_test.go:1: y\n  a\n", false},
+{"Action":"fail","Package":"a","Test":"TestA"}`, "x\n" +
+			"a_test.go:1: y\n" +
+			"FAIL     0.0s  a\n" +
+			"0 tests and 0 packages passed\n" +
+			"FAILED:\n" +
+			"  a TestA\n" +
+			"    a_test.go:1: y\n" +
+			"  a\n", false},
 		"a panic after a test has passed": {`{"Action":"output","Package":"a","Test":"TestA","Output":"quiet\n"}
 {"Action":"pass","Package":"a","Test":"TestA"}
 {"Action":"output","Package":"a","Test":"TestA","Output":"panic: late\n"}

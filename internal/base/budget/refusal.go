@@ -30,7 +30,8 @@ func (b *Budget) Refuse(client Client) error {
 	b.refused.Add(1)
 	b.warn(client.shortened())
 	return fmt.Errorf("the node's memory for %s (%s) is used up: %s, or raise the node's memory limit; "+
-		"`chronik cluster status` names the application that creates the most", b.kind.Noun, human.Size(b.limit), b.kind.Remedy)
+		"`chronik cluster status` names the application that creates the most",
+		b.kind.Noun, human.Size(b.limit), b.kind.Remedy)
 }
 
 func (b *Budget) warn(client Client) {

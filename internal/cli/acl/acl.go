@@ -170,7 +170,8 @@ func noteUnknownUser(ctx context.Context, cmd *cobra.Command, a admin.Client, us
 		return
 	}
 	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "note: the cluster has no user %s; `chronik user add %s` adds it, and `chronik user list` shows all users. "+
-		"Users of certificates, tokens, Kerberos and sasl.jaas.config need not be added\n", output.Printable(name), shell.Word(name))
+		"Users of certificates, tokens, Kerberos and sasl.jaas.config need not be added\n",
+		output.Printable(name), shell.Word(name))
 }
 
 // firstOfEach joins errors, and leaves out those that repeat an earlier message.

@@ -244,7 +244,8 @@ func (p *plan) runAndReport(ctx context.Context, w io.Writer) error {
 			done++
 		}
 	}
-	return fmt.Errorf("%w\n%d of %s are done; remove the cause, and repeat the command to make the others", err, done, human.Count(len(changes), "change"))
+	return fmt.Errorf("%w\n%d of %s are done; remove the cause, and repeat the command to make the others",
+		err, done, human.Count(len(changes), "change"))
 }
 
 // sections are the sections of the file, each with the method that reads it from a cluster.

@@ -100,7 +100,8 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 		}
 		early, err := retention.EarlyLosses(ctx, p.Client, admin.Routed, values)
 		if p.notes = append(p.notes, early...); err != nil {
-			p.notes = append(p.notes, "cannot tell whether the nodes then delete records to free their disks: "+err.Error())
+			p.notes = append(p.notes, "cannot tell whether the nodes then delete records to free their disks: "+
+				err.Error())
 		}
 		if p.clusterChange = ofCluster.change; ofCluster.change == nil || !ofCluster.affectsRetention {
 			defaults = nil

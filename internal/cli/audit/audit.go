@@ -168,7 +168,8 @@ func auditProblems(views []*api.AuditView) error {
 		b := health.NewBuilder(v.Node, nil)
 		for _, r := range v.Replicas {
 			if r.Failure != "" && unverified == nil {
-				unverified = fmt.Errorf("%s/%d on node %d cannot be verified: %s", r.Topic, r.Partition, v.Node, r.Failure)
+				unverified = fmt.Errorf("%s/%d on node %d cannot be verified: %s",
+					r.Topic, r.Partition, v.Node, r.Failure)
 			}
 			for _, kind := range kindsOf(&r) {
 				b.Add(health.Finding{Kind: kind, Topic: r.Topic, Partition: r.Partition})

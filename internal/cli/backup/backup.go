@@ -120,7 +120,8 @@ metadata and consumer offsets stay in the bucket.`,
 			if err := c.SetBrokers(cmd, metadata.BackupKey, "false"); err != nil {
 				return err
 			}
-			return output.Printf(cmd, "topics without tiered storage are only on the disks now; their backups are being deleted\n"+
+			return output.Printf(cmd, "topics without tiered storage are only on the disks now; "+
+				"their backups are being deleted\n"+
 				"they lose their undo: records that were or will be deleted from them cannot be restored\n")
 		},
 	}

@@ -23,7 +23,8 @@ func TestCheckStatus(t *testing.T) {
 		want    string
 	}{
 		{func(*api.ClusterView) {}, all, ""},
-		{func(*api.ClusterView) {}, map[kafka.BrokerID]bool{2: true}, "Node 3 could not be checked (it does not respond)"},
+		{func(*api.ClusterView) {}, map[kafka.BrokerID]bool{2: true},
+			"Node 3 could not be checked (it does not respond)"},
 		{func(*api.ClusterView) {}, nil, "broker 2 was not found at the addresses of --http; broker 3 was not"},
 		{func(v *api.ClusterView) { v.Brokers[1].State = "fenced" }, all, "Node 2 is down"},
 		{func(v *api.ClusterView) { v.Controller = -1 }, all, "no controller"},

@@ -83,7 +83,8 @@ func TestDevNamesTheForgottenOne(t *testing.T) {
 
 func TestDevOutlivesItsOutput(t *testing.T) {
 	dir := t.TempDir()
-	p := harness.StartCommand(t, "dev", "--nodes", "1", "--data", dir, "--kafka-port", "0", "--cluster-port", "0", "--http-port", "0")
+	p := harness.StartCommand(t, "dev", "--nodes", "1", "--data", dir, "--kafka-port", "0", "--cluster-port",
+		"0", "--http-port", "0")
 	for line := ""; !strings.Contains(line, "Press Ctrl-C"); {
 		var err error
 		if line, err = p.Stdout.ReadString('\n'); err != nil {

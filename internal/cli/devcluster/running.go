@@ -67,7 +67,8 @@ func checkSupervisor(dir string) error {
 
 func alreadyRunning(who string, pid int, dir string) error {
 	if pid < 0 { // never advise kill -1
-		return fmt.Errorf("%s is already running on %s: stop it first, or choose another directory with --data", who, dir)
+		return fmt.Errorf("%s is already running on %s: stop it first, or choose another directory with --data",
+			who, dir)
 	}
 	return fmt.Errorf("%s is already running as process %d on %s: "+
 		"stop it first (kill %[2]d), or choose another directory with --data", who, pid, dir)

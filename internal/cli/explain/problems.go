@@ -19,7 +19,8 @@ import (
 // withProblems prints the problems of a subject below its explanation, and returns failed, the
 // error of that explanation. If the subject is missing or unavailable, a problem is often why.
 func withProblems(
-	ctx context.Context, cmd *cobra.Command, c *connect.ClusterFlags, found []connect.Node, about health.Subject, failed error,
+	ctx context.Context, cmd *cobra.Command, c *connect.ClusterFlags, found []connect.Node,
+	about health.Subject, failed error,
 ) error {
 	status := api.Status(failed)
 	helps := failed == nil || status == http.StatusNotFound || status >= http.StatusInternalServerError

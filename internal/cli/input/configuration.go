@@ -36,7 +36,8 @@ func AddConfigFlags(flags *pflag.FlagSet) {
 			flags.String(k.Flag, k.Default, flagUsage(k.Doc))
 		}
 	}
-	flags.String("config", "", "read configuration `FILE`: TOML, or Kafka's server.properties (environment: "+config.EnvConfig+")")
+	flags.String("config", "", "read configuration `FILE`: TOML, or Kafka's server.properties (environment: "+
+		config.EnvConfig+")")
 	flags.StringArray("set", nil, "any setting, as `KEY=VALUE`; repeatable")
 }
 

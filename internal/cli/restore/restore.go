@@ -81,7 +81,8 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, consent *takeover.Cons
 			err = takeover.Print(c, cmd.OutOrStdout(), plan, "can be restored")
 		}
 		switch {
-		case err != nil, o.dryRun && all.Directory == chosen.Directory: // if this directory is chosen, the restore has already begun
+		// If this directory is chosen, the restore has already begun.
+		case err != nil, o.dryRun && all.Directory == chosen.Directory:
 			return err
 		case len(plan.Failed) > 0:
 			return fmt.Errorf("nothing was restored:\n%s\nCorrect that and run the command again, or restore into another new cluster", strings.Join(plan.Failed, "\n"))
@@ -134,9 +135,10 @@ func checkStopped(cmd *cobra.Command, c *connect.ClusterFlags, directory string)
 	if !owner.Running {
 		return nil
 	}
-	return fmt.Errorf("nothing was restored: cluster %s is still running, and would lose its bucket and refuse writes\n"+
-		"To rehearse, run 'chronik region follow' here, which loads the same data read-only, "+
-		"or restore from a copy of the bucket\n"+
+	return fmt.Errorf("nothing was restored: cluster %s is still running, "+
+		"and would lose its bucket and refuse writes\n"+
+		"To rehearse, run 'chronik region follow' here, which loads the same data read-only, or restore from a copy "+
+		"of the bucket\n"+
 		"To replace that cluster, stop its nodes, or add --take-over", owner.Cluster)
 }
 

@@ -194,7 +194,8 @@ func TestSecureNodeStartedOtherwise(t *testing.T) {
 		}
 		p, addr, _ = harness.StartUntilHints(t, "--data", dir, "--secure=false")
 		defer p.Stop(t)
-		harness.RunSteps(t, addr, []harness.Step{{Args: "cluster status --check", Want: "Node 1 ignores the cluster's ACLs"}})
+		harness.RunSteps(t, addr, []harness.Step{{Args: "cluster status --check",
+			Want: "Node 1 ignores the cluster's ACLs"}})
 	})
 }
 

@@ -56,7 +56,8 @@ func warnVolumes(cfg *config.Config, logger *slog.Logger) {
 	}
 	for _, volume := range unusedVolumes(cfg, vfs.Volumes()) {
 		logger.Warn("a mounted volume is not used, and the data will not outlast this container unless its directory "+
-			"is on a named volume; mount the volume there, or name it in CHRONIK_DATA", "volume", volume, "data", cfg.DataDir)
+			"is on a named volume; mount the volume there, or name it in CHRONIK_DATA",
+			"volume", volume, "data", cfg.DataDir)
 	}
 }
 

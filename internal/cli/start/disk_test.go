@@ -52,7 +52,8 @@ func TestFitDisk(t *testing.T) {
 func TestUnusedVolumes(t *testing.T) {
 	root := t.TempDir()
 	var volumes []string
-	for _, name := range []string{"bucket/", "certs/ca.crt", "empty/lost+found/", "file", "kafka/logs-1/meta.properties", "wal/"} {
+	for _, name := range []string{"bucket/", "certs/ca.crt", "empty/lost+found/",
+		"file", "kafka/logs-1/meta.properties", "wal/"} {
 		dir, file := filepath.Split(root + "/" + name)
 		if os.MkdirAll(dir, 0o700) != nil || file != "" && os.WriteFile(dir+file, nil, 0o600) != nil {
 			t.Fatal("cannot create", name)

@@ -115,15 +115,16 @@ func signalAt(t *testing.T, cmd *exec.Cmd, step int, signal syscall.Signal) (lat
 
 // A kill or Ctrl-C after any file operation of a first start leaves a directory that starts.
 func TestFirstStartIsStoppedAtEachFileOperation(t *testing.T) {
-	const others = "--set wal.dir=DIR/wal --set audit.log=DIR/audit --set bucket=file://DIR --set schemas=127.0.0.1:0 " +
-		"--set cluster.listen=127.0.0.1:0"
+	const others = "--set wal.dir=DIR/wal --set audit.log=DIR/audit --set bucket=file://DIR --set " +
+		"schemas=127.0.0.1:0 --set cluster.listen=127.0.0.1:0"
 	for name, row := range map[string]struct {
 		flags  string
 		signal syscall.Signal
 	}{
 		"secure":      {"--secure", syscall.SIGKILL},
 		"interrupted": {"--secure", syscall.SIGINT},
-		"others":      {"--first-user admin --first-user-password-file DIR/password --set acl=false " + others, syscall.SIGKILL},
+		"others": {"--first-user admin --first-user-password-file DIR/password --set acl=false " + others,
+			syscall.SIGKILL},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -139,7 +140,8 @@ func TestFirstStartIsStoppedAtEachFileOperation(t *testing.T) {
 }
 
 func stopFirstStart(t *testing.T, flags string, step int, signal syscall.Signal) (late bool) {
-	const small = " --data DIR/data --set wal.file.bytes=1MiB --set metadata.wal.file.bytes=1MiB --set disk.free.min.bytes=0"
+	const small = " --data DIR/data --set wal.file.bytes=1MiB --set metadata.wal.file.bytes=1MiB --set " +
+		"disk.free.min.bytes=0"
 	dir := t.TempDir()
 	defer func() { _ = os.RemoveAll(dir) }() // long before the end of the test
 	if err := os.WriteFile(dir+"/password", []byte("a password\n"), 0o600); err != nil {

@@ -20,7 +20,8 @@ func TestLocalhostHasBothAddresses(t *testing.T) {
 		address   string
 		dev, both bool
 	}{{"localhost:0", false, true}, {"127.0.0.1:0", true, true}, {"127.0.0.1:0", false, false}, {taken, false, false}} {
-		l, err := listenOnLocalhost(configOf(t, "kafka="+row.address), row.dev, slog.New(slog.DiscardHandler))("tcp", row.address)
+		l, err := listenOnLocalhost(configOf(t, "kafka="+row.address), row.dev,
+			slog.New(slog.DiscardHandler))("tcp", row.address)
 		if err != nil {
 			t.Fatalf("%+v: %v", row, err)
 		}

@@ -295,7 +295,8 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 
 // fatalExit returns the error of a node that had to stop.
 func fatalExit(err error) error {
-	if !vfs.IsAny(err, controller.ErrOldCopy, controller.ErrDiverged, peer.ErrLeftBehind, peer.ErrTwin, kafka.ErrStaleBrokerEpoch) {
+	if !vfs.IsAny(err, controller.ErrOldCopy, controller.ErrDiverged, peer.ErrLeftBehind, peer.ErrTwin,
+		kafka.ErrStaleBrokerEpoch) {
 		err = fmt.Errorf("stopped: cannot make data durable: %w", err)
 	}
 	return exit.With(exit.Fatal, err)

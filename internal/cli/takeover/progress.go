@@ -113,6 +113,7 @@ func describeProgress(v *api.RegionView) string {
 	if more := len(reasons) - reasonsMax; more > 0 {
 		reasons = append(reasons[:reasonsMax], fmt.Sprintf("and %d more; see 'chronik region status'", more))
 	}
-	head := cmp.Or(v.Progress, "not finished yet; a step that fails is repeated, and 'chronik cluster status' shows the cause")
+	head := cmp.Or(v.Progress, "not finished yet; a step that fails is repeated, and 'chronik cluster status' shows "+
+		"the cause")
 	return strings.Join(append([]string{head}, reasons...), "\n  ")
 }

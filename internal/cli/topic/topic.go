@@ -200,7 +200,8 @@ func printDeleted(cmd *cobra.Command, r *kmsg.DeleteTopicsResponseTopic, purge b
 			effect = "brings back only the records that were uploaded"
 		}
 		if v.RestorableUntil != nil {
-			text += "; until " + v.RestorableUntil.Format(time.RFC3339) + ", 'chronik topic restore " + shell.Word(name) + "' " + effect
+			text += "; until " + v.RestorableUntil.Format(time.RFC3339) + ", 'chronik topic restore " +
+				shell.Word(name) + "' " + effect
 		}
 		for _, note := range v.Notes {
 			output.Note(cmd, "%s: %s", name, note)

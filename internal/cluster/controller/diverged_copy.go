@@ -55,7 +55,8 @@ type disputed struct {
 
 // disputes compares the registrations that a message names with this node's.
 func (l *loop) disputes(m *raftpb.Message) (list []disputed) {
-	field, found := bytes.CutPrefix(m.ProtoReflect().GetUnknown(), protowire.AppendTag(nil, historyField, protowire.BytesType))
+	field, found := bytes.CutPrefix(m.ProtoReflect().GetUnknown(),
+		protowire.AppendTag(nil, historyField, protowire.BytesType))
 	if !found {
 		return nil
 	}
@@ -65,7 +66,8 @@ func (l *loop) disputes(m *raftpb.Message) (list []disputed) {
 	for c.Len() > 0 && c.Err() == nil {
 		id, epoch, incarnation := kafka.BrokerID(c.Int32()), kafka.BrokerEpoch(c.Int64()), c.ID()
 		if own := l.image.Broker(id); c.Err() == nil && own != nil && own.Incarnation != incarnation {
-			list = append(list, disputed{own: own, epoch: epoch, forked: metadata.Offset(max(epoch, own.Epoch)) <= common})
+			list = append(list, disputed{own: own, epoch: epoch,
+				forked: metadata.Offset(max(epoch, own.Epoch)) <= common})
 		}
 	}
 	return list
@@ -76,7 +78,8 @@ func (l *loop) disputes(m *raftpb.Message) (list []disputed) {
 func (l *loop) otherRegistration(m *raftpb.Message) string {
 	for _, d := range l.disputes(m) {
 		if d.forked {
-			return fmt.Sprintf("the controller has another process of broker %d, registered at entry %d", d.own.ID, d.epoch)
+			return fmt.Sprintf("the controller has another process of broker %d, registered at entry %d",
+				d.own.ID, d.epoch)
 		}
 	}
 	return ""
@@ -94,7 +97,8 @@ func (l *loop) foreignCandidate(m *raftpb.Message) bool {
 	}
 	process := l.process.Load()
 	return slices.ContainsFunc(l.disputes(m), func(d disputed) bool {
-		replacesThis := process != nil && d.own.ID == l.o.NodeID && d.own.Incarnation == *process && d.epoch > d.own.Epoch
+		replacesThis := process != nil && d.own.ID == l.o.NodeID &&
+			d.own.Incarnation == *process && d.epoch > d.own.Epoch
 		return d.forked || replacesThis
 	})
 }

@@ -123,7 +123,9 @@ func TestMovesWithOnlyTheOwnAddress(t *testing.T) {
 				}
 				m.p.node.mu.Lock()
 				defer m.p.node.mu.Unlock()
-				return !slices.ContainsFunc(l.machines, func(o *machine) bool { return o != m && m.p.node.peers[o.id] != o.address })
+				return !slices.ContainsFunc(l.machines, func(o *machine) bool {
+					return o != m && m.p.node.peers[o.id] != o.address
+				})
 			})
 		}
 	})

@@ -155,7 +155,8 @@ func checkSecretFormats(t *testing.T, img *Image) {
 // The first ID of a topic is stored from level 16 on.
 func TestFormatsOfAnUndo(t *testing.T) {
 	id, first := kafka.TopicID{2}, kafka.TopicID{1}
-	created := &pb.TopicCreated{Name: "orders", Id: id[:], Continues: first[:], Partitions: []*pb.Partition{{Replicas: []int32{1}}}}
+	created := &pb.TopicCreated{Name: "orders", Id: id[:], Continues: first[:],
+		Partitions: []*pb.Partition{{Replicas: []int32{1}}}}
 	entry := &pb.Entry{Records: []*pb.Record{{Kind: &pb.Record_TopicCreated{TopicCreated: created}}}}
 	encoded, err := EncodeEntry(entry)
 	if err != nil {

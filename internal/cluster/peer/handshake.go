@@ -300,7 +300,8 @@ func (n *Node) welcomePeer(in incoming) (hello, Identity, error) {
 	if objection == "" {
 		objection, twin = n.twinObjection(h)
 	}
-	w := welcome{version: min(versionMax, h.versionMax), identity: me, refused: objection != "", twin: twin, text: objection}
+	w := welcome{version: min(versionMax, h.versionMax), identity: me, refused: objection != "",
+		twin: twin, text: objection}
 	if _, err := in.conn.Write(w.encode()); err != nil {
 		return h, me, err
 	}

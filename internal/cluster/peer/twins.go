@@ -75,8 +75,8 @@ func (n *Node) Shuns(process Identity) bool {
 }
 
 func runsApart(process Identity) string {
-	return fmt.Sprintf("broker %d at %s belongs to a copy of the cluster that has run by itself: stop it, or remove the original's "+
-		"nodes from the copy", process.Broker, process.Address)
+	return fmt.Sprintf("broker %d at %s belongs to a copy of the cluster that has run by itself: stop it, or remove "+
+		"the original's nodes from the copy", process.Broker, process.Address)
 }
 
 // admitted returns the control connections that peers keep to this node.
@@ -126,9 +126,11 @@ func (n *Node) twinObjection(h hello) (text string, proven bool) {
 		case err == nil && there.SameProcess(from):
 			return "", false
 		case err == nil && there.isTwinOf(from):
-			return fmt.Sprintf("%s has the same data directory ID, so one directory is a copy of the other", there), true
+			return fmt.Sprintf("%s has the same data directory ID, so one directory is a copy of the other",
+				there), true
 		case errors.Is(err, errNoHandshake) && n.hasLifelineToTwinOf(from):
-			return fmt.Sprintf("an earlier process of broker %d is still at %s, but does not respond: if it is paused or hangs, end it",
+			return fmt.Sprintf("an earlier process of broker %d is still at %s, but does not respond: "+
+				"if it is paused or hangs, end it",
 				from.Broker, o.address), false
 		}
 	}
@@ -136,8 +138,9 @@ func (n *Node) twinObjection(h hello) (text string, proven bool) {
 		return runsApart(from), false
 	}
 	if elsewhere != nil {
-		return fmt.Sprintf("broker %d at %s expects the voters %v at other addresses than broker %d does, and may belong to a copy of the "+
-			"cluster: if the voters have moved, give both nodes the same cluster.voters", from.Broker, from.Address, elsewhere, n.opts.Self.Broker), false
+		return fmt.Sprintf("broker %d at %s expects the voters %v at other addresses than broker %d does, and may "+
+			"belong to a copy of the cluster: if the voters have moved, give both nodes the same cluster.voters",
+			from.Broker, from.Address, elsewhere, n.opts.Self.Broker), false
 	}
 	return "", false
 }
@@ -192,9 +195,10 @@ func (o *outgoing) noteTwin(err error) {
 	if o.twinSince.IsZero() {
 		o.twinSince = now
 	}
-	apart := o.node.opts.Twin(fmt.Errorf("%w, according to broker %d at %s: %s. To move the node, stop that process first. To add a node, "+
-		"start it on an empty data directory with its own node.id. To run a copy of the cluster, give it a cluster.voters without the "+
-		"original's addresses", ErrTwin, o.id, o.address, refused.Text), now.Sub(o.twinSince))
+	apart := o.node.opts.Twin(fmt.Errorf("%w, according to broker %d at %s: %s. To move the node, stop that process "+
+		"first. To add a node, start it on an empty data directory with its own node.id. To run a copy of the "+
+		"cluster, give it a cluster.voters without the original's addresses",
+		ErrTwin, o.id, o.address, refused.Text), now.Sub(o.twinSince))
 	if apart {
 		o.apart.Store(true)
 	}
@@ -281,7 +285,9 @@ func (n *Node) votersElsewhere(h hello) (ids []kafka.BrokerID) {
 	voters := n.knownVoters()
 	for _, v := range voters {
 		sum, named := theirs[v.ID]
-		known := slices.ContainsFunc(n.addressesOf(v.ID), func(address string) bool { return crc32c.Sum([]byte(address)) == sum })
+		known := slices.ContainsFunc(n.addressesOf(v.ID), func(address string) bool {
+			return crc32c.Sum([]byte(address)) == sum
+		})
 		missing := v.ID != from.Broker && n.expectedAt(v) == ""
 		if named && !known && !missing {
 			ids = append(ids, v.ID)

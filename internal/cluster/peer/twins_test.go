@@ -41,7 +41,8 @@ func configured(hosts ...string) (voters []Voter) {
 // wantRefusal checks why broker 1 refuses the member; "" if it must be connected.
 func (m *member) wantRefusal(t *testing.T, text string) {
 	t.Helper()
-	if s, _ := m.Status(1); s.Connected != (text == "") || text != "" && (s.Err == nil || !strings.Contains(s.Err.Error(), text)) {
+	if s, _ := m.Status(1); s.Connected != (text == "") ||
+		text != "" && (s.Err == nil || !strings.Contains(s.Err.Error(), text)) {
 		t.Fatalf("connected: %v, error %v; want the refusal %q", s.Connected, s.Err, text)
 	}
 }

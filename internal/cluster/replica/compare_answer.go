@@ -40,7 +40,7 @@ const (
 
 	askCommitted    compareAction = 10 // like askPiece, up to the high watermark; with compat.Suspects
 	askLeaderEpochs compareAction = 11 // asks the leader for all its epochs, and its log end; likewise
-	askNextIntact   compareAction = 12 // asks for the first offset in [from, to] that may be intact; with compat.NextIntact
+	askNextIntact   compareAction = 12 // asks for the first offset in [from, to] that may be intact (compat.NextIntact)
 )
 
 type compareRequest struct {

@@ -113,7 +113,9 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	}
 	unreadable := p.disk.Recheck()
 	p.mu.Lock()
-	epoch, leader, refills := p.mu.leaderEpoch, p.mu.leaderID, p.mu.refill.active
+	epoch := p.mu.leaderEpoch
+	leader := p.mu.leaderID
+	refills := p.mu.refill.active
 	var others []kafka.BrokerID
 	if p.mu.meta != nil {
 		others = distinct(slices.Concat(p.mu.meta.ISR, p.mu.meta.ELR, p.mu.meta.Replicas), p.node.broker)
@@ -193,7 +195,9 @@ func (p *Partition) endDamage(repaired bool) {
 
 // cutDamage applies a cut that removes a damaged range, provided that the replica still follows in
 // the leader epoch, and lets the leader refill the log.
-func (p *Partition) cutDamage(ctx context.Context, leader kafka.BrokerID, epoch kafka.LeaderEpoch, d log.Damage, c cut) error {
+func (p *Partition) cutDamage(
+	ctx context.Context, leader kafka.BrokerID, epoch kafka.LeaderEpoch, d log.Damage, c cut,
+) error {
 	if p.order(epoch) != nil {
 		return nil
 	}

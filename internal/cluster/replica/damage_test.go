@@ -176,7 +176,8 @@ func TestDamageIsDeleted(t *testing.T) {
 		c, _ := newDamaged(t, 1)
 		p := c.parts[0]
 		c.flip(0, 0, 8) // the length of the first batch
-		if _, err := p.Fetch(FetchRequest{From: 0, MaxBytes: 100, LeaderEpoch: 9, LastFetchedEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrCorruptMessage) {
+		if _, err := p.Fetch(FetchRequest{From: 0, MaxBytes: 100, LeaderEpoch: 9,
+			LastFetchedEpoch: kafka.NoLeaderEpoch}); !errors.Is(err, kafka.ErrCorruptMessage) {
 			t.Fatal(err)
 		}
 		c.jobs(0)

@@ -156,7 +156,8 @@ func judgeSpare(v verdict, f *facts) verdict {
 
 func judgeRequest(v verdict, f *facts) verdict {
 	if v.to > f.highWatermark {
-		return verdict{refusal: kafka.ErrOffsetOutOfRange.With("offset %d is above the high watermark %d", v.to, f.highWatermark)}
+		return verdict{refusal: kafka.ErrOffsetOutOfRange.With("offset %d is above the high watermark %d",
+			v.to, f.highWatermark)}
 	}
 	return v
 }
@@ -193,7 +194,8 @@ func judgeDivergence(v verdict, f *facts) verdict {
 	committed := v.to < f.highWatermark
 	if committed && !f.lossExplained && !f.discarded {
 		return verdict{refusal: kafka.ErrKafkaStorageError.With(
-			"the leader requested truncation to offset %d, below the high watermark %d; rejected", v.to, f.highWatermark)}
+			"the leader requested truncation to offset %d, below the high watermark %d; rejected",
+			v.to, f.highWatermark)}
 	}
 	if !f.fed && (committed || f.suspect) { // a source still has its records, or has lost them itself
 		v.keeps = keepCut

@@ -22,7 +22,8 @@ func allFacts() iter.Seq[*facts] {
 				*flag = bits>>i&1 == 1
 			}
 			for f.standing = metadata.Outside; f.standing <= metadata.InSync; f.standing++ {
-				for _, o := range [][5]kafka.Offset{{10, 30, 40, 99, 99}, {10, 30, 40, 15, 99}, {10, 30, 40, 99, 15}, {10, 10, 10, 99, 99}} {
+				for _, o := range [][5]kafka.Offset{{10, 30, 40, 99, 99}, {10, 30, 40, 15, 99}, {10, 30, 40, 99, 15},
+					{10, 10, 10, 99, 99}} {
 					f.start, f.highWatermark, f.end, f.releasable, f.compared = o[0], o[1], o[2], o[3], o[4]
 					if !yield(&f) {
 						return
@@ -66,10 +67,13 @@ func wanted(c cut, f *facts) string {
 		return when(f.electedOutside, startAt(c.to, ", committed"), nothing)
 	case byDivergence:
 		committed := c.to < f.highWatermark
-		done := when(f.compacted && f.standing != metadata.InSync && c.to > f.start, fmt.Sprint("reset ", f.start), truncated)
-		return when(committed && !f.lossExplained && !f.discarded, refused, done+when(!f.fed && (committed || f.suspect), ", kept", ""))
+		done := when(f.compacted && f.standing != metadata.InSync && c.to > f.start,
+			fmt.Sprint("reset ", f.start), truncated)
+		return when(committed && !f.lossExplained && !f.discarded, refused,
+			done+when(!f.fed && (committed || f.suspect), ", kept", ""))
 	case byDamage, byLostFraming:
-		return when(f.follows && f.standing == metadata.Outside, when(c.reason == byDamage, truncated, emptied), nothing)
+		return when(f.follows && f.standing == metadata.Outside,
+			when(c.reason == byDamage, truncated, emptied), nothing)
 	case byFutureEpoch:
 		return when(needed, nothing, truncated+", kept")
 	case bySourceLoss:
@@ -93,7 +97,8 @@ func (v verdict) text() string {
 	if v.kind == noCut {
 		return "nothing"
 	}
-	text := fmt.Sprint([]string{"", "start ", "truncate ", "reset "}[v.kind], v.to, []string{"", ", kept", ", lost ones kept"}[v.keeps])
+	text := fmt.Sprint([]string{"", "start ", "truncate ", "reset "}[v.kind], v.to,
+		[]string{"", ", kept", ", lost ones kept"}[v.keeps])
 	if v.commits {
 		text += ", committed"
 	}

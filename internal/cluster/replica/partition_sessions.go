@@ -230,7 +230,8 @@ func (p *Partition) admitFollowerLocked(r FollowRequest) (d FollowDecision, ok b
 	switch {
 	case p.mu.role == roleGone:
 		return d.refuse(p.mu.goneErr), false
-	case r.LeaderEpoch > p.mu.leaderEpoch, r.LeaderEpoch == p.mu.leaderEpoch && p.mu.leaderID == p.node.broker && !p.mu.role.leads():
+	case r.LeaderEpoch > p.mu.leaderEpoch,
+		r.LeaderEpoch == p.mu.leaderEpoch && p.mu.leaderID == p.node.broker && !p.mu.role.leads():
 		d.Action = FollowPark
 		return d, false
 	case r.LeaderEpoch < p.mu.leaderEpoch:

@@ -61,7 +61,8 @@ func (p *Partition) Intact() error {
 // that the bucket should have. It does not wait for the bucket: checkRelease repeats the deletion.
 func (p *Partition) inBucket(to kafka.Offset) kafka.Offset {
 	remote := p.RemoteLog()
-	if r := p.release.Load(); r != nil && !remote.Tier.Empty() && r.generation == remote.Tier.Generation && to <= r.below {
+	if r := p.release.Load(); r != nil && !remote.Tier.Empty() &&
+		r.generation == remote.Tier.Generation && to <= r.below {
 		return to // a deletion that waits for later records goes on waiting
 	}
 	if remote.Tier.Empty() || p.node.remote == nil || to <= remote.Tier.Start {

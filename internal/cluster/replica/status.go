@@ -76,8 +76,9 @@ func (p *Partition) Status() Status {
 	defer p.mu.Unlock()
 	o, pr := p.offsetsLocked(), &p.mu.progress
 	s := Status{
-		Leads: p.mu.role.leads(), Follows: p.mu.role == roleFollowing, Leader: p.mu.leaderID, LeaderEpoch: o.LeaderEpoch,
-		LogStart: o.LogStart, LogEnd: o.LogEnd, Durable: p.disk.DurableEnd(), HighWatermark: o.HighWatermark,
+		Leads: p.mu.role.leads(), Follows: p.mu.role == roleFollowing, Leader: p.mu.leaderID,
+		LeaderEpoch: o.LeaderEpoch,
+		LogStart:    o.LogStart, LogEnd: o.LogEnd, Durable: p.disk.DurableEnd(), HighWatermark: o.HighWatermark,
 		LeaseValid: valid, Vouched: p.vouchedLocked(), Damaged: damaged, KeepsAll: p.Config().KeepsAll, Expired: expired,
 	}
 	if e := p.mu.tierEnd; e != nil {

@@ -74,7 +74,9 @@ func (r *Runtime[M]) AcceptLoss(ctx context.Context, p *replica.Partition, end k
 var errInterrupted = kafka.ErrNotCoordinator.With("an operator accepts the loss of damaged records")
 
 // acceptLoss runs on the shard's goroutine while no machine is loaded.
-func (s *shard[M]) acceptLoss(ctx context.Context, p *replica.Partition, losses []replica.Lost, how Settlement[M]) error {
+func (s *shard[M]) acceptLoss(
+	ctx context.Context, p *replica.Partition, losses []replica.Lost, how Settlement[M],
+) error {
 	if err := ctx.Err(); err != nil { // the operator was told that it has failed
 		return err
 	}

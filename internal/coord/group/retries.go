@@ -41,7 +41,8 @@ func (m *Machine) coversLetters(id string, c *committed, limits *Limits) bool {
 	if _, ok := m.retriedQueue(id); !ok || limits.HasRecord == nil {
 		return false
 	}
-	return c.metadata != "" || limits.HasRecord(kafka.TopicPartition{Topic: c.topicID, Partition: c.partition}, c.offset-1)
+	partition := kafka.TopicPartition{Topic: c.topicID, Partition: c.partition}
+	return c.metadata != "" || limits.HasRecord(partition, c.offset-1)
 }
 
 // checkRetries refuses to delete a retry position, if it is in a topic for which deletes is true.
@@ -63,5 +64,6 @@ func (s *Service) deadLetterTopic(queue string) string {
 	if img.Follows() != "" {
 		return ""
 	}
-	return strings.TrimSpace(img.Config(metadata.Resource{Type: metadata.GroupResource, Name: queue})[config.DeadLetterTopicKey])
+	settings := img.Config(metadata.Resource{Type: metadata.GroupResource, Name: queue})
+	return strings.TrimSpace(settings[config.DeadLetterTopicKey])
 }

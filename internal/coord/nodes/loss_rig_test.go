@@ -207,7 +207,8 @@ func (r *lossRig) wantOffsets(want map[string]int64) {
 	client := r.Client()
 	defer client.Close()
 	for group, offset := range want {
-		got, err := kadm.NewClient(client).FetchOffsetsForTopics(kadm.RequireStable(testkit.Context(r.t, time.Minute)), group, "orders")
+		got, err := kadm.NewClient(client).FetchOffsetsForTopics(kadm.RequireStable(testkit.Context(r.t, time.Minute)),
+			group, "orders")
 		if o, _ := got.Lookup("orders", 0); err != nil || o.Err != nil || o.At != offset {
 			r.t.Fatalf("group %s has the offset %d, want %d: %v, %v", group, o.At, offset, o.Err, err)
 		}
@@ -230,7 +231,8 @@ func (r *lossRig) compact() {
 }
 
 func (r *lossRig) producer(id string) *kgo.Client {
-	return r.Client(nodetest.Producers(r.t).Producer(id, kgo.DefaultProduceTopic("orders"), kgo.TransactionTimeout(10*time.Minute))...)
+	return r.Client(nodetest.Producers(r.t).Producer(id, kgo.DefaultProduceTopic("orders"),
+		kgo.TransactionTimeout(10*time.Minute))...)
 }
 
 func (r *lossRig) leader() kafka.BrokerID {

@@ -101,7 +101,9 @@ func (m *Machine) retire(tx *coordinator.Tx, t *transaction, open openTransactio
 func (m *Machine) fence(tx *coordinator.Tx, t *transaction, open openTransaction) {
 	t.producer.Epoch, t.lastEpoch = epochLast+1, record.NoProducerEpoch
 	t.previous, t.next = kafka.NoProducerID, kafka.NoProducerID
-	t.status, t.version, t.decision = CompleteAbort, V2, record.Decision{}
+	t.status = CompleteAbort
+	t.version = V2
+	t.decision = record.Decision{}
 	if t.add(open.topics); len(t.topics) > 0 {
 		t.status, t.started = PrepareAbort, tx.Millis()
 		m.logger.Warn("aborting a transaction whose outcome may be lost", "transactional.id", t.id,

@@ -19,9 +19,9 @@ var consequences = map[string]string{
 	kafka.OffsetsTopic: "Groups in that partition return to their last intact commit, and read records again. " +
 		"A group without one starts like a new group. Deleted groups and offsets may come back, " +
 		"and offsets of a transaction whose outcome may be lost count as aborted",
-	kafka.TransactionStateTopic: "Producers whose transactional ID has no later record there are fenced, and must be restarted. " +
-		"Their unfinished transactions are aborted, even if their commit was acknowledged. " +
-		"Afterwards, run 'chronik txn find-hanging', and abort what it lists",
+	kafka.TransactionStateTopic: "Producers whose transactional ID has no later record there are fenced, and must be " +
+		"restarted. Their unfinished transactions are aborted, even if their commit was acknowledged. Afterwards, " +
+		"run 'chronik txn find-hanging', and abort what it lists",
 	metadata.SchemasTopic: "Schemas and settings in those records are gone, and deleted ones may come back. " +
 		"No ID is assigned again: new IDs continue above the next million",
 }
@@ -58,8 +58,9 @@ func (c Client) Losses(ctx context.Context, name string, ends Ends) (all Losses,
 			continue
 		}
 		if p.Leader < 0 {
-			return nil, &Error{kafka.ErrLeaderNotAvailable.Code, fmt.Sprintf("%[1]s has no leader; start its replicas. "+
-				"If all of them are damaged, run 'chronik cluster elect --unclean %[1]s' first", Partition{name, p.Partition})}
+			return nil, &Error{kafka.ErrLeaderNotAvailable.Code, fmt.Sprintf("%[1]s has no leader; start its "+
+				"replicas. If all of them are damaged, run 'chronik cluster elect --unclean %[1]s' first",
+				Partition{name, p.Partition})}
 		}
 		leaders[kafka.BrokerID(p.Leader)] = true
 	}
@@ -75,10 +76,12 @@ func (c Client) Losses(ctx context.Context, name string, ends Ends) (all Losses,
 			case !selected:
 				continue
 			case damage.ErrorCode != 0:
-				return nil, &Error{damage.ErrorCode, fmt.Sprintf("%s: %s", partition, kafka.OrEmpty(damage.ErrorMessage))}
+				return nil, &Error{damage.ErrorCode,
+					fmt.Sprintf("%s: %s", partition, kafka.OrEmpty(damage.ErrorMessage))}
 			case end != Latest && end < loss.end():
 				return nil, &Error{kafka.ErrOffsetOutOfRange.Code,
-					fmt.Sprintf("the damage in %s ends at offset %d, and can only be deleted as a whole", partition, loss.end())}
+					fmt.Sprintf("the damage in %s ends at offset %d, and can only be deleted as a whole",
+						partition, loss.end())}
 			}
 			all = append(all, loss)
 		}

@@ -57,7 +57,8 @@ func TestFilesOfSyncToolsAreIgnored(t *testing.T) {
 			nodetest.ProduceAll(t, n.Client(t), "orders", 10, 20)
 			nodetest.ConsumeSet(t, n.Client(t, kgo.ConsumeTopics("orders")), 20)
 			n.AwaitProblems(t)
-			if log := n.Log.String(); !strings.Contains(log, "00000001 (1).wal") || strings.Contains(log, "level=ERROR") {
+			if log := n.Log.String(); !strings.Contains(log, "00000001 (1).wal") ||
+				strings.Contains(log, "level=ERROR") {
 				t.Errorf("the log:\n%s", log)
 			}
 		})

@@ -41,7 +41,8 @@ func (b *Broker) startsAnew(ctx context.Context, id store.Identity) bool {
 	if b.joinsItself(ctx) {
 		return false
 	}
-	b.log.Warn("this node ran alone, and has no topics, users or settings; it gives up its own cluster for the configured one",
+	b.log.Warn("this node ran alone, and has no topics, users or settings; "+
+		"it gives up its own cluster for the configured one",
 		"cluster", id.ClusterID)
 	return true
 }

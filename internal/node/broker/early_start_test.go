@@ -38,7 +38,8 @@ func runAlone(t *testing.T, disk vfs.FS, use func(*nodetest.Node), set ...string
 }
 
 func TestNodesThatStartedEarlyFormTheCluster(t *testing.T) {
-	for _, early := range []string{"rack=a", "node.id=NODE", "min.insync.replicas=2", "schemas=127.0.0.1:0", "wal.dir=/wal"} {
+	for _, early := range []string{"rack=a", "node.id=NODE", "min.insync.replicas=2",
+		"schemas=127.0.0.1:0", "wal.dir=/wal"} {
 		nodetest.Sub(t, early, func(t *testing.T) {
 			c := nodetest.StoppedCluster(t, 3, early)
 			for i, disk := range c.Disks {
@@ -84,7 +85,8 @@ func TestUsedClusterIsNotGivenUp(t *testing.T) {
 			return a.CreateTopic(ctx, 1, 1, nil, "orders")
 		},
 		"a user": func(ctx context.Context, a *kadm.Client) (any, error) {
-			user := kadm.UpsertSCRAM{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "a password"}
+			user := kadm.UpsertSCRAM{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096,
+				Password: "a password"}
 			return a.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{user})
 		},
 		"a setting": func(ctx context.Context, a *kadm.Client) (any, error) {
@@ -115,14 +117,16 @@ func TestUsedClusterIsNotGivenUp(t *testing.T) {
 
 func wantOtherNode(t *testing.T, cfg *config.Config, disk vfs.FS) {
 	t.Helper()
-	if err := nodetest.NewNode(t, cfg, disk).Start(testkit.Context(t, time.Minute)); !errors.Is(err, store.ErrOtherNode) {
+	node := nodetest.NewNode(t, cfg, disk)
+	if err := node.Start(testkit.Context(t, time.Minute)); !errors.Is(err, store.ErrOtherNode) {
 		t.Fatalf("the start with node.id %d: %v", cfg.NodeID, err)
 	}
 }
 
 // Metadata without topics prove nothing if they are older than the rest, or missing.
 func TestLostMetadataAreNoProofOfAnUnusedCluster(t *testing.T) {
-	for _, older := range [][]string{{"metadata"}, {"metadata", "metadata.mark"}, {"metadata", "checkpoint", "partitions"}, nil} {
+	for _, older := range [][]string{{"metadata"}, {"metadata", "metadata.mark"},
+		{"metadata", "checkpoint", "partitions"}, nil} {
 		nodetest.Sub(t, fmt.Sprint(older), func(t *testing.T) {
 			o := orders{nodetest.StoppedCluster(t, 3), t}
 			runAlone(t, o.Disks[1], nil)
@@ -145,7 +149,8 @@ func TestEmptyClustersKeepTheirID(t *testing.T) {
 		own, disk := nodetest.FreeAddresses(t, 1)[0], vfstest.NewMem(0)
 		id := runAlone(t, disk, nil)
 		alias := strings.Replace(own, "127.0.0.1", "localhost", 1)
-		for _, set := range []string{"rack=a", "cluster.voters=1@" + own, "cluster.join=" + own, "cluster.join=" + alias} {
+		for _, set := range []string{"rack=a", "cluster.voters=1@" + own, "cluster.join=" + own,
+			"cluster.join=" + alias} {
 			if got := runAlone(t, disk, nil, "cluster.listen="+own, set); got != id {
 				t.Errorf("with %s: cluster %s, want %s", set, got, id)
 			}

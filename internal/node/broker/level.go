@@ -13,7 +13,8 @@ func (b *Broker) warnLevel() {
 	img := b.controller.Image()
 	if highest := b.deps.release().Highest; img.BrokerCount() == 1 && img.Level() < highest {
 		b.log.Warn("this node stays at the level of its data, so that it can go back to the earlier release; "+
-			"run `chronik cluster upgrade` to enable all features of this one", "cluster.level", img.Level(), "highest", highest)
+			"run `chronik cluster upgrade` to enable all features of this one",
+			"cluster.level", img.Level(), "highest", highest)
 	}
 }
 

@@ -35,11 +35,13 @@ func TestSingleNodeWaitsForTheUpgrade(t *testing.T) {
 			}
 		}
 		err := nodetest.NewNode(t, smallNode(t, "wal.dir=/wal"), disk).Start(t.Context())
-		if _, moved := disk.Stat("/wal"); err == nil || !strings.Contains(err.Error(), "cluster upgrade") || moved == nil {
+		if _, moved := disk.Stat("/wal"); err == nil ||
+			!strings.Contains(err.Error(), "cluster upgrade") || moved == nil {
 			t.Fatalf("with wal.dir: %v", err)
 		}
 		runAlone(t, disk, func(n *nodetest.Node) {
-			if at, err := n.Controller.RaiseLevel(t.Context(), compat.Newest, false); err != nil || at != compat.Newest {
+			if at, err := n.Controller.RaiseLevel(t.Context(), compat.Newest, false); err != nil ||
+				at != compat.Newest {
 				t.Fatalf("level %d, %v", at, err)
 			}
 		})

@@ -81,7 +81,8 @@ func TestConnectionsFollowMemory(t *testing.T) {
 func TestStatedDefaultsMeanNoLimit(t *testing.T) {
 	const highest = "2147483647"
 	unset := config.Default().WithMemoryLimit(128 << 20)
-	atStart, err := config.New(map[string]config.Setting{"max.connections": {Value: highest}, "files.open.max": {Value: highest}})
+	atStart, err := config.New(map[string]config.Setting{"max.connections": {Value: highest},
+		"files.open.max": {Value: highest}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +97,8 @@ func TestStatedDefaultsMeanNoLimit(t *testing.T) {
 		}
 	}
 	wanted := openFilesWanted(atStart)
-	if f, err := shareFiles(wanted, atStart); err != nil || wanted != filesOfKernel || min(f.store, f.clients) < wanted/3 {
+	if f, err := shareFiles(wanted, atStart); err != nil || wanted != filesOfKernel ||
+		min(f.store, f.clients) < wanted/3 {
 		t.Errorf("%d files are shared as %+v, %v", wanted, f, err)
 	}
 }

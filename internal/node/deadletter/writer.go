@@ -100,7 +100,8 @@ func (w *Writer) begin(ctx context.Context, key share.Key, runs []share.Run) (*b
 	}
 	b := &bundle{
 		runs: runs, target: target.Name, partition: key.Partition.Partition % int32(target.Partitions.Len()),
-		common: Letter{Topic: source.Name, TopicID: source.FirstID().String(), Partition: key.Partition.Partition, Group: key.Group, Copy: Full},
+		common: Letter{Topic: source.Name, TopicID: source.FirstID().String(), Partition: key.Partition.Partition,
+			Group: key.Group, Copy: Full},
 	}
 	// Fail at once if the partition cannot take writes. The producer would wait for it, and hold a
 	// slot that other groups need.

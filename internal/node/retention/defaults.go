@@ -74,7 +74,9 @@ func PreviewDefaults(
 
 // EarlyLosses returns a sentence for each change of a node's keys that lets it delete more records
 // to free its disk. It compares the values of each node, which may come from its start.
-func EarlyLosses(ctx context.Context, c admin.Client, node kafka.BrokerID, values map[string]*string) (all []string, err error) {
+func EarlyLosses(
+	ctx context.Context, c admin.Client, node kafka.BrokerID, values map[string]*string,
+) (all []string, err error) {
 	keys := []string{earlyKey, leastFreeKey}
 	if !slices.ContainsFunc(keys, func(key string) bool { _, changes := values[key]; return changes }) {
 		return nil, nil

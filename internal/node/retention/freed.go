@@ -59,7 +59,9 @@ func propose(starts kafkaapi.Starts, name admin.Partition, start int64) {
 }
 
 // worstRelief promises nothing if a replica has not answered.
-func worstRelief(name admin.Partition, replicas []int32, answers map[kafka.BrokerID]kafkaapi.Reliefs) (worst store.Relief) {
+func worstRelief(
+	name admin.Partition, replicas []int32, answers map[kafka.BrokerID]kafkaapi.Reliefs,
+) (worst store.Relief) {
 	for i, node := range replicas {
 		r := answers[kafka.BrokerID(node)][name.Topic][name.Index]
 		if i == 0 || r.Freed < worst.Freed {
@@ -79,7 +81,9 @@ var whens = []string{
 }
 
 // freedWhen returns the latest time of all partitions, so that it holds for their sum too.
-func freedWhen(ctx context.Context, c admin.Client, changes map[string]Change, all map[admin.Partition]*partition) string {
+func freedWhen(
+	ctx context.Context, c admin.Client, changes map[string]Change, all map[admin.Partition]*partition,
+) string {
 	latest := -1
 	for name, p := range all {
 		switch change := changes[name.Topic]; {

@@ -46,7 +46,8 @@ var sparing = []string{
 
 // warnings returns what previews say about a change of a key, of a topic that has both policies.
 func warnings(key, old, value string) []string {
-	c := Change{Before: Keeping{policyKey: "compact,delete", earlyKey: "9"}, After: Keeping{policyKey: "compact,delete", earlyKey: "9"}}
+	c := Change{Before: Keeping{policyKey: "compact,delete", earlyKey: "9"},
+		After: Keeping{policyKey: "compact,delete", earlyKey: "9"}}
 	c.Before[key] = old
 	c.After[key] = value
 	return slices.Concat(c.Before.Losses(c.After), c.Hastenings(),

@@ -16,5 +16,6 @@ func TestFormats(t *testing.T) {
 	link := &metadata.RejoinLink{LinkCreated: time.UnixMilli(5).UTC(), Selected: true}
 	link.Topic = metadata.LinkedTopic{ID: kafka.TopicID{1}, Link: "old", State: metadata.LinkOpen}
 	link.Partitions = []metadata.LinkedPartition{{Cutover: 6}}
-	golden.Encoding(t, "level 16", surveyRPC.Response, &topicGroups{Groups: []savedGroup{{HadMembers: true}}, Link: link})
+	golden.Encoding(t, "level 16", surveyRPC.Response,
+		&topicGroups{Groups: []savedGroup{{HadMembers: true}}, Link: link})
 }

@@ -189,7 +189,10 @@ func (l *Log) openDamaged(s *segment, file vfs.File, e *entry, position int64, e
 	if e.end() >= position {
 		s.end = l.mu.end
 		from, to := l.damageWithin(s, file, e, s.end)
-		d.Position, d.Length, d.First, d.End = from.position, to.position-from.position, from.offset, to.offset
+		d.Position = from.position
+		d.Length = to.position - from.position
+		d.First = from.offset
+		d.End = to.offset
 	}
 	s.damaged = append(s.damaged, d)
 	return nil

@@ -110,7 +110,8 @@ func (l *Log) inPlace(found []Remnant, d Damage) (kept []Remnant) {
 		if i+1 < len(found) {
 			following = kafka.EpochOffset{Epoch: found[i+1].Batch.LeaderEpoch(), Offset: found[i+1].First}
 		}
-		ascends := b.BaseOffset() >= previous.Offset && previous.Epoch <= b.LeaderEpoch() && b.LeaderEpoch() <= following.Epoch
+		ascends := b.BaseOffset() >= previous.Offset && previous.Epoch <= b.LeaderEpoch() &&
+			b.LeaderEpoch() <= following.Epoch
 		fits := b.BaseOffset() == previous.Offset || b.NextOffset() <= following.Offset
 		if ascends && fits {
 			kept, previous = append(kept, r), kafka.EpochOffset{Epoch: b.LeaderEpoch(), Offset: b.NextOffset()}

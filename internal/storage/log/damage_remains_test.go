@@ -79,7 +79,8 @@ func TestRemainsOfACompactedRange(t *testing.T) {
 						content[len(content)-1] ^= 1
 					}
 				}
-				d := Damage{File: l.mu.segments[0].data.path + ".part", Length: int64(len(content)), End: 10, Mendable: c.mendable}
+				d := Damage{File: l.mu.segments[0].data.path + ".part", Length: int64(len(content)),
+					End: 10, Mendable: c.mendable}
 				file, err := fs.Create(d.File)
 				if err != nil {
 					t.Fatal(err)

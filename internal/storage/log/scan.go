@@ -140,7 +140,8 @@ func readFull(file vfs.File, path string, b []byte, at int64) error {
 		return &Corruption{File: path, Position: at + int64(n), Offset: kafka.NoOffset, Reason: fmt.Sprintf("file is %d bytes too short", len(b)-n)}
 	}
 	if errors.Is(err, syscall.EIO) {
-		return fmt.Errorf("%w: %w", &Corruption{File: path, Position: at + int64(n), Offset: kafka.NoOffset, Reason: cannotRead}, err)
+		return fmt.Errorf("%w: %w", &Corruption{File: path, Position: at + int64(n), Offset: kafka.NoOffset,
+			Reason: cannotRead}, err)
 	}
 	return fmt.Errorf("read %s at byte %d: %w", path, at, err)
 }

@@ -340,7 +340,8 @@ func (c *scrub) again(e *entry, end kafka.Offset) error {
 		return err
 	}
 	start, stop := c.l.damageWithin(c.s, c.file, e, end)
-	c.report(Damage{File: c.s.data.path, Position: start.position, Length: stop.position - start.position, First: start.offset, End: stop.offset,
+	c.report(Damage{File: c.s.data.path, Position: start.position, Length: stop.position - start.position,
+		First: start.offset, End: stop.offset,
 		Mendable: true, Reason: fmt.Sprintf("at byte %d: %s", broken.Position, broken.Reason)})
 	return nil
 }

@@ -339,7 +339,8 @@ func (v *verification) endsBeforeDamage(e *entry) bool {
 // damage, and the batches from there on are proven intact.
 func (v *verification) beginsAfterDamage(e *entry) bool {
 	after := v.l.pastDamage(v.s, *e, func(d Damage) bool { return d.Position+d.Length <= v.wanted.from })
-	return after.position > e.position && v.proves(span{int64(after.position), e.end()}, v.s.base+kafka.Offset(after.base))
+	return after.position > e.position && v.proves(span{int64(after.position), e.end()},
+		v.s.base+kafka.Offset(after.base))
 }
 
 // proves reports whether a part of an index interval consists of intact batches from an offset on.

@@ -248,7 +248,8 @@ func (s *Store) cacheLoop() {
 // partition was read since the last call, for example by consumers that fetch from followers
 // (KIP-392).
 func (p *Partition) dropCache() {
-	if read := p.fetched.Swap(false); read || p.topic().CleanupPolicy.Compact || !p.is(roleFollowing) || p.deleting.Load() {
+	if read := p.fetched.Swap(false); read || p.topic().CleanupPolicy.Compact ||
+		!p.is(roleFollowing) || p.deleting.Load() {
 		return
 	}
 	if l := p.log.Load(); l != nil {

@@ -40,7 +40,8 @@ func TestUnconfirmedReferenceIsUnreadable(t *testing.T) {
 		waitDurable(t, p)
 		mem = mem.PowerLoss(nil)
 		_ = s.Close()
-		s = openStore(t, vfstest.NewBadSector(mem, vfstest.Sector{Name: firstSegment(1), Page: 2}, vfstest.Unreadable), nil)
+		s = openStore(t, vfstest.NewBadSector(mem, vfstest.Sector{Name: firstSegment(1), Page: 2}, vfstest.Unreadable),
+			nil)
 		if p = s.Partition(id(1)); p.LogEnd() != 1 || len(p.Damaged()) != 1 {
 			t.Errorf("the log ends at %d, damage %+v", p.LogEnd(), p.Damaged())
 		}
@@ -148,7 +149,8 @@ func recoversOnlyWithFiles(t *testing.T, mem *vfstest.Mem, want []string) {
 			must(t, s.Checkpoint())
 			p := s.Partition(id(0))
 			unreadable, err := p.Failure()
-			if !unreadable || !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "start the node again") {
+			if !unreadable || !errors.Is(err, fs.ErrPermission) ||
+				!strings.Contains(err.Error(), "start the node again") {
 				t.Errorf("unreadable: %v, %v", unreadable, err)
 			}
 			if p.StartEpoch(background, 9) == nil {
@@ -253,7 +255,8 @@ func TestUnwritableSector(t *testing.T) {
 			waitDurable(t, s.Partition(id(0)))
 			mem = mem.PowerLoss(nil)
 			_ = s.Close()
-			s = openStore(t, vfstest.NewBadSector(mem, vfstest.Sector{Name: firstSegment(0)}, vfstest.Unwritable), options)
+			s = openStore(t, vfstest.NewBadSector(mem, vfstest.Sector{Name: firstSegment(0)}, vfstest.Unwritable),
+				options)
 			must(t, errors.Join(s.Checkpoint(), s.Checkpoint()))
 			if len(s.heldPartitions()) > 0 {
 				t.Errorf("%s: the partition is held", name)

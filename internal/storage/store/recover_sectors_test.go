@@ -77,7 +77,8 @@ func newSectorImage(t *testing.T, seed uint64, end string) *sectorImage {
 			add(tx.Build(), record.FromClient)
 		}
 		if i%5 == 4 {
-			add(record.AppendEndTransaction(nil, 8, 0, record.EndTransaction{Type: record.ControlAbort}, 1000), record.FromCoordinator)
+			add(record.AppendEndTransaction(nil, 8, 0, record.EndTransaction{Type: record.ControlAbort}, 1000),
+				record.FromCoordinator)
 		}
 	}
 	m.aborted, err = logOf(p).AbortedTransactions(0, p.LogEnd())
@@ -196,9 +197,13 @@ func (m *sectorImage) usedSectors(t *testing.T) []vfstest.Sector {
 	s, err := sectorOptions(watch).open()
 	must(t, err)
 	m.whole(t, s.Partition(id(1)))
-	used := slices.DeleteFunc(watch.Used(), func(s vfstest.Sector) bool { return strings.Contains(s.Name, id(2).String()) })
+	used := slices.DeleteFunc(watch.Used(), func(s vfstest.Sector) bool {
+		return strings.Contains(s.Name, id(2).String())
+	})
 	must(t, s.Close())
-	slices.SortFunc(used, func(a, b vfstest.Sector) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Page, b.Page)) })
+	slices.SortFunc(used, func(a, b vfstest.Sector) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Page, b.Page))
+	})
 	return used
 }
 
@@ -214,7 +219,9 @@ func (m *sectorImage) mayRefuse(t *testing.T, sector vfstest.Sector) bool {
 	must(t, err)
 	in, err := wal.Inspect(m.disk, path.Join("data", walDir), c.from, nil)
 	must(t, err)
-	return slices.ContainsFunc(in.Files, func(f wal.FileInfo) bool { return f.Needed && sector.Overlaps(f.Path, 0, f.End+40) })
+	return slices.ContainsFunc(in.Files, func(f wal.FileInfo) bool {
+		return f.Needed && sector.Overlaps(f.Path, 0, f.End+40)
+	})
 }
 
 // TestEachSectorFails lets each sector fail that a start reads or writes. At most the batches in
@@ -236,7 +243,8 @@ func TestEachSectorFails(t *testing.T) {
 					outcomes[kind+outcome]++
 				}
 				t.Log(seed, end, outcomes)
-				if outcomes[".log damaged"] == 0 || outcomes[".index harmless"] == 0 || outcomes[".snapshot harmless"] == 0 {
+				if outcomes[".log damaged"] == 0 || outcomes[".index harmless"] == 0 ||
+					outcomes[".snapshot harmless"] == 0 {
 					t.Errorf("seed %d, %s: the faults have missed: %v", seed, end, outcomes)
 				}
 			})
@@ -244,7 +252,9 @@ func TestEachSectorFails(t *testing.T) {
 	}
 }
 
-func (m *sectorImage) fail(t *testing.T, sector vfstest.Sector, fault vfstest.SectorFault, until string) (outcome string) {
+func (m *sectorImage) fail(
+	t *testing.T, sector vfstest.Sector, fault vfstest.SectorFault, until string,
+) (outcome string) {
 	disk := m.disk.Clone()
 	bad := vfstest.NewBadSector(disk, sector, fault)
 	o := sectorOptions(bad)

@@ -26,7 +26,8 @@ func TestLostConfirmedGroup(t *testing.T) {
 		if groups := l.Stats().Groups; groups != 1 {
 			t.Errorf("%d syncs for one record without a reference", groups)
 		}
-		if err := errors.Join(err, l.Close(), fs.Corrupt("wal/"+fileName(1), headerBlock+groupHeader+recordHeader, 1)); err != nil {
+		if err := errors.Join(err, l.Close(), fs.Corrupt("wal/"+fileName(1),
+			headerBlock+groupHeader+recordHeader, 1)); err != nil {
 			t.Fatal(err)
 		}
 		l = open(t, fs, options)
@@ -40,7 +41,8 @@ func TestLostConfirmedGroup(t *testing.T) {
 		l = open(t, fs, options)
 		defer l.Close()
 		var last Record
-		if err := l.Replay(0, func(r Record) error { last = r; return nil }); err != nil || last.LSN != 1 || last.ReferencesUntil > 1 {
+		if err := l.Replay(0, func(r Record) error { last = r; return nil }); err != nil || last.LSN != 1 ||
+			last.ReferencesUntil > 1 {
 			t.Errorf("record %d is confirmed below %d; %v", last.LSN, last.ReferencesUntil, err)
 		}
 	})
@@ -53,7 +55,8 @@ func TestBusyLogNeedsNoEmptyRecord(t *testing.T) {
 		defer l.Close()
 		stream := Stream{OnDurable: func(int64) {}}
 		for range 100 {
-			if _, err := l.Submit(&Entry{Head: []byte("head"), Body: make([]byte, 100), Reference: syncedFile{}, Stream: &stream}); err != nil {
+			if _, err := l.Submit(&Entry{Head: []byte("head"), Body: make([]byte, 100), Reference: syncedFile{},
+				Stream: &stream}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(confirmDelay / 7)

@@ -233,7 +233,8 @@ func workOffQueue(s *subject) {
 // joinWith returns an action that gives the group a member, which stays and commits nothing.
 func joinWith(opts ...kgo.Opt) action {
 	return func(s *subject) {
-		member := s.client(append(slices.Clone(opts), kgo.ConsumerGroup(s.group()), kgo.ConsumeTopics(s.topic), kgo.DisableAutoCommit())...)
+		member := s.client(append(slices.Clone(opts), kgo.ConsumerGroup(s.group()), kgo.ConsumeTopics(s.topic),
+			kgo.DisableAutoCommit())...)
 		s.w.check(member.PollRecords(testkit.Context(s.w.t, time.Minute), 1).Err())
 	}
 }

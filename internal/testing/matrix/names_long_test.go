@@ -77,7 +77,8 @@ func TestTenantSeesNoOther(t *testing.T) {
 		w := newWorld(inside, &kind{
 			mixes: []*kind{}, users: []string{"admin", "own", "secret"},
 			settings: []string{
-				"kafka=sasl://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN", "super.users=User:admin", "http.reads.authorize=true",
+				"kafka=sasl://127.0.0.1:0", "sasl.enabled.mechanisms=PLAIN", "super.users=User:admin",
+				"http.reads.authorize=true",
 			},
 		})
 		own, other := w.buildTour("own", ""), w.buildTour("secret", "")
@@ -95,7 +96,8 @@ func TestTenantSeesNoOther(t *testing.T) {
 		w.user = "secret"
 		client := other[0].client(kgo.ProducerBatchCompression(kgo.NoCompression()))
 		for _, topic := range []string{own[0].topic, own[1].topic, "secret-forbidden"} {
-			if client.ProduceSync(inside.Context(), &kgo.Record{Topic: topic, Value: make([]byte, 5000)}).FirstErr() == nil {
+			if client.ProduceSync(inside.Context(),
+				&kgo.Record{Topic: topic, Value: make([]byte, 5000)}).FirstErr() == nil {
 				t.Errorf("topic %s has accepted the record", topic)
 			}
 		}

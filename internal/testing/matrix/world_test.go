@@ -126,7 +126,8 @@ func (w *world) startSource() *site {
 func (w *world) build(k *kind, names ...string) {
 	known := len(w.subjects)
 	for _, name := range names {
-		w.subjects = append(w.subjects, &subject{w: w, site: w.home, name: name, topic: strings.TrimSuffix(name, controls)})
+		w.subjects = append(w.subjects, &subject{w: w, site: w.home, name: name,
+			topic: strings.TrimSuffix(name, controls)})
 	}
 	for _, act := range k.recipe {
 		for _, s := range w.subjects[known:] {

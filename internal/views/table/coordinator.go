@@ -121,7 +121,8 @@ func (s *Status) Lag(now time.Time) time.Duration {
 }
 
 func newCoordinator(ctx context.Context, s *Service, t *metadata.Topic, dir string) *coordinator {
-	c := &coordinator{s: s, topic: t.ID, first: t.FirstID(), name: t.Name, dir: dir, log: s.o.Logger.With("topic", t.Name)}
+	c := &coordinator{s: s, topic: t.ID, first: t.FirstID(), name: t.Name, dir: dir,
+		log: s.o.Logger.With("topic", t.Name)}
 	c.ctx, c.stop = context.WithCancel(ctx)
 	c.mu.status = Status{Topic: t.Name, LagRecords: -1, Complete: s.o.Clock.Now()}
 	// Schedule the first sweep an hour from now, so that a change of the leader does not cause a

@@ -42,7 +42,8 @@ func (c *coordinator) takeOver(ctx context.Context) error {
 			return err
 		}
 	}
-	properties := map[string]string{writerProperty: c.topic.Hex(), offsetsProperty: encodeOffsets(c.next), epochsProperty: ""}
+	properties := map[string]string{writerProperty: c.topic.Hex(),
+		offsetsProperty: encodeOffsets(c.next), epochsProperty: ""}
 	if c.table.Version == 0 { // the first commit stores them
 		maps.Copy(c.table.Meta.Properties, properties)
 		return nil

@@ -70,7 +70,8 @@ func (s symptom) sick() bool { return s.fault != metadata.NoFault && !s.overload
 func diagnose(now time.Time, img *metadata.Image, b *metadata.Broker, p *process, others []*process) symptom {
 	var shared symptom
 	for _, s := range [...]symptom{
-		hungDisk(now, p.last.SyncAge, p, others), fullDisk(p), failure(p, others), brokenNetwork(now, img, b, p, others),
+		hungDisk(now, p.last.SyncAge, p, others), fullDisk(p), failure(p, others),
+		brokenNetwork(now, img, b, p, others),
 		stutteringDisk(now, p, others), slowDisk(p, others), starvation(p, others),
 		congestion(img, b, p, others), missingLease(b, p, others),
 	} {

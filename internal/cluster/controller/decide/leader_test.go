@@ -16,7 +16,8 @@ var pastLevels = []compat.Level{compat.StoredPast.Level - 1, compat.StoredPast.L
 
 func (o *outage) elect(leader kafka.BrokerID, mayLose bool) {
 	o.Helper()
-	o.do(metadata.SetPartitionLeader{Partition: o.id, Leader: leader, Unclean: mayLose, Base: o.partition().PartitionEpoch})
+	o.do(metadata.SetPartitionLeader{Partition: o.id, Leader: leader, Unclean: mayLose,
+		Base: o.partition().PartitionEpoch})
 }
 
 func TestUncleanElectionThatEndsAMoveIsMarked(t *testing.T) {

@@ -239,7 +239,9 @@ func (c *linkChange) rejoin(r *metadata.RejoinLink) error {
 	}
 	if r.Selected {
 		l := *c.link
-		l.Exclude = slices.DeleteFunc(slices.Clone(l.Exclude), func(pattern string) bool { return pattern == topic.Name })
+		l.Exclude = slices.DeleteFunc(slices.Clone(l.Exclude), func(pattern string) bool {
+			return pattern == topic.Name
+		})
 		c.putLink(&l)
 	}
 	c.putTopic(&r.Topic)

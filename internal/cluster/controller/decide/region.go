@@ -102,7 +102,8 @@ func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 		}
 		if change.LeaderEpoch > p.LeaderEpoch {
 			reason := reasonOr(c.Reason, "leader epoch of the followed cluster")
-			d.Records = append(d.Records, s.epochRaised(topic.TopicPartition(p.Index), change.LeaderEpoch, reason, c.Discards))
+			d.Records = append(d.Records, s.epochRaised(topic.TopicPartition(p.Index),
+				change.LeaderEpoch, reason, c.Discards))
 		}
 	}
 	return d, nil

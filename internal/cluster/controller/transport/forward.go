@@ -84,8 +84,10 @@ func (t *Transport) forward(ctx context.Context, id kafka.BrokerID, body []byte)
 	answer, err := forwardRPC.Call(ctx, t.o.Peers, id, body)
 	var refused *kafka.Error
 	switch {
-	case stranger && errors.Is(answer.Err, kafka.ErrStaleBrokerEpoch): // it would stop this node, and may come from a copy
-		return Answer{Err: kafka.ErrNotController.With("broker %d has not registered the address at which it answers", id)}, nil
+	case stranger && errors.Is(answer.Err, kafka.ErrStaleBrokerEpoch):
+		// It would stop this node, and may come from a copy.
+		return Answer{Err: kafka.ErrNotController.With("broker %d has not registered the address at which it answers",
+			id)}, nil
 	case errors.As(err, &refused):
 		return Answer{Err: refused}, nil
 	case errors.Is(err, peer.ErrNotSent):

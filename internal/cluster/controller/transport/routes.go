@@ -128,7 +128,9 @@ func (t *Transport) Join(members []metadata.Voter) {
 	t.route(addresses, broker, nil)
 }
 
-func (t *Transport) route(members map[kafka.BrokerID]string, broker map[uint64]kafka.BrokerID, recent map[kafka.BrokerID]bool) {
+func (t *Transport) route(
+	members map[kafka.BrokerID]string, broker map[uint64]kafka.BrokerID, recent map[kafka.BrokerID]bool,
+) {
 	set := map[kafka.BrokerID]string{}
 	var remove []kafka.BrokerID
 	t.mu.Lock()

@@ -34,7 +34,8 @@ func TestAmbiguousDecimalNamesBothReadings(t *testing.T) {
 		{cents, `"12"`, "the number 12, or the bytes of 125.94"},
 		{`['null','string',` + cents + `]`, `{"bytes":"12"}`, "the number 12, or the bytes of 125.94"},
 		{`['null',` + fixed + `]`, `{"F":"\u00002"}`, ""},
-		{`['null',` + strings.NewReplacer(":2,", ":3,", ":4,", ":6,").Replace(fixed) + `]`, `{"F":"1.5"}`, "without quotes"},
+		{`['null',` + strings.NewReplacer(":2,", ":3,", ":4,", ":6,").Replace(fixed) + `]`,
+			`{"F":"1.5"}`, "without quotes"},
 	} {
 		_, err := mustParse(t, tc.schema).AppendStandard(nil, []byte(tc.text))
 		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {

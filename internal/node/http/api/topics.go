@@ -239,7 +239,8 @@ func (l *Loss) Amount(size func(bytes int64) string) string {
 		text += fmt.Sprintf("; %s stay on the disk until it has room to rewrite a segment: delete more records, or another topic", size(l.StuckBytes))
 	}
 	if l.Unfinished > 0 {
-		text += fmt.Sprintf("; it does not wait for share groups, which have not finished up to %d of them", l.Unfinished)
+		text += fmt.Sprintf("; it does not wait for share groups, which have not finished up to %d of them",
+			l.Unfinished)
 	}
 	for _, note := range l.Notes {
 		text += "; " + note

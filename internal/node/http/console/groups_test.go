@@ -142,16 +142,19 @@ func TestExplainPages(t *testing.T) {
 	s := newSite(t, map[string]any{
 		"GET /v1/explain/orders/0": e, "GET /v1/explain/orders/1": silent,
 		"GET /v1/health": api.HealthView{Problems: []api.HealthProblem{
-			{Summary: "Its uploads fail", Examples: []string{"orders/0"}}, {Summary: "Elsewhere", Examples: []string{"other/0"}},
+			{Summary: "Its uploads fail", Examples: []string{"orders/0"}},
+			{Summary: "Elsewhere", Examples: []string{"other/0"}},
 		}},
 		"GET /v1/transactions": api.TransactionPage{Transactions: []api.TransactionRow{open, {ID: "idle"}}},
 		"GET /v1/transactions/{id}": api.TransactionView{
 			TransactionRow: open, WaitsFor: []string{"its producer"}, Partitions: []api.TransactionPartition{{Topic: "orders", Start: 4}},
 		},
 	})
-	s.get("explain?topic=orders&partition=0").want(200, markup, "can still be elected", "Not replicating", "because it is night").
+	s.get("explain?topic=orders&partition=0").want(200, markup, "can still be elected", "Not replicating",
+		"because it is night").
 		want(200, "Its uploads fail").lacks("Elsewhere")
-	if want := []string{"GET /v1/explain/orders/0?leader=true", "GET /v1/health?about=orders%2F0"}; !slices.Equal(s.calls, want) {
+	if want := []string{"GET /v1/explain/orders/0?leader=true",
+		"GET /v1/health?about=orders%2F0"}; !slices.Equal(s.calls, want) {
 		t.Errorf("calls %q, want %q", s.calls, want)
 	}
 	s.get("explain?topic=orders&partition=1").want(200, "node 1, does not respond").lacks("waits for nothing")

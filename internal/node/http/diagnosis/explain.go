@@ -215,7 +215,8 @@ func deletionNotes(all metadata.Deletions, leader *replica.Status) []string {
 		return []string{fmt.Sprintf("the offsets below %d were deleted, but the log begins at %d: deleted records "+
 			"have come back, unless their offsets were used again after a loss", end, leader.LogStart)}
 	case leader.LogStart > end:
-		return []string{fmt.Sprintf("no cause is recorded for the deletion of offsets %d to %d", end, leader.LogStart-1)}
+		return []string{fmt.Sprintf("no cause is recorded for the deletion of offsets %d to %d",
+			end, leader.LogStart-1)}
 	}
 	return nil
 }

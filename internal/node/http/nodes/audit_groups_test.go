@@ -69,10 +69,12 @@ func TestRepairsOfGroupsAreAudited(t *testing.T) {
 
 		_, id := join(kgo.ConsumerGroup("classic"))
 		check(admin.Over(operator).Dry(true).RemoveMember(ctx, admin.Member{Group: "classic", ID: id}))
-		_, err := (&kmsg.LeaveGroupRequest{Group: "classic", Members: []kmsg.LeaveGroupRequestMember{{MemberID: id}}}).RequestWith(ctx, operator)
+		_, err := (&kmsg.LeaveGroupRequest{Group: "classic",
+			Members: []kmsg.LeaveGroupRequestMember{{MemberID: id}}}).RequestWith(ctx, operator)
 		check(err)
 		_, id = join(kgo.ConsumerGroup("modern"), kgo.ServerSideBalancer())
-		_, err = (&kmsg.ConsumerGroupHeartbeatRequest{Group: "modern", MemberID: id, MemberEpoch: -1}).RequestWith(ctx, operator)
+		_, err = (&kmsg.ConsumerGroupHeartbeatRequest{Group: "modern", MemberID: id, MemberEpoch: -1}).RequestWith(ctx,
+			operator)
 		check(err)
 
 		n.Handlers.Audit.Close()

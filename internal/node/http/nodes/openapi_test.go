@@ -138,9 +138,10 @@ var operations = map[string]operation{
 		{"topic", "string", "Only the objects of this topic."},
 		{"read", "boolean", "Also read the objects and compare their checksums."},
 		{"from", "string", "Continue here: the field next of the previous response."}}},
-	"GET /v1/health": {summary: "What is wrong with the cluster, since when, why, and what to do", response: api.HealthView{}, query: []parameter{
-		{"about", "string", "A topic, or TOPIC/PARTITION, to prefer among the examples of each problem; repeatable."},
-	}},
+	"GET /v1/health": {summary: "What is wrong with the cluster, since when, why, and what to do",
+		response: api.HealthView{}, query: []parameter{
+			{"about", "string", "A topic, or TOPIC/PARTITION, to prefer among the examples of each problem; repeatable."},
+		}},
 	"GET /v1/rates": {summary: "The traffic of clients in the last hour", response: api.RatesView{}, errors: []int{404},
 		query: []parameter{{"node", "integer", "Only the traffic of this node."}}},
 	"GET /v1/timeline": {summary: "Recent events of the cluster with their causes, the newest first", response: api.TimelineView{}, errors: []int{400}, query: []parameter{
@@ -164,9 +165,11 @@ var operations = map[string]operation{
 	"POST /v1/audit": {summary: "Verify all replicas now, and compare them", body: api.AuditScope{}},
 	"GET /v1/backups": {summary: "The clusters that can be restored from the bucket", response: api.BackupsView{}, errors: []int{404, 502},
 		query: []parameter{{"directory", "string", "Return what a restore from this directory would do instead."},
-			{"progress", "boolean", "With directory: if the plan takes over 5 s, return only the field progress. Repeat the request until the plan is ready."},
-			{"owner", "string", "Watch this directory for up to 12 s instead, and return the fields cluster, running and left_seconds. " +
-				"Repeat the request while left_seconds is above 0. It needs the permission to alter the cluster's configuration."}}},
+			{"progress", "boolean", "With directory: if the plan takes over 5 s, return only the field progress. " +
+				"Repeat the request until the plan is ready."},
+			{"owner", "string", "Watch this directory for up to 12 s instead, and return the fields cluster, running " +
+				"and left_seconds. Repeat the request while left_seconds is above 0. It needs the permission to " +
+				"alter the cluster's configuration."}}},
 	"GET /v1/backups/topics":               {summary: "How far the records of each topic are in the bucket", response: api.ProtectionView{}, errors: []int{404}},
 	"POST /v1/link-check":                  {summary: "Whether another Kafka cluster can move here, and what that takes; nothing changes", body: api.NewLink{}},
 	"GET /v1/links":                        {summary: "The links to other Kafka clusters", response: api.LinksView{}},

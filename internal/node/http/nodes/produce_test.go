@@ -224,7 +224,8 @@ func (p producing) withSchemas() {
 	p.post(0, "/topics/TOPIC/", v2, `{"key_schema_id": 3, "records": [{"key": {"sum": "12"}}]}`, 422, "bytes of 125.94")
 	// The bytes beside the JSON have the unknown field 15.
 	p.v1("?key_schema=2", `{"key": "\u0000\u0000\u0000\u0000\u0009\u0000\b\u0004x\u0001", "key_json": {"k": 4}}`, 200)
-	for i, want := range []string{"\x00\x00\x00\x00\x03\x04A9", "\x00\x00\x00\x00\x03\x04A9", "\x00\x00\x00\x00\x02\x00\b\x04x\x01"} {
+	for i, want := range []string{"\x00\x00\x00\x00\x03\x04A9", "\x00\x00\x00\x00\x03\x04A9",
+		"\x00\x00\x00\x00\x02\x00\b\x04x\x01"} {
 		if got := p.stored()[5+i].Key; string(got) != want {
 			p.t.Errorf("key %d is %q, want %q", 5+i, got, want)
 		}

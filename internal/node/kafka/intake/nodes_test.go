@@ -49,7 +49,8 @@ func newOverload(t *testing.T, nodes, partitions int, set ...string) *overload {
 		n.Deps.FS = o.disks[n.ID-1]
 	}
 	o.StartAll()
-	if _, err := kadm.NewClient(o.Client()).CreateTopic(t.Context(), int32(partitions), int16(nodes), nil, "t"); err != nil {
+	if _, err := kadm.NewClient(o.Client()).CreateTopic(t.Context(), int32(partitions), int16(nodes),
+		nil, "t"); err != nil {
 		t.Fatal(err)
 	}
 	o.AwaitFullISR("t")
@@ -99,7 +100,8 @@ func (c client) request(to []*replica.Partition, first int) []byte {
 		index := to[(first+i)%len(to)].ID().Partition
 		topic.Partitions = append(topic.Partitions, kmsg.ProduceRequestTopicPartition{Partition: index, Records: batch})
 	}
-	req := &kmsg.ProduceRequest{Version: 8, Acks: c.acks, TimeoutMillis: 30_000, Topics: []kmsg.ProduceRequestTopic{topic}}
+	req := &kmsg.ProduceRequest{Version: 8, Acks: c.acks, TimeoutMillis: 30_000,
+		Topics: []kmsg.ProduceRequestTopic{topic}}
 	return kmsg.NewRequestFormatter().AppendRequest(nil, req, 0)
 }
 
@@ -283,7 +285,8 @@ func TestOverloadWithIdempotence(t *testing.T) {
 		for i := range 8 {
 			opts := []kgo.Opt{kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner())}
 			if i%2 == 1 {
-				opts = nodetest.Producers(t).Producer(fmt.Sprint(i), append(opts, kgo.TransactionTimeout(10*time.Minute))...)
+				opts = nodetest.Producers(t).Producer(fmt.Sprint(i),
+					append(opts, kgo.TransactionTimeout(10*time.Minute))...)
 			}
 			client := o.Nodes[0].Client(t, opts...)
 			o.clients.Go(func() {
@@ -360,13 +363,15 @@ func TestRequestThatTakesLongerThanItsTimeout(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		o := newOverload(t, 1, 60)
 		o.throttle(slow)
-		client := o.Nodes[0].Client(t, kgo.DisableIdempotentWrite(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ManualFlushing())
+		client := o.Nodes[0].Client(t, kgo.DisableIdempotentWrite(),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ManualFlushing())
 		for i := range int32(o.partitions) {
-			client.Produce(t.Context(), &kgo.Record{Topic: "t", Partition: i, Value: make([]byte, 700_000)}, func(_ *kgo.Record, err error) {
-				if o.acked.Add(1); err != nil {
-					t.Error(err)
-				}
-			})
+			client.Produce(t.Context(), &kgo.Record{Topic: "t", Partition: i, Value: make([]byte, 700_000)},
+				func(_ *kgo.Record, err error) {
+					if o.acked.Add(1); err != nil {
+						t.Error(err)
+					}
+				})
 		}
 		time.Sleep(time.Second)
 		if err := client.Flush(testkit.Context(t, 3*time.Minute)); err != nil {

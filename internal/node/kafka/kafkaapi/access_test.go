@@ -233,7 +233,8 @@ func TestAsks(t *testing.T) {
 			got := slices.Collect(maps.Keys(g.asked[k.Key]))
 			for _, a := range got {
 				if !slices.Contains(rights.Of(k.Key), rights.Right(a)) {
-					t.Errorf("%s asks for %s on a %s, which its row in package rights lacks", k.Name(), a.Operation, a.Resource)
+					t.Errorf("%s asks for %s on a %s, which its row in package rights lacks",
+						k.Name(), a.Operation, a.Resource)
 				}
 			}
 			for _, a := range rights.Of(k.Key) {

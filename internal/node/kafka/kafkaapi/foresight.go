@@ -56,7 +56,8 @@ func (h *Handlers) addForesight(r *Request, resp *kmsg.ListOffsetsResponse) {
 			f.Notes[t.Name] = notes
 		}
 		if img.LinkedTopic(t.ID) != nil && img.LinkRefusal(t) == nil {
-			f.Notes[t.Name] = append(f.Notes[t.Name], "a rollback of the link cannot copy deleted records of "+t.Name+" to its source")
+			f.Notes[t.Name] = append(f.Notes[t.Name],
+				"a rollback of the link cannot copy deleted records of "+t.Name+" to its source")
 		}
 	}
 	resp.UnknownTags.Set(foresightTag, jsonOf(f))

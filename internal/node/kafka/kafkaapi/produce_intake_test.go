@@ -47,7 +47,8 @@ func TestProduceThatWaitsForItsTurn(t *testing.T) {
 				resp, _ := node.dispatch(12, req)(t.Context()).Message.(*kmsg.ProduceResponse)
 				if resp != nil {
 					answer := resp.Topics[0].Partitions[0]
-					if (answer.ErrorCode != 0) != (c.refusal != "") || !strings.Contains(deref(answer.ErrorMessage), c.refusal) {
+					if (answer.ErrorCode != 0) != (c.refusal != "") ||
+						!strings.Contains(deref(answer.ErrorMessage), c.refusal) {
 						t.Errorf("%s: %s", codeName(answer.ErrorCode), deref(answer.ErrorMessage))
 					}
 				}

@@ -53,14 +53,17 @@ func (h *Handlers) purgeCopies(ctx context.Context, purged []*metadata.Topic, dr
 	stays := func(t *metadata.Topic) bool {
 		return t != nil && !slices.ContainsFunc(purged, func(p *metadata.Topic) bool { return p.ID == t.ID })
 	}
-	if slices.ContainsFunc(purged, func(t *metadata.Topic) bool { return slices.ContainsFunc(img.ForksOf(t.ID), stays) }) {
+	forkStays := func(t *metadata.Topic) bool { return slices.ContainsFunc(img.ForksOf(t.ID), stays) }
+	if slices.ContainsFunc(purged, forkStays) {
 		notes = append(notes, "records stay in the bucket for as long as forks or restored topics share them")
 	}
 	if slices.ContainsFunc(undo.Incarnations(img, topic), stays) {
-		return append(notes, "since an undo, this topic has several IDs; its records and any Iceberg table stay until you purge the others, or its name")
+		return append(notes, "since an undo, this topic has several IDs; its records and any Iceberg table stay "+
+			"until you purge the others, or its name")
 	}
 	if source := img.Dropped(topic.ForkOf).Restorable; stays(source) {
-		notes = append(notes, "its records came from a deleted topic that can still be restored; to erase that too, purge its ID "+source.ID.String())
+		notes = append(notes, "its records came from a deleted topic that can still be restored; to erase that too, "+
+			"purge its ID "+source.ID.String())
 	}
 	if h.Tables == nil {
 		return notes

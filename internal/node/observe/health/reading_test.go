@@ -20,12 +20,14 @@ func TestProblemsOfASubject(t *testing.T) {
 	}
 	b.Add(Finding{Kind: &Damaged, Topic: "orders", Partition: 1})
 	b.Add(Finding{Kind: &DiskLow})
-	got := about.Filter(slices.Concat(b.Problems(), Finding{Kind: &DiskFull}.onNode(2), Finding{Kind: &bucketFails}.inCluster()))
+	got := about.Filter(slices.Concat(b.Problems(), Finding{Kind: &DiskFull}.onNode(2),
+		Finding{Kind: &bucketFails}.inCluster()))
 	kinds := lists.Map(got, func(p api.HealthProblem) string { return p.Kind })
 	if !slices.Equal(kinds, []string{"uploads", "disk_low", "bucket"}) {
 		t.Fatalf("%q", kinds)
 	}
-	if p := got[0]; p.Partitions != 9 || len(p.Examples) != examplesMax || p.Examples[0] != "orders/7" || p.Why != "cause 7" {
+	if p := got[0]; p.Partitions != 9 || len(p.Examples) != examplesMax ||
+		p.Examples[0] != "orders/7" || p.Why != "cause 7" {
 		t.Errorf("%+v", p)
 	}
 }

@@ -41,7 +41,8 @@ func (f *Facts) unreachableFactors() (problems []api.HealthProblem) {
 	factors, brokers := f.factors(), f.expectedBrokers()
 	check := func(kind *Kind, key string, factor int) {
 		if factor > brokers {
-			why := fmt.Sprintf("%s asks for %d replicas, but the cluster has %s", key, factor, human.Count(brokers, "node"))
+			why := fmt.Sprintf("%s asks for %d replicas, but the cluster has %s",
+				key, factor, human.Count(brokers, "node"))
 			problems = append(problems, Finding{Kind: kind, Why: why}.inCluster()...)
 		}
 	}

@@ -129,9 +129,11 @@ func TestOneReplicaAfterGrowth(t *testing.T) {
 func TestPartitionThatBeganUnderReplicated(t *testing.T) {
 	c := emptyCluster(t, 1, 2, 3)
 	c.register(1, 2, 3)
-	c.apply("broker 3 is dead", &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{Id: 3, Fenced: true}}})
+	c.apply("broker 3 is dead", &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{Id: 3,
+		Fenced: true}}})
 	c.apply("auto-creation", &pb.Record{Kind: &pb.Record_TopicCreated{TopicCreated: &pb.TopicCreated{
-		Name: "t", Id: make([]byte, 16), Partitions: []*pb.Partition{{Replicas: []int32{1, 2, 3}, Isr: []int32{1, 2}, LeaderPlusOne: 2}},
+		Name: "t", Id: make([]byte, 16), Partitions: []*pb.Partition{{Replicas: []int32{1, 2, 3},
+			Isr: []int32{1, 2}, LeaderPlusOne: 2}},
 	}}})
 	if got := partitionProblems(c.Image, c.builder()); len(got) != 1 || got[0].Why != "broker 3 is dead" {
 		t.Errorf("%+v", got)

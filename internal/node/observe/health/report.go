@@ -132,9 +132,12 @@ func (k *Kind) describe(p *api.HealthProblem, node kafka.BrokerID) {
 		}
 	}
 	topic, _, _ := strings.Cut(example, "/")
-	fill := strings.NewReplacer("{node}", strconv.Itoa(int(node)), "{partitions}", human.Count(p.Partitions, "partition"),
+	fill := strings.NewReplacer("{node}", strconv.Itoa(int(node)),
+		"{partitions}", human.Count(p.Partitions, "partition"),
 		"{is}", is, "{example}", example, "{topic}", topic).Replace
-	p.Kind, p.Severity, p.Summary, p.Next, p.Command = k.name, k.severity, fill(k.summary), k.next, fill(k.command)
+	p.Kind, p.Severity = k.name, k.severity
+	p.Summary, p.Command = fill(k.summary), fill(k.command)
+	p.Next = k.next
 	if node != kafka.NoLeader {
 		p.Node = new(node)
 	}

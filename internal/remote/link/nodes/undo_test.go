@@ -14,7 +14,8 @@ import (
 
 // linkedToKeeping is like linkedTo, with a target that can undo deletions.
 func linkedToKeeping(t *testing.T) *linked {
-	cfg := nodetest.Load(t, nodetest.Dir(t), "http.admin.tokens="+nodetest.TokenFile(t), "offsets.topic.num.partitions=1",
+	cfg := nodetest.Load(t, nodetest.Dir(t), "http.admin.tokens="+nodetest.TokenFile(t),
+		"offsets.topic.num.partitions=1",
 		"transaction.state.log.num.partitions=1", "bucket=file:///bucket", "backup.enable=true", "backup.keep.ms=3600000")
 	target := nodetest.NewNode(t, cfg, nodetest.Disk(t))
 	target.Deps.Bucket = buckettest.NewMem(clock.System{}, 0)

@@ -18,6 +18,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/survivors"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/remote/ownership"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
@@ -298,6 +299,48 @@ func TestRestoreAfterRecovery(t *testing.T) {
 		nodetest.ConsumeSet(t, c.Client(kgo.ConsumeTopics("paid"), kgo.FetchIsolationLevel(kgo.ReadCommitted())), 2)
 		if img := c.node(4).Image(); string(img.Lineage()) != img.ClusterID() {
 			t.Errorf("the restored cluster has the lineage %s", img.Lineage())
+		}
+	})
+}
+
+// An object beyond a gap has the only copy of its records. It stays when its offsets are used again.
+func TestSkippedObjectsStay(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCluster(t, 3, withBucket()...)
+		c.create("tiered", []int32{2, 3, 1}, "remote.storage.enable=true")
+		c.produce(2, "tiered", 0, 5)
+		c.flush(2, "tiered")
+		time.Sleep(2 * backupInterval)
+		c.crash(1)
+		time.Sleep(2 * backupInterval)
+		saved := c.objects()
+		for _, from := range []int{5, 10} {
+			c.produce(2, "tiered", from, from+5)
+			c.flush(2, "tiered")
+		}
+		c.crash(2, 3)
+		var skipped string
+		for key := range c.objects() {
+			name, _ := format.ParseKey(key)
+			if _, old := saved[key]; !old && name.Start == 10 {
+				skipped = key
+			} else if !old { // the later backups, and the first upload
+				c.must(c.Bucket.Delete(c.ctx(), key))
+			}
+		}
+		time.Sleep(2 * backupInterval)
+		if notes := fmt.Sprint(c.recover(1).Notes); !strings.Contains(notes, "are not used") {
+			t.Fatalf("the notes are %s", notes)
+		}
+		c.start(1)
+		c.produce(1, "tiered", 5, 20)
+		c.flush(1, "tiered")
+		for range 7 { // until the first listing, and the backups that deletions wait for
+			time.Sleep(10 * time.Minute)
+			c.must(c.node(1).Backups.SaveAll(c.ctx()))
+		}
+		if _, err := c.Bucket.Stat(c.ctx(), skipped); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -150,15 +150,15 @@ func Takeover(ctx context.Context, b bucket.Bucket, directory, cluster string) (
 	return r, false, err
 }
 
-// Skipped returns the offsets of a partition's objects that the restores and promotions in this
-// cluster's directory have not used.
+// Skipped returns the offsets of a partition's objects that the restores, promotions and recoveries
+// in this cluster's directory have not used.
 func (s *Service) Skipped(ctx context.Context, id kafka.TopicPartition) (all []metadata.OffsetRange, _ error) {
 	directory := s.o.Store.Image().BucketDirectory()
 	last, err := ownership.NewChain(s.o.Bucket, directory).Latest(ctx, s.o.Guard.Known(directory))
 	if err != nil {
 		return nil, err
 	}
-	for _, cluster := range last.Owners[1:] {
+	for _, cluster := range slices.Concat(last.Owners[1:], []string{recoveries}) {
 		r, err := readResult(ctx, s.o.Bucket, resultKey(directory, cluster))
 		if err != nil {
 			return nil, err

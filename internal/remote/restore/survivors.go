@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"iter"
 	"maps"
@@ -40,7 +41,7 @@ type Remains struct {
 }
 
 // Read reads the bucket. With adopt, it also writes the manifests for uploads that no metadata
-// name, without which Remains.Image must not be used.
+// name, without which Remains.Image must not be used, and lists the objects that it skips.
 func (s Survivors) Read(ctx context.Context, adopt bool) (*Remains, error) {
 	c := ownership.NewChain(s.Bucket, s.Newest.BucketDirectory())
 	last, claim, err := c.NextClaim(ctx, s.Newest.ClusterID())
@@ -81,11 +82,33 @@ func (s Survivors) Read(ctx context.Context, adopt bool) (*Remains, error) {
 	if err != nil {
 		return nil, err
 	}
+	if adopt && len(found.Skipped) > 0 {
+		if err := keepSkipped(ctx, c, found.Skipped); err != nil {
+			return nil, err
+		}
+	}
 	r.from.extend(found)
 	r.Image = r.from.img
 	r.Notes = append(r.from.notes, unusable(found)...)
 	r.from.packs, err = Published(ctx, s.Bucket, c.Directory, last.Owner(), s.Newest.Level())
 	return r, err
+}
+
+// recoveries takes the place of a cluster ID in the key of the Result that all recoveries share.
+const recoveries = "recoveries"
+
+// keepSkipped adds objects to those that [Service.Skipped] protects from deletion.
+func keepSkipped(ctx context.Context, c *ownership.Chain, skipped []Objects) error {
+	key := resultKey(c.Directory, recoveries)
+	earlier, err := readResult(ctx, c.Bucket, key)
+	if err != nil {
+		return err
+	}
+	if earlier != nil {
+		skipped = append(earlier.Skipped, skipped...)
+	}
+	content, _ := json.Marshal(Result{Version: ownership.Version, Skipped: skipped}) // never fails
+	return c.Bucket.Replace(ctx, key, content)
 }
 
 // unusable describes the objects that a recovered cluster lacks or does not use.
@@ -98,7 +121,7 @@ func unusable(found *Found) (notes []string) {
 	}
 	for _, o := range found.Skipped {
 		if !o.Stale {
-			notes = append(notes, describe(o)+" are not used, and may be deleted: "+o.Reason)
+			notes = append(notes, describe(o)+" are not used: "+o.Reason)
 		}
 	}
 	return notes

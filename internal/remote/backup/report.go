@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
@@ -193,9 +194,19 @@ type reported struct {
 // another node.
 const handOverMin = 5 * time.Minute
 
-// report writes this node's report every backup.interval.ms, and sooner if group offsets have
-// changed or more logs have records. It skips calls so that reporting takes at most a tenth of the
-// time.
+// reportEvery returns how often an unchanged report is repeated. A standby compacts and expires a
+// record only once later reports have shown which queues exist, so it gets one with every third
+// pack.
+func (s *Service) reportEvery(img *metadata.Image) time.Duration {
+	c := s.o.Config.Load()
+	if c.RegionPublishInterval > 0 && img.Has(compat.StandbyState) {
+		return min(c.BackupInterval, 3*c.RegionPublishInterval)
+	}
+	return c.BackupInterval
+}
+
+// report writes this node's report when it is due, and sooner if group offsets have changed or more
+// logs have records. It skips calls so that reporting takes at most a tenth of the time.
 func (s *Service) report(ctx context.Context, directory string) error {
 	began, last := s.o.Clock.Now(), &s.reported
 	passed := began.Sub(last.at)
@@ -220,7 +231,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	}
 	cuts := [2]bool{r.Cuts, r.Unpublished}
 	sameGroups := sameBlocks(groups, last.groups) && slices.Equal(r.Shards.Loaded, last.shards)
-	if passed < s.o.Config.Load().BackupInterval && sameGroups && len(r.Logs) <= len(last.logs) && cuts == last.cuts {
+	if passed < s.reportEvery(img) && sameGroups && len(r.Logs) <= len(last.logs) && cuts == last.cuts {
 		return nil
 	}
 	if s.backupOnly() {

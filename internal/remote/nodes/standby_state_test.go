@@ -1,10 +1,14 @@
 package nodes
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +20,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/ownership"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
@@ -26,13 +31,45 @@ const fewShards = "offsets.topic.num.partitions=2"
 
 // startAt starts a node that backs up its topics, at a level.
 func startAt(t *testing.T, level compat.Level, set ...string) *copying {
+	return startRefused(t, level, new(atomic.Value), set...)
+}
+
+// startRefused is like startAt. The node cannot create or delete the objects whose keys contain the
+// text in refused, unless that is empty.
+func startRefused(t *testing.T, level compat.Level, refused *atomic.Value, set ...string) *copying {
 	b := buckettest.NewMem(clock.System{}, 0)
 	keys := slices.Concat(copyingKeys, []string{fewShards}, set)
 	n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), keys...), nodetest.Disk(t))
-	n.Deps.Bucket, n.Deps.Highest = b, level
+	n.Deps.Bucket, n.Deps.Highest = refusingBucket{b, refused}, level
 	c := copyingOn(t, b, n)
 	c.turn(true)
 	return c
+}
+
+type refusingBucket struct {
+	bucket.Bucket
+	refused *atomic.Value
+}
+
+func (b refusingBucket) check(keys ...string) error {
+	if part, _ := b.refused.Load().(string); part != "" && strings.Contains(fmt.Sprint(keys), part) {
+		return errors.New("the bucket refuses " + part)
+	}
+	return nil
+}
+
+func (b refusingBucket) Create(ctx context.Context, key string, content io.Reader, size int64) error {
+	if err := b.check(key); err != nil {
+		return err
+	}
+	return b.Bucket.Create(ctx, key, content, size)
+}
+
+func (b refusingBucket) Delete(ctx context.Context, keys ...string) error {
+	if err := b.check(keys...); err != nil {
+		return err
+	}
+	return b.Bucket.Delete(ctx, keys...)
 }
 
 // follower starts a standby of the node, and lets it catch up.
@@ -125,6 +162,32 @@ func TestStandbyKeepsWaitingJobs(t *testing.T) {
 	})
 }
 
+// The report with a new queue is minutes late, while its records arrive. Once it is there, the
+// standby applies the limits by itself, although the primary has not checked them yet.
+func TestStandbyWaitsForLateReports(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		var refused atomic.Value
+		c := startRefused(t, compat.Newest, &refused,
+			"log.retention.check.interval.ms=3600000", "log.cleaner.backoff.ms=3600000")
+		c.create("mails", "retention.ms=1000", "segment.ms=3600000")
+		c.create("state", "max.compaction.lag.ms=1000")
+		standby := c.follower()
+		refused.Store("/nodes/")
+		for _, topic := range []string{"mails", "state"} {
+			c.queueAt("workers", topic, 4)
+			c.writeTen(topic)
+		}
+		time.Sleep(3 * time.Minute)
+		standby.wantStored("without the report", "mails", 10)
+		standby.wantStored("without the report", "state", 10)
+		refused.Store("")
+		c.deleteGroups("workers")
+		time.Sleep(3 * time.Minute)
+		standby.wantStored("after the queue's deletion", "mails", 0)
+		standby.wantStored("after the queue's deletion", "state", 1)
+	})
+}
+
 // Records that no queue holds, or only a deleted one, leave the standby too.
 func TestStandbyStillDeletesRecords(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
@@ -139,9 +202,21 @@ func TestStandbyStillDeletesRecords(t *testing.T) {
 		standby.wantStored("with the queue", "mails", 10)
 		standby.wantStored("with the queue", "state", 10)
 		c.deleteGroups("workers")
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute) // without region.publish.interval.ms, reports are a minute apart
 		standby.wantStored("without the queue", "mails", 0)
 		standby.wantStored("without the queue", "state", 1)
+	})
+}
+
+// An erasure on the standby does not wait for backup.interval.ms.
+func TestStandbyCompactsSoon(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := startAt(t, compat.Newest, "backup.interval.ms=600000", "region.publish.interval.ms=1000")
+		c.create("state", "max.compaction.lag.ms=1000")
+		standby := c.follower()
+		c.writeTen("state")
+		time.Sleep(30 * time.Second)
+		standby.wantStored("after 30 s", "state", 1)
 	})
 }
 

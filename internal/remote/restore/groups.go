@@ -2,6 +2,7 @@ package restore
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -117,15 +118,16 @@ func (s *source) withStarts(group backup.Text, offsets []backup.Offset) []backup
 	return mergeOffsets(offsets, slices.DeleteFunc(starts, has))
 }
 
-// Unreported returns a coordinator of the followed cluster that has no report in the bucket, so
-// that its groups are unknown. It must not be called before Read.
-func (f *Follower) Unreported() (node kafka.BrokerID, ok bool) {
-	if topic := f.from.img.Topic(kafka.OffsetsTopic); topic != nil {
-		for p := range topic.Partitions.All() {
-			if _, reported := f.from.reporters[p.Leader]; !reported && p.Leader != kafka.NoLeader {
-				return p.Leader, true
-			}
+// GroupsUntil returns the time up to which all groups of the followed cluster are known, in
+// milliseconds since 1970, and the node whose report limits it. It is 0 if that node has no report.
+// Each live node counts, because it may have become a coordinator since the backup. GroupsUntil
+// must not be called before Read.
+func (f *Follower) GroupsUntil() (millis int64, node kafka.BrokerID) {
+	millis = math.MaxInt64
+	for b := range f.from.img.Brokers() {
+		if reported := f.from.reporters[b.ID]; !b.Fenced && reported < millis {
+			millis, node = reported, b.ID
 		}
 	}
-	return 0, false
+	return millis, node
 }

@@ -12,7 +12,6 @@ func TestFormats(t *testing.T) {
 	golden.Check(t, "requests of a dry run", []byte(askCut+" "+askSearch))
 	golden.Check(t, "requests about groups", []byte(askFollowed+" "+askRelease))
 	golden.JSON[followedGroups](t, "followed groups")
-	golden.JSON[release](t, "release")
 	golden.JSON[logSearch](t, "search of logs")
 	golden.JSON[NodeStatus](t, "status of a node")
 	golden.JSON[NodeStatus](t, "status of a node with a gap")

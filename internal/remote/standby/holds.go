@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -16,23 +17,15 @@ import (
 // later than its records do. A new standby would delete the jobs that have been waiting for longer
 // than retention.ms, and so would one that sees a new queue.
 //
-// So the controller's node releases a record only after it has copied the groups, some time after
-// the record has arrived. That rests on timing, which retention does not need: if the followed
-// cluster publishes its log start, the standby only repeats its deletions.
+// So the controller's node releases a record only after it has copied the groups from reports that
+// are newer than the record's arrival. Even idle nodes repeat their reports.
 
 const (
-	// releaseIntervals is the number of publish intervals by which groups usually trail records.
+	// releaseIntervals is the least wait, in publish intervals. It allows for clock skew.
 	releaseIntervals = 3
 	// releaseWait limits how long a deletion waits for the controller's node.
 	releaseWait = time.Second
 )
-
-// release says what may be deleted of a partition. The zero value permits nothing.
-type release struct {
-	End kafka.Offset `json:"end"` // the queues that hold records below this offset have been copied
-	// Mirrored is true if the log's start follows that in the other cluster.
-	Mirrored bool `json:"mirrored,omitempty"`
-}
 
 // arrival is the state of the partitions at some time.
 type arrival struct {
@@ -43,15 +36,15 @@ type arrival struct {
 // release is called after all groups were copied, from reports that were read at the given time.
 func (l *leader) release(img *metadata.Image, led map[kafka.TopicPartition]Partition, read time.Time) {
 	wait := releaseIntervals * cmp.Or(publishInterval(img), defaultPoll)
-	if _, unknown := l.from.Unreported(); unknown || read.Sub(l.arrived.at).Abs() < wait {
+	// The metadata are read before the reports, so only now are they as new as the last poll's.
+	known := l.groupsUntil
+	l.groupsUntil, _ = l.from.GroupsUntil()
+	if known <= max(wall.Stamp(l.s.o.Clock, l.arrived.at), 0) || read.Sub(l.arrived.at).Abs() < wait {
 		return
 	}
-	released := map[kafka.TopicPartition]release{}
-	for id, p := range led {
-		if topic := img.TopicByID(id.Topic); topic != nil {
-			mirrored := p.Known > 0 && !p.Differs && img.Uploads(topic)
-			released[id] = release{End: l.arrived.logs[id].HighWatermark, Mirrored: mirrored}
-		}
+	released := map[kafka.TopicPartition]kafka.Offset{}
+	for id, p := range l.arrived.logs {
+		released[id] = p.HighWatermark
 	}
 	l.arrived = arrival{l.s.o.Clock.Now(), led}
 	l.s.setReleased(released)
@@ -59,8 +52,8 @@ func (l *leader) release(img *metadata.Image, led map[kafka.TopicPartition]Parti
 
 // unreleased returns a problem if the lack of a report has kept records from being released.
 func (l *leader) unreleased() []string {
-	node, unknown := l.from.Unreported()
-	unknown = unknown && l.s.o.Store.Image().Has(compat.StandbyState) // below that level, nothing waits
+	until, node := l.from.GroupsUntil()
+	unknown := until == 0 && l.s.o.Store.Image().Has(compat.StandbyState) // below that level, nothing waits
 	now := l.s.o.Clock.Now()
 	if !unknown || l.reported.IsZero() {
 		l.reported = now
@@ -72,7 +65,7 @@ func (l *leader) unreleased() []string {
 		"so retention and compaction wait; check that this node can write to the bucket", node)}
 }
 
-func (s *Service) setReleased(released map[kafka.TopicPartition]release) {
+func (s *Service) setReleased(released map[kafka.TopicPartition]kafka.Offset) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mu.released = released
@@ -97,16 +90,12 @@ func (s *Service) Held(id kafka.TopicPartition, end kafka.Offset) kafka.Offset {
 	if !s.o.Store.Image().Has(compat.StandbyState) {
 		return end
 	}
-	p, err := s.o.Replicas.Partition(id)
-	if err != nil {
-		return 0
-	}
 	request, _ := json.Marshal(searchedLog{Topic: id.Topic.Hex(), Partition: id.Partition}) // never fails
 	ctx, cancel := context.WithTimeout(context.Background(), releaseWait)
 	defer cancel()
-	r, err := ask[release](ctx, s, s.o.Store.Controller(), askRelease+string(request))
-	if err != nil || r.Mirrored && !p.Config().CleanupPolicy.Compact {
+	released, err := ask[kafka.Offset](ctx, s, s.o.Store.Controller(), askRelease+string(request))
+	if err != nil {
 		return 0
 	}
-	return min(end, r.End)
+	return min(end, *released)
 }

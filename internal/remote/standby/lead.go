@@ -34,7 +34,9 @@ type leader struct {
 	// recalled is true once from knows all groups that were copied before; see recallGroups.
 	recalled bool
 	arrived  arrival   // the records that the next call of release may release
-	reported time.Time // when all coordinators of the followed cluster last had reports
+	reported time.Time // when all nodes of the followed cluster last had reports
+
+	groupsUntil int64 // the result of from.GroupsUntil in the last poll
 }
 
 func (l *leader) poll(ctx context.Context, img *metadata.Image) error {

@@ -80,7 +80,7 @@ type Service struct {
 		final   bool
 		reading time.Time // when leader.read began; zero outside of it
 
-		released map[kafka.TopicPartition]release // on the controller's node; see holds.go
+		released map[kafka.TopicPartition]kafka.Offset // on the controller's node; see holds.go
 	}
 }
 

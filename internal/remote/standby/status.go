@@ -143,7 +143,7 @@ const (
 
 	// These need compat.StandbyState.
 	askFollowed = "followed" // asks for the node's followedGroups
-	askRelease  = "release " // followed by a searchedLog; asks the controller's node for its release
+	askRelease  = "release " // followed by a searchedLog; asks the controller's node for its released end
 )
 
 func (s *Service) serveStatus(ctx context.Context, _ peer.Identity, request []byte) ([]byte, error) {

@@ -4,12 +4,14 @@ import (
 	"errors"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/ownership"
+	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
@@ -58,12 +60,13 @@ func TestTakeBackAfterRestore(t *testing.T) {
 }
 
 // After the claim, a restore gets neither the schemas nor the offsets of the mistaken cluster, even
-// if the original has no schemas that would replace them.
+// if the original has no schemas that would replace them, and its first claim is interrupted.
 func TestRestoreAfterTakeBack(t *testing.T) {
 	for _, subjects := range []string{`["own"]`, `[]`} {
 		nodetest.Sub(t, subjects, func(t *testing.T) {
 			set := []string{nodetest.WithRegistry, "backup.interval.ms=1000"}
-			c := startAt(t, compat.Newest, set...)
+			var refused atomic.Value
+			c := startRefused(t, compat.Newest, &refused, set...)
 			c.create("a")
 			if subjects != `[]` {
 				nodetest.RegistryOf(t, c.Node).Register("own", 1)
@@ -77,6 +80,11 @@ func TestRestoreAfterTakeBack(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			mistaken.Stop(t)
 			time.Sleep(5 * time.Second)
+			refused.Store(ownership.SchemasElement)
+			if c.Backups.Claim(c.ctx, false) == nil {
+				t.Error("the claim hides a failure of the bucket")
+			}
+			refused.Store("")
 			c.must(c.Backups.Claim(c.ctx, false))
 			time.Sleep(5 * time.Second)
 			c.Stop(t)
@@ -109,5 +117,29 @@ func TestSchemasOfAnotherHistory(t *testing.T) {
 		}
 		registry.Register("own", 2)
 		savedSchemas(t, c.Node, "f2_")
+	})
+}
+
+// A node that has outlived a disaster, and may be out of the operator's reach, blocks no restore.
+func TestKnockIgnoresAMinority(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		lost := nodetest.NewCluster(t, 3, "bucket=file:///unused", "backup.enable=true")
+		next := newCopying(t, lost.Bucket.(*buckettest.Mem))
+		time.Sleep(15 * time.Second)
+		survivor := int(lost.Nodes[0].Controller.Controller()) - 1
+		runs := func() bool {
+			life, err := next.Backups.Knock(next.ctx, lost.Nodes[survivor].Image().ClusterID())
+			next.must(err)
+			return life.Running
+		}
+		lost.Stop((survivor + 1) % 3)
+		if !runs() {
+			t.Error("a majority is not noticed")
+		}
+		lost.Stop((survivor + 2) % 3)
+		time.Sleep(10 * time.Second)
+		if runs() {
+			t.Error("a minority counts as the running cluster")
+		}
 	})
 }

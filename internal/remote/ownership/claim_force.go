@@ -119,15 +119,16 @@ func (s *Guard) takeBack(ctx context.Context, c *Chain, last *Entry) (*Entry, er
 	if err := s.raiseEpochs(ctx); err != nil {
 		return nil, err
 	}
+	// This comes before the backup, after which a repeated claim would find nothing to do.
+	if err := c.dropSchemas(ctx, last, img); err != nil {
+		return nil, fmt.Errorf("delete the schemas of %s: %w", last.Owner(), err)
+	}
 	next := Entry{Number: last.Number + 1, Cluster: img.ClusterID(), Owners: append(slices.Clone(last.Owners), img.ClusterID()),
 		Written: wall.Now(s.o.Clock).UnixMilli()}
 	if err := s.Add(ctx, c, next); err != nil {
 		return nil, err
 	}
 	chans.Signal(s.changed)
-	if err := c.dropSchemas(ctx, last, img); err != nil {
-		return nil, fmt.Errorf("the directory is taken back, but still has the schemas of %s: %w", last.Owner(), err)
-	}
 	return s.check(ctx, c, 0)
 }
 

@@ -19,6 +19,9 @@ import (
 // an empty object, and the owner's controller answers by replacing it. That needs no clock, and
 // costs the owner only the cheapest kind of request.
 //
+// Only a controller answers. Nodes without one may be what a disaster has left, out of the
+// operator's reach, and nothing shows whether they will have a majority again.
+//
 // An owner without compat.Knocks counts as stopped once its next report is overdue.
 
 const (

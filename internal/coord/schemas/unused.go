@@ -46,17 +46,13 @@ func (s *Service) CheckUnused(ctx context.Context, subject string, version int32
 	if err := s.opts.Store.Barrier(ctx); err != nil {
 		return unavailable(err)
 	}
-	img := s.opts.Store.Image()
-	topic, known := s.withRecords(ctx, img, topicsOf(img, names, records))
+	topic, known := s.withRecords(ctx, topicsOf(s.opts.Store.Image(), names, records))
 	if topic == nil {
 		return nil
 	}
 	which := "a topic"
 	if visible(topic.Name) {
 		which = "topic " + topic.Name
-		if img.TopicByID(topic.ID) == nil { // its name may mean another topic by now
-			which += " (deleted, but restorable until its ID " + topic.ID.String() + " is purged)"
-		}
 	}
 	if !known {
 		return TimedOut.With("Cannot tell whether %s has records that use subject '%s', "+
@@ -115,7 +111,7 @@ func usesSubject(topic, subject string, records map[string]bool) bool {
 }
 
 // topicsOf returns the topics whose records may use one of the subjects, and the forks of those
-// topics, sorted by name. They include deleted topics that can be restored.
+// topics, sorted by name.
 func topicsOf(img *metadata.Image, subjects []string, records map[string]bool) (topics []*metadata.Topic) {
 	uses := func(topic string) bool {
 		return slices.ContainsFunc(subjects, func(subject string) bool { return usesSubject(topic, subject, records) })
@@ -128,13 +124,7 @@ func topicsOf(img *metadata.Image, subjects []string, records map[string]bool) (
 		sources[topic.ID] = !topic.Internal && topic.Name != metadata.SchemasTopic && uses(topic.Name)
 	}
 	shared := func(s metadata.Share) bool { return sources[s.Topic] }
-	all := slices.Collect(img.Topics())
-	for deleted := range img.DroppedTiers() {
-		if deleted.Restorable != nil {
-			all = append(all, deleted.Restorable)
-		}
-	}
-	for _, topic := range all {
+	for topic := range img.Topics() {
 		if sources[topic.ID] || slices.ContainsFunc(topic.Shares, shared) {
 			topics = append(topics, topic)
 		}
@@ -143,26 +133,21 @@ func topicsOf(img *metadata.Image, subjects []string, records map[string]bool) (
 	return topics
 }
 
-// withRecords returns a topic that has records, if possible one that exists, or else one that could
-// not be checked. It returns nil if all are empty.
-func (s *Service) withRecords(ctx context.Context, img *metadata.Image, topics []*metadata.Topic) (_ *metadata.Topic, known bool) {
+// withRecords returns a topic that has records, or else one that could not be checked. It returns
+// nil if all are empty.
+func (s *Service) withRecords(ctx context.Context, topics []*metadata.Topic) (_ *metadata.Topic, known bool) {
 	var ids []kafka.TopicPartition
-	var restorable, unknown *metadata.Topic
-	isDeleted := func(t *metadata.Topic) bool { return img.TopicByID(t.ID) == nil }
 	for _, topic := range topics {
 		for p := range topic.Partitions.All() {
-			if !isDeleted(topic) {
-				ids = append(ids, topic.TopicPartition(p.Index))
-			} else if !p.Tier.Empty() {
-				restorable = cmp.Or(restorable, topic)
-			}
+			ids = append(ids, topic.TopicPartition(p.Index))
 		}
 	}
 	if len(ids) == 0 {
-		return restorable, true
+		return nil, true
 	}
+	var unknown *metadata.Topic
 	found := s.opts.Bounds.OfLogs(ctx, ids)
-	for _, topic := range slices.DeleteFunc(topics, isDeleted) {
+	for _, topic := range topics {
 		for p := range topic.Partitions.All() {
 			if b, ok := found[topic.TopicPartition(p.Index)]; !ok {
 				unknown = cmp.Or(unknown, topic)
@@ -171,5 +156,5 @@ func (s *Service) withRecords(ctx context.Context, img *metadata.Image, topics [
 			}
 		}
 	}
-	return cmp.Or(restorable, unknown), restorable != nil || unknown == nil
+	return unknown, unknown == nil
 }

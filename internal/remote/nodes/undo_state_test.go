@@ -291,25 +291,3 @@ func TestDeletionPromisesWhatIsKept(t *testing.T) {
 		}
 	})
 }
-
-// The records of a deleted topic need their schema for as long as they can come back.
-func TestRestorableTopicKeepsItsSchema(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
-		c := newCopying(t, nil, "backup.enable=true", "backup.keep.ms=3600000", "http.admin.tokens="+nodetest.TokenFile(t), nodetest.WithRegistry)
-		testkit.Eventually(t, "the cluster has the keys of the file", func() bool { return c.Image().Keep() > 0 })
-		r := nodetest.RegistryOf(t, c.Node)
-		for i, topic := range []string{"empty", "orders"} {
-			c.create(topic)
-			c.write(topic, 0, i)
-			r.Register(topic+"-value", i)
-			r.Want("DELETE", "/subjects/"+topic+"-value", "", "[1]")
-			c.drop(topic)
-		}
-		r.Want("DELETE", "/subjects/empty-value?permanent=true", "", "[1]")
-		if status, text := r.Send("DELETE", "/subjects/orders-value?permanent=true", ""); status != 422 || !strings.Contains(text, "purged") {
-			t.Errorf("status %d: %s", status, text)
-		}
-		c.purge("orders")
-		r.Want("DELETE", "/subjects/orders-value?permanent=true", "", "[1]")
-	})
-}

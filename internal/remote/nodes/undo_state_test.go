@@ -291,3 +291,78 @@ func TestDeletionPromisesWhatIsKept(t *testing.T) {
 		}
 	})
 }
+
+// The undo names the groups for which auto.offset.reset decides where their members continue.
+func TestUndoNamesGroupsWithoutOffsets(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newKeeping(t)
+		nodetest.CreateTopic(t, c.adm, "orders", 2) // in the empty partition, all groups start at 0
+		c.writeTen("orders")
+		c.member("committed", "orders")
+		classic := c.Client(t, kgo.ConsumerGroup("classic"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		nodetest.ConsumeSet(t, classic, 10)
+		modern := c.Client(t, kgo.ConsumerGroup("modern"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+			kgo.ServerSideBalancer())
+		nodetest.ConsumeSet(t, modern, 10)
+		c.drop("orders")
+		if v := c.undo("orders", "orders", time.Time{}); v.Groups != 1 || !hasNote(v.Notes, ": classic, modern") {
+			t.Errorf("the result is %+v", v)
+		}
+	})
+}
+
+func TestUndoByIDAsksForAName(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newKeeping(t)
+		c.create("orders")
+		c.write("orders", 0, 1)
+		id := c.Image().Topic("orders").ID
+		c.drop("orders")
+		status, text := c.Request(t, "POST /v1/topics", fmt.Sprintf(`{"name":"%s","restore_of":"%[1]s"}`, id))
+		if status != 400 || !strings.Contains(text, "use orders, or choose another name") {
+			t.Errorf("status %d: %s", status, text)
+		}
+	})
+}
+
+// An undo leaves out the records that were deleted before. A later restore says where they are.
+func TestRestoreAfterUndoNamesEmptiedRecords(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newKeeping(t)
+		c.create("orders")
+		c.write("orders", 0, 10)
+		time.Sleep(time.Minute)
+		before := time.Now()
+		time.Sleep(time.Minute)
+		c.deleteBefore("orders", 8)
+		time.Sleep(time.Minute)
+		c.drop("orders")
+		c.undo("orders", "orders", time.Time{})
+		if notes := c.undo("orders", "whole", time.Time{}).Notes; !hasNote(notes, "at an earlier time has them") {
+			t.Errorf("the notes are %q", notes)
+		}
+		c.undo("orders", "then", before)
+		c.wantStored("at the earlier time", "then", 10)
+	})
+}
+
+// A deleted topic gets the replicas of a larger cluster, like those that the restore has created.
+func TestUndoInALargerCluster(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newKeeping(t)
+		c.create("orders")
+		c.write("orders", 0, 10)
+		c.drop("orders")
+		c.Stop(t)
+		next := nodetest.StoppedCluster(t, 3, "bucket=file:///unused", "http.admin.tokens="+nodetest.TokenFile(t))
+		next.Bucket = c.bucket
+		next.StartAll()
+		n := next.Nodes[0]
+		runRestore(c.ctx, t, n, c.Image().BucketDirectory())
+		time.Sleep(10 * time.Second)
+		n.Change(t, "POST /v1/topics", `{"name":"orders","restore_of":"orders"}`)
+		if got := n.Image().Topic("orders").Partitions.At(0).Replicas; len(got) != 3 {
+			t.Errorf("the replicas are %v", got)
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -95,6 +96,10 @@ func (c *copier) restorableTopics(ctx context.Context) error {
 					return err
 				}
 			}
+			d, err := c.withReplicas(img, d)
+			if err != nil {
+				return err
+			}
 			changes = append(changes, metadata.KeepTopic{ID: d.Topic, Deleted: &d})
 		}
 	}
@@ -109,6 +114,17 @@ func (c *copier) restorableTopics(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// withReplicas raises the replication factor of a deleted topic like that of the others. An undo
+// takes it from the first partition.
+func (c *copier) withReplicas(img *metadata.Image, d metadata.DroppedTier) (metadata.DroppedTier, error) {
+	m := metadata.DroppedMessage(d)
+	first := m.Partitions[0]
+	for range c.from.replicas(d.Restorable, target{img: img, static: c.static}) - len(first.Replicas) {
+		first.Replicas = append(first.Replicas, int32(kafka.NoLeader)) // only their number counts
+	}
+	return metadata.DroppedOf(m)
 }
 
 // droppedTiers takes over the removal of deleted topics' objects, where the other cluster has not

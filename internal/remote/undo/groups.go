@@ -27,7 +27,8 @@ import (
 	"chronik/internal/remote/format"
 )
 
-// savedGroup has the offsets of a group in one topic.
+// savedGroup has the offsets of a group in one topic. With compat.WholeUndo, it has none if its
+// members read the topic, but have committed nothing.
 type savedGroup struct {
 	ID      []byte        `json:"id"`
 	Offsets []savedOffset `json:"offsets"`
@@ -40,6 +41,25 @@ type savedOffset struct {
 	Offset    kafka.Offset `json:"offset"`
 	Metadata  []byte       `json:"metadata,omitempty"`
 	State     []byte       `json:"state,omitempty"` // an encoded share.State, of which only the part below Offset applies
+}
+
+// lacksOffsets reports whether a consumer group has no offset in a partition that has had records.
+// Its members then apply auto.offset.reset, which only they know: an offset at the end would make
+// some skip old records, and one at the start would make others read them again.
+func (g *savedGroup) lacksOffsets(tiers []metadata.Tier) bool {
+	committed := map[int]bool{}
+	for _, o := range g.Offsets {
+		if o.State != nil {
+			return false
+		}
+		committed[int(o.Partition)] = true
+	}
+	for partition, tier := range tiers {
+		if tier.End > 0 && !committed[partition] {
+			return g.HadMembers
+		}
+	}
+	return false
 }
 
 // topicGroups has the offsets of all groups in a topic. It is both stored in the bucket and sent
@@ -135,7 +155,8 @@ func (s *Service) answerSurvey(ctx context.Context, _ peer.Identity, r *topicGro
 				g.Offsets = append(g.Offsets, savedOffset{Partition: o.Partition, Offset: o.State.End, State: o.State.AppendTo(nil)})
 			}
 		}
-		if g.Offsets != nil {
+		reads := func(m group.MemberView) bool { return len(m.Partitions[r.Name]) > 0 }
+		if g.Offsets != nil || (whole && slices.ContainsFunc(v.Members, reads)) {
 			found.Groups = append(found.Groups, g)
 		}
 	}

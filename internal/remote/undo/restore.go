@@ -74,6 +74,19 @@ func (o Origin) hasLost() bool {
 	return false
 }
 
+// omitsDeleted reports whether the topic was deleted, now or before an undo, while the bucket kept
+// records that it had deleted earlier.
+func (o Origin) omitsDeleted(img *metadata.Image) bool {
+	for _, topic := range Incarnations(img, o.Topic) {
+		for p := range topic.Partitions.All() {
+			if p.Tier != nil && p.Tier.Restorable > 0 && img.TopicByID(topic.ID) == nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Whole reports whether the restore undoes a topic's deletion, so that the topic keeps its
 // retention settings. Other restores bring back records that this retention might delete again.
 func (o Origin) Whole() bool { return !o.Deleted.IsZero() && o.At == Latest }
@@ -95,6 +108,8 @@ type Plan struct {
 	Groups     int      // the number of groups that get offsets
 	Continues  bool     // the new topic takes the place of the deleted one, and is no copy
 	Notes      []string // ways in which the result may surprise the user
+	// Uncommitted are the consumer groups that get no offset in some partitions with records.
+	Uncommitted []string
 }
 
 // prepare completes cmd so that it creates a restored topic. Unless it is a dry run, it also writes
@@ -156,7 +171,13 @@ func (s *Service) addBelongings(ctx context.Context, o Origin, cmd *metadata.Cre
 	if err != nil {
 		return err
 	}
-	groups, link := saved.Groups, saved.Link
+	for _, g := range saved.Groups {
+		if plan.Continues && g.lacksOffsets(cmd.Tiers) {
+			plan.Uncommitted = append(plan.Uncommitted, string(g.ID))
+		}
+	}
+	groups := lists.Filter(saved.Groups, func(g savedGroup) bool { return len(g.Offsets) > 0 })
+	link := saved.Link
 	plan.Groups = len(groups)
 	if link != nil && !rejoins(img, cmd, link) {
 		plan.Notes = append(plan.Notes, "the restored topic is not part of link "+link.Topic.Link+", and clients can write to it")
@@ -223,11 +244,8 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 	notes = append(notes, hazards(partitions)...)
 	notes = append(notes, transactionNotes(partitions)...)
 	notes = append(notes, compactionNotes(o, partitions)...)
-	for p := range o.Topic.Partitions.All() {
-		if o.Whole() && p.Tier != nil && p.Tier.Restorable > 0 {
-			notes = append(notes, "records that were deleted before the topic are left out; a restore at an earlier time has them")
-			break
-		}
+	if o.At == Latest && o.omitsDeleted(s.o.Store.Image()) {
+		notes = append(notes, "records that were deleted before the topic are left out; a restore at an earlier time has them")
 	}
 	if oldest := wall.Confirmed(s.o.Clock).Add(-s.o.Store.Image().Keep()); o.At < oldest.UnixMilli() {
 		notes = append(notes, "records that were deleted before "+timeText(oldest)+" are not kept any more")

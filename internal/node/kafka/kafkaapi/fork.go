@@ -36,6 +36,7 @@ type fork struct {
 	before   int64                 // the fork gets the records before this time, in milliseconds since 1970
 	origin   *undo.Origin          // nil unless the topic is restored
 	restored *v1.RestoredTopicView // the result of a restore
+	access   *access               // of the client that restores the topic
 }
 
 // forkOf rewrites a request for a fork into a request for a topic configured like the source, and

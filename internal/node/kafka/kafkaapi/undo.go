@@ -10,7 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
 	v1 "chronik/internal/node/http/api"
@@ -108,14 +110,14 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 	case img.Topic(t.Topic) != nil:
 		return nil, kafka.ErrTopicAlreadyExists.With("topic %s already exists, and a restore overwrites nothing; %s", t.Topic, ChooseName)
 	case t.Topic == origin.Topic.ID.String():
-		return nil, kafka.ErrInvalidRequest.With("this is the ID of topic %s; %s", name, ChooseName)
+		return nil, kafka.ErrInvalidRequest.With("the restored topic needs a name: use %s, or %s", name, ChooseName)
 	case kafka.IsInternalTopic(t.Topic) || t.Topic == metadata.SchemasTopic:
 		return nil, kafka.ErrInvalidTopic.With("topic %s is internal; %s", t.Topic, ChooseName)
 	}
 	if len(t.ReplicaAssignment) == 0 && t.ReplicationFactor == -1 {
 		t.ReplicationFactor = int16(min(origin.Topic.Partitions.At(0).ReplicationFactor(), len(slices.Collect(img.Brokers()))))
 	}
-	return &fork{source: origin.Topic, origin: &origin}, inherit(t, origin.Topic, given, origin.Whole())
+	return &fork{source: origin.Topic, origin: &origin, access: &r.access}, inherit(t, origin.Topic, given, origin.Whole())
 }
 
 func errNoBucketHere(node kafka.BrokerID) error {
@@ -138,6 +140,11 @@ func (h *Handlers) restoredView(ctx context.Context, cmd *metadata.CreateTopic, 
 	c, _ := h.Config.Load().ResolveTopic(cmd.Config) // the configuration has already been validated
 	if plan.Continues && c.Table && !h.Store.Image().Uploads(f.source) {
 		v.Notes = append(v.Notes, "rows of the Iceberg table beyond the restored offsets move to a snapshot tagged lost-…")
+	}
+	visible := func(group string) bool { return f.access.may(acl.Describe, acl.Group, group) }
+	if groups := lists.Filter(plan.Uncommitted, visible); len(groups) > 0 {
+		v.Notes = append(v.Notes, "with auto.offset.reset=latest, these groups skip what is produced "+
+			"before they rejoin: "+human.List(groups, 20))
 	}
 	expires := false
 	for i, p := range plan.Partitions {

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,7 +101,7 @@ func (s *Service) replaceable(ctx context.Context, t target.Topic) (warnings []s
 	case there == nil || there.Err != nil:
 		return nil, fmt.Errorf("%s; keep this copy with `chronik link cutover %s --force`", missing, t.Name)
 	}
-	if err := checkOwnRecords(status, catalog, []target.Topic{t}); err != nil {
+	if err := checkOwnRecords(status, catalog, t); err != nil {
 		return nil, err
 	}
 	configs, err := src.TopicConfigs(ctx, []string{t.Name})
@@ -116,27 +117,28 @@ func (s *Service) replaceable(ctx context.Context, t target.Topic) (warnings []s
 	return onlyHere(ctx, src, status, catalog, []target.Topic{t})
 }
 
-// errOwnRecords marks the refusal to delete a copy that clients of this cluster have written to.
-var errOwnRecords = errors.New("records that were probably written in this cluster, after a cutover that a restore or promotion has missed")
-
-// checkOwnRecords returns errOwnRecords if a topic that seems to be only a copy is not. It asks the
-// leaders, because the link may be paused, or may not have compared the logs yet.
-func checkOwnRecords(status *target.Status, catalog *source.Catalog, topics []target.Topic) error {
-	for _, t := range topics {
-		there := catalog.Topics[t.Name]
-		// The epochs of a recreated source topic say nothing about the old one's records.
-		if !t.State.Fed() || there == nil || target.Recreated(t.LinkedTopic, there) {
-			continue
+// checkOwnRecords returns an error if a topic that seems to be only a copy may have records of this
+// cluster's clients. It asks the leaders, because the link may be paused, or may not have compared
+// the logs yet. A partition that the catalog lacks counts as one with few elections.
+func checkOwnRecords(status *target.Status, catalog *source.Catalog, t target.Topic) error {
+	there := cmp.Or(catalog.Topics[t.Name], &source.Topic{})
+	// The epochs of a recreated source topic say nothing about the old one's records.
+	if !t.State.Fed() || target.Recreated(t.LinkedTopic, there) {
+		return nil
+	}
+	for i, n := range target.PartitionsOf(t) {
+		p, answered := status.Partitions[n]
+		if !answered {
+			return fmt.Errorf("the leader of %s does not respond", n)
 		}
-		for _, n := range target.PartitionsOf(t)[:min(t.Partitions.Len(), len(there.Partitions))] {
-			p, answered := status.Partitions[n]
-			if !answered {
-				return fmt.Errorf("the leader of %s does not respond, and may have %w; try again", n, errOwnRecords)
-			}
-			if p.Start < p.End && target.IsOwnEpoch(p.LastEpoch, there.Partitions[n.Index].LeaderEpoch) {
-				return fmt.Errorf("%s has %w. Keep them with `chronik link cutover %s --force`, "+
-					"or exclude the topic from the link and delete it", n, errOwnRecords, t.Name)
-			}
+		var sourceEpoch kafka.LeaderEpoch
+		if i < len(there.Partitions) {
+			sourceEpoch = there.Partitions[i].LeaderEpoch
+		}
+		if p.Start < p.End && target.IsOwnEpoch(p.LastEpoch, sourceEpoch) {
+			return fmt.Errorf("%s has records that were probably written in this cluster, after a cutover "+
+				"that a restore or promotion has missed. Keep them with `chronik link cutover %s --force`, "+
+				"or exclude the topic from the link and delete it", n, t.Name)
 		}
 	}
 	return nil
@@ -186,11 +188,7 @@ func (s *Service) Delete(ctx context.Context, link string, withTopics, validateO
 	if err := s.Change(ctx, cmd, true); err != nil {
 		return r, err
 	}
-	r.Account, r.Warnings, err = s.finalAccount(ctx, link)
-	if errors.Is(err, errOwnRecords) {
-		return r, finding.Refusal("link %s is not deleted, because %v", link, err)
-	}
-	if err != nil { // the source may be switched off
+	if r.Account, r.Warnings, err = s.finalAccount(ctx, link); err != nil { // the source may be switched off
 		r.Warnings = append(r.Warnings, "cannot tell which records only one of the clusters has: "+finding.Text(err))
 	}
 	if failed := check.Failures(r.Account); failed != "" && !withTopics {
@@ -218,14 +216,19 @@ func (s *Service) finalAccount(ctx context.Context, link string) (account []chec
 	ctx, cancel := context.WithTimeout(ctx, target.InspectMax)
 	defer cancel()
 	status, src, catalog, err := s.Visit(ctx, link)
-	if err != nil {
+	if status == nil {
 		return nil, nil, err
+	}
+	topics := target.TopicsOf(status.Image, link)
+	for _, t := range topics {
+		if own := checkOwnRecords(status, cmp.Or(catalog, &source.Catalog{}), t); own != nil {
+			warnings = append(warnings, own.Error())
+		}
+	}
+	if err != nil {
+		return nil, warnings, err
 	}
 	defer src.Close()
-	topics := target.TopicsOf(status.Image, link)
-	if err := checkOwnRecords(status, catalog, topics); err != nil {
-		return nil, nil, err
-	}
 	open := target.InState(topics, metadata.LinkOpen)
 	others := lists.Filter(topics, func(t target.Topic) bool { return t.State != metadata.LinkOpen })
 	var left []string

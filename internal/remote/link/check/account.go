@@ -71,7 +71,7 @@ func (s *Checker) Account(ctx context.Context, link string, topics []string) ([]
 }
 
 // Visit returns the status of a link, a client of its source, and the source's topics. The caller
-// closes the client.
+// closes the client. If only the source fails, the status comes with the error.
 func (s *Checker) Visit(ctx context.Context, link string) (status *target.Status, src *source.Client, catalog *source.Catalog, err error) {
 	if err := s.Store.Barrier(ctx); err != nil {
 		return nil, nil, nil, fmt.Errorf("reach the controller: %w", err)
@@ -80,7 +80,7 @@ func (s *Checker) Visit(ctx context.Context, link string) (status *target.Status
 		return nil, nil, nil, err
 	}
 	if src, err = s.Connect(ctx, status.Link); err != nil {
-		return nil, nil, nil, err
+		return status, nil, nil, err
 	}
 	if catalog, err = src.Catalog(ctx, nil); err != nil {
 		src.Close()

@@ -235,8 +235,17 @@ func TestLinkDoesNotAdviseToDeleteOwnRecords(t *testing.T) {
 		l.wantRefusal("POST /v1/links/old/resume", `{"topic":"orders","action":"discard"}`, "--force")
 		for _, query := range []string{"?dry_run=true", ""} {
 			l.wantRefusal("POST /v1/links/old/resume"+query, recopyOrders, "written in this cluster")
-			l.wantRefusal("DELETE /v1/links/old"+query, `{"topics":true}`, "written in this cluster")
 		}
+		wantWarning := func() {
+			status, text := l.target.Request(t, "DELETE /v1/links/old?dry_run=true", `{"topics":true}`)
+			if status != 200 || !strings.Contains(text, "written in this cluster") {
+				t.Errorf("the deletion of the link has status %d: %s", status, text)
+			}
+		}
+		wantWarning()
+		l.source.Stop(t)
+		wantWarning()
+		l.wantRefusal("POST /v1/links/old/resume", recopyOrders, "is not deleted")
 		l.done("cutover", `{"topics":["orders"],"force":true}`)
 		l.await("orders", 0, "the end of the stop", func(p api.LinkedPartitionView) bool { return p.Stopped == "" })
 		if got := l.committed(l.target, "orders", 6); string(got[5].Value) != "own" {

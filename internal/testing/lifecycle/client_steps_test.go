@@ -67,6 +67,14 @@ type writer struct {
 	partition int32
 }
 
+// nextRecord returns a new record, and notes it in the ledger.
+func (w *world) nextRecord(tp *topic, partition int32, padding string) *kgo.Record {
+	number := w.number()
+	tp.append(partition, fmt.Sprint(number))
+	value := fmt.Appendf(nil, `{"number":%d,"word":%q%s}`, number, wordOf(number), padding)
+	return &kgo.Record{Topic: tp.name, Partition: partition, Value: value}
+}
+
 // produce writes one record for each of the partitions.
 func (w *world) produce(tp *topic, padding string, partitions ...int32) {
 	client := w.primary.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -74,10 +82,7 @@ func (w *world) produce(tp *topic, padding string, partitions ...int32) {
 	defer client.Close()
 	var batch []*kgo.Record
 	for _, partition := range partitions {
-		number := w.number()
-		value := fmt.Appendf(nil, `{"number":%d,"word":%q%s}`, number, wordOf(number), padding)
-		batch = append(batch, &kgo.Record{Topic: tp.name, Partition: partition, Value: value})
-		tp.append(partition, fmt.Sprint(number))
+		batch = append(batch, w.nextRecord(tp, partition, padding))
 	}
 	nodetest.MustProduce(w.t, client, batch...)
 	for _, r := range batch {

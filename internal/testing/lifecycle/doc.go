@@ -4,9 +4,9 @@
 // One table has the answers (table_test.go). docs/reference/lifecycle.md is generated from it, and
 // a new kind of stored state fails TestEveryStateHasARow until a row names it.
 //
-// TestScenario lets an operator take random steps in a cluster that uses all these features but
-// links. A ledger applies the table to each step, and the primary and its standby must then reach
-// the ledger's state. The operator waits for the backup before each disaster, so nothing may be
+// TestScenario lets an operator take random steps in a cluster that uses all these features.
+// A ledger applies the table to each step, and the primary and its standby must then reach the
+// ledger's state. The operator waits for the backup before each disaster, so nothing may be
 // lost; the simulation tests disasters that interrupt work.
 //
 // A seed determines the steps, but not the order of goroutines. In this directory:

@@ -99,6 +99,9 @@ func (o *observation) metadata() {
 	for entity, values := range o.img.Quotas().All() {
 		o.note(entity.ClientID.Name, quotas, named(fmt.Sprint(int(values["consumer_byte_rate"]))))
 	}
+	for topic, linked := range o.img.LinkedTopics(linkName) {
+		o.note(topic.Name, links, linkState(linked.State))
+	}
 	for _, deleted := range undoing.Restorable(o.img) {
 		o.note(deleted.Name, backups, named(deleted.Topic.String()))
 	}

@@ -38,6 +38,7 @@ type world struct {
 	began time.Time
 
 	bucket   *buckettest.Mem
+	source   *nodetest.Node // of the link
 	primary  *cluster
 	standby  *cluster // may be nil, or down
 	promoted bool     // the primary was a standby
@@ -55,6 +56,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		topics: []*topic{
 			{name: "orders", state: newState()},
 			{name: "jobs", state: newState(), expires: true},
+			{name: linkedName, state: newState()},
 			{name: forkName, state: newState()},
 		},
 	}
@@ -71,6 +73,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		w.allow(tp)
 		w.limit(tp)
 	}
+	w.link(w.topics[2])
 	w.compare()
 	if w.rng.IntN(2) == 0 {
 		w.follow(nil)
@@ -104,11 +107,15 @@ func both(a, b condition) condition {
 }
 
 func (w *world) chooseStep() (step, *topic) {
+	tp, steps := pick(w, w.topics), slices.Concat(clientSteps, topicSteps, clusterSteps)
+	if tp.mirrors() {
+		steps = linkSteps
+	}
 	var lots []step
-	for _, s := range slices.Concat(clientSteps, topicSteps, clusterSteps) {
+	for _, s := range steps {
 		lots = append(lots, slices.Repeat([]step{s}, s.weight)...)
 	}
-	return pick(w, lots), pick(w, w.topics)
+	return pick(w, lots), tp
 }
 
 // take takes a step if it is possible, and compares the clusters with the ledger.
@@ -131,12 +138,12 @@ func (w *world) compare() {
 	}
 }
 
-// finish brings to light what no observation shows: it undoes the deletions, adds partitions, and
-// works off the queue.
+// finish brings to light what no observation shows: it ends the migration, undoes the deletions,
+// adds partitions, and works off the queue.
 func (w *world) finish() {
 	w.dropStandby()
 	for _, tp := range w.topics {
-		for _, s := range []step{undoStep, growStep} {
+		for _, s := range []step{cutOverStep, undoStep, growStep} {
 			w.take(s, tp)
 		}
 	}

@@ -64,13 +64,12 @@ func (w *world) delete(tp *topic) {
 }
 
 func (w *world) undo(tp *topic) {
-	replicas := ""
-	if replicated(w, tp) { // a topic that a single node has deleted would come back with one replica
-		replicas = "--replicas 3"
-	}
-	w.primary.run("topic restore %s %s", tp.name, replicas)
+	w.primary.run("topic restore %s", tp.name)
 	tp.exists, tp.deleted = true, ""
 	tp.undergo(undo, 0)
+	if got := w.primary.image().Topic(tp.name).Partitions.At(0).Replicas; len(got) != len(w.primary.running()) {
+		w.t.Errorf("%s comes back with the replicas %v", tp.name, got)
+	}
 }
 
 // undoLetters must keep the position of retries, which belongs to the dead-letter topic.

@@ -146,8 +146,8 @@ func (c Change) in(p *partition) api.Loss {
 	return l
 }
 
-// appliesNow reports whether a limit deletes at once, within a segment. One that is in force already
-// does so if the other is set lower.
+// appliesNow reports whether a limit deletes at once, within a segment. One that is in force
+// already does so if the other is set lower.
 func (c Change) appliesNow(key string) bool {
 	if c.Before.has("delete") && !c.Before.lowers(c.After, key) {
 		return slices.ContainsFunc(config.LimitKeys[:], c.setsLower)

@@ -229,9 +229,10 @@ func (p *Partition) stamp(batches []byte, c *config.Topic, now int64) error {
 	return nil
 }
 
-// holdBytes is the amount of held data at which a Hold releases itself, because that much justifies
-// a sync and a write to the followers.
-const holdBytes = 128 << 10
+// holdBytes is the amount of held data at which a Hold releases itself, so that the disks work
+// while the rest of a huge request is appended. A default request of Java or librdkafka is smaller:
+// on a slow disk, its second sync would cost more than the head start saves.
+const holdBytes = 1 << 20
 
 // Hold collects the appends of a request with several partitions, so that they share one group
 // commit on each node, and one write to each follower. Otherwise the disks would begin with the

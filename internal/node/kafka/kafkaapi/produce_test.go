@@ -333,6 +333,9 @@ func TestProduceSharesCommit(t *testing.T) {
 		if n := groups("small"); n != 1 {
 			t.Errorf("%d group commits for one request", n)
 		}
+		if n := groups(string(make([]byte, 120_000))); n != 1 {
+			t.Errorf("%d group commits for a request of Java's default size", n)
+		}
 	})
 }
 

@@ -231,7 +231,7 @@ var storageKeys = []Key{
 		"A directory for the write-ahead log on a disk of its own, outside the data directory. If empty, the log is in the data directory. "+
 			"When you set, change or remove this setting, the next start moves the log.").own(),
 	number("wal.file.bytes", Long, 64*mib, mib, 1<<40, func(c *Config) *int64 { return &c.WALFileBytes },
-		"The size of each write-ahead log (WAL) file, in bytes. Files are zero-filled when they are created, and reused.").own(),
+		"The size of each write-ahead log (WAL) file, in bytes. Files are preallocated and reused.").own(),
 	number("wal.max.bytes", Long, 1<<30, 4*mib, 1<<50, func(c *Config) *int64 { return &c.WALMaxBytes },
 		"The maximum size of the write-ahead log, in bytes. When it is full, producers wait until segments are fsynced.").own(),
 	number("wal.reference.min.bytes", Long, 256<<10, 4096, 1<<40, func(c *Config) *int64 { return &c.WALReferenceMinBytes },

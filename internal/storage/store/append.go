@@ -207,7 +207,7 @@ func (p *Partition) submitAppend(op *operation, batches []byte, by appender, at 
 		return err
 	}
 	if !e.ByReference { // otherwise the group commit syncs the segment
-		p.s.writeBack.appended(p, at.Length, p.s.wal.Behind(len(batches)))
+		p.s.writeBack.appended(p, at.Length, p.s.wal.Bulk())
 	}
 	if lazy {
 		p.advance(int64(at.EndOffset))

@@ -62,7 +62,8 @@ func TestSegmentsAreWrittenInPieces(t *testing.T) {
 			produce(t, s.Partition(id(0)), 0, 0, bulk...)
 		}
 		waitDurable(t, s.Partition(id(0)))
-		for range 20 { // until the partition has its turn
+		time.Sleep(time.Second) // the bulk load ends
+		for range 20 {          // until the partition has its turn
 			produce(t, s.Partition(id(0)), 0, size, "value")
 		}
 		synctest.Wait()
@@ -88,6 +89,20 @@ func TestSegmentsAreWrittenInPieces(t *testing.T) {
 			t.Errorf("segments were synced %d times", n)
 		}
 	})
+}
+
+func TestPiecesOfABulkLoadAreLarger(t *testing.T) {
+	for bulk, want := range map[bool]int{false: 2 * writeBackMost, true: 2} {
+		var w writeBack
+		w.init(writeBackUnit)
+		p := new(Partition)
+		for range 2 * writeBackMost {
+			w.appended(p, writeBackUnit, bulk)
+		}
+		if len(w.queue) != want {
+			t.Errorf("bulk %v: %d pieces, want %d", bulk, len(w.queue), want)
+		}
+	}
 }
 
 // A failed write may have lost pages, which the next sync would not notice.

@@ -17,6 +17,10 @@ import (
 // waiting for the checkpoint.
 const spreadTime = 30 * time.Second
 
+// bulkSyncs is the least number of logs that are synced together under a bulk load, which waits
+// for the disk's bandwidth. They share a commit of the file system's journal.
+const bulkSyncs = 4
+
 // spreadBytes returns how many bytes may be appended while a checkpoint syncs its logs: half of
 // those between two checkpoints, or half of the WAL's remaining space if that is less.
 func (s *Store) spreadBytes() int64 {
@@ -35,6 +39,9 @@ func (s *Store) syncSpread(list []*Partition, spread int64) (err error) {
 			elapsed := min(s.o.Clock.Now().Sub(began), spreadTime)
 			share := max(float64(appended)/float64(spread), float64(elapsed)/float64(spreadTime))
 			due = max(int(share*float64(len(list))), done+1)
+		}
+		if s.wal.Bulk() {
+			due = min(max(due, done+bulkSyncs), len(list))
 		}
 		err = errors.Join(err, inParallel(list[done:due], (*Partition).syncDirty))
 		done = due

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/storage/wal"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -91,6 +93,24 @@ func TestCheckpointSyncsOnlyAsFastAsNeeded(t *testing.T) {
 			synctest.Wait()
 		})
 	}
+}
+
+func TestCheckpointSharesSyncsUnderABulkLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := beginSlowCheckpoint(t, 64<<20)
+		for !c.wal.Bulk() { // not through a partition, whose appends would make more syncs due
+			lsn, err := c.submitEntry(&wal.Entry{Head: noOperation.encode(nil), Body: make([]byte, 1<<20)})
+			if err := errors.Join(err, c.wal.WaitDurable(t.Context(), lsn)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := c.nextSyncs(); got != bulkSyncs {
+			t.Errorf("%d fsyncs at once, want %d", got, bulkSyncs)
+		}
+		if err := <-c.ended; err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestFailedSyncEndsSpreadCheckpointSoon(t *testing.T) {

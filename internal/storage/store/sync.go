@@ -475,9 +475,13 @@ func (w *writeBack) init(unit int64) {
 	w.unit, w.queue, w.wake = unit, make(chan *Partition, writeBackQueue), make(chan struct{}, 1)
 }
 
-// appended counts an append. A disk that is behind gets larger pieces, which cost it fewer writes.
-func (w *writeBack) appended(p *Partition, n int64, behind bool) {
-	if unwritten := p.sinceWriteBack.Add(n); unwritten >= writeBackMost*w.unit || unwritten >= w.unit && !behind {
+// appended counts an append. A bulk load gets larger pieces, which cost fewer writes.
+func (w *writeBack) appended(p *Partition, n int64, bulk bool) {
+	piece := w.unit
+	if bulk {
+		piece *= writeBackMost
+	}
+	if p.sinceWriteBack.Add(n) >= piece {
 		select {
 		case w.queue <- p:
 			p.sinceWriteBack.Store(0)

@@ -152,17 +152,3 @@ func (l *Log) joinsBacklogLocked(e *Entry) bool {
 	few := max(b.streams, b.streamsBefore) <= budgetStreams
 	return l.Behind(n) && busy && few && e.Reference != nil && !e.Lazy
 }
-
-// loaded reports whether at least n bytes wait for a disk that can take them.
-func (l *Log) loaded(n int64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	waiting := l.mu.backlog.referred
-	if l.mu.writing {
-		waiting += l.mu.backlog.lastGroup
-	}
-	if g := l.mu.filling; g != nil && g.urgent {
-		waiting += int64(len(g.buf))
-	}
-	return waiting >= n && l.waits.Load() == nil
-}

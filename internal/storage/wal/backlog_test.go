@@ -81,11 +81,7 @@ func TestGrownFilesAreReused(t *testing.T) {
 		defer l.Close()
 		var first []string
 		for i := range 100 {
-			lsn, err := l.Append(t.Context(), make([]byte, 300_000))
-			if err != nil {
-				t.Fatal(err)
-			}
-			l.Release(lsn)
+			l.Release(commitBodies(t, l, 1, 300_000))
 			if i == 0 {
 				first = l.NeededFiles()
 			}

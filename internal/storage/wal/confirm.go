@@ -105,8 +105,11 @@ func (l *Log) confirmIfIdle() {
 		l.confirmLaterLocked()
 	}
 	l.mu.Unlock()
+	if !idle {
+		return
+	}
+	l.groupBytes.Store(0)
 	switch {
-	case !idle:
 	case c.declared.Load() < c.referred.Load():
 		lsn, _ := l.Submit(&Entry{Head: l.o.Empty}) // it fails only if the log has ended
 		c.empty.Store(uint64(lsn))

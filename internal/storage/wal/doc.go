@@ -30,6 +30,6 @@
 //     same place again, or to a reserve file (reserve.go).
 //
 // State: everything guarded by Log.mu is in log.go. The files belong to the writer goroutine,
-// except for spare ones (files.go). The format is in format-wal.md. Start reading at
+// except for spare ones (spare.go). The format is in format-wal.md. Start reading at
 // log.go, then writer.go; recovery is in scan.go.
 package wal

@@ -17,12 +17,10 @@ import (
 const (
 	suffix   = ".wal"
 	dropStep = 1 << 20
-
-	fastDiskRate = 256 << 20 // bytes per second
 )
 
-// file is a file of the log. The writer owns header, position and growing while the file is the
-// last live one.
+// file is a file of the log. The writer owns header, position, growing and fillsUp while the file
+// is the last live one.
 type file struct {
 	header
 	f        vfs.File
@@ -31,6 +29,7 @@ type file struct {
 	position int64 // start of the next group
 	used     int64 // earlier uses may have left groups below this position
 	growing  bool  // the file was not preallocated, and grows with each write
+	fillsUp  bool  // it grows, but the writer does not leave it for a spare; see bulk.go
 	reserve  bool  // it was a reserve file; see reserve.go
 
 	inherited bool // an earlier process has written its records
@@ -39,13 +38,7 @@ type file struct {
 // dropWritten is called after the sync of n more bytes. It drops the file's pages from the page
 // cache, dropStep bytes at a time, because only a restart reads them. It stays one step behind the
 // writer: to drop very new pages, the kernel has to interrupt all processors.
-//
-// The pages stay if a fast disk has taken a large group. The file is then reused within seconds,
-// and to allocate its pages again would double the CPU time of the write.
-func (f *file) dropWritten(n int64, took time.Duration) {
-	if n >= dropStep && took.Seconds() < float64(n)/fastDiskRate {
-		return
-	}
+func (f *file) dropWritten(n int64) {
 	from, to := (f.position-n)/dropStep-1, f.position/dropStep-1
 	if from = max(from, 0); from < to {
 		_ = f.f.DropCache(from*dropStep, (to-from)*dropStep) // only an optimization, so errors are ignored
@@ -90,7 +83,7 @@ func (l *Log) fileFor(n int64, first LSN) (*file, error) {
 		}
 		fits := f != nil && f.f != nil && (f.position+n <= max(f.size, l.o.FileSize))
 		full := l.fullLocked() && !l.o.Starved()
-		if fits && (full || len(fs.mu.spare) == 0 || !f.growing && !fs.retiredLocked(f)) {
+		if fits && (full || !fs.prefersSpareLocked(f)) {
 			fs.mu.Unlock()
 			return f, nil
 		}
@@ -105,6 +98,12 @@ func (l *Log) fileFor(n int64, first LSN) (*file, error) {
 			return nil, ErrClosed
 		}
 	}
+}
+
+// prefersSpareLocked reports whether the writer should leave a file that still has room.
+func (fs *files) prefersSpareLocked(f *file) bool {
+	slow := f.growing && !f.fillsUp
+	return len(fs.mu.spare) > 0 && (slow || fs.retiredLocked(f))
 }
 
 // Full reports whether the log has reached Options.FilesMax.
@@ -366,146 +365,4 @@ func (fs *files) close() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// A spare file is filled with zeros in the background. That competes with group commits for the
-// disk, so it proceeds only a third faster than the log itself grows: the spare is begun when the
-// current file is one eighth full, and is ready when one eighth is left. On a saturated disk,
-// the zeros would take a third of the bandwidth. So they give way, and the log uses files that
-// grow, which costs large groups little.
-
-const (
-	spareFrom = 8
-	zeroChunk = 256 << 10
-	// zeroPause and zeroPauseMax are the bounds of the pause between two chunks.
-	zeroPause    = 2 * time.Millisecond
-	zeroPauseMax = 16 * time.Millisecond
-	// spareRetry is the delay before the next attempt to preallocate a file after one failed. It
-	// doubles up to spareRetryMax, because each attempt may fill the rest of the disk with zeros.
-	spareRetry    = time.Second
-	spareRetryMax = time.Minute
-)
-
-// askForSpare wakes makeSpares when the current file is so full that the next one will be needed.
-func (l *Log) askForSpare(f *file) {
-	if f.growing && f.position > growingEnough || !f.growing && f.position > f.size/spareFrom {
-		fs := &l.files
-		fs.mu.Lock()
-		want := len(fs.mu.spare) == 0 && !fs.mu.making
-		fs.mu.Unlock()
-		if want {
-			chans.Signal(fs.wake)
-		}
-	}
-}
-
-// makeSpares preallocates files in the background.
-func (l *Log) makeSpares() {
-	fs := &l.files
-	retry := spareRetry
-	for {
-		select {
-		case <-fs.wake:
-		case <-l.stop:
-			return
-		}
-		now := l.o.Clock.Now()
-		fs.mu.Lock()
-		wanted := len(fs.mu.spare) == 0 && !now.Before(fs.mu.retryAt)
-		fs.mu.making = wanted
-		fs.mu.Unlock()
-		if !wanted {
-			continue
-		}
-		f, err := l.makeSpare()
-		fs.mu.Lock()
-		fs.mu.making = false
-		if f != nil {
-			fs.mu.spare = append(fs.mu.spare, f)
-			retry = spareRetry
-		} else {
-			fs.mu.retryAt = now.Add(retry)
-			retry = min(2*retry, spareRetryMax)
-		}
-		fs.mu.Unlock()
-		switch {
-		// A failed sync is fatal here, too. The kernel reports the error only once, so the log's
-		// next sync of the directory would seem to succeed.
-		case errors.As(err, new(syncError)) && !vfs.TooManyOpen(err):
-			l.fail(err)
-		case err != nil:
-			l.o.Logger.Warn("cannot preallocate a write-ahead log file; the current one grows", "error", err)
-		}
-	}
-}
-
-// makeSpare creates a file of zeros and makes it and its name durable. It returns neither a file
-// nor an error if the disk cannot spare the space, or the log ended meanwhile.
-func (l *Log) makeSpare() (*file, error) {
-	if !l.mayPreallocate() {
-		return nil, nil
-	}
-	f, err := l.create(l.files.newName())
-	if err != nil {
-		return nil, err
-	}
-	ok, err := l.zero(f)
-	if err == nil && ok {
-		if err = f.f.Sync(); err == nil {
-			err = l.o.FS.SyncDir(l.o.Dir)
-		}
-		if err != nil {
-			err = syncError{fmt.Errorf("sync spare write-ahead log %s: %w", f.name, err)}
-		}
-	}
-	if err != nil || !ok {
-		l.remove(f, l.o.FS.Remove)
-		return nil, err
-	}
-	f.size = l.o.FileSize
-	return f, nil
-}
-
-// syncError marks a failed sync.
-type syncError struct{ error }
-
-func (e syncError) Unwrap() error { return e.error }
-
-func (l *Log) zero(f *file) (ok bool, err error) {
-	zeros := make([]byte, min(zeroChunk, l.o.FileSize))
-	before := l.stats.bytes.Load()
-	for at := int64(0); at < l.o.FileSize; at += int64(len(zeros)) {
-		n := min(int64(len(zeros)), l.o.FileSize-at)
-		if _, err := f.f.WriteAt(zeros[:n], at); err != nil {
-			return false, err
-		}
-		// A sync of each chunk would hold up group commits; makeSpare syncs the file.
-		if err := f.f.WriteBack(at, n); err != nil {
-			return false, syncError{fmt.Errorf("write spare write-ahead log %s: %w", f.name, err)}
-		}
-		if !l.awaitWritten(before + (at+n)*3/4) {
-			return false, nil
-		}
-	}
-	return true, nil
-}
-
-// awaitWritten pauses at least once, and then until the log has written that many bytes or
-// zeroPauseMax has passed, and while the disk is loaded. It returns false if the log ends first, or
-// the disk can no longer spare a file.
-func (l *Log) awaitWritten(bytes int64) bool {
-	for range zeroPauseMax / zeroPause {
-		if !l.sleep(zeroPause) {
-			return false
-		}
-		if l.stats.bytes.Load() >= bytes {
-			break
-		}
-	}
-	for l.loaded(zeroChunk) && !l.files.awaitsSpare() {
-		if !l.sleep(zeroPauseMax) || !l.mayPreallocate() { // the load may fill the disk
-			return false
-		}
-	}
-	return true
 }

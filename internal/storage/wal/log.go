@@ -104,10 +104,11 @@ type Log struct {
 	// copies counts the bodies that are being copied into the pending group. Add and Wait need mu.
 	copies sync.WaitGroup
 
-	work       *sync.Cond  // the writer waits for a group to write
-	room       *sync.Cond  // submitters wait for space in a group
-	groupLimit int         // see groupLimit
-	rescued    atomic.Bool // the current file was a reserve file
+	work       *sync.Cond   // the writer waits for a group to write
+	room       *sync.Cond   // submitters wait for space in a group
+	groupLimit int          // see groupLimit
+	rescued    atomic.Bool  // the current file was a reserve file
+	groupBytes atomic.Int64 // see Bulk
 	lazyTimer  clock.Timer
 	confirmer  confirmer
 	yieldAt    time.Time // the writer does not yield before this time

@@ -127,7 +127,7 @@ func TestOnlyAFastDiskKeepsLargeGroupsCached(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const total = 14 << 20
 			disk := timedDisk{withSpare(t, 16<<20), 0, perSync, new(atomic.Int64), time.Sleep}
-			flood(t, disk, total, func(o *Options) { o.FileSize = 16 << 20 })
+			flood(t, disk, total, func(o *Options) { o.FileSize, o.GroupBytesMax = 16<<20, 1<<20 })
 			if dropped := disk.dropped.Load(); (dropped < total/4) != kept {
 				t.Errorf("syncs of %v: %d of %d bytes were dropped", perSync, dropped, total)
 			}

@@ -194,8 +194,7 @@ func (l *Log) writeGroup(g *group) error {
 	}
 	l.stats.syncEnded(started, ended, g.count, int(padded))
 	f.position += padded
-	l.askForSpare(f)
-	f.dropWritten(padded, ended.Sub(started))
+	l.groupSynced(f, g, ended.Sub(started))
 	if l.o.OnSynced != nil {
 		return l.o.OnSynced(g.end())
 	}

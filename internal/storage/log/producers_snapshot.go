@@ -258,9 +258,9 @@ func (l *Log) loadProducers(opening bool) error {
 	if s == nil {
 		return nil
 	}
-	// A checkpoint can name a new segment before its snapshot is written. Replay does not roll
-	// there again, and without the snapshot the state would go with the older segments.
-	if opening && s.base == end && from < end {
+	// The segment's snapshot is damaged, or a checkpoint has named the segment before that was
+	// written. Without a new one, the state would go with the older segments.
+	if opening && from < s.base {
 		l.takeSnapshotLocked()
 	}
 	// The scan has proven the end of the last segment's transaction index.
@@ -395,5 +395,6 @@ func (l *Log) scrubSnapshot(o kafka.Offset) error {
 	defer l.mu.Unlock()
 	l.mu.snapshots = slices.DeleteFunc(l.mu.snapshots, func(other kafka.Offset) bool { return other == o })
 	l.mu.list.proofs++
+	l.takeSnapshotLocked() // it may have been the only one above the oldest segment
 	return nil
 }

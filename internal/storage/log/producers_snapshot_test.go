@@ -198,42 +198,53 @@ func TestSnapshotsBeforeReset(t *testing.T) {
 	}
 }
 
-// The checkpoint names a new segment, whose snapshot a power loss takes.
+// The snapshot at the start of a segment is lost, and then the older segments are deleted.
 func TestProducersOutlastALostSnapshot(t *testing.T) {
-	fs := durableDir(t)
-	o := options(fs, Config{})
-	l := openFresh(t, o)
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
+	for _, loss := range []string{"crash before its sync", "damage found by a start", "damage found by the scrub"} {
+		fs := durableDir(t)
+		o := options(fs, Config{})
+		l := openFresh(t, o)
+		check := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	sync := func() {
-		_, err := l.Sync()
+		sync := func() {
+			_, err := l.Sync()
+			check(err)
+		}
+		write := func(producer kafka.ProducerID) {
+			_, err := produce(l, producer, 0, 0, false)
+			check(err)
+			sync()
+		}
+		reopen := func() {
+			c := l.Synced()
+			fs = fs.Kill()
+			o.FS, o.Checkpoint, o.Unclean = fs, &c, true
+			l = openFresh(t, o)
+		}
+		write(7)
+		check(l.Roll())
+		next := l.LogEnd()
+		if loss != "crash before its sync" {
+			write(8)
+			check(fs.Corrupt(l.snapshotPath(next), 20, 1))
+		}
+		if loss == "damage found by the scrub" {
+			check(l.scrubSnapshots())
+		} else {
+			reopen()
+		}
+		write(9)
+		check(l.SetLogStart(next))
+		_, err := l.DropBelowLogStart()
 		check(err)
-	}
-	reopen := func() {
-		c := l.Synced()
-		fs = fs.Kill()
-		o.FS, o.Checkpoint, o.Unclean = fs, &c, true
-		l = openFresh(t, o)
-	}
-	_, err := produce(l, 7, 0, 0, false)
-	check(err)
-	sync()
-	check(l.Roll())
-	reopen()
-	next := l.LogEnd()
-	_, err = produce(l, 8, 0, 0, false)
-	check(err)
-	sync()
-	check(l.SetLogStart(next))
-	_, err = l.DropBelowLogStart()
-	check(err)
-	reopen()
-	if !l.HasProducer(7) {
-		t.Error("the idle producer is forgotten, so its retry would be stored again")
+		reopen()
+		if !l.HasProducer(7) {
+			t.Errorf("%s: the idle producer is forgotten, so its retry would be stored again", loss)
+		}
 	}
 }
 

@@ -255,7 +255,8 @@ func (p *Partition) harmlessRelief(room int64) (size int64, at kafka.Offset) {
 		return 0, 0
 	case p.compacts() && c.MinCompactionLagMillis > reliefPatience.Milliseconds():
 		old, _ := p.cleanable() // after an error, compaction frees nothing
-		return min(p.compactsForSpace(), old.DirtyBytes+old.Waiting), l.FirstDirty()
+		// The active segment may be old too, and is closed only when a cleaner next looks.
+		return min(p.compactsForSpace(), old.DirtyBytes+old.Waiting+l.ActiveSize()), l.FirstDirty()
 	case p.compacts():
 		return p.compactsForSpace(), l.FirstDirty()
 	}

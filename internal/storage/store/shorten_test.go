@@ -20,13 +20,16 @@ type shortDisk struct {
 }
 
 // onShortDisk runs a test in which disk.full.retention.ms is floor; a negative one turns it off.
-func onShortDisk(t *testing.T, floor time.Duration, test func(shortDisk)) {
+func onShortDisk(t *testing.T, floor time.Duration, test func(shortDisk), change ...func(*testOptions)) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfstest.NewMem(256 << 20)
 		s := openStore(t, fs, func(o *testOptions) {
 			reserving(o)
 			o.KeepsReserve = false
 			o.Config.DiskFullRetentionMillis = max(floor.Milliseconds(), -1)
+			for _, f := range change {
+				f(o)
+			}
 		})
 		defer s.Close()
 		defer fs.SetCapacity(0)
@@ -205,6 +208,14 @@ func TestEarlyDeletionComesAfterCompactionAndRetention(t *testing.T) {
 			p := d.led(2, 0, func(c *config.Topic) { c.CleanupPolicy = config.CleanupPolicy{Compact: true} })
 			fillLog(d.t, p, 50, func(int) string { return "key" })
 		},
+		"compaction with a lag": func(d shortDisk) {
+			p := d.led(2, 0, func(c *config.Topic) {
+				c.CleanupPolicy = config.CleanupPolicy{Compact: true}
+				c.MinCompactionLagMillis = (5 * time.Minute).Milliseconds()
+			})
+			fillLog(d.t, p, 50, func(int) string { return "key" })
+			time.Sleep(6 * time.Minute)
+		},
 		"retention": func(d shortDisk) {
 			p := d.led(2, 0, func(c *config.Topic) { c.RetentionMillis = time.Hour.Milliseconds() })
 			time.Sleep(5 * time.Second)
@@ -219,9 +230,24 @@ func TestEarlyDeletionComesAfterCompactionAndRetention(t *testing.T) {
 				if d.wantStart(plain, 0, 0); d.space.Short() {
 					d.t.Error("the disk is still short")
 				}
-			})
+			}, func(o *testOptions) { o.Config.CleanerBackoff = config.Default().CleanerBackoff })
 		})
 	}
+}
+
+// Records within min.compaction.lag.ms free nothing, however many they are.
+func TestEarlyDeletionWaitsForNoYoungRecords(t *testing.T) {
+	onShortDisk(t, time.Minute, func(d shortDisk) {
+		plain := d.led(1, 100, nil)
+		p := d.led(2, 0, func(c *config.Topic) {
+			c.CleanupPolicy = config.CleanupPolicy{Compact: true}
+			c.MinCompactionLagMillis = (24 * time.Hour).Milliseconds()
+			c.SegmentBytes = 100_000
+		})
+		fillLog(d.t, p, 50, func(int) string { return "key" })
+		d.leave(4*leastFree-300_000, reliefPatience/2)
+		d.wantStart(plain, 1, 40)
+	})
 }
 
 func TestEarlyDeletionWaitsForTheBackup(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"path"
 	"slices"
 
 	"chronik/internal/base/kafka"
@@ -23,13 +24,23 @@ import (
 // tombstonesMax limits the keys that are looked for in one pass over a kept file.
 const tombstonesMax = 100_000
 
-// setAsideFiles returns the kept files and the directories of logs that did not open, by topic.
+// setAsideFiles returns the kept files, and the directories of logs that did not open or could not
+// be removed, by topic.
 func (s *Store) setAsideFiles() (map[kafka.TopicID][]string, error) {
 	files := map[kafka.TopicID][]string{}
 	dirs, dirsErr := s.asideOf()
-	for _, name := range slices.Sorted(maps.Keys(dirs)) {
+	for name := range dirs {
 		if id, ok := parsePartitionDir(name); ok {
 			files[id.Topic] = append(files[id.Topic], dirs[name]...)
+		}
+	}
+	if s.leftovers.Load() {
+		names, err := s.o.FS.ReadDir(path.Join(s.o.Dir, partitionsDir))
+		dirsErr = errors.Join(dirsErr, err)
+		for _, name := range names {
+			if id, ok := parsePartitionDir(name); ok && s.Partition(id) == nil {
+				files[id.Topic] = append(files[id.Topic], s.partitionDir(id))
+			}
 		}
 	}
 	kept, keptErr := s.Kept()
@@ -40,8 +51,7 @@ func (s *Store) setAsideFiles() (map[kafka.TopicID][]string, error) {
 	return files, errors.Join(dirsErr, keptErr)
 }
 
-// Topics returns the topics of which the store has partitions or files in damaged/, with
-// repetitions.
+// Topics returns the topics of which the store has partitions or other files, with repetitions.
 func (s *Store) Topics() []kafka.TopicID {
 	files, _ := s.setAsideFiles() // eraseSetAside reports the error
 	topics := slices.Collect(maps.Keys(files))
@@ -51,27 +61,40 @@ func (s *Store) Topics() []kafka.TopicID {
 	return topics
 }
 
-// eraseSetAside deletes the files of erased topics from damaged/.
+// eraseSetAside deletes the files of erased topics that setAsideFiles finds.
 func (s *Store) eraseSetAside() {
 	if s.o.Erased == nil {
 		return
 	}
 	files, err := s.setAsideFiles()
+	var failed error
 	for topic, names := range files {
 		if !s.o.Erased(topic) {
 			continue
 		}
 		for _, name := range names {
-			s.o.Logger.Info("deleting records that were set aside, because their topic is deleted", "file", name)
-			err = errors.Join(err, s.o.FS.RemoveAll(name))
+			if err := s.o.FS.RemoveAll(name); err != nil {
+				failed = err
+				continue
+			}
+			s.o.Logger.Info("erased leftover records of a deleted topic", "file", name)
 		}
 	}
-	if err == nil {
+	s.unerased.Store(&failed)
+	if err = errors.Join(err, failed); err == nil {
 		return
 	}
 	if _, ok := s.asideWarnings.Allow(struct{}{}, s.o.Clock.Now()); ok {
-		s.o.Logger.Warn("cannot erase the records of deleted topics that were set aside; retrying", "error", err)
+		s.o.Logger.Warn("cannot erase leftover records of deleted topics; retrying", "error", err)
 	}
+}
+
+// Unerased returns why files of a deleted topic are still there, as of the last attempt; or nil.
+func (s *Store) Unerased() error {
+	if err := s.unerased.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // tombstones has the position of the last tombstone of each key, by the key's hash.

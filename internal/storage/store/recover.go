@@ -181,7 +181,8 @@ func (s *Store) removeUnknown(c *checkpoint) error {
 // same ID recognizes old files by their generation, so an error can wait for the next start.
 func (s *Store) removeLeftover(id kafka.TopicPartition) {
 	if err := s.o.FS.RemoveAll(s.partitionDir(id)); err != nil {
-		s.o.Logger.Error("cannot remove the directory of a deleted partition; remove it yourself",
+		s.leftovers.Store(true)
+		s.o.Logger.Error("cannot remove the directory of a deleted partition",
 			"directory", s.partitionDir(id), "error", err)
 	}
 }

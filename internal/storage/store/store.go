@@ -71,6 +71,8 @@ type Store struct {
 		creatingFrom wal.LSN
 		kept         []Kept // as keptLoop has last listed them
 	}
+	leftovers     atomic.Bool           // the directory of a deleted partition could not be removed
+	unerased      atomic.Pointer[error] // see Unerased
 	asideWarnings clock.LogLimit[struct{}]
 	keptAdded     chan struct{} // wakes keptLoop
 
@@ -214,7 +216,11 @@ func (s *Store) DeletePartition(ctx context.Context, id kafka.TopicPartition) er
 	s.mu.unlogged.release(p.unlogged)
 	s.mu.Unlock()
 	p.reviewBypass()
-	return p.removeFiles()
+	err = p.removeFiles()
+	if err != nil {
+		s.leftovers.Store(true)
+	}
+	return err
 }
 
 func (s *Store) partitionDir(id kafka.TopicPartition) string {

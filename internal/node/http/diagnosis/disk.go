@@ -80,6 +80,9 @@ func (a *API) checkDisk(b *health.Builder, vitals health.Vitals) (total, free in
 	if !errors.Is(err, errDiskSilent) {
 		a.checkKept(b)
 	}
+	if err := a.Store.Unerased(); err != nil {
+		b.Add(health.Finding{Kind: &health.Unerased, Why: err.Error()})
+	}
 	if n := stats.Cleaner.Uncleanable; n > 0 {
 		b.Add(health.Finding{Kind: &health.Uncleanable, Why: fmt.Sprintf("partitions that are damaged, or whose last compaction failed: %d", n)})
 	}

@@ -184,12 +184,14 @@ var (
 	// A replica has corrupt records.
 	Damaged = Kind{"damage", warning, "{partitions} on node {node} {is} damaged",
 		"The node repairs them from other replicas. Follow the repair, and check the disk.", "chronik audit"}
-	// A node cannot open or read the files of a replica, for example for lack of permission;
-	// critical without another replica.
+	// A node cannot open or read the files of a replica, or remove those of a deleted topic, for
+	// example for lack of permission; critical without another replica.
 	Unreadable = Kind{"files_unreadable", warning, "Node {node} cannot read the files of {partitions}",
 		"Give the node's user read and write access to the files, or check the disk. The replicas then recover by themselves.", "chronik audit"}
 	UnreadableAlone = Kind{Unreadable.name, critical, "Node {node} cannot read the files of {partitions} with no other replica",
 		Unreadable.next, "chronik audit"}
+	Unerased = Kind{Unreadable.name, warning, "Node {node} cannot remove the files of a deleted topic",
+		"Correct their permissions, or remove them.", ""}
 	// Replicas have different records at the same offsets.
 	Differs = Kind{"replicas_differ", warning, "{partitions} led by node {node} had replicas with different records",
 		"The wrong copy is repaired if most replicas agree. Compare the replicas again.", "chronik audit"}

@@ -208,6 +208,7 @@ type Inspection struct {
 	Committed      metadata.Offset
 	CommittedImage *metadata.Image // the image at Committed
 	SnapshotOffset metadata.Offset
+	Member         uint64 // this node's Raft ID according to the mark; 0 without one
 	Term           uint64 // the newest Raft term
 	LastTerm       uint64 // the term of the last entry
 	Quorums        Quorums
@@ -240,6 +241,7 @@ func Inspect(fsys vfs.FS, dir string) (*Inspection, error) {
 		return nil, err
 	}
 	in := r.inspection()
+	in.Member = m.member
 	in.Term = max(in.Term, m.term)
 	in.Loss = r.loss(dir, m)
 	in.Abstains = in.Loss != nil || !m.exists() && r.image.Has(compat.MetadataMarks)

@@ -15,6 +15,8 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/kafka/listener"
 	"chronik/internal/storage/store"
@@ -32,6 +34,20 @@ const (
 
 func (b *Broker) metadataDir() string { return path.Join(b.cfg.DataDir, metadataDirName) }
 func (b *Broker) pidFile() string     { return path.Join(b.cfg.DataDir, pidName) }
+
+// recallIdentity is store.Options.Recall. The metadata may have this node's ID with an earlier
+// disk, so their mark must name the same directory.
+func (b *Broker) recallIdentity() *store.Identity {
+	known, err := controller.Inspect(b.deps.FS, b.metadataDir())
+	if err != nil {
+		return nil
+	}
+	self := known.Image.Broker(b.id)
+	if self == nil || transport.RaftID(self.Directory) != known.Member {
+		return nil
+	}
+	return &store.Identity{Directory: self.Directory, NodeID: b.cfg.NodeID, ClusterID: string(known.Image.Lineage())}
+}
 
 // checkMounted returns an error if the data directory would be created below the mount point of a
 // disk that is not mounted: the node would start without its data.

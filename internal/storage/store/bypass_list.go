@@ -65,18 +65,11 @@ func decodeBypass(b []byte) (generations, error) {
 
 // readBypass returns no entries if the file does not exist.
 func readBypass(fsys vfs.FS, dir string) (generations, error) {
-	b, err := vfs.ReadFile(fsys, path.Join(dir, bypassName))
+	g, err := readSmall(fsys, dir, bypassName, decodeBypass)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	if err != nil {
-		return nil, err
-	}
-	g, err := decodeBypass(b)
-	if err != nil {
-		return nil, unusable(path.Join(dir, bypassName), err)
-	}
-	return g, nil
+	return g, err
 }
 
 // bypassList is the state behind the file.

@@ -3,9 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
-	"math"
 	"path"
 	"slices"
 
@@ -129,21 +126,10 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	return c, nil
 }
 
+func (c *checkpoint) write(fsys vfs.FS, dir string) error {
+	return vfs.ReplaceFile(fsys, path.Join(dir, checkpointName), c.encode())
+}
+
 func readCheckpoint(fsys vfs.FS, dir string) (*checkpoint, error) {
-	name := path.Join(dir, checkpointName)
-	file, err := fsys.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	// Held records may exceed the limit of vfs.ReadFile.
-	b, err := io.ReadAll(io.NewSectionReader(file, 0, math.MaxInt64))
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", name, err)
-	}
-	c, err := decodeCheckpoint(b)
-	if err != nil {
-		return nil, unusable(name, err)
-	}
-	return c, nil
+	return readSmall(fsys, dir, checkpointName, decodeCheckpoint)
 }

@@ -1,8 +1,6 @@
 package store
 
 import (
-	"path"
-
 	"chronik/internal/base/vfs"
 	"chronik/internal/storage/wal"
 )
@@ -33,7 +31,7 @@ func (s *Store) revokeClean(wal.LSN) error {
 	c, err := readCheckpoint(s.o.FS, s.o.Dir)
 	if err == nil && c.clean {
 		c.clean = false
-		err = vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, checkpointName), c.encode())
+		err = c.write(s.o.FS, s.o.Dir)
 	}
 	if vfs.Temporary(err) { // the WAL must go on, because deletions that free space need it
 		s.retrySync()
@@ -47,5 +45,5 @@ func (s *Store) saveCheckpoint(c *checkpoint) error {
 	s.checkpointFile.Take()
 	defer s.checkpointFile.Free()
 	c.clean = c.clean && !s.logged
-	return vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, checkpointName), c.encode())
+	return c.write(s.o.FS, s.o.Dir)
 }

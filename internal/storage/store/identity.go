@@ -78,16 +78,7 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 }
 
 func readIdentity(fsys vfs.FS, dir string) (Identity, error) {
-	name := path.Join(dir, IdentityName)
-	b, err := vfs.ReadFile(fsys, name)
-	if err != nil {
-		return Identity{}, err
-	}
-	id, err := decodeIdentity(b)
-	if err != nil {
-		return id, unusable(name, err)
-	}
-	return id, nil
+	return readSmall(fsys, dir, IdentityName, decodeIdentity)
 }
 
 func writeIdentity(fsys vfs.FS, dir string, id Identity) error {
@@ -100,6 +91,9 @@ func (s *Store) openIdentity() (Identity, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return s.createIdentity()
 	}
+	if errors.Is(err, errDamaged) && s.o.Recall != nil {
+		id, err = s.restoreIdentity(err)
+	}
 	if err == nil && s.o.Unused != nil && s.hasNoPartitions() && s.o.Unused(id) {
 		id = Identity{Directory: kafka.NewUUID(), NodeID: s.o.NodeID, wal: id.wal}
 		return id, writeIdentity(s.o.FS, s.o.Dir, id)
@@ -108,6 +102,26 @@ func (s *Store) openIdentity() (Identity, error) {
 		err = fmt.Errorf("%s belongs to node.id %d, but this node has node.id %d: %w", s.o.Dir, id.NodeID, s.o.NodeID, ErrOtherNode)
 	}
 	return id, err
+}
+
+// restoreIdentity writes a damaged identity again. It returns cause unless other files prove all
+// its parts.
+func (s *Store) restoreIdentity(cause error) (Identity, error) {
+	id := s.o.Recall()
+	if id == nil {
+		return Identity{}, cause
+	}
+	l := s.layout
+	if absent(l.fs, path.Join(l.data, markName), nil) == nil { // the WAL is outside
+		owner, _ := l.owner(l.wanted)
+		m, _ := l.mark(l.wanted) // an unfinished copy has none
+		if owner == nil || owner.directory != id.Directory || m.stamp == 0 {
+			return *id, cause
+		}
+		id.wal = walPlace{id: owner.id, dir: l.wanted}
+	}
+	s.o.Logger.Warn("restoring the damaged file node; check the disk")
+	return *id, writeIdentity(l.fs, l.data, *id)
 }
 
 // hasNoPartitions reports whether the checkpoint and the directories are known to have no

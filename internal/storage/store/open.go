@@ -310,7 +310,7 @@ func (s *Store) shutdown() error {
 		return err
 	}
 	c.from = s.wal.Next()
-	if err := vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, checkpointName), c.encode()); err != nil {
+	if err := c.write(s.o.FS, s.o.Dir); err != nil {
 		return err
 	}
 	if err := s.writeBypass(s.bypass.inherited()); err != nil || !s.separate {
@@ -351,9 +351,7 @@ var _ wal.Reference = (*log.SegmentFile)(nil)
 
 // missing returns an error that names a missing file and the proof that it existed.
 func missing(name, proof string) error {
-	return fmt.Errorf("%s is missing, but %s exists: "+
-		"in a cluster, start this node on an empty data directory, and the other nodes replicate everything to it; "+
-		"a single node needs its whole data directory from a backup", name, proof)
+	return fmt.Errorf("%s is missing, but %s exists. %s", name, proof, withoutFile(fromBackup))
 }
 
 // anyOf returns the first of the named files and directories that exists in dir; directories count
@@ -407,7 +405,7 @@ func (s *Store) openCheckpoint() (*checkpoint, error) {
 		return nil, missing(name, found)
 	}
 	c = &checkpoint{from: 1}
-	return c, vfs.ReplaceFile(s.o.FS, path.Join(s.o.Dir, checkpointName), c.encode())
+	return c, c.write(s.o.FS, s.o.Dir)
 }
 
 // checkWAL rejects an empty WAL if partitions have files: a leader logs its epoch before the first

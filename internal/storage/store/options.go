@@ -22,6 +22,9 @@ type Options struct {
 	// returns true, the directory gets a new identity, with NodeID and without a cluster. It may be
 	// nil.
 	Unused func(Identity) bool
+	// Recall returns the identity of a directory whose file "node" is damaged, if other files prove
+	// it, and otherwise nil. It may be nil.
+	Recall func() *Identity
 	// WALFS is used for the WAL in Config.WALDir, so that its disk can be timed separately. It has
 	// the same files as FS, which is the default.
 	WALFS vfs.FS

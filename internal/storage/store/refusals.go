@@ -1,25 +1,61 @@
 package store
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"math"
+	"path"
 	"strings"
+
+	"chronik/internal/base/vfs"
 )
 
 // refillAdvice is the next step for a member of a cluster that cannot start with its files.
 const refillAdvice = "move the data directory aside, and the WAL directory if wal.dir is set, and start the node again: " +
 	"it copies every partition that has another replica"
 
-// unusable returns the error for a small file that was read, but does not decode.
-func unusable(name string, err error) error {
-	if strings.Contains(err.Error(), "format version") { // its checksum is right
-		return fmt.Errorf("%s: %w; start the release that last ran on this directory", name, err)
+// errDamaged marks a small file whose content is lost.
+var errDamaged = errors.New("the file is damaged, or unreadable until its disk is mounted again")
+
+// readSmall reads and decodes a file in the data directory. If the file is damaged, the error names
+// the next step.
+func readSmall[T any](fsys vfs.FS, dir, base string, decode func([]byte) (T, error)) (v T, err error) {
+	name := path.Join(dir, base)
+	file, err := fsys.Open(name)
+	if err != nil {
+		return v, err
 	}
-	return fmt.Errorf("%s: %w. The file is damaged. In a cluster, %s. A single node needs its whole data directory from a backup",
-		name, err, refillAdvice)
+	defer file.Close()
+	// Held records may exceed the limit of vfs.ReadFile.
+	b, err := io.ReadAll(io.NewSectionReader(file, 0, math.MaxInt64))
+	if err == nil {
+		v, err = decode(b)
+	} else if !vfs.Unreadable(err) {
+		return v, err
+	}
+	if err == nil {
+		return v, nil
+	}
+	if strings.Contains(err.Error(), "format version") { // its checksum is right
+		return v, fmt.Errorf("%s: %w; start the release that last ran on this directory", name, err)
+	}
+	remedy := fromBackup
+	if base == checkpointName {
+		remedy = "`chronik log reset-wal " + dir + "`"
+	}
+	return v, fmt.Errorf("%s: %w: %w. %s", name, err, errDamaged, withoutFile(remedy))
+}
+
+const fromBackup = "its whole data directory from a backup"
+
+// withoutFile returns the next steps after the loss of a file that a start needs.
+func withoutFile(alone string) string {
+	return "In a cluster, " + refillAdvice + ". A single node needs " + alone
 }
 
 // ifLost is the last sentence of errors about an unusable WAL directory.
 func (l layout) ifLost() string {
-	return fmt.Sprintf("If the WAL is lost for good: on a single node, or after a clean stop with wal.dir, move the WAL's files aside "+
-		"and run `chronik log reset-wal %s`; otherwise %s", l.data, refillAdvice)
+	return fmt.Sprintf("If the WAL is lost for good: on a single node, or after a clean stop with wal.dir, "+
+		"run `chronik log reset-wal %s`; otherwise %s", l.data, refillAdvice)
 }

@@ -18,11 +18,10 @@ func newResetWAL() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reset-wal DIR",
 		Short: "Let a node start after the loss of its WAL disk",
-		Long: `Reset-wal gives a data directory an empty write-ahead log (WAL), after its WAL
-was lost or deleted. If the node uses wal.dir and had stopped cleanly, no record
-is lost. Otherwise a single node needs --accept-loss, and keeps the records that
-had reached its segments; a member of a cluster must start with empty
-directories instead, and copies its records from the other nodes.`,
+		Long: `Reset-wal replaces a lost or damaged write-ahead log (WAL) or checkpoint.
+After a clean stop with wal.dir, a lost WAL costs no record. Otherwise a single
+node needs --accept-loss, and keeps each partition up to its first lost record;
+a member of a cluster must start with empty directories instead.`,
 		Example: "  chronik log reset-wal ./chronik-data",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

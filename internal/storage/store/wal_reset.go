@@ -1,10 +1,12 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path"
 
 	"chronik/internal/base/kafka"
@@ -16,11 +18,11 @@ import (
 // ErrWALNeeded is returned by ResetWAL if records may be lost, and that was not accepted.
 var ErrWALNeeded = errors.New("the node is not known to have stopped cleanly, so its WAL may have had acknowledged records that its segments lack")
 
-// ResetWAL gives a stopped node whose WAL directory is lost an empty WAL in its data directory. It
-// reports whether the node had stopped cleanly, in which case nothing is lost. Otherwise it needs
-// acceptLoss, and each log ends at the last valid batch in its files. That is safe only on a single
-// node: a cluster would still count these replicas as complete. An interrupted call can be
-// repeated; without wal.dir, after removing the WAL file that it may have left.
+// ResetWAL gives a stopped node whose WAL or checkpoint is lost or damaged an empty WAL in its data
+// directory. It reports whether the node had stopped cleanly, in which case nothing is lost.
+// Otherwise it needs acceptLoss, and each log ends at the last batch that its files and the intact
+// records of the WAL reach without a gap. That is safe only on a single node: a cluster would still
+// count these replicas as complete. An interrupted call can be repeated.
 func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (clean bool, err error) {
 	lock, err := fsys.Lock(path.Join(dir, lockName))
 	if err != nil {
@@ -35,11 +37,15 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (cl
 	if err != nil {
 		return false, err
 	}
-	if err := l.checkLost(id); err != nil {
-		return false, err
-	}
 	separate := id.wal.dir != "" // otherwise only the WAL itself could prove a clean stop
 	c, err := readCheckpoint(fsys, dir)
+	broken := errors.Is(err, errDamaged)
+	if broken {
+		c = &checkpoint{from: 1}
+	} else if err != nil {
+		return false, err
+	}
+	records, err := l.remains(id, c.from, broken)
 	if err != nil {
 		return false, err
 	}
@@ -51,11 +57,17 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (cl
 	if !clean && !acceptLoss {
 		return false, ErrWALNeeded
 	}
-	if err := wal.Remove(fsys, l.inside); err != nil { // an unfinished move may have left files
+	if !clean {
+		if err := l.salvageAll(ctx, c, records); err != nil {
+			return false, err
+		}
+	}
+	// Even with wal.dir, an unfinished move may have left files.
+	if err := wal.Remove(fsys, l.inside); err != nil {
 		return false, err
 	}
 	if !clean {
-		if err := l.rebuildCheckpoint(ctx, c, max(c.from, m.end)+1); err != nil {
+		if err := l.beginAt(ctx, c, max(c.from, m.end)+1); err != nil {
 			return false, err
 		}
 	}
@@ -66,37 +78,26 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (cl
 	return clean, writeIdentity(fsys, dir, id)
 }
 
-// checkLost returns an error unless the node's WAL is gone.
-func (l layout) checkLost(id Identity) error {
-	const remains = "%s still has a WAL of this node, or a part of it: if the node refuses to start with it, move all its files away first"
-	if id.wal.dir != "" {
-		if found, err := l.find(id); err == nil {
-			return fmt.Errorf(remains, found)
-		}
-		return nil
+// remains returns the intact records that the node's WAL still has. It refuses a WAL that a start
+// can use, unless the checkpoint is broken.
+func (l layout) remains(id Identity, from wal.LSN, broken bool) ([]wal.Record, error) {
+	dir, lost := l.find(id)
+	if lost != nil {
+		return nil, nil
 	}
-	names, err := wal.Names(l.fs, l.inside)
-	if len(names) > 0 {
-		return fmt.Errorf(remains, l.inside)
+	in, err := wal.Inspect(l.fs, dir, from, nil)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil
+	case broken, in.Lost, in.Next == 1, errors.As(err, new(*wal.CorruptionError)):
+		return wal.Salvage(l.fs, dir, from)
 	}
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
+	return nil, cmp.Or(err, fmt.Errorf("%s still has a WAL of this node: "+
+		"if the node refuses to start with it, move all its files away first", dir))
 }
 
-// rebuildCheckpoint writes a checkpoint from the partitions' files, and a WAL that begins at from.
-func (l layout) rebuildCheckpoint(ctx context.Context, c *checkpoint, from wal.LSN) error {
-	if err := l.addNewPartitions(c); err != nil {
-		return err
-	}
-	files := log.NewFiles(l.fs, 64, nil)
-	defer files.Close()
-	for i := range c.partitions {
-		if err := errors.Join(ctx.Err(), l.salvage(files, &c.partitions[i])); err != nil {
-			return err
-		}
-	}
+// beginAt writes a WAL that begins at from, and a checkpoint with the partitions of c.
+func (l layout) beginAt(ctx context.Context, c *checkpoint, from wal.LSN) error {
 	w, err := wal.Open(wal.Options{FS: l.fs, Dir: l.inside, Clean: from})
 	if err != nil {
 		return err
@@ -107,30 +108,51 @@ func (l layout) rebuildCheckpoint(ctx context.Context, c *checkpoint, from wal.L
 		return err
 	}
 	rebuilt := checkpoint{from: from, partitions: c.partitions, held: c.held}
-	return vfs.ReplaceFile(l.fs, path.Join(l.data, checkpointName), rebuilt.encode())
+	return rebuilt.write(l.fs, l.data)
 }
 
-// addNewPartitions adds the partitions that were created after a checkpoint.
-func (l layout) addNewPartitions(c *checkpoint) error {
-	known := map[string]bool{}
-	for _, e := range c.partitions {
-		known[e.id.String()] = true
-	}
-	names, err := l.fs.ReadDir(path.Join(l.data, partitionsDir))
-	for _, name := range names {
-		var id kafka.TopicPartition
-		var topic []byte
-		_, _ = fmt.Sscanf(name, "%x-%d", &topic, &id.Partition) // other names fail the comparison below
-		copy(id.Topic[:], topic)
-		if id.String() == name && !known[name] {
-			c.partitions = append(c.partitions, checkpointEntry{id, newState(c.from)})
+// salvageAll salvages the partitions of a checkpoint, and adds those that were created after it.
+func (l layout) salvageAll(ctx context.Context, c *checkpoint, records []wal.Record) error {
+	logged := map[kafka.TopicPartition][]wal.Record{}
+	for _, rec := range records {
+		switch op, _, err := decodeOperation(rec); {
+		case err != nil:
+			return err
+		case op.kind == opAppend && !rec.ByReference:
+			logged[op.id] = append(logged[op.id], rec)
+		case op.kind == opTruncate, op.kind == opReset, op.kind == opDelete:
+			delete(logged, op.id)
 		}
 	}
-	return err
+	names, err := l.fs.ReadDir(path.Join(l.data, partitionsDir))
+	if err != nil {
+		return err
+	}
+	unknown := maps.Clone(logged)
+	for _, name := range names {
+		if id, ok := parsePartitionDir(name); ok {
+			unknown[id] = nil
+		}
+	}
+	for _, e := range c.partitions {
+		delete(unknown, e.id)
+	}
+	for id := range unknown {
+		c.partitions = append(c.partitions, checkpointEntry{id, newState(c.from)})
+	}
+	files := log.NewFiles(l.fs, 64, nil)
+	defer files.Close()
+	for i, e := range c.partitions {
+		if err := errors.Join(ctx.Err(), l.salvage(files, &c.partitions[i], logged[e.id])); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// salvage extends a partition's synced state to the last valid batch in its files.
-func (l layout) salvage(files *log.Files, e *checkpointEntry) error {
+// salvage extends a partition's synced state to the last valid batch in its files, and then by the
+// logged appends that continue them.
+func (l layout) salvage(files *log.Files, e *checkpointEntry, logged []wal.Record) error {
 	dir := path.Join(l.data, partitionsDir, e.id.String())
 	found, err := log.Open(log.Options{FS: l.fs, Dir: dir, Partition: e.id, Files: files, Unclean: true})
 	if err != nil {
@@ -139,6 +161,13 @@ func (l layout) salvage(files *log.Files, e *checkpointEntry) error {
 	defer found.Close()
 	if found.LogEnd() < e.synced.EndOffset {
 		return nil // if synced records are missing, the start reports them as damage
+	}
+	for _, rec := range logged {
+		op, batches, _ := decodeOperation(rec) // it was decoded before
+		_, err := found.Replay(batches, op.segment, op.position)
+		if err != nil && !errors.Is(err, log.ErrNotAtEnd) { // the files have it, or it follows a gap
+			return err
+		}
 	}
 	if err := found.FinishRecovery(); err != nil {
 		return err

@@ -191,12 +191,11 @@ func (s *scan) read(from LSN, fn func(Record) error) error {
 
 // readFile reads the groups of a file, which the files in later follow.
 func (s *scan) readFile(f *scannedFile, from LSN, fn func(Record) error, later []scannedFile) error {
-	in, err := s.fs.Open(f.path)
+	r, err := s.open(f)
 	if err != nil {
-		return fmt.Errorf("open write-ahead log: %w", err)
+		return err
 	}
-	defer in.Close()
-	r := groupReader{f: in, name: f.path, size: f.size}
+	defer r.f.Close()
 	f.end = headerBlock
 	for {
 		g, records, next, err := r.group(f.end)
@@ -237,7 +236,7 @@ func (s *scan) readFile(f *scannedFile, from LSN, fn func(Record) error, later [
 // from. Any other group may have operations on any partition, so nothing can be recovered without
 // it.
 func (s *scan) skipUnreadable(r *groupReader, f *scannedFile, from LSN, cause error) error {
-	at, g, err := r.findReadable(f.end, func(g groupHead) bool { return g.salt == f.salt && g.first >= s.end })
+	at, g, err := r.findReadable(f.end, s.continues(f))
 	if err != nil {
 		return err
 	}
@@ -249,6 +248,11 @@ func (s *scan) skipUnreadable(r *groupReader, f *scannedFile, from LSN, cause er
 	return nil
 }
 
+// continues accepts the groups of a file's current use that were not read yet.
+func (s *scan) continues(f *scannedFile) groupFilter {
+	return func(g groupHead, _ []byte) bool { return g.salt == f.salt && g.first >= s.end }
+}
+
 // checkTail tells a write that a crash has torn from corruption. A group gets its header only after
 // the previous one is synced, so a crash can break only the last group. If the group with records
 // 41 to 45 is broken and nothing follows, they were never acknowledged, and the log ends at 40. If
@@ -257,7 +261,7 @@ func (s *scan) skipUnreadable(r *groupReader, f *scannedFile, from LSN, cause er
 //
 // Likewise, a damaged header is corruption if its file has a group that continues the log.
 func (s *scan) checkTail(r groupReader, f *scannedFile) error {
-	at, g, err := r.findReadable(f.end, func(g groupHead) bool { return g.salt == f.salt && g.first >= s.end })
+	at, g, err := r.findReadable(f.end, s.continues(f))
 	if err != nil {
 		return err
 	}
@@ -275,13 +279,12 @@ func (s *scan) checkDamagedHeaders() error {
 		if d.state != headerDamaged {
 			continue
 		}
-		in, err := s.fs.Open(d.path)
+		r, err := s.open(d)
 		if err != nil {
-			return fmt.Errorf("open write-ahead log: %w", err)
+			return err
 		}
-		r := groupReader{f: in, name: d.path, size: d.size}
-		at, g, err := r.find(headerBlock, func(g groupHead) bool { return g.first >= s.end })
-		_ = in.Close()
+		at, g, err := r.find(headerBlock, func(g groupHead, _ []byte) bool { return g.first >= s.end })
+		_ = r.f.Close()
 		if err != nil {
 			return err
 		}
@@ -303,6 +306,11 @@ type groupReader struct {
 }
 
 const windowBytes = 1 << 20
+
+func (s *scan) open(f *scannedFile) (groupReader, error) {
+	in, err := s.fs.Open(f.path)
+	return groupReader{f: in, name: f.path, size: f.size}, err
+}
 
 // bytes returns n bytes from a position; nil if the file ends before.
 func (r *groupReader) bytes(at, n int64) ([]byte, error) {
@@ -351,10 +359,12 @@ func (r *groupReader) group(at int64) (g groupHead, records []byte, next int64, 
 	return g, b[groupHeader:], at + align(groupHeader+int64(g.length)), nil
 }
 
+type groupFilter func(g groupHead, records []byte) bool
+
 // find returns the position of the first complete group that want accepts, searching from a given
 // position; 0 if there is none. It reads each byte only once, because a reused file may have a
 // hundred thousand old groups.
-func (r *groupReader) find(at int64, want func(groupHead) bool) (int64, groupHead, error) {
+func (r *groupReader) find(at int64, want groupFilter) (int64, groupHead, error) {
 	for at = align(at); at+groupHeader <= r.size; {
 		if _, err := r.bytes(at, groupHeader); err != nil {
 			return 0, groupHead{}, err
@@ -368,14 +378,14 @@ func (r *groupReader) find(at int64, want func(groupHead) bool) (int64, groupHea
 		if i+4 > len(b) {
 			continue
 		}
-		g, _, next, err := r.group(at)
+		g, records, next, err := r.group(at)
 		if err != nil {
 			return 0, groupHead{}, err
 		}
 		switch {
 		case next == 0:
 			at += groupAlign
-		case want(g):
+		case want(g, records):
 			return at, g, nil
 		default:
 			at = next // skip the whole group: a complete one cannot contain a newer group
@@ -385,7 +395,7 @@ func (r *groupReader) find(at int64, want func(groupHead) bool) (int64, groupHea
 }
 
 // findReadable is like find, but continues after the pages that the disk cannot read.
-func (r *groupReader) findReadable(at int64, want func(groupHead) bool) (int64, groupHead, error) {
+func (r *groupReader) findReadable(at int64, want groupFilter) (int64, groupHead, error) {
 	for {
 		found, g, err := r.find(at, want)
 		if !badSector(err) {
@@ -399,6 +409,7 @@ func (r *groupReader) findReadable(at int64, want func(groupHead) bool) (int64, 
 type Inspection struct {
 	Files []FileInfo // all files of the directory
 	Next  LSN        // LSN after the last record
+	Lost  bool       // the last records are gone; see Log.Lost
 	names int        // the highest number in a file name
 }
 
@@ -424,7 +435,7 @@ func Inspect(fsys vfs.FS, dir string, from LSN, fn func(Record) error) (Inspecti
 	if err = s.cut(from); err == nil {
 		err = s.read(from, fn)
 	}
-	in := Inspection{Next: s.end, names: s.names}
+	in := Inspection{Next: s.end, Lost: s.confirmed > s.end, names: s.names}
 	read := map[string]scannedFile{}
 	for _, f := range s.run {
 		read[f.path] = f

@@ -370,3 +370,19 @@ func TestAddedReplicaAdoptsTheStartBeforeItJoins(t *testing.T) {
 		}
 	})
 }
+
+// Broker 1 records its deletion only when it leads again, after broker 2 has deleted more.
+func TestLateRecordLowersNoDeletion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDeleting(t, compat.DeletionCauses.Level)
+		c.delete(6)
+		c.settle()
+		p := c.node(1).p
+		p.mu.meta.Deleted = kafka.EpochOffset{Epoch: p.mu.leaderEpoch - 1, Offset: 6}
+		late := kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: 3}
+		p.mu.unrecorded = &unrecorded{late, metadata.Deletions{{End: 3}}}
+		if got := p.nextRecord().Below; got != (kafka.EpochOffset{Epoch: p.mu.leaderEpoch, Offset: 6}) {
+			t.Errorf("the record becomes %+v", got)
+		}
+	})
+}

@@ -150,3 +150,27 @@ func TestDiscardAgainAfterAnError(t *testing.T) {
 		}
 	})
 }
+
+// guessingDisk has published an end that its files may exceed.
+type guessingDisk struct {
+	*memDisk
+	unknown error
+}
+
+func (d *guessingDisk) EndUnknown() error { return d.unknown }
+
+// A mirror starts no epoch in its log, but its followers would still truncate to its end.
+func TestMirrorDoesNotLeadFromAGuessedEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &guessingDisk{newMemDisk(), errors.New("only the files tell")}
+		p := newPartition(testID, "orders", d, config.Default().Topic, testNode(1))
+		p.setSource(testSource{})
+		if err := p.apply(t.Context(), leading(5, 0, 1)); !errors.Is(err, d.unknown) || p.mu.role.leads() {
+			t.Errorf("leads %v, %v", p.mu.role.leads(), err)
+		}
+		d.unknown = nil
+		if apply(t, p, leading(5, 0, 1)); !p.mu.role.leads() {
+			t.Error("it does not lead although its end is known")
+		}
+	})
+}

@@ -139,3 +139,19 @@ func TestRewriteRoomIsWhatARewriteGets(t *testing.T) {
 		}
 	}
 }
+
+// Promised space is missing once, although the thresholds are multiples of the least free space.
+func TestPromisedSpace(t *testing.T) {
+	fs, d := newDisk(t, new(int64(least)))
+	fs.SetCapacity(8 * least)
+	for promised, short := range map[int64]bool{0: false, 4 * least: false, 4*least + 1: true} {
+		d := New(d.o)
+		d.o.Promised = func() int64 { return promised }
+		if _, err := d.Check(); err != nil || d.Short() != short {
+			t.Errorf("with %d bytes promised: short %v, %v", promised, d.Short(), err)
+		}
+		if room := 7*least - promised; d.Ask(Producers, room) != nil || d.Ask(Producers, room+1) == nil {
+			t.Errorf("with %d bytes promised, producers have %d, want %d", promised, d.Room(Producers), room)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path"
@@ -241,5 +242,96 @@ func TestFailedSyncOfHeldPartitionEndsNothing(t *testing.T) {
 		s = openStore(t, mem, nil)
 		defer s.Close()
 		sameContent(t, s, [][]string{{"a"}})
+	})
+}
+
+// carrying returns a store whose checkpoint has the only copy of the records of partition 1.
+func carrying(t *testing.T, erased func(kafka.TopicID) bool) (s *Store, mem *vfstest.Mem, allow func()) {
+	mem = vfstest.NewMem(0)
+	s = openStore(t, mem, nil)
+	p := create(t, s, 1)
+	produce(t, p, 0, 10, "synced")
+	waitDurable(t, p)
+	must(t, s.Checkpoint())
+	produce(t, p, 0, 10, "carried")
+	waitDurable(t, p)
+	mem = mem.PowerLoss(nil)
+	_ = s.Close()
+	faulty, allow := deny(mem, 1)
+	s = openStore(t, faulty, func(o *testOptions) { o.Erased = erased })
+	s.FollowLevel(func() compat.Level { return compat.HeldRecords.Level })
+	must(t, s.Checkpoint())
+	if s.carried.Load() == 0 {
+		t.Fatal("the checkpoint carries nothing")
+	}
+	return s, mem, allow
+}
+
+func TestResetWALKeepsCarriedRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, mem, _ := carrying(t, nil)
+		mem = mem.PowerLoss(nil)
+		_ = s.Close()
+		must(t, mem.RemoveAll(path.Join("data", walDir)))
+		_, err := ResetWAL(background, mem, "data", true)
+		must(t, err)
+		s = openStore(t, mem.PowerLoss(nil), nil)
+		defer s.Close()
+		if got := fmt.Sprint(content(t, s.Partition(id(1)))); got != "[synced carried]" {
+			t.Errorf("records: %s", got)
+		}
+	})
+}
+
+// The carried records of a purged partition go at once, and its files as soon as they can. Until
+// then the store says so, also after a restart.
+func TestPurgeOfHeldPartition(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			erased := func(kafka.TopicID) bool { return true }
+			s, mem, allow := carrying(t, erased)
+			defer func() { _ = s.Close() }()
+			if s.DeletePartition(background, id(1)) == nil {
+				t.Error("the deletion has succeeded")
+			}
+			if restart {
+				must(t, s.Close())
+				var faulty vfs.FS
+				faulty, allow = deny(mem, 1)
+				s = openStore(t, faulty, func(o *testOptions) { o.Erased = erased })
+			}
+			want := func(value string, files int, failure error) {
+				t.Helper()
+				time.Sleep(time.Minute)
+				all, err := vfstest.ReadFiles(mem, "data")
+				must(t, err)
+				if found := all.Holding(value); len(found) != files || !errors.Is(s.Unerased(), failure) {
+					t.Errorf("restart %v: %q is in %v: %v", restart, value, found, s.Unerased())
+				}
+			}
+			want("carried", 0, syscall.EACCES)
+			allow()
+			want("synced", 0, nil)
+		})
+	}
+}
+
+// Only the deletion of its topic removes a leftover: the replica may move back.
+func TestLeftoverOfLiveTopicIsNoProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, allow := carrying(t, func(kafka.TopicID) bool { return false })
+		defer s.Close()
+		_ = s.DeletePartition(background, id(1)) // its files stay
+		time.Sleep(time.Minute)
+		must(t, s.Unerased())
+		allow()
+		p := create(t, s, 1)
+		produce(t, p, 0, 10, "back")
+		waitDurable(t, p)
+		must(t, s.Checkpoint())
+		time.Sleep(time.Minute)
+		if got := fmt.Sprint(content(t, p)); got != "[back]" || !p.hasSegmentBytes() {
+			t.Errorf("records: %s", got)
+		}
 	})
 }

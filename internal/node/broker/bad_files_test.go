@@ -141,7 +141,7 @@ func denied(disk vfs.FS, id kafka.TopicPartition) (faulty *vfstest.Fault, allow 
 	return faulty, faulty.Add(vfstest.Rule{Path: id.String(), Err: syscall.EACCES})
 }
 
-// Only its files tell where a replica ends, so the election waits for it as for a node that is down.
+// Only its files tell where a replica ends, so the election waits for it as if it were down.
 func TestGuessedEndIsNotReported(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		o := newOrders(t, "log.sync=background")

@@ -22,7 +22,7 @@ func TestResetAfterBadSector(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m, resets := newSectorImage(t, 1, end), 0
 			for _, sector := range m.usedSectors(t) {
-				if m.mayRefuse(t, sector) && path.Base(sector.Name) != IdentityName && m.reset(t, sector) {
+				if m.mayRefuse(t, sector) && path.Base(sector.Name) != IdentityName && m.followAdvice(t, sector) {
 					resets++
 				}
 			}
@@ -33,8 +33,8 @@ func TestResetAfterBadSector(t *testing.T) {
 	}
 }
 
-// reset follows the advice of a start, and reports whether that was refused.
-func (m *sectorImage) reset(t *testing.T, sector vfstest.Sector) bool {
+// followAdvice resets the WAL if the start is refused, and reports whether it was.
+func (m *sectorImage) followAdvice(t *testing.T, sector vfstest.Sector) bool {
 	disk := m.disk.Clone()
 	bad := vfstest.NewBadSector(disk, sector, vfstest.Unreadable)
 	s, err := sectorOptions(bad).open()

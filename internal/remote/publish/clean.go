@@ -212,8 +212,10 @@ func (r *Publisher) parseKey(key string) (format.PackObject, bool) {
 func (r *Publisher) noteBacklog(failed error) {
 	var oldest coverage.Backlog
 	if i := slices.IndexFunc(r.groups, func(g *group) bool { return !g.blank() }); i >= 0 {
-		// A node that was down gets the usual time to catch up.
-		oldest.Since = time.UnixMilli(max(r.groups[i].first, r.began.Add(-uploadAge).UnixMilli()))
+		// A node that was down gets the usual time to catch up. Its clock may have been corrected
+		// since its start, which is therefore derived from the elapsed time.
+		began := r.now().Add(r.began.Sub(r.now()))
+		oldest.Since = time.UnixMilli(max(r.groups[i].first, began.Add(-uploadAge).UnixMilli()))
 		oldest.Why = r.whyKept(r.groups[i].needs)
 	}
 	for _, prefix := range slices.Sorted(maps.Keys(r.orphans)) {

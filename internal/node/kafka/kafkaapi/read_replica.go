@@ -64,11 +64,12 @@ func (f *fetch) redirect(e *fetchEntry, id kafka.BrokerID) {
 
 // sendBack adds the leader as the preferred replica to a follower's NOT_LEADER_OR_FOLLOWER. Java
 // returns to the leader on that error. franz-go does so only for a new leader epoch, or after 30
-// minutes, but like librdkafka it reads the preferred replica before the error. A client with
-// another epoch needs new metadata instead.
+// minutes, and librdkafka 2.0, which sends no epoch, after 5. Both read the preferred replica
+// before the error. A client with another epoch needs new metadata instead.
 func (f *fetch) sendBack(e *fetchEntry) {
 	leader, epoch, _ := e.partition.Leader()
-	if f.req.rack != "" && leader != f.h.NodeID && epoch == e.currentLeaderEpoch {
+	agrees := e.currentLeaderEpoch == epoch || e.currentLeaderEpoch == kafka.NoLeaderEpoch
+	if f.req.rack != "" && leader != f.h.NodeID && agrees {
 		e.readReplica = leader
 	}
 }

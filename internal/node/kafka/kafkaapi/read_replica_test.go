@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 )
 
@@ -150,6 +151,35 @@ func TestFetchFromFollower(t *testing.T) {
 		fenced := fetchOf(topic, 0)
 		fenced.Topics[0].Partitions[0].CurrentLeaderEpoch = int32(epoch) + 5
 		c.wantCode("a newer epoch", c.fetchFrom(12, fenced, "").ErrorCode, kafka.ErrUnknownLeaderEpoch)
+	})
+}
+
+// A follower outside the ISR names the leader, unless the client needs new metadata anyway.
+func TestFollowerSendsConsumersBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		c.addBroker(2, "r2")
+		topic := c.assign("orders", []kafka.BrokerID{2, 1})
+		p := topic.Partitions.At(0)
+		shrink := metadata.UpdateISR{Partition: topic.TopicPartition(0), LeaderEpoch: p.LeaderEpoch,
+			Base: p.PartitionEpoch, ISR: []metadata.ISRMember{{Broker: 2, Epoch: c.Store.Image().Broker(2).Epoch}}}
+		if _, err := c.Store.UpdateISR(t.Context(), shrink); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.waitApplied(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for epoch, want := range map[kafka.LeaderEpoch]int32{
+			p.LeaderEpoch:       2,
+			kafka.NoLeaderEpoch: 2, // as from librdkafka 2.0
+			p.LeaderEpoch + 1:   -1,
+		} {
+			req := fetchOf(topic, 0)
+			req.Topics[0].Partitions[0].CurrentLeaderEpoch = int32(epoch)
+			if got := c.fetchFrom(11, req, "r1"); got.ErrorCode == 0 || got.PreferredReadReplica != want {
+				t.Errorf("epoch %d: %s, replica %d", epoch, codeName(got.ErrorCode), got.PreferredReadReplica)
+			}
+		}
 	})
 }
 

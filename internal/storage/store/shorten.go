@@ -254,9 +254,12 @@ func (p *Partition) harmlessRelief(room int64) (size int64, at kafka.Offset) {
 	case l == nil:
 		return 0, 0
 	case p.compacts() && c.MinCompactionLagMillis > reliefPatience.Milliseconds():
+		limits := p.cleanLimits()
+		if overdue, _ := l.ActiveOverdue(&limits); overdue { // a cleaner closes it when it next looks
+			size = l.ActiveSize()
+		}
 		old, _ := p.cleanable() // after an error, compaction frees nothing
-		// The active segment may be old too, and is closed only when a cleaner next looks.
-		return min(p.compactsForSpace(), old.DirtyBytes+old.Waiting+l.ActiveSize()), l.FirstDirty()
+		return min(p.compactsForSpace(), size+old.DirtyBytes+old.Waiting), l.FirstDirty()
 	case p.compacts():
 		return p.compactsForSpace(), l.FirstDirty()
 	}

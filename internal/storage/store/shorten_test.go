@@ -235,19 +235,21 @@ func TestEarlyDeletionComesAfterCompactionAndRetention(t *testing.T) {
 	}
 }
 
-// Records within min.compaction.lag.ms free nothing, however many they are.
+// Records within min.compaction.lag.ms free nothing, in closed segments or in the active one.
 func TestEarlyDeletionWaitsForNoYoungRecords(t *testing.T) {
-	onShortDisk(t, time.Minute, func(d shortDisk) {
-		plain := d.led(1, 100, nil)
-		p := d.led(2, 0, func(c *config.Topic) {
-			c.CleanupPolicy = config.CleanupPolicy{Compact: true}
-			c.MinCompactionLagMillis = (24 * time.Hour).Milliseconds()
-			c.SegmentBytes = 100_000
+	for _, segmentBytes := range []int32{100_000, 1 << 30} {
+		onShortDisk(t, time.Minute, func(d shortDisk) {
+			plain := d.led(1, 100, nil)
+			p := d.led(2, 0, func(c *config.Topic) {
+				c.CleanupPolicy = config.CleanupPolicy{Compact: true}
+				c.MinCompactionLagMillis = (24 * time.Hour).Milliseconds()
+				c.SegmentBytes = segmentBytes
+			})
+			fillLog(d.t, p, 50, func(int) string { return "key" })
+			d.leave(4*leastFree-300_000, reliefPatience/2)
+			d.wantStart(plain, 1, 40)
 		})
-		fillLog(d.t, p, 50, func(int) string { return "key" })
-		d.leave(4*leastFree-300_000, reliefPatience/2)
-		d.wantStart(plain, 1, 40)
-	})
+	}
 }
 
 func TestEarlyDeletionWaitsForTheBackup(t *testing.T) {

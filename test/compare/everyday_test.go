@@ -4,6 +4,7 @@ package compare
 
 import (
 	"flag"
+	"fmt"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -11,11 +12,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/test/node"
 )
 
 var (
 	roundTime = flag.Duration("round", 1500*time.Millisecond, "the duration of a round of an everyday workload")
 	warmUp    = flag.Duration("warm", 150*time.Second, "the most that Apache Kafka warms up, for all everyday workloads together")
+	earlier   = flag.String("earlier", "", "another binary of chronik, to measure in the same everyday rounds")
 )
 
 const (
@@ -63,18 +67,39 @@ func workloads(java *javaProducer) []workload {
 	}
 }
 
-// TestEveryday uses the same two brokers for all rows, so that Apache Kafka's code stays compiled.
+// build is one node of a binary of chronik, with its table and the row that is being measured.
+type build struct {
+	binary  string
+	product *product
+	table   *table
+	side    *side
+	round   round
+	results []result
+}
+
+func startBuild(t *testing.T, binary string) *build {
+	t.Setenv("CHRONIK_BIN", binary)
+	b := &build{binary: binary, product: startChronik(t, 1, noJoinDelay)}
+	b.table = newTable("CPU, µs each", time.Microsecond)
+	t.Cleanup(func() {
+		fmt.Printf("\n%s\n", binary)
+		b.table.print()
+	})
+	return b
+}
+
+// TestEveryday uses the same brokers for all rows, so that Apache Kafka's code stays compiled.
 func TestEveryday(t *testing.T) {
 	rows := selected(t, workloads(&javaProducer{t: t}), func(w workload) string { return w.name })
 	kafka := startKafka(t, 1, noJoinDelay)
-	chronik := startChronik(t, 1, noJoinDelay)
-	table := newTable("CPU, µs each", time.Microsecond)
-	defer table.print()
+	builds := []*build{startBuild(t, node.Binary(t))}
+	if *earlier != "" {
+		builds = append(builds, startBuild(t, *earlier))
+	}
 	warmUpLeft := *warmUp
 	for i, w := range rows {
 		t.Run(w.name, func(t *testing.T) {
 			theirs := newSide(t, kafka)
-			ours := newSide(t, chronik)
 			limit := warmUpLeft / time.Duration(len(rows)-i)
 			if i == 0 { // all rows need the code that the first one has compiled
 				limit = min(4*limit, warmUpLeft)
@@ -84,16 +109,28 @@ func TestEveryday(t *testing.T) {
 			}
 			theirRound, took := theirs.prepareWarm(w, limit)
 			warmUpLeft -= took
-			ourRound := w.prepare(ours)
-			var ourResults, theirResults []result
+			for _, b := range builds {
+				b.side = newSide(t, b.product)
+				b.round = w.prepare(b.side)
+				b.results = nil
+			}
+			var theirResults []result
 			for n := range *rounds {
 				theirResults = append(theirResults, theirRound())
-				syscall.Sync() // or Kafka's records would be written during chronik's fsyncs
-				ourResults = append(ourResults, ourRound())
-				t.Logf("round %d: %s / %s %s", n+1, figure(w.measure.of(ourResults[n])), figure(w.measure.of(theirResults[n])), w.measure.unit)
+				for turn := range builds {
+					b := builds[(n+turn)%len(builds)] // none always follows Kafka
+					syscall.Sync()                    // or Kafka's records would be written during chronik's fsyncs
+					b.results = append(b.results, b.round())
+					t.Logf("round %d of %s: %s / %s %s", n+1, b.binary,
+						figure(w.measure.of(b.results[n])), figure(w.measure.of(theirResults[n])), w.measure.unit)
+				}
 			}
-			table.add(w.name, w.measure, ourResults, theirResults)
-			settle(theirs.clear() + ours.clear())
+			freed := theirs.clear()
+			for _, b := range builds {
+				b.table.add(w.name, w.measure, b.results, theirResults)
+				freed += b.side.clear()
+			}
+			settle(freed)
 		})
 	}
 }

@@ -303,7 +303,7 @@ func TestRestoreAfterRecovery(t *testing.T) {
 	})
 }
 
-// An object beyond a gap has the only copy of its records. It stays when its offsets are used again.
+// An object beyond a gap has the only copy of its records. It stays when its offsets are reused.
 func TestSkippedObjectsStay(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newCluster(t, 3, withBucket()...)

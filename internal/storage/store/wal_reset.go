@@ -83,7 +83,14 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (cl
 func (l layout) remains(id Identity, from wal.LSN, broken bool) ([]wal.Record, error) {
 	dir, lost := l.find(id)
 	if lost != nil {
-		return nil, nil
+		// If the owner file is damaged, equal stamps still prove whose WAL this is.
+		_, damaged := l.owner(id.wal.dir)
+		data, _ := l.mark(l.data)
+		other, _ := l.mark(id.wal.dir)
+		if damaged == nil || data.stamp == 0 || data.stamp != other.stamp {
+			return nil, nil
+		}
+		return wal.Salvage(l.fs, id.wal.dir, from)
 	}
 	in, err := wal.Inspect(l.fs, dir, from, nil)
 	switch {

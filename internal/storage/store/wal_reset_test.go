@@ -75,7 +75,10 @@ func (m *sectorImage) followAdvice(t *testing.T, sector vfstest.Sector) bool {
 // all. It brings back nothing that was truncated or deleted in the files.
 func TestResetTakesIntactRecords(t *testing.T) {
 	for _, dir := range []string{"", "/wal"} {
-		for _, damaged := range []string{"a group", "the header", checkpointName} {
+		for _, damaged := range []string{"a group", "the header", checkpointName, WALOwnerName} {
+			if dir == "" && damaged == WALOwnerName {
+				continue
+			}
 			withTwoDisks(t, dir+" "+damaged, func(t *testing.T, n *twoDisks) {
 				n.must(n.open(n.fs, dir))
 				for i, value := range []string{"changed", "kept", "truncated", "deleted"} {
@@ -94,6 +97,8 @@ func TestResetTakesIntactRecords(t *testing.T) {
 					at, want = bytes.Index(file, []byte("changed")), "[] [kept] []"
 				case checkpointName:
 					name = path.Join(n.data, checkpointName)
+				case WALOwnerName:
+					name = path.Join(dir, WALOwnerName)
 				}
 				n.must(n.fs.Corrupt(name, int64(at), 1))
 				n.refuses(dir, "chronik log reset-wal /data")

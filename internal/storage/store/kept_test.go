@@ -126,7 +126,6 @@ func TestResentRecordsAreNotKept(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := openStore(t, vfstest.NewMem(0), nil)
 			defer s.Close()
-			go s.Run(t.Context())
 			p := create(t, s, 3)
 			for _, value := range []string{"shared", "first", "second"} {
 				produce(t, p, 0, 10, value)
@@ -173,7 +172,6 @@ func TestReplacedOffsetsAreNotKept(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := openStore(t, vfstest.NewMem(0), func(o *testOptions) { o.Name = func([16]byte) string { return topic } })
 			defer s.Close()
-			go s.Run(t.Context())
 			p, epoch := create(t, s, 3), kafka.LeaderEpoch(0)
 			commit := func(key, value string) {
 				b := record.NewBuilder()
@@ -210,7 +208,6 @@ func TestOlderOffsetsReplaceNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openStore(t, vfstest.NewMem(0), func(o *testOptions) { o.Name = func([16]byte) string { return kafka.OffsetsTopic } })
 		defer s.Close()
-		go s.Run(t.Context())
 		p := create(t, s, 3)
 		commit := func(epoch kafka.LeaderEpoch, wantFiles int) {
 			b := record.NewBuilder()
@@ -260,7 +257,6 @@ func TestResentRecordsAreFoundInOtherBatches(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := openStore(t, vfstest.NewMem(0), func(o *testOptions) { o.Name = func([16]byte) string { return c.topic } })
 				defer s.Close()
-				go s.Run(t.Context())
 				p := create(t, s, 3)
 				send := func(all []sent, at int64, epoch kafka.LeaderEpoch) {
 					builder := record.NewBuilder()

@@ -22,7 +22,6 @@ func TestSettledTransactionsAreNotKept(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := openStore(t, vfstest.NewMem(0), nil)
 			defer s.Close()
-			go s.Run(t.Context())
 			p := create(t, s, 3)
 			var millis int64
 			write := func(steps string) {

@@ -71,7 +71,7 @@ func TestChangesSayWhatTheyDelete(t *testing.T) {
 			{Args: "export", Want: "consumer_byte_rate: 2000000"},
 			// A script is not asked.
 			{Args: "topic alter t --delete-config retention.ms", Want: "altered t\nretention.ms goes from 2592000000 to 86400000, " +
-				"which deletes older records\nthis deletes about 6 of 8"},
+				"which deletes older records\nthis deletes up to 6 of 8 records as their segments expire"},
 		})
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -68,6 +69,10 @@ func TestDevStopsAllAtOnce(t *testing.T) {
 }
 
 func TestDevNamesTheForgottenOne(t *testing.T) {
+	// Under nohup, a child would inherit that SIGHUP is ignored. It does not inherit a handler.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
 	dir := t.TempDir()
 	first := startDev(t, "--nodes", "1", "--data", dir)
 	first.await("Press Ctrl-C", 1)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -166,6 +167,10 @@ func stopFirstStart(t *testing.T, flags string, step int, signal syscall.Signal)
 }
 
 func TestClosedTerminalStopsTheNode(t *testing.T) {
+	// Under nohup, a child would inherit that SIGHUP is ignored. It does not inherit a handler.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
 	program, person := clitest.Terminal(t)
 	dir := t.TempDir()
 	cmd := command(t, "--data", dir)

@@ -245,7 +245,8 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 	notes = append(notes, transactionNotes(partitions)...)
 	notes = append(notes, compactionNotes(o, partitions)...)
 	if o.At == Latest && o.omitsDeleted(s.o.Store.Image()) {
-		notes = append(notes, "records that were deleted before the topic are left out; a restore at an earlier time has them")
+		notes = append(notes, "records that were deleted before the topic are left out; "+
+			"a restore at an earlier time has them")
 	}
 	if oldest := wall.Confirmed(s.o.Clock).Add(-s.o.Store.Image().Keep()); o.At < oldest.UnixMilli() {
 		notes = append(notes, "records that were deleted before "+timeText(oldest)+" are not kept any more")

@@ -38,10 +38,14 @@ const (
 	checkpointEntrySize = 16 + 4 + 8 + stateSize + 4 + 8
 )
 
-var checkpointFormat = vfs.Format{Magic: "CHRNCKPT", Version: 1, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian}
+var checkpointFormat = vfs.Format{
+	Magic: "CHRNCKPT", Version: 1, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian,
+}
 
 // stampedFormat adds the stamp, and log.Checkpoint.Listed for each partition.
-var stampedFormat = vfs.Format{Magic: checkpointFormat.Magic, Version: 2, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian}
+var stampedFormat = vfs.Format{
+	Magic: checkpointFormat.Magic, Version: 2, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian,
+}
 
 // heldFormat adds checkpoint.held to stampedFormat.
 var heldFormat = vfs.Format{
@@ -50,7 +54,8 @@ var heldFormat = vfs.Format{
 
 func (c *checkpoint) encode() []byte {
 	format := &checkpointFormat
-	if c.stamp != [16]byte{} || slices.ContainsFunc(c.partitions, func(e checkpointEntry) bool { return e.synced.Listed > 0 }) {
+	listed := func(e checkpointEntry) bool { return e.synced.Listed > 0 }
+	if c.stamp != [16]byte{} || slices.ContainsFunc(c.partitions, listed) {
 		format = &stampedFormat
 	}
 	size := checkpointHeadSize + len(c.stamp) + len(c.partitions)*(checkpointEntrySize+8) + 4

@@ -115,9 +115,11 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 		return nil, kafka.ErrInvalidTopic.With("topic %s is internal; %s", t.Topic, ChooseName)
 	}
 	if len(t.ReplicaAssignment) == 0 && t.ReplicationFactor == -1 {
-		t.ReplicationFactor = int16(min(origin.Topic.Partitions.At(0).ReplicationFactor(), len(slices.Collect(img.Brokers()))))
+		brokers := len(slices.Collect(img.Brokers()))
+		t.ReplicationFactor = int16(min(origin.Topic.Partitions.At(0).ReplicationFactor(), brokers))
 	}
-	return &fork{source: origin.Topic, origin: &origin, access: &r.access}, inherit(t, origin.Topic, given, origin.Whole())
+	restored := &fork{source: origin.Topic, origin: &origin, access: &r.access}
+	return restored, inherit(t, origin.Topic, given, origin.Whole())
 }
 
 func errNoBucketHere(node kafka.BrokerID) error {

@@ -2,19 +2,36 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"os"
+	"os/signal"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 func main() {
-	if !report(os.Stdin, os.Stdout) {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if !report(until(ctx, os.Stdin), os.Stdout) || ctx.Err() != nil {
 		os.Exit(1)
 	}
+}
+
+// until returns a reader that ends with in or with ctx, even if in is blocked.
+func until(ctx context.Context, in io.Reader) io.Reader {
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { _ = w.Close() })
+	go func() {
+		_, err := io.Copy(w, in)
+		_ = w.CloseWithError(err)
+	}()
+	return r
 }
 
 // event is a line of `go test -json`; see `go doc cmd/test2json`.
@@ -28,14 +45,16 @@ type summary struct {
 	// output has the lines of each package that is running.
 	output map[string][]event
 	// passed has the tests of these packages that passed or were skipped.
-	passed          map[[2]string]bool
-	tests, packages int // that passed
-	failed, skipped []string
+	passed map[[2]string]bool
+	// running has the tests of each package that have begun, and neither ended nor paused.
+	running                     map[string][]string
+	tests, packages             int // that passed
+	failed, skipped, unfinished []string
 }
 
 // report prints the events of in, and reports whether the run passed.
 func report(in io.Reader, out io.Writer) bool {
-	s := summary{output: map[string][]event{}, passed: map[[2]string]bool{}}
+	s := summary{output: map[string][]event{}, passed: map[[2]string]bool{}, running: map[string][]string{}}
 	for lines := bufio.NewReader(in); ; {
 		line, err := lines.ReadBytes('\n')
 		var e event
@@ -47,7 +66,10 @@ func report(in io.Reader, out io.Writer) bool {
 			break
 		}
 	}
-	for pkg := range s.output { // go test was interrupted
+	for _, pkg := range slices.Sorted(maps.Keys(s.output)) { // go test was interrupted
+		if len(s.running[pkg]) == 0 {
+			s.unfinished = append(s.unfinished, pkg)
+		}
 		s.add(event{Action: "fail", Package: pkg}, out)
 	}
 	fmt.Fprintf(out, "%d tests and %d packages passed\n", s.tests, s.packages)
@@ -56,6 +78,9 @@ func report(in io.Reader, out io.Writer) bool {
 	}
 	if len(s.failed) > 0 {
 		fmt.Fprintf(out, "FAILED:\n  %s\n", strings.Join(s.failed, "\n  "))
+	}
+	if len(s.unfinished) > 0 {
+		fmt.Fprintf(out, "STILL RUNNING:\n  %s\n", strings.Join(s.unfinished, "\n  "))
 	}
 	return len(s.failed) == 0 && s.tests > 0
 }
@@ -66,6 +91,10 @@ func (s *summary) add(e event, out io.Writer) {
 		fmt.Fprint(out, e.Output)
 	case e.Action == "output" || e.Action == "start":
 		s.output[e.Package] = append(s.output[e.Package], e)
+	case e.Action == "run" || e.Action == "cont":
+		s.running[e.Package] = append(s.running[e.Package], e.Test)
+	case e.Action == "pause":
+		s.stopRunning(e)
 	case e.Action != "pass" && e.Action != "fail" && e.Action != "skip":
 	case e.Test != "":
 		s.endTest(e)
@@ -74,7 +103,12 @@ func (s *summary) add(e event, out io.Writer) {
 	}
 }
 
+func (s *summary) stopRunning(e event) {
+	s.running[e.Package] = slices.DeleteFunc(s.running[e.Package], func(test string) bool { return test == e.Test })
+}
+
 func (s *summary) endTest(e event) {
+	s.stopRunning(e)
 	s.passed[[2]string{e.Package, e.Test}] = e.Action != "fail"
 	switch {
 	case e.Action == "fail":
@@ -121,6 +155,9 @@ func (s *summary) endPackage(e event, out io.Writer) {
 		fmt.Fprintf(out, "ok    %6.1fs  %s\n", e.Elapsed, e.Package)
 	case "fail":
 		s.failed = append(s.failed, e.Package)
+		for _, test := range s.running[e.Package] {
+			s.unfinished = append(s.unfinished, e.Package+" "+test)
+		}
 		for _, line := range s.output[e.Package] {
 			crashed := strings.HasPrefix(line.Output, "panic:") || strings.HasPrefix(line.Output, "fatal error:")
 			if crashed { // the rest is attributed to whichever test printed last
@@ -133,4 +170,5 @@ func (s *summary) endPackage(e event, out io.Writer) {
 		fmt.Fprintf(out, "FAIL  %6.1fs  %s\n", e.Elapsed, e.Package)
 	}
 	delete(s.output, e.Package)
+	delete(s.running, e.Package)
 }

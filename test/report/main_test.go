@@ -5,6 +5,19 @@ import (
 	"testing"
 )
 
+const hangs = `{"Action":"start","Package":"a"}
+{"Action":"run","Package":"a","Test":"TestWaits"}
+{"Action":"pause","Package":"a","Test":"TestWaits"}
+{"Action":"run","Package":"a","Test":"TestHangs"}
+{"Action":"pause","Package":"a","Test":"TestHangs"}
+{"Action":"cont","Package":"a","Test":"TestHangs"}
+{"Action":"run","Package":"a","Test":"TestHangs/ends"}
+{"Action":"pass","Package":"a","Test":"TestHangs/ends"}
+{"Action":"run","Package":"a","Test":"TestHangs/here"}
+`
+
+const stillRunning = "STILL RUNNING:\n  a TestHangs\n  a TestHangs/here\n"
+
 func TestReport(t *testing.T) {
 	const passes = `{"Action":"output","Package":"b","Test":"TestB","Output":"quiet\n"}
 {"Action":"pass","Package":"b","Test":"TestB"}
@@ -25,11 +38,13 @@ func TestReport(t *testing.T) {
 ` + passes + `{"Action":"fail","Package":"a"}`, ok + "wrong\nFAIL     0.0s  a\n" + total + "FAILED:\n  a TestA\n    wrong\n  a\n", false},
 		"the summary repeats three lines": {`{"Action":"output","Package":"a","Test":"TestA","Output":"=== RUN TestA\n"}
 ` + strings.Repeat(`{"Action":"output","Package":"a","Test":"TestA","Output":"x\n"}`+"\n", 4) +
-			`{"Action":"fail","Package":"a","Test":"TestA"}`,
+			`{"Action":"fail","Package":"a","Test":"TestA"}
+{"Action":"fail","Package":"a"}`,
 			"x\nx\nx\nx\nFAIL     0.0s  a\n0 tests and 0 packages passed\nFAILED:\n  a TestA\n    x\n    x\n    x\n  a\n", false},
 		"the summary leaves out what was printed before the error": {`{"Action":"output","Package":"a","Test":"TestA","Output":"x\n"}
 {"Action":"output","Package":"a","Test":"TestA","Output":"a_test.go:1: y\n"}
-{"Action":"fail","Package":"a","Test":"TestA"}`, "x\n" +
+{"Action":"fail","Package":"a","Test":"TestA"}
+{"Action":"fail","Package":"a"}`, "x\n" +
 			"a_test.go:1: y\n" +
 			"FAIL     0.0s  a\n" +
 			"0 tests and 0 packages passed\n" +
@@ -42,7 +57,10 @@ func TestReport(t *testing.T) {
 {"Action":"output","Package":"a","Test":"TestA","Output":"panic: late\n"}
 {"Action":"output","Package":"a","Test":"TestA","Output":"stack\n"}
 {"Action":"fail","Package":"a"}`, "panic: late\nstack\nFAIL     0.0s  a\n1 tests and 0 packages passed\nFAILED:\n  a\n", false},
-		"a package does not end": {passes + `{"Action":"start","Package":"a"}`, ok + "FAIL     0.0s  a\n" + total + "FAILED:\n  a\n", false},
+		"a package does not end": {passes + `{"Action":"start","Package":"a"}`,
+			ok + "FAIL     0.0s  a\n" + total + "FAILED:\n  a\nSTILL RUNNING:\n  a\n", false},
+		"the time limit ends a package": {hangs + passes + `{"Action":"fail","Package":"a"}`,
+			ok + "FAIL     0.0s  a\n" + total + "FAILED:\n  a\n" + stillRunning, false},
 		"a package does not build": {passes + `{"Action":"build-output","Output":"undefined: x\n"}
 {"Action":"fail","Package":"a"}`, ok + "undefined: x\nFAIL     0.0s  a\n" + total + "FAILED:\n  a\n", false},
 	} {

@@ -22,6 +22,7 @@ run_suite() {
   local make=(make --no-print-directory --assume-old=build "$name")
   set -o pipefail
   echo "== $name: started"
+  : >"$results/$name"
   if ((single)); then
     { times=$({ time "${make[@]}" 2>&1 3>&- | tee "$log" >&3; } 2>&1); } 3>&1
   else
@@ -81,6 +82,7 @@ for name; do
 done
 echo "$(($# - ${#failed[@]})) of $# suites passed in $(minutes $SECONDS)"
 for name in "${failed[@]}"; do
+  [ -e "$results/$name" ] || continue # it has not begun; CI shows only the end of the output
   echo "FAILED: $name. Its output is in $logs/$name.log; repeat it with: make $name${LONG:+ LONG=1}"
   ((single)) || tail -n 30 "$logs/$name.log" | sed 's/^/  | /'
 done

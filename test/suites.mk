@@ -11,6 +11,10 @@ COUNT ?= 1
 JOBS ?= 4
 # The limit of a suite. Each test has its own limits, which are longer on a busy machine.
 TIMEOUT ?= 180m
+# A test that hangs on fake time has no limit of its own. $(call limit,TIME) ends its package with
+# Go's stack dump while CI still runs, unless more work or another TIMEOUT was asked for.
+MORE_WORK = $(LONG)$(CHRONIK_SEEDS)$(RAPID_CHECKS)$(filter-out 1,$(COUNT))
+limit = -timeout $(if $(MORE_WORK)$(filter-out file,$(origin TIMEOUT)),$(TIMEOUT),$(1))
 FUZZTIME ?= 10s
 SEEDS ?= 1000
 COMMANDSEEDS ?= 40
@@ -96,7 +100,7 @@ FEATURES = GroupRebalancesAndRestart Transactions QueueReadsCommittedRecords Dea
 # Go reuses a result while the code, and the files and variables that the test has read, are the
 # same. It does not see what rapid reads before the tests begin. COUNT=1 runs them all again.
 AGAIN = $(or $(filter-out file,$(origin COUNT)),$(LONG),$(filter RAPID_%,$(.VARIABLES)))
-SHORT_TEST = $(QUICK_TEST) -short -json -p 3 $(if $(AGAIN),-count=$(COUNT)) -timeout 30m
+SHORT_TEST = $(QUICK_TEST) -short -json -p 3 $(if $(AGAIN),-count=$(COUNT)) $(call limit,20m)
 
 FAKE_TIME = -tags synctests$(if $(PORTABLE),$(comma)portable)
 
@@ -152,14 +156,14 @@ endif
 
 # TestS3… and TestAzurite… need a server, and run in buckets.
 units: build ## seeds: all tests beside the code, with all seeds, also those with real sockets, processes and allocation counts
-	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) -timeout $(TIMEOUT) ./test/report ./test/oracle $(UNITS) $(REPORT)
+	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) $(call limit,20m) ./test/report ./test/oracle $(UNITS) $(REPORT)
 
 matrix: ## seeds: each route, command, Kafka API and dynamic setting on each kind of topic and group
-	$(QUICK_TEST) $(TAGS) -json -skip '^TestCell$$' -count=$(COUNT) -timeout $(TIMEOUT) ./internal/testing/matrix $(REPORT)
+	$(QUICK_TEST) $(TAGS) -json -skip '^TestCell$$' -count=$(COUNT) $(call limit,30m) ./internal/testing/matrix $(REPORT)
 
 simulation: ## seeds: whole clusters on fake time under faults, with fixed seeds (docs/internals/simulation.md). Long: also storage and streams, with new seeds, or from SEED on
 ifndef LONG
-	$(QUICK_TEST) $(TAGS) -count=$(COUNT) -timeout $(TIMEOUT) -v ./internal/testing/sim $(QUIETLY)
+	$(QUICK_TEST) $(TAGS) -count=$(COUNT) $(call limit,30m) -v ./internal/testing/sim $(QUIETLY)
 else
 	CHRONIK_SEEDS=$(SEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'History|TestCrashes' ./internal/storage/wal ./internal/storage/store
 	CHRONIK_SEEDS=$(COMMANDSEEDS) $(GO) test $(TAGS) -count=1 -timeout 60m -run 'Histor|Model|Exact' ./internal/cluster/controller/... ./internal/cluster/replication ./internal/cluster/replica ./internal/views/search ./internal/views/table

@@ -95,6 +95,7 @@ const hangingSuite = `hangs: ## quick: runs until it is ended
 	@mktemp
 	@(sh -c 'trap "sleep 1; touch stopped" TERM; tail -n 1 -f Makefile >&4 & wait' &)
 	@sh -c 'tail -n 1 -f Makefile >&4; true'; true
+later: ## quick: never begins
 `
 
 // The suite's processes inherit a pipe, which ends when the last of them has.
@@ -109,7 +110,7 @@ func TestSignalsEndTheSuites(t *testing.T) {
 			must(t, err)
 			defer func() { _ = r.Close() }()
 			temporary := t.TempDir()
-			cmd := isolated("env", "--default-signal=INT,HUP", "TMPDIR="+temporary, ".ci/run", "hangs")
+			cmd := isolated("env", "--default-signal=INT,HUP", "TMPDIR="+temporary, "JOBS=1", ".ci/run", "hangs", "later")
 			cmd.Dir = mockCheckout(t)
 			mk := cmd.Dir + "/test/suites.mk"
 			must(t, os.WriteFile(mk, []byte(read(t, mk)+hangingSuite), 0o644))
@@ -138,8 +139,9 @@ func TestSignalsEndTheSuites(t *testing.T) {
 			if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
 				t.Errorf("temporary files: %v, %v", left, err)
 			}
-			if out := read(t, cmd.Dir+"/output"); name != "Ctrl-C" && !strings.Contains(out, "FAILED: hangs") {
-				t.Errorf("no summary in:\n%s", out)
+			out := read(t, cmd.Dir+"/output")
+			if name != "Ctrl-C" && (!strings.Contains(out, "FAILED: hangs") || strings.Contains(out, "FAILED: later")) {
+				t.Errorf("the summary does not end with the suite that hung:\n%s", out)
 			}
 			if _, err := io.ReadAll(pipe); err != nil {
 				t.Errorf("the suite has not ended: %v", err)

@@ -50,14 +50,21 @@ func TestDirectoryOfACopyReturns(t *testing.T) {
 					l.converged()
 				}
 				create("copy", c.copyTopics)
+				twin := l.machines[2]
+				copyEnd := twin.controller().Image().Offset()
 				copied := l.restartOn(original)
 				create("original", c.originalTopics)
 
-				twin := l.machines[2]
+				// An append shows the other history. If a heartbeat comes first, it shows that a
+				// shorter log lacks what the original has acknowledged.
+				shorter := copyEnd < twin.controller().Image().Offset()
 				twin.kill(nil)
 				twin.fs = copied[2]
 				twin.start()
-				l.eventually("the twin stops", time.Minute, func() bool { return errors.Is(twin.fatal(), ErrDiverged) })
+				l.eventually("the twin stops", time.Minute, func() bool {
+					err := twin.fatal()
+					return errors.Is(err, ErrDiverged) || (shorter && errors.Is(err, ErrOldCopy))
+				})
 				if twin.registered() {
 					t.Error("the twin has served")
 				}

@@ -124,7 +124,7 @@ var (
 	WholeUndo   = from(16, "the undo of a topic's table, dead letters and link")
 
 	DeletionCauses = from(16, "showing why records were deleted")
-	HeldRecords    = from(16, "running on while a partition cannot be recovered from a crash")
+	HeldRecords    = from(16, "running on with a damaged checkpoint, or a partition that cannot be recovered")
 )
 
 // What a node can do as soon as it runs a release that supports the level, whatever the cluster's

@@ -19,9 +19,9 @@ func newResetWAL() *cobra.Command {
 		Use:   "reset-wal DIR",
 		Short: "Let a node start after the loss of its WAL disk",
 		Long: `Reset-wal replaces a lost or damaged write-ahead log (WAL) or checkpoint.
-After a clean stop with wal.dir, a lost WAL costs no record. Otherwise a single
-node needs --accept-loss, and keeps each partition up to its first lost record;
-a member of a cluster must start with empty directories instead.`,
+After a clean stop with wal.dir, a lost WAL costs no record. Otherwise it needs
+--accept-loss, and keeps the records that are intact in the segments or the WAL.
+If other nodes have all partitions, start the node with empty directories instead.`,
 		Example: "  chronik log reset-wal ./chronik-data",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -40,12 +40,12 @@ func resetWAL(cmd *cobra.Command, fsys vfs.FS, dir string, acceptLoss bool) erro
 	if err != nil {
 		return fmt.Errorf("metadata: %w", err)
 	}
-	member := inspected.Image.BrokerCount() > 1
-	clean, err := store.ResetWAL(cmd.Context(), fsys, dir, acceptLoss && !member)
+	replaceable := inspected.Image.BrokerCount() > 1 && !inspected.HasOnlyReplica()
+	clean, err := store.ResetWAL(cmd.Context(), fsys, dir, acceptLoss && !replaceable)
 	switch {
-	case errors.Is(err, store.ErrWALNeeded) && member:
-		return fmt.Errorf("%w. As a leader, it would make other replicas drop them too. Move %s aside, and start the node with "+
-			"empty data and WAL directories: it copies every partition that has another replica", err, dir)
+	case errors.Is(err, store.ErrWALNeeded) && replaceable:
+		return fmt.Errorf("%w. Move %s aside, and start the node with empty data and WAL directories: "+
+			"it copies every partition from another replica", err, dir)
 	case errors.Is(err, store.ErrWALNeeded):
 		return fmt.Errorf("%w. To continue without them, copy %s for safety and add --accept-loss", err, dir)
 	case err != nil:

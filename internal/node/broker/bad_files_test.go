@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,10 +11,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
+	"chronik/internal/cluster/controller"
 	"chronik/internal/storage/store"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -114,7 +117,7 @@ func TestResetAfterDamagedCheckpoint(t *testing.T) {
 					disk = disk.Clone().PowerLoss(nil)
 				}
 			})
-			o.must(disk.Corrupt("/data/checkpoint", 20, 1))
+			o.must(vfs.ReplaceFile(disk, "/data/checkpoint", []byte("neither copy is left")))
 			err := nodetest.NewNode(t, smallNode(t), disk).Start(testkit.Context(t, time.Minute))
 			if err == nil || !strings.Contains(err.Error(), "chronik log reset-wal /data") {
 				t.Fatal(err)
@@ -194,6 +197,63 @@ func TestHealthReportsFilesOfDeletedTopic(t *testing.T) {
 		n.AwaitProblems(t)
 		if _, err := disk.Stat("/data/partitions/" + id.String()); err == nil {
 			t.Error("the directory is still there")
+		}
+	})
+}
+
+// Node 1 loses a group of its WAL in a power cut. After the reset it keeps the rest of the partition
+// that only it has, and does not lead the one of which node 2 has all records, even while node 2 is
+// down.
+func TestResetOfMember(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		o := newOrders(t)
+		client := o.Client()
+		for topic, replicas := range map[string][]int32{"alone": {1}, "pair": {1, 2}} {
+			r := kmsg.NewPtrCreateTopicsRequest()
+			r.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: -1, ReplicationFactor: -1,
+				ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}}}
+			_, err := r.RequestWith(t.Context(), client)
+			o.must(err)
+			o.AwaitFullISR(topic)
+		}
+		nodetest.ProduceAll(t, client, "pair", 0, 5)
+		nodetest.MustProduce(t, client, &kgo.Record{Topic: "pair", Value: []byte("in the bad sector")})
+		nodetest.ProduceAll(t, client, "alone", 0, 10)
+		client.Close()
+		o.produce(0, 30)
+		o.crash()
+		files, err := vfstest.ReadFiles(o.Disks[0], "/data/wal")
+		o.must(err)
+		name := files.Holding("in the bad sector")[0]
+		o.must(o.Disks[0].Corrupt(name, int64(bytes.Index(files[name], []byte("in the bad sector"))), 1))
+
+		for i, want := range []bool{true, false} {
+			known, err := controller.Inspect(o.Disks[i], "/data/metadata")
+			if err != nil || known.HasOnlyReplica() != want {
+				t.Fatalf("node %d has the only replica of a partition: want %v; %v", i+1, want, err)
+			}
+		}
+		_, err = store.ResetWAL(t.Context(), o.Disks[0], "/data", true)
+		o.must(err)
+		o.start(0, 2)
+		time.Sleep(2 * time.Minute)
+		pair := o.Nodes[0].Image().Topic("pair").TopicPartition(0)
+		if end := o.Nodes[0].Store.Partition(pair).LogEnd(); end != 5 {
+			t.Fatalf("node 1 has %d records of the pair, want all but the last", end)
+		}
+		if p := o.Nodes[0].Image().Partition(pair); p.Leader != kafka.NoLeader {
+			t.Errorf("the pair has a leader: %+v", p)
+		}
+		o.start(1)
+		o.AwaitFullISR("orders")
+		o.AwaitFullISR("pair")
+		if end := o.Nodes[0].Store.Partition(pair).LogEnd(); end != 6 {
+			t.Errorf("node 1 has %d records of the pair", end)
+		}
+		for topic, count := range map[string]int{"alone": 10, "orders": 30} {
+			consumer := o.Client(kgo.ConsumeTopics(topic))
+			nodetest.ConsumeSet(t, consumer, count)
+			consumer.Close()
 		}
 	})
 }

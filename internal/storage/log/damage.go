@@ -252,6 +252,29 @@ func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, en
 	return d, nil
 }
 
+// ReplayGap marks the offsets from the log's end up to first as damaged, because the WAL has lost
+// their appends. Replay can then continue with the append of first, at position in segment base.
+func (l *Log) ReplayGap(base kafka.Offset, position int64, first kafka.Offset) error {
+	const reason = "the write-ahead log has lost these records"
+	if first <= l.LogEnd() {
+		return nil
+	}
+	last, size := l.replayPlace()
+	if base > l.LogEnd() { // the size of the lost batches is unknown
+		if _, err := l.ReplayDamaged(last, size, record.HeaderSize, l.LogEnd(), base, reason); err != nil {
+			return err
+		}
+	}
+	if base != last {
+		size = 0
+	}
+	if first <= l.LogEnd() || position <= size {
+		return nil
+	}
+	_, err := l.ReplayDamaged(base, size, position-size, l.LogEnd(), first, reason)
+	return err
+}
+
 // reach extends the file of a segment to a size, so that later writes land at their original
 // positions.
 func (l *Log) reach(s *segment, size int64) error {

@@ -300,13 +300,8 @@ const AnyEpoch kafka.LeaderEpoch = -2
 // so a complete batch with a wrong checksum is then damaged.
 func (l *Log) ReplayUnlogged(epoch kafka.LeaderEpoch, killed bool) (bytes, batches int64, err error) {
 	for {
-		l.mu.Lock()
-		end := l.mu.end
-		base, position := end, int64(0)
-		if s := l.activeLocked(); s != nil && !l.sealedLocked(s) {
-			base, position = s.base, s.size
-		}
-		l.mu.Unlock()
+		end := l.LogEnd()
+		base, position := l.replayPlace()
 		b, err := l.unloggedAt(base, position, epoch)
 		if b == nil && err == nil && base != end { // the append may have started a new segment
 			base, position = end, 0
@@ -335,6 +330,17 @@ func (l *Log) ReplayUnlogged(epoch kafka.LeaderEpoch, killed bool) (bytes, batch
 		bytes += int64(len(b))
 		batches++
 	}
+}
+
+// replayPlace returns the segment and the position at which the log's next batch would be, unless
+// it has started a new segment.
+func (l *Log) replayPlace() (base kafka.Offset, position int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if s := l.activeLocked(); s != nil && !l.sealedLocked(s) {
+		return s.base, s.size
+	}
+	return l.mu.end, 0
 }
 
 // unloggedAt returns the batch at a position if it is complete and continues the log in the given

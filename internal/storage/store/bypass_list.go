@@ -76,7 +76,7 @@ func readBypass(fsys vfs.FS, dir string) (generations, error) {
 type bypassList struct {
 	changed chan struct{} // wakes bypassLoop
 	written generations   // the file's content; owned by bypassLoop while that runs
-	unsure  bool          // a write has failed, so the file may differ from written
+	unsure  bool          // the file is damaged or a write has failed, so it may differ from written
 
 	mu struct {
 		sync.Mutex
@@ -88,10 +88,12 @@ type bypassList struct {
 
 func (s *Store) openBypass() error {
 	found, err := readBypass(s.o.FS, s.o.Dir)
-	if err != nil {
+	b := &s.bypass
+	if b.unsure = errors.Is(err, errDamaged); b.unsure { // see findUnlogged
+		s.o.Logger.Error("the file bypass is damaged, so all partitions count as unsynced. Check the disk")
+	} else if err != nil {
 		return err
 	}
-	b := &s.bypass
 	b.changed = make(chan struct{}, 1)
 	b.written = found
 	b.mu.inherited = found

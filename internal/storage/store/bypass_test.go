@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -215,6 +214,8 @@ func TestBackgroundUsesWALUntilListed(t *testing.T) {
 func TestBackgroundListDamaged(t *testing.T) {
 	withBypass(t, func(t *testing.T, b *bypassing) {
 		const name = "data/" + bypassName
+		b.add(50)
+		time.Sleep(3 * time.Second) // the tail in memory is written
 		left := b.mem.Kill()
 		if err := left.Corrupt(name, 20, 1); err != nil {
 			t.Fatal(err)
@@ -224,9 +225,14 @@ func TestBackgroundListDamaged(t *testing.T) {
 		if !slices.Contains(files, name) {
 			t.Errorf("verify names %v: %v", files, err)
 		}
-		_, err = Open(background, Options{FS: left, Dir: "data", NodeID: 1, Config: testConfig()})
-		if err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("open: %v", err)
+		for range 2 { // the second start is after a clean stop, before any controller has heard of it
+			b.restart(left)
+			if got := content(t, b.p); !slices.Equal(got, b.want) || len(b.s.Unsynced()) != 1 {
+				t.Errorf("%d of %d records; unsynced topics: %v", len(got), len(b.want), b.s.Unsynced())
+			}
+		}
+		if _, err := readBypass(left, "data"); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -26,6 +26,7 @@ type checkpoint struct {
 	partitions []checkpointEntry
 	carries    bool       // the records of held partitions go into held, and need not stay in the WAL
 	held       []gathered // records from before the start of replay; see recover_held.go
+	damaged    bool       // it was read from the intact copy in a damaged file
 }
 
 type checkpointEntry struct {
@@ -47,7 +48,16 @@ var stampedFormat = vfs.Format{
 	Magic: checkpointFormat.Magic, Version: 2, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian,
 }
 
-// heldFormat adds checkpoint.held to stampedFormat.
+// copyGap separates the two copies in a file of heldFormat, so that no sector has bytes of both.
+const copyGap = 4 << 10
+
+const oneCopyDamaged = "one of the checkpoint's two copies is damaged; a start replaces it. Check the disk"
+
+// copyBytes returns the size of each copy in such a file.
+func copyBytes(file int64) int64 { return max(file-copyGap-4, 0) / 2 }
+
+// heldFormat adds checkpoint.held to stampedFormat. All partitions need the checkpoint, so the file
+// has it twice. Its own checksum at the end lets earlier releases tell the format from damage.
 var heldFormat = vfs.Format{
 	Magic: checkpointFormat.Magic, Version: 3, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian,
 }
@@ -58,9 +68,11 @@ func (c *checkpoint) encode() []byte {
 	if c.stamp != [16]byte{} || slices.ContainsFunc(c.partitions, listed) {
 		format = &stampedFormat
 	}
+	if c.carries {
+		format = &heldFormat
+	}
 	size := checkpointHeadSize + len(c.stamp) + len(c.partitions)*(checkpointEntrySize+8) + 4
 	for _, records := range c.held {
-		format = &heldFormat
 		size += len(records)
 	}
 	b := make([]byte, 0, size)
@@ -91,16 +103,24 @@ func (c *checkpoint) encode() []byte {
 	for _, records := range c.held {
 		b = append(b, records...)
 	}
-	return format.Seal(b)
+	b = format.Seal(b)
+	if c.carries {
+		b = format.Seal(slices.Concat(b, make([]byte, copyGap), b))
+	}
+	return b
 }
 
 func decodeCheckpoint(b []byte) (*checkpoint, error) {
-	format := &stampedFormat
-	if checkpointFormat.Check(b) == nil {
-		format = &checkpointFormat
-	} else if heldFormat.Check(b) == nil {
-		format = &heldFormat
+	switch {
+	case checkpointFormat.Check(b) == nil:
+		return decodeCopy(&checkpointFormat, b)
+	case heldFormat.Check(b) == nil:
+		return decodeCopy(&heldFormat, b[:copyBytes(int64(len(b)))])
 	}
+	return decodeCopy(&stampedFormat, b)
+}
+
+func decodeCopy(format *vfs.Format, b []byte) (*checkpoint, error) {
 	in, err := format.Open(b)
 	if err != nil {
 		return nil, err
@@ -123,7 +143,7 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 		}
 	}
 	if format == &heldFormat {
-		c.held = []gathered{in.Rest()}
+		c.carries, c.held = true, []gathered{in.Rest()}
 	}
 	if in.Done() != nil {
 		return nil, errors.New("the checkpoint's number of partitions does not match its file size")
@@ -135,6 +155,30 @@ func (c *checkpoint) write(fsys vfs.FS, dir string) error {
 	return vfs.ReplaceFile(fsys, path.Join(dir, checkpointName), c.encode())
 }
 
+// readCheckpoint falls back on an intact copy in a damaged file.
 func readCheckpoint(fsys vfs.FS, dir string) (*checkpoint, error) {
-	return readSmall(fsys, dir, checkpointName, decodeCheckpoint)
+	c, damage := readSmall(fsys, dir, checkpointName, decodeCheckpoint)
+	if !errors.Is(damage, errDamaged) {
+		return c, damage
+	}
+	file, err := fsys.Open(path.Join(dir, checkpointName))
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	size, err := file.Size()
+	if err != nil {
+		return nil, err
+	}
+	b := make([]byte, copyBytes(size))
+	for _, at := range []int{0, len(b) + copyGap} {
+		if _, err := file.ReadAt(b, int64(at)); err != nil {
+			continue
+		}
+		if c, err := decodeCopy(&heldFormat, b); err == nil {
+			c.damaged = true
+			return c, nil
+		}
+	}
+	return nil, damage
 }

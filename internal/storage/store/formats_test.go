@@ -49,9 +49,12 @@ func TestFormats(t *testing.T) {
 	if got, err := decodeCheckpoint(golden.Check(t, "checkpoint with a stamp", c.encode())); err != nil || !reflect.DeepEqual(*got, c) {
 		t.Errorf("decoded checkpoint: %+v, %v", got, err)
 	}
+	c.carries = true
 	c.held = []gathered{gathered("\x00\x00\x00\x00\x02\x00\x00\x00" + "\x09\x00\x00\x80" + "operation")}
-	got, err := decodeCheckpoint(golden.Check(t, "checkpoint with held records", c.encode()))
-	if err != nil || !reflect.DeepEqual(*got, c) {
+	file := c.encode()
+	one := golden.Check(t, "checkpoint with held records", file[:copyBytes(int64(len(file)))])
+	got, err := decodeCheckpoint(heldFormat.Seal(slices.Concat(one, make([]byte, 4096), one)))
+	if err != nil || !reflect.DeepEqual(*got, c) || heldFormat.Check(file) != nil {
 		t.Errorf("decoded checkpoint: %+v, %v", got, err)
 	}
 

@@ -297,6 +297,7 @@ func (s *Store) shutdown() error {
 		s.wal.Abort(err) // the WAL may be full, and no checkpoint will make room
 	}
 	c := s.end.checkpoint()
+	c.carries = s.carriesHeld()
 	for _, p := range s.Partitions() {
 		p.checkpointInto(&c, s.wal.Next())
 	}
@@ -351,7 +352,7 @@ var _ wal.Reference = (*log.SegmentFile)(nil)
 
 // missing returns an error that names a missing file and the proof that it existed.
 func missing(name, proof string) error {
-	return fmt.Errorf("%s is missing, but %s exists. %s", name, proof, withoutFile(fromBackup))
+	return fmt.Errorf("%s is missing, but %s exists. %s", name, proof, fromBackup)
 }
 
 // anyOf returns the first of the named files and directories that exists in dir; directories count

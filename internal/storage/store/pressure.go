@@ -62,6 +62,9 @@ func (s *Store) spaceLoop() {
 	started := s.o.Clock.Now()
 	for {
 		s.checkSpace(s.o.Clock.Now().Sub(started) >= reserveDelay)
+		if !s.carries.Load() && s.carriesHeld() { // the level now allows two copies in a checkpoint
+			s.requestCheckpoint()
+		}
 		select {
 		case <-t.C():
 		case <-s.stop:
@@ -77,8 +80,7 @@ func (s *Store) checkSpace(settled bool) {
 	free, err := s.space.Check()
 	s.files.Hurry(err != nil || free/hurryAt < max(s.space.Least(), s.files.Freeing()))
 	if s.DiskFull() && !wasFull { // it releases WAL files, and synced segments are deleted without a write
-		s.checkpointDue.Store(true)
-		s.wantSync()
+		s.requestCheckpoint()
 	}
 	if err != nil || !s.o.KeepsReserve {
 		return

@@ -135,8 +135,7 @@ func (p *Partition) Backdate(ages log.ProducerAges) {
 func (s *Store) saveProducersSoon() {
 	s.producers.backdated.Store(0)
 	if slices.ContainsFunc(s.Partitions(), (*Partition).producersUnsaved) {
-		s.checkpointDue.Store(true)
-		s.wantSync()
+		s.requestCheckpoint()
 	}
 }
 

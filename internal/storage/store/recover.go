@@ -46,7 +46,11 @@ func (s *Store) recoverRetrying(ctx context.Context, c *checkpoint) error {
 	var last error
 	failures := map[kafka.TopicPartition]*setbacks{}
 	s.replayedFrom = c.from
-	s.carries.Store(c.held != nil)
+	s.carries.Store(c.carries && len(c.partitions) > 0) // an unused node may still join an older cluster
+	if c.damaged {
+		s.o.Logger.Error(oneCopyDamaged, "dir", s.o.Dir)
+		s.requestCheckpoint()
+	}
 	for {
 		err := s.recover(ctx, c, failures)
 		if err == nil {

@@ -42,20 +42,20 @@ func readSmall[T any](fsys vfs.FS, dir, base string, decode func([]byte) (T, err
 	}
 	remedy := fromBackup
 	if base == checkpointName {
-		remedy = "`chronik log reset-wal " + dir + "`"
+		remedy = "If it stays so, " + resetAdvice(dir)
 	}
-	return v, fmt.Errorf("%s: %w: %w. %s", name, err, errDamaged, withoutFile(remedy))
+	return v, fmt.Errorf("%s: %w: %w. %s", name, err, errDamaged, remedy)
 }
 
-const fromBackup = "its whole data directory from a backup"
+// fromBackup has the next steps after the loss of a file that a start needs.
+const fromBackup = "In a cluster, " + refillAdvice + ". A single node needs its whole data directory from a backup"
 
-// withoutFile returns the next steps after the loss of a file that a start needs.
-func withoutFile(alone string) string {
-	return "In a cluster, " + refillAdvice + ". A single node needs " + alone
+// resetAdvice has the next steps after the loss of the WAL or the checkpoint.
+func resetAdvice(dir string) string {
+	return "run `chronik log reset-wal " + dir + "`. Or, in a cluster, " + refillAdvice
 }
 
 // ifLost is the last sentence of errors about an unusable WAL directory.
 func (l layout) ifLost() string {
-	return fmt.Sprintf("If the WAL is lost for good: on a single node, or after a clean stop with wal.dir, "+
-		"run `chronik log reset-wal %s`; otherwise %s", l.data, refillAdvice)
+	return "If the WAL is lost for good, " + resetAdvice(l.data)
 }

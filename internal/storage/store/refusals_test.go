@@ -8,7 +8,7 @@ import (
 )
 
 func TestDamagedSmallFileNamesNextStep(t *testing.T) {
-	for _, name := range []string{IdentityName, checkpointName, bypassName} {
+	for _, name := range []string{IdentityName, checkpointName} {
 		withTwoDisks(t, name, func(t *testing.T, n *twoDisks) {
 			n.startWith("")
 			n.stop()

@@ -54,7 +54,7 @@ func (pl *plan) needs(op *operation) bool {
 	case opEpoch:
 		return true
 	case opTruncate:
-		return pl.synced.Generation < op.generation
+		return pl.truncated()
 	case opReset:
 		return pl.synced.EndOffset == op.offset && (len(op.reset.Epochs) > 0 || len(op.reset.Producers) > 0)
 	}
@@ -105,21 +105,25 @@ func (pl *plan) replay(r *recovery) error {
 		if err != nil {
 			return err
 		}
-		switch op.kind {
-		case opAppend, opAppendCompacted:
-			err = r.applyAppend(pl, rec, &op, batches)
-		case opEpoch:
-			err = r.applyEpoch(pl, &op)
-		case opTruncate:
-			err = r.applyTruncate(pl, &op)
-		case opReset:
-			err = r.applyReset(pl, &op)
-		}
-		if err != nil {
-			return fmt.Errorf("replay WAL record %d (%s of partition %s): %w", rec.LSN, opNames[op.kind], op.id, err)
-		}
-		return nil
+		return r.applyOperation(pl, rec, &op, batches)
 	})
+}
+
+func (r *recovery) applyOperation(pl *plan, rec wal.Record, op *operation, batches []byte) (err error) {
+	switch op.kind {
+	case opAppend, opAppendCompacted:
+		err = r.applyAppend(pl, rec, op, batches)
+	case opEpoch:
+		err = r.applyEpoch(pl, op)
+	case opTruncate:
+		err = r.applyTruncate(pl, op)
+	case opReset:
+		err = r.applyReset(pl, op)
+	}
+	if err != nil {
+		return fmt.Errorf("replay WAL record %d (%s of partition %s): %w", rec.LSN, opNames[op.kind], op.id, err)
+	}
+	return nil
 }
 
 // each calls do for all plans, several at a time. After an error, it may skip some plans.

@@ -232,8 +232,7 @@ func (p *Partition) scrub() {
 	}
 	if l.Outdated() { // an idle node may not write a checkpoint for long
 		p.markDirty()
-		s.checkpointDue.Store(true)
-		s.wantSync()
+		s.requestCheckpoint()
 	}
 	p.scrubbed.Store(s.o.Clock.Now().UnixNano())
 	if f := p.onScrubbed.Load(); f != nil {

@@ -36,6 +36,12 @@ func (s *Store) wantSync() {
 	chans.Signal(s.syncWanted)
 }
 
+// requestCheckpoint asks for a checkpoint in the background, however few bytes were logged.
+func (s *Store) requestCheckpoint() {
+	s.checkpointDue.Store(true)
+	s.wantSync()
+}
+
 // syncLoop writes checkpoints.
 func (s *Store) syncLoop() {
 	for {
@@ -261,7 +267,7 @@ func (s *Store) writeCheckpoint(from wal.LSN) error {
 	for _, records := range c.held {
 		carried += len(records)
 	}
-	s.carried.Store(int64(carried))
+	s.carried.Store(2 * int64(carried)) // the file has two copies
 	if err := s.saveCheckpoint(&c); err != nil {
 		return err
 	}

@@ -148,8 +148,8 @@ func (s *Store) removeUnlogged() error {
 }
 
 // findUnlogged sets plan.unlogged for the logs that have both an entry in the file "unlogged" or
-// "bypass" and bytes after their last record in the WAL. If the WAL has lost its end, any log may
-// continue.
+// "bypass" and bytes after their last record in the WAL. If "bypass" is damaged, or the WAL has
+// lost its end, any log may continue.
 func (r *recovery) findUnlogged() error {
 	fsys := r.s.o.FS
 	b, err := vfs.ReadFile(fsys, path.Join(r.s.o.Dir, unloggedName))
@@ -163,6 +163,13 @@ func (r *recovery) findUnlogged() error {
 		for id, pl := range r.plans {
 			entries = append(entries, unloggedEntry{id: id, generation: pl.generation, epoch: log.AnyEpoch})
 		}
+	}
+	if r.s.bypass.unsure {
+		all := generations{}
+		for id := range r.s.mu.partitions {
+			all[id] = r.plans[id].generation
+		}
+		r.s.bypass.mu.inherited = all
 	}
 	inBoot := decodeUnlogged(b, r.s.boot)
 	for _, e := range inBoot {

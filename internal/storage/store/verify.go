@@ -106,6 +106,9 @@ func inspect(fsys vfs.FS, dir, walPath string, report func(Problem)) (_ *inspect
 		report(Problem{path.Join(dir, checkpointName), 0, err.Error()})
 		c = &checkpoint{}
 	}
+	if c.damaged {
+		report(Problem{path.Join(dir, checkpointName), 0, oneCopyDamaged})
+	}
 	if _, err := readBypass(fsys, dir); err != nil {
 		report(Problem{path.Join(dir, bypassName), 0, err.Error()})
 	}

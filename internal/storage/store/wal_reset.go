@@ -6,12 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path"
 
-	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
-	"chronik/internal/storage/log"
 	"chronik/internal/storage/wal"
 )
 
@@ -20,9 +17,9 @@ var ErrWALNeeded = errors.New("the node is not known to have stopped cleanly, so
 
 // ResetWAL gives a stopped node whose WAL or checkpoint is lost or damaged an empty WAL in its data
 // directory. It reports whether the node had stopped cleanly, in which case nothing is lost.
-// Otherwise it needs acceptLoss, and each log ends at the last batch that its files and the intact
-// records of the WAL reach without a gap. That is safe only on a single node: a cluster would still
-// count these replicas as complete. An interrupted call can be repeated.
+// Otherwise it needs acceptLoss, and each log keeps what its files and the intact records of the
+// WAL have (wal_salvage.go). All logs are then listed as unsynced, so that a cluster does not count
+// them as complete. An interrupted call can be repeated.
 func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (clean bool, err error) {
 	lock, err := fsys.Lock(path.Join(dir, lockName))
 	if err != nil {
@@ -58,7 +55,7 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (cl
 		return false, ErrWALNeeded
 	}
 	if !clean {
-		if err := l.salvageAll(ctx, c, records); err != nil {
+		if err := l.salvageAll(ctx, c, records, broken); err != nil {
 			return false, err
 		}
 	}
@@ -114,80 +111,6 @@ func (l layout) beginAt(ctx context.Context, c *checkpoint, from wal.LSN) error 
 	if err := errors.Join(err, w.Close()); err != nil {
 		return err
 	}
-	rebuilt := checkpoint{from: from, partitions: c.partitions, held: c.held}
+	rebuilt := checkpoint{from: from, partitions: c.partitions, carries: c.carries}
 	return rebuilt.write(l.fs, l.data)
-}
-
-// salvageAll salvages the partitions of a checkpoint, and adds those that were created after it.
-func (l layout) salvageAll(ctx context.Context, c *checkpoint, records []wal.Record) error {
-	logged := map[kafka.TopicPartition][]wal.Record{}
-	for _, rec := range records {
-		switch op, _, err := decodeOperation(rec); {
-		case err != nil:
-			return err
-		case op.kind == opAppend && !rec.ByReference:
-			logged[op.id] = append(logged[op.id], rec)
-		case op.kind == opTruncate, op.kind == opReset, op.kind == opDelete:
-			delete(logged, op.id)
-		}
-	}
-	names, err := l.fs.ReadDir(path.Join(l.data, partitionsDir))
-	if err != nil {
-		return err
-	}
-	unknown := maps.Clone(logged)
-	for _, name := range names {
-		if id, ok := parsePartitionDir(name); ok {
-			unknown[id] = nil
-		}
-	}
-	for _, e := range c.partitions {
-		delete(unknown, e.id)
-	}
-	for id := range unknown {
-		c.partitions = append(c.partitions, checkpointEntry{id, newState(c.from)})
-	}
-	files := log.NewFiles(l.fs, 64, nil)
-	defer files.Close()
-	for i, e := range c.partitions {
-		if err := errors.Join(ctx.Err(), l.salvage(files, &c.partitions[i], logged[e.id])); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// salvage extends a partition's synced state to the last valid batch in its files, and then by the
-// logged appends that continue them.
-func (l layout) salvage(files *log.Files, e *checkpointEntry, logged []wal.Record) error {
-	dir := path.Join(l.data, partitionsDir, e.id.String())
-	found, err := log.Open(log.Options{FS: l.fs, Dir: dir, Partition: e.id, Files: files, Unclean: true})
-	if err != nil {
-		return err
-	}
-	defer found.Close()
-	if found.LogEnd() < e.synced.EndOffset {
-		return nil // if synced records are missing, the start reports them as damage
-	}
-	for _, rec := range logged {
-		op, batches, _ := decodeOperation(rec) // it was decoded before
-		_, err := found.Replay(batches, op.segment, op.position)
-		if err != nil && !errors.Is(err, log.ErrNotAtEnd) { // the files have it, or it follows a gap
-			return err
-		}
-	}
-	if err := found.FinishRecovery(); err != nil {
-		return err
-	}
-	synced, err := found.Sync()
-	if err != nil {
-		return err
-	}
-	synced.LogStart = max(found.LogStart(), e.synced.LogStart)
-	synced.Generation = e.synced.Generation
-	e.synced = synced
-	if found.Epoch().Epoch > e.epoch.Epoch {
-		e.epoch = found.Epoch()
-	}
-	return nil
 }

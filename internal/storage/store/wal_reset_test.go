@@ -15,8 +15,8 @@ import (
 	"chronik/internal/testing/vfstest"
 )
 
-// After each refusal of TestEachSectorFails, the named command works, and keeps all batches up to
-// the first one in that sector.
+// After each refusal of TestEachSectorFails, the named command works, and keeps all batches outside
+// that sector. The others are reported, unless they were the last, and a second replica repairs them.
 func TestResetAfterBadSector(t *testing.T) {
 	for _, end := range []string{"kill", "power", "stop"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -63,10 +63,20 @@ func (m *sectorImage) followAdvice(t *testing.T, sector vfstest.Sector) bool {
 		t.Errorf("%s, %v: the other partition has lost its record", m.end, sector)
 	}
 	p := s.Partition(id(1))
-	if int(p.LogEnd()) == len(m.batches) {
+	kept := *m
+	kept.batches = m.batches[:p.LogEnd()]
+	lost := kept.unreadable(t, p)
+	if len(lost) > 0 != (len(p.Damaged()) > 0) {
+		t.Errorf("%s, %v: offsets %v are refused; damage: %+v", m.end, sector, lost, p.Damaged())
+	}
+	for i, b := range m.batches {
+		if (i >= len(kept.batches) || slices.Contains(lost, i)) && !inSector(b.bytes) {
+			t.Errorf("%s, %v: offset %d is lost; damage: %+v", m.end, sector, i, p.Damaged())
+		}
+	}
+	if len(kept.batches) == len(m.batches) {
+		m.repair(t, p)
 		m.whole(t, p)
-	} else if !inSector(m.batches[p.LogEnd()].bytes) || len(p.Damaged()) > 0 {
-		t.Errorf("%s, %v: the log ends at %d, damage %+v", m.end, sector, p.LogEnd(), p.Damaged())
 	}
 	return true
 }

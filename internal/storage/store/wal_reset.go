@@ -64,7 +64,11 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (cl
 		return false, err
 	}
 	if !clean {
-		if err := l.beginAt(ctx, c, max(c.from, m.end)+1); err != nil {
+		last := max(c.from, m.end)
+		if n := len(records); n > 0 { // a checkpoint leaves out the partitions created after its LSN
+			last = max(last, records[n-1].LSN)
+		}
+		if err := l.beginAt(ctx, c, last+1); err != nil {
 			return false, err
 		}
 	}

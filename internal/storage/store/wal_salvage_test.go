@@ -74,7 +74,7 @@ func (m *salvageModel) check(t *testing.T, p *Partition, lost []operation) (dama
 		current := i < len(m.batches) && bytes.Equal(b, m.batches[i])
 		stale = stale || b != nil && !current
 		if stale && (current || !mayBeStale) {
-			t.Fatalf("%s: the log is %s, want %s; lost: %+v", p.id, labels(served), labels(m.batches), lost)
+			t.Fatalf("%s: the log is %s, want %s; lost: %+v", m.p.id, labels(served), labels(m.batches), lost)
 		}
 	}
 	if mayBeStale {
@@ -173,7 +173,11 @@ func TestSalvageHistory(t *testing.T) {
 				return // no needed group is damaged, or only the last ones
 			}
 			resetAsAdvised(t, disk)
-			s, err = sectorOptions(disk.PowerLoss(rng)).open()
+			disk = disk.PowerLoss(rng)
+			s, err = sectorOptions(disk).open()
+			must(t, err)
+			must(t, s.Close())
+			s, err = sectorOptions(disk).open() // with a checkpoint of the new WAL
 			must(t, err)
 			defer s.Close()
 			for _, m := range models {

@@ -65,8 +65,8 @@ func (a *API) getRates(r *web.Request) (any, error) {
 }
 
 func (a *API) getClients(r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
-	limit := q.Number("limit", web.PageDefault, 1, web.PageMax)
+	q := r.Query()
+	limit := q.PageLimit()
 	if q.Err != nil {
 		return nil, q.Err
 	}
@@ -145,8 +145,8 @@ func (a *API) readers(r *web.Request, views []group.View, wanted func(topic stri
 // getClientMetrics lists the clients of all nodes. Metrics name topics and groups, so a user who
 // may not describe the cluster sees only the clients with the same principal.
 func (a *API) getClientMetrics(r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
-	limit := q.Number("limit", web.PageDefault, 1, web.PageMax)
+	q := r.Query()
+	limit := q.PageLimit()
 	if q.Err != nil {
 		return nil, q.Err
 	}

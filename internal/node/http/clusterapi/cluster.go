@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -244,10 +243,10 @@ func (a *API) unregister(ctx context.Context, r *web.Request, _ *web.NoBody) (v 
 		return v, err
 	}
 	if err := a.Kafka.CheckStopped(id); err != nil {
-		return v, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With("%s", *kafka.Message(err)))
+		return v, web.Conflict("%s", *kafka.Message(err))
 	}
 	if err := checkRemoval(a.Metadata.Image(), id, r.Flags["lost"]); err != nil {
-		return v, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With("node %d cannot be removed: %v", id, err))
+		return v, web.Conflict("node %d cannot be removed: %v", id, err)
 	}
 	if r.DryRun {
 		return v, nil

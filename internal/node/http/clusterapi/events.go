@@ -145,7 +145,7 @@ func sendBatch(o *web.EventWriter, batch metadata.Batch) error {
 }
 
 func (a *API) getTimeline(r *web.Request) (any, error) {
-	given := web.Query{Values: r.URL.Query()}
+	given := r.Query()
 	q := timeline.Query{Category: given.Get("category"), Node: kafka.NoLeader, Until: math.MaxInt64}
 	categories := []string{api.TimelineNodes, api.TimelinePartitions, api.TimelineTopics, api.TimelineConfiguration, api.TimelineMoves}
 	if q.Category != "" && !slices.Contains(categories, q.Category) {
@@ -164,7 +164,7 @@ func (a *API) getTimeline(r *web.Request) (any, error) {
 			return nil, web.Errorf(http.StatusBadRequest, "until: %w", err)
 		}
 	}
-	if q.Limit = given.Number("limit", web.PageDefault, 1, web.PageMax); given.Err != nil {
+	if q.Limit = given.PageLimit(); given.Err != nil {
 		return nil, given.Err
 	}
 	q.HidesConfig = hiddenConfigs(r)

@@ -28,7 +28,7 @@ const leaderWait = 3 * time.Second
 // explainPartition returns this node's explanation of a partition or, with leader=true, the
 // leader's if the leader responds: only the leader knows its followers.
 func (a *API) explainPartition(r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
+	q := r.Query()
 	atLeader := q.Flag("leader", false)
 	if q.Err != nil {
 		return nil, q.Err
@@ -376,7 +376,7 @@ func (x *explainer) waits() []string {
 	if p.Leader == kafka.NoLeader {
 		return []string{"no leader: " + x.whyOffline()}
 	}
-	outOfSync := slices.DeleteFunc(slices.Clone(p.Settled(p.Replicas)), func(id kafka.BrokerID) bool { return slices.Contains(p.ISR, id) })
+	outOfSync := lists.Without(p.Settled(p.Replicas), p.ISR)
 	if len(p.Settled(p.ISR)) < x.minInsync {
 		add("acks=all fails with NOT_ENOUGH_REPLICAS and the high watermark does not advance: %d in sync, min.insync.replicas is %d; %s",
 			len(p.Settled(p.ISR)), x.minInsync, x.brokers(outOfSync))

@@ -156,8 +156,8 @@ func (a *API) resetOffsets(ctx context.Context, r *web.Request, body *api.Offset
 	}
 	view := a.resetView(ctx, plan)
 	if body.Basis != "" && body.Basis != view.Basis {
-		return api.ResultView{}, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With(
-			"the offsets of group %s have changed since the dry run: repeat the dry run", name))
+		return api.ResultView{}, web.Conflict(
+			"the offsets of group %s have changed since the dry run: repeat the dry run", name)
 	}
 	if !r.DryRun {
 		err = commitWhenLoaded(ctx, a.adminOf(r, name), plan.ResetPlan)

@@ -108,7 +108,7 @@ func (a *API) getDeadLetters(r *web.Request) (any, error) {
 		return nil, err
 	}
 	query, after := web.Query{Values: values}, retry.Place{Partition: -1}
-	all, limit := query.Flag("all", false), query.Number("limit", web.PageDefault, 1, web.PageMax)
+	all, limit := query.Flag("all", false), query.PageLimit()
 	if query.Err != nil {
 		return nil, query.Err
 	}

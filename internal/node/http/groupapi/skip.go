@@ -45,14 +45,15 @@ func (a *API) skipRecord(ctx context.Context, r *web.Request, body *api.QueueCha
 		return api.ResultView{}, err
 	}
 	if g.Type != group.ShareType {
-		return api.ResultView{}, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With(
-			"group %s is not a share group: stop its consumers, and reset its offset to %d", name, place.Offset+1))
+		return api.ResultView{}, web.Conflict(
+			"group %s is not a share group: stop its consumers, and reset its offset to %d", name, place.Offset+1)
 	}
 	if !slices.ContainsFunc(g.Offsets, func(o api.GroupOffset) bool {
 		return o.Topic == place.Topic && o.Partition == place.Partition && o.Offset >= 0
 	}) {
-		return api.ResultView{}, web.Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With(
-			"group %s has no position in %s/%d: let a member fetch from it, or reset the group's offsets", name, place.Topic, place.Partition))
+		return api.ResultView{}, web.Conflict(
+			"group %s has no position in %s/%d: let a member fetch from it, or reset the group's offsets",
+			name, place.Topic, place.Partition)
 	}
 	key := share.Key{Group: name, Partition: topic.TopicPartition(place.Partition)}
 	before, err := a.skipAtLeader(ctx, share.Skip{Key: key, Offset: place.Offset, DryRun: r.DryRun}, place)

@@ -76,7 +76,7 @@ func linkView(img *metadata.Image, l *metadata.Link) api.LinkView {
 }
 
 func (a *API) getLink(r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
+	q := r.Query()
 	only, partitions := q.Get("topic"), q.Flag("partitions", true)
 	if q.Err != nil {
 		return nil, q.Err

@@ -60,8 +60,8 @@ func (a *API) changeRebalance(ctx context.Context, r *web.Request, body *api.Reb
 // cluster returns the state from which moves are planned.
 func (a *API) cluster(ctx context.Context) (rebalance.Cluster, error) {
 	if a.Balancer == nil {
-		return rebalance.Cluster{}, web.Refuse(http.StatusConflict,
-			kafka.ErrInvalidRequest.With("this node is not part of a cluster: there are no other nodes for replicas"))
+		return rebalance.Cluster{}, web.Conflict(
+			"this node is not part of a cluster: there are no other nodes for replicas")
 	}
 	a.CatchUp(ctx)
 	cluster, err := a.Balancer.Cluster(ctx)
@@ -317,7 +317,7 @@ func (a *API) balance(ctx context.Context, from metadata.Offset) (rebalance.Clus
 // until that node is empty.
 func (a *API) getProgress(r *web.Request) (any, error) {
 	if a.Balancer == nil {
-		return nil, web.Errorf(http.StatusNotFound, "this node is not part of a cluster: there are no brokers to balance")
+		return nil, errNoBalancer
 	}
 	if r.Header.Get("Last-Event-ID") == endID {
 		r.W.WriteHeader(http.StatusNoContent)

@@ -50,9 +50,12 @@ func moveView(img *metadata.Image, m rebalance.Move, postponed string) api.MoveV
 	}
 }
 
+var errNoBalancer = web.Errorf(http.StatusNotFound,
+	"this node is not part of a cluster: there are no brokers to balance")
+
 func (a *API) getRebalance(r *web.Request) (any, error) {
 	if a.Balancer == nil {
-		return nil, web.Errorf(http.StatusNotFound, "this node is not part of a cluster: there are no brokers to balance")
+		return nil, errNoBalancer
 	}
 	a.CatchUp(r.Context())
 	cluster, err := a.Balancer.Moving(r.Context())

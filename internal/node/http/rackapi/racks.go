@@ -37,8 +37,8 @@ const (
 )
 
 func (a *API) getRacks(r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
-	limit, only := q.Number("limit", web.PageDefault, 1, web.PageMax), q.Get("topic")
+	q := r.Query()
+	limit, only := q.PageLimit(), q.Get("topic")
 	if q.Err != nil {
 		return nil, q.Err
 	}

@@ -135,13 +135,13 @@ func (q *writeRequest) produceRequest() (req producer.Request, warnings []string
 	if _, limited := errors.AsType[*web.Refusal](err); limited {
 		return req, nil, err
 	} else if err != nil {
-		return req, nil, web.Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("read the body: %v", err))
+		return req, nil, web.Invalid("read the body: %v", err)
 	}
 	req.Records, err = o.records(body, q.Timestamp().UnixMilli())
 	if errors.Is(err, kafka.ErrMessageTooLarge) {
-		return req, nil, web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With("%s", *kafka.Message(err)))
+		return req, nil, refuseSize("%s", *kafka.Message(err))
 	} else if err != nil {
-		return req, nil, web.Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("%v", err))
+		return req, nil, web.Invalid("%v", err)
 	}
 	req.DryRun = o.dryRun
 	return req, o.warnings(), nil

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record/decoder"
 	"chronik/internal/base/units"
 	"chronik/internal/cluster/metadata"
@@ -155,7 +156,7 @@ func (q *recordsQuery) rangeOf(t *metadata.Topic, newest bool) (*records.Range, 
 		return g, nil
 	}
 	g := &records.Range{Newest: newest, All: len(q.partitions) == 0, Since: q.since, Until: q.until}
-	partitions := slices.Compact(slices.Sorted(slices.Values(q.partitions)))
+	partitions := lists.Set(q.partitions)
 	for p := int32(0); g.All && p < count; p++ {
 		partitions = append(partitions, p)
 	}

@@ -169,9 +169,12 @@ func (b *countedBody) Release() {
 	b.held = 0
 }
 
+func refuseSize(format string, args ...any) error {
+	return web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With(format, args...))
+}
+
 func (w *writes) errBodyTooLarge() error {
-	return web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With(
-		"the body is larger than %d MiB; send its records in several requests", w.bodyMax>>20))
+	return refuseSize("the body is larger than %d MiB; send its records in several requests", w.bodyMax>>20)
 }
 
 func proxyDialect() *web.Dialect {
@@ -300,17 +303,17 @@ func (a *API) readCopies(
 	})
 	switch {
 	case errors.Is(err, kafka.ErrMessageTooLarge):
-		err = web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With("%v", err))
+		err = refuseSize("%v", err)
 	case err != nil:
 		err = readFailure(err)
 	case len(originals) == 0:
 		err = web.Refuse(http.StatusNotFound, kafka.ErrOffsetOutOfRange.With(
 			"%s-%d has no committed record in the offsets %d to %d", t.Name, span.Partition, span.From, span.To-1))
 	case !fits():
-		err = web.Refuse(http.StatusRequestEntityTooLarge, kafka.ErrMessageTooLarge.With(
+		err = refuseSize(
 			"a copy has at most %d records and %d MiB, which is exceeded at offset %d; copy the range in parts, "+
 				"or pipe chronik consume --format json into chronik produce --format json",
-			copyRecordsMax, copyBytesMax>>20, originals[len(originals)-1]))
+			copyRecordsMax, copyBytesMax>>20, originals[len(originals)-1])
 	}
 	return req, originals, err
 }

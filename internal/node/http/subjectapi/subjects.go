@@ -78,8 +78,8 @@ func (a *API) readRegistry(ctx context.Context, read func(schemas.View) error) e
 }
 
 func (a *API) getSubjects(ctx context.Context, r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
-	limit := q.Number("limit", web.PageDefault, 1, web.PageMax)
+	q := r.Query()
+	limit := q.PageLimit()
 	if q.Err != nil {
 		return nil, q.Err
 	}
@@ -132,7 +132,7 @@ func pathSubject(r *http.Request) (acl.Resource, string) {
 
 func (a *API) getSubject(ctx context.Context, r *web.Request) (any, error) {
 	subject := subjectOf(r.Request)
-	q := web.Query{Values: r.URL.Query()}
+	q := r.Query()
 	number, fromNumber := int32(q.Number("version", 0, 1, math.MaxInt32)), int32(q.Number("from", 0, 1, math.MaxInt32))
 	if q.Err != nil {
 		return nil, q.Err
@@ -181,7 +181,7 @@ func subjectOf(r *http.Request) string {
 }
 
 func (a *API) getExample(ctx context.Context, r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
+	q := r.Query()
 	number := int32(q.Number("version", schemas.Latest, 1, math.MaxInt32))
 	if q.Err != nil {
 		return nil, q.Err

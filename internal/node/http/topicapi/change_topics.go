@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"net/http"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
@@ -112,8 +111,7 @@ func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicCh
 		}
 	}
 	if given != 1 {
-		return v, web.Refuse(http.StatusBadRequest,
-			kafka.ErrInvalidRequest.With("want exactly one of partitions, replicas and config: each is a change of its own"))
+		return v, web.Invalid("want exactly one of partitions, replicas and config: each is a change of its own")
 	}
 	topic, err := web.FindTopic(a.Metadata.Image(), r.PathValue("topic"))
 	switch {

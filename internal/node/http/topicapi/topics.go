@@ -131,8 +131,8 @@ func pageOfTopics(img *metadata.Image, after string, limit int, match func(*meta
 }
 
 func (a *API) getTopicSummaries(r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
-	limit, sizes := q.Number("limit", web.PageDefault, 1, web.PageMax), q.Flag("sizes", true)
+	q := r.Query()
+	limit, sizes := q.PageLimit(), q.Flag("sizes", true)
 	internal, problems := q.Flag("internal", false), q.Flag("problems", false)
 	order := parseOrder(&q)
 	if q.Err != nil {
@@ -241,8 +241,8 @@ func (a *API) getTopicPartitions(r *web.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	q := web.Query{Values: r.URL.Query()}
-	after, limit := q.Number("after", -1, -1, math.MaxInt32), q.Number("limit", web.PageDefault, 1, web.PageMax)
+	q := r.Query()
+	after, limit := q.Number("after", -1, -1, math.MaxInt32), q.PageLimit()
 	if q.Err != nil {
 		return nil, q.Err
 	}
@@ -263,7 +263,7 @@ func (a *API) getTopicPartitions(r *web.Request) (any, error) {
 }
 
 func (a *API) getReplicaSizes(r *web.Request) (any, error) {
-	q := web.Query{Values: r.URL.Query()}
+	q := r.Query()
 	after, limit := q.Number("after", -1, -1, math.MaxInt32), q.Number("limit", 0, 0, web.PageMax)
 	all := q.Flag("all", false)
 	if len(q.Values["topic"]) > web.PageMax {

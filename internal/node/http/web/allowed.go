@@ -55,7 +55,7 @@ func (s *Server) allowed(r *http.Request) (*login, error) {
 // Recheck returns a refusal if the client of a long request may no longer make changes.
 func (r *Request) Recheck() error {
 	if who := callerOf(r.Request).login; who != nil && !who.valid() {
-		return Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("the login is no longer valid"))
+		return refuseLogin("the login is no longer valid")
 	}
 	_, err := r.node.server.allowed(r.Request)
 	return err
@@ -105,7 +105,9 @@ func proxied(r *http.Request) bool {
 // relayed reports whether a request has the signs of a proxy that a direct client never has: a
 // header that proxies add, or HTTP/1.0, which nginx uses by default.
 func relayed(r *http.Request) bool {
-	for _, name := range []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"} {
+	for _, name := range []string{
+		"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip",
+	} {
 		if r.Header[name] != nil {
 			return true
 		}
@@ -121,13 +123,17 @@ func forbid(format string, args ...any) *Refusal {
 	return Refuse(http.StatusForbidden, kafka.ErrClusterAuthorizationFailed.With(format, args...))
 }
 
+func refuseLogin(format string, args ...any) *Refusal {
+	return Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(format, args...))
+}
+
 // askForLogin refuses a client that needs other credentials. A visitor of the console gets 403, and
 // keeps its session.
 func askForLogin(r *http.Request, format string, args ...any) *Refusal {
 	if callerOf(r).visitor {
 		return forbid(format, args...)
 	}
-	return Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(format, args...))
+	return refuseLogin(format, args...)
 }
 
 // foreignSite refuses a request to a loopback listener if another web site may have caused it. The

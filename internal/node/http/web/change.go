@@ -136,31 +136,30 @@ func decodeBody(w http.ResponseWriter, r *http.Request, into any) error {
 	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 		return Refuse(http.StatusRequestEntityTooLarge, kafka.ErrInvalidRequest.With("the body is larger than %d bytes", limit))
 	} else if err != nil {
-		return Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("read the body: %v", err))
+		return Invalid("read the body: %v", err)
 	}
 	if len(body) == 0 {
 		return nil
 	}
 	v := reflect.ValueOf(into).Elem()
 	if v.NumField() == 0 {
-		return Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("%s %s takes no body", r.Method, r.URL.Path))
+		return Invalid("%s %s takes no body", r.Method, r.URL.Path)
 	}
 	if !utf8.Valid(body) {
-		return Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("the body is not UTF-8"))
+		return Invalid("the body is not UTF-8")
 	}
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/json" {
 		return Refuse(http.StatusUnsupportedMediaType, kafka.ErrInvalidRequest.With("want a body with Content-Type: application/json"))
 	}
 	body = textfile.TrimMark(body)
 	if e, malformed := errors.AsType[*json.SyntaxError](json.Unmarshal(body, &struct{}{})); malformed {
-		return Refuse(http.StatusBadRequest,
-			kafka.ErrInvalidRequest.With("the body is not valid JSON: %v, at byte %d", e, e.Offset))
+		return Invalid("the body is not valid JSON: %v, at byte %d", e, e.Offset)
 	}
 	if field, err := decodeValue(body, "", v); err != nil {
 		if field != "" {
 			err = fmt.Errorf("%s: %w", field, err)
 		}
-		refused := Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With("%v", err))
+		refused := Invalid("%v", err)
 		refused.Problem.Field = field
 		return refused
 	}

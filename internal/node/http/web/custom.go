@@ -11,7 +11,6 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/contain"
-	"chronik/internal/base/kafka"
 	"chronik/internal/node/observe/auditlog"
 )
 
@@ -92,8 +91,8 @@ func (s *Server) identify(r *http.Request) (*login, error) {
 	}
 	_, _, basic := r.BasicAuth()
 	if !hasCredentials(r) || !basic && len(s.opts.Issuers) == 0 && !checked {
-		return nil, Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
-			"the request needs a user name and password, a token or a client certificate; see docs/operate/security.md"))
+		return nil, refuseLogin(
+			"the request needs a user name and password, a token or a client certificate; see docs/operate/security.md")
 	}
 	return s.reader(r)
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"chronik/internal/base/kafka"
 	"chronik/internal/base/kerberos"
 	"chronik/internal/node/auth"
 )
@@ -31,7 +30,7 @@ func (s *Server) checkTicket(r *http.Request) (*login, error) {
 		}
 	}
 	s.loginFailed(failed, strings.Join(slices.Compact(reasons), "; "))
-	refused := Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("the Kerberos ticket was refused; the node's log has the cause"))
+	refused := refuseLogin("the Kerberos ticket was refused; the node's log has the cause")
 	refused.Audited = true
 	return nil, refused
 }

@@ -87,7 +87,7 @@ func (s *Server) askIssuers(r *http.Request, token string) (*login, error) {
 		return granted(user, byOAuth, grant), nil
 	}
 	s.loginFailed(failedLogin{remote: remote(r), by: byOAuth}, err.Error())
-	refused := Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With("invalid token; the node's log has the reason"))
+	refused := refuseLogin("invalid token; the node's log has the reason")
 	refused.Audited = true
 	return nil, refused
 }

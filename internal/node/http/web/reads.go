@@ -234,8 +234,7 @@ func (s *Server) authenticate(r *http.Request) (*login, error) {
 		return s.checkOAuth(r, token)
 	}
 	if len(s.opts.Passwords) > 0 && !hasCredentials(r) {
-		return nil, Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
-			"the request has neither a user name and password, a token nor a client certificate"))
+		return nil, refuseLogin("the request has neither a user name and password, a token nor a client certificate")
 	}
 	return s.administrator(r)
 }
@@ -278,9 +277,9 @@ func (s *Server) kafkaLogin(r *http.Request, purpose string) (*login, error) {
 	case !s.hasLogins() && !s.opts.AuthorizeLoopback:
 		cause = ", because no Kafka listener admits this client without one: change the key kafka, or set http.admin.tokens"
 	}
-	return nil, Refuse(http.StatusUnauthorized, kafka.ErrSASLAuthenticationFailed.With(
+	return nil, refuseLogin(
 		"%s needs a user name and password, a token or a client certificate%s; see docs/operate/security.md",
-		purpose, cause))
+		purpose, cause)
 }
 
 // CheckKafkaLogin makes the check of [KafkaLogin] for a route with another kind of access.

@@ -45,13 +45,21 @@ func Refuse(status int, err *kafka.Error) *Refusal {
 	return &Refusal{Status: status, Problem: api.Problem{Error: err.Msg, Code: err.Name}}
 }
 
+// Invalid refuses a malformed request.
+func Invalid(format string, args ...any) *Refusal {
+	return Refuse(http.StatusBadRequest, kafka.ErrInvalidRequest.With(format, args...))
+}
+
+// Conflict refuses a well-formed request that the current state does not allow.
+func Conflict(format string, args ...any) *Refusal {
+	return Refuse(http.StatusConflict, kafka.ErrInvalidRequest.With(format, args...))
+}
+
 // RefuseField refuses a parameter or a field of the body.
 func RefuseField(field, format string, args ...any) *Refusal {
-	return &Refusal{
-		Status: http.StatusBadRequest, Problem: api.Problem{
-			Error: field + ": " + fmt.Sprintf(format, args...), Code: kafka.ErrInvalidRequest.Name, Field: field,
-		},
-	}
+	refused := Invalid("%s: %s", field, fmt.Sprintf(format, args...))
+	refused.Problem.Field = field
+	return refused
 }
 
 // Errorf returns a refusal without an error code of Kafka.

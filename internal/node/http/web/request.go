@@ -151,6 +151,12 @@ type Query struct {
 	Err error
 }
 
+// Query returns a parser of the request's parameters.
+func (r *Request) Query() Query { return Query{Values: r.URL.Query()} }
+
+// PageLimit returns the parameter limit of a list that has the usual page sizes.
+func (q *Query) PageLimit() int { return q.Number("limit", PageDefault, 1, PageMax) }
+
 // Number returns an integer parameter, which must be between least and most. If the parameter is
 // missing, it returns the argument absent.
 func (q *Query) Number(name string, absent, least, most int) int {

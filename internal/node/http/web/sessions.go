@@ -65,7 +65,7 @@ func (n visitors) Visitor(r *http.Request) (console.Visitor, error) {
 	sessions := console.Sessions(r)
 	if (len(sessions) > 0 || hasCredentials(r)) && n.hasLogins() {
 		if n.opened() == nil {
-			return nil, &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+			return nil, errStartingPage
 		}
 		for _, session := range sessions {
 			who, ended := n.resume(r, session)
@@ -122,10 +122,13 @@ func (n visitors) Accepts() (passwords, tokens bool) {
 	return passwords, n.opts.Tokens != "" || len(n.opts.Issuers) > 0
 }
 
+// errStartingPage is ErrStarting for visitors of the console.
+var errStartingPage = &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+
 // Login implements [console.Node].
 func (n visitors) Login(r *http.Request, user, secret string) (string, error) {
 	if n.opened() == nil {
-		return "", &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+		return "", errStartingPage
 	}
 	ticket := auth.Ticket{Expires: time.Now().Add(sessionMax), User: user, Evidence: []byte(strings.TrimSpace(secret))}
 	var err error
@@ -351,7 +354,7 @@ func (n visitors) Logout(r *http.Request) (failed error) {
 	for _, session := range console.Sessions(r) {
 		c := n.opened()
 		if c == nil {
-			return &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+			return errStartingPage
 		}
 		ticket, ok := auth.OpenTicket(c.Metadata.Image(), session)
 		if !ok || !time.Now().Before(ticket.Expires) {

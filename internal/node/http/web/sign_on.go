@@ -64,7 +64,7 @@ func (n visitors) callback(r *http.Request) string {
 // BeginSignOn implements [console.Node].
 func (n visitors) BeginSignOn(w http.ResponseWriter, r *http.Request, next string) (string, error) {
 	if n.opened() == nil {
-		return "", &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+		return "", errStartingPage
 	}
 	if err := n.checkNavigation(r); err != nil {
 		return "", err
@@ -134,7 +134,7 @@ func (n visitors) takeAttempt(w http.ResponseWriter, r *http.Request) (a attempt
 // FinishSignOn implements [console.Node].
 func (n visitors) FinishSignOn(w http.ResponseWriter, r *http.Request) (session, next string, err error) {
 	if n.opened() == nil {
-		return "", "", &api.StatusError{Status: http.StatusServiceUnavailable, Text: ErrStarting.Error()}
+		return "", "", errStartingPage
 	}
 	failed := failedLogin{remote: remote(r), by: byOAuth}
 	a, ok := n.takeAttempt(w, r)

@@ -72,7 +72,7 @@ advertised addresses are unreachable.`,
 				return err
 			}
 			if reset == (len(args) > 1) {
-				return exit.Usage(errors.New("give either the addresses of the node or --reset"))
+				return exit.Usagef("give either the addresses of the node or --reset")
 			}
 			value, err := advertisedValue(args[1:])
 			if err != nil {
@@ -126,9 +126,7 @@ If the level cannot be raised, the command prints the reason and exits with 1.
   chronik cluster upgrade`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			ctx, cancel := context.WithTimeout(cmd.Context(), c.Timeout)
-			defer cancel()
-			v, err := getStatus(ctx, c)
+			v, err := getStatus(cmd.Context(), c)
 			if err != nil { // HTTP may be off
 				output.Note(cmd, "the releases of the nodes are unknown: %v", err)
 			} else if err := printReleases(cmd.OutOrStdout(), v); err != nil {

@@ -10,7 +10,6 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
-	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/cluster/metadata"
@@ -20,8 +19,7 @@ import (
 )
 
 func newConfig(c *connect.ClusterFlags) *cobra.Command {
-	var set, unset []string
-	var dryRun bool
+	var change input.ConfigChange
 	cmd := &cobra.Command{
 		Use:   "config [NODE]",
 		Short: "Show or change the configuration of running nodes",
@@ -38,10 +36,7 @@ so, and on a terminal asks for confirmation.`,
 	}
 	c.AddJSON(cmd)
 	question := input.AddQuestion(cmd)
-	f := cmd.Flags()
-	f.StringArrayVarP(&set, "config", "c", nil, "set `KEY=VALUE`; repeatable")
-	f.StringArrayVar(&unset, "delete-config", nil, "remove the override for `KEY`; repeatable")
-	f.BoolVar(&dryRun, "dry-run", false, "validate the change without applying it")
+	change.Add(cmd, "remove the override for `KEY`; repeatable")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		node := admin.Routed
 		if len(args) > 0 {
@@ -50,21 +45,14 @@ so, and on a terminal asks for confirmation.`,
 				return err
 			}
 		}
-		values, err := input.KeyValues(cmd, "config", set)
-		if err == nil {
-			err = input.Removals(values, unset, admin.CheckNodeKey)
-		}
-		switch {
-		case err != nil:
+		values, err := change.Values(cmd, admin.CheckNodeKey, c.JSON)
+		if err != nil {
 			return err
-		case dryRun && len(values) == 0:
-			return exit.Usagef("--dry-run needs --config or --delete-config")
-		case c.JSON && len(values) > 0:
-			return exit.Usagef("--json is only for showing the configuration")
-		case len(values) == 0:
+		}
+		if len(values) == 0 {
 			return showConfig(cmd, c, node)
 		}
-		return alterConfig(cmd, c, node, values, dryRun, question)
+		return alterConfig(cmd, c, node, values, change.DryRun, question)
 	}
 	return cmd
 }

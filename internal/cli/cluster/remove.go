@@ -178,9 +178,7 @@ type observed struct {
 }
 
 func (r *removal) look(cmd *cobra.Command) (*observed, error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), r.c.Timeout)
-	defer cancel()
-	v, err := getStatus(ctx, r.c)
+	v, err := getStatus(cmd.Context(), r.c)
 	if err != nil {
 		return nil, err
 	}
@@ -347,9 +345,7 @@ the reasons and exits with 1.`,
 			if cmd.Flags().Changed("from") && from <= uint(size) {
 				return output.Println(cmd, "the cluster does not shrink")
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), c.Timeout)
-			defer cancel()
-			v, err := getStatus(ctx, c)
+			v, err := getStatus(cmd.Context(), c)
 			if err != nil {
 				return err
 			}

@@ -8,11 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,6 +21,7 @@ import (
 	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/observe/health"
@@ -88,7 +87,10 @@ While a rolling restart changes such a setting, add --ignore-differences.`,
 	return cmd
 }
 
+// getStatus returns the cluster's status. It waits at most for --timeout.
 func getStatus(ctx context.Context, c *connect.ClusterFlags) (*api.ClusterView, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
 	found, err := c.Find(ctx)
 	if err != nil {
 		return nil, err
@@ -105,7 +107,7 @@ const quickStatusMax = 3 * time.Second
 
 // quickStatus is like getStatus, with the timeout quickStatusMax.
 func quickStatus(cmd *cobra.Command, c *connect.ClusterFlags) (*api.ClusterView, error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.Timeout, quickStatusMax))
+	ctx, cancel := context.WithTimeout(cmd.Context(), quickStatusMax)
 	defer cancel()
 	return getStatus(ctx, c)
 }
@@ -311,7 +313,7 @@ it prints SnapshotInstalled and then the difference to the current state.`,
 			if cmd.Flags().Changed("after") {
 				w.last = strconv.FormatInt(after, 10)
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
+			ctx, stop := input.UntilInterrupted(cmd.Context())
 			defer stop()
 			return w.run(ctx)
 		},

@@ -217,7 +217,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	}
 	// The first interrupt is a clean end: offsets are committed and the member leaves the group. A
 	// closed output is a clean end, too.
-	ctx, stopSignals := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
+	ctx, stopSignals := input.UntilInterrupted(cmd.Context())
 	defer stopSignals()
 	defer client.Close()
 	// A later signal ends the process, even while the output blocks. timeout(1) sends two at once.

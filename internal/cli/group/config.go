@@ -11,7 +11,6 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/cli/connect"
-	"chronik/internal/cli/exit"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
@@ -19,8 +18,7 @@ import (
 )
 
 func newConfig(c *connect.Flags) *cobra.Command {
-	var set, unset []string
-	var dryRun bool
+	var change input.ConfigChange
 	var question input.Question
 	cmd := &cobra.Command{
 		Use:   "config GROUP",
@@ -37,30 +35,19 @@ The command then prints their number, and on a terminal asks for confirmation.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: c.CompleteGroups(),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			values, err := input.KeyValues(cmd, "config", set)
-			if err == nil {
-				err = input.Removals(values, unset, config.CheckGroupKey)
-			}
-			switch {
-			case err != nil:
+			values, err := change.Values(cmd, config.CheckGroupKey, c.JSON)
+			if err != nil {
 				return err
-			case dryRun && len(values) == 0:
-				return exit.Usagef("--dry-run needs --config or --delete-config")
-			case c.JSON && len(values) > 0:
-				return exit.Usagef("--json is only for showing the configuration")
 			}
 			if len(values) == 0 {
 				return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return showConfig(ctx, cmd, c, a, names[0]) })
 			}
-			return alterConfig(cmd, c, names[0], values, dryRun, question)
+			return alterConfig(cmd, c, names[0], values, change.DryRun, question)
 		},
 	}
 	c.AddJSON(cmd)
 	question = input.AddQuestion(cmd)
-	f := cmd.Flags()
-	f.StringArrayVarP(&set, "config", "c", nil, "set `KEY=VALUE`; repeatable")
-	f.StringArrayVar(&unset, "delete-config", nil, "reset `KEY` to its default; repeatable")
-	f.BoolVar(&dryRun, "dry-run", false, "validate the change without applying it")
+	change.Add(cmd, "reset `KEY` to its default; repeatable")
 	return cmd
 }
 

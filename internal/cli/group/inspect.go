@@ -358,7 +358,9 @@ func streamsGroup(g *kmsg.StreamsGroupDescribeResponseGroup, topics kadm.TopicDe
 		for _, tasks := range m.Assignment.ActiveTasks {
 			for _, topic := range inputs[tasks.SubtopologyID] {
 				// A subtopology can read several topics, and some may lack a task's partition.
-				read := slices.DeleteFunc(slices.Clone(tasks.Partitions), func(p int32) bool { return int(p) >= len(topics[topic].Partitions) })
+				read := lists.Filter(tasks.Partitions, func(p int32) bool {
+					return int(p) < len(topics[topic].Partitions)
+				})
 				d.assign(&row, topic, read, m.MemberID)
 			}
 		}

@@ -75,7 +75,7 @@ func readValues(cmd *cobra.Command, seen map[*pflag.Flag]bool) {
 
 // Given returns those of the named flags that the command line has, as "--a, --b".
 func Given(cmd *cobra.Command, names ...string) string {
-	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !cmd.Flags().Changed(name) })
+	names = lists.Filter(names, cmd.Flags().Changed)
 	if len(names) == 0 {
 		return ""
 	}

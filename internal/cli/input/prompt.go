@@ -68,7 +68,7 @@ func askPassword(terminal *os.File, out io.Writer) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	ctx, stop := UntilInterrupted(context.Background())
 	defer stop()
 	hidden := *before
 	hidden.Lflag &^= unix.ECHO
@@ -132,4 +132,10 @@ func Confirm(cmd *cobra.Command, purpose string) error {
 		return errors.New("not confirmed; nothing was changed")
 	}
 	return nil
+}
+
+// UntilInterrupted returns a context that ends at SIGINT or SIGTERM. Until stop is called, these
+// signals do not end the process.
+func UntilInterrupted(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
+	return signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 }

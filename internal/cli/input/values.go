@@ -128,3 +128,35 @@ func (p Position) Start() kgo.Offset {
 		return o.AtEnd()
 	}
 }
+
+// ConfigChange has the flags of a command that shows or changes a configuration.
+type ConfigChange struct {
+	set, unset []string
+	DryRun     bool
+}
+
+// Add adds the flags to a command. unsetHelp describes --delete-config.
+func (c *ConfigChange) Add(cmd *cobra.Command, unsetHelp string) {
+	f := cmd.Flags()
+	f.StringArrayVarP(&c.set, "config", "c", nil, "set `KEY=VALUE`; repeatable")
+	f.StringArrayVar(&c.unset, "delete-config", nil, unsetHelp)
+	f.BoolVar(&c.DryRun, "dry-run", false, "validate the change without applying it")
+}
+
+// Values returns the keys to change, as [Removals] leaves them. There are none if the command is to
+// show the configuration. json is the value of --json.
+func (c *ConfigChange) Values(cmd *cobra.Command, check func(string) error, json bool) (map[string]*string, error) {
+	values, err := KeyValues(cmd, "config", c.set)
+	if err == nil {
+		err = Removals(values, c.unset, check)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case c.DryRun && len(values) == 0:
+		return nil, exit.Usagef("--dry-run needs --config or --delete-config")
+	case json && len(values) > 0:
+		return nil, exit.Usagef("--json is only for showing the configuration")
+	}
+	return values, nil
+}

@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os/signal"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -221,7 +219,7 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 	stop := l.showProgress()
 	read := make(chan error, 1)
 	go func() { read <- l.run(files) }()
-	ctx, stopSignals := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
+	ctx, stopSignals := input.UntilInterrupted(cmd.Context())
 	defer stopSignals()
 	interrupted := false
 	select {

@@ -4,15 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/signal"
 	"slices"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/deadletter/retry"
 )
@@ -73,7 +72,7 @@ transactional ID.`,
 }
 
 func runRetry(ctx context.Context, cmd *cobra.Command, q *retry.Letters, s retry.Selection) error {
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	ctx, stop := input.UntilInterrupted(ctx)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the process
 	s.Would = func(l *retry.Letter) error {

@@ -7,11 +7,9 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -199,7 +197,7 @@ func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) err
 	if err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
+	ctx, stop := input.UntilInterrupted(cmd.Context())
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout+connect.NodeTimeout)
 	defer cancel()

@@ -9,7 +9,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"os/signal"
 	"strings"
 	"syscall"
 	"time"
@@ -138,7 +137,7 @@ func (v *verifyFlags) run(cmd *cobra.Command, c *connect.Flags) (err error) {
 
 // write writes and runs the fault commands until the duration is over or the user interrupts it.
 func (v *verifyFlags) write(cmd *cobra.Command, w *Writer, log io.Writer) (ran, failed int, err error) {
-	until, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
+	until, stop := input.UntilInterrupted(cmd.Context())
 	defer stop()
 	if v.duration > 0 {
 		var cancel context.CancelFunc

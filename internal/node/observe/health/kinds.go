@@ -121,13 +121,15 @@ var (
 	noNewTopics = Kind{noGroups.name, warning,
 		"Topics cannot be created or auto-created with the default replication factor", noGroups.next, ""}
 	// Topics have kept one replica after the cluster has grown to three nodes.
-	singleReplica = Kind{"partitions_with_one_replica", warning, "{partitions} stayed at one replica when the cluster grew",
+	singleReplica = Kind{"partitions_with_one_replica", warning,
+		"{partitions} stayed at one replica when the cluster grew",
 		"Add replicas to each topic. To keep one replica, set min.insync.replicas=1 on the topic.",
 		"chronik topic alter --replicas {wanted} {topic}"}
 	// Replicas that are not being moved stay out of the ISR under one of Kafka's throttles. See
 	// nodes.md#replication-throttling.
 	throttledReplica = Kind{"replication_throttled", warning, "A throttle keeps replicas of {partitions} out of the ISR",
-		"If the throttle is left over from a reassignment, remove it from each topic. Otherwise raise its rate, or wait.",
+		"If the throttle is left over from a reassignment, remove it from each topic. " +
+			"Otherwise raise its rate, or wait.",
 		"chronik topic alter --delete-config leader.replication.throttled.replicas " +
 			"--delete-config follower.replication.throttled.replicas {topic}"}
 	// A node writes to more partitions than its memory limit or descriptors let it keep open. See
@@ -175,9 +177,11 @@ var (
 	// Records are corrupt, and no other replica can repair them.
 	DamagedAlone = Kind{"damage_without_replica", critical, "{partitions} on node {node} {is} damaged, with no other replica",
 		"Consumers cannot read the damaged offsets. Restore the files, or move the consumers past them.", "chronik audit"}
-	CoordinatorDamaged = Kind{DamagedAlone.name, critical, "{partitions} on node {node} {is} damaged, with no intact replica in sync",
-		"Groups, transactions or schemas there that are loaded are still served from memory: save them before a restart. " +
-			"They cannot be loaded again. Start the other replicas, or restore the files. " +
+	CoordinatorDamaged = Kind{DamagedAlone.name, critical,
+		"{partitions} on node {node} {is} damaged, with no intact replica in sync",
+		"Groups, transactions or schemas there that are loaded are still served from memory: " +
+			"save them before a restart. They cannot be loaded again. " +
+			"Start the other replicas, or restore the files. " +
 			"Otherwise see what is lost, and accept it by repeating the command without --dry-run. " +
 			"If all replicas are damaged and none leads, first run 'chronik cluster elect --unclean TOPIC/PARTITION'.",
 		"chronik topic empty {example} --dry-run"}

@@ -20,7 +20,7 @@ func partitionProblems(img *metadata.Image, b *Builder) []api.HealthProblem {
 			continue
 		}
 		replicas := img.Expected(p)
-		missing := slices.DeleteFunc(slices.Clone(replicas), func(id kafka.BrokerID) bool { return slices.Contains(p.ISR, id) })
+		missing := lists.Without(replicas, p.ISR)
 		f := Finding{Topic: t.Name, Partition: p.Index}
 		var first, before *metadata.Change
 		switch {

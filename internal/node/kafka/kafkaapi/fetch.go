@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
@@ -69,6 +70,7 @@ type fetch struct {
 	wake     chan<- struct{} // signalled when there may be more to read; nil before the fetch waits
 
 	tellsPending bool // copied from Request.TellsPending
+	sendsBack    bool // see sendBackPause
 	skipsIdle    bool // a read keeps the results of idle partitions that have not changed
 }
 
@@ -84,7 +86,7 @@ func (f *fetch) run(ctx context.Context, fetchable func(maxBytes int) int) Respo
 	f.readers = f.h.readReplicas(f.conn, f.req)
 	f.began = f.h.Clock.Now()
 	f.resolve(f.entries)
-	if !f.read(ctx) {
+	if !f.read(ctx) || (f.sendsBack && !clock.Sleep(ctx, f.h.Clock, sendBackPause)) {
 		releaseRecords(f.entries)
 		return Response{Close: true}
 	}

@@ -1,6 +1,8 @@
 package kafkaapi
 
 import (
+	"time"
+
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
 )
@@ -71,5 +73,10 @@ func (f *fetch) sendBack(e *fetchEntry) {
 	agrees := e.currentLeaderEpoch == epoch || e.currentLeaderEpoch == kafka.NoLeaderEpoch
 	if f.req.rack != "" && leader != f.h.NodeID && agrees {
 		e.readReplica = leader
+		f.sendsBack = true
 	}
 }
+
+// sendBackPause delays a response that sends a consumer back. The leader refers it to this node
+// again until both have the same view of the ISR, and clients follow a referral at once.
+const sendBackPause = 20 * time.Millisecond

@@ -176,8 +176,12 @@ func TestFollowerSendsConsumersBack(t *testing.T) {
 		} {
 			req := fetchOf(topic, 0)
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = int32(epoch)
+			began := time.Now()
 			if got := c.fetchFrom(11, req, "r1"); got.ErrorCode == 0 || got.PreferredReadReplica != want {
 				t.Errorf("epoch %d: %s, replica %d", epoch, codeName(got.ErrorCode), got.PreferredReadReplica)
+			}
+			if want >= 0 && time.Since(began) == 0 {
+				t.Errorf("epoch %d: a consumer would go back and forth without a pause", epoch)
 			}
 		}
 	})

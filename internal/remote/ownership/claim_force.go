@@ -91,7 +91,8 @@ func (s *Guard) CheckWrites(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkWritesMax)
 	defer cancel()
 	if err := bucket.Verify(ctx, s.o.Bucket); err != nil {
-		return kafka.ErrKafkaStorageError.With("node %d cannot write to the bucket: %v; %s", s.o.NodeID, err, bucket.CheckAdvice)
+		return kafka.ErrKafkaStorageError.With("node %d cannot write to the bucket: %v; %s",
+			s.o.NodeID, err, bucket.CheckAdvice)
 	}
 	return nil
 }

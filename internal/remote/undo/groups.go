@@ -181,7 +181,9 @@ func (s *Service) lastGroups(ctx context.Context, id kafka.TopicID) (prefix stri
 	return prefix, last, nil
 }
 
-func (s *Service) writeGroups(ctx context.Context, id kafka.TopicID, groups []savedGroup, link *metadata.RejoinLink) error {
+func (s *Service) writeGroups(
+	ctx context.Context, id kafka.TopicID, groups []savedGroup, link *metadata.RejoinLink,
+) error {
 	content, err := json.Marshal(topicGroups{ID: id, Groups: groups, Link: link})
 	if err != nil {
 		return err
@@ -204,7 +206,8 @@ func (s *Service) readGroups(ctx context.Context, id kafka.TopicID) (saved topic
 		return saved, err
 	}
 	if err := json.Unmarshal(content, &saved); err != nil {
-		return topicGroups{}, fmt.Errorf("%s is damaged; delete it to restore the topic without the offsets of its groups: %w", key, err)
+		return topicGroups{}, fmt.Errorf(
+			"%s is damaged; delete it to restore the topic without the offsets of its groups: %w", key, err)
 	}
 	return saved, nil
 }

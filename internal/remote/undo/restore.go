@@ -160,7 +160,9 @@ func (s *Service) prepare(ctx context.Context, o Origin, cmd *metadata.CreateTop
 }
 
 // addBelongings is the part of prepare that gives the new topic what has belonged to a deleted one.
-func (s *Service) addBelongings(ctx context.Context, o Origin, cmd *metadata.CreateTopic, plan *Plan, dryRun bool) error {
+func (s *Service) addBelongings(
+	ctx context.Context, o Origin, cmd *metadata.CreateTopic, plan *Plan, dryRun bool,
+) error {
 	img := s.o.Store.Image()
 	cmd.Continues = kafka.TopicID{}
 	plan.Continues = o.continuedBy(img, cmd.Name)
@@ -180,7 +182,8 @@ func (s *Service) addBelongings(ctx context.Context, o Origin, cmd *metadata.Cre
 	link := saved.Link
 	plan.Groups = len(groups)
 	if link != nil && !rejoins(img, cmd, link) {
-		plan.Notes = append(plan.Notes, "the restored topic is not part of link "+link.Topic.Link+", and clients can write to it")
+		plan.Notes = append(plan.Notes,
+			"the restored topic is not part of link "+link.Topic.Link+", and clients can write to it")
 		link = nil
 	}
 	if dryRun || (len(groups) == 0 && link == nil) {
@@ -239,7 +242,8 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 			"they are before a gap, which a restore at an earlier time reaches", missing))
 	}
 	if o.Topic.Tiered() && !s.o.Store.Image().Uploads(o.Topic) {
-		notes = append(notes, "uploads were turned off by remote.log.copy.disable=true, so the records after the last upload are not restored")
+		notes = append(notes,
+			"uploads were turned off by remote.log.copy.disable=true, so the records after the last upload are not restored")
 	}
 	notes = append(notes, hazards(partitions)...)
 	notes = append(notes, transactionNotes(partitions)...)

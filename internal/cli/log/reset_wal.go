@@ -40,8 +40,9 @@ func resetWAL(cmd *cobra.Command, fsys vfs.FS, dir string, acceptLoss bool) erro
 	if err != nil {
 		return fmt.Errorf("metadata: %w", err)
 	}
-	replaceable := inspected.Image.BrokerCount() > 1 && !inspected.HasOnlyReplica()
-	clean, err := store.ResetWAL(cmd.Context(), fsys, dir, acceptLoss && !replaceable)
+	member := inspected.Image.BrokerCount() > 1
+	replaceable := member && !inspected.HasOnlyReplica()
+	clean, err := store.ResetWAL(cmd.Context(), fsys, dir, acceptLoss && !replaceable, member)
 	switch {
 	case errors.Is(err, store.ErrWALNeeded) && replaceable:
 		return fmt.Errorf("%w. Move %s aside, and start the node with empty data and WAL directories: "+

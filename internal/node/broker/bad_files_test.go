@@ -122,7 +122,7 @@ func TestResetAfterDamagedCheckpoint(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), "chronik log reset-wal /data") {
 				t.Fatal(err)
 			}
-			_, err = store.ResetWAL(t.Context(), disk, "/data", true)
+			_, err = store.ResetWAL(t.Context(), disk, "/data", true, false)
 			o.must(err)
 			for range 2 {
 				runAlone(t, disk, func(n *nodetest.Node) {
@@ -233,7 +233,7 @@ func TestResetOfMember(t *testing.T) {
 				t.Fatalf("node %d has the only replica of a partition: want %v; %v", i+1, want, err)
 			}
 		}
-		_, err = store.ResetWAL(t.Context(), o.Disks[0], "/data", true)
+		_, err = store.ResetWAL(t.Context(), o.Disks[0], "/data", true, true)
 		o.must(err)
 		o.start(0, 2)
 		time.Sleep(2 * time.Minute)

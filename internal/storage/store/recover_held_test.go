@@ -273,7 +273,7 @@ func TestResetWALKeepsCarriedRecords(t *testing.T) {
 		mem = mem.PowerLoss(nil)
 		_ = s.Close()
 		must(t, mem.RemoveAll(path.Join("data", walDir)))
-		_, err := ResetWAL(background, mem, "data", true)
+		_, err := ResetWAL(background, mem, "data", true, false)
 		must(t, err)
 		s = openStore(t, mem.PowerLoss(nil), nil)
 		defer s.Close()

@@ -77,7 +77,7 @@ func TestVanishedDirectoryIsFatal(t *testing.T) {
 		time.Sleep(vanishedInterval)
 		wantFatal("chronik log reset-wal /data")
 		n.cutPower()
-		_, err := ResetWAL(t.Context(), n.fs, "/data", true)
+		_, err := ResetWAL(t.Context(), n.fs, "/data", true, false)
 		n.must(err)
 		n.startWith("/wal")
 	})
@@ -106,17 +106,18 @@ func TestDeletedWALFiles(t *testing.T) {
 			deleteOldest(20) // the last checkpoint needs only a newer file
 			n.startWith(setting)
 			n.stop()
-			if _, err := ResetWAL(t.Context(), n.fs, "/data", true); err == nil || !strings.Contains(err.Error(), "move all its files") {
-				t.Fatalf("reset with the other files in place: %v", err)
+			_, refused := ResetWAL(t.Context(), n.fs, "/data", true, false)
+			if refused == nil || !strings.Contains(refused.Error(), "move all its files") {
+				t.Fatalf("reset with the other files in place: %v", refused)
 			}
 
 			deleteOldest(0)
 			n.must(errors.Join(n.fs.RemoveAll(dir), n.fs.SyncDir(path.Dir(dir))))
 			n.refuses(setting, "chronik log reset-wal /data")
-			if _, err := ResetWAL(t.Context(), n.fs, "/data", false); !errors.Is(err, ErrWALNeeded) {
+			if _, err := ResetWAL(t.Context(), n.fs, "/data", false, false); !errors.Is(err, ErrWALNeeded) {
 				t.Fatalf("reset without accepting a loss: %v", err)
 			}
-			_, err := ResetWAL(t.Context(), n.fs, "/data", true)
+			_, err := ResetWAL(t.Context(), n.fs, "/data", true, false)
 			n.must(err)
 			n.cutPower()
 			n.startWith(setting)

@@ -272,17 +272,17 @@ func TestResetWAL(t *testing.T) {
 			default:
 				n.kill()
 			}
-			if _, err := ResetWAL(background, n.fs, n.data, true); err == nil {
+			if _, err := ResetWAL(background, n.fs, n.data, true, false); err == nil {
 				t.Fatal("a WAL that exists was reset")
 			}
 			n.must(n.fs.RemoveAll("/a"))
 			n.must(n.fs.SyncDir("/"))
-			clean, err := ResetWAL(background, n.fs, n.data, false)
+			clean, err := ResetWAL(background, n.fs, n.data, false, false)
 			if clean != (end == "stop") || clean == errors.Is(err, ErrWALNeeded) {
 				t.Fatalf("clean: %v, %v", clean, err)
 			}
 			if !clean {
-				_, err = ResetWAL(background, n.fs, n.data, true)
+				_, err = ResetWAL(background, n.fs, n.data, true, false)
 			}
 			n.must(err)
 			n.cutPower()

@@ -19,8 +19,8 @@ var ErrWALNeeded = errors.New("the node is not known to have stopped cleanly, so
 // directory. It reports whether the node had stopped cleanly, in which case nothing is lost.
 // Otherwise it needs acceptLoss, and each log keeps what its files and the intact records of the
 // WAL have (wal_salvage.go). All logs are then listed as unsynced, so that a cluster does not count
-// them as complete. An interrupted call can be repeated.
-func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (clean bool, err error) {
+// them as complete. member says that the node has peers. An interrupted call can be repeated.
+func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss, member bool) (clean bool, err error) {
 	lock, err := fsys.Lock(path.Join(dir, lockName))
 	if err != nil {
 		return false, err
@@ -54,8 +54,17 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (cl
 	if !clean && !acceptLoss {
 		return false, ErrWALNeeded
 	}
+	from := max(c.from, m.end) + 1
+	if n := len(records); n > 0 { // a checkpoint leaves out the partitions created after its LSN
+		from = max(from, records[n-1].LSN+1)
+	}
 	if !clean {
-		if err := l.salvageAll(ctx, c, records, broken); err != nil {
+		if err := l.salvageAll(ctx, c, records, broken, member); err != nil {
+			return false, err
+		}
+		// Before the WAL goes, or a repeated call would end each log at its first gap.
+		rebuilt := checkpoint{from: from, partitions: c.partitions, carries: c.carries}
+		if err := rebuilt.write(fsys, dir); err != nil {
 			return false, err
 		}
 	}
@@ -64,11 +73,7 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss bool) (cl
 		return false, err
 	}
 	if !clean {
-		last := max(c.from, m.end)
-		if n := len(records); n > 0 { // a checkpoint leaves out the partitions created after its LSN
-			last = max(last, records[n-1].LSN)
-		}
-		if err := l.beginAt(ctx, c, last+1); err != nil {
+		if err := l.beginAt(ctx, from); err != nil {
 			return false, err
 		}
 	}
@@ -104,17 +109,13 @@ func (l layout) remains(id Identity, from wal.LSN, broken bool) ([]wal.Record, e
 		"if the node refuses to start with it, move all its files away first", dir))
 }
 
-// beginAt writes a WAL that begins at from, and a checkpoint with the partitions of c.
-func (l layout) beginAt(ctx context.Context, c *checkpoint, from wal.LSN) error {
+// beginAt writes a WAL that begins at from.
+func (l layout) beginAt(ctx context.Context, from wal.LSN) error {
 	w, err := wal.Open(wal.Options{FS: l.fs, Dir: l.inside, Clean: from})
 	if err != nil {
 		return err
 	}
 	// The next start must see an unclean stop, for which the WAL needs a record.
 	_, err = w.Append(ctx, noOperation.encode(nil))
-	if err := errors.Join(err, w.Close()); err != nil {
-		return err
-	}
-	rebuilt := checkpoint{from: from, partitions: c.partitions, carries: c.carries}
-	return rebuilt.write(l.fs, l.data)
+	return errors.Join(err, w.Close())
 }

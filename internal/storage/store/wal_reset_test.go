@@ -45,10 +45,10 @@ func (m *sectorImage) followAdvice(t *testing.T, sector vfstest.Sector) bool {
 	if !strings.Contains(err.Error(), "chronik log reset-wal data") || !strings.Contains(err.Error(), refillAdvice) {
 		t.Fatalf("%s, %v: %v", m.end, sector, err)
 	}
-	if _, err := ResetWAL(background, bad, "data", false); !errors.Is(err, ErrWALNeeded) {
+	if _, err := ResetWAL(background, bad, "data", false, false); !errors.Is(err, ErrWALNeeded) {
 		t.Fatalf("%s, %v: without accepting a loss: %v", m.end, sector, err)
 	}
-	_, err = ResetWAL(background, bad, "data", true)
+	_, err = ResetWAL(background, bad, "data", true, false)
 	must(t, err)
 	s, err = sectorOptions(disk.PowerLoss(nil)).open()
 	must(t, err)
@@ -112,7 +112,7 @@ func TestResetTakesIntactRecords(t *testing.T) {
 				}
 				n.must(n.fs.Corrupt(name, int64(at), 1))
 				n.refuses(dir, "chronik log reset-wal /data")
-				_, err = ResetWAL(background, n.fs, n.data, true)
+				_, err = ResetWAL(background, n.fs, n.data, true, false)
 				n.must(errors.Join(err, n.fs.RemoveAll("/wal"), n.fs.SyncDir("/")))
 				n.cutPower()
 				n.startWith(dir)
@@ -141,12 +141,12 @@ func TestInterruptedReset(t *testing.T) {
 		for step, done := int64(1), false; !done; step++ {
 			n := &twoDisks{t: t, fs: before.fs.Clone(), data: before.data, acked: slices.Clone(before.acked)}
 			n.fs.KillAfter(step, rand.New(rand.NewPCG(1, 1)))
-			_, err := ResetWAL(background, n.fs, n.data, true)
+			_, err := ResetWAL(background, n.fs, n.data, true, false)
 			done = err == nil
 			n.cutPower()
-			if _, err := readCheckpoint(n.fs, n.data); err != nil {
-				_, err = ResetWAL(background, n.fs, n.data, true)
-				n.must(err)
+			_, err = ResetWAL(background, n.fs, n.data, true, false)
+			if err != nil && !strings.Contains(err.Error(), "still has a WAL") {
+				t.Fatal(err)
 			}
 			n.startWith("")
 			n.stop()

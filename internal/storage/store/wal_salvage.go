@@ -27,7 +27,7 @@ import (
 
 // salvageAll replaces the partitions of a checkpoint by their states after the replay of records,
 // and lists them in the file "bypass". broken says that the real checkpoint is lost.
-func (l layout) salvageAll(ctx context.Context, c *checkpoint, records []wal.Record, broken bool) error {
+func (l layout) salvageAll(ctx context.Context, c *checkpoint, records []wal.Record, broken, member bool) error {
 	r := &recovery{s: &Store{o: Options{Logger: slog.New(slog.DiscardHandler)}}, survey: newSurvey(c)}
 	logged := map[kafka.TopicPartition][]wal.Record{}
 	add := func(rec wal.Record) error {
@@ -80,7 +80,10 @@ func (l layout) salvageAll(ctx context.Context, c *checkpoint, records []wal.Rec
 			logged[id] = nil // the files may be newer than the truncation
 		}
 		o := log.Options{FS: l.fs, Dir: dir, Partition: id, Files: files, Unclean: true}
-		if pl.log, err = pl.openRemains(o, broken); err != nil {
+		pl.log, err = pl.openRemains(o, broken, member)
+		if errors.As(err, new(*log.Corruption)) {
+			return fmt.Errorf("%w. To give up its files, move %s aside, and repeat the command", err, dir)
+		} else if err != nil {
 			return err
 		}
 		if err := errors.Join(r.salvage(pl, logged[id]), pl.log.Close(), ctx.Err()); err != nil {
@@ -93,8 +96,9 @@ func (l layout) salvageAll(ctx context.Context, c *checkpoint, records []wal.Rec
 }
 
 // openRemains opens a log at its synced state, or at the end of its files if that state is lost or
-// outdated. The second way takes a hole between two segments for the work of compaction.
-func (pl *plan) openRemains(o log.Options, broken bool) (*log.Log, error) {
+// outdated. The second way keeps the gaps of compacted ranges, which only the WAL describes. But it
+// also continues after a hole, before which a member of a cluster may have truncated records.
+func (pl *plan) openRemains(o log.Options, broken, member bool) (*log.Log, error) {
 	if broken {
 		return log.Open(o)
 	}
@@ -102,7 +106,7 @@ func (pl *plan) openRemains(o log.Options, broken bool) (*log.Log, error) {
 		l, err := log.Open(o)
 		switch {
 		case errors.As(err, new(*log.Corruption)): // it has a hole, at which the replay ends
-		case err != nil, l.LogStart() > pl.synced.LogStart: // the WAL has lost a deletion
+		case err != nil, !member, l.LogStart() > pl.synced.LogStart: // in the last case, a deletion is lost
 			return l, err
 		default:
 			_ = l.Close() // it has written nothing

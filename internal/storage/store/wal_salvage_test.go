@@ -128,14 +128,14 @@ func damageWAL(t *testing.T, disk *vfstest.Mem, rng *rand.Rand) map[kafka.TopicP
 	return lost
 }
 
-// resetAsAdvised resets the WAL, and removes the directories that the command distrusts.
+// resetAsAdvised resets the WAL of a member, and removes the directories that the command distrusts.
 func resetAsAdvised(t *testing.T, disk *vfstest.Mem) {
 	for {
-		_, err := ResetWAL(background, disk, "data", true)
+		_, err := ResetWAL(background, disk, "data", true, true)
 		if err == nil {
 			return
 		}
-		dir := regexp.MustCompile(`lost a truncation of (\S+),`).FindStringSubmatch(err.Error())
+		dir := regexp.MustCompile(`(?:lost a truncation of|files, move) ([^ ,]+)`).FindStringSubmatch(err.Error())
 		if dir == nil {
 			t.Fatal(err)
 		}

@@ -13,11 +13,22 @@ import (
 // SetPeer sets the address of a broker and keeps a control connection to it. It does nothing if the
 // address is unchanged or id is this node's own.
 func (n *Node) SetPeer(id kafka.BrokerID, address string) {
+	if !n.replacePeer(id, address) {
+		return
+	}
+	for _, c := range n.admitted() {
+		if c.identity().Broker == id {
+			n.reconsider(c)
+		}
+	}
+}
+
+func (n *Node) replacePeer(id kafka.BrokerID, address string) (changed bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	before := n.mu.peers[id]
 	if n.mu.closing || id == n.opts.Self.Broker || before != nil && before.address == address {
-		return
+		return false
 	}
 	if before == nil {
 		before = n.mu.removed[id]
@@ -31,6 +42,7 @@ func (n *Node) SetPeer(id kafka.BrokerID, address string) {
 	n.mu.peers[id] = o
 	n.receivedLocked(id)
 	o.startLocked()
+	return true
 }
 
 // RemovePeer removes a broker and closes the connection to it.

@@ -83,14 +83,18 @@ func runsApart(process Identity) string {
 func (n *Node) admitted() []*control {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return slices.DeleteFunc(oldestFirst(n.mu.controls), func(c *control) bool { return !c.admitted })
+	return slices.DeleteFunc(oldestFirst(n.mu.controls), func(c *control) bool {
+		return !c.admitted || c.refusing.Load()
+	})
 }
 
-// reconsider ends a connection from an unexpected address that was admitted before this node had
-// read its metadata. The peer dials again at once.
+// reconsider ends a connection unless it is from the address that this node dials. It was admitted
+// before this node had read its metadata, or by a part of them that is history: a copy may be where
+// the original once was. The peer dials again at once.
 func (n *Node) reconsider(c *control) {
 	from := c.identity()
-	if c.admitted && n.voters.Load() != nil && !slices.Contains(n.addressesOf(from.Broker), from.Address) {
+	o := n.peer(from.Broker)
+	if c.admitted && n.voters.Load() != nil && (o == nil || o.address != from.Address) {
 		c.refuse(fmt.Sprintf("broker %d has read its metadata, and checks the connection again", n.opts.Self.Broker))
 	}
 }

@@ -243,3 +243,26 @@ func TestShunnedProcessStaysOut(t *testing.T) {
 		other.wantRefusal(t, "has run by itself")
 	})
 }
+
+// A starting node replays old metadata, in which the copy's address may be the original's. The
+// twin must be out before the original is connected, because one message would move the route.
+func TestHistoryDoesNotAdmitATwin(t *testing.T) {
+	for _, first := range []string{ips[2], elsewhere[2]} { // a configured address, or that in history
+		inLab(t, func(t *testing.T, l *lab) {
+			a := l.boot(1, 1)
+			twin, _ := l.bootAt(elsewhere[2], elsewhere[2], 2)
+			time.Sleep(time.Second)
+			twin.wantRefusal(t, "")
+			conn := a.admitted()[0]
+			l.boot(2, 1)
+			a.SetPeer(2, first+":9291")
+			a.SetVoters([]Voter{{ID: 2, Registered: elsewhere[2] + ":9291"}})
+			a.SetPeer(2, ips[2]+":9291")
+			if !conn.refusing.Load() {
+				t.Errorf("after dialling %s, broker 1 still takes messages of the twin", first)
+			}
+			time.Sleep(10 * time.Second)
+			twin.wantRefusal(t, "has the same data directory ID")
+		})
+	}
+}

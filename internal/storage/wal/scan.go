@@ -112,6 +112,14 @@ func (s *scan) scanHeader(name string) (scannedFile, error) {
 	if err != nil {
 		return scannedFile{}, fmt.Errorf("%s: %w", name, err)
 	}
+	// A spare file has only zeros, and a header is synced before the first group.
+	var magic [4]byte
+	if state == headerZero && size > headerBlock {
+		_, err := f.ReadAt(magic[:], headerBlock)
+		if err == nil && binary.LittleEndian.Uint32(magic[:]) == groupMagic {
+			state = headerDamaged
+		}
+	}
 	return scannedFile{header: h, path: name, size: size, state: state, confirmed: h.decodeConfirmation(b)}, nil
 }
 

@@ -21,7 +21,7 @@ func newResetWAL() *cobra.Command {
 		Long: `Reset-wal replaces a lost or damaged write-ahead log (WAL) or checkpoint.
 After a clean stop with wal.dir, a lost WAL costs no record. Otherwise it needs
 --accept-loss, and keeps the records that are intact in the segments or the WAL.
-If other nodes have all partitions, start the node with empty directories instead.`,
+A crashed member of a cluster without any WAL file must start empty instead.`,
 		Example: "  chronik log reset-wal ./chronik-data",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -41,12 +41,11 @@ func resetWAL(cmd *cobra.Command, fsys vfs.FS, dir string, acceptLoss bool) erro
 		return fmt.Errorf("metadata: %w", err)
 	}
 	member := inspected.Image.BrokerCount() > 1
-	replaceable := member && !inspected.HasOnlyReplica()
-	clean, err := store.ResetWAL(cmd.Context(), fsys, dir, acceptLoss && !replaceable, member)
+	clean, err := store.ResetWAL(cmd.Context(), fsys, dir, acceptLoss, member)
 	switch {
-	case errors.Is(err, store.ErrWALNeeded) && replaceable:
+	case errors.Is(err, store.ErrWALGone):
 		return fmt.Errorf("%w. Move %s aside, and start the node with empty data and WAL directories: "+
-			"it copies every partition from another replica", err, dir)
+			"it copies every partition that has another replica", err, dir)
 	case errors.Is(err, store.ErrWALNeeded):
 		return fmt.Errorf("%w. To continue without them, copy %s for safety and add --accept-loss", err, dir)
 	case err != nil:
@@ -56,6 +55,7 @@ func resetWAL(cmd *cobra.Command, fsys vfs.FS, dir string, acceptLoss bool) erro
 	if clean {
 		outcome = "The node had stopped cleanly, so no record is lost."
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "The WAL was reset. %s\nStart the node with an empty directory in wal.dir, or without the setting.\n", outcome)
+	_, err = fmt.Fprintf(cmd.OutOrStdout(),
+		"The WAL was reset. %s\nIf wal.dir is set, empty that directory. Then start the node.\n", outcome)
 	return err
 }

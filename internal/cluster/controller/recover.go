@@ -2,14 +2,12 @@ package controller
 
 import (
 	"fmt"
-	"slices"
 
 	"go.etcd.io/raft/v3"
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/cursor"
-	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -219,17 +217,6 @@ type Inspection struct {
 	Loss error
 	// Abstains means that the node may have lost entries, and so may wait for voters that are gone.
 	Abstains bool
-}
-
-// HasOnlyReplica reports whether some partition has no complete replica on another node.
-func (in *Inspection) HasOnlyReplica() bool {
-	self := []kafka.BrokerID{brokerOf(in.Image, in.Member)}
-	for _, p := range in.Image.Partitions() {
-		if slices.Equal(p.Candidates(), self) {
-			return true
-		}
-	}
-	return false
 }
 
 // InspectedEntry is a Raft entry after the snapshot.

@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,7 +17,6 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
-	"chronik/internal/cluster/controller"
 	"chronik/internal/storage/store"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -227,11 +227,10 @@ func TestResetOfMember(t *testing.T) {
 		name := files.Holding("in the bad sector")[0]
 		o.must(o.Disks[0].Corrupt(name, int64(bytes.Index(files[name], []byte("in the bad sector"))), 1))
 
-		for i, want := range []bool{true, false} {
-			known, err := controller.Inspect(o.Disks[i], "/data/metadata")
-			if err != nil || known.HasOnlyReplica() != want {
-				t.Fatalf("node %d has the only replica of a partition: want %v; %v", i+1, want, err)
-			}
+		gone := o.Disks[0].Clone()
+		o.must(gone.RemoveAll("/data/wal"))
+		if _, err := store.ResetWAL(t.Context(), gone, "/data", true, true); !errors.Is(err, store.ErrWALGone) {
+			t.Errorf("without any file of the WAL: %v", err)
 		}
 		_, err = store.ResetWAL(t.Context(), o.Disks[0], "/data", true, true)
 		o.must(err)

@@ -109,7 +109,7 @@ func (l layout) checkEnd(dir string, end wal.LSN, data mark) error {
 }
 
 func (l layout) olderWAL(dir, proof string) error {
-	return fmt.Errorf("the WAL directory %s is older than the data directory %s (%s): "+
+	return fmt.Errorf("the WAL directory %s is older than the data directory %s, or damaged (%s): "+
 		"mount the current WAL disk, or restore both directories from the same copy. %s", dir, l.data, proof, l.ifLost())
 }
 

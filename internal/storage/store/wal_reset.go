@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,10 @@ import (
 
 // ErrWALNeeded is returned by ResetWAL if records may be lost, and that was not accepted.
 var ErrWALNeeded = errors.New("the node is not known to have stopped cleanly, so its WAL may have had acknowledged records that its segments lack")
+
+// ErrWALGone is ErrWALNeeded for a member of a cluster without any file of its WAL. Nothing tells
+// which of its segments' records were truncated, so the loss cannot be accepted.
+var ErrWALGone = fmt.Errorf("%w", ErrWALNeeded)
 
 // ResetWAL gives a stopped node whose WAL or checkpoint is lost or damaged an empty WAL in its data
 // directory. It reports whether the node had stopped cleanly, in which case nothing is lost.
@@ -42,17 +45,26 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss, member b
 	} else if err != nil {
 		return false, err
 	}
-	records, err := l.remains(id, c.from, broken)
-	if err != nil {
-		return false, err
-	}
 	m, err := l.mark(dir)
 	if err != nil {
 		return false, err
 	}
+	remains, err := l.remains(id, c.from, m.end, broken)
+	if err != nil {
+		return false, err
+	}
 	clean = separate && c.clean && m.stopped && m.end == c.from
-	if !clean && !acceptLoss {
+	var records []wal.Record
+	switch {
+	case clean:
+	case member && remains == "":
+		return false, ErrWALGone
+	case !acceptLoss:
 		return false, ErrWALNeeded
+	case remains != "":
+		if records, err = wal.Salvage(fsys, remains, c.from); err != nil {
+			return false, err
+		}
 	}
 	from := max(c.from, m.end) + 1
 	if n := len(records); n > 0 { // a checkpoint leaves out the partitions created after its LSN
@@ -84,9 +96,9 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss, member b
 	return clean, writeIdentity(fsys, dir, id)
 }
 
-// remains returns the intact records that the node's WAL still has. It refuses a WAL that a start
-// can use, unless the checkpoint is broken.
-func (l layout) remains(id Identity, from wal.LSN, broken bool) ([]wal.Record, error) {
+// remains returns the directory with the files that the node's WAL still has, or "". It refuses a
+// WAL that is intact from from to end, unless the checkpoint is broken.
+func (l layout) remains(id Identity, from, end wal.LSN, broken bool) (string, error) {
 	dir, lost := l.find(id)
 	if lost != nil {
 		// If the owner file is damaged, equal stamps still prove whose WAL this is.
@@ -94,19 +106,22 @@ func (l layout) remains(id Identity, from wal.LSN, broken bool) ([]wal.Record, e
 		data, _ := l.mark(l.data)
 		other, _ := l.mark(id.wal.dir)
 		if damaged == nil || data.stamp == 0 || data.stamp != other.stamp {
-			return nil, nil
+			return "", nil
 		}
-		return wal.Salvage(l.fs, id.wal.dir, from)
+		return id.wal.dir, nil
 	}
 	in, err := wal.Inspect(l.fs, dir, from, nil)
+	corrupt := errors.As(err, new(*wal.CorruptionError))
 	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, nil
-	case broken, in.Lost, in.Next == 1, errors.As(err, new(*wal.CorruptionError)):
-		return wal.Salvage(l.fs, dir, from)
+	case err != nil && !corrupt && !errors.Is(err, fs.ErrNotExist):
+		return "", err
+	case len(in.Files) == 0:
+		return "", nil
+	case broken, corrupt, in.Lost, in.Next == 1, in.Next < end:
+		return dir, nil
 	}
-	return nil, cmp.Or(err, fmt.Errorf("%s still has a WAL of this node: "+
-		"if the node refuses to start with it, move all its files away first", dir))
+	return "", fmt.Errorf("%s has an intact WAL of this node, so there is nothing to reset. "+
+		"Only if the start is refused because that WAL is older, move all its files away first", dir)
 }
 
 // beginAt writes a WAL that begins at from.

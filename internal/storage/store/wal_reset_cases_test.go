@@ -3,20 +3,16 @@ package store
 import (
 	"bytes"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"path"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/wal"
-	"chronik/internal/testing/testkit"
-	"chronik/internal/testing/vfstest"
 )
 
 // resetWithoutWAL kills the node, removes its whole WAL, and starts it twice after a reset.
@@ -88,38 +84,6 @@ func TestInterruptedResetKeepsRecordsAfterGap(t *testing.T) {
 					n.stop()
 				}
 			}
-		})
-	}
-}
-
-// Without the WAL, a power cut may leave a hole before intact segments. A member's log must
-// neither pass it for a gap, nor have truncated records before it.
-func TestResetHidesNoHole(t *testing.T) {
-	for seed := range testkit.Seeds(t, 200, 40) {
-		synctest.Test(t, func(t *testing.T) {
-			rng, disk := rand.New(rand.NewPCG(seed, 106)), vfstest.NewMem(0)
-			s, err := sectorOptions(disk).open()
-			must(t, err)
-			m := &salvageModel{p: create(t, s, 1)}
-			must(t, m.p.StartEpoch(background, 0))
-			for range 40 {
-				m.step(t, rng)
-			}
-			disk = disk.PowerLoss(rng)
-			_ = s.Close()
-			must(t, wal.Remove(disk, path.Join("data", walDir)))
-			resetAsAdvised(t, disk)
-			s, err = sectorOptions(disk).open()
-			must(t, err)
-			defer s.Close()
-			p := create(t, s, 1) // the topic's configuration tells a hole from a gap
-			for offset := kafka.Offset(0); offset < p.LogEnd(); offset++ {
-				b, _, err := readCopy(p, nil, offset, 1, p.LogEnd(), true)
-				if err == nil && (len(b) == 0 || record.Batch(b).BaseOffset() != offset) {
-					t.Fatalf("seed %d: offset %d is missing without an error; truncated: %v", seed, offset, m.truncated)
-				}
-			}
-			m.check(t, p, []operation{{end: math.MaxInt64}})
 		})
 	}
 }

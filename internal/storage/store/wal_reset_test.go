@@ -145,11 +145,32 @@ func TestInterruptedReset(t *testing.T) {
 			done = err == nil
 			n.cutPower()
 			_, err = ResetWAL(background, n.fs, n.data, true, false)
-			if err != nil && !strings.Contains(err.Error(), "still has a WAL") {
+			if err != nil && !strings.Contains(err.Error(), "has an intact WAL") {
 				t.Fatal(err)
 			}
 			n.startWith("")
 			n.stop()
 		}
+	})
+}
+
+// With wal.dir, only the mark in the data directory shows that the last group was durable.
+func TestResetAfterDamagedLastGroup(t *testing.T) {
+	withTwoDisks(t, "wal.dir", func(t *testing.T, n *twoDisks) {
+		n.startWith("/wal")
+		n.write(3)
+		produce(t, n.s.Partition(id(1)), 1, 10, "last")
+		waitDurable(t, n.s.Partition(id(1)))
+		name := n.s.wal.NeededFiles()[0]
+		n.kill()
+		file, err := vfs.ReadFile(n.fs, name)
+		n.must(err)
+		n.must(n.fs.Corrupt(name, int64(bytes.Index(file, []byte("last"))), 1))
+		n.must(n.fs.Corrupt(name, 512, 1)) // the confirmation, if there is one
+		n.must(n.fs.RemoveAll(path.Join(n.data, partitionsDir, id(1).String())))
+		n.refuses("/wal", "chronik log reset-wal /data")
+		_, err = ResetWAL(background, n.fs, n.data, true, false)
+		n.must(errors.Join(err, n.fs.RemoveAll("/wal")))
+		n.startWith("/wal")
 	})
 }

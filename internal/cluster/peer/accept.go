@@ -73,7 +73,7 @@ func (n *Node) serve(socket net.Conn) {
 		n.mu.accepted--
 		n.mu.Unlock()
 	}()
-	blind := n.voters.Load() == nil
+	blind, routes := n.voters.Load() == nil, n.routes.Load()
 	inTime := n.within(n.opts.Limits.Handshake, socket)
 	in, err := n.secure(socket)
 	var h hello
@@ -97,7 +97,7 @@ func (n *Node) serve(socket net.Conn) {
 		c.admitted = h.expected != anyBroker
 		if n.register(&c.baseConn, c) == nil { // if register refuses, the peer learns the reason when it dials again
 			n.release(socket)
-			if blind {
+			if blind || n.routes.Load() != routes {
 				n.reconsider(c)
 			}
 			err := c.serve()

@@ -53,6 +53,7 @@ type Node struct {
 	dialer *Dialer
 	self   atomic.Pointer[Identity]
 	voters atomic.Pointer[[]Voter] // nil before SetVoters
+	routes atomic.Int64            // counts the changes of SetPeer
 	moved  atomic.Pointer[func(Identity)]
 
 	shunned sync.Map // by incarnation; see Shun

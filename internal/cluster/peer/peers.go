@@ -40,6 +40,7 @@ func (n *Node) replacePeer(id kafka.BrokerID, address string) (changed bool) {
 		before.stop()
 	}
 	n.mu.peers[id] = o
+	n.routes.Add(1)
 	n.receivedLocked(id)
 	o.startLocked()
 	return true

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"chronik/internal/base/compat"
@@ -263,6 +264,31 @@ func TestHistoryDoesNotAdmitATwin(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 			twin.wantRefusal(t, "has the same data directory ID")
+		})
+	}
+}
+
+// The replay may reach the original's address while the twin answers a call to the one in history.
+func TestRouteChangesDuringTheHandshakeOfATwin(t *testing.T) {
+	const step = 500 * time.Microsecond
+	for delay := step; delay < 40*time.Millisecond; delay += step {
+		inLab(t, func(t *testing.T, l *lab) {
+			a := l.boot(1, 1)
+			l.boot(2, 1)
+			a.SetPeer(2, elsewhere[2]+":9291")
+			a.SetVoters([]Voter{{ID: 2, Registered: elsewhere[2] + ":9291"}})
+			l.bootAt(elsewhere[2], elsewhere[2], 2)
+			time.Sleep(delay)
+			a.SetPeer(2, ips[2]+":9291")
+			for range 100 {
+				synctest.Wait()
+				for _, c := range a.admitted() {
+					if c.identity().Address == elsewhere[2]+":9291" {
+						t.Fatalf("the twin stays if the route changes after %v", delay)
+					}
+				}
+				time.Sleep(step)
+			}
 		})
 	}
 }

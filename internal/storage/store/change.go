@@ -99,6 +99,7 @@ func (p *Partition) Truncate(ctx context.Context, to kafka.Offset) error {
 		}
 		p.uncut = max(p.uncut, l.Epoch().Epoch+1)
 		op := operation{kind: opTruncate, id: p.id, generation: base.Generation + 1, offset: base.EndOffset, base: base}
+		cuts := op.offset < l.LogEnd()
 		return p.logged(ctx, &op, func() error {
 			end, err := l.TruncateTo(op.offset)
 			if err == nil {
@@ -107,7 +108,11 @@ func (p *Partition) Truncate(ctx context.Context, to kafka.Offset) error {
 				l.OnHighWatermark(min(end, kafka.Offset(p.highWatermark.Load()))) // the producer state may have been reloaded from an old snapshot
 			}
 			p.markDirty() // a clean stop has to sync the truncated files, because the next start trusts them
-			return err
+			if err != nil || !cuts {
+				return err
+			}
+			// If the WAL is lost, nothing else keeps the old records from preceding later ones.
+			return p.unlessDeleted(l.SyncData())
 		})
 	})
 }

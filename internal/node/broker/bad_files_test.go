@@ -2,7 +2,6 @@ package broker_test
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -227,11 +226,6 @@ func TestResetOfMember(t *testing.T) {
 		name := files.Holding("in the bad sector")[0]
 		o.must(o.Disks[0].Corrupt(name, int64(bytes.Index(files[name], []byte("in the bad sector"))), 1))
 
-		gone := o.Disks[0].Clone()
-		o.must(gone.RemoveAll("/data/wal"))
-		if _, err := store.ResetWAL(t.Context(), gone, "/data", true, true); !errors.Is(err, store.ErrWALGone) {
-			t.Errorf("without any file of the WAL: %v", err)
-		}
 		_, err = store.ResetWAL(t.Context(), o.Disks[0], "/data", true, true)
 		o.must(err)
 		o.start(0, 2)

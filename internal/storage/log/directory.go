@@ -167,7 +167,7 @@ func (l *Log) changesOf(s *segment) uint32 {
 // is the result of changesOf from before the sync of its data.
 func (l *Log) syncNames(s *segment, changes uint32) error {
 	l.mu.Lock()
-	synced := s.changesSynced >= changes
+	synced := s.namesSynced >= changes
 	l.mu.Unlock()
 	if err := l.syncDirName(); err != nil {
 		return err
@@ -179,7 +179,7 @@ func (l *Log) syncNames(s *segment, changes uint32) error {
 		return err
 	}
 	l.mu.Lock()
-	s.changesSynced = max(s.changesSynced, changes)
+	s.namesSynced = max(s.namesSynced, changes)
 	l.mu.Unlock()
 	return nil
 }

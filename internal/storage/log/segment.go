@@ -74,6 +74,7 @@ type segment struct {
 	damaged       []Damage // ranges that are not served, ascending; copied on write
 	changes       uint32   // number of times that files were created or truncated
 	changesSynced uint32   // value of changes at the last sync of files and directory
+	namesSynced   uint32   // the same for a sync that may have left out the index
 	uncached      int64    // position below which cached pages were dropped; see DropBehind
 	writtenBack   int64    // position below which WriteBack has begun to write
 	trust         trust

@@ -26,7 +26,8 @@ func (l *Log) syncedLocked() Checkpoint {
 	// The exception is a truncation that is not synced yet: on the disk, the file may still be
 	// longer.
 	for i, s := range l.mu.segments[:max(len(l.mu.segments)-1, 0)] {
-		if next := l.mu.segments[i+1].base; s.base == c.Segment && s.size == c.Position && next == c.EndOffset && s.changes == s.changesSynced {
+		next := l.mu.segments[i+1].base
+		if s.base == c.Segment && s.size == c.Position && next == c.EndOffset && s.changes == s.changesSynced {
 			c.Segment, c.Position = next, 0
 		}
 	}
@@ -158,7 +159,6 @@ func (l *Log) oldestUnsyncedLocked() *segment {
 		if s.base == l.mu.synced.Segment {
 			position = l.mu.synced.Position
 		}
-		// A sync of only the data does not complete an index after a truncation or a rebuild.
 		if s.size > position || s.changes != s.changesSynced || s.abortedDirty || s.index.open.length > 0 || len(s.index.tail) > 0 {
 			return s
 		}
@@ -185,6 +185,9 @@ func (l *Log) syncSegment(s *segment) error {
 	if err := l.syncNames(s, changes); err != nil {
 		return err
 	}
+	l.mu.Lock()
+	s.changesSynced = changes
+	l.mu.Unlock()
 	return l.syncAborted(s)
 }
 

@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
@@ -177,4 +178,31 @@ func TestWriteBack(t *testing.T) {
 	expect(0)
 	grow(9*writeBackUnit + 1)
 	expect(9*writeBackUnit - c.Position)
+}
+
+// A truncation shortens the index, and the roll completes it without a new byte in the segment.
+func TestDataSyncLeavesIndexToNextSync(t *testing.T) {
+	for seed := range uint64(20) {
+		fs := vfstest.NewMem(0)
+		o := options(fs, Config{IndexIntervalBytes: 1000})
+		l := openFresh(t, o)
+		for range 6 {
+			mustAppend(t, l, plain(1, 300, 1), 0)
+		}
+		_, synced := l.Sync()
+		_, cut := l.TruncateTo(5)
+		err := errors.Join(synced, cut, l.SyncData(), l.Roll(), fs.SyncDir("."), fs.SyncDir("data"))
+		mustAppend(t, l, plain(1, 300, 1), 0)
+		c, synced := l.Sync()
+		if err := errors.Join(err, synced); err != nil {
+			t.Fatal(err)
+		}
+		o.FS, o.Checkpoint, o.ReadOnly = fs.PowerLoss(rand.New(rand.NewPCG(seed, 1))), &c, true
+		after, err := Open(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		verifyClean(t, after)
+		_ = after.Close()
+	}
 }

@@ -21,7 +21,7 @@ func newResetWAL() *cobra.Command {
 		Long: `Reset-wal replaces a lost or damaged write-ahead log (WAL) or checkpoint.
 After a clean stop with wal.dir, a lost WAL costs no record. Otherwise it needs
 --accept-loss, and keeps the records that are intact in the segments or the WAL.
-A crashed member of a cluster that has lost its WAL disk must start empty instead.`,
+A crashed cluster member that has lost its WAL disk must start empty instead.`,
 		Example: "  chronik log reset-wal ./chronik-data",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

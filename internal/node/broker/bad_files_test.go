@@ -200,9 +200,9 @@ func TestHealthReportsFilesOfDeletedTopic(t *testing.T) {
 	})
 }
 
-// Node 1 loses a group of its WAL in a power cut. After the reset it keeps the rest of the partition
-// that only it has, and does not lead the one of which node 2 has all records, even while node 2 is
-// down.
+// Node 1 loses a group of its WAL in a power cut. After the reset it keeps the rest of the
+// partition that only it has, and does not lead the one of which node 2 has all records, even while
+// node 2 is down.
 func TestResetOfMember(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		o := newOrders(t)

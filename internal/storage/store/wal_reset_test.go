@@ -16,7 +16,8 @@ import (
 )
 
 // After each refusal of TestEachSectorFails, the named command works, and keeps all batches outside
-// that sector. The others are reported, unless they were the last, and a second replica repairs them.
+// that sector. The others are reported, unless they were the last, and a second replica repairs
+// them.
 func TestResetAfterBadSector(t *testing.T) {
 	for _, end := range []string{"kill", "power", "stop"} {
 		synctest.Test(t, func(t *testing.T) {

@@ -128,7 +128,7 @@ func damageWAL(t *testing.T, disk *vfstest.Mem, rng *rand.Rand) map[kafka.TopicP
 	return lost
 }
 
-// resetAsAdvised resets the WAL of a member, and removes the directories that the command distrusts.
+// resetAsAdvised resets the WAL of a member, and removes the directories that it distrusts.
 func resetAsAdvised(t *testing.T, disk *vfstest.Mem) {
 	for {
 		_, err := ResetWAL(background, disk, "data", true, true)

@@ -241,7 +241,7 @@ func (r *recovery) finish(ctx context.Context) error {
 				return err
 			}
 		}
-		return pl.settle(r.deferred && !pl.referenced && !pl.careful)
+		return pl.settle(r.deferred && !pl.referenced && !pl.careful && !pl.truncated())
 	}))
 	for _, pl := range held {
 		pl.holdUnopened()

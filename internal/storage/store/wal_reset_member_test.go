@@ -106,3 +106,34 @@ func TestMemberWithoutWALDiskStartsEmpty(t *testing.T) {
 		}
 	})
 }
+
+// A reset relies on truncations being durable in the segments, also those that a start completes.
+func TestReplayedTruncationIsSynced(t *testing.T) {
+	for step, done := int64(1), false; !done; step++ {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfstest.NewMem(0)
+			s := openStore(t, disk, lateOptions)
+			p := create(t, s, 1)
+			produce(t, p, 0, 10, "kept")
+			produce(t, p, 0, 10, "truncated")
+			waitDurable(t, p)
+			disk.KillAfter(step, rand.New(rand.NewPCG(1, 1)))
+			done = p.Truncate(background, 1) == nil
+			disk = disk.Kill()
+			_ = s.Close()
+			s = openStore(t, disk, lateOptions)
+			defer s.Close()
+			if s.Partition(id(1)).LogEnd() != 1 {
+				return
+			}
+			for seed := range uint64(10) {
+				after := disk.Clone().PowerLoss(rand.New(rand.NewPCG(seed, 1)))
+				files, err := vfstest.ReadFiles(after, s.partitionDir(id(1)))
+				must(t, err)
+				if names := files.Holding("truncated"); len(names) > 0 {
+					t.Fatalf("step %d: the record has returned in %v", step, names)
+				}
+			}
+		})
+	}
+}

@@ -265,7 +265,8 @@ var storageKeys = []Key{
 	number("disk.full.retention.ms", Long, -1, -1, math.MaxInt64, func(c *Config) *int64 { return &c.DiskFullRetentionMillis },
 		"The minimum age of records that may be deleted early when the disk is nearly full, in milliseconds; "+
 			"-1 disables this. Once all replicas of a partition with cleanup.policy=delete have less than four times "+
-			"disk.free.min.bytes free, its leader deletes the oldest records.").own().dynamic().needs(compat.DiskSettings),
+			"disk.free.min.bytes free, its leader deletes the oldest records.").
+		own().dynamic().needs(compat.DiskSettings),
 }
 
 // Transactions is the configuration of the transaction coordinator.

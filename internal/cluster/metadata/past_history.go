@@ -25,7 +25,8 @@ const (
 
 func pastFromHistory(p *Partition) Past {
 	const none = kafka.NoLeaderEpoch
-	past := Past{Since: p.LeaderEpoch, Led: none, Leaderless: none, Outside: none, Lossy: none, Unclean: none, Discard: none}
+	past := Past{Since: p.LeaderEpoch,
+		Led: none, Leaderless: none, Outside: none, Lossy: none, Unclean: none, Discard: none}
 	for i, c := range p.History {
 		if i == 0 {
 			past.Since = c.LeaderEpoch

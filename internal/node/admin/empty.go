@@ -127,7 +127,8 @@ func (c Client) deletable(ctx context.Context, name string) (*kmsg.MetadataRespo
 	case topic.ErrorCode != 0:
 		return nil, Err(topic.ErrorCode, nil)
 	case topic.AuthorizedOperations&(1<<acl.Delete) == 0:
-		return nil, &Error{kafka.ErrTopicAuthorizationFailed.Code, "the user lacks the permission DELETE on the topic " + name}
+		return nil, &Error{kafka.ErrTopicAuthorizationFailed.Code,
+			"the user lacks the permission DELETE on the topic " + name}
 	}
 	return topic, nil
 }

@@ -90,7 +90,8 @@ func (b *Broker) markNewData() {
 	}
 	for _, key := range []string{changesName, variablesName} {
 		if err := vfs.ReplaceFile(b.deps.FS, path.Join(b.cfg.DataDir, key), nil); err != nil {
-			b.log.Warn("cannot mark the data directory as new; later starts use the default of older releases", "key", key, "error", err)
+			b.log.Warn("cannot mark the data directory as new; later starts use the default of older releases",
+				"key", key, "error", err)
 		}
 	}
 }

@@ -195,8 +195,11 @@ func findLeaders(ctx context.Context, c admin.Client, changes map[string]Change)
 				leaders[p.Leader] = l
 			}
 			l.indexes[*t.Topic] = append(l.indexes[*t.Topic], p.Partition)
-			online := slices.DeleteFunc(p.Replicas, func(id int32) bool { return slices.Contains(p.OfflineReplicas, id) })
-			l.partitions[admin.Partition{Topic: *t.Topic, Index: p.Partition}] = &partition{until: until, bytes: -1, replicas: online}
+			online := slices.DeleteFunc(p.Replicas, func(id int32) bool {
+				return slices.Contains(p.OfflineReplicas, id)
+			})
+			l.partitions[admin.Partition{Topic: *t.Topic, Index: p.Partition}] =
+				&partition{until: until, bytes: -1, replicas: online}
 		}
 	}
 	return leaders, nil

@@ -188,10 +188,12 @@ func (k Keeping) earlyLosses(after Keeping) (all []string) {
 	if after.limit(earlyKey) == math.MaxInt64 {
 		return nil
 	}
-	deletes := " delete records older than " + human.Seconds(float64(after.limit(earlyKey))/1000) + ", whatever their topic's retention"
+	deletes := " delete records older than " + human.Seconds(float64(after.limit(earlyKey))/1000) +
+		", whatever their topic's retention"
 	all = k.lower(after, "which lets a node that is short of space"+deletes, earlyKey)
 	if after.lowers(k, leastFreeKey) {
-		all = append(all, k.goes(after, leastFreeKey, "which lets a node with less than four times as much free space"+deletes))
+		all = append(all, k.goes(after, leastFreeKey,
+			"which lets a node with less than four times as much free space"+deletes))
 	}
 	return all
 }

@@ -242,8 +242,8 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 			"they are before a gap, which a restore at an earlier time reaches", missing))
 	}
 	if o.Topic.Tiered() && !s.o.Store.Image().Uploads(o.Topic) {
-		notes = append(notes,
-			"uploads were turned off by remote.log.copy.disable=true, so the records after the last upload are not restored")
+		notes = append(notes, "uploads were turned off by remote.log.copy.disable=true, "+
+			"so the records after the last upload are not restored")
 	}
 	notes = append(notes, hazards(partitions)...)
 	notes = append(notes, transactionNotes(partitions)...)

@@ -82,7 +82,7 @@ type Partition struct {
 		sync.Mutex
 		// The state until the log is opened; afterwards the log has the current state.
 		state      partitionState
-		changeFrom wal.LSN     // a lower bound on the LSN of a logged change that is not applied yet; 0 if there is none
+		changeFrom wal.LSN     // a lower bound on the LSN of a logged change that is not applied yet, or 0
 		held       *heldReplay // nil unless the partition is held; see recover_held.go
 	}
 }

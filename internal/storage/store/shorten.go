@@ -65,7 +65,9 @@ func (p *Partition) planShortening(l *log.Log, limit kafka.Offset, wanted, room 
 	}
 	already := freedAt(start)
 	target := min(already+wanted, freedAt(limit))
-	start += kafka.Offset(sort.Search(int(limit-start), func(i int) bool { return freedAt(start+kafka.Offset(i)) >= target }))
+	start += kafka.Offset(sort.Search(int(limit-start), func(i int) bool {
+		return freedAt(start+kafka.Offset(i)) >= target
+	}))
 	plan := shortening{p, start, freedAt(start) - already}
 	if failed != nil {
 		return shortening{}, failed

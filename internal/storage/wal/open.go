@@ -118,7 +118,8 @@ func (l *Log) openFiles() (LSN, error) {
 		return 0, err
 	}
 	if len(s.strays) > 0 {
-		l.o.Logger.Warn("ignoring files that the node has not written; keep its directories out of synchronized folders",
+		l.o.Logger.Warn(
+			"ignoring files that the node has not written; keep its directories out of synchronized folders",
 			"dir", l.o.Dir, "files", strings.Join(s.strays, ", "))
 	}
 	if clean, err := l.openClean(s); clean || err != nil {

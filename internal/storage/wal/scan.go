@@ -249,7 +249,8 @@ func (s *scan) skipUnreadable(r *groupReader, f *scannedFile, from LSN, cause er
 		return err
 	}
 	if at <= f.end || g.first > from {
-		detail := fmt.Sprintf("the disk cannot read record %d; the error may pass when the disk is mounted again", s.end)
+		detail := fmt.Sprintf(
+			"the disk cannot read record %d; the error may pass when the disk is mounted again", s.end)
 		return fmt.Errorf("%w (%w)", &CorruptionError{f.path, f.end, detail}, cause)
 	}
 	f.end, s.end = at, g.first

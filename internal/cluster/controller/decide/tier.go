@@ -51,7 +51,8 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 	first := old.Served().Empty() && !tier.Served().Empty() && !s.Image.Mirrors(topic)
 	switch {
 	case first && p.Deleted.Epoch == c.LeaderEpoch && tier.Start < p.Deleted.Offset:
-		return refuse(kafka.ErrInvalidUpdateVersion, "the records below offset %d were deleted meanwhile", p.Deleted.Offset)
+		return refuse(kafka.ErrInvalidUpdateVersion,
+			"the records below offset %d were deleted meanwhile", p.Deleted.Offset)
 	case c.Base != old.Manifest:
 		return refuse(kafka.ErrInvalidUpdateVersion, "the change is based on the manifest %x, the tier has %x; retry with current metadata", c.Base, old.Manifest)
 	case tier.Copy && !old.Served().Empty():

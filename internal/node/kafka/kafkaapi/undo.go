@@ -127,8 +127,10 @@ func errNoBucketHere(node kafka.BrokerID) error {
 }
 
 // restoredView describes the result of a restore.
-func (h *Handlers) restoredView(ctx context.Context, cmd *metadata.CreateTopic, f *fork, plan *undo.Plan) *v1.RestoredTopicView {
-	v := &v1.RestoredTopicView{Source: f.source.Name, SourceID: f.source.ID.String(), Groups: plan.Groups, Notes: append([]string{}, plan.Notes...)}
+func (h *Handlers) restoredView(ctx context.Context, cmd *metadata.CreateTopic, f *fork,
+	plan *undo.Plan) *v1.RestoredTopicView {
+	v := &v1.RestoredTopicView{Source: f.source.Name, SourceID: f.source.ID.String(), Groups: plan.Groups,
+		Notes: append([]string{}, plan.Notes...)}
 	if !f.origin.Deleted.IsZero() {
 		v.Deleted = new(f.origin.Deleted.UTC())
 	}
@@ -136,12 +138,15 @@ func (h *Handlers) restoredView(ctx context.Context, cmd *metadata.CreateTopic, 
 		ctx, cancel := h.within(ctx, tableSearchMillis)
 		defer cancel()
 		if directory, certain := h.Tables.Stored(ctx, f.source); directory != "" && certain {
-			v.Notes = append(v.Notes, "the restored topic does not continue the Iceberg table of the deleted one, which stays in "+directory+"/")
+			v.Notes = append(v.Notes,
+				"the restored topic does not continue the Iceberg table of the deleted one, which stays in "+
+					directory+"/")
 		}
 	}
 	c, _ := h.Config.Load().ResolveTopic(cmd.Config) // the configuration has already been validated
 	if plan.Continues && c.Table && !h.Store.Image().Uploads(f.source) {
-		v.Notes = append(v.Notes, "rows of the Iceberg table beyond the restored offsets move to a snapshot tagged lost-…")
+		v.Notes = append(v.Notes,
+			"rows of the Iceberg table beyond the restored offsets move to a snapshot tagged lost-…")
 	}
 	visible := func(group string) bool { return f.access.may(acl.Describe, acl.Group, group) }
 	if groups := lists.Filter(plan.Uncommitted, visible); len(groups) > 0 {
@@ -160,7 +165,8 @@ func (h *Handlers) restoredView(ctx context.Context, cmd *metadata.CreateTopic, 
 }
 
 // deleteKeeping deletes a topic so that it can be restored.
-func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic, timeout time.Duration) (v v1.TopicDeletionView, _ error) {
+func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic,
+	timeout time.Duration) (v v1.TopicDeletionView, _ error) {
 	if h.Bucket == nil {
 		return v, errNoBucketHere(h.NodeID)
 	}
@@ -174,7 +180,8 @@ func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic, tim
 	}
 	v = UndoOf(img, kept.Restorable, kept.Since)
 	if o, _ := undo.Find(img, topic.Name, undo.Latest); o.Topic != nil && o.Topic.ID != topic.ID {
-		v.Notes = append(v.Notes, "another topic has had this name; to restore this one, name its ID "+topic.ID.String())
+		v.Notes = append(v.Notes,
+			"another topic has had this name; to restore this one, name its ID "+topic.ID.String())
 	}
 	return v, nil
 }

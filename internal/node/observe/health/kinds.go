@@ -127,7 +127,8 @@ var (
 		"chronik topic alter --replicas {wanted} {topic}"}
 	// Replicas that are not being moved stay out of the ISR under one of Kafka's throttles. See
 	// nodes.md#replication-throttling.
-	throttledReplica = Kind{"replication_throttled", warning, "A throttle keeps replicas of {partitions} out of the ISR",
+	throttledReplica = Kind{"replication_throttled", warning,
+		"A throttle keeps replicas of {partitions} out of the ISR",
 		"If the throttle is left over from a reassignment, remove it from each topic. " +
 			"Otherwise raise its rate, or wait.",
 		"chronik topic alter --delete-config leader.replication.throttled.replicas " +

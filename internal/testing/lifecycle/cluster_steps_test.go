@@ -154,8 +154,13 @@ func (w *world) startNode(i int) {
 func (w *world) restart(*topic) { w.startNode(w.killNode()) }
 
 func (w *world) replaceDisk(*topic) {
-	i := w.killNode()
-	w.primary.Disks[i] = vfstest.NewMem(0)
+	c, i := w.primary, w.killNode()
+	c.Disks[i] = vfstest.NewMem(0)
+	if replaced := len(c.Nodes) > len(c.running())+1; replaced { // the settings may name no member any more
+		updated := *c.Configs[i]
+		updated.ClusterJoin = c.node().ClusterListener.Addr().String()
+		c.Configs[i] = &updated
+	}
 	w.startNode(i)
 }
 

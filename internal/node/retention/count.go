@@ -47,7 +47,7 @@ type partition struct {
 	err        error // why the offsets are unknown
 
 	replicas []int32      // those that are not offline
-	inBucket bool         // it has tiered records
+	inBucket bool         // it has tiered records, or uploads them before it deletes any
 	notes    []string     // see api.Loss.Notes
 	relief   store.Relief // of the replica that is worst off
 
@@ -120,9 +120,7 @@ func (c Change) in(p *partition) api.Loss {
 		if l.Records > byTime {
 			deciding = "retention.bytes"
 		}
-		// The bucket loses only whole objects, and the first upload may come before the deletion.
-		inObjects := p.inBucket || c.After.tiered()
-		l.Later = l.Records > 0 && (!c.appliesNow(deciding) || inObjects)
+		l.Later = l.Records > 0 && (!c.appliesNow(deciding) || p.inBucket) // the bucket loses whole objects
 		l.AtMost = l.AtMost || l.Later || (l.Records > 0 && !c.setsLower(deciding))
 	}
 	if c.Before.has("compact") && 0 < l.Records && l.Records < all { // the oldest offsets have the most gaps
@@ -130,6 +128,7 @@ func (c Change) in(p *partition) api.Loss {
 	}
 	if c.After != nil && c.Before.tiered() && !c.After.tiered() {
 		l.Records = max(l.Records, p.onDisk-p.start)
+		l.Later = l.Later && p.onDisk == p.start // what is only in the bucket goes at once
 	}
 	if c.After.has("delete") {
 		l.Held = max(0, p.young-p.start-l.Records)
@@ -355,7 +354,7 @@ func (l *leader) measureTiered(ctx context.Context) {
 		for _, d := range status.Partitions {
 			if p := l.partitions[admin.Partition{Topic: r.Name, Index: d.Partition}]; p != nil {
 				p.bytes, p.onDisk = d.BucketBytes+d.WaitingBytes, min(int64(d.LocalStart), p.end)
-				p.inBucket = d.BucketBytes > 0
+				p.inBucket = d.BucketBytes > 0 || slices.Contains(l.foresight.Uploading, r.Name)
 			}
 		}
 	}

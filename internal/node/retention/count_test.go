@@ -1,7 +1,6 @@
 package retention
 
 import (
-	"strconv"
 	"testing"
 
 	"chronik/internal/cluster/metadata"
@@ -14,19 +13,13 @@ func TestPartialEmptyingOfTieredTopic(t *testing.T) {
 	}
 }
 
-// The first upload can come before the deletion. With a backup, the deletion itself asks for it.
-func TestLowerLimitOfTieredTopicWithoutUploads(t *testing.T) {
-	for _, tiered := range []bool{false, true} {
-		keeping := func(millis string) Keeping {
-			return Keeping{
-				"cleanup.policy": "delete", "retention.ms": millis, "retention.bytes": "-1",
-				metadata.RemoteStorageKey: strconv.FormatBool(tiered),
-			}
-		}
-		c := Change{Before: keeping("604800000"), After: keeping("3600000")}
-		loss := c.in(&partition{end: 150, young: 77, held: 150, bytes: 1 << 20})
-		if loss.Records != 77 || loss.Later != tiered {
-			t.Errorf("tiered=%t: %d records are deleted, later=%t", tiered, loss.Records, loss.Later)
-		}
+func TestEndOfTieringDeletesAtOnce(t *testing.T) {
+	c := Change{
+		Before: Keeping{metadata.RemoteStorageKey: "true", "cleanup.policy": "delete", "retention.ms": "2000"},
+		After:  Keeping{"cleanup.policy": "delete", "retention.ms": "1000"},
+	}
+	loss := c.in(&partition{end: 100, young: 10, onDisk: 80, held: 100, inBucket: true})
+	if loss.Records != 80 || loss.Later {
+		t.Errorf("the preview is %+v, want 80 records now", loss)
 	}
 }

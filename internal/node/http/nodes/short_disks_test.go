@@ -246,3 +246,18 @@ func TestPreviewSaysWhenAndWhoIsNotAwaited(t *testing.T) {
 		say("DELETE /v1/topics/clicks", "", "records now", "table")
 	})
 }
+
+// With backup.keep.ms, the deletion itself uploads the records, and then only whole objects expire.
+func TestPreviewOfATieredTopicWithoutUploads(t *testing.T) {
+	for keep, later := range map[int]bool{0: false, 3600000: true} {
+		nodetest.Sub(t, fmt.Sprint(keep), func(t *testing.T) {
+			c := newShortCluster(t, map[string]*string{"remote.storage.enable": new("true")}, "bucket=file:///bucket")
+			c.ChangeEverywhere(t, "PATCH /v1/cluster/config", fmt.Sprintf(`{"config": {"backup.keep.ms": "%d"}}`, keep))
+			const lower = `{"config": {"retention.ms": "3600000"}}`
+			loss := c.Nodes[0].Change(t, "PATCH /v1/topics/clicks?dry_run=true", lower).Loss
+			if loss.Records != 128 || loss.Later != later {
+				t.Errorf("the preview is %+v", loss)
+			}
+		})
+	}
+}

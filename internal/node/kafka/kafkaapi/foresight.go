@@ -23,6 +23,8 @@ type Foresight struct {
 	Now time.Time `json:"now"` // the time by which its retention judges the age of records
 	// Notes says by topic who was promised the records, and is not waited for.
 	Notes map[string][]string `json:"notes,omitempty"`
+	// Uploading has the tiered topics whose records go to the bucket before retention may delete them.
+	Uploading []string `json:"uploading,omitempty"`
 }
 
 // Starts has proposed log starts, by topic and partition. A node that finds them in a
@@ -51,6 +53,9 @@ func (h *Handlers) addForesight(r *Request, resp *kmsg.ListOffsetsResponse) {
 		t := img.Topic(answered.Topic)
 		if t == nil || !r.access.may(acl.Describe, acl.Topic, t.Name) {
 			continue
+		}
+		if t.Tiered() && img.Uploads(t) && img.Keep() > 0 {
+			f.Uploading = append(f.Uploading, t.Name)
 		}
 		if notes := TableNotes(t); notes != nil {
 			f.Notes[t.Name] = notes

@@ -120,7 +120,8 @@ func (c Change) in(p *partition) api.Loss {
 		if l.Records > byTime {
 			deciding = "retention.bytes"
 		}
-		l.Later = l.Records > 0 && (!c.appliesNow(deciding) || p.inBucket) // the bucket loses whole objects
+		inObjects := p.inBucket && c.After.tiered() // the bucket loses only whole objects
+		l.Later = l.Records > 0 && (!c.appliesNow(deciding) || inObjects)
 		l.AtMost = l.AtMost || l.Later || (l.Records > 0 && !c.setsLower(deciding))
 	}
 	if c.Before.has("compact") && 0 < l.Records && l.Records < all { // the oldest offsets have the most gaps

@@ -18,8 +18,10 @@ func TestEndOfTieringDeletesAtOnce(t *testing.T) {
 		Before: Keeping{metadata.RemoteStorageKey: "true", "cleanup.policy": "delete", "retention.ms": "2000"},
 		After:  Keeping{"cleanup.policy": "delete", "retention.ms": "1000"},
 	}
-	loss := c.in(&partition{end: 100, young: 10, onDisk: 80, held: 100, inBucket: true})
-	if loss.Records != 80 || loss.Later {
-		t.Errorf("the preview is %+v, want 80 records now", loss)
+	for onDisk, want := range map[int64]int64{80: 80, 0: 10} {
+		loss := c.in(&partition{end: 100, young: 10, onDisk: onDisk, held: 100, inBucket: true})
+		if loss.Records != want || loss.Later {
+			t.Errorf("the preview is %+v, want %d records now", loss, want)
+		}
 	}
 }

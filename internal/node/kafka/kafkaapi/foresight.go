@@ -23,7 +23,7 @@ type Foresight struct {
 	Now time.Time `json:"now"` // the time by which its retention judges the age of records
 	// Notes says by topic who was promised the records, and is not waited for.
 	Notes map[string][]string `json:"notes,omitempty"`
-	// Uploading has the tiered topics whose records go to the bucket before retention may delete them.
+	// Uploading has the tiered topics that upload their records before retention deletes them.
 	Uploading []string `json:"uploading,omitempty"`
 }
 

@@ -291,7 +291,8 @@ func (a *Agent) Register(ctx context.Context) error {
 		if err == nil {
 			a.epoch.Store(int64(epoch))
 			if err = a.o.Controller.WaitApplied(ctx, metadata.Offset(epoch)); err != nil {
-				return fmt.Errorf("broker %d is registered, but this node has not received the metadata up to offset %d: %w",
+				return fmt.Errorf(
+					"broker %d is registered, but this node has not received the metadata up to offset %d: %w",
 					a.id, epoch, err)
 			}
 			if b := a.o.Controller.Image().Broker(a.id); b == nil || b.Incarnation == a.o.Registration.Incarnation {

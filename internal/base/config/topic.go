@@ -243,7 +243,8 @@ var TopicSections = []Section{
 			"How long records are kept, based on their timestamps, in milliseconds; -1 keeps them forever. Records can stay somewhat "+
 				"longer, because retention usually deletes whole segments, once per log.retention.check.interval.ms. To keep that delay short, "+
 				"segments roll after an eighth of the retention time or one check interval, whichever is longer. After you lower a limit, "+
-				"and on a disk that is short of space, retention also deletes part of a segment. A timestamp in the future "+
+				"and on a disk that is short of space, retention also deletes part of a segment, "+
+				"unless the partition has tiered records. A timestamp in the future "+
 				"delays the deletion of its segment. Records without a timestamp use the time of the segment's last write.").inRestore(Enforced),
 		number("retention.bytes", Long, -1, math.MinInt64, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.RetentionBytes },
 			"The size of a partition beyond which its oldest records are deleted, in bytes; -1 for no limit. Segments roll at an eighth of "+

@@ -21,7 +21,7 @@ ARCHITECTURES ?= amd64 arm64
 COMMIT = $(shell git describe --always --abbrev=40 --dirty --exclude='*' 2>/dev/null)
 LDFLAGS = -w -X chronik/internal/cli.builtFrom=$(COMMIT)
 
-.PHONY: help run build install package image test cover check vulncheck integration soak ci bench proto docs clean
+.PHONY: help run build install package image test one cover check vulncheck integration soak ci bench proto docs clean
 
 help: ## list these targets
 	@grep -hE '^[a-z]+:.* ## ' Makefile | awk -F ':.* ## ' '{ printf "%-13s%s\n", $$1, $$2 }'
@@ -47,6 +47,10 @@ image: ## write the container image for ARCHITECTURES (amd64 arm64) to dist/chro
 include test/suites.mk
 
 test: ## test storage, replication, the coordinators, Kafka's API, three real nodes and each feature; needs only Go
+
+one: ## test the packages PKG with the cache of the build; RUN=TestName selects tests, FLAGS has other flags of go test
+	@test -n '$(PKG)' || { echo 'Name a package, as in: make one PKG=./internal/storage/log RUN=TestName' >&2; exit 2; }
+	@$(GO_TEST) $(TAGS) $(PKG) $(if $(RUN),-run '$(value RUN)') $(FLAGS)
 
 cover: ## print the coverage of each wing of internal/ by all tests that need only Go; the profile is .run/cover.out
 	@mkdir -p .run

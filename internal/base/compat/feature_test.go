@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "write docs/reference/levels.md")
 var releases = map[Level]string{
 	1: "0.1.0", 2: "0.1.0", 3: "0.1.0", 4: "0.1.0", 5: "0.1.0", 6: "0.1.0", 7: "0.1.0",
 	8: "0.8.0", 9: "0.9.0", 10: "0.10.0", 11: "0.11.0", 12: "0.12.0", 13: "0.13.0", 14: "0.14.0",
-	15: "0.15.0", 16: "0.16.0",
+	15: "0.15.0", 16: "0.16.0", 17: "0.17.0",
 }
 
 const pageIntro = `# Features by cluster level

@@ -125,6 +125,8 @@ var (
 
 	DeletionCauses = from(16, "showing why records were deleted")
 	HeldRecords    = from(16, "running on with a damaged checkpoint, or a partition that cannot be recovered")
+
+	ContinuedEpochs = from(17, "leader epochs that continue when a topic is deleted and created again")
 )
 
 // What a node can do as soon as it runs a release that supports the level, whatever the cluster's

@@ -159,8 +159,8 @@ func (e *encoder) doubts(n *node, text string) bool {
 	_, isNumber := n.logical.parseDecimal(text, n.size)
 	_, isBytes := decimalBytes(n, text)
 	switch {
-	case e.standard: // "1.234" is hardly meant as five bytes, even if it exceeds the scale
-		return isNumber || isNumeral(text)
+	case e.standard: // an encoder cannot avoid the values whose bytes happen to be digits
+		return isNumber && !isBytes
 	case e.wary:
 		return isNumber || isBytes
 	}

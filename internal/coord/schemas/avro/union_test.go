@@ -2,6 +2,7 @@ package avro
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -31,8 +32,10 @@ func outcome(payload []byte, err error) string {
 func TestAmbiguousDecimalNamesBothReadings(t *testing.T) {
 	const fixed = `{'type':'fixed','name':'F','size':2,'logicalType':'decimal','precision':4,'scale':2}`
 	for _, tc := range []struct{ schema, text, want string }{
-		{cents, `"12"`, "the number 12, or the bytes of 125.94"},
-		{`['null','string',` + cents + `]`, `{"bytes":"12"}`, "the number 12, or the bytes of 125.94"},
+		{cents, `"12"`, ""},
+		{`['null','string',` + cents + `]`, `{"bytes":"12"}`, ""},
+		// A union's value without its type name is not Avro's JSON encoding.
+		{`['null',` + cents + `]`, `"12"`, "the number 12, or the bytes of 125.94"},
 		{`['null',` + fixed + `]`, `{"F":"\u00002"}`, ""},
 		{`['null',` + strings.NewReplacer(":2,", ":3,", ":4,", ":6,").Replace(fixed) + `]`,
 			`{"F":"1.5"}`, "without quotes"},
@@ -44,23 +47,34 @@ func TestAmbiguousDecimalNamesBothReadings(t *testing.T) {
 	}
 }
 
+func TestStandardDecimalsAreBytes(t *testing.T) {
+	s := mustParse(t, cents)
+	for unscaled := range 1 << 16 {
+		high, low := byte(unscaled>>8), byte(unscaled)
+		got, err := s.AppendStandard(nil, fmt.Appendf(nil, `"\u%04x\u%04x"`, high, low))
+		if want := []byte{high, low}; err != nil || string(got) != string(want) {
+			t.Fatalf("the bytes %q became %q: %v", want, got, err)
+		}
+	}
+}
+
 func TestTwoEncodings(t *testing.T) {
 	optional := record(`{'name':'a','type':`+cents+`}`, `{'name':'b','type':['null','int'],'default':null}`)
 	for _, tc := range []struct{ schema, text, standard, ours string }{
-		{cents, `"09"`, unclear, unclear},
+		{cents, `"09"`, "09", unclear},
 		{cents, `"A2"`, "A2", invalid},
-		{cents, `".125"`, unclear, invalid},
-		{cents, `"2"`, unclear, "\x00\xc8"},
+		{cents, `".125"`, ".125", invalid},
+		{cents, `"2"`, "2", "\x00\xc8"},
 		{cents, `"\u0007Ï"`, "\x07\xcf", invalid},
 		{cents, `123.45`, "09", "09"},
 		{cents, `"123.45"`, unclear, "09"},
-		{`['null',` + cents + `]`, `{"bytes":"2"}`, unclear, unclear},
+		{`['null',` + cents + `]`, `{"bytes":"2"}`, "\x02\x022", unclear},
 		{`['null',` + cents + `]`, `{"bytes":"A"}`, "\x02\x02A", invalid},
 		{`['string',` + cents + `]`, `{"string":"2"}`, "\x00\x022", "\x00\x022"},
 		{`['null',` + cents + `]`, `"2"`, unclear, "\x02\x04\x00\xc8"},
 		{`{'type':'fixed','name':'F','size':2,'logicalType':'decimal','precision':4}`, `"12"`, unclear, "\x00\x0c"},
 		{`{'type':'fixed','name':'F','size':2,'logicalType':'decimal','precision':4}`, `"\u00002"`, "\x002", invalid},
-		{optional, `{"a":"2","b":null}`, unclear, "\x04\x00\xc8\x00"},
+		{optional, `{"a":"2","b":null}`, "\x022\x00", "\x04\x00\xc8\x00"},
 		{optional, `{"a":"2"}`, unclear, "\x04\x00\xc8\x00"},
 		{optional, `{"a":0.5,"b":1}`, "\x022\x02\x02", "\x022\x02\x02"},
 		{`{'type':'fixed','name':'U','size':16,'logicalType':'uuid'}`, `"0123456789abcdef"`, "0123456789abcdef", invalid},

@@ -219,13 +219,11 @@ func (p producing) withSchemas() {
 
 	const payment = `{"type": "record", "name": "P", "fields": [{"name": "sum", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}}]}`
 	p.post(0, "/v3/clusters/CLUSTER/topics/TOPIC/records/", "application/json",
-		fmt.Sprintf(`{"key": {"type": "AVRO", "schema": %q, "data": {"sum": "A9"}}}`, payment), 200, `"error_code":200`)
-	p.post(0, "/topics/TOPIC/", v2, `{"key_schema_id": 3, "records": [{"key": {"sum": "A9"}}]}`, 200)
-	p.post(0, "/topics/TOPIC/", v2, `{"key_schema_id": 3, "records": [{"key": {"sum": "12"}}]}`, 422, "bytes of 125.94")
+		fmt.Sprintf(`{"key": {"type": "AVRO", "schema": %q, "data": {"sum": "09"}}}`, payment), 200, `"error_code":200`)
+	p.post(0, "/topics/TOPIC/", v2, `{"key_schema_id": 3, "records": [{"key": {"sum": "09"}}]}`, 200)
 	// The bytes beside the JSON have the unknown field 15.
 	p.v1("?key_schema=2", `{"key": "\u0000\u0000\u0000\u0000\u0009\u0000\b\u0004x\u0001", "key_json": {"k": 4}}`, 200)
-	for i, want := range []string{"\x00\x00\x00\x00\x03\x04A9", "\x00\x00\x00\x00\x03\x04A9",
-		"\x00\x00\x00\x00\x02\x00\b\x04x\x01"} {
+	for i, want := range []string{"\x00\x00\x00\x00\x03\x0409", "\x00\x00\x00\x00\x03\x0409", "\x00\x00\x00\x00\x02\x00\b\x04x\x01"} {
 		if got := p.stored()[5+i].Key; string(got) != want {
 			p.t.Errorf("key %d is %q, want %q", 5+i, got, want)
 		}

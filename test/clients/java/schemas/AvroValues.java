@@ -64,14 +64,8 @@ public class AvroValues {
     static byte[] bytes(Schema s, int size) {
         byte[] b = new byte[size];
         for (int i = 0; i < size; i++) b[i] = (byte) (int) pick((int) '0', (int) '9', (int) '.', (int) 'e', random.nextInt(256));
-        if (!"decimal".equals(s.getProp("logicalType"))) return b;
-        if (new BigInteger(b).abs().toString().length() > 9 || readsAsNumber(b)) return bytes(s, size);
+        if ("decimal".equals(s.getProp("logicalType")) && new BigInteger(b).abs().toString().length() > 9) return bytes(s, size);
         return b;
-    }
-
-    /** chronik refuses such a decimal as ambiguous, which its own tests check. */
-    static boolean readsAsNumber(byte[] b) {
-        return new String(b, StandardCharsets.ISO_8859_1).matches("[+-]?(\\d+\\.?\\d*|\\.\\d+)([eE][+-]?\\d+)?");
     }
 
     static Object value(Schema s) {

@@ -18,7 +18,8 @@ func scan(rules []Rule, q Request) Result {
 			continue
 		}
 		result = max(result, Unmatched)
-		if r.Principal != q.Principal && r.Principal != AnyPrincipal || r.Host != q.Host && r.Host != Any {
+		hostMatches := r.Host == q.Host || r.Host == Any || r.Host == "127.0.0.1" && q.Host == "::1"
+		if r.Principal != q.Principal && r.Principal != AnyPrincipal || !hostMatches {
 			continue
 		}
 		implied := r.Permission == Allow && (q.Operation == Describe && slices.Contains([]Operation{Read, Write, Delete, Alter}, r.Operation) ||
@@ -49,12 +50,12 @@ func pick[T any](rng *rand.Rand, from ...T) T { return from[rng.IntN(len(from))]
 
 func randomRule(rng *rand.Rand) Rule {
 	return Rule{Resource: pick(rng, Topic, Group), Pattern: pick(rng, Literal, Prefixed), Name: randomName(rng),
-		Principal: pick(rng, "User:a", "User:b", AnyPrincipal), Host: pick(rng, Any, Any, "10.0.0.1", "::1"),
+		Principal: pick(rng, "User:a", "User:b", AnyPrincipal), Host: pick(rng, Any, Any, "127.0.0.1", "::1"),
 		Operation: pick(rng, All, Read, Write, Alter, Describe, AlterConfigs), Permission: pick(rng, Allow, Allow, Allow, Deny)}
 }
 
 func randomRequest(rng *rand.Rand) Request {
-	return Request{Principal: pick(rng, "User:a", "User:b", "User:c"), Host: pick(rng, "10.0.0.1", "10.0.0.2", "::1"),
+	return Request{Principal: pick(rng, "User:a", "User:b", "User:c"), Host: pick(rng, "127.0.0.1", "10.0.0.2", "::1"),
 		Operation: pick(rng, Read, Write, Alter, Describe, DescribeConfigs, Create), Resource: pick(rng, Topic, Group, Cluster), Name: randomName(rng)}
 }
 

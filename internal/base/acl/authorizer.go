@@ -153,42 +153,54 @@ func (s *Set) Decide(q Request) (Result, Rule) {
 		}
 		return result, Rule{}
 	}
-	r := Rule{Resource: q.Resource, Principal: q.Principal, Host: Any, Permission: Allow}
+	r := Rule{Resource: q.Resource, Principal: q.Principal, Permission: Allow}
 	if by%2 == 1 {
 		r.Principal = AnyPrincipal
 	}
-	if by >= 2 {
-		r.Host = q.Host
-	}
+	r.Host = [...]string{Any, q.Host, loopbackV4}[by/2]
 	if result == Denied {
 		r.Permission = Deny
 	}
 	return result, groups[by].deciding(r, q)
 }
 
-// matching returns the groups with ACLs that can match the request: the groups of the principal and
-// of AnyPrincipal for all hosts, then their groups for the request's host.
-func (s *Set) matching(q *Request) (all [4]*group) {
-	if s == nil {
-		return all
-	}
-	for i, p := range [2]*principal{s.principals[q.Principal], s.everyone} {
-		if p == nil {
-			continue
-		}
-		all[i] = p.any[q.Resource&7]
-		if len(p.hosts) > 0 {
-			if of := p.hosts[q.Host]; of != nil {
-				all[2+i] = of[q.Resource&7]
-			}
-		}
+// matches has the groups with ACLs that can match a request, in pairs of the principal's group and
+// that of AnyPrincipal. The first pair is for all hosts, the second for the request's host, and the
+// third for the host that covers it; see [Covering].
+type matches [6]*group
+
+// matching returns the groups with ACLs that can match the request.
+func (s *Set) matching(q *Request) (all matches) {
+	if s != nil {
+		all.add(q, s.principals[q.Principal], 0)
+		all.add(q, s.everyone, 1)
 	}
 	return all
 }
 
+// add fills in one side of each pair with the groups of a principal, which may be nil.
+func (m *matches) add(q *Request, p *principal, side int) {
+	if p == nil {
+		return
+	}
+	m[side] = p.any[q.Resource&7]
+	if len(p.hosts) == 0 {
+		return
+	}
+	if of := p.hosts[q.Host]; of != nil {
+		m[2+side] = of[q.Resource&7]
+	}
+	if q.Host != loopbackV6 {
+		return
+	}
+	if of := p.hosts[loopbackV4]; of != nil {
+		m[4+side] = of[q.Resource&7]
+	}
+}
+
 // decide returns the result, and the index of the ACL group that determined it. It does not
 // distinguish Uncovered from Unmatched.
-func decide(q *Request, groups *[4]*group) (_ Result, by int) {
+func decide(q *Request, groups *matches) (_ Result, by int) {
 	by = -1
 	denies, allows := denying(q.Operation), allowing[q.Operation&15]
 	for i, g := range groups {

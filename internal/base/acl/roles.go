@@ -182,15 +182,9 @@ func (a *Authorizer) IsSuper(s *Set, q *Request) (role string, _ bool) {
 }
 
 // matchingRole is like matching, for a role in place of the principal, and without AnyPrincipal.
-func (s *Set) matchingRole(q *Request, role string) (all [4]*group) {
-	if s == nil {
-		return all
-	}
-	if p := byRole(s.principals, role); p != nil {
-		all[0] = p.any[q.Resource&7]
-		if of := p.hosts[q.Host]; of != nil {
-			all[2] = of[q.Resource&7]
-		}
+func (s *Set) matchingRole(q *Request, role string) (all matches) {
+	if s != nil {
+		all.add(q, byRole(s.principals, role), 0)
 	}
 	return all
 }

@@ -144,6 +144,21 @@ func canonicalHost(host string) string {
 // HostOf returns an address in the form that ACLs use.
 func HostOf(addr netip.Addr) string { return addr.Unmap().WithZone("").String() }
 
+// The addresses of localhost, as HostOf returns them.
+const (
+	loopbackV4 = "127.0.0.1"
+	loopbackV6 = "::1"
+)
+
+// Covering returns the other address whose ACLs, quotas and limits apply to a client's address, if
+// there is one. 127.0.0.1 covers ::1, because a client of localhost gets either of them by chance.
+func Covering(addr netip.Addr) (_ netip.Addr, ok bool) {
+	if addr != netip.IPv6Loopback() {
+		return netip.Addr{}, false
+	}
+	return netip.AddrFrom4([4]byte{127, 0, 0, 1}), true
+}
+
 // Canonical returns the ACL with its host in the form of HostOf.
 func (r Rule) Canonical() Rule {
 	r.Host = canonicalHost(r.Host)

@@ -39,6 +39,29 @@ func TestConnectionLimitsChangeAtRunTime(t *testing.T) {
 	})
 }
 
+func TestLimitOfLocalhost(t *testing.T) {
+	type counts = map[netip.Addr]int
+	v4, v6 := netip.MustParseAddr("127.0.0.1"), netip.IPv6Loopback()
+	for what, row := range map[string]struct {
+		perIP              int
+		overrides, open    counts
+		admitsV4, admitsV6 bool
+	}{
+		"only localhost may connect": {0, counts{v4: 3}, counts{v4: 1, v6: 1}, true, true},
+		"both addresses count":       {9, counts{v4: 3}, counts{v4: 1, v6: 2}, false, false},
+		"::1 has its own limit":      {9, counts{v4: 3, v6: 2}, counts{v4: 2, v6: 2}, true, false},
+		"::1 covers no other":        {0, counts{v6: 2}, nil, false, true},
+		"the default counts each":    {2, nil, counts{v4: 1, v6: 1}, true, true},
+	} {
+		limits := ConnectionLimits{Total: 100, PerIP: row.perIP, Overrides: row.overrides}
+		for ip, want := range map[netip.Addr]bool{v4: row.admitsV4, v6: row.admitsV6} {
+			if limit := limits.reached(0, row.open, ip); (limit == "") != want || want && limits.bans(ip) {
+				t.Errorf("%s: the limit of %s is %q", what, ip, limit)
+			}
+		}
+	}
+}
+
 func TestWriteStallDefault(t *testing.T) {
 	onEachNetwork(t, func(t *testing.T, nw network) {
 		for _, c := range []struct{ idle, stall, want time.Duration }{

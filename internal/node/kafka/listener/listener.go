@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/certs"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/lists"
@@ -115,7 +116,7 @@ const (
 func (s *Server) admit(l *listener, conn net.Conn) {
 	limits, ip := s.opts.ConnectionLimits(), remoteAddress(conn.RemoteAddr())
 	s.mu.Lock()
-	full := limits.reached(len(s.mu.connections), s.mu.byIP[ip], ip)
+	full := limits.reached(len(s.mu.connections), s.mu.byIP, ip)
 	if full == "" {
 		full = s.admitRate(ip)
 	}
@@ -188,24 +189,45 @@ func (l *ConnectionLimits) totalText() string {
 	return fmt.Sprintf("%d, by the memory limit (set max.connections for more)", l.Memory)
 }
 
+// override returns the address whose entry in Overrides applies to ip; the zero value if none does.
+func (l *ConnectionLimits) override(ip netip.Addr) netip.Addr {
+	if _, ok := l.Overrides[ip]; ok {
+		return ip
+	}
+	other, _ := acl.Covering(ip)
+	if _, ok := l.Overrides[other]; ok {
+		return other
+	}
+	return netip.Addr{}
+}
+
 // bans reports whether the operator allows an address no connection at all.
 func (l *ConnectionLimits) bans(ip netip.Addr) bool {
-	most, ok := l.Overrides[ip]
-	return ok && most == 0 || !ok && l.PerIP == 0
+	if entry := l.override(ip); entry.IsValid() {
+		return l.Overrides[entry] == 0
+	}
+	return l.PerIP == 0
 }
 
 // reached returns the limit that one more connection from ip would exceed, "" if there is none.
-// open and fromIP are the open connections, in total and from ip.
-func (l *ConnectionLimits) reached(open, fromIP int, ip netip.Addr) string {
+// open and byIP count the open connections, in total and by address.
+func (l *ConnectionLimits) reached(open int, byIP map[netip.Addr]int, ip netip.Addr) string {
 	if open >= l.total() {
 		return l.totalText()
 	}
-	if most, ok := l.Overrides[ip]; ok {
-		if fromIP >= most {
-			return fmt.Sprintf("max.connections.per.ip.overrides=%s:%d", ip, most)
+	entry := l.override(ip)
+	if !entry.IsValid() {
+		if byIP[ip] >= l.PerIP {
+			return fmt.Sprintf("max.connections.per.ip=%d", l.PerIP)
 		}
-	} else if fromIP >= l.PerIP {
-		return fmt.Sprintf("max.connections.per.ip=%d", l.PerIP)
+		return ""
+	}
+	counted := byIP[entry]
+	if v6 := netip.IPv6Loopback(); entry != v6 && entry == l.override(v6) {
+		counted += byIP[v6] // both addresses of localhost share the limit
+	}
+	if most := l.Overrides[entry]; counted >= most {
+		return fmt.Sprintf("max.connections.per.ip.overrides=%s:%d", entry, most)
 	}
 	return ""
 }

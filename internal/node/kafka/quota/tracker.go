@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
 )
@@ -249,12 +250,9 @@ func (t *Tracker) Admit(q *metadata.Quotas, ip netip.Addr, now time.Time) bool {
 	if q == nil || q.Len() == 0 {
 		return true
 	}
-	name := ip.String()
-	rate, ok := q.Of(metadata.QuotaEntity{IP: metadata.QuotaPart{Name: name}})[metadata.ConnectionCreationRateQuota]
+	name, rate, ok := connectionRate(q, ip)
 	if !ok {
-		if rate, ok = q.Of(metadata.QuotaEntity{IP: metadata.QuotaPart{Default: true}})[metadata.ConnectionCreationRateQuota]; !ok {
-			return true
-		}
+		return true
 	}
 	l := &limit{rate: rate, of: identity{resource: connections, user: name}}
 	if t.left(l, now) < 1 {
@@ -262,6 +260,26 @@ func (t *Tracker) Admit(q *metadata.Quotas, ip netip.Addr, now time.Time) bool {
 	}
 	t.add(l, 1, now)
 	return true
+}
+
+// connectionRate returns the quota of an IP address, and the address for which its connections
+// count. ok is false if there is no quota.
+func connectionRate(q *metadata.Quotas, ip netip.Addr) (name string, rate float64, ok bool) {
+	of := func(part metadata.QuotaPart) (float64, bool) {
+		rate, ok := q.Of(metadata.QuotaEntity{IP: part})[metadata.ConnectionCreationRateQuota]
+		return rate, ok
+	}
+	name = ip.String()
+	if rate, ok := of(metadata.QuotaPart{Name: name}); ok {
+		return name, rate, true
+	}
+	if other, covered := acl.Covering(ip); covered {
+		if rate, ok := of(metadata.QuotaPart{Name: other.String()}); ok {
+			return other.String(), rate, true
+		}
+	}
+	rate, ok = of(metadata.QuotaPart{Default: true})
+	return name, rate, ok
 }
 
 // Accepted counts a new connection and returns the time to wait before the next connection, so that

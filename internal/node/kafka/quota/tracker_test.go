@@ -150,3 +150,32 @@ func TestConnections(t *testing.T) {
 		t.Errorf("1000 connections at a rate of 5 took %v", took)
 	}
 }
+
+func TestQuotaOfLocalhost(t *testing.T) {
+	v4, v6 := netip.MustParseAddr("127.0.0.1"), netip.IPv6Loopback()
+	named := func(ip netip.Addr) metadata.QuotaEntity {
+		return metadata.QuotaEntity{IP: metadata.QuotaPart{Name: ip.String()}}
+	}
+	for what, row := range map[string]struct {
+		rates          map[metadata.QuotaEntity]float64
+		wantV6, wantV4 int
+	}{
+		"127.0.0.1 covers ::1":    {map[metadata.QuotaEntity]float64{named(v4): 2, {IP: eachName}: 5}, 20, 0},
+		"::1 has its own quota":   {map[metadata.QuotaEntity]float64{named(v4): 2, named(v6): 3}, 30, 20},
+		"::1 covers no other":     {map[metadata.QuotaEntity]float64{named(v6): 3}, 30, 100},
+		"the default counts each": {map[metadata.QuotaEntity]float64{{IP: eachName}: 5}, 50, 50},
+	} {
+		q, tracker := image(t, metadata.ConnectionCreationRateQuota, row.rates), New()
+		admitted := map[netip.Addr]int{}
+		for _, ip := range []netip.Addr{v6, v4} {
+			for range 100 {
+				if tracker.Admit(q, ip, start) {
+					admitted[ip]++
+				}
+			}
+		}
+		if admitted[v6] != row.wantV6 || admitted[v4] != row.wantV4 {
+			t.Errorf("%s: admitted %v", what, admitted)
+		}
+	}
+}

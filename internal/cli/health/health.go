@@ -78,7 +78,8 @@ credentials and does not verify the node's certificate.`,
 				if err != nil {
 					return err
 				}
-				if route == "/healthz" { // "healthy" is easily taken for a verdict on the cluster
+				// A person easily takes "healthy" for a verdict on the cluster. cron would mail the note.
+				if route == "/healthz" && output.IsTerminal(cmd.ErrOrStderr()) {
 					defer output.Note(cmd, "the node is alive; 'chronik cluster status' lists the cluster's problems")
 				}
 				return output.Println(cmd, answer)

@@ -37,18 +37,14 @@ func TestRoutes(t *testing.T) {
 	})
 }
 
-func TestLivenessSaysWhereProblemsAre(t *testing.T) {
+func TestSuccessIsSilentInScripts(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		node := clitest.Serve(t, echo)
-		for flags, want := range map[string]bool{"": true, "--ready": false} {
-			cmd, notes := Command(), &bytes.Buffer{}
-			cmd.SetArgs(append(strings.Fields(flags), node.URL))
-			cmd.SetOut(io.Discard)
-			cmd.SetErr(notes)
-			err := cmd.ExecuteContext(t.Context())
-			if err != nil || strings.Contains(notes.String(), "chronik cluster status") != want {
-				t.Errorf("%q: %q, %v", flags, notes, err)
-			}
+		cmd, notes := Command(), &bytes.Buffer{}
+		cmd.SetArgs([]string{clitest.Serve(t, echo).URL})
+		cmd.SetOut(io.Discard)
+		cmd.SetErr(notes)
+		if err := cmd.ExecuteContext(t.Context()); err != nil || notes.Len() > 0 {
+			t.Errorf("%q, %v", notes, err)
 		}
 	})
 }

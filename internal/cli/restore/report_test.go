@@ -62,7 +62,8 @@ func TestRehearsal(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		_, rehearsal := harness.StartWithBucket(t, bucket, "--set", "restore.await=true")
 		harness.RunSteps(t, rehearsal, []harness.Step{
-			{Args: "restore --dry-run", Code: 1, Want: "is still running"},
+			{Args: "restore --dry-run", Want: "a real restore needs the original cluster stopped"},
+			{Args: "restore --dry-run --json", Want: "a real restore needs the original cluster stopped"},
 			{Args: "restore --dry-run --take-over", Want: "with 1 record"},
 			{Args: "restore", Code: 1, Want: "'chronik region follow'"},
 			{Args: "region follow"},

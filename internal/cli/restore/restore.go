@@ -22,6 +22,10 @@ import (
 // options are the command's own flags.
 type options struct{ dryRun, noWait, takeOver bool }
 
+// mustBeStopped replaces the one check that a dry run leaves out, because dry runs test the backup
+// while production runs.
+const mustBeStopped = "a real restore needs the original cluster stopped; a dry run does not check that"
+
 // Command returns `chronik restore`.
 func Command() *cobra.Command {
 	var o options
@@ -32,7 +36,8 @@ func Command() *cobra.Command {
 to this cluster.
 
 The command fails if the original cluster still runs, because that cluster would
-lose the bucket. To rehearse beside it, use 'chronik region follow'.
+lose the bucket. A dry run works beside it, and checks the backup. To rehearse
+with the records, use 'chronik region follow'.
 
 The nodes need the same 'bucket' setting as the lost cluster, and no topics
 that use the bucket. Restore creates the topics with the records that are in the
@@ -78,6 +83,9 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, consent *takeover.Cons
 	if chosen.Restored == nil && (all.Directory != chosen.Directory || o.dryRun) {
 		plan, err := takeover.Plan(cmd, c, chosen.Directory)
 		if err == nil && o.dryRun {
+			if !o.takeOver && all.Directory != chosen.Directory {
+				plan.Notes = append(plan.Notes, mustBeStopped)
+			}
 			err = takeover.Print(c, cmd.OutOrStdout(), plan, "can be restored")
 		}
 		switch {
@@ -94,7 +102,7 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, consent *takeover.Cons
 		if err := c.CheckBrokers(cmd, metadata.BucketDirectoryKey, chosen.Directory); err != nil {
 			return err
 		}
-		if !o.takeOver {
+		if !o.takeOver && !o.dryRun {
 			err = checkStopped(cmd, c, chosen.Directory)
 		}
 		if err != nil || o.dryRun {

@@ -102,11 +102,10 @@ func (w *world) promoteByMistake(tp *topic) {
 func (w *world) rehearse(tp *topic) {
 	w.awaitBackup()
 	rival := w.newCluster(1, "restore.await=true")
-	for _, command := range []string{"restore --dry-run", "restore"} {
-		if output, ok := rival.try("%s", command); ok || !strings.Contains(output, "--take-over") {
-			w.t.Fatalf("%s does not notice the primary: %s", command, output)
-		}
+	if output, ok := rival.try("restore"); ok || !strings.Contains(output, "--take-over") {
+		w.t.Fatalf("restore does not notice the primary: %s", output)
 	}
+	rival.run("restore --dry-run")
 	w.primary.run("backup status --check")
 	rival.run("restore --take-over")
 	w.claimFrom(rival, tp)

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"chronik/internal/base/service"
 	"chronik/internal/cli/output"
 )
@@ -16,6 +18,10 @@ import (
 // logrotate send it to make a server reload, and systemd would count that death as a clean exit. So
 // a node stops only if it loses its terminal at about the time of the signal. Either may come
 // first: a terminal emulator signals before it closes, and the kernel after that.
+//
+// The node must also have been using the terminal. A deployment script that runs
+// `chronik start >log 2>&1 &` under `ssh -t` shares its terminal with the node, but wants the node
+// to stay. `chronik start 2>&1 | tee log` prints only to a pipe, but a person waits for it.
 
 const (
 	terminalPoll = 500 * time.Millisecond
@@ -25,14 +31,14 @@ const (
 // watchHangups sends SIGHUP to stops, at most once, when the node's terminal has closed. Under
 // nohup, it never does.
 func watchHangups(logger *slog.Logger, stops chan<- os.Signal) (stop func()) {
-	had := 0
+	var had terminal
 	if !signal.Ignored(syscall.SIGHUP) {
-		had = terminals()
+		had = lookAtTerminal()
 	}
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	end := service.Start(context.Background(), func(ctx context.Context) {
-		if awaitHangup(ctx, hangups, had, terminals, logger) {
+		if awaitHangup(ctx, hangups, had, lookAtTerminal, logger) {
 			select {
 			case stops <- syscall.SIGHUP:
 			case <-ctx.Done():
@@ -45,12 +51,14 @@ func watchHangups(logger *slog.Logger, stops chan<- os.Signal) (stop func()) {
 	}
 }
 
-// awaitHangup returns true once count has fallen below had around a signal, or false when ctx ends.
-func awaitHangup(ctx context.Context, hangups <-chan os.Signal, had int, count func() int, logger *slog.Logger) bool {
+// awaitHangup returns true once the node has lost, around a signal, a terminal that it was using.
+// It returns false when ctx ends.
+func awaitHangup(ctx context.Context, hangups <-chan os.Signal, had terminal, look func() terminal,
+	logger *slog.Logger) bool {
 	var signalled, lost time.Time
 	for {
 		var poll <-chan time.Time
-		if had > 0 && lost.IsZero() {
+		if had.ways > 0 && lost.IsZero() {
 			poll = time.After(terminalPoll)
 		}
 		received := false
@@ -61,10 +69,15 @@ func awaitHangup(ctx context.Context, hangups <-chan os.Signal, had int, count f
 		case <-ctx.Done():
 			return false
 		}
-		if poll != nil && count() < had {
-			lost = time.Now()
+		if poll != nil {
+			switch now := look(); {
+			case now.ways < had.ways:
+				lost = time.Now()
+			case time.Since(signalled) >= hangupWindow: // a shell that ends takes the foreground back
+				had.used = now.used
+			}
 		}
-		if !lost.IsZero() && lost.Sub(signalled).Abs() < hangupWindow {
+		if had.used && !lost.IsZero() && lost.Sub(signalled).Abs() < hangupWindow {
 			return true
 		}
 		if received {
@@ -74,16 +87,28 @@ func awaitHangup(ctx context.Context, hangups <-chan os.Signal, had int, count f
 	}
 }
 
-// terminals counts the ways in which the process still reaches a terminal.
-func terminals() (n int) {
+// terminal is how the process is connected to a terminal.
+type terminal struct {
+	ways int  // in how many ways the process still reaches it
+	used bool // the process prints there, or has it as its input in the foreground
+}
+
+func lookAtTerminal() (t terminal) {
 	for _, f := range []*os.File{os.Stdin, os.Stdout, os.Stderr} {
 		if output.IsTerminal(f) {
-			n++
+			t.ways++
+			t.used = t.used || f != os.Stdin || inForeground()
 		}
 	}
 	if controlling, err := os.Open("/dev/tty"); err == nil {
 		_ = controlling.Close() // nothing was written
-		n++
+		t.ways++
 	}
-	return n
+	return t
+}
+
+// inForeground reports whether the process is in the foreground of the terminal that is its input.
+func inForeground() bool {
+	group, err := unix.IoctlGetInt(syscall.Stdin, unix.TIOCGPGRP)
+	return err == nil && group == syscall.Getpgrp()
 }

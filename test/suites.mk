@@ -261,6 +261,10 @@ fake: build ## ecosystem: responses compared with those of franz-go's kfake
 older-releases: build ## scheduled: live upgrades from all releases but the newest, and back; their data directories and buckets. Long: ROUNDS (10) times
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run OlderRelease ./test/cluster $(if $(LONG),-rounds $(ROUNDS)) $(QUIETLY)
 
+everyday: build ## scheduled: ordinary situations, which must be no worse than with earlier releases (needs root). FLAGS='-releases COMMIT,...' names others
+	$(INSTALL) strace python
+	$(RUN_TESTS) -timeout $(TIMEOUT) -parallel 4 ./test/everyday $(FLAGS) $(QUIETLY)
+
 console-views: build ## scheduled: each view of each page of the web console, with axe-core; SCREENSHOTS=DIR saves pictures of them
 	$(INSTALL) chromium axe
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run CrawlAsAdmin ./test/console $(PICTURES) $(QUIETLY)

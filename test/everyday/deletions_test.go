@@ -12,8 +12,8 @@ import (
 	"chronik/test/s3"
 )
 
-// An operator ends the backup of a topic, as for an offline partition. The standby may have the last
-// copy of its records.
+// An operator ends the backup of a topic, as for an offline partition. The standby may have the
+// last copy of its records.
 func topicLeavesBackup(l *lab) {
 	bucket := s3.Settings(l)
 	primary := l.start(1, bucket...)

@@ -78,7 +78,7 @@ credentials and does not verify the node's certificate.`,
 				if err != nil {
 					return err
 				}
-				// A person easily takes "healthy" for a verdict on the cluster. cron would mail the note.
+				// People take "healthy" for a verdict on the cluster, but cron would mail the note.
 				if route == "/healthz" && output.IsTerminal(cmd.ErrOrStderr()) {
 					defer output.Note(cmd, "the node is alive; 'chronik cluster status' lists the cluster's problems")
 				}

@@ -148,6 +148,7 @@ func (f *fold) topicCreated(meta EventMeta, m *pb.TopicCreated) {
 		ForkOf:       forkOf(m.GetForkOf()),
 		Shares:       sharesOf(m.GetShares()),
 		Continues:    forkOf(m.GetContinues()),
+		FirstEpoch:   kafka.LeaderEpoch(m.GetFirstLeaderEpoch()),
 	}
 	topic.markSchemas()
 	if f.img.Topic(topic.Name) != nil || f.img.TopicByID(topic.ID) != nil {
@@ -187,6 +188,7 @@ func (f *fold) topicDeleted(meta EventMeta, id kafka.TopicID) {
 	f.img.removeForks(topic)
 	f.dropTier(topic)
 	f.img.unlink(topic)
+	f.img.endEpochs(topic)
 	if r := queuesOf(id); f.img.Config(r) != nil {
 		f.img.configs = tree.Without(f.img.configs, r)
 	}

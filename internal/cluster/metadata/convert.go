@@ -206,6 +206,8 @@ func topicMessage(topic *Topic) *pb.SnapshotTopic {
 		ForkOf:       forkMessage(topic.ForkOf),
 		Shares:       ShareMessages(topic.Shares),
 		Continues:    forkMessage(topic.Continues),
+
+		FirstLeaderEpoch: int32(topic.FirstEpoch),
 	}
 }
 
@@ -235,6 +237,7 @@ func topicOf(m *pb.SnapshotTopic) *Topic {
 		ForkOf:       forkOf(m.GetForkOf()),
 		Shares:       sharesOf(m.GetShares()),
 		Continues:    forkOf(m.GetContinues()),
+		FirstEpoch:   kafka.LeaderEpoch(m.GetFirstLeaderEpoch()),
 	}
 }
 

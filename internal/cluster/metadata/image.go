@@ -26,6 +26,8 @@ type Image struct {
 
 	deleted []kafka.TopicID // the most recently deleted topics, oldest first; copied at each deletion
 
+	endedEpochs tree.Map[string, endedEpoch] // by the name of a deleted topic
+
 	voters    []Voter // sorted by ID; replaced by each change
 	formation []Voter
 	// formedWithUsers means that the record that formed the cluster included users.
@@ -83,6 +85,8 @@ func Empty() *Image {
 		dropped:   tree.New[kafka.TopicID, DroppedTier](byID),
 		forks:     tree.New[kafka.TopicID, []kafka.TopicID](byID),
 		userForms: tree.New[UserForm, int](compareUserForms),
+
+		endedEpochs: tree.New[string, endedEpoch](strings.Compare),
 		links: links{
 			byName:     tree.New[string, *Link](strings.Compare),
 			topics:     tree.New[kafka.TopicID, *LinkedTopic](byID),

@@ -119,6 +119,7 @@ func (w *chunkWriter) addImage(img *Image) {
 		FormedWithUsers:  img.formedWithUsers,
 		LinkItems:        img.links.len(),
 		Tokens:           int64(tree.Len(img.tokens.byID)),
+		EndedEpochs:      img.endedEpochMessages(),
 	}
 	header.Voters, header.Formation = VoterMessages(img.voters), VoterMessages(img.formation)
 	header.Claims = lists.Map(img.claims, ClaimMessage)

@@ -223,7 +223,7 @@ func (r *SnapshotReader) start(m *pb.SnapshotHeader) error {
 		}
 		r.img.deleted = append(r.img.deleted, kafka.TopicID(id))
 	}
-	return nil
+	return r.endedEpochs(m.GetEndedEpochs())
 }
 
 func (r *SnapshotReader) startTopic(m *pb.SnapshotTopic) error {

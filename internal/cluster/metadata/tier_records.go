@@ -171,6 +171,7 @@ func DroppedMessage(d DroppedTier) *pb.DroppedTier {
 	m := &pb.DroppedTier{TopicId: slices.Clone(d.Topic[:]), Name: d.Name, SinceMs: d.Since.UnixMilli()}
 	if d.Restorable != nil {
 		m.Kept = topicMessage(d.Restorable)
+		m.Kept.FirstLeaderEpoch = 0 // an undo does not need it, and a standby may have a lower level
 		for p := range d.Restorable.Partitions.All() {
 			m.Partitions = append(m.Partitions, &pb.Partition{
 				Replicas: converted[int32](p.Settled(p.Replicas)), LeaderEpoch: int32(p.LeaderEpoch), Tier: TierMessage(p.Tier)})

@@ -23,6 +23,9 @@ type Topic struct {
 	ForkOf       kafka.TopicID // the topic from which this one was forked; zero if it is not a fork
 	Shares       []Share       // topics whose objects hold this fork's records, in record order
 	Continues    kafka.TopicID // see FirstID; zero unless the topic was created by an undo
+	// FirstEpoch is the lowest leader epoch with which a partition begins, also one that is added
+	// later. It is 0 unless a deleted topic had the name; see Image.EndedEpoch.
+	FirstEpoch kafka.LeaderEpoch
 }
 
 // FirstID returns the ID that the topic had before any deletion was undone.

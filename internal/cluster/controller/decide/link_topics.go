@@ -70,6 +70,9 @@ func (c *linkChange) createLinked(f *metadata.FollowTopic) (err error) {
 	if err != nil {
 		return err
 	}
+	if created := record.GetTopicCreated(); created != nil { // its epochs follow those of the source
+		created.FirstLeaderEpoch = 0
+	}
 	for _, p := range record.GetTopicCreated().GetPartitions() { // start with a high leader epoch, above that of most sources
 		p.LeaderEpoch = metadata.LinkEpochs
 	}

@@ -125,10 +125,26 @@ func (s State) createTopic(t metadata.CreateTopic) (*pb.Record, error) {
 	if err := s.startWithTiers(t, record); err != nil {
 		return nil, err
 	}
+	record.FirstLeaderEpoch = int32(s.firstEpoch(t.Name))
+	for _, p := range record.Partitions {
+		p.LeaderEpoch = max(p.LeaderEpoch, record.FirstLeaderEpoch)
+	}
 	return &pb.Record{
 		Reason: reasonOr(t.Reason, "topic created"),
 		Kind:   &pb.Record_TopicCreated{TopicCreated: record},
 	}, nil
+}
+
+// firstEpoch returns the leader epoch at which a new topic begins: above those of a deleted topic
+// with its name, which clients may remember. A standby takes its epochs from the cluster that it
+// follows. Epochs near the end of their range, which only a link's source can bring, are not
+// continued, so that elections never run out of them.
+func (s State) firstEpoch(name string) kafka.LeaderEpoch {
+	ended := s.Image.EndedEpoch(name)
+	if ended == 0 || ended >= linkedEpochMax || s.Image.Follows() != "" {
+		return 0
+	}
+	return ended + 1
 }
 
 // assignment returns the replicas of each partition of a new topic.
@@ -289,12 +305,14 @@ func (s State) addPartitions(c metadata.CreatePartitions) (Decision, error) {
 	}
 	var d Decision
 	for i, replicas := range assignment {
+		whole := s.newPartition(replicas, c.Assignment != nil)
+		whole.LeaderEpoch = int32(topic.FirstEpoch)
 		d.Records = append(d.Records, &pb.Record{
 			Reason: reasonOr(c.Reason, "partitions added"),
 			Kind: &pb.Record_PartitionChanged{PartitionChanged: &pb.PartitionChanged{
 				TopicId: topic.ID[:],
 				Index:   int32(count + i),
-				Whole:   s.newPartition(replicas, c.Assignment != nil),
+				Whole:   whole,
 			}},
 		})
 	}

@@ -975,11 +975,12 @@ type TopicCreated struct {
 	Config     []*ConfigEntry         `protobuf:"bytes,4,rep,name=config,proto3" json:"config,omitempty"`         // sorted by key
 	Partitions []*Partition           `protobuf:"bytes,5,rep,name=partitions,proto3" json:"partitions,omitempty"` // by index, from 0
 	// From level 4 on, of a fork.
-	ForkOf        []byte   `protobuf:"bytes,6,opt,name=fork_of,json=forkOf,proto3" json:"fork_of,omitempty"` // the source's ID
-	Shares        []*Share `protobuf:"bytes,7,rep,name=shares,proto3" json:"shares,omitempty"`
-	Continues     []byte   `protobuf:"bytes,8,opt,name=continues,proto3" json:"continues,omitempty"` // from level 16 on, after the undo of a deletion: the ID that the topic had first
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ForkOf           []byte   `protobuf:"bytes,6,opt,name=fork_of,json=forkOf,proto3" json:"fork_of,omitempty"` // the source's ID
+	Shares           []*Share `protobuf:"bytes,7,rep,name=shares,proto3" json:"shares,omitempty"`
+	Continues        []byte   `protobuf:"bytes,8,opt,name=continues,proto3" json:"continues,omitempty"`                                          // from level 16 on, after the undo of a deletion: the ID that the topic had first
+	FirstLeaderEpoch int32    `protobuf:"varint,9,opt,name=first_leader_epoch,json=firstLeaderEpoch,proto3" json:"first_leader_epoch,omitempty"` // from level 17 on: partitions that are added later begin there
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TopicCreated) Reset() {
@@ -1066,6 +1067,13 @@ func (x *TopicCreated) GetContinues() []byte {
 		return x.Continues
 	}
 	return nil
+}
+
+func (x *TopicCreated) GetFirstLeaderEpoch() int32 {
+	if x != nil {
+		return x.FirstLeaderEpoch
+	}
+	return 0
 }
 
 // Share names a topic whose objects contain records of a fork.
@@ -4429,6 +4437,7 @@ type SnapshotHeader struct {
 	Claims           []*BucketClaim `protobuf:"bytes,25,rep,name=claims,proto3" json:"claims,omitempty"`                                             // from level 8 on; oldest first
 	LinkItems        int64          `protobuf:"varint,30,opt,name=link_items,json=linkItems,proto3" json:"link_items,omitempty"`                     // from level 10 on: the number of links, linked topics and linked partitions
 	Tokens           int64          `protobuf:"varint,40,opt,name=tokens,proto3" json:"tokens,omitempty"`                                            // from level 11 on: the number of delegation tokens
+	EndedEpochs      []*EndedEpoch  `protobuf:"bytes,45,rep,name=ended_epochs,json=endedEpochs,proto3" json:"ended_epochs,omitempty"`                // from level 17 on; sorted by name
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -4610,6 +4619,74 @@ func (x *SnapshotHeader) GetTokens() int64 {
 	return 0
 }
 
+func (x *SnapshotHeader) GetEndedEpochs() []*EndedEpoch {
+	if x != nil {
+		return x.EndedEpochs
+	}
+	return nil
+}
+
+// EndedEpoch is the highest leader epoch that the deleted topics with one name have reached.
+type EndedEpoch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	LeaderEpoch   int32                  `protobuf:"varint,2,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	Offset        int64                  `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"` // of the last deletion
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndedEpoch) Reset() {
+	*x = EndedEpoch{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndedEpoch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndedEpoch) ProtoMessage() {}
+
+func (x *EndedEpoch) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndedEpoch.ProtoReflect.Descriptor instead.
+func (*EndedEpoch) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *EndedEpoch) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *EndedEpoch) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *EndedEpoch) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 // SnapshotTopic is a topic of the image. Its partitions follow as separate items, by index.
 type SnapshotTopic struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -4620,16 +4697,17 @@ type SnapshotTopic struct {
 	ConfigOffset int64                  `protobuf:"varint,5,opt,name=config_offset,json=configOffset,proto3" json:"config_offset,omitempty"`
 	Partitions   int32                  `protobuf:"varint,6,opt,name=partitions,proto3" json:"partitions,omitempty"` // the number that follows
 	// As in TopicCreated.
-	ForkOf        []byte   `protobuf:"bytes,7,opt,name=fork_of,json=forkOf,proto3" json:"fork_of,omitempty"`
-	Shares        []*Share `protobuf:"bytes,8,rep,name=shares,proto3" json:"shares,omitempty"`
-	Continues     []byte   `protobuf:"bytes,9,opt,name=continues,proto3" json:"continues,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ForkOf           []byte   `protobuf:"bytes,7,opt,name=fork_of,json=forkOf,proto3" json:"fork_of,omitempty"`
+	Shares           []*Share `protobuf:"bytes,8,rep,name=shares,proto3" json:"shares,omitempty"`
+	Continues        []byte   `protobuf:"bytes,9,opt,name=continues,proto3" json:"continues,omitempty"`
+	FirstLeaderEpoch int32    `protobuf:"varint,10,opt,name=first_leader_epoch,json=firstLeaderEpoch,proto3" json:"first_leader_epoch,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SnapshotTopic) Reset() {
 	*x = SnapshotTopic{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4641,7 +4719,7 @@ func (x *SnapshotTopic) String() string {
 func (*SnapshotTopic) ProtoMessage() {}
 
 func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4654,7 +4732,7 @@ func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTopic.ProtoReflect.Descriptor instead.
 func (*SnapshotTopic) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{54}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SnapshotTopic) GetName() string {
@@ -4720,6 +4798,13 @@ func (x *SnapshotTopic) GetContinues() []byte {
 	return nil
 }
 
+func (x *SnapshotTopic) GetFirstLeaderEpoch() int32 {
+	if x != nil {
+		return x.FirstLeaderEpoch
+	}
+	return 0
+}
+
 // SnapshotBroker is a broker of the image.
 type SnapshotBroker struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -4740,7 +4825,7 @@ type SnapshotBroker struct {
 
 func (x *SnapshotBroker) Reset() {
 	*x = SnapshotBroker{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4752,7 +4837,7 @@ func (x *SnapshotBroker) String() string {
 func (*SnapshotBroker) ProtoMessage() {}
 
 func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4765,7 +4850,7 @@ func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotBroker.ProtoReflect.Descriptor instead.
 func (*SnapshotBroker) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SnapshotBroker) GetRegistration() *BrokerRegistered {
@@ -4851,7 +4936,7 @@ type SnapshotConfig struct {
 
 func (x *SnapshotConfig) Reset() {
 	*x = SnapshotConfig{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4863,7 +4948,7 @@ func (x *SnapshotConfig) String() string {
 func (*SnapshotConfig) ProtoMessage() {}
 
 func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4876,7 +4961,7 @@ func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotConfig.ProtoReflect.Descriptor instead.
 func (*SnapshotConfig) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{56}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotConfig) GetResourceType() int32 {
@@ -4934,7 +5019,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4946,7 +5031,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4959,7 +5044,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{57}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotItem) GetItem() isSnapshotItem_Item {
@@ -5178,7 +5263,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5190,7 +5275,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5203,7 +5288,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{58}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotChunk) GetItems() []*SnapshotItem {
@@ -5278,7 +5363,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\tdirectory\x18\x02 \x01(\fR\tdirectory\x12'\n" +
 	"\x0fcluster_address\x18\x03 \x01(\tR\x0eclusterAddress\"C\n" +
 	"\rVotersChanged\x122\n" +
-	"\x06voters\x18\x01 \x03(\v2\x1a.chronik.metadata.v1.VoterR\x06voters\"\xb3\x02\n" +
+	"\x06voters\x18\x01 \x03(\v2\x1a.chronik.metadata.v1.VoterR\x06voters\"\xe1\x02\n" +
 	"\fTopicCreated\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
@@ -5289,7 +5374,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"partitions\x12\x17\n" +
 	"\afork_of\x18\x06 \x01(\fR\x06forkOf\x122\n" +
 	"\x06shares\x18\a \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\x12\x1c\n" +
-	"\tcontinues\x18\b \x01(\fR\tcontinues\"6\n" +
+	"\tcontinues\x18\b \x01(\fR\tcontinues\x12,\n" +
+	"\x12first_leader_epoch\x18\t \x01(\x05R\x10firstLeaderEpoch\"6\n" +
 	"\x05Share\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04ends\x18\x02 \x03(\x03R\x04ends\"\xe5\x02\n" +
@@ -5579,7 +5665,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\texpiry_ms\x18\a \x01(\x03R\bexpiryMs\x12\x15\n" +
 	"\x06max_ms\x18\b \x01(\x03R\x05maxMs\"\x1e\n" +
 	"\fTokenRemoved\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\xed\x05\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\xb1\x06\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1d\n" +
 	"\n" +
@@ -5604,7 +5690,13 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x06claims\x18\x19 \x03(\v2 .chronik.metadata.v1.BucketClaimR\x06claims\x12\x1d\n" +
 	"\n" +
 	"link_items\x18\x1e \x01(\x03R\tlinkItems\x12\x16\n" +
-	"\x06tokens\x18( \x01(\x03R\x06tokens\"\xb9\x02\n" +
+	"\x06tokens\x18( \x01(\x03R\x06tokens\x12B\n" +
+	"\fended_epochs\x18- \x03(\v2\x1f.chronik.metadata.v1.EndedEpochR\vendedEpochs\"[\n" +
+	"\n" +
+	"EndedEpoch\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
+	"\fleader_epoch\x18\x02 \x01(\x05R\vleaderEpoch\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\xe7\x02\n" +
 	"\rSnapshotTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
@@ -5616,7 +5708,9 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"partitions\x12\x17\n" +
 	"\afork_of\x18\a \x01(\fR\x06forkOf\x122\n" +
 	"\x06shares\x18\b \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\x12\x1c\n" +
-	"\tcontinues\x18\t \x01(\fR\tcontinues\"\xdc\x02\n" +
+	"\tcontinues\x18\t \x01(\fR\tcontinues\x12,\n" +
+	"\x12first_leader_epoch\x18\n" +
+	" \x01(\x05R\x10firstLeaderEpoch\"\xdc\x02\n" +
 	"\x0eSnapshotBroker\x12I\n" +
 	"\fregistration\x18\x01 \x01(\v2%.chronik.metadata.v1.BrokerRegisteredR\fregistration\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x19\n" +
@@ -5665,7 +5759,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP() []by
 	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescData
 }
 
-var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*Entry)(nil),                  // 0: chronik.metadata.v1.Entry
 	(*Record)(nil),                 // 1: chronik.metadata.v1.Record
@@ -5721,11 +5815,12 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*Token)(nil),                  // 51: chronik.metadata.v1.Token
 	(*TokenRemoved)(nil),           // 52: chronik.metadata.v1.TokenRemoved
 	(*SnapshotHeader)(nil),         // 53: chronik.metadata.v1.SnapshotHeader
-	(*SnapshotTopic)(nil),          // 54: chronik.metadata.v1.SnapshotTopic
-	(*SnapshotBroker)(nil),         // 55: chronik.metadata.v1.SnapshotBroker
-	(*SnapshotConfig)(nil),         // 56: chronik.metadata.v1.SnapshotConfig
-	(*SnapshotItem)(nil),           // 57: chronik.metadata.v1.SnapshotItem
-	(*SnapshotChunk)(nil),          // 58: chronik.metadata.v1.SnapshotChunk
+	(*EndedEpoch)(nil),             // 54: chronik.metadata.v1.EndedEpoch
+	(*SnapshotTopic)(nil),          // 55: chronik.metadata.v1.SnapshotTopic
+	(*SnapshotBroker)(nil),         // 56: chronik.metadata.v1.SnapshotBroker
+	(*SnapshotConfig)(nil),         // 57: chronik.metadata.v1.SnapshotConfig
+	(*SnapshotItem)(nil),           // 58: chronik.metadata.v1.SnapshotItem
+	(*SnapshotChunk)(nil),          // 59: chronik.metadata.v1.SnapshotChunk
 }
 var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	1,  // 0: chronik.metadata.v1.Entry.records:type_name -> chronik.metadata.v1.Record
@@ -5772,7 +5867,7 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	13, // 41: chronik.metadata.v1.LogReport.epochs:type_name -> chronik.metadata.v1.EpochStart
 	12, // 42: chronik.metadata.v1.LogReported.report:type_name -> chronik.metadata.v1.LogReport
 	18, // 43: chronik.metadata.v1.RecordsDeleted.deletion:type_name -> chronik.metadata.v1.Deletion
-	54, // 44: chronik.metadata.v1.DroppedTier.kept:type_name -> chronik.metadata.v1.SnapshotTopic
+	55, // 44: chronik.metadata.v1.DroppedTier.kept:type_name -> chronik.metadata.v1.SnapshotTopic
 	22, // 45: chronik.metadata.v1.DroppedTier.partitions:type_name -> chronik.metadata.v1.Partition
 	27, // 46: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
 	26, // 47: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
@@ -5804,29 +5899,30 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	6,  // 73: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
 	6,  // 74: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
 	20, // 75: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
-	32, // 76: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	9,  // 77: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
-	34, // 78: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	32, // 79: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
-	53, // 80: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
-	55, // 81: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
-	56, // 82: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
-	54, // 83: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	22, // 84: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
-	39, // 85: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
-	41, // 86: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
-	45, // 87: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
-	21, // 88: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
-	47, // 89: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
-	49, // 90: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
-	50, // 91: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
-	51, // 92: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
-	57, // 93: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
-	94, // [94:94] is the sub-list for method output_type
-	94, // [94:94] is the sub-list for method input_type
-	94, // [94:94] is the sub-list for extension type_name
-	94, // [94:94] is the sub-list for extension extendee
-	0,  // [0:94] is the sub-list for field type_name
+	54, // 76: chronik.metadata.v1.SnapshotHeader.ended_epochs:type_name -> chronik.metadata.v1.EndedEpoch
+	32, // 77: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	9,  // 78: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
+	34, // 79: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	32, // 80: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
+	53, // 81: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
+	56, // 82: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
+	57, // 83: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
+	55, // 84: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	22, // 85: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
+	39, // 86: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
+	41, // 87: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
+	45, // 88: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
+	21, // 89: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
+	47, // 90: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
+	49, // 91: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
+	50, // 92: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
+	51, // 93: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
+	58, // 94: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
+	95, // [95:95] is the sub-list for method output_type
+	95, // [95:95] is the sub-list for method input_type
+	95, // [95:95] is the sub-list for extension type_name
+	95, // [95:95] is the sub-list for extension extendee
+	0,  // [0:95] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_metadata_proto_init() }
@@ -5866,7 +5962,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 		(*Record_RecordsDeleted)(nil),
 	}
 	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[29].OneofWrappers = []any{}
-	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57].OneofWrappers = []any{
+	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
 		(*SnapshotItem_Broker)(nil),
 		(*SnapshotItem_Config)(nil),
@@ -5887,7 +5983,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc), len(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   59,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -261,9 +261,9 @@ func (m *Machine) answerJoin(tx *coordinator.Tx, g *classic, mb *member, resp *k
 }
 
 // replaceStatic replaces the process of a static member (KIP-345). A stable group that keeps its
-// protocol does not rebalance: only the member ID changes.
+// protocol and its topics does not rebalance: only the member ID changes.
 func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, mb *member, id string, p *JoinPromise) {
-	oldLeader := g.leader
+	oldLeader, oldTopics := g.leader, g.topicsOf(mb)
 	m.answerJoin(tx, g, mb, joinError(mb.id, kafka.ErrFencedInstanceID))
 	m.answerSync(tx, mb, syncError(kafka.ErrFencedInstanceID))
 	tx.Cancel(sessionKey(g.id, mb.id))
@@ -280,6 +280,10 @@ func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, 
 	case Stable:
 		if g.protocol == nil || g.selectProtocol() != *g.protocol {
 			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which changes the protocol", kafka.OrEmpty(r.Reason)))
+			return
+		}
+		if g.resubscribed(mb, oldTopics) {
+			m.rebalanceOrComplete(tx, g, mb.causes("static member returned with other topics", kafka.OrEmpty(r.Reason)))
 			return
 		}
 		rec := groupRecord(g)

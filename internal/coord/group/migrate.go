@@ -53,6 +53,10 @@ func (m *Machine) upgraded(old *classic, limits *Limits, c *ConsumerLimits) (*co
 				return nil, nil, refuse(why)
 			}
 			g.put(next)
+		}
+		m.keepOwned(g, old)
+		for _, mb := range old.members {
+			next := g.members[mb.id]
 			g.targets[next.id] = next.assigned.partitions()
 			if size := max(memberRecord(g.id, next).Size(), assignmentRecord(g.id, next).Size()); size > limits.RecordMaxBytes {
 				return nil, nil, refuse(fmt.Sprintf("a record of member %s would have %d bytes, the maximum is %d", next.id, size, limits.RecordMaxBytes))
@@ -66,18 +70,23 @@ func (m *Machine) upgraded(old *classic, limits *Limits, c *ConsumerLimits) (*co
 	return g, func(tx *coordinator.Tx) { m.upgrade(tx, old, g) }, nil
 }
 
+// subscriptionOf returns a member's subscription for the group's protocol, or for its own first
+// choice if the group has none yet. ok is false if it is malformed.
+func (g *classic) subscriptionOf(mb *member) (sub kmsg.ConsumerMemberMetadata, ok bool) {
+	switch {
+	case len(mb.protocols) == 0:
+		return sub, false
+	case g.protocol == nil:
+		return parseSubscription(mb.protocols[0].metadata)
+	}
+	return parseSubscription(mb.metadata(*g.protocol))
+}
+
 // upgradedMember converts a classic member for the consumer group, or returns the reason why the
 // member cannot be converted.
 func (m *Machine) upgradedMember(g *consumerGroup, old *classic, mb *member) (next *consumerMember, why string) {
 	const malformed = "the embedded consumer protocol is malformed"
-	if len(mb.protocols) == 0 {
-		return nil, malformed
-	}
-	metadata := mb.protocols[0].metadata
-	if old.protocol != nil {
-		metadata = mb.metadata(*old.protocol)
-	}
-	sub, ok := parseSubscription(metadata)
+	sub, ok := old.subscriptionOf(mb)
 	if !ok {
 		return nil, malformed
 	}
@@ -85,8 +94,9 @@ func (m *Machine) upgradedMember(g *consumerGroup, old *classic, mb *member) (ne
 	if len(mb.assignment) > 0 && a.ReadFrom(mb.assignment) != nil {
 		return nil, malformed
 	}
-	if len(a.UserData) > 0 {
-		return nil, "an unsupported custom assignor is in use (its assignments have user data). Switch to a default assignor first"
+	if assignor := kafka.OrEmpty(old.protocol); len(a.UserData) > 0 && assignor != cooperativeSticky {
+		return nil, fmt.Sprintf("an unsupported custom assignor is in use (the assignments of %.40q have user data). "+
+			"Stop all consumers of the group, then start them with group.protocol=consumer; its offsets stay", assignor)
 	}
 	topics := m.topics()
 	var assigned assign.Assignment

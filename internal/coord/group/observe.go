@@ -42,8 +42,9 @@ func (m *Machine) observe(tx *coordinator.Tx, v *View) Signs {
 	waits := func(string) bool { return false }
 	switch g := m.groupOf(v.Group).(type) {
 	case *classic:
-		if g.subscribed != nil && g.state == Stable {
-			s.Subscribed = slices.AppendSeq([]string{}, maps.Keys(g.subscribed))
+		// g.subscribed lacks the topics that static members have added since the last rebalance.
+		if topics := g.subscriptions(); topics != nil && g.state == Stable {
+			s.Subscribed = slices.AppendSeq([]string{}, maps.Keys(topics))
 		}
 		waits = func(id string) bool { return g.byID[id].join != nil || g.byID[id].sync != nil }
 	case *consumerGroup:

@@ -22,6 +22,8 @@
 // Operations on a transaction whose markers are being written wait for up to 100 ms. After that the
 // operations get CONCURRENT_TRANSACTIONS, on which clients retry.
 //
+// fencing.go remembers whether a timeout or a newer producer has fenced a client.
+//
 // Start reading at transaction.go, then machine.go and requests.go. The protocol is that of KIP-98,
 // KIP-360 and KIP-890: clients of version 2 get a new epoch with each transaction, and the first
 // batch adds its partition without a separate request.

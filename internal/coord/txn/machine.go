@@ -41,6 +41,8 @@ type Machine struct {
 	ancestry func() ancestry
 	owners   map[string][]Owner // as of the last Hold, by its round
 
+	timeouts *timeouts // shared by the machines of a node
+
 	unloaded atomic.Bool // read by the sender of markers
 }
 
@@ -49,7 +51,7 @@ type Machine struct {
 func New(limits func() Limits, nextID func() (kafka.ProducerID, bool), send func(Markers), logger *slog.Logger) *Machine {
 	return &Machine{
 		limits: limits, nextID: nextID, send: send, logger: logger, byID: make(map[string]*transaction),
-		ancestry: func() ancestry { return original{} },
+		ancestry: func() ancestry { return original{} }, timeouts: &timeouts{},
 	}
 }
 

@@ -55,9 +55,13 @@ func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka
 		}
 		m.Init(tx, r, p) // defers the request until the markers are written
 	default:
+		replaces := !r.named() && t.producer.Epoch != record.NoProducerEpoch
 		if err := m.nextEpoch(t, r); err != nil {
 			coordinator.Refuse(tx, p, err)
 			return
+		}
+		if replaces {
+			t.fencings.Replaced = tx.Millis()
 		}
 		t.status, t.timeout, t.started = Empty, r.Timeout, -1
 		t.uncommitted++
@@ -373,7 +377,7 @@ const retryAbort = 100 * time.Millisecond
 func (m *Machine) scheduleTimeout(tx *coordinator.Tx, t *transaction) {
 	timeout := time.Duration(t.timeout) * time.Millisecond
 	age := max(0, tx.Confirmed().Sub(time.UnixMilli(t.started)))
-	tx.After(timeoutKey(t.id), max(0, timeout-age), func(tx *coordinator.Tx) { m.abortOpen(tx, t, "timeout") })
+	tx.After(timeoutKey(t.id), max(0, timeout-age), func(tx *coordinator.Tx) { m.timeOut(tx, t) })
 }
 
 // abortOpen is like abort, but retries by itself while the transaction is open.

@@ -44,6 +44,7 @@ type Service struct {
 	placement *coordinator.Placement[*Machine]
 	sender    *sender
 	budget    *budget.Budget
+	timeouts  timeouts
 	running   service.Group
 }
 
@@ -62,6 +63,7 @@ func NewService(o Options) *Service {
 			m := New(s.limits, s.nextID, send, o.Logger.With("partition", partition))
 			m.cluster = s.cluster
 			m.budget = s.budget
+			m.timeouts = &s.timeouts
 			m.ancestry = func() ancestry { return o.Store.Image() }
 			return m
 		},

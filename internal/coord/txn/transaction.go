@@ -80,6 +80,7 @@ type transaction struct {
 	// requested is true if the client is known to have asked for the last outcome. It is not in the
 	// log, so a new coordinator gives the more cautious answer.
 	requested bool
+	fencings  Fencings
 }
 
 func newTransaction(id string, producer kafka.ProducerID) *transaction {
@@ -159,12 +160,14 @@ type Description struct {
 	Timeout  int32   // milliseconds
 	Started  int64   // milliseconds since 1970; -1 without a transaction
 	Topics   []Topic // partitions without a marker
+	Updated  int64   // the last change of the state or the partitions, in milliseconds since 1970
+	Fencings Fencings
 }
 
 func (t *transaction) describe() Description {
 	return Description{
 		ID: t.id, Status: t.status, Producer: t.producer, Timeout: t.timeout,
-		Started: t.started, Topics: cloneTopics(t.topics),
+		Started: t.started, Topics: cloneTopics(t.topics), Updated: t.updated, Fencings: t.fencings,
 	}
 }
 
@@ -249,6 +252,7 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 	for i := range v.Topics {
 		t.add([]Topic{{v.Topics[i].Topic, v.Topics[i].Partitions}})
 	}
+	t.inferFencings(m.byID[t.id])
 	m.put(t)
 	return nil
 }

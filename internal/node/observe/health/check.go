@@ -96,6 +96,18 @@ func (c *Checker) Check(f Facts) api.HealthView {
 // builder returns a builder for problems of partitions that concern no particular node.
 func (f *Facts) builder() *Builder { return NewBuilder(kafka.NoLeader, f.Visible).About(f.About) }
 
+// servesClients reports whether nothing is known that refuses clients regardless of the replicas.
+// Without a controller, leaders cannot renew their leases. A node's critical problem, such as a
+// full disk, refuses them too.
+func (f *Facts) servesClients() bool {
+	for _, r := range f.Reports { // map order does not matter here
+		if slices.ContainsFunc(r.Problems, func(p api.HealthProblem) bool { return p.Severity == critical }) {
+			return false
+		}
+	}
+	return !f.Cluster.Outdated()
+}
+
 // explain converts a fault into health problems, limited to what the client may see.
 func (f *Facts) explain(fault Fault) []api.HealthProblem {
 	switch fault.kind.name {
@@ -105,8 +117,7 @@ func (f *Facts) explain(fault Fault) []api.HealthProblem {
 		}
 		problems := partitionProblems(f.Image, f.builder())
 		for i := range problems {
-			// Without a controller, leaders cannot renew their leases.
-			if p := &problems[i]; p.Kind == underReplicated.name && !f.Cluster.Outdated() {
+			if p := &problems[i]; p.Kind == underReplicated.name && f.servesClients() {
 				p.Next = "Clients can read and write. " + p.Next
 			}
 		}

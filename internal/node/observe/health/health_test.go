@@ -190,6 +190,19 @@ func TestNoPromiseWithoutAController(t *testing.T) {
 	}
 }
 
+func TestNoPromiseWithAFullDisk(t *testing.T) {
+	c := newCluster(t)
+	c.change("3 lags", "orders", 0, 1, 1, 2)
+	for kind, want := range map[*Kind]bool{&DiskLow: true, &DiskFull: false, &WALDiskFull: false} {
+		b := NewBuilder(1, nil)
+		b.Add(Finding{Kind: kind})
+		c.Reports[1] = Report{NodeHealth: api.NodeHealth{ID: 1}, Problems: b.Problems()}
+		if text := fmt.Sprint(c.Check(c.Facts).Problems); strings.Contains(text, "can read and write") != want {
+			t.Errorf("%s: %s", kind.name, text)
+		}
+	}
+}
+
 func TestDifferentApplyFiles(t *testing.T) {
 	c := newCluster(t)
 	have := func(digests ...string) {

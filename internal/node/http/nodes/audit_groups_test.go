@@ -89,7 +89,7 @@ func TestRepairsOfGroupsAreAudited(t *testing.T) {
 		want := []string{
 			"topic orders", "offsets of group alone: orders/0 at 10", "offsets of group alone: orders/0 at 5",
 			"offsets of group alone: orders/0 at 40", "offsets of group reset: orders/0 at 10",
-			"offsets of group reset: orders/0 at 20", "offsets of group reset",
+			"offsets of group reset: orders/0 at 20", "offsets of group reset: orders/0 deleted",
 			"member of group classic: removed", "member of group modern: removed",
 		}
 		if !slices.Equal(got, want) {

@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/observe/auditlog"
@@ -211,16 +212,18 @@ func clusterChanges(body kmsg.Request, add func(string, ...any)) {
 			add("group %s", g)
 		}
 	case *kmsg.OffsetDeleteRequest:
-		if namesPartition(req) {
-			add("offsets of group %s", req.Group)
+		for _, t := range req.Topics {
+			if names := deletedOffsets(&t); names != nil {
+				add("offsets of group %s: %s deleted", req.Group, human.List(names, partitionsAudited))
+			}
 		}
 	case *kmsg.AlterShareGroupOffsetsRequest:
-		if len(req.Topics) > 0 {
-			add("offsets of group %s", req.GroupID)
+		for _, t := range req.Topics {
+			add("offsets of group %s: topic %s changed", req.GroupID, t.Topic)
 		}
 	case *kmsg.DeleteShareGroupOffsetsRequest:
-		if len(req.Topics) > 0 {
-			add("offsets of group %s", req.GroupID)
+		for _, t := range req.Topics {
+			add("offsets of group %s: topic %s deleted", req.GroupID, t.Topic)
 		}
 	case *kmsg.UnregisterBrokerRequest:
 		add("broker %d", req.BrokerID)

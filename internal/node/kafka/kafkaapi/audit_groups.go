@@ -141,15 +141,13 @@ func (w *groupWork) progressOf(group string, now time.Time) *progress {
 	return p
 }
 
-// namesPartition reports whether a request can delete an offset. A dry run names only a partition
-// that cannot exist.
-func namesPartition(req *kmsg.OffsetDeleteRequest) bool {
-	for _, t := range req.Topics {
-		for _, p := range t.Partitions {
-			if p.Partition >= 0 {
-				return true
-			}
+// deletedOffsets returns the partitions in which a request can delete an offset. A dry run names
+// only a partition that cannot exist.
+func deletedOffsets(t *kmsg.OffsetDeleteRequestTopic) (names []string) {
+	for _, p := range t.Partitions {
+		if p.Partition >= 0 {
+			names = append(names, fmt.Sprintf("%s/%d", t.Topic, p.Partition))
 		}
 	}
-	return false
+	return names
 }

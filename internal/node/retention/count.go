@@ -17,6 +17,8 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
+	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
@@ -49,6 +51,7 @@ type partition struct {
 	replicas []int32      // those that are not offline
 	inBucket bool         // it has tiered records, or uploads them before it deletes any
 	notes    []string     // see api.Loss.Notes
+	clock    string       // why records are younger than they seem; "" if they are not
 	relief   store.Relief // of the replica that is worst off
 
 	// The fields below are set only if the change affects compaction.
@@ -145,8 +148,14 @@ func (c Change) in(p *partition) api.Loss {
 			l.Bytes = -1
 		}
 	}
+	if p.clock != "" && p.young < p.end && c.After.expires() {
+		l.Notes = lists.Set(l.Notes, []string{p.clock})
+	}
 	return l
 }
+
+// expires reports whether records are deleted for their age.
+func (k Keeping) expires() bool { return k.has("delete") && k.limit("retention.ms") < math.MaxInt64 }
 
 // appliesNow reports whether a limit deletes at once, within a segment. One that is in force
 // already does so if the other is set lower.
@@ -217,15 +226,37 @@ func (l *leader) describe(ctx context.Context, now time.Time) {
 		now = l.foresight.Now
 	}
 	for name, p := range l.partitions {
-		p.notes = l.foresight.Notes[name.Topic]
+		p.notes, p.clock = l.foresight.Notes[name.Topic], l.foresight.Clock
 	}
 	l.listYounger(ctx, now, "retention.ms", func(p *partition, o int64) { p.young = o })
+	l.findFuture(ctx, now)
 	l.skipCompactedStart(ctx)
 	if l.node != kafka.NoLeader {
 		l.measure(ctx)
 		l.measureTiered(ctx)
 		l.measureCompaction(ctx, now)
 	}
+}
+
+// findFuture notes the logs whose first record has a timestamp in the future. That remains after a
+// clock that was ahead has been corrected, and holds up retention by time.
+func (l *leader) findFuture(ctx context.Context, now time.Time) {
+	keepsAll := func(p *partition) bool { return p.young == p.start && p.start < p.end }
+	if !slices.ContainsFunc(slices.Collect(maps.Values(l.partitions)), keepsAll) {
+		return
+	}
+	future := now.Add(wall.StepMin).UnixMilli()
+	l.list(ctx, false, func(c Change) int64 {
+		if c.After.expires() {
+			return future
+		}
+		return admin.Latest
+	}, func(p *partition, first int64) {
+		if first == p.start && keepsAll(p) {
+			p.clock = cmp.Or(p.clock, "the oldest record has a timestamp in the future, because a clock was wrong: "+
+				"its age counts from then")
+		}
+	})
 }
 
 // skipCompactedStart finds the compacted logs whose first record is young. The offsets before it

@@ -192,7 +192,8 @@ type Loss struct {
 	Held int64 `json:"held,omitempty"`
 	// Unfinished counts the deleted records that a share group may not have finished.
 	Unfinished int64 `json:"unfinished,omitempty"`
-	// Notes has a sentence for each table or link that the deletion does not wait for.
+	// Notes has a sentence for each table or link that the deletion does not wait for, and for a
+	// clock that delays it.
 	Notes []string `json:"notes,omitempty"`
 	// Later is set if records go only with whole segments, from the next check of retention on.
 	Later bool `json:"later,omitempty"`

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wall"
@@ -21,6 +22,8 @@ const foresightTag = 10_000
 // Foresight is a leader's addition to its response to [BelowHolds].
 type Foresight struct {
 	Now time.Time `json:"now"` // the time by which its retention judges the age of records
+	// Clock says why Now is not the time that the clocks show; "" if it is.
+	Clock string `json:"clock,omitempty"`
 	// Notes says by topic who was promised the records, and is not waited for.
 	Notes map[string][]string `json:"notes,omitempty"`
 	// Uploading has the tiered topics that upload their records before retention deletes them.
@@ -48,7 +51,7 @@ func Foreseen[T Foresight | Starts | Reliefs](tags *kmsg.Tags) T {
 
 func (h *Handlers) addForesight(r *Request, resp *kmsg.ListOffsetsResponse) {
 	img := h.Store.Image()
-	f := Foresight{Now: wall.Confirmed(h.Clock), Notes: map[string][]string{}}
+	f := Foresight{Now: wall.Confirmed(h.Clock), Clock: clockNote(h.Clock), Notes: map[string][]string{}}
 	for _, answered := range resp.Topics {
 		t := img.Topic(answered.Topic)
 		if t == nil || !r.access.may(acl.Describe, acl.Topic, t.Name) {
@@ -66,6 +69,25 @@ func (h *Handlers) addForesight(r *Request, resp *kmsg.ListOffsetsResponse) {
 		}
 	}
 	resp.UnknownTags.Set(foresightTag, jsonOf(f))
+}
+
+// clockNote says why records expire later than the clocks suggest; "" if they do not.
+func clockNote(c clock.Clock) string {
+	w, ok := c.(*wall.Clock)
+	if !ok {
+		return ""
+	}
+	const details = " (see 'chronik cluster status')"
+	switch _, stepped := w.Step(); {
+	case stepped:
+		return "the clock has jumped, and records expire by the earlier time until the new one is trusted, " +
+			"so more may be deleted then" + details
+	case !w.Known():
+		return "nothing expires on a node until it has compared its clock with other nodes'" + details
+	case w.Now().Sub(wall.Confirmed(w)) > wall.StepMin:
+		return "the nodes' clocks disagree, and records expire by the majority's time, or by the earlier one" + details
+	}
+	return ""
 }
 
 // TableNotes warns that a deletion does not wait for a topic's table, if it has one. t may be nil.

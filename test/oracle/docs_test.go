@@ -57,6 +57,14 @@ var notCompared = []string{
 		"extra tagged field, 10001. With `--dry-run`, chronik's CLI puts the proposed change in this field, and the " +
 		"broker validates the change without applying it. Apache Kafka ignores the field, and so changes nothing " +
 		"either.",
+	"**DescribeTransactions** accepts an empty tagged field, 10000, with which `chronik txn describe` " +
+		"asks whether a timeout or a newer producer has fenced a producer. Apache Kafka ignores the field.",
+	"**Static members** of a classic group [start a rebalance if they return with other " +
+		"topics](clients.md#static-members-with-other-topics). Apache Kafka does not rebalance (KAFKA-12759).",
+	"**A topic that is deleted and created again** [continues the old topic's leader " +
+		"epochs](clients.md#a-topic-that-is-deleted-and-created-again). In Apache Kafka, it begins at 0.",
+	"**The switch to `group.protocol=consumer`** also works while librdkafka's `cooperative-sticky` " +
+		"assignor leads the classic group. Apache Kafka refuses it with GROUP_ID_NOT_FOUND.",
 	"**Partition limit**: a request that would take the cluster beyond `partitions.max` partitions returns " +
 		"INVALID_PARTITIONS. Apache Kafka has no such limit.",
 	"**CreatePartitions** of `__consumer_offsets` or `__transaction_state` returns POLICY_VIOLATION, because groups and transactions would lose their state; Apache Kafka accepts it.",

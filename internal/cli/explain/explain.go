@@ -53,7 +53,8 @@ For a share group, it shows the records of each partition by their state, and
 the record and the member that block the queue.
 
 For a transactional ID, it shows what the open transaction waits for, and where
-read_committed consumers wait for the transaction.
+read_committed consumers wait for the transaction. It also says whether a
+timeout or a newer producer has fenced a producer.
 
 With --racks, it shows the last minute's cross-rack traffic, for all topics or
 for one, and how to reduce it.`,
@@ -184,9 +185,7 @@ func printExplanation(w io.Writer, whole *api.Explanation, list []api.HealthProb
 	for _, what := range e.WaitsFor {
 		p.Printf("  waits:   %s", what)
 	}
-	for _, note := range e.Notes {
-		p.Printf("  note:    %s", note)
-	}
+	printNotes(p, e.Notes)
 	if p.Err == nil {
 		p.Err = problems.Print(w, list, fmt.Sprintf("chronik explain %s/%d", e.Topic, e.Partition))
 	}
@@ -204,6 +203,12 @@ func printExplanation(w io.Writer, whole *api.Explanation, list []api.HealthProb
 	}
 	p.Table([]string{"METADATA", "TIME", "LEADER", "EPOCH", "IN SYNC", "CAUSE"}, rows)
 	return p.Err
+}
+
+func printNotes(p *output.Lines, notes []string) {
+	for _, note := range notes {
+		p.Printf("  note:    %s", note)
+	}
 }
 
 func printDeletions(p *output.Lines, all []api.DeletionView) {
@@ -310,9 +315,13 @@ func printTransaction(w io.Writer, t *api.TransactionView, now time.Time) error 
 	for _, what := range t.WaitsFor {
 		p.Printf("  waits:   %s", what)
 	}
-	if len(t.WaitsFor) == 0 {
+	for _, cause := range t.Causes {
+		p.Printf("  problem: %s", cause)
+	}
+	if len(t.WaitsFor)+len(t.Causes) == 0 {
 		p.Printf("  waits for nothing")
 	}
+	printNotes(p, t.Notes)
 	for _, one := range t.Partitions {
 		p.Printf("  %s/%d: %s", one.Topic, one.Partition, one.Effect())
 	}
@@ -394,6 +403,7 @@ func printCauses(p *output.Lines, g *api.GroupView) {
 	default:
 		p.Printf("  waits for nothing")
 	}
+	printNotes(p, g.Notes)
 	for _, doubt := range g.NotRuledOut {
 		p.Printf("  not ruled out: %s", doubt)
 	}

@@ -99,6 +99,10 @@ Unknown values are shown as "?". By default, all groups with offsets or assigned
 partitions are listed. If records were deleted before a group has read them, the
 column DELETED UNREAD counts them. A warning comes at half of retention.ms.
 
+With --partitions, a partition with neither an offset nor a member is listed
+too, if the group has an offset in its topic. It adds nothing to the total. If
+it has records, a note says that auto.offset.reset=latest would skip them.
+
 Transaction markers and aborted records do not count as lag. To recognize them,
 the command reads the first unconsumed records, which requires READ permission
 on the topic. It reads at most 4 MiB past a record; all later offsets count.
@@ -118,6 +122,7 @@ These columns come from the HTTP API of the nodes.`,
 				}
 				head, rows := lagTable(all, byPartition)
 				head, rows = withDeleted(all, byPartition, head, rows)
+				defer noteQuiet(cmd, all)
 				defer noteExpiries(ctx, cmd, admin.Over(client), all)
 				return errors.Join(c.PrintList(cmd, all, head, rows), err)
 			})
@@ -168,7 +173,7 @@ func lagTable(all []groupDescription, byPartition bool) (head []string, rows [][
 	}
 	if !byPartition {
 		for _, g := range all {
-			cells := output.Row(g.Group, g.State, len(g.Members), len(g.Partitions), g.lag(), output.Age(g.LagSeconds))
+			cells := output.Row(g.Group, g.State, len(g.Members), g.partitionsInUse(), g.lag(), output.Age(g.LagSeconds))
 			rows = append(rows, join(cells, g.queueCells(g.committed(), g.Queue)))
 		}
 		return join([]string{"GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "BEHIND"}, output.QueueHead()), rows

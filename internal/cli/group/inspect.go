@@ -71,6 +71,11 @@ type committedRow struct {
 	Queue *api.QueuePartition `json:"queue,omitempty"`
 
 	first *time.Time // timestamp of the first record after the committed offset; nil if it is unknown
+	quiet bool       // it has neither an offset nor a member; see addQuiet
+}
+
+func compareRows(a, b committedRow) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
 // next returns the next offset that the group reads.
@@ -236,9 +241,7 @@ func addOffsets(ctx context.Context, client *kgo.Client, all []groupDescription)
 		for at, member := range assigned { // sorted below
 			g.Partitions = append(g.Partitions, committedRow{Topic: at.Topic, Partition: at.Partition, Committed: -1, Member: member})
 		}
-		slices.SortFunc(g.Partitions, func(a, b committedRow) int {
-			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-		})
+		slices.SortFunc(g.Partitions, compareRows)
 		for _, p := range g.Partitions {
 			topics[p.Topic] = struct{}{}
 		}
@@ -251,6 +254,7 @@ func addOffsets(ctx context.Context, client *kgo.Client, all []groupDescription)
 	logs, err := admin.Over(client).Ranges(patient, slices.Sorted(maps.Keys(topics))...)
 	var unknown fetch.UnknownOffsets
 	for i := range all {
+		all[i].addQuiet(logs)
 		all[i].addLag(logs, err, &unknown)
 		if all[i].Type == shareType {
 			all[i].takeShareLag(shares[all[i].Group])

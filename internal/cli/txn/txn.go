@@ -26,6 +26,8 @@ import (
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/coord/txn"
+	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // Command returns `chronik txn`.
@@ -132,6 +134,7 @@ type txnDetail struct {
 	TimeoutMillis int32          `json:"timeout_ms"`
 	Started       *time.Time     `json:"started,omitempty"` // nil without an open transaction
 	Partitions    []txnPartition `json:"partitions"`        // the partitions that have no transaction marker yet
+	api.Fencings
 }
 
 type txnPartition struct {
@@ -156,7 +159,8 @@ func newDescribe(c *connect.Flags) *cobra.Command {
 }
 
 func describeTxns(cmd *cobra.Command, c *connect.Flags, ids []string) error {
-	return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
+	return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
+		admin := kadm.NewClient(client)
 		described, missing := fetch.ByName(ctx, ids, admin.DescribeTransactions)
 		details := []txnDetail{}
 		var failed []error
@@ -166,6 +170,9 @@ func describeTxns(cmd *cobra.Command, c *connect.Flags, ids []string) error {
 				t.Err = cmp.Or[error](missing, kerr.CoordinatorNotAvailable)
 			}
 			d, err := describeTxn(ctx, admin, t)
+			if err == nil {
+				d.Fencings, err = fencingsOf(ctx, client, &d)
+			}
 			if err != nil {
 				failed = append(failed, fmt.Errorf("transactional ID %s: %w", id, err))
 				continue
@@ -215,6 +222,15 @@ func describeTxn(ctx context.Context, admin *kadm.Client, t kadm.DescribedTransa
 	return d, nil
 }
 
+// fencingsOf asks the coordinator for what Kafka's description of a transaction lacks.
+func fencingsOf(ctx context.Context, client *kgo.Client, d *txnDetail) (api.Fencings, error) {
+	resp, err := client.Broker(int(d.Coordinator)).RetriableRequest(ctx, kafkaapi.AskForFencings(d.ID))
+	if err != nil {
+		return api.Fencings{}, err
+	}
+	return kafkaapi.FencingsIn(resp.(*kmsg.DescribeTransactionsResponse))
+}
+
 func printTxn(w io.Writer, d *txnDetail, now time.Time) error {
 	p := &output.Lines{W: w}
 	p.Printf("%s: %s, producer %d, epoch %d, coordinator %d", d.ID, d.State, d.ProducerID, d.ProducerEpoch, d.Coordinator)
@@ -227,6 +243,11 @@ func printTxn(w io.Writer, d *txnDetail, now time.Time) error {
 			p.Printf("  %s/%d  read_committed consumers wait at offset %d", one.Topic, one.Partition, one.Start)
 		} else {
 			p.Printf("  %s/%d  no records yet", one.Topic, one.Partition)
+		}
+	}
+	for _, text := range []string{d.TimeoutText(now), d.ReplacedText(now)} {
+		if text != "" {
+			p.Printf("  note     %s", text)
 		}
 	}
 	return p.Err

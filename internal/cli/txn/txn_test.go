@@ -55,6 +55,8 @@ func txnCommands(t *testing.T, kind txntest.Kind) {
 			{Args: "txn find-hanging --older 0s", Want: "=PARTITION  START OFFSET  PRODUCER ID  EPOCH  LAST RECORD\n"},
 			{Args: "txn abort payments-1", Want: "aborted the transaction of payments-1"},
 			{Args: "txn abort payments-1", Code: 1, Want: "no open transaction"},
+			{Args: "txn describe payments-1", Want: "took over this ID"},
+			{Args: "txn describe payments-1 --json", Want: `"replaced_at"`},
 		})
 
 		// A transaction that is unknown to its coordinator.

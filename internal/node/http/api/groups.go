@@ -58,9 +58,12 @@ type GroupView struct {
 	// records.
 	RuledOut []string `json:"ruled_out,omitempty"`
 	// NotRuledOut are sentences about the causes that could not be checked, and why.
-	NotRuledOut []string      `json:"not_ruled_out,omitempty"`
-	MemberRows  []GroupMember `json:"member_list"`
-	Offsets     []GroupOffset `json:"offsets"`
+	NotRuledOut []string `json:"not_ruled_out,omitempty"`
+	// Notes are sentences about risks that healthy groups have too. Only the same route returns
+	// them.
+	Notes      []string      `json:"notes,omitempty"`
+	MemberRows []GroupMember `json:"member_list"`
+	Offsets    []GroupOffset `json:"offsets"`
 	// WithoutCommit has the assigned partitions without a committed offset.
 	WithoutCommit []LogRange `json:"without_commit,omitempty"`
 	// History has the rebalances since the node became the coordinator, oldest first.
@@ -384,6 +387,11 @@ type TransactionView struct {
 	TransactionRow
 	Partitions []TransactionPartition `json:"partitions"` // the partitions that have no commit or abort marker yet
 	WaitsFor   []string               `json:"waits_for"`  // sentences; empty without an open transaction
+	Fencings
+	// Causes are sentences about what has stopped the producer: a timeout after which nobody has
+	// used the ID, or a hang of its client.
+	Causes []string `json:"causes,omitempty"`
+	Notes  []string `json:"notes,omitempty"` // sentences about earlier events, and about possible causes
 }
 
 // TransactionPartition is a partition of an open transaction.

@@ -62,8 +62,7 @@ func (r *ClientRefusal) Text(now time.Time) string {
 		asked += fmt.Sprintf(", topic %q", r.Topic)
 	}
 	parts := slices.DeleteFunc([]string{who, asked, r.Error, r.Detail}, func(s string) bool { return s == "" })
-	ago := max(0, now.Sub(r.Last)).Round(time.Second)
-	return fmt.Sprintf("%s (%s, last %v ago)", strings.Join(parts, ": "), human.Count(r.Count, "time"), ago)
+	return fmt.Sprintf("%s (%s, last %v ago)", strings.Join(parts, ": "), human.Count(r.Count, "time"), ago(r.Last, now))
 }
 
 // refusalsMax limits the refusals that an explanation or a problem names.

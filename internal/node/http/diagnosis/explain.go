@@ -79,6 +79,9 @@ func (a *API) explainHere(r *web.Request) (*api.Explanation, error) {
 		e.WaitsFor = append(e.WaitsFor, fmt.Sprintf("the disk of node %d hangs, so this explanation is incomplete", a.NodeID))
 		return &e, nil
 	}
+	if local != nil && local.Leads && !local.KeepsAll {
+		e.Notes = append(e.Notes, a.compactionNotes(t, p.Index)...)
+	}
 	for _, add := range a.Explainers {
 		add(r, &e, img, t, p)
 	}

@@ -10,6 +10,8 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/cluster/bounds"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/group"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
@@ -38,7 +40,22 @@ func (a *API) addCauses(r *web.Request, v *group.View, g *api.GroupView) {
 		g.Causes = c.Refused()
 		return
 	}
+	c.LeaderLogs = a.logsBelow(r.Context(), c.Image, g.Offsets)
 	g.Causes, g.RuledOut, g.NotRuledOut = c.Explain()
+	g.Notes = c.Notes()
+}
+
+// logsBelow asks the leaders for the logs that seem to end below a committed offset.
+func (a *API) logsBelow(
+	ctx context.Context, img *metadata.Image, offsets []api.GroupOffset,
+) map[kafka.TopicPartition]bounds.Bounds {
+	var ids []kafka.TopicPartition
+	for _, o := range offsets {
+		if t := img.Topic(o.Topic); t != nil && o.End >= 0 && o.Offset > o.End {
+			ids = append(ids, t.TopicPartition(o.Partition))
+		}
+	}
+	return a.Bounds.OfLogs(ctx, ids)
 }
 
 // withRefusals adds to the error for an unknown group why its clients have failed to create it.

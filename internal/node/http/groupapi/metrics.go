@@ -132,6 +132,9 @@ func (a *API) transactionSamples(ctx context.Context, out metrics.Samples) {
 	}
 	out.Fraction("chronik_transaction_oldest_seconds",
 		"Age of the oldest incomplete transaction coordinated by this node; 0 without one.", float64(oldest)/1000)
+	out.Counter("chronik_transactions_timed_out_total",
+		"Transactions that this node has aborted since its start, because they exceeded their transaction.timeout.ms.",
+		a.Transactions.TimedOut())
 }
 
 // queueWeight is how many times a share partition counts against lagSeriesMax: it has four times as

@@ -26,6 +26,7 @@ import (
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 func (a *API) getTransactions(r *web.Request) (any, error) {
@@ -106,6 +107,8 @@ func (a *API) getTransaction(r *web.Request) (any, error) {
 		}
 		v = api.TransactionView{TransactionRow: a.transactionRow(&d), Partitions: a.transactionPartitions(ctx, r, &d)}
 		v.WaitsFor = api.OrEmpty(append(a.spaceWaits(kind.topic, id), waitsOfTransaction(&v, a.Now())...))
+		v.Fencings = kafkaapi.FencingsOf(d.Fencings)
+		explainProducer(&v, &d, a.Now())
 		return v, nil
 	})
 }

@@ -88,6 +88,9 @@ func (h *Handlers) describeTransactions(_ context.Context, r *Request) Reply {
 			}
 			row.State, row.TimeoutMillis, row.StartTimestamp = d.Status.String(), d.Timeout, d.Started
 			row.ProducerID, row.ProducerEpoch = int64(d.Producer.ID), int16(d.Producer.Epoch)
+			if _, asked := tagged(&req.UnknownTags, fencingsTag); asked {
+				row.UnknownTags.Set(fencingsTag, jsonOf(FencingsOf(d.Fencings)))
+			}
 			for _, t := range d.Topics {
 				if r.access.may(acl.Describe, acl.Topic, t.Name) {
 					row.Topics = append(row.Topics, kmsg.DescribeTransactionsResponseTransactionStateTopic{Topic: t.Name, Partitions: t.Partitions})

@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/group"
 	"chronik/internal/node/http/api"
@@ -40,6 +41,8 @@ type Case struct {
 	Refusals        []api.ClientRefusal
 	RefusalsMissing string
 	Expiry          func(api.GroupOffset) Expiry
+	// LeaderLogs has the leaders' logs of the partitions that seem to end below their offset.
+	LeaderLogs map[kafka.TopicPartition]bounds.Bounds
 
 	owners map[string]*group.MemberView // by TOPIC/PARTITION
 	causes []string                     // those found so far
@@ -248,7 +251,7 @@ func (c *Case) Refused() (found []string) {
 		if strings.Contains(text, kafka.ErrInconsistentGroupProtocol.Name) && c.View.Protocol != "" {
 			text += fmt.Sprintf("; the group uses %q", c.View.Protocol)
 		}
-		found = append(found, "a client was refused: "+text)
+		found = append(found, "a client was refused: "+text+c.instanceAdvice(text))
 	}
 	return append(found, lists.Map(reading, func(text string) string { return alike + " was refused: " + text })...)
 }
@@ -302,6 +305,7 @@ func (c *Case) unassigned() (found []string, doubt string) {
 			found = append(found, fmt.Sprintf("members subscribe to topic %q, which does not exist", topic))
 		}
 	}
+	found = append(found, c.unread()...)
 	unowned := c.lagging(func(o api.GroupOffset) bool { return c.owners[offsetName(o)] == nil })
 	return append(found, perTopic(unowned, func(topic string, offsets []api.GroupOffset) string {
 		if slices.Contains(subscribed, topic) {
@@ -357,11 +361,17 @@ func (c *Case) still(o api.GroupOffset) time.Duration {
 	return c.since(c.View.Signs.Moved[o.Topic][o.Partition].Time)
 }
 
-// beyond waits for a moment, because the end may be that of a follower.
+// beyond waits for a moment unless the leader confirms it, because the end may be a follower's.
 func (c *Case) beyond() (found []string, doubt string) {
 	for _, o := range c.Shown.Offsets {
-		if o.End >= 0 && o.Offset > o.End && c.still(o) >= patience/6 {
-			found = append(found, fmt.Sprintf("the committed offset %d of %s is beyond the end, %d: correct it with `chronik group reset-offsets`",
+		t := c.Image.Topic(o.Topic)
+		if t == nil || o.End < 0 || o.Offset <= o.End {
+			continue
+		}
+		if l, ok := c.LeaderLogs[t.TopicPartition(o.Partition)]; ok && o.Offset > l.End || c.still(o) >= patience/6 {
+			found = append(found, fmt.Sprintf("the committed offset %d of %s is beyond the end, %d: "+
+				"a consumer that starts there gets OFFSET_OUT_OF_RANGE and follows auto.offset.reset or, once the log "+
+				"has grown, skips the records up to it; correct it with `chronik group reset-offsets`",
 				o.Offset, offsetName(o), o.End))
 		}
 	}

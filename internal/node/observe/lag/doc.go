@@ -11,7 +11,8 @@
 // while it is in use (leaders.go), otherwise from the coordinator. queue_waits.go says what holds
 // such a group up, and readers.go how far each group is from a given record.
 //
-// causes.go explains the lag of the other groups, and deleted.go what retention takes from them.
+// causes.go explains the lag of the other groups, traps.go what stops them without any lag, and
+// deleted.go what retention takes from them.
 //
 // State: [History] has the samples of the groups that clients have asked for, and [Tails] the ends
 // of logs without records.

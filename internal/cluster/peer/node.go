@@ -307,8 +307,10 @@ type Options struct {
 	// LeftBehind is called with an ErrLeftBehind, after which the node must stop. It may be nil.
 	LeftBehind func(error)
 	// Twin is called with an ErrTwin after each such refusal, with the time since the first in an
-	// unbroken run of them. It reports whether this node has a controller. It may be nil.
-	Twin func(err error, refusedFor time.Duration) (apart bool)
+	// unbroken run of them. It may be nil.
+	Twin func(err error, refusedFor time.Duration)
+	// HasController reports whether this node is in contact with a controller. It may be nil.
+	HasController func() bool
 }
 
 // Limits bounds the resources that peers, and others that reach the cluster port, can use. Zero

@@ -28,7 +28,9 @@ import (
 //     its own, so it cannot write another history.
 //   - The process has run with a controller of its own while this node refused it as a twin. It
 //     says so itself (hello.apart), because this node may have restarted since. That keeps out the
-//     copy of a single voter, which would otherwise pass for a move when the original restarts.
+//     copy of a single voter, which would otherwise pass for a move when the original restarts. It
+//     does not apply if the process expects so many voters where this node does that the others are
+//     no majority. Its controller was then this cluster's, and the refusal has lost its cause.
 //   - This node's controller has found that it has another history (Node.Shun).
 
 // ErrTwin means that a peer has refused this process in favour of another one with its identity.
@@ -138,7 +140,7 @@ func (n *Node) twinObjection(h hello) (text string, proven bool) {
 				from.Broker, o.address), false
 		}
 	}
-	if h.apart && !slices.Contains(n.addressesOf(from.Broker), from.Address) {
+	if h.apart && !slices.Contains(n.addressesOf(from.Broker), from.Address) && !n.sharesController(h) {
 		return runsApart(from), false
 	}
 	if elsewhere != nil {
@@ -199,13 +201,14 @@ func (o *outgoing) noteTwin(err error) {
 	if o.twinSince.IsZero() {
 		o.twinSince = now
 	}
-	apart := o.node.opts.Twin(fmt.Errorf("%w, according to broker %d at %s: %s. To move the node, stop that process "+
-		"first. To add a node, start it on an empty data directory with its own node.id. To run a copy of the "+
-		"cluster, give it a cluster.voters without the original's addresses",
-		ErrTwin, o.id, o.address, refused.Text), now.Sub(o.twinSince))
-	if apart {
+	if has := o.node.opts.HasController; has != nil && has() {
 		o.apart.Store(true)
 	}
+	o.node.opts.Twin(fmt.Errorf("%w, according to broker %d at %s: %s. If the node has moved there, leave this one "+
+		"stopped, and move its data directory aside. To move the node here, stop that process first. To add a node, "+
+		"give it its own node.id and a new data directory. To run a copy of the cluster, give it a cluster.voters "+
+		"without the original's addresses",
+		ErrTwin, o.id, o.address, refused.Text), now.Sub(o.twinSince))
 }
 
 // helloTo returns this node's side of the handshake with the broker that it expects at an address.
@@ -281,17 +284,9 @@ func (n *Node) votersElsewhere(h hello) (ids []kafka.BrokerID) {
 	if slices.Contains(n.addressesOf(from.Broker), from.Address) {
 		return nil
 	}
-	theirs := map[kafka.BrokerID]uint32{}
-	for c := cursor.LittleEndian([]byte(h.places)); c.Len() >= placeBytes; {
-		id := kafka.BrokerID(c.Int32())
-		theirs[id] = c.Uint32()
-	}
 	voters := n.knownVoters()
 	for _, v := range voters {
-		sum, named := theirs[v.ID]
-		known := slices.ContainsFunc(n.addressesOf(v.ID), func(address string) bool {
-			return crc32c.Sum([]byte(address)) == sum
-		})
+		named, known := n.placeOf(h, v.ID)
 		missing := v.ID != from.Broker && n.expectedAt(v) == ""
 		if named && !known && !missing {
 			ids = append(ids, v.ID)
@@ -301,4 +296,28 @@ func (n *Node) votersElsewhere(h hello) (ids []kafka.BrokerID) {
 		return nil
 	}
 	return ids
+}
+
+// sharesController reports whether the sender of a hello expects at least half of the voters at
+// known addresses, so that the others cannot have elected a controller by themselves.
+func (n *Node) sharesController(h hello) bool {
+	voters, shared := n.knownVoters(), 0
+	for _, v := range voters {
+		if _, known := n.placeOf(h, v.ID); known {
+			shared++
+		}
+	}
+	return shared > 0 && 2*shared >= len(voters)
+}
+
+// placeOf reports whether a hello names an address of a voter, and whether this node knows it.
+func (n *Node) placeOf(h hello, id kafka.BrokerID) (named, known bool) {
+	for c := cursor.LittleEndian([]byte(h.places)); c.Len() >= placeBytes; {
+		voter, sum := kafka.BrokerID(c.Int32()), c.Uint32()
+		if voter == id {
+			isNamed := func(address string) bool { return crc32c.Sum([]byte(address)) == sum }
+			return true, slices.ContainsFunc(n.addressesOf(id), isNamed)
+		}
+	}
+	return false, false
 }

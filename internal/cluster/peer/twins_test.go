@@ -22,10 +22,7 @@ func (l *lab) bootAt(host, advertised string, broker int, voters ...Voter) (*mem
 	told := new(atomic.Pointer[error])
 	m := l.bootWith(host, broker, 9, func(o *Options) {
 		o.Self.Address = advertised + ":9291"
-		o.Twin = func(err error, _ time.Duration) bool {
-			told.Store(&err)
-			return false
-		}
+		o.Twin = func(err error, _ time.Duration) { told.Store(&err) }
 	})
 	m.SetVoters(voters)
 	m.SetPeer(1, ips[1]+":9291")
@@ -174,7 +171,8 @@ func TestTwinThatRunsApart(t *testing.T) {
 			time.Sleep(time.Second)
 			twin := l.bootWith(elsewhere[2], 2, 9, func(o *Options) {
 				o.Self.Address = elsewhere[2] + ":9291"
-				o.Twin = func(error, time.Duration) bool { return apart }
+				o.Twin = func(error, time.Duration) {}
+				o.HasController = func() bool { return apart }
 			})
 			twin.SetPeer(1, ips[1]+":9291")
 			time.Sleep(3 * time.Second)
@@ -187,16 +185,46 @@ func TestTwinThatRunsApart(t *testing.T) {
 	}
 }
 
+// Broker 1 was down while broker 2 moved, and takes it for a twin of its leftover. Broker 2 has a
+// controller all the while, but only a copy can have one of its own.
+func TestRefusalEndsWithTheLeftover(t *testing.T) {
+	for name, c := range map[string]struct {
+		own, theirs []Voter
+		refusal     string
+	}{
+		"moved node":        {configured(ips[1:]...), configured(ips[1], elsewhere[2], ips[3]), ""},
+		"one of two voters": {configured(ips[1:3]...), configured(ips[1], elsewhere[2]), ""},
+		"copied majority":   {configured(ips[1:]...), configured(ips[1], elsewhere[2], elsewhere[3]), "run by itself"},
+		"copied sole voter": {configured(ips[1:3]...)[1:], configured(elsewhere[1:3]...)[1:], "run by itself"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				l.boot(1, 1, 2).SetVoters(c.own)
+				leftover := l.boot(2, 1, 1)
+				time.Sleep(time.Second)
+				other := l.bootWith(elsewhere[2], 2, 9, func(o *Options) {
+					o.Twin = func(error, time.Duration) {}
+					o.HasController = func() bool { return true }
+				})
+				other.SetVoters(c.theirs)
+				other.SetPeer(1, ips[1]+":9291")
+				time.Sleep(3 * time.Second)
+				other.wantRefusal(t, "has the same data directory ID")
+				leftover.kill()
+				time.Sleep(3 * time.Second)
+				other.wantRefusal(t, c.refusal)
+			})
+		})
+	}
+}
+
 // The time before the first refusal does not count, however long the peer was down.
 func TestRefusalsAreTimedFromTheFirst(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var last atomic.Int64
 		l.boot(2, 1)
 		twin := l.bootWith(elsewhere[2], 2, 9, func(o *Options) {
-			o.Twin = func(_ error, refusedFor time.Duration) bool {
-				last.Store(int64(refusedFor))
-				return false
-			}
+			o.Twin = func(_ error, refusedFor time.Duration) { last.Store(int64(refusedFor)) }
 		})
 		twin.SetPeer(1, ips[1]+":9291")
 		for process := range byte(2) {

@@ -204,7 +204,7 @@ type Broker struct {
 	agent           *membership.Agent
 	begin           formation.Start                         // the result of forming or joining the cluster
 	registered      atomic.Pointer[membership.Agent]        // the field agent, once it has registered
-	refusedAtStart  atomic.Bool                             // see refusedAsTwin
+	refusedAtStart  atomic.Bool                             // see stopIfTwin
 	opened          atomic.Pointer[replica.Manager]         // a copy of the field replicas that the agent's goroutine may read
 	cancelHandOver  atomic.Pointer[context.CancelCauseFunc] // cancels the handover in progress; called by watchQuorum
 

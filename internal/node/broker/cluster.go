@@ -126,7 +126,7 @@ func (b *Broker) openPeers(ctx context.Context) (err error) {
 		Listener: b.clusterListener, Dial: b.deps.Dial, Lookup: b.deps.Lookup, TLS: b.clusterTLS,
 		Clock: b.deps.Clock, Logger: b.logger("peer"),
 		Limits: peer.Limits{Connections: b.files.peers, Handshakes: min(b.files.peers/2, 64)}, Memory: b.cfg.Memory,
-		LeftBehind: b.fatal, Twin: b.refusedAsTwin, Clients: b.strayClients(),
+		LeftBehind: b.fatal, Twin: b.stopIfTwin, HasController: b.hasController, Clients: b.strayClients(),
 	})
 	return err
 }

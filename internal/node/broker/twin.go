@@ -10,8 +10,14 @@ import (
 	"chronik/internal/cluster/peer"
 )
 
-// refusedAsTwin stops this node once a peer has refused it for twinWait, because another process
-// runs with its identity. It reports whether the node has a controller.
+// hasController reports whether this node is registered, and a controller answers its heartbeats.
+func (b *Broker) hasController() bool {
+	agent := b.registered.Load()
+	return agent != nil && !agent.Stale()
+}
+
+// stopIfTwin stops this node once a peer has refused it for twinWait, because another process runs
+// with its identity.
 //
 // The original can be refused, too: by a peer that has admitted a stale twin during the original's
 // restart, until that twin stops, or by a copy that runs at an address which the original has given
@@ -19,21 +25,19 @@ import (
 // joined with cluster.join. So a node with a controller goes on, unless it has been refused ever
 // since its start, and its cluster.voters names the refusing node. It then waits twice as long, so
 // that a twin without a controller stops first.
-func (b *Broker) refusedAsTwin(err error, refusedFor time.Duration) (apart bool) {
-	agent := b.registered.Load()
-	if agent == nil || refusedFor == 0 {
-		b.refusedAtStart.Store(agent == nil)
+func (b *Broker) stopIfTwin(err error, refusedFor time.Duration) {
+	registered := b.registered.Load() != nil
+	if !registered || refusedFor == 0 {
+		b.refusedAtStart.Store(!registered)
 	}
-	if agent == nil || agent.Stale() {
-		if refusedFor >= twinWait {
-			b.fatal(err)
-		}
-		return false
+	stops := refusedFor >= twinWait
+	if b.hasController() {
+		stops = refusedFor >= 2*twinWait && b.refusedAtStart.Load() &&
+			slices.ContainsFunc(b.cfg.ClusterVoters, b.isRefusedBy)
 	}
-	if refusedFor >= 2*twinWait && b.refusedAtStart.Load() && slices.ContainsFunc(b.cfg.ClusterVoters, b.isRefusedBy) {
+	if stops {
 		b.fatal(err)
 	}
-	return true
 }
 
 // isRefusedBy reports whether a voter refuses this node at an address that is both configured and

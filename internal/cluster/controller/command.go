@@ -129,7 +129,10 @@ func (c *Controller) Execute(ctx context.Context, f transport.Command) transport
 		ctx, cancel = context.WithTimeout(ctx, f.Timeout)
 		defer cancel()
 	}
-	r, err := c.enqueue(&call{ctx: ctx, command: f.Command, validateOnly: f.ValidateOnly, local: !f.Relay, done: make(chan result, 1)})
+	r, err := c.enqueue(&call{
+		ctx: ctx, command: f.Command, validateOnly: f.ValidateOnly, local: !f.Relay, done: make(chan result, 1),
+		remote: true, vacant: f.Vacant,
+	})
 	switch {
 	case err != nil:
 		return transport.Answer{Err: err}

@@ -3,6 +3,7 @@ package controller
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
@@ -22,11 +23,13 @@ import (
 var ErrOldCopy = errors.New("the data directory is an old copy")
 
 // restoreAdvice says what to do when metadata are missing.
-const restoreAdvice = "in a cluster, start this node on an empty data directory, it is filled from the other nodes; " +
-	"a single node needs a backup of the whole data directory"
+const restoreAdvice = "in a cluster, move the data directory aside and start the node again, so that it is filled " +
+	"from the other nodes; a single node needs a backup of the whole data directory"
 
 func oldCopy(dir, proof string) error {
-	return fmt.Errorf("%w: %s, which is missing in %s; start this node on an empty data directory, it is filled from the other nodes", ErrOldCopy, proof, dir)
+	return fmt.Errorf("%w: %s, which is missing in %s. If the node has moved to another machine, leave this one "+
+		"stopped. Otherwise move the data directory aside and keep it, and start the node again: "+
+		"it copies every partition that has another replica", ErrOldCopy, proof, dir)
 }
 
 // mayStep reports whether a message may be passed to Raft. A leader's heartbeat carries a commit
@@ -98,6 +101,16 @@ func (l *loop) mayRegister(img *metadata.Image, c metadata.RegisterBroker) error
 		}
 	}
 	return nil
+}
+
+// uncheckedMove returns a *transport.UncheckedMove if the registration may be that of a leftover.
+// The controller's own is exempt: the voters that have elected it have looked for the node.
+func (c *call) uncheckedMove(img *metadata.Image, r metadata.RegisterBroker) error {
+	old := img.Broker(r.ID)
+	if !c.remote || old == nil || slices.Contains([]string{"", r.ClusterAddress, c.vacant}, old.ClusterAddress) {
+		return nil
+	}
+	return &transport.UncheckedMove{From: old, To: r}
 }
 
 // noteNewDisks warns when a broker registers with another data directory: its disk was replaced or

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 
 	"go.etcd.io/raft/v3"
@@ -24,6 +25,8 @@ type call struct {
 	local        bool         // decide the command here: it came from another node and must not be forwarded again
 	done         chan result  // buffered, so that sending never blocks the loop
 	notify       func(result) // called in the loop instead of done, for the loop's own commands
+	remote       bool         // it came from another node
+	vacant       string       // see transport.Command
 }
 
 // result is the result of a call.
@@ -285,7 +288,7 @@ func (b *batch) add(c *call) {
 	}
 	d, err := b.loop.decideOn(b.next.image, c.command)
 	if registration, ok := c.command.(metadata.RegisterBroker); ok && err == nil {
-		err = b.loop.mayRegister(b.next.image, registration)
+		err = cmp.Or(b.loop.mayRegister(b.next.image, registration), c.uncheckedMove(b.next.image, registration))
 	}
 	r := result{err: err, offset: b.next.image.Offset()}
 	if err == nil {

@@ -83,6 +83,8 @@ const (
 	RecoverySurvey  Method = 90 // call: what a stopped survivor has; only `chronik recover` handles this and the next two
 	RecoveryInstall Method = 91 // call: a survivor stores the recovered metadata
 	RecoveryEnd     Method = 92 // call: the result of the recovery
+
+	OwnEpoch Method = 100 // call: when the node last registered at its address; any level, like Fitness
 )
 
 // methods has the names of all methods.
@@ -149,6 +151,7 @@ var methods = map[Method]string{
 	RecoverySurvey:     "RecoverySurvey",
 	RecoveryInstall:    "RecoveryInstall",
 	RecoveryEnd:        "RecoveryEnd",
+	OwnEpoch:           "OwnEpoch",
 }
 
 func (m Method) String() string {

@@ -50,6 +50,11 @@ var twinWays = []struct {
 	{3, 0, (*twinRun).staleDuringItsRestart},
 	{3, 0, (*twinRun).ownAddressOnly},
 	{2, 1, (*twinRun).whileVoterIsDown},
+	{3, 0, (*twinRun).leftover},
+	{5, 2, (*twinRun).leftoverOfOtherDisk},
+	{3, 0, (*twinRun).leftoverAndLaggard},
+	{3, 0, (*twinRun).leftoverOfOtherDisk},
+	{5, 2, (*twinRun).leftover},
 }
 
 // RunTwins runs a seed in which processes start on copies of a cluster's data directories. It must
@@ -63,6 +68,7 @@ func RunTwins(seed uint64) Report {
 	})
 	r := &twinRun{workload: newWorkload(c), rng: rng, free: 3}
 	r.light = true
+	r.noteCause("voters_outdated")
 	r.copy = c.another(c.plan, r.free, clientsMax/2)
 	c.each(func(n *node) {
 		n.absent.Store(false)
@@ -174,9 +180,9 @@ func (r *twinRun) voters(copied ...*node) string {
 	}), ",")
 }
 
-// startCopy starts twins of some nodes, and a producer that reaches only them.
-func (r *twinRun) startCopy(of []*node, set ...string) {
-	c := r.at(r.free, set...)
+// startTwins starts twins of some nodes at a site.
+func (r *twinRun) startTwins(site int, of []*node, set ...string) {
+	c := r.at(site, set...)
 	c.noteHarm("these nodes are twins")
 	r.copy = c
 	for i, n := range c.nodes {
@@ -185,6 +191,12 @@ func (r *twinRun) startCopy(of []*node, set ...string) {
 	}
 	r.trace.note("operator: the copy starts with %q", set)
 	c.startNodes()
+}
+
+// startCopy starts twins of some nodes at the free site, and a producer that reaches only them.
+func (r *twinRun) startCopy(of []*node, set ...string) {
+	r.startTwins(r.free, of, set...)
+	c := r.copy
 	process, name := c.clientMachine()
 	client := c.clientOn(process, name, kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 		if !slices.ContainsFunc(c.nodes, func(n *node) bool { return strings.HasPrefix(address, n.ip+":") }) {

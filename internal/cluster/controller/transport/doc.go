@@ -10,4 +10,5 @@
 //
 // Raft names a node by its [RaftID], and package peer by its broker ID. routes.go maps one to the
 // other and to an address, and finds the other nodes again if all addresses have changed.
+// leftovers.go decides between a broker's configured and registered addresses.
 package transport

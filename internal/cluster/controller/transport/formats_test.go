@@ -19,6 +19,8 @@ import (
 func TestFormats(t *testing.T) {
 	golden.Check(t, "Raft ID", fmt.Appendf(nil, "%x", RaftID([16]byte{1})))
 
+	golden.Encoding(t, "OwnEpoch", ownEpochRPC.Response, 1<<33)
+
 	name := names()
 	for _, c := range wireCommands() {
 		if r, ok := c.Command.(metadata.RegisterBroker); ok { // the release does not know this field

@@ -27,6 +27,9 @@ type Command struct {
 	Relay bool
 	// Timeout is how long the sender waits; 0 for as long as the connection lasts.
 	Timeout time.Duration
+	// Vacant is an address at which the receiver has looked for the broker that registers, in vain;
+	// see UncheckedMove. It is not sent.
+	Vacant string
 }
 
 // Answer is the result of a Command.
@@ -105,7 +108,7 @@ func (t *Transport) onForward(ctx context.Context, _ peer.Identity, body []byte)
 	if err != nil {
 		return Answer{}, kafka.ErrInvalidRequest.With("%v", err)
 	}
-	return c.Execute(ctx, command), nil
+	return t.execute(ctx, c, command), nil
 }
 
 func encodeCommand(c Command) ([]byte, error) {

@@ -67,7 +67,8 @@ type route struct {
 //
 // A registration replaces a configured address only if it is newer than this process's own. Earlier
 // ones are history, which a starting node replays or catches up with. They may name addresses that
-// are long gone, or those of the cluster that this one was copied from.
+// are long gone, or those of the cluster that this one was copied from. Such an address counts once
+// the broker has answered there (leftovers.go).
 func (t *Transport) Follow(img *metadata.Image) {
 	members := map[kafka.BrokerID]string{}
 	broker := map[uint64]kafka.BrokerID{}
@@ -173,6 +174,7 @@ func (t *Transport) route(
 	for _, id := range slices.Sorted(maps.Keys(set)) {
 		t.o.Peers.SetPeer(id, set[id])
 	}
+	t.compareAgain()
 }
 
 // keepLearnedLocked drops all learned members except the leader, which stays until the image
@@ -305,7 +307,7 @@ const (
 func (t *Transport) seek(ctx context.Context, c Receiver, join string) {
 	for clock.Sleep(ctx, t.o.Clock, seekInterval) {
 		if c.Leader() == raft.None {
-			if member, found := t.memberAt(ctx, join); found {
+			if member, found := t.memberAt(ctx, join); found && !t.isLeftover(ctx, c.Image(), member) {
 				t.heard(member, SenderMember)
 			}
 		}

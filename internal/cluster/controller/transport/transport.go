@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 
 	"chronik/internal/base/clock"
@@ -84,18 +86,21 @@ type Transport struct {
 	o    Options
 	self peer.Identity
 
+	waits clock.LogLimit[kafka.BrokerID] // of the waits for a broker that starts
+
 	mu struct {
 		sync.Mutex
 		controller Receiver // nil before Attach and after Run
 		greeter    Greeter  // nil before Begin
 		join       string   // the address in cluster.join
 		routes     routes
+		compared   map[kafka.BrokerID]*comparison // by broker in cluster.voters
 		receiving  map[kafka.BrokerID]*parts
 		sending    map[kafka.BrokerID]bool // the brokers to which a large message is being sent
 		transfers  uint64
 		begun      uint64 // number of large messages that other nodes have begun to send
 	}
-	work service.Group // runs the method seek, and the senders of large messages
+	work service.Group // runs the methods seek and watchAddresses, and the senders of large messages
 }
 
 // New returns a Transport and registers its handlers. Call it before the peer node starts.
@@ -106,11 +111,13 @@ func New(o Options) *Transport {
 	t.mu.receiving = map[kafka.BrokerID]*parts{}
 	t.mu.sending = map[kafka.BrokerID]bool{}
 	t.mu.routes.override = map[kafka.BrokerID]string{}
+	t.mu.compared = map[kafka.BrokerID]*comparison{}
 	o.Peers.OnNotify(peer.Raft, t.deliver)
 	partRPC.Handle(o.Peers, t.onPart)
 	forwardRPC.Handle(o.Peers, t.onForward)
 	helloRPC.Handle(o.Peers, t.onHello)
 	formRPC.Handle(o.Peers, t.onForm)
+	ownEpochRPC.Handle(o.Peers, t.onOwnEpoch)
 	o.Peers.Watch(t.onEvent)
 	o.Peers.OnMove(func(from peer.Identity) { t.heard(from, SenderMember) })
 	return t
@@ -121,6 +128,11 @@ func (t *Transport) Attach(c Receiver) {
 	t.mu.Lock()
 	t.mu.controller = c
 	join, configured := t.mu.join, len(t.mu.routes.override) > 1
+	for _, id := range slices.Sorted(maps.Keys(t.mu.routes.override)) {
+		wake := make(chan struct{}, 1)
+		t.mu.compared[id] = &comparison{wake: wake}
+		t.work.Go(func(ctx context.Context) { t.watchAddresses(ctx, c, id, wake) })
+	}
 	t.mu.Unlock()
 	if join != "" || configured {
 		t.work.Go(func(ctx context.Context) { t.seek(ctx, c, join) })
@@ -169,7 +181,7 @@ func (t *Transport) SendSnapshot(to uint64, message []byte, delivered func(ok bo
 // deliver passes a Raft message to the controller.
 func (t *Transport) deliver(from peer.Identity, message []byte) {
 	c := t.attached()
-	if c == nil || t.o.Peers.Shuns(from) {
+	if c == nil || t.o.Peers.Shuns(from) || t.awaitsComparison(from) {
 		return
 	}
 	as, err := c.Receive(from, message)

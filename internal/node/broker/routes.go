@@ -64,7 +64,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 		Forecasts: b.outlook.forecasts,
 		Checks: []diagnosis.Check{
 			bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth, b.clockCheck(), b.checkLostMetadata,
-			b.checkRivals, b.checkForcedSyncs, b.checkPanics,
+			b.checkRivals, b.checkVoters, b.checkForcedSyncs, b.checkPanics,
 		},
 		ClusterProblems: groups.DeadLetterProblems,
 		Explainers:      []diagnosis.Explainer{bucket.Explain, racks.Explain, links.Explain},

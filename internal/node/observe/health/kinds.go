@@ -87,6 +87,11 @@ var (
 	// Nodes have different values for a [setting that must match](#settings-that-must-match).
 	settingsDiffer = Kind{"settings_differ", warning, "The nodes differ in keys that must be equal",
 		"Give all nodes the same values, and restart those that change.", "chronik cluster status --check"}
+	// A node's `cluster.voters` has an address that another node has left. See
+	// nodes.md#changing-addresses.
+	votersOutdated = Kind{"voters_outdated", warning, "The cluster.voters of node {node} is outdated",
+		"Set cluster.voters={voters} on this node, and restart it when convenient. With the old addresses, " +
+			"a node may not find the others when it starts, or may take the old machine of a moved node for it.", ""}
 	// A node gave no health report: it did not respond within 2 s, or has `http=none`.
 	silent = Kind{"node_silent", warning, "Node {node} could not be checked",
 		"Start the node if it has stopped. Otherwise check that the other nodes reach it, " +
@@ -216,7 +221,8 @@ var (
 	// After `chronik recover`, another cluster runs with the same cluster ID. See
 	// lost-majority.md#nodes-recovered-separately.
 	SplitCluster = Kind{"split_cluster", critical, "Node {node} has found another cluster with this cluster's ID",
-		"Clients may write to either, and the two cannot be merged. Stop the one that you give up, and start its nodes on empty data directories.", ""}
+		"Clients may write to either, and the two cannot be merged. Stop the one that you give up, " +
+			"move its data directories aside, and start its nodes again.", ""}
 	// A node has stopped because the others have lost committed metadata. See
 	// nodes.md#damaged-metadata.
 	Diverged = Kind{"metadata_diverged", critical, "Node {node} reports that the cluster has lost committed metadata",

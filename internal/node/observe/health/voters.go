@@ -31,3 +31,8 @@ func unspreadVoters(v *api.ClusterView) []api.HealthProblem {
 func hasOtherRack(v *api.ClusterView, rack string) bool {
 	return slices.ContainsFunc(v.Brokers, func(b api.BrokerView) bool { return b.Rack != "" && b.Rack != rack })
 }
+
+// OutdatedVoters returns the finding of a node whose cluster.voters should have the given value.
+func OutdatedVoters(why, value string) Finding {
+	return Finding{Kind: votersOutdated.with("{voters}", value), Why: why}
+}

@@ -260,7 +260,7 @@ func electPreferred(ctx context.Context, c *node.Cluster) error {
 }
 
 // nextStep matches the advice that followAdvice follows.
-var nextStep = regexp.MustCompile(`empty data directory|empty both|move the data directory aside|Replace a disk`)
+var nextStep = regexp.MustCompile(`move the data directory aside|Replace a disk`)
 
 // followAdvice starts a node on an empty directory, if its last words ask for that.
 func followAdvice(t *testing.T, m *node.Member) {

@@ -44,7 +44,7 @@ func resetWAL(cmd *cobra.Command, fsys vfs.FS, dir string, acceptLoss bool) erro
 	clean, err := store.ResetWAL(cmd.Context(), fsys, dir, acceptLoss, member)
 	switch {
 	case errors.Is(err, store.ErrWALGone):
-		return fmt.Errorf("%w. Move %s aside, and start the node with empty data and WAL directories: "+
+		return fmt.Errorf("%w. Move %s aside, and the WAL directory if wal.dir is set, and start the node again: "+
 			"it copies every partition that has another replica", err, dir)
 	case errors.Is(err, store.ErrWALNeeded):
 		return fmt.Errorf("%w. To continue without them, copy %s for safety and add --accept-loss", err, dir)
@@ -56,6 +56,7 @@ func resetWAL(cmd *cobra.Command, fsys vfs.FS, dir string, acceptLoss bool) erro
 		outcome = "The node had stopped cleanly, so no record is lost."
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(),
-		"The WAL was reset. %s\nIf wal.dir is set, empty that directory. Then start the node.\n", outcome)
+		"The WAL was reset. %s\nIf wal.dir is set, move the files in that directory aside. Then start the node.\n",
+		outcome)
 	return err
 }

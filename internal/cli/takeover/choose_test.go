@@ -35,7 +35,7 @@ func TestChooseBackup(t *testing.T) {
 		}
 	}
 	replaced := &api.BackupsView{Directory: "own", Fenced: ownership.ErrFenced.Error(), Clusters: []api.BackupView{begun}}
-	if _, err := Choose(replaced, nil); err == nil || !strings.Contains(err.Error(), "empty data directories") {
+	if _, err := Choose(replaced, nil); err == nil || !strings.Contains(err.Error(), "of these nodes aside") {
 		t.Errorf("in a cluster that was replaced: %v", err)
 	}
 }

@@ -44,7 +44,8 @@ func Choose(all *api.BackupsView, args []string) (*api.BackupView, error) {
 	}
 	if strings.HasPrefix(all.Fenced, ownership.ErrFenced.Error()) {
 		return nil, exit.With(exit.Failure,
-			errors.New("another cluster has replaced this one: to follow or restore that one, start these nodes with empty data directories"))
+			errors.New("another cluster has replaced this one: to follow or restore that one, "+
+				"move the data directories of these nodes aside, and start them again"))
 	}
 	var others []*api.BackupView
 	var names []string

@@ -20,7 +20,8 @@ func otherCluster(self, from Identity) string {
 	if self.Lineage().Cluster() != from.Lineage().Cluster() {
 		return text
 	}
-	return text + ": they did not take part in the same `chronik recover`; start the node that you give up on an empty data directory"
+	return text + ": they did not take part in the same `chronik recover`; " +
+		"move the data directory of the node that you give up aside, and start it again"
 }
 
 // noteRecovery calls Options.LeftBehind if a peer has refused a connection because the cluster was
@@ -31,6 +32,7 @@ func (n *Node) noteRecovery(err error) {
 	if !ok || n.opts.LeftBehind == nil || !refused.By.Lineage().Replaces(n.Self().Lineage()) {
 		return
 	}
-	n.opts.LeftBehind(fmt.Errorf("%w, and continues on broker %d at %s: move this node's data directory away, and start it again; "+
-		"if it was named in --survivors, run `chronik recover` on all survivors again", ErrLeftBehind, refused.By.Broker, refused.By.Address))
+	n.opts.LeftBehind(fmt.Errorf("%w, and continues on broker %d at %s: move this node's data directory aside, "+
+		"and start it again; if it was named in --survivors, run `chronik recover` on all survivors again",
+		ErrLeftBehind, refused.By.Broker, refused.By.Address))
 }

@@ -76,7 +76,8 @@ func (c *comparison) lacksAborted(id kafka.BrokerID, a log.AbortedTransaction) b
 }
 
 // replicateAgain is the next step after a difference that is not repaired.
-const replicateAgain = "If you know which one is wrong, stop its node and remove the partition's directory: the node replicates it again"
+const replicateAgain = "If you know which one is wrong, stop its node and move the partition's directory " +
+	"aside, out of the data directory: the node replicates it again"
 
 func (c *comparison) differs(r *Comparison, what string) {
 	r.Difference = what

@@ -93,7 +93,7 @@ func (r *recovery) knock(ctx context.Context, own metadata.Lineage, address stri
 		return "", fmt.Errorf("this command also runs on node %d at %s: name all survivors in --survivors, on each of them", from.Broker, address)
 	case theirs != own:
 		return "", fmt.Errorf("the cluster was already recovered, and runs on node %d at %s: "+
-			"start this node on an empty data directory to join it", from.Broker, address)
+			"to join it, move this node's data directory aside, and start the node", from.Broker, address)
 	}
 	return "", fmt.Errorf("node %d still answers at %s. If a majority of the voters is left, start this node instead. "+
 		"Otherwise stop node %[1]d, and name it in --survivors if it has data", from.Broker, address)

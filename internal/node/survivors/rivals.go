@@ -58,7 +58,7 @@ func (r *Rivals) Run(ctx context.Context) {
 		for _, rival := range found {
 			if !slices.Contains(r.Found(), rival) {
 				r.Logger.Error("two clusters run with one cluster ID: stop the one that you give up, "+
-					"and start its nodes on empty data directories", "cause", rival)
+					"move its data directories aside, and start its nodes again", "cause", rival)
 			}
 		}
 		r.found.Store(&found)

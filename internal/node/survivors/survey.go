@@ -148,7 +148,8 @@ func (all surveys) interrupted() (*decision, error) {
 				s.Node, s.Image.Lineage(), s.Identity)
 		default:
 			return nil, fmt.Errorf("node %d belongs to cluster %s and node %d to cluster %s, which cannot be merged: "+
-				"keep one of them, and start the other on an empty data directory", ahead.Node, ahead.Identity, s.Node, s.Identity)
+				"keep one of them, and move the other's data directory aside before you start it",
+				ahead.Node, ahead.Identity, s.Node, s.Identity)
 		}
 	}
 	return pending, nil

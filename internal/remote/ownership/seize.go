@@ -110,5 +110,5 @@ func sameRecovery(own, saved metadata.Lineage) error {
 		return nil
 	}
 	return fmt.Errorf("the cluster was already recovered from other nodes, as %s: "+
-		"start this node on an empty data directory to join them", saved)
+		"to join them, move this node's data directory aside, and start the node", saved)
 }

@@ -46,7 +46,8 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 	case img.Restores() && owner != replaces:
 		// The directory's owner is not the cluster being restored: a backup of another lost cluster
 		// has arrived late, in a replicated bucket.
-		refused := fmt.Sprintf("this cluster was not restored: the directory %s belongs to cluster %s by now; begin with empty nodes", img.Follows(), owner)
+		refused := fmt.Sprintf("this cluster was not restored: the directory %s belongs to cluster %s by now; "+
+			"move the data directories of the nodes aside, and begin again", img.Follows(), owner)
 		if refused != l.refused {
 			s.o.Logger.Error("the restore has failed: another cluster now owns the directory in the bucket", "directory", img.Follows(), "owner", owner)
 		}

@@ -143,6 +143,6 @@ func (l layout) foreign(dir string, o *walOwner, id Identity) error {
 		whose = "another node"
 	}
 	return fmt.Errorf("the WAL directory %s belongs to %s (node.id %d, data in %s): check wal.dir and the mounts of both disks; "+
-		"only after `chronik log reset-wal`, or if that data directory is gone for good, empty %s",
+		"only after `chronik log reset-wal`, or if that data directory is gone for good, move the files in %s aside",
 		dir, whose, o.node, o.dataDir, dir)
 }

@@ -115,7 +115,8 @@ func (l layout) olderWAL(dir, proof string) error {
 
 func (l layout) olderData(dir, proof string) error {
 	return fmt.Errorf("the data directory %s is older than the WAL directory %s (%s): mount the current data disk, "+
-		"or restore both directories from the same copy; in a cluster, you can empty both, and the other nodes replicate everything to this one",
+		"or restore both directories from the same copy; in a cluster, you can move the data directory aside, "+
+		"and the WAL directory too: the other nodes replicate everything to this one",
 		l.data, dir, proof)
 }
 

@@ -83,7 +83,7 @@ func (d *damager) stopClients() bool {
 const healLimit = time.Minute
 
 // nextStep matches the advice that heal follows.
-var nextStep = regexp.MustCompile(`empty data directory|empty both|empty /wal|move the data directory aside|Replace a disk`)
+var nextStep = regexp.MustCompile(`move (the data directory|the files in /wal\S*) aside|Replace a disk`)
 
 // refusedAfter is the number of failed processes from which a node counts as refusing to start.
 const refusedAfter = 3

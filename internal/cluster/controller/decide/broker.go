@@ -124,7 +124,8 @@ func (s State) checkRegistration(c metadata.RegisterBroker) error {
 				"is alive; give this one a node.id of its own, or stop the other one", c.ID)
 		case !old.InControlledShutdown: // after a controlled shutdown, a restart need not wait for the old process to die
 			return kafka.ErrDuplicateBrokerRegistration.With("another process is registered as broker %d and is alive; one of the two "+
-				"runs on a copy of the other's data directory. To add a node, start it on an empty directory with a node.id of its own", c.ID)
+				"runs on a copy of the other's data directory. To add a node, give it a node.id of its own "+
+				"and a new data directory", c.ID)
 		}
 	}
 	for b := range s.Image.Brokers() {

@@ -57,7 +57,8 @@ func (s State) checkRegion(c metadata.SetConfig) error {
 		case topic.Internal && !topic.HoldsSchemas():
 		case s.Image.Follows() != "":
 			return kafka.ErrInvalidConfig.With("this cluster has topics of cluster %s: "+
-				"promote it with `chronik region promote`, or begin with empty nodes", s.Image.Follows())
+				"promote it with `chronik region promote`, or move its data directories aside and begin again",
+				s.Image.Follows())
 		default:
 			return kafka.ErrInvalidConfig.With("only an empty cluster can follow another one: this one has the topic %q", topic.Name)
 		}

@@ -103,7 +103,7 @@ func Bootstrap(ctx context.Context, o Options) (Start, error) {
 	if len(b.targets) == 0 {
 		if b.mustJoin {
 			return Start{}, fmt.Errorf("this node stopped while joining a cluster and has no metadata: set cluster.join to the address of a member, " +
-				"or move its data directory away")
+				"or move its data directory aside")
 		}
 		return Start{}, nil
 	}

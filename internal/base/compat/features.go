@@ -136,4 +136,5 @@ var (
 	ReaderLists       = Feature{12, "listing readers"}
 	QueueSkips        = Feature{12, "skipping records"}
 	ClockReports      = Feature{14, "reporting the clock"}
+	SpaceRequests     = Feature{17, "deleting records early for a follower with a full disk"}
 )

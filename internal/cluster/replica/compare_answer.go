@@ -145,11 +145,12 @@ func decodeRangeCopy(b []byte) (rangeCopy, error) {
 }
 
 // ServePeers begins to answer leaders that compare their replicas with this node's, replicas that
-// are damaged, and nodes without a lease.
+// are damaged, nodes without a lease, and followers with a full disk.
 func (m *Manager) ServePeers() {
 	if m.node.peers != nil {
 		compareRPC.Handle(m.node.peers, m.serveComparison)
 		vouchRPC.Handle(m.node.peers, m.serveVouch)
+		spaceRPC.Handle(m.node.peers, m.serveSpace)
 	}
 }
 

@@ -13,8 +13,9 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// applyCut is the only function that destroys records of a live replica: it judges a cut, keeps
-// aside what the verdict names, and changes the log. It returns what it has done, which is durable.
+// applyCut is the only function that raises the start of a live replica, truncates it or resets it:
+// it judges a cut, keeps aside what the verdict names, and changes the log. It returns what it has
+// done, which is durable. docs/internals/architecture.md lists what else destroys records.
 //
 // For a truncation or a reset, the caller holds p.ordered. Raising the start needs no order, and
 // must not block appends: records below the high watermark may be deleted whichever broker leads.
@@ -32,7 +33,7 @@ func (p *Partition) applyCut(ctx context.Context, c cut) (cutKind, error) {
 		if v.commits {
 			p.commitBelow(v.to)
 		}
-		if deleted, err = p.describeDeletion(c.reason, v.to); err == nil {
+		if deleted, err = p.describeDeletion(c, v.to); err == nil {
 			err = p.disk.SetLogStart(ctx, v.to)
 		}
 	case truncate:
@@ -70,7 +71,11 @@ func (p *Partition) weigh(c cut) (verdict, error) {
 		f.suspect = suspect && m.MayHaveLost(l.EpochForOffset(max(c.to, f.start)))
 		f.compacted = p.compactedFrom(l, c.to, c.to < f.highWatermark)
 	}
-	f.cramped = c.reason == byFullDisk && p.node.cramped(m)
+	if d := c.proposal; d != nil {
+		f.queued = d.Queued
+		f.unsaved = d.Unsaved
+		f.cramped = d.Early && m != nil && m.Leader == p.node.broker && p.dependsOn(m, d.For)
+	}
 	v := judge(c, &f)
 	if v.bounded { // the comparison may download, so it goes only as far as all else allows
 		f.compared = p.inBucket(v.to)
@@ -96,6 +101,8 @@ func (p *Partition) facts() (facts, *metadata.Partition) {
 		tiered:     !p.tier.Load().Empty(),
 		releasable: p.releasable(),
 		compared:   math.MaxInt64,
+		queued:     store.NoHold,
+		unsaved:    store.NoHold,
 	}
 	p.mu.Lock()
 	f.follows = p.mu.role == roleFollowing
@@ -180,14 +187,14 @@ func (p *Partition) moveWatermarkLocked(to kafka.Offset) {
 	p.signalLocked()
 }
 
-// deleter is the store.Deleter of a partition.
+// deleter is the store.Deleter of a partition. Its other methods are in short_disks.go.
 type deleter struct{ p *Partition }
 
 func cutOf(d store.Deletion) cut {
 	if d.Early {
-		return cut{reason: byFullDisk, to: d.Below}
+		return cut{reason: byFullDisk, to: d.Below, proposal: &d}
 	}
-	return cut{reason: byRetention, to: d.Below}
+	return cut{reason: byRetention, to: d.Below, proposal: &d}
 }
 
 func (d deleter) Permit(proposed store.Deletion) kafka.Offset {

@@ -133,7 +133,7 @@ func TestOnlyMissedDeletionsWaitForTheRecord(t *testing.T) {
 // expire applies a deletion that the leader's store proposes.
 func (c *deleting) expire(below kafka.Offset) {
 	c.t.Helper()
-	if err := (deleter{c.node(c.meta.Leader).p}).Delete(c.t.Context(), store.Deletion{Below: below}); err != nil {
+	if err := (deleter{c.node(c.meta.Leader).p}).Delete(c.t.Context(), store.Expired(below)); err != nil {
 		c.t.Fatal(err)
 	}
 }

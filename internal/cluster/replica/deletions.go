@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"chronik/internal/base/compat"
@@ -20,6 +21,8 @@ import (
 // deletes all it has, and writes new records from 60 on in epoch 4. Its successors delete only up
 // to 60, where epoch 3 ends in their logs.
 
+var errExhausted = errors.New("a node has no space for metadata")
+
 // unrecorded are a leader's deletions that the metadata lack.
 type unrecorded struct {
 	// below is the new start. Its epoch is that of a source's last deleted record, or NoLeaderEpoch
@@ -31,8 +34,8 @@ type unrecorded struct {
 }
 
 // causeOf names the cause of a cut for operators; "" if it only repeats a deletion, or is none.
-func causeOf(reason cutReason, c *config.Topic) string {
-	switch reason {
+func causeOf(asked cut, c *config.Topic) string {
+	switch asked.reason {
 	case byRetention:
 		if c.RetentionBytes < 0 {
 			return fmt.Sprintf("retention.ms=%d", c.RetentionMillis)
@@ -42,7 +45,7 @@ func causeOf(reason cutReason, c *config.Topic) string {
 		}
 		return fmt.Sprintf("retention.ms=%d or retention.bytes=%d", c.RetentionMillis, c.RetentionBytes)
 	case byFullDisk:
-		return "disk.full.retention.ms, because the disks were nearly full"
+		return fmt.Sprintf("disk.full.retention.ms, because the disk of node %d was nearly full", asked.proposal.For)
 	case byDeleteRecords:
 		return "records deleted by a client (DeleteRecords)"
 	case bySourceStart:
@@ -53,8 +56,8 @@ func causeOf(reason cutReason, c *config.Topic) string {
 
 // describeDeletion returns what must be recorded once the start is raised; nil if nothing. It needs
 // the records that go.
-func (p *Partition) describeDeletion(reason cutReason, to kafka.Offset) (*unrecorded, error) {
-	d := metadata.Deletion{From: p.LogStart(), End: to, Cause: causeOf(reason, p.config.Load())}
+func (p *Partition) describeDeletion(c cut, to kafka.Offset) (*unrecorded, error) {
+	d := metadata.Deletion{From: p.LogStart(), End: to, Cause: causeOf(c, p.config.Load())}
 	fed := p.Source() != nil
 	needs := compat.RecordedDeletions
 	if fed {
@@ -97,10 +100,15 @@ func (p *Partition) recordSoonLocked(done *unrecorded) {
 }
 
 // recordDeletion records the oldest deletion that the metadata lack, with the newest start.
+//
+// It waits while any disk lives on its reserve. Such a node cannot write a snapshot, so the records
+// of retention would use up the space that is kept for the operator's deletion of a topic.
 func (p *Partition) recordDeletion(ctx context.Context) {
 	var err error
 	switch command := p.nextRecord(); {
 	case command == nil:
+	case p.node.anyExhausted():
+		err = errExhausted
 	case p.node.stale(): // each partition would occupy a worker until the timeout
 		err = kafka.ErrNotController
 	default:

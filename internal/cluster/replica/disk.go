@@ -3,14 +3,11 @@ package replica
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/base/wall"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/store"
 )
@@ -104,6 +101,7 @@ type diskTier interface {
 	Mark(uploaded kafka.Offset) (kafka.Offset, error)
 	SetTier(start, end kafka.Offset)
 	SetDeleter(store.Deleter)
+	DeleteFor(follower kafka.BrokerID, r store.Request) (kafka.Offset, error)
 	RetainSoon()
 	SetCopyEnd(end kafka.Offset)
 	DeferCompaction(d time.Duration)
@@ -136,32 +134,6 @@ func (o onStore) remove(ctx context.Context, id kafka.TopicPartition) error {
 
 func (o onStore) partitions() []kafka.TopicPartition {
 	return lists.Map(o.s.Partitions(), (*store.Partition).ID)
-}
-
-// restartMax is how long a node that is down may be just restarting.
-const restartMax = 5 * time.Minute
-
-// cramped reports whether this node leads a partition, and all other replicas are short of space
-// too. One that is down may have room. It is disregarded only if it stays away, a disk is full,
-// so that producers are about to be refused, and most replicas are known to be short.
-func (n *node) cramped(m *metadata.Partition) bool {
-	if m == nil || m.Leader != n.broker {
-		return false
-	}
-	down := 0
-	for _, id := range m.Replicas {
-		switch b := n.registered(id); {
-		case id == n.broker:
-		case b != nil && b.Fenced && wall.Confirmed(n.clock).Sub(b.Since) < restartMax:
-			return false
-		case b == nil || b.Fenced:
-			down++
-		case n.short == nil || !n.short(id):
-			return false
-		}
-	}
-	full := slices.ContainsFunc(m.Replicas, func(id kafka.BrokerID) bool { return n.registered(id).DiskFull() })
-	return down == 0 || (2*down < len(m.Replicas) && full)
 }
 
 // diskError maps an epoch that the store rejected as old to NOT_LEADER_OR_FOLLOWER, because another

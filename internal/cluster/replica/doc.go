@@ -11,8 +11,11 @@
 // the in-sync set, the high watermark and the requests that wait for it, all under one mutex that
 // is never held over I/O. Changes that a leader requests of its follower's log are ordered against
 // changes of leadership by a slot (Partition.ordered). The decisions are pure functions:
-// progress.go, compareLogs, truncationOffset, and judge.go, which has the rules for every way of
-// destroying records. Partition.applyCut alone acts on them.
+// progress.go, compareLogs, truncationOffset, and judge.go, which has the rules for raising a log's
+// start, truncating it and resetting it. Partition.applyCut alone acts on those. The removal of a
+// whole replica (follower_guard.go) and the acceptance of a gap (damage_gaps.go) are decided apart;
+// docs/internals/architecture.md lists all that destroys records. short_disks.go says when a full
+// disk justifies an early deletion.
 //
 // Features attach at two seams. A [Source] feeds partitions in place of clients, with the offsets
 // of another cluster (feed.go). A [Remote] reads the older records, which are no longer in the

@@ -5,6 +5,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/store"
 )
 
 // This file decides whether records of a replica may be destroyed. It has no I/O, lock or clock.
@@ -15,6 +16,8 @@ type cut struct {
 	reason cutReason
 	to     kafka.Offset   // the new start of the log, its new end, or both
 	state  log.ResetState // of a reset, without its offset
+	// proposal has what the store knows of a cut by retention or a full disk; nil for others.
+	proposal *store.Deletion
 }
 
 type cutKind int8
@@ -57,7 +60,7 @@ type rule struct {
 }
 
 var rules = [cutReasons]rule{
-	byRetention:      {raiseStart, judgeSpare},
+	byRetention:      {raiseStart, judgeRetention},
 	byFullDisk:       {raiseStart, judgeFullDisk},
 	byDeleteRecords:  {raiseStart, judgeRequest},
 	bySourceStart:    {raiseStart, judgeCommitted},
@@ -92,7 +95,9 @@ type facts struct {
 	// For raising the start.
 	repairable bool         // the log is damaged, and other replicas may have what it lacks
 	tiered     bool         // the bucket has readable records
-	cramped    bool         // this replica leads, and no other has room on its disk
+	cramped    bool         // this replica leads, and producers stop unless the disk in question gets space
+	queued     kafka.Offset // a queue has not finished the records from here on
+	unsaved    kafka.Offset // the backup is still expected to get the records from here on
 	releasable kafka.Offset // a follower keeps its tiered records from here on
 	compared   kafka.Offset // the bucket may lack this replica's tiered records from here on
 
@@ -134,10 +139,20 @@ func judgeCommitted(v verdict, f *facts) verdict {
 	return v
 }
 
-// judgeFullDisk lets no replica's trouble delete records on another. A higher start reaches all
-// replicas, at the latest when this one is elected. Copies of tiered records are no loss.
+// judgeRetention waits for queues and for the backup.
+func judgeRetention(v verdict, f *facts) verdict {
+	v.to = min(v.to, f.queued, f.unsaved)
+	return judgeSpare(v, f)
+}
+
+// judgeFullDisk lets a replica's trouble delete records on the others only if producers depend on
+// it. A higher start reaches all replicas, at the latest when this one is elected. Copies of tiered
+// records are no loss.
+//
+// It does not wait for queues. It waits for the backup with all records, because a part of them
+// might free no space.
 func judgeFullDisk(v verdict, f *facts) verdict {
-	if !f.tiered && !f.cramped {
+	if (!f.tiered && !f.cramped) || f.unsaved < v.to {
 		return verdict{}
 	}
 	return judgeSpare(v, f)

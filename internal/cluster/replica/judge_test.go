@@ -15,6 +15,10 @@ import (
 func allFacts() iter.Seq[*facts] {
 	return func(yield func(*facts) bool) {
 		var f facts
+		offsets := [][7]kafka.Offset{
+			{10, 30, 40, 99, 99, 99, 99}, {10, 30, 40, 15, 99, 17, 99}, {10, 30, 40, 99, 15, 99, 99},
+			{10, 30, 40, 99, 99, 99, 20}, {10, 10, 10, 99, 99, 99, 99},
+		}
 		flags := []*bool{&f.follows, &f.fed, &f.electedOutside, &f.discards, &f.discarded, &f.lossExplained,
 			&f.repairable, &f.tiered, &f.suspect, &f.compacted, &f.cramped}
 		for bits := range 1 << len(flags) {
@@ -22,9 +26,9 @@ func allFacts() iter.Seq[*facts] {
 				*flag = bits>>i&1 == 1
 			}
 			for f.standing = metadata.Outside; f.standing <= metadata.InSync; f.standing++ {
-				for _, o := range [][5]kafka.Offset{{10, 30, 40, 99, 99}, {10, 30, 40, 15, 99}, {10, 30, 40, 99, 15},
-					{10, 10, 10, 99, 99}} {
+				for _, o := range offsets {
 					f.start, f.highWatermark, f.end, f.releasable, f.compared = o[0], o[1], o[2], o[3], o[4]
+					f.queued, f.unsaved = o[5], o[6]
 					if !yield(&f) {
 						return
 					}
@@ -52,9 +56,12 @@ func wanted(c cut, f *facts) string {
 	truncated, emptied := fmt.Sprint("truncate ", c.to), fmt.Sprint("reset ", c.to)
 	needed := f.standing == metadata.InSync || f.standing == metadata.Eligible
 	switch c.reason {
-	case byRetention, byFullDisk:
-		spared := c.reason == byFullDisk && !f.tiered && !f.cramped
-		return when(f.repairable || spared, nothing, startAt(min(c.to, f.highWatermark, f.compared), ""))
+	case byRetention:
+		return when(f.repairable, nothing, startAt(min(c.to, f.highWatermark, f.compared, f.queued, f.unsaved), ""))
+	case byFullDisk:
+		spared := !f.tiered && !f.cramped
+		waits := f.repairable || c.to > f.unsaved
+		return when(spared || waits, nothing, startAt(min(c.to, f.highWatermark, f.compared), ""))
 	case byDeleteRecords:
 		return when(c.to > f.highWatermark, refused, startAt(c.to, ""))
 	case bySourceStart:

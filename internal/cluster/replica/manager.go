@@ -55,9 +55,8 @@ type Options struct {
 	// Refusal returns why clients cannot append to a topic at present; nil if they can. It must not
 	// block. May be nil.
 	Refusal func(*config.Topic) error
-	// Short reports whether a broker's disk is short of space, and cannot free enough without a
-	// loss. It must not block. May be nil.
-	Short func(kafka.BrokerID) bool
+	// Disks returns what is known of a broker's disk. It must not block. May be nil.
+	Disks func(kafka.BrokerID) Disk
 	// DamageChanged is called when the result of Damaged or Failing changes. It must not block. May
 	// be nil.
 	DamageChanged func()
@@ -131,12 +130,13 @@ func newManager(o Options, s storage) *Manager {
 	m.stopped = make(chan struct{})
 	m.node = &node{
 		broker: o.Broker, codecs: o.Codecs, clock: o.Clock, log: o.Logger, metadata: o.Metadata, streams: noStreams{},
-		tierRetention: o.TierRetention, isStale: o.Stale, short: o.Short,
+		tierRetention: o.TierRetention, isStale: o.Stale, disks: o.Disks,
 		lease: o.Lease, brokerEpoch: o.BrokerEpoch, lagMax: o.LagMax, onDamage: o.DamageChanged, peers: o.Peers,
 		background: &background{workers: concurrency, done: &m.done}, refusal: o.Refusal, applied: m.WaitApplied, again: m.applyAgain,
 	}
 	if o.Config != nil {
 		m.node.background.memory = o.Config.Memory
+		m.node.demotionOff = !o.Config.Demotion
 	}
 	if o.TierRetention != nil {
 		o.TierRetention.OnRelease(m.released)
@@ -292,7 +292,8 @@ type node struct {
 	log           *slog.Logger
 	streams       Streams                   // never nil
 	lease         func() bool               // if nil, the lease is always valid
-	short         func(kafka.BrokerID) bool // see Options.Short
+	disks         func(kafka.BrokerID) Disk // see Options.Disks
+	demotionOff   bool                      // as the node was started; see metadata.Image.MayDemote
 	isStale       func() bool               // see Options.Stale
 	brokerEpoch   func() kafka.BrokerEpoch  // if nil, the epoch is taken from the image
 	metadata      metadata.Store

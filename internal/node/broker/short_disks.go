@@ -8,38 +8,67 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/peer"
+	"chronik/internal/cluster/replica"
 )
 
-// A leader uploads a tiered partition early if any of its replicas is short of space, and deletes
-// records early only if all are cramped (store.Store.Cramped). So a node that is short tells the
-// others.
+// A node that is short of space tells all others each second, because three of their decisions
+// depend on it. A leader uploads a tiered partition early if any replica is short. Early deletion
+// asks which replicas can still take records. And records of deletions stay out of the metadata
+// while any node lives on its reserve. Package space explains the states of a disk.
 const (
 	shortInterval = time.Second
 	shortLasts    = 3 * shortInterval
 )
 
+// The bits in the second byte of peer.ShortDisk.
+const (
+	noticeFull = 1 << iota
+	noticeExhausted
+)
+
 // shortage is the last word of a node that is short of space.
 type shortage struct {
-	at      time.Time
-	cramped bool
+	at       time.Time
+	disk     replica.Disk
+	detailed bool // 0.16.0 says only whether the disk is cramped
+}
+
+func encodeShortage(d replica.Disk) []byte {
+	body := []byte{0, 0}
+	if d.Cramped {
+		body[0] = 1
+	}
+	if d.Full {
+		body[1] |= noticeFull
+	}
+	if d.Exhausted {
+		body[1] |= noticeExhausted
+	}
+	return body
+}
+
+func decodeShortage(body []byte, at time.Time) shortage {
+	s := shortage{at: at, detailed: len(body) > 1}
+	s.disk.Cramped = len(body) > 0 && body[0] == 1
+	if s.detailed {
+		s.disk.Full = body[1]&noticeFull != 0
+		s.disk.Exhausted = body[1]&noticeExhausted != 0
+	}
+	return s
 }
 
 // shareShortage runs on every node, also without peers.
 func (b *Broker) shareShortage(ctx context.Context) {
-	note := func(id kafka.BrokerID, body []byte) {
-		b.shortages.Store(id, shortage{b.deps.Clock.Now(), len(body) > 0 && body[0] == 1})
-	}
+	note := func(id kafka.BrokerID, body []byte) { b.shortages.Store(id, decodeShortage(body, b.deps.Clock.Now())) }
 	if b.peers != nil {
 		b.peers.OnNotify(peer.ShortDisk, func(from peer.Identity, body []byte) { note(from.Broker, body) })
 	}
-	for disk := b.store.Space(); clock.Sleep(ctx, b.deps.Clock, shortInterval); {
-		if !disk.Lacks() {
+	for clock.Sleep(ctx, b.deps.Clock, shortInterval) {
+		own := b.diskOf(b.id)
+		if !b.store.Space().Lacks() && !own.Exhausted {
 			continue
 		}
-		body := []byte{0}
-		if b.store.Cramped() {
-			body[0] = 1
-		}
+		body := encodeShortage(own)
 		note(b.id, body)
 		img := b.controller.Image()
 		for other := range img.Brokers() {
@@ -50,24 +79,35 @@ func (b *Broker) shareShortage(ctx context.Context) {
 	}
 }
 
-// shortageOf returns what is known of a broker's disk. Below compat.ShortDisks, another node's
-// shortage shows only once its disk is nearly full.
-func (b *Broker) shortageOf(id kafka.BrokerID) (short, cramped bool) {
+// shortageOf returns what a broker has last said of its disk, and whether it is short of space.
+// Where a node does not say more, because of its release or the cluster's level, its demotion for a
+// full disk stands for the rest.
+func (b *Broker) shortageOf(id kafka.BrokerID) (_ replica.Disk, short bool) {
+	img := b.controller.Image()
+	demoted := img.Broker(id).DiskFull()
 	last, _ := b.shortages.Load(id)
 	if s, ok := last.(shortage); ok && b.deps.Clock.Now().Sub(s.at).Abs() < shortLasts {
-		return true, s.cramped
+		if !s.detailed {
+			s.disk.Full = demoted && s.disk.Cramped
+			s.disk.Exhausted = demoted
+		}
+		return s.disk, true
 	}
-	img := b.controller.Image()
-	full := !img.Has(compat.ShortDisks) && img.Broker(id).DiskFull()
-	return full, full
+	full := demoted && !img.Has(compat.ShortDisks)
+	return replica.Disk{Cramped: full, Full: full, Exhausted: full}, full
 }
 
 func (b *Broker) short(id kafka.BrokerID) bool {
-	short, _ := b.shortageOf(id)
+	_, short := b.shortageOf(id)
 	return short
 }
 
-func (b *Broker) cramped(id kafka.BrokerID) bool {
-	_, cramped := b.shortageOf(id)
-	return cramped
+// diskOf is replica.Options.Disks.
+func (b *Broker) diskOf(id kafka.BrokerID) replica.Disk {
+	if id != b.id {
+		disk, _ := b.shortageOf(id)
+		return disk
+	}
+	cramped := b.store.Cramped()
+	return replica.Disk{Cramped: cramped, Full: cramped && b.store.DiskFull(), Exhausted: b.store.Space().Exhausted()}
 }

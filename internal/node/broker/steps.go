@@ -262,7 +262,7 @@ func (b *Broker) startReplicas(ctx context.Context) error {
 		Metadata: b.controller, Broker: b.id, Config: b.cfg, Codecs: b.codecs,
 		Clock: b.deps.Clock, Logger: b.logger("replica"), Lease: b.leaseValid, Stale: b.stale, BrokerEpoch: b.brokerEpoch,
 		LagMax: b.cfg.ReplicaLagMax, DamageChanged: b.damageChanged, SawDeleted: b.controller.SawDeleted,
-		Peers: b.endpointFrom(compat.ReplicaComparison), Short: b.cramped,
+		Peers: b.endpointFrom(compat.ReplicaComparison), Disks: b.diskOf,
 		Sources: []replica.Source{standby.Source, undo.Source, link.Feeder}, Barred: (*metadata.Image).LinkRefusal, TierRetention: tierRetention, Refusal: b.refusals.For,
 	})
 	if err := b.openBucket(ctx); err != nil {

@@ -189,7 +189,7 @@ func (k Keeping) earlyLosses(after Keeping) (all []string) {
 		return nil
 	}
 	deletes := " delete records older than " + human.Seconds(float64(after.limit(earlyKey))/1000) +
-		", whatever their topic's retention"
+		", whatever their topic's retention, on all replicas of the partitions that need its disk"
 	all = k.lower(after, "which lets a node that is short of space"+deletes, earlyKey)
 	if after.lowers(k, leastFreeKey) {
 		all = append(all, k.goes(after, leastFreeKey,

@@ -189,6 +189,9 @@ func (d *Disk) Room(r Rank) int64 { return d.free.Load() - d.floor(r) }
 // Full reports whether the disk is nearly full, so that other brokers should lead.
 func (d *Disk) Full() bool { return d.full.Load() }
 
+// Exhausted reports whether the disk lives on its reserve. It does not call the file system.
+func (d *Disk) Exhausted() bool { return d.free.Load() < d.Least()/reserveShare || d.Spent(Producers) }
+
 // Short reports whether the disk is short of space, or was a moment ago. Deleted records should
 // then return their space at once, even if that takes a rewrite.
 func (d *Disk) Short() bool { return d.short.Load() > 0 }

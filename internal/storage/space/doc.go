@@ -6,5 +6,23 @@
 // are freed a moment later. So the disk keeps reserve files, whose blocks pass to a write-ahead
 // log without ever being free (reserve.go).
 //
-// All limits are multiples of disk.free.min.bytes. Start reading at disk.go.
+// # The states of a disk
+//
+// All limits are multiples of disk.free.min.bytes. For the first four states, space that is about
+// to come back counts as free. Even a Full disk takes records, down to 1 ×.
+//
+//	state      free space                       what follows
+//	Lacks      below 4 × at the last check      the node tells the others, and its tiered
+//	                                            partitions are uploaded early
+//	Short      Lacks, now or in the last 30 s   deleted records return their space at once, and
+//	                                            copies of tiered records are released
+//	Cramped    below 4 ×, even once uploads,    a leader deletes early if all in-sync replicas
+//	           compaction and rewrites are done are cramped
+//	Full       below 2 ×, until it is 3 × again the node is demoted. If it is also cramped, the
+//	                                            partitions that need it delete early
+//	Exhausted  below 1/8 ×, or a write-ahead    no node writes records of its deletions to the
+//	           log has taken a reserve file     metadata
+//
+// Cramped is a method of store.Store, which knows that work. The others are methods of [Disk].
+// Start reading at disk.go.
 package space

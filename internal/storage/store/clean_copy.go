@@ -65,21 +65,21 @@ func (p *Partition) withinCopy(l *log.Log, limits log.CleanLimits, all log.Clean
 	return l.Cleanable(&limits)
 }
 
-// withinBucket keeps retention from raising the log start beyond the end of the backup in the
-// bucket, so that deleted records can be restored (config.Topic.Undoable). It stops doing so if the
-// backup has stopped growing, and sooner on a disk that is nearly full.
-func (p *Partition) withinBucket(start kafka.Offset) kafka.Offset {
+// unsavedFrom returns Deletion.Unsaved for a new start: the end of the backup in the bucket, so
+// that deleted records can be restored (config.Topic.Undoable). The hold ends if the backup has
+// stopped growing, and sooner if the deletion is for a disk that is nearly full.
+func (p *Partition) unsavedFrom(start kafka.Offset, full bool) kafka.Offset {
 	end := kafka.Offset(p.copyEnd.Load())
 	switch {
 	case start <= end:
-	case p.waitedFor(end) || p.s.DiskFull() && p.stuckAt(end) >= fullCopyWait:
+	case p.waitedFor(end) || full && p.stuckAt(end) >= fullCopyWait:
 		p.s.o.Logger.Warn("retention deletes records that are not in the bucket, and cannot be restored",
 			"partition", p.name(), "from", int64(max(end, p.LogStart())), "to", int64(start))
+		return NoHold
 	default:
 		p.retentionDue.Store(true) // see SetCopyEnd and reliefLoop
-		return end
 	}
-	return start
+	return end
 }
 
 // waitedFor reports whether the log's copy in the bucket has been stuck at end for so long that the

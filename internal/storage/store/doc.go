@@ -34,6 +34,8 @@
 //   - The store does not record the topics' configuration. After a start, the store neither deletes
 //     nor compacts a partition's records until [Store.CreatePartition] or [Store.Reconfigure] has
 //     set the configuration.
+//   - Retention and a short disk only propose deletions, to a partition's [Deleter]. Without one,
+//     they delete nothing.
 //   - Records that a log has removed leave the WAL (erase_wal.go), the first segment
 //     (erase_head.go) and damaged/ (erase_aside.go), also on a quiet node.
 //   - Deleting a partition needs no free space. Everything that grows asks package space first

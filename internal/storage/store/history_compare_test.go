@@ -42,6 +42,7 @@ func (m *modelPartition) compare(s *store.Store, deep bool) bool {
 	if _, err := s.CreatePartition(m.id, m.topic()); err != nil {
 		return m.trouble(err)
 	}
+	sp.AllowDeletions()
 	if !m.adoptEnd(sp) || !m.adoptStart(sp, pending) || deep && !m.compareContent(sp) || !m.compareEpochs(sp, pending) || deep && !m.compareHistory(sp) {
 		return false
 	}

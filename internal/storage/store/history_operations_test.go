@@ -21,6 +21,7 @@ func (m *modelPartition) create(s *store.Store) error {
 	if err != nil {
 		return err
 	}
+	sp.AllowDeletions()
 	m.h.note("%d: created", m.n)
 	m.exists, m.promised, m.absent = true, false, 0
 	m.batches, m.start, m.startMax, m.end, m.epochs = nil, 0, 0, 0, nil

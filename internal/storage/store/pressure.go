@@ -17,7 +17,7 @@ import (
 //     to producers.
 //   - While the disk is short of space, retention and compaction do not wait for whole segments,
 //     partly deleted segments are rewritten at once (erase_head.go), and logs are shortened
-//     (shorten.go).
+//     (shorten.go, shorten_early.go).
 const (
 	hurryAt = 8
 	// rewriteBytesMin is the least gain for which a segment is closed and rewritten early. It is
@@ -25,12 +25,6 @@ const (
 	rewriteBytesMin = 64 << 10
 
 	spaceInterval = time.Second
-	// shortenInterval is the pause between two early deletions of records to free space, because
-	// readers may keep deleted files open for a while.
-	shortenInterval = 10 * time.Second
-	// shortenStagger is the time between the first early deletions of different nodes. Each frees
-	// space on the others too, so the later ones may have nothing left to do.
-	shortenStagger = 2 * spaceInterval
 	// headRetry is the interval at which work that had to wait is tried again.
 	headRetry = 3 * spaceInterval
 	// reserveDelay is the time after which a node writes the content of its reserve file.
@@ -100,7 +94,8 @@ func (s *Store) checkSpace(settled bool) {
 
 // reliefLoop frees space while the disk is short of it, by the harmless means first.
 func (s *Store) reliefLoop() {
-	var waited, shortenAt time.Duration
+	var waited time.Duration
+	var pace earlyPace
 	var coming int64
 	var settings *config.Config // nil unless the disk is short
 	seen := map[*Partition]kafka.Offset{}
@@ -108,6 +103,7 @@ func (s *Store) reliefLoop() {
 	for s.pause(spaceInterval); !s.stopping() && s.failed() == nil; s.pause(spaceInterval) {
 		if waited += spaceInterval; !s.space.Short() {
 			settings = nil
+			pace = earlyPace{}
 			clear(seen)
 			clear(awaited)
 			s.pressure.headers.Clear()
@@ -122,17 +118,14 @@ func (s *Store) reliefLoop() {
 		s.pressure.cramped.Store(s.space.Shortfall() > coming)
 		if now := s.o.Live.Load(); now != settings {
 			settings = now
-			shortenAt = waited + time.Duration((s.o.NodeID+2)%3)*shortenStagger
+			pace.next = waited + time.Duration((s.o.NodeID+2)%3)*shortenStagger
 		}
 		if retries {
 			chans.Signal(s.rolled) // repeat the retention that has found no space
 			s.releaseTiered()
 		}
-		if waited >= shortenAt && settings.DiskFullRetentionMillis >= 0 {
-			shortenAt = waited + headRetry
-			if s.deleteEarly(settings.DiskFullRetentionMillis, awaited) {
-				shortenAt = waited + shortenInterval
-			}
+		if floor := settings.DiskFullRetentionMillis; pace.due(waited, s.DiskFull()) && floor >= 0 {
+			pace.tried(waited, s.deleteEarly(floor, waited >= askAfter, awaited))
 		}
 		if s.pressure.started.Swap(false) || retries {
 			seen = s.freeHeads(seen)

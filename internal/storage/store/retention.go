@@ -165,20 +165,22 @@ func (p *Partition) raiseStart(lowered bool) (wanted kafka.Offset, err error) {
 		startOf = l.ExactRetentionStart
 	}
 	start, err := startOf(wall.Confirmed(p.s.o.Clock), millis, bytes, limit)
+	d := Expired(start)
 	// Consult Options.Held only if the bucket has no records of the partition. Otherwise the
 	// records that leave the disk stay readable there.
 	if err == nil && start > p.LogStart() && tier.Empty() {
-		start, err = p.withinHold(startOf, start, millis, bytes)
+		d.Queued, err = p.queuedFrom(startOf, start, millis, bytes)
 	}
 	if err != nil {
 		return 0, err
 	}
-	return start, p.deleteExpired(l, c, tier, start)
+	return min(start, d.Queued), p.deleteExpired(l, c, tier, d)
 }
 
-// deleteExpired raises the log start towards start, which follows from c and tier.
-func (p *Partition) deleteExpired(l *log.Log, c *config.Topic, tier *tierRange, start kafka.Offset) error {
-	if start = p.permit(Deletion{Below: start}); start <= p.LogStart() {
+// deleteExpired proposes a deletion, which follows from c and tier.
+func (p *Partition) deleteExpired(l *log.Log, c *config.Topic, tier *tierRange, d Deletion) error {
+	start := p.permit(d)
+	if start <= p.LogStart() {
 		return nil
 	}
 	if p.retaining() != c || p.tier.Load() != tier { // one of them changed while the log was opened or read
@@ -191,31 +193,30 @@ func (p *Partition) deleteExpired(l *log.Log, c *config.Topic, tier *tierRange, 
 			return err
 		}
 	}
+	d.Below = start
 	if c.Undoable {
-		if start = p.withinBucket(start); start <= p.LogStart() {
-			return nil
-		}
+		d.Unsaved = p.unsavedFrom(start, p.s.DiskFull())
 	}
-	return p.propose(Deletion{Below: start})
+	return p.propose(d)
 }
 
 // retentionStart is log.Log.RetentionStart or log.Log.ExactRetentionStart.
 type retentionStart func(now time.Time, millis, bytes int64, limit kafka.Offset) (kafka.Offset, error)
 
-// withinHold returns how far retention may raise the log start towards start. Options.Held protects
-// records from retention by time, but not from retention by size.
-func (p *Partition) withinHold(startOf retentionStart, start kafka.Offset, millis, bytes int64) (kafka.Offset, error) {
+// queuedFrom returns Deletion.Queued for a new start. Options.Held protects records from retention
+// by time, but not from retention by size.
+func (p *Partition) queuedFrom(startOf retentionStart, start kafka.Offset, millis, bytes int64) (kafka.Offset, error) {
 	if p.s.o.Held == nil || millis < 0 {
-		return start, nil
+		return NoHold, nil
 	}
 	now := wall.Confirmed(p.s.o.Clock)
 	bySize, err := startOf(now, -1, bytes, start)
 	if err != nil || bySize == start {
-		return bySize, err
+		return NoHold, err
 	}
 	held := p.s.o.Held(p.id, start)
 	if held >= start {
-		return start, nil
+		return NoHold, nil
 	}
 	byTime, err := startOf(now, millis, bytes, held)
 	return max(bySize, byTime), err

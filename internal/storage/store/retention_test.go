@@ -119,6 +119,7 @@ func TestDeletedPartitionsAreForgotten(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			p.AllowDeletions()
 			p.markDirty()
 			if i < 10 {
 				continue // keep these

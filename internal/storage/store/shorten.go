@@ -11,13 +11,12 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/wall"
 	"chronik/internal/storage/log"
 )
 
 // A disk that is short of space raises the starts of logs in two ways. Any replica releases its
-// copies of tiered records, which loses nothing. As the last resort, a leader deletes records that
-// are older than disk.full.retention.ms; its Deleter permits that only if no replica has room.
+// copies of tiered records, which loses nothing. As the last resort, records that are older than
+// disk.full.retention.ms are deleted on all replicas (shorten_early.go).
 //
 // Both go only as far as frees space. Suppose that a segment has 270 MB, of which 90 MB are old
 // enough, and 115 MB are free. The other 180 MB cannot be rewritten, so a new start would lose
@@ -79,18 +78,18 @@ func (p *Partition) planShortening(l *log.Log, limit kafka.Offset, wanted, room 
 func (s *Store) safeRoom() int64 { return s.space.RewriteRoom() / 4 * 3 }
 
 // carryOut reports whether the log's start has risen as planned.
-func (plan shortening) carryOut(inBucket bool) bool {
+func (plan shortening) carryOut(d Deletion, inBucket bool) bool {
 	p := plan.p
 	if !p.mayShorten() || p.tier.Load().Empty() == inBucket { // it has changed since the plan
 		return false
 	}
-	if err := p.propose(Deletion{Below: plan.start, Early: true}); err != nil || p.LogStart() < plan.start {
+	if err := p.propose(d); err != nil || p.LogStart() < plan.start {
 		p.warnShortening(err)
 		return false
 	}
 	p.s.pressure.freed.Add(plan.bytes)
 	p.s.o.Logger.Warn("the disk is nearly full; deleted records before their retention time", "partition", p.name(),
-		"endOffset", int64(plan.start), "bytes", plan.bytes, "inBucket", inBucket)
+		"endOffset", int64(plan.start), "bytes", plan.bytes, "inBucket", inBucket, "diskOf", int32(d.For))
 	return true
 }
 
@@ -108,12 +107,13 @@ func (p *Partition) mayShorten() bool {
 // releaseTiered deletes local copies of records that are in the bucket, until the disk has space.
 func (s *Store) releaseTiered() {
 	wanted := s.space.Shortfall()
-	for _, p := range s.largestFirst(func(p *Partition) bool { return wanted > 0 && p.topic().RemoteStorage }) {
+	tiered, _ := s.largestFirst(func(p *Partition) bool { return wanted > 0 && p.topic().RemoteStorage })
+	for _, p := range tiered {
 		if wanted <= 0 || s.stopping() {
 			return
 		}
 		plan, err := p.planRelease(p.tier.Load(), wanted)
-		if p.warnShortening(err); plan.bytes > 0 && plan.carryOut(true) {
+		if p.warnShortening(err); plan.bytes > 0 && plan.carryOut(p.early(plan.start), true) {
 			wanted -= plan.bytes
 		}
 	}
@@ -140,72 +140,6 @@ func (p *Partition) planRelease(tier *tierRange, wanted int64) (shortening, erro
 		return p.planShortening(l, limit, wanted, p.s.safeRoom())
 	}
 	return plan, err
-}
-
-// deleteEarly deletes records that are older than floor milliseconds, unless harmless work is about
-// to free enough, or the deletion would not help. It reports whether it has deleted any.
-func (s *Store) deleteEarly(floor int64, awaited map[*Partition]awaitedRelief) (deleted bool) {
-	if s.space.Shortfall() <= 0 {
-		return false
-	}
-	list := s.largestFirst(func(p *Partition) bool { return p.leads() })
-	_ = inParallel(list, func(p *Partition) error { // expired records go first
-		p.retain()
-		return nil
-	})
-	coming, busy := s.comingRelief(awaited)
-	wanted := s.space.Shortfall() - coming
-	var plans []shortening
-	var gain int64
-	room := s.safeRoom()
-	for _, p := range list {
-		if gain >= wanted || s.stopping() {
-			break
-		}
-		if busy[p] || !p.tier.Load().Empty() {
-			continue
-		}
-		plan, err := p.planEarly(floor, max(wanted-gain, rewriteBytesMin), room+gain)
-		if p.warnShortening(err); plan.bytes >= rewriteBytesMin {
-			plans = append(plans, plan)
-			gain += plan.bytes
-		}
-	}
-	if gain < s.space.WorthDeleting(wanted) {
-		return false
-	}
-	for _, plan := range plans {
-		if plan.p.backedUp(plan.start) && plan.carryOut(false) {
-			deleted = true
-		}
-	}
-	return deleted
-}
-
-func (p *Partition) planEarly(floor, wanted, room int64) (shortening, error) {
-	limit := p.permit(Deletion{Below: kafka.Offset(p.highWatermark.Load()), Early: true})
-	if limit <= p.LogStart() {
-		return shortening{}, nil
-	}
-	l, err := p.opened()
-	if err != nil {
-		return shortening{}, err
-	}
-	if limit, err = l.ExactRetentionStart(wall.Confirmed(p.s.o.Clock), floor, -1, limit); err != nil {
-		return shortening{}, err
-	}
-	return p.planShortening(l, limit, wanted, room)
-}
-
-// backedUp reports whether a deletion need not wait for the backup; see withinBucket.
-func (p *Partition) backedUp(start kafka.Offset) bool {
-	if !p.topic().Undoable {
-		return true
-	}
-	if l := p.log.Load(); l.IsActive(start - 1) { // only closed segments are uploaded
-		p.warnShortening(p.roll(l))
-	}
-	return p.withinBucket(start) >= start
 }
 
 // awaitedRelief says since when the harmless work on a log has been at an offset.
@@ -272,8 +206,8 @@ func (p *Partition) harmlessRelief(room int64) (size int64, at kafka.Offset) {
 }
 
 // largestFirst returns the selected partitions that have records and may be shortened, ordered by
-// the size of their topic and then by their own size, descending.
-func (s *Store) largestFirst(selects func(*Partition) bool) []*Partition {
+// the size of their topic and then by their own size, descending. The map has the topics' sizes.
+func (s *Store) largestFirst(selects func(*Partition) bool) ([]*Partition, map[kafka.TopicID]int64) {
 	var list []*Partition
 	sizes, topics := map[*Partition]int64{}, map[kafka.TopicID]int64{}
 	for _, p := range s.Partitions() {
@@ -290,7 +224,7 @@ func (s *Store) largestFirst(selects func(*Partition) bool) []*Partition {
 		larger := cmp.Compare(topics[b.id.Topic], topics[a.id.Topic])
 		return cmp.Or(larger, bytes.Compare(a.id.Topic[:], b.id.Topic[:]), cmp.Compare(sizes[b], sizes[a]))
 	})
-	return list
+	return list, topics
 }
 
 // Relief is what a new log start does for the disk.

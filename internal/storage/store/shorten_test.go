@@ -134,7 +134,7 @@ func TestEarlyDeletionGoesOnUntilTheRestFits(t *testing.T) {
 	})
 }
 
-func TestFollowerDeletesNothingEarly(t *testing.T) {
+func TestUnneededFollowerDeletesNothingEarly(t *testing.T) {
 	onShortDisk(t, time.Minute, func(d shortDisk) {
 		plain, unsent := d.led(1, 50, nil), d.led(2, 50, tiered)
 		plain.Follow(1)
@@ -176,7 +176,7 @@ func TestShortenWhileTheTierExpires(t *testing.T) {
 		p := d.led(1, 40, tiered)
 		p.SetTier(20, 20)
 		plan, err := p.planRelease(&tierRange{End: 20}, 1<<20)
-		if err != nil || plan.bytes == 0 || plan.start > 20 || plan.carryOut(true) {
+		if err != nil || plan.bytes == 0 || plan.start > 20 || plan.carryOut(p.early(plan.start), true) {
 			d.t.Errorf("%+v, %v; the log starts at offset %d", plan, err, p.LogStart())
 		}
 	})

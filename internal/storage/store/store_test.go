@@ -70,6 +70,11 @@ type testOptions struct {
 // open opens a store, which runs until it is closed.
 func (o testOptions) open() (*Store, error) {
 	s, err := Open(background, o.Options)
+	if err == nil {
+		for _, p := range s.Partitions() {
+			p.AllowDeletions()
+		}
+	}
 	if err == nil && !o.Unregistered {
 		s.ForgetCrash()
 	}
@@ -89,6 +94,7 @@ func create(t testing.TB, s *Store, n int) *Partition {
 	if err != nil {
 		t.Fatal(err)
 	}
+	p.AllowDeletions()
 	return p
 }
 

@@ -17,7 +17,7 @@ var owners = []struct {
 }{
 	{"raises a log's start", "internal/", regexp.MustCompile(`\.SetLogStart\(`), []string{
 		"replica.applyCut",
-		"store.propose", "store.startAt", // without a replica; the store's part of the step
+		"store.startAt",     // the store's part of the step
 		"survivors.install", // `chronik recover` runs no replica
 	}},
 	{"cuts a replica", "internal/cluster/replica", regexp.MustCompile(`\b(disk|d)\.(Truncate|Reset)\(`), []string{"replica.applyCut"}},

@@ -61,7 +61,8 @@ func (a *API) checkDisk(b *health.Builder, vitals health.Vitals) (total, free in
 	case stats.DiskFull:
 		why += "; appends are refused below disk.free.min.bytes, which is " + human.Size(a.Store.Space().Least())
 		if a.Kafka.Config.Load().DiskFullRetentionMillis >= 0 {
-			why += "; disk.full.retention.ms waits while a replica may have room"
+			why += "; disk.full.retention.ms deletes only in the large topics that need this disk, " +
+				"and only if their old records free enough"
 		}
 		b.Add(health.Finding{Kind: &health.DiskFull, Why: why})
 	case errors.Is(err, errDiskSilent) && vitals.Starved():

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 )
@@ -69,6 +70,11 @@ func (c *shortCluster) starts() (starts []kafka.Offset) {
 	return starts
 }
 
+// deletions returns those that the metadata have recorded.
+func (c *shortCluster) deletions() metadata.Deletions {
+	return c.Nodes[c.leader].Image().Topic("clicks").Partitions.At(0).Deletions
+}
+
 func (c *shortCluster) wantDeleted(when string, deleted bool) {
 	c.T.Helper()
 	time.Sleep(25 * time.Second)
@@ -79,9 +85,11 @@ func (c *shortCluster) wantDeleted(when string, deleted bool) {
 	}
 }
 
-func TestEarlyDeletionNeedsAllReplicasShort(t *testing.T) {
+const earlyAfterAnHour = "disk.full.retention.ms=3600000"
+
+func TestEarlyDeletionWhenAllInSyncReplicasAreShort(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		c := newShortCluster(t, nil, "disk.full.retention.ms=3600000")
+		c := newShortCluster(t, nil, earlyAfterAnHour)
 		const short = 7 * mebibyte / 2
 		c.leave(short, c.follower)
 		c.wantDeleted("with a short follower", false)
@@ -91,32 +99,63 @@ func TestEarlyDeletionNeedsAllReplicasShort(t *testing.T) {
 		c.leave(short, c.follower)
 		c.wantDeleted("with two short replicas", false)
 		c.Stop(c.other)
-		c.wantDeleted("while the replica with room is down", false)
-		c.Start(c.other)
-		c.AwaitFullISR("clicks")
-		c.leave(short, 0, 1, 2)
-		c.wantDeleted("with three short replicas", true)
+		c.wantDeleted("while the replica with room is down", true)
 	})
 }
 
-func TestFullMajorityWaitsForARestartButNoLonger(t *testing.T) {
+func TestFullDiskDeletesOnlyIfItIsNeeded(t *testing.T) {
+	needed := map[string]func(*shortCluster){
+		"a second follower fills up": func(c *shortCluster) { c.leave(mebibyte, c.other) },
+		"the other follower stops":   func(c *shortCluster) { c.Stop(c.other) },
+	}
+	for name, need := range needed {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			c := newShortCluster(t, nil, earlyAfterAnHour)
+			c.leave(mebibyte, c.follower)
+			c.wantDeleted("with a full follower", false)
+			if _, text := c.Nodes[c.leader].Get(t, "/v1/health"); !strings.Contains(text, "disk.full.retention.ms") {
+				t.Errorf("health does not say why nothing is deleted: %s", text)
+			}
+			need(c)
+			c.wantDeleted("once min.insync.replicas needs a full follower", true)
+			nodetest.ProduceAll(t, c.Client(), "clicks", 0, 10)
+			all := c.deletions()
+			if len(all) == 0 || !strings.Contains(all[0].Cause, "disk.full.retention.ms, because the disk of node") {
+				t.Errorf("the recorded deletions are %+v", all)
+			}
+		})
+	}
+}
+
+func TestFullLeaderDeletesOnlyIfItMustLead(t *testing.T) {
+	for _, demotes := range []bool{true, false} {
+		nodetest.Sub(t, fmt.Sprint("demotion ", demotes), func(t *testing.T) {
+			c := newShortCluster(t, nil, earlyAfterAnHour, fmt.Sprint("broker.demotion.enable=", demotes))
+			c.leave(mebibyte, c.leader)
+			c.wantDeleted("with a full leader", !demotes)
+		})
+	}
+}
+
+// The reserve of a follower's disk would pay for the records of a leader that has room.
+func TestDeletionIsRecordedOnceAllDisksHaveSpace(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		c := newShortCluster(t, nil, "disk.full.retention.ms=3600000")
-		c.leave(mebibyte/2, c.leader, c.follower)
-		c.wantDeleted("with two full replicas", false)
-		if _, text := c.Nodes[c.leader].Get(t, "/v1/health"); !strings.Contains(text, "disk.full.retention.ms") {
-			t.Errorf("health does not say why nothing is deleted: %s", text)
+		c := newShortCluster(t, nil)
+		recorded := func() int { return len(c.deletions()) }
+		c.leave(0, c.follower)
+		c.leave(0, c.follower) // it has given up the file "reserve"
+		c.Nodes[c.leader].Change(t, "PATCH /v1/topics/clicks", `{"config": {"retention.bytes": "1900000"}}`)
+		for range 400 { // the other program takes whatever the follower frees
+			time.Sleep(50 * time.Millisecond)
+			c.Disks[c.follower].SetCapacity(c.Disks[c.follower].Used())
 		}
-		c.leave(mebibyte, c.leader, c.follower)
-		c.Stop(c.other)
-		c.wantDeleted("while the replica with room is down", false)
-		c.Start(c.other)
-		c.wantDeleted("after its start", false)
-		c.Stop(c.other)
-		time.Sleep(4 * time.Minute)
-		c.wantDeleted("during a slow restart", false)
-		time.Sleep(time.Minute)
-		c.wantDeleted("with two full replicas, and one that stays down", true)
+		if start := c.starts()[c.leader]; start == 0 || recorded() > 0 {
+			t.Fatalf("the leader starts at offset %d, and has recorded %d deletions", start, recorded())
+		}
+		c.leave(64*mebibyte, c.follower)
+		if time.Sleep(20 * time.Second); recorded() != 1 {
+			t.Errorf("with space, %d deletions are recorded", recorded())
+		}
 	})
 }
 

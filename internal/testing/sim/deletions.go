@@ -237,6 +237,7 @@ func (d *deletions) addTopic(name string, valueBytes int) {
 	t := d.newest().Topic(name)
 	nodes := lists.Map(t.Partitions.At(0).Replicas, func(id kafka.BrokerID) int { return int(id) })
 	shape := fate.Shape{Name: name, Replicas: nodes, SegmentBytes: d.segmentBytes, Tiered: name == "tiered"}
+	shape.MinInsync = d.newest().MinInsyncReplicas(t, replicas)
 	l.id = t.TopicPartition(0)
 	l.Log = d.fates.AddLog(shape, l.settings)
 	d.logs = append(d.logs, l)

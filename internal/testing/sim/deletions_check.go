@@ -115,6 +115,9 @@ func (d *deletions) watchDisk(n *node) {
 func (d *deletions) watchLog(l *fatedLog, last *term) (steady bool) {
 	for _, node := range l.Replicas {
 		p := replicaOn(d.nodes[node-1], l)
+		if p == nil || !d.inSync(l, node) {
+			l.SeenAway(node)
+		}
 		if p == nil {
 			continue
 		}
@@ -143,6 +146,24 @@ func (d *deletions) watchLog(l *fatedLog, last *term) (steady bool) {
 		last.since = time.Now()
 	}
 	return steady
+}
+
+func (d *deletions) inSync(l *fatedLog, node int) bool {
+	image := d.newest()
+	if image == nil || image.Partition(l.id) == nil {
+		return false
+	}
+	return slices.Contains(image.Partition(l.id).ISR, kafka.BrokerID(node))
+}
+
+// awaitEarlyDeletion demands that a log loses old records for a full disk that it needs.
+func (d *deletions) awaitEarlyDeletion(l *fatedLog) {
+	d.demand(2*fate.Patience, func() error {
+		if l.start.Load() == 0 {
+			return fmt.Errorf("%s needs a full disk, and keeps its old records", l.Name)
+		}
+		return nil
+	})
 }
 
 // checkReplicas reads all of a log from some nodes, which may take a moment to catch up.

@@ -123,6 +123,22 @@ var openings = []opening{
 			d.deleteBelow(l, l.End()-1-d.rng.Int64N(10))
 		},
 	},
+	{
+		name:  "a full follower becomes needed",
+		needs: func(f *features) { f.single, f.twoReplicas, f.tiered = false, false, false },
+		play: func(d *deletions) {
+			order := d.rng.Perm(len(d.nodes))
+			d.setEarlyAge(time.Hour)
+			d.leaveFree(markBytes*3/2, d.nodes[order[0]])
+			time.Sleep(shortFor)
+			if second := d.nodes[order[1]]; d.oneIn(2) {
+				d.leaveFree(markBytes*3/2, second)
+			} else {
+				d.keepDown(second, false)
+			}
+			d.awaitEarlyDeletion(d.plain())
+		},
+	},
 }
 
 // oneSegment leaves the disks to a single segment, of which only a rewrite frees a part.

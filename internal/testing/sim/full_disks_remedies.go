@@ -21,7 +21,7 @@ type remedy struct {
 	keeps    bool // the topic stays, with its recent records
 	compacts bool // or rather with the last one of each key
 	asNeeded bool // it deletes only until the disk has space
-	needsAll bool // it deletes nothing while a replica has room
+	needsAll bool // it deletes nothing for one full disk, which the partitions can do without
 	apply    func(context.Context, *filling) error
 }
 

@@ -16,30 +16,25 @@ type View struct {
 func (g *Log) CheckKept(v View, start int64) error {
 	defer g.lock()()
 	for r := range g.below(start) {
-		if err := g.checkMissing(v, r); err != nil {
+		if err := g.checkMissing(r); err != nil {
 			return fmt.Errorf("%s starts at offset %d on n%d: %w", g.Name, start, v.Node, err)
 		}
 	}
 	return nil
 }
 
-// checkMissing fails unless a record may be missing. A leader's own disk is no excuse while another
-// replica must have the record, since consumers get it from nobody else.
-func (g *Log) checkMissing(v View, r *record) error {
-	needs := setOf(v.Node)
-	if v.Leads {
-		needs = setOf(g.Replicas...)
-	}
+// checkMissing fails unless a record may be missing. A replica's own disk is no excuse, since its
+// start reaches the others when it leads.
+func (g *Log) checkMissing(r *record) error {
 	switch {
 	case r.mayGo != "" || r.replaced:
 		return nil
-	case r.sparedOn&needs == needs:
+	case r.early:
 		return g.take(r)
-	case r.sparedOn != 0:
-		return fmt.Errorf("offset %d must stay, because not all replicas were short of space", r.offset)
 	}
 	age := time.Since(r.timestamp).Round(time.Second)
-	return fmt.Errorf("offset %d must stay: no request or setting deletes it at the age of %v", r.offset, age)
+	return fmt.Errorf("offset %d must stay: no request, setting or needed disk deletes it at the age of %v",
+		r.offset, age)
 }
 
 // CheckGone fails if a replica that starts at an offset may have a record that must be gone.
@@ -81,7 +76,7 @@ func (g *Log) CheckRecords(v View, numbers map[int64]int) error {
 		switch got, found := numbers[r.offset]; {
 		case !r.acked:
 		case !found:
-			err = g.checkMissing(v, r)
+			err = g.checkMissing(r)
 		case got != number:
 			err = fmt.Errorf("offset %d has record %d, but %d was acknowledged there", r.offset, got, number)
 		case r.overdue():
@@ -108,7 +103,7 @@ func (g *Log) Entries() (all []Entry) {
 	defer g.lock()()
 	for number := range g.records {
 		if r := &g.records[number]; r.acked {
-			lossy := r.replaced || r.sparedOn != 0
+			lossy := r.replaced || r.early
 			all = append(all, Entry{Number: number, Offset: r.offset, Stays: r.mayGo == "" && !lossy, Lossy: lossy})
 		}
 	}

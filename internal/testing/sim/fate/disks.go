@@ -1,6 +1,7 @@
 package fate
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -15,6 +16,8 @@ const (
 	// In multiples of LeastFree, a disk is short of space below shortAt, and a rewrite may leave
 	// rewriteAt free.
 	shortAt, rewriteAt = 4, 3
+	// fullUntil is the most free space of a disk that counts as full, once it has been below 2.
+	fullUntil = 3
 	// reaction is how long a node may act on a shortage that has ended.
 	reaction = 3 * time.Second
 	// rounding is what a node may delete beyond the need, to end at one of the smallest segments.
@@ -25,6 +28,7 @@ const (
 type disk struct {
 	missing   int64     // at the last measurement
 	lastShort time.Time // zero if it has never been
+	lastFull  time.Time // likewise
 	budget    int64     // the bytes that its shortages justify to delete
 	stuck     int64     // the most of a segment that had to go before its rest could be rewritten
 }
@@ -65,6 +69,9 @@ func (l *Ledger) Measure(node int, free, releasable int64) {
 		}
 		d.budget += 2 * max(0, missing-d.missing)
 		d.lastShort = time.Now()
+		if free < fullUntil*l.space.LeastFree {
+			d.lastFull = d.lastShort
+		}
 		room := max(0, free-rewriteAt*l.space.LeastFree)
 		for _, g := range l.logs {
 			d.stuck = max(d.stuck, min(g.SegmentBytes, g.bytesFrom(0))-room)
@@ -73,13 +80,33 @@ func (l *Ledger) Measure(node int, free, releasable int64) {
 	d.missing = missing
 }
 
-func (l *Ledger) shortNodes() (short nodeSet) {
-	for node, d := range l.disks {
-		if !d.lastShort.IsZero() && time.Since(d.lastShort) <= reaction {
-			short |= setOf(node)
+// SeenAway notes that a replica is outside the ISR, or that its node does not serve.
+func (g *Log) SeenAway(node int) {
+	g.ledger.mu.Lock()
+	defer g.ledger.mu.Unlock()
+	g.lastAway[node] = time.Now()
+}
+
+func recent(t time.Time) bool { return !t.IsZero() && time.Since(t) <= reaction }
+
+// stopsProducers reports whether the disks justify an early deletion: all in-sync replicas are
+// short of space, or one is full, and too few of the others can take records.
+func (g *Log) stopsProducers() bool {
+	var short, full, roomy, writing int
+	for _, node := range g.Replicas {
+		d, inSync := cmp.Or(g.ledger.disks[node], &disk{}), !recent(g.lastAway[node])
+		if recent(d.lastShort) {
+			short++
+		} else if inSync {
+			roomy++
+		}
+		if recent(d.lastFull) {
+			full++
+		} else if inSync {
+			writing++
 		}
 	}
-	return short
+	return (short > 0 && roomy == 0) || (full > 0 && writing < max(g.MinInsync, 1))
 }
 
 // take notes that a record was deleted early, and fails if no replica's disk has needed that much.

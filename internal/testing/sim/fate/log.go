@@ -30,6 +30,7 @@ func New(checkInterval time.Duration, space Space) *Ledger {
 type Shape struct {
 	Name         string
 	Replicas     []int
+	MinInsync    int
 	SegmentBytes int64
 	Tiered       bool
 }
@@ -44,8 +45,9 @@ type Settings struct {
 // Log is the ledger of one partition.
 type Log struct {
 	Shape
-	ledger  *Ledger
-	records []record // in the order in which they were sent, one batch at a time
+	ledger   *Ledger
+	records  []record          // in the order in which they were sent, one batch at a time
+	lastAway map[int]time.Time // by node; see SeenAway
 
 	applying  []applied // the settings that a node may have, the newest last
 	confirmed bool      // all nodes have the newest
@@ -71,21 +73,11 @@ type record struct {
 
 	mayGo    string    // why it may go on all replicas; "" if it may not
 	replaced bool      // compaction may remove it
-	sparedOn nodeSet   // these nodes may delete their copy to free their disk
-	taken    bool      // one of them has
+	early    bool      // it may be deleted to free a disk
+	taken    bool      // it has been
 	goneBy   time.Time // when it must be gone; zero if it need not
 	mustGo   string    // the reason for goneBy
 	final    bool      // no change of the settings takes goneBy back
-}
-
-// nodeSet has a bit for each node.
-type nodeSet uint64
-
-func setOf(nodes ...int) (s nodeSet) {
-	for _, n := range nodes {
-		s |= 1 << n
-	}
-	return s
 }
 
 // AddLog adds an empty partition.
@@ -94,7 +86,7 @@ func (l *Ledger) AddLog(shape Shape, s Settings) *Log {
 	defer l.mu.Unlock()
 	g := &Log{
 		Shape: shape, ledger: l, applying: []applied{{Settings: s}}, confirmed: true,
-		compacted: s.Compact, held: math.MaxInt64,
+		compacted: s.Compact, held: math.MaxInt64, lastAway: map[int]time.Time{},
 	}
 	l.logs = append(l.logs, g)
 	return g

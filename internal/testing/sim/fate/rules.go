@@ -67,7 +67,7 @@ func (g *Log) review() {
 func (g *Log) allowBy(s applied) {
 	byTime := s.Delete && !time.Now().Before(s.timeFrom)
 	bySize := s.Delete && !time.Now().Before(s.sizeFrom)
-	short := g.ledger.shortNodes()
+	early := s.Delete && !s.Compact && !g.Tiered && g.stopsProducers()
 	later := map[string]bool{} // keys
 	var after int64            // the most bytes that the log may have from a record on
 	for i := len(g.records) - 1; i >= 0; i-- {
@@ -83,8 +83,8 @@ func (g *Log) allowBy(s applied) {
 		if s.Compact && free && later[r.key] {
 			r.replaced = true
 		}
-		if s.Delete && !s.Compact && !g.Tiered && olderThan(r, g.ledger.space.EarlyAge) {
-			r.sparedOn |= short
+		if early && olderThan(r, g.ledger.space.EarlyAge) {
+			r.early = true
 		}
 		later[r.key] = true
 	}

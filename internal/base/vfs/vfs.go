@@ -254,9 +254,16 @@ func (f *Format) Check(file []byte) error {
 	case f.Order.Uint32(file[sumAt:]) != crc32c.Sum(file[:sumAt]):
 		return errors.New("checksum mismatch")
 	case f.Order.Uint16(file[8:]) != f.Version:
-		return fmt.Errorf("format version %d is not supported; this release reads version %d", f.Order.Uint16(file[8:]), f.Version)
+		return &VersionError{Found: f.Order.Uint16(file[8:]), Known: f.Version}
 	}
 	return nil
+}
+
+// VersionError says that a file is intact, but has a format version that this release cannot read.
+type VersionError struct{ Found, Known uint16 }
+
+func (e *VersionError) Error() string {
+	return fmt.Sprintf("format version %d is not supported; this release reads version %d", e.Found, e.Known)
 }
 
 // Open checks a file like Check, and returns a cursor over the bytes between version and checksum.

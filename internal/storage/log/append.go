@@ -62,6 +62,9 @@ func (l *Log) Append(batches []byte, epoch kafka.LeaderEpoch, origin record.Orig
 		return Placement{Duplicate: true, BaseOffset: duplicate.firstOffset(), EndOffset: duplicate.lastOffset + 1,
 			LogAppendTime: duplicate.timestamp}, nil
 	}
+	if err := l.assertProducer(l.w.batches[0], l.w.markers[0], origin); err != nil {
+		return Placement{}, err
+	}
 	for _, b := range l.w.batches {
 		l.w.crcs = append(l.w.crcs, crcOfBatch(b))
 	}
@@ -141,7 +144,11 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 	at, c := s.size, l.mu.config
 	p := Placement{Segment: &s.data, Base: s.base, Position: at, Length: size, Generation: l.mu.generation, Rolled: rolled,
 		BaseOffset: first, EndOffset: last.NextOffset(), LogAppendTime: record.NoTimestamp}
+	misplaced := l.assertAppendsLocked(s, &p)
 	l.mu.Unlock()
+	if misplaced != nil {
+		return Placement{}, misplaced
+	}
 	for i, b := range l.w.batches {
 		if i == 0 {
 			p.CRC = l.w.crcs[0]
@@ -207,6 +214,7 @@ func (l *Log) commit(s *segment) (full bool) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	inOrder := l.inOrderLocked()
 	if first && !l.mu.recovering {
 		s.arrivedMillis = now
 	}
@@ -223,6 +231,7 @@ func (l *Log) commit(s *segment) (full bool) {
 			l.mu.epochsDirty = true
 		}
 		if aborted := l.mu.producers.apply(b, l.w.markers[i], now); aborted != nil {
+			l.assertAbortsLocked(s, aborted.LastOffset)
 			s.aborted, s.abortedDirty = append(s.aborted, *aborted), true
 		}
 		l.endCheckLocked(b, l.w.markers[i])
@@ -230,6 +239,7 @@ func (l *Log) commit(s *segment) (full bool) {
 	l.accountLocked()
 	l.mu.end = s.end
 	l.inheritCompactionLocked()
+	l.assertInOrderLocked(inOrder, "an append")
 	return len(s.index.tail) >= indexTailMax
 }
 

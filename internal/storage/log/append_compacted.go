@@ -188,6 +188,7 @@ func (l *Log) skip(next kafka.Offset) (Placement, error) {
 	s = l.activeLocked()
 	p := Placement{Segment: &s.data, Base: s.base, Position: s.size, Generation: l.mu.generation, Rolled: rolled,
 		BaseOffset: l.mu.end, EndOffset: next, LogAppendTime: -1}
+	defer l.assertInOrderLocked(l.inOrderLocked(), "a gap")
 	l.skipLocked(next)
 	return p, nil
 }

@@ -129,6 +129,9 @@ func (c *cleaner) batch(b record.Batch) error {
 	if len(o.buf) == at {
 		return nil
 	}
+	if err := c.assertCompacted(b, o.buf[at:]); err != nil {
+		return err
+	}
 	return o.took(o.buf[at:])
 }
 
@@ -231,6 +234,9 @@ func (c *cleaner) replace() error {
 		o.discard()
 		c.out = nil
 		return nil
+	}
+	if err := c.assertReplaces(o.end); err != nil {
+		return err
 	}
 	if err := o.finish(); err != nil {
 		return err

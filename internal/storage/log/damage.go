@@ -29,7 +29,8 @@ type Damage struct {
 	Mendable bool
 	Reason   string
 
-	doubt doubt // see Presumed
+	doubt      doubt // see Presumed
+	unreadable bool  // a read has failed; see damage_recheck.go
 }
 
 // Damaged returns the known damaged ranges, ascending.
@@ -183,7 +184,7 @@ func (l *Log) openDamaged(s *segment, file vfs.File, e *entry, position int64, e
 	}
 	d := Damage{
 		File: s.data.path, Position: int64(e.position), Length: int64(e.length),
-		First: s.base + kafka.Offset(e.base), End: l.mu.end, Reason: broken.Error(),
+		First: s.base + kafka.Offset(e.base), End: l.mu.end, Reason: broken.Error(), unreadable: broken.unreadable,
 	}
 	s.end = d.First + 1
 	if e.end() >= position {
@@ -213,6 +214,7 @@ func (l *Log) damagedRest(s *segment, position int64, err error) error {
 		return err
 	}
 	d := Damage{File: s.data.path, Position: s.size, Length: position - s.size, First: s.end, End: l.mu.end, Reason: broken.Error()}
+	d.unreadable = broken.unreadable
 	if d.Length <= 0 || d.First >= d.End {
 		return err
 	}
@@ -228,7 +230,9 @@ func (l *Log) damagedRest(s *segment, position int64, err error) error {
 // that the WAL stores by reference, and whose bytes in the segment have changed since they were
 // synced, or cannot be read. Replay continues after the range. ErrNotAtEnd is returned as by
 // Replay.
-func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, end kafka.Offset, reason string) (Damage, error) {
+func (l *Log) ReplayDamaged(
+	base kafka.Offset, position, length int64, first, end kafka.Offset, cause error,
+) (Damage, error) {
 	first = max(first, base) // a compacted range may begin its segment after a gap
 	if err := l.moveTo(base, position, first); err != nil {
 		return Damage{}, err
@@ -239,7 +243,8 @@ func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, en
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d := Damage{File: s.data.path, Position: position, Length: length, First: first, End: end, Reason: reason}
+	d := Damage{File: s.data.path, Position: position, Length: length, First: first, End: end, Reason: cause.Error()}
+	d.unreadable = unreadable(cause)
 	if s.size == 0 {
 		s.rollTimestamp, s.rollKnown = record.NoTimestamp, true
 	}
@@ -255,13 +260,13 @@ func (l *Log) ReplayDamaged(base kafka.Offset, position, length int64, first, en
 // ReplayGap marks the offsets from the log's end up to first as damaged, because the WAL has lost
 // their appends. Replay can then continue with the append of first, at position in segment base.
 func (l *Log) ReplayGap(base kafka.Offset, position int64, first kafka.Offset) error {
-	const reason = "the write-ahead log has lost these records"
+	lost := errors.New("the write-ahead log has lost these records")
 	if first <= l.LogEnd() {
 		return nil
 	}
 	last, size := l.replayPlace()
 	if base > l.LogEnd() { // the size of the lost batches is unknown
-		if _, err := l.ReplayDamaged(last, size, record.HeaderSize, l.LogEnd(), base, reason); err != nil {
+		if _, err := l.ReplayDamaged(last, size, record.HeaderSize, l.LogEnd(), base, lost); err != nil {
 			return err
 		}
 	}
@@ -271,7 +276,7 @@ func (l *Log) ReplayGap(base kafka.Offset, position int64, first kafka.Offset) e
 	if first <= l.LogEnd() || position <= size {
 		return nil
 	}
-	_, err := l.ReplayDamaged(base, size, position-size, l.LogEnd(), first, reason)
+	_, err := l.ReplayDamaged(base, size, position-size, l.LogEnd(), first, lost)
 	return err
 }
 
@@ -319,6 +324,9 @@ func encodeDamage(all []damageIn, generation uint64) []byte {
 		if d.Differs {
 			flags |= 1
 		}
+		if d.unreadable {
+			flags |= unreadableFlag
+		}
 		for _, n := range []int64{int64(d.base), d.Position, d.Length, int64(d.First), int64(d.End)} {
 			b = be.AppendUint64(b, uint64(n))
 		}
@@ -342,6 +350,7 @@ func decodeDamage(b []byte) (all []damageIn, generation uint64, err error) {
 		d.Reason = string(c.Bytes(int(c.Uint16())))
 		d.Differs = flags&1 != 0
 		d.doubt = storedDoubt(flags, d.Reason)
+		d.unreadable = storedUnreadable(flags, d.Reason)
 		all = append(all, d)
 	}
 	if c.Done() != nil {

@@ -18,10 +18,22 @@ import (
 // That transaction would then stay open in the state of the producers and in every later snapshot,
 // so the state is derived again, as for a replaced segment (damage_replace_state.go).
 
-// cannotRead is part of the reason of each range that a read error has damaged.
+// cannotRead is the reason of a read error.
 const cannotRead = "the disk cannot read it"
 
-func (d *Damage) unreadable() bool { return strings.Contains(d.Reason, cannotRead) }
+// unreadableFlag is Damage.unreadable in the file "damage".
+const unreadableFlag = 8
+
+// storedUnreadable decodes that flag. Releases up to 0.16.0 store only the reason.
+func storedUnreadable(flags uint32, reason string) bool {
+	return flags&unreadableFlag != 0 || strings.Contains(reason, cannotRead)
+}
+
+// unreadable reports whether err is the damage that a failed read causes.
+func unreadable(err error) bool {
+	broken := corruptionOf(err)
+	return broken != nil && broken.unreadable
+}
 
 // intactRange is a damaged range whose bytes have proven intact.
 type intactRange struct {
@@ -137,7 +149,7 @@ func (l *Log) provesIntact(r *intactRange) bool {
 		r.batches, r.ordinal = l.proveUnindexed(r.s, r.d), ordinal
 		return r.batches != nil
 	}
-	return r.d.unreadable() && l.checkIn(r.s, r.d.First, r.d.End) == nil
+	return r.d.unreadable && l.checkIn(r.s, r.d.First, r.d.End) == nil
 }
 
 // proveUnindexed describes the batches of a range as one index interval; nil unless they are all

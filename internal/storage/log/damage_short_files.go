@@ -91,6 +91,7 @@ func (l *Log) pass(s *segment, err error) bool {
 	generation := l.Generation()
 	d := l.intervalAt(s, broken.Position)
 	d.File, d.Reason = s.data.path, broken.Error()
+	d.unreadable = broken.unreadable
 	if !l.addDamage(s, generation, d) {
 		return false
 	}

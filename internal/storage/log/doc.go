@@ -8,7 +8,7 @@
 // retention, snapshots and the swap of compacted segments exclude each other and truncation through
 // the log's maintenance slot.
 //
-// Invariants:
+// Invariants, which invariants.go and segment_order.go assert where a single step can break them:
 //
 //   - A segment contains batches, one after another, and nothing else. Compaction leaves gaps
 //     between their offsets.

@@ -456,6 +456,8 @@ type Corruption struct {
 	Position int64        // position of the damage in the file, in bytes
 	Offset   kafka.Offset // approximate offset of the damage; -1 if unknown
 	Reason   string
+
+	unreadable bool // a read has failed, so the bytes may be intact
 }
 
 func (c *Corruption) Error() string {

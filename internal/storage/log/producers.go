@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"chronik/internal/base/invariant"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 )
@@ -171,7 +172,8 @@ func (s *producers) complete(id kafka.ProducerID, first, marker kafka.Offset) (l
 	}
 	i := slices.IndexFunc(s.ongoing, func(t transaction) bool { return t.first == first })
 	if i < 0 {
-		panic("log: marker without an open transaction")
+		invariant.Report("the marker at offset %d ends an unlisted transaction of producer %d", marker, id)
+		return lastStable
 	}
 	t := s.ongoing[i]
 	t.last = marker

@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -314,7 +315,7 @@ func (l *Log) ReplayUnlogged(epoch kafka.LeaderEpoch, killed bool) (bytes, batch
 		case killed:
 			// If one of these fields has changed, the smaller one claims no later offsets.
 			next := end + kafka.Offset(max(min(b.Count(), b.LastOffsetDelta()+1), 1))
-			_, err = l.ReplayDamaged(base, position, int64(len(b)), end, next, "CRC mismatch in a batch")
+			_, err = l.ReplayDamaged(base, position, int64(len(b)), end, next, errors.New("CRC mismatch in a batch"))
 		default:
 			return bytes, batches, nil
 		}

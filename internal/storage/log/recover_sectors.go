@@ -140,5 +140,5 @@ func (s *segment) endsUnreadableLocked() bool {
 		return false
 	}
 	d := &s.damaged[len(s.damaged)-1]
-	return d.unreadable() && d.Position+d.Length > s.size-s.size%pageSize
+	return d.unreadable && d.Position+d.Length > s.size-s.size%pageSize
 }

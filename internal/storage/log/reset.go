@@ -117,6 +117,7 @@ func (l *Log) Begin(b ResetState) error {
 	if l.mu.logStart != b.Offset || l.mu.end != b.Offset || filled {
 		return fmt.Errorf("%s cannot begin at offset %d because it has offsets %d to %d: %w", l.o.Name, b.Offset, l.mu.logStart, l.mu.end, ErrNotAtEnd)
 	}
+	defer l.assertInOrderLocked(l.inOrderLocked(), "a new beginning")
 	l.mu.epochs, l.mu.epochsDirty = epochs, true
 	l.mu.producers = state
 	l.accountLocked()
@@ -180,6 +181,7 @@ func (l *Log) reset(offset kafka.Offset) error {
 	l.mu.cleaner.cut(offset)
 	l.mu.cleaner.firstDirty = 0
 	l.mu.pending, l.mu.unexplained = nil, nil
+	l.assertInOrderLocked(!recovering, "a reset")
 	l.mu.Unlock()
 	err := l.retry(func() error {
 		if err := l.removeSnapshots(snapshots); err != nil {

@@ -29,6 +29,7 @@ func (l *Log) SetLogStart(offset kafka.Offset) error {
 	if offset <= l.mu.logStart {
 		return nil
 	}
+	defer l.assertInOrderLocked(l.inOrderLocked(), "a new start")
 	l.mu.logStart = offset
 	l.mu.epochsDirty = l.mu.epochs.truncateStart(offset) || l.mu.epochsDirty
 	l.mu.producers.replicatedTo(offset)

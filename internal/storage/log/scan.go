@@ -141,7 +141,7 @@ func readFull(file vfs.File, path string, b []byte, at int64) error {
 	}
 	if errors.Is(err, syscall.EIO) {
 		return fmt.Errorf("%w: %w", &Corruption{File: path, Position: at + int64(n), Offset: kafka.NoOffset,
-			Reason: cannotRead}, err)
+			Reason: cannotRead, unreadable: true}, err)
 	}
 	return fmt.Errorf("read %s at byte %d: %w", path, at, err)
 }

@@ -165,7 +165,8 @@ func (c *scrub) whole(err error) error {
 	case errors.Is(err, errStale), errors.Is(err, ErrClosed), size == 0 && corruptionOf(err) == nil:
 		return nil
 	case corruptionOf(err) != nil, notExist(err), errors.Is(err, syscall.EIO):
-		c.report(Damage{File: c.s.data.path, Length: size, First: c.s.base, End: end, Reason: err.Error()})
+		c.report(Damage{File: c.s.data.path, Length: size, First: c.s.base, End: end,
+			Reason: err.Error(), unreadable: unreadable(err)})
 		return nil
 	}
 	return err
@@ -341,7 +342,7 @@ func (c *scrub) again(e *entry, end kafka.Offset) error {
 	}
 	start, stop := c.l.damageWithin(c.s, c.file, e, end)
 	c.report(Damage{File: c.s.data.path, Position: start.position, Length: stop.position - start.position,
-		First: start.offset, End: stop.offset,
+		First: start.offset, End: stop.offset, unreadable: broken.unreadable,
 		Mendable: true, Reason: fmt.Sprintf("at byte %d: %s", broken.Position, broken.Reason)})
 	return nil
 }

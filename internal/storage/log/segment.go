@@ -173,6 +173,9 @@ func (s *segment) addLocked(b record.Batch, crc uint32, intervalBytes int64) {
 
 // unlink removes a segment's files. Readers keep them open until they are done.
 func (l *Log) unlink(s *segment) error {
+	if err := l.assertUnused(s); err != nil {
+		return err
+	}
 	return l.deleteNames([]*segment{s}, func() error {
 		for _, name := range []string{s.indexFile.path, s.abortedPath(), s.data.path} {
 			if err := removeFile(l.o.FS, name); err != nil {

@@ -24,6 +24,7 @@ func (l *Log) StartEpoch(epoch kafka.LeaderEpoch, offset kafka.Offset) error {
 		return fmt.Errorf("epoch %d of %s cannot begin at offset %d: the log ends at %d in epoch %d: %w",
 			epoch, l.o.Name, offset, l.mu.end, last.Epoch, ErrNotAtEnd)
 	}
+	defer l.assertInOrderLocked(l.inOrderLocked(), "a new epoch")
 	if l.mu.epochs.assign(kafka.EpochOffset{Epoch: epoch, Offset: offset}) {
 		l.mu.epochsDirty = true
 	}
@@ -186,6 +187,7 @@ func (l *Log) empty(offset kafka.Offset) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	defer l.assertInOrderLocked(l.inOrderLocked(), "a truncation of all batches")
 	l.mu.logStart, l.mu.epochs = start, epochs
 	l.truncateEpochsLocked(offset)
 	return nil
@@ -255,6 +257,11 @@ func (l *Log) indexBelow(at place) (*segment, error) {
 // call with appends.
 func (l *Log) truncate(at place, cut *segment) error {
 	l.mu.Lock()
+	if err := l.assertCutsLocked(at); err != nil {
+		l.mu.Unlock()
+		return err
+	}
+	inOrder := l.inOrderLocked()
 	i := slices.Index(l.mu.segments, at.s)
 	gone := l.mu.segments[i+1:]
 	if err := l.spliceLocked(i+1, len(l.mu.segments)); err != nil {
@@ -283,6 +290,7 @@ func (l *Log) truncate(at place, cut *segment) error {
 	l.mu.pending = pendingUpTo(l.mu.pending, at.offset)
 	snapshots := slices.DeleteFunc(slices.Clone(l.mu.snapshots), func(o kafka.Offset) bool { return o <= at.offset })
 	l.mu.snapshots = slices.DeleteFunc(l.mu.snapshots, func(o kafka.Offset) bool { return o > at.offset })
+	l.assertInOrderLocked(inOrder, "a truncation")
 	recovering := l.mu.recovering
 	if recovering {
 		l.mu.stale = append(l.mu.stale, snapshots...)

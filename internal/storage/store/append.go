@@ -165,6 +165,7 @@ func (p *Partition) append(op operation, batches []byte, by appender, rank space
 	}
 	p.segment.Store(at.Segment)
 	p.markDirty()
+	p.assertAppended(&at)
 	p.logEnd.Store(int64(at.EndOffset))
 	if bypasses {
 		// Without the entry, a recovery only cannot tell a changed byte from a torn write.
@@ -250,14 +251,17 @@ func storageError(err error) error {
 // markDirty queues the partition for the next checkpoint. Call it after writing to the segment and
 // before submitting to the WAL; see the package's invariants.
 func (p *Partition) markDirty() {
-	if p.dirty.Swap(true) {
+	if p.dirty.Load() {
 		return
 	}
+	// The flag is set under the mutex, so that whoever sees it can rely on the list.
 	s := p.s
-	s.dirtyCount.Add(1)
 	s.mu.Lock()
-	s.mu.dirty = append(s.mu.dirty, p)
-	s.mu.Unlock()
+	defer s.mu.Unlock()
+	if !p.dirty.Swap(true) {
+		s.dirtyCount.Add(1)
+		s.mu.dirty = append(s.mu.dirty, p)
+	}
 }
 
 // forgetDeletedLocked removes deleted partitions from the dirty list once they may make up half of

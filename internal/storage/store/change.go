@@ -97,6 +97,9 @@ func (p *Partition) Truncate(ctx context.Context, to kafka.Offset) error {
 		if err != nil {
 			return storageError(err)
 		}
+		if err := p.assertTruncates(l, to, base); err != nil {
+			return storageError(err)
+		}
 		p.uncut = max(p.uncut, l.Epoch().Epoch+1)
 		op := operation{kind: opTruncate, id: p.id, generation: base.Generation + 1, offset: base.EndOffset, base: base}
 		cuts := op.offset < l.LogEnd()
@@ -186,6 +189,7 @@ func (p *Partition) logged(ctx context.Context, op *operation, apply func() erro
 		p.s.fail(fmt.Errorf("apply logged %s of partition %s: %w", opNames[op.kind], p.name(), err))
 		return storageError(err)
 	}
+	p.assertChanged(lsn)
 	// After an error, endChange is not called. So later checkpoints start their replay before the
 	// change, and recovery applies it.
 	p.endChange()

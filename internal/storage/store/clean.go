@@ -348,7 +348,7 @@ func (p *Partition) clean(c log.Cleanable) bool {
 	s, topic, cfg := p.s, p.topic(), p.s.o.Live.Load()
 	s.space.Yield()
 	l, err := p.opened()
-	if err != nil || p.awaitsRoom() {
+	if err != nil || p.awaitsRoom() || p.assertConfigured() != nil {
 		return false
 	}
 	limits := p.cleanLimits()

@@ -45,6 +45,8 @@
 //   - Damaged bytes are not served. Reads and the scrub (scrub.go) find them, and report them
 //     alike. Files that cannot be read are reported too, but left as they are (unreadable.go).
 //
+// invariants.go asserts those that a single step can break.
+//
 // Store.mu guards the partitions, Partition.mu a partition's fields, and two slots order a
 // partition's changes (partition.go). Start reading at store.go, append.go, then recover.go and
 // replay.go. Formats: format-node.md, format-checkpoint.md, ../wal/format-wal.md.

@@ -63,6 +63,9 @@ func (p *Partition) permit(d Deletion) kafka.Offset {
 }
 
 func (p *Partition) propose(d Deletion) error {
+	if err := p.assertConfigured(); err != nil {
+		return err
+	}
 	if deleter := p.deleter.Load(); deleter != nil {
 		return (*deleter).Delete(context.Background(), d)
 	}
@@ -137,6 +140,7 @@ func (p *Partition) syncBelow(l *log.Log, offset kafka.Offset) (log.Checkpoint, 
 // startAt logs and applies a new log start.
 func (p *Partition) startAt(ctx context.Context, l *log.Log, base log.Checkpoint, offset kafka.Offset) error {
 	defer p.s.pressure.started.Store(true)
+	p.assertStarts(offset, base)
 	base.LogStart = offset
 	op := operation{kind: opLogStart, id: p.id, base: base}
 	return p.logged(ctx, &op, func() error {

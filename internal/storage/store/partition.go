@@ -216,6 +216,7 @@ func (p *Partition) Damaged() []log.Damage {
 
 // advance is called on the WAL's completion path: everything below end is durable.
 func (p *Partition) advance(end int64) {
+	p.assertDurable(kafka.Offset(end))
 	for {
 		old := p.durable.Load()
 		if end <= old {
@@ -422,6 +423,9 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 }
 
 func (p *Partition) removeFiles() error {
+	if err := p.assertDeleted(); err != nil {
+		return err
+	}
 	p.opening.Take() // wait for a goroutine that is opening the log
 	l := p.log.Load()
 	p.opening.Free()

@@ -6,7 +6,6 @@ import (
 	"io"
 	"math"
 	"path"
-	"strings"
 
 	"chronik/internal/base/vfs"
 )
@@ -37,7 +36,7 @@ func readSmall[T any](fsys vfs.FS, dir, base string, decode func([]byte) (T, err
 	if err == nil {
 		return v, nil
 	}
-	if strings.Contains(err.Error(), "format version") { // its checksum is right
+	if errors.As(err, new(*vfs.VersionError)) {
 		return v, fmt.Errorf("%s: %w; start the release that last ran on this directory", name, err)
 	}
 	remedy := fromBackup

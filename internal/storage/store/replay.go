@@ -198,7 +198,7 @@ func (r *recovery) applyAppend(pl *plan, rec wal.Record, op *operation, batches 
 		r.s.o.Logger.Info("log ends before records that did not reach the disk", "partition", op.id, "offset", op.first)
 		return nil
 	case rec.ByReference: // the bytes have changed since their sync, or cannot be read
-		_, err = l.ReplayDamaged(op.segment, op.position, int64(op.length), op.first, op.end, mismatch.Error())
+		_, err = l.ReplayDamaged(op.segment, op.position, int64(op.length), op.first, op.end, mismatch)
 	case op.kind == opAppendCompacted:
 		_, err = l.ReplayCompacted(op.compactedRange(batches), op.segment, op.position)
 	default:

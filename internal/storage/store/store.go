@@ -45,9 +45,10 @@ type Store struct {
 	end        lastEnd
 	cleanStart wal.LSN // the WAL's position at a clean start; 0 after an unclean shutdown
 
-	replayedFrom wal.LSN      // the first record that the start has needed
-	carries      atomic.Bool  // see carriesHeld
-	carried      atomic.Int64 // bytes of held records in a checkpoint, for whose next copy space stays free
+	released     atomic.Uint64 // the LSN below which this process has released the WAL
+	replayedFrom wal.LSN       // the first record that the start has needed
+	carries      atomic.Bool   // see carriesHeld
+	carried      atomic.Int64  // bytes of held records in a checkpoint, for whose next copy space stays free
 
 	layout   layout
 	separate bool        // the WAL has a directory of its own: layout.wanted

@@ -82,9 +82,10 @@ func (s *Store) Checkpoint() error {
 
 // survives handles an error of a background sync, and reports whether the store can continue.
 // Temporary errors, such as no space for an index or the checkpoint, are harmless: replay starts
-// where it did before. All others are fatal, in particular failed syncs.
+// where it did before. So is a checkpoint that an assertion has refused. All others are fatal, in
+// particular failed syncs.
 func (s *Store) survives(err error) bool {
-	if !vfs.Temporary(err) {
+	if !vfs.Temporary(err) && !errors.Is(err, errCheckpointRefused) {
 		s.fail(err)
 		return false
 	}
@@ -143,12 +144,16 @@ func (s *Store) syncLogs(spread int64) (wal.LSN, error) {
 			p.markDirty()
 		}
 	}
+	owed := s.owedSyncs()
 	s.mu.Lock()
 	list := s.mu.dirty
 	s.mu.dirty, s.mu.deleted = nil, 0
 	s.mu.Unlock()
 	s.dirtyCount.Add(-int64(len(list)))
-	return from, s.syncSpread(list, spread)
+	if err := s.syncSpread(list, spread); err != nil {
+		return from, err
+	}
+	return from, assertSynced(owed)
 }
 
 // inParallel runs do for all partitions in the list, several at a time.
@@ -268,6 +273,9 @@ func (s *Store) writeCheckpoint(from wal.LSN) error {
 		carried += len(records)
 	}
 	s.carried.Store(2 * int64(carried)) // the file has two copies
+	if err := s.assertReplayStart(c.from); err != nil {
+		return err
+	}
 	if err := s.saveCheckpoint(&c); err != nil {
 		return err
 	}
@@ -275,6 +283,7 @@ func (s *Store) writeCheckpoint(from wal.LSN) error {
 	s.checkpoints.Add(1)
 	if s.failed() == nil { // otherwise the WAL's path may lead to other files; see vanished
 		s.wal.Release(c.from)
+		s.released.Store(uint64(c.from))
 	}
 	return nil
 }

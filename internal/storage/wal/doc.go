@@ -29,6 +29,8 @@
 //     called once. Only a lack of space is retried, because the same bytes can be written to the
 //     same place again, or to a reserve file (reserve.go).
 //
+// invariants.go asserts those that a single step can break.
+//
 // State: everything guarded by Log.mu is in log.go. The files belong to the writer goroutine,
 // except for spare ones (spare.go). The format is in format-wal.md. Start reading at
 // log.go, then writer.go; recovery is in scan.go.

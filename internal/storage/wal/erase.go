@@ -121,6 +121,9 @@ func (l *Log) clearTail(f *file) error {
 // remove deletes a file that is not needed. A failed or unsynced removal only delays erasure:
 // Retire tries again, and so does the next process.
 func (l *Log) remove(f *file, remove func(name string) error) {
+	if l.files.assertUnneeded(f) != nil {
+		return
+	}
 	if f.f != nil {
 		_ = f.f.Close()
 		f.f = nil

@@ -211,6 +211,7 @@ func (l *Log) beginFile(f *file, first LSN, r *rescue) error {
 	if i := len(fs.mu.live) - 1; i >= 0 {
 		last, fs.mu.live[i].f = fs.mu.live[i].f, nil
 	}
+	fs.assertFollowsLocked(f)
 	fs.mu.live = append(fs.mu.live, f)
 	if _, reused := fs.mu.oldest[f.name]; !reused {
 		fs.mu.oldest[f.name] = first
@@ -270,6 +271,9 @@ func newSalt() uint64 {
 
 // Release allows the reuse of files whose records are all below lsn.
 func (l *Log) Release(lsn LSN) {
+	if l.assertReleasable(lsn) != nil {
+		return
+	}
 	l.mu.Lock()
 	clear(l.mu.budget.streams)
 	b := &l.mu.backlog
@@ -318,6 +322,9 @@ func (l *Log) releasable() bool {
 // are enough spares.
 func (l *Log) reuse(f *file, enough int, remove func(name string) error) {
 	fs := &l.files
+	if fs.assertUnneeded(f) != nil {
+		return
+	}
 	// A file that has grown to almost the full size is as good as a preallocated one, once
 	// clearTail has added the rest.
 	if rest := l.o.FileSize - f.position; f.growing && !f.reserve && rest >= 0 && rest <= l.o.FileSize/spareFrom && l.mayPreallocate() {

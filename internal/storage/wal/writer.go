@@ -62,6 +62,7 @@ func (l *Log) Request() {
 
 // beginLocked takes the pending group for writing.
 func (l *Log) beginLocked() {
+	l.assertTakenLocked(l.mu.filling)
 	l.copies.Wait()
 	l.mu.backlog.groupTaken(l.mu.filling)
 	l.mu.filling, l.mu.writing = nil, true
@@ -221,6 +222,9 @@ func (l *Log) place(g *group, padded int64) (*file, error) {
 }
 
 func (l *Log) writeTo(f *file, g *group, padded int64, r *rescue) error {
+	if err := assertPlace(f, g); err != nil {
+		return err
+	}
 	until := l.referencesUntil.Load()
 	l.confirmer.declared.Store(until)
 	sealGroup(g.buf, g.crc, f.header, g.count, g.first, LSN(until))
@@ -311,6 +315,7 @@ func (l *Log) completeDirect(g *group) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.assertWrittenLocked(g)
 	l.mu.written = g.end()
 	l.wakeLocked()
 }
@@ -391,6 +396,7 @@ func (l *Log) finish(g *group) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.assertDurableLocked(g)
 	l.mu.durable = g.end()
 	l.mu.backlog.referred -= g.backlog
 	l.wakeLocked()

@@ -24,6 +24,9 @@ func (p *Partition) applyCut(ctx context.Context, c cut) (cutKind, error) {
 	if err != nil || v.kind == noCut {
 		return noCut, err
 	}
+	if err := p.beginCut(c, v); err != nil {
+		return noCut, err
+	}
 	if err := p.keepAside(c, v); err != nil {
 		return noCut, err
 	}
@@ -82,7 +85,7 @@ func (p *Partition) weigh(c cut) (verdict, error) {
 		v = judge(c, &f)
 	}
 	if v.refusal == nil {
-		return v, nil
+		return v, assertVerdict(c, v, &f)
 	}
 	err := fmt.Errorf("%s-%d on broker %d: %w", p.topic, p.id.Partition, p.node.broker, v.refusal)
 	if c.reason == byDivergence {
@@ -156,12 +159,14 @@ func (p *Partition) commitBelow(end kafka.Offset) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.moveWatermarkLocked(max(p.mu.progress.highWatermark, end))
+	p.assertOffsetsLocked()
 }
 
 // startRaised tells followers, watchers and the metadata of a new start.
 func (p *Partition) startRaised(deleted *unrecorded) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.assertOffsetsLocked()
 	p.mu.changed = true
 	p.signalLocked()
 	p.recordSoonLocked(deleted)
@@ -174,11 +179,13 @@ func (p *Partition) truncated() {
 	p.mu.progress.reset(p.node.broker, p.disk.DurableEnd())
 	within := max(p.mu.progress.highWatermark, p.disk.LogStart())
 	p.moveWatermarkLocked(min(within, p.disk.LogEnd()))
+	p.endCutLocked()
 }
 
 // moveWatermarkLocked sets the high watermark for a cut. The store gets it in any case, because a
 // reset lowers the store's own.
 func (p *Partition) moveWatermarkLocked(to kafka.Offset) {
+	p.assertRisesLocked(to)
 	if to != p.mu.progress.highWatermark {
 		p.mu.progress.highWatermark = to
 		p.mu.followed.highWatermark = to

@@ -8,11 +8,12 @@ import (
 	"log/slog"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/storage/log"
 )
 
@@ -381,10 +382,21 @@ func (p *Partition) mend(ctx context.Context, others []kafka.BrokerID) bool {
 // request, and is trusted.
 func (p *Partition) checkLeaderHas(ctx context.Context, leader kafka.BrokerID, from kafka.Offset) error {
 	err := p.askIntact(ctx, leader, from, p.disk.DurableEnd())
-	if err == nil || errors.Is(err, kafka.ErrUnsupportedVersion) || strings.Contains(err.Error(), errCompareMessage.Error()) {
+	if err == nil || errors.Is(err, kafka.ErrUnsupportedVersion) || p.node.lacksAskIntact(leader, err) {
 		return nil
 	}
 	return fmt.Errorf("a truncation would remove intact records that leader %d may not have: %w", leader, err)
+}
+
+// askIntactLevel is the first level all of whose releases answer askIntact.
+const askIntactLevel compat.Level = 8
+
+// lacksAskIntact reports whether err is how a leader rejects that request if its release does not
+// know it: with an error that has no code. A request without a response proves nothing.
+func (n *node) lacksAskIntact(leader kafka.BrokerID, err error) bool {
+	b := n.registered(leader)
+	older := b != nil && b.Release.Highest > 0 && b.Release.Highest < askIntactLevel // 0 is unknown
+	return older && errors.As(err, new(*peer.RemoteError))
 }
 
 // askIntact asks the leader to verify the records in [from, to).

@@ -22,7 +22,7 @@
 // files, and a [TierRetention] decides when they are deleted (remote.go). refusal.go says which
 // feature closes a partition, and to whom.
 //
-// Invariants:
+// Invariants, which invariants.go asserts where a single step can break them:
 //
 //   - A leader's high watermark is the lowest durable end offset over the maximal in-sync set
 //     (committed and proposed members), including the local disk. It stalls while the committed set

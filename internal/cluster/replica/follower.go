@@ -30,6 +30,7 @@ func (p *Partition) startFollowing(m *metadata.Partition) {
 	starts := p.mu.role == roleIdle
 	if starts {
 		p.checkRefillLocked()
+		p.assertBeginsLocked(m)
 		p.setRoleLocked(roleFollowing)
 		p.mu.progress.reset(p.node.broker, p.disk.DurableEnd())
 		p.signalLocked()
@@ -190,6 +191,7 @@ func (p *Partition) advanceFollowerLocked() {
 	if to > p.mu.progress.highWatermark {
 		p.mu.progress.highWatermark = to
 		p.mu.watermarkEpoch = p.mu.leaderEpoch
+		p.assertOffsetsLocked()
 		p.disk.SetHighWatermark(to)
 		p.signalLocked()
 	}
@@ -315,5 +317,6 @@ func (p *Partition) appendStraddling(base kafka.Offset, write func() error) erro
 		return err
 	}
 	_, err = p.applyCut(ctx, cut{reason: byBatchStart, to: start})
+	p.endCut()
 	return err
 }

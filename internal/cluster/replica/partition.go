@@ -91,6 +91,7 @@ type guarded struct {
 	sentStart   kafka.Offset // the log start that was last reported to the streams
 	followed    followed
 	refill      refill
+	cutting     bool     // the high watermark may not fit the log; see assertOffsetsLocked
 	tierEnd     *tierEnd // the producer state that continueTier waits for; nil if it is not waiting
 	// discards is the offset from which this leader removes its records when its next epoch begins;
 	// NoOffset for none.
@@ -316,12 +317,14 @@ func (p *Partition) onDurable(end kafka.Offset) {
 // and answers the requests that wait for it.
 func (p *Partition) advanceLocked() {
 	if p.mu.progress.advance() {
+		p.assertCommittedLocked()
 		p.advancedLocked()
 	}
 }
 
 // advancedLocked announces a leader's new high watermark.
 func (p *Partition) advancedLocked() {
+	p.assertOffsetsLocked()
 	highWatermark := p.mu.progress.highWatermark
 	p.disk.SetHighWatermark(highWatermark)
 	p.mu.watermarkEpoch = p.mu.leaderEpoch

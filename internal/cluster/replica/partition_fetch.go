@@ -94,6 +94,7 @@ func (p *Partition) fetchSlice(r FetchRequest, res FetchResult, limit kafka.Offs
 			p.ScrubIfCorrupt(err)
 			return FetchResult{}, err
 		}
+		p.assertRead(r.From, slice.Next, limit)
 		res.Records, res.Next = Records{slice: slice}, slice.Next
 		if slice.Length > 0 && slice.Next < limit {
 			res.Behind = slice.Behind()

@@ -125,6 +125,7 @@ func (p *Partition) lead(ctx context.Context, m *metadata.Partition) error {
 		p.mu.Unlock()
 		return nil
 	}
+	p.assertBeginsLocked(m)
 	p.setRoleLocked(roleLeading)
 	p.mu.leadsSince = m.LeaderEpoch
 	p.mu.elected = p.node.clock.Now()
@@ -349,6 +350,7 @@ func (p *Partition) reviewLocked() {
 	pr := &proposal{command: metadata.UpdateISR{
 		Partition: p.id, LeaderEpoch: p.mu.leaderEpoch, Base: p.mu.epoch, ISR: p.membersLocked(isr), Reason: reason,
 	}}
+	p.assertProposesLocked(isr)
 	p.mu.proposal, p.mu.progress.proposed = pr, isr
 	p.tryLocked(pr)
 }

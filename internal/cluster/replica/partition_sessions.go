@@ -354,6 +354,7 @@ func (s *session) Acked(durable, logStart kafka.Offset) error {
 		s.logStart = logStart
 		p.signalLocked() // DeleteRecords may be waiting for this log start
 	}
+	s.assertCountsLocked()
 	p.mu.progress.durable(s.follower, durable)
 	p.advanceLocked()
 	if !p.mu.progress.inMaximalISR(s.follower) {

@@ -58,10 +58,15 @@ var commands = []row{
 // Decide returns the records and the answer of a command. An error is a *kafka.Error and comes
 // without records.
 func (s State) Decide(command any) (Decision, error) {
-	if r := rowOf(command); r.decide != nil {
-		return r.decide(s, command)
+	r := rowOf(command)
+	if r.decide == nil {
+		return Decision{}, kafka.ErrUnknownServerError.With("the controller has no command %T", command)
 	}
-	return Decision{}, kafka.ErrUnknownServerError.With("the controller has no command %T", command)
+	d, err := r.decide(s, command)
+	if broken := s.assertDecision(d); broken != nil {
+		return Decision{}, broken
+	}
+	return d, err
 }
 
 // Repeatable reports whether a command is safe to run again when the outcome of the first attempt

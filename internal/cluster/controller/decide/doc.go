@@ -10,6 +10,7 @@
 //
 // docs/internals/elections.md lists who is elected, and when. All changes of a partition go through
 // partitionChange, which derives the eligible leader replicas (KIP-966) and the leader epoch.
+// invariants.go asserts what holds after each such change.
 //
 // Start reading at decide.go, then partition.go and election.go.
 package decide

@@ -74,6 +74,7 @@ func (c *partitionChange) record(img *metadata.Image) *pb.Record {
 	if same {
 		return nil
 	}
+	c.assertRecord(img, m)
 	return &pb.Record{Reason: c.reason + c.basis.note(), Kind: &pb.Record_PartitionChanged{PartitionChanged: m}}
 }
 

@@ -193,6 +193,7 @@ func (s *shard[M]) flush() error {
 	if cap(s.buf) > 4*BatchBytesMax {
 		s.buf, s.builder = nil, record.NewBuilder()
 	}
+	s.assertAppended(&b, end)
 	last := &s.flight[len(s.flight)-1]
 	last.written, last.end, last.deadline = nil, end, now.Add(s.rt.opts.CommitTimeout())
 	s.end = end

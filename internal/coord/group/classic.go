@@ -3,13 +3,13 @@ package group
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/cursor"
+	"chronik/internal/base/invariant"
 	"chronik/internal/base/kafka"
 )
 
@@ -76,7 +76,7 @@ func newClassic(id string, now int64) *classic {
 
 func (g *classic) transition(to State, now int64) {
 	if !slices.Contains(from[to], g.state) {
-		panic(fmt.Sprintf("group %s: from %v to %v", g.id, g.state, to))
+		invariant.Report("group %s changes from %v to %v", g.id, g.state, to)
 	}
 	g.previous, g.state, g.stateSince = g.state, to, now
 }
@@ -275,6 +275,7 @@ func (g *classic) selectProtocol() string {
 // nextGeneration starts a generation with the current members.
 func (g *classic) nextGeneration(now int64) {
 	g.generation++
+	g.assertGeneration()
 	clear(g.pendingSync)
 	if len(g.members) == 0 {
 		g.protocol = nil

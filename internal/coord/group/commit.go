@@ -97,6 +97,7 @@ func (m *Machine) Commit(tx *coordinator.Tx, r *Commit) ([][]int16, error) {
 
 // store stores the offsets of a valid commit.
 func (m *Machine) store(tx *coordinator.Tx, r *Commit) [][]int16 {
+	m.assertMayCommit(r)
 	if r.HadMembers {
 		m.markAsConsumers(tx, r.Group)
 	}

@@ -58,6 +58,7 @@ func (m *Machine) advance(tx *coordinator.Tx, g *consumerGroup, j memberUpdate) 
 	}
 	after = step.step(j.next)
 	if !j.next.sameAssignment(after) {
+		g.assertStep(&step, j.next, after)
 		g.put(after)
 		tx.Append(assignmentRecord(g.id, after))
 		if m.history.inProgress(g.id) && g.settled() {

@@ -12,7 +12,7 @@
 // the topic on first use, and follows the metadata to run the shards of the partitions that this
 // node leads.
 //
-// Invariants:
+// Invariants, which invariants.go asserts where a single step can break them:
 //
 //   - A classic member owns its assignment only in the generation for which the leader computed it.
 //   - A partition of a consumer group gets a new owner only when the previous owner has confirmed

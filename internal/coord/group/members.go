@@ -82,17 +82,20 @@ func (t *memberTable[M]) init(id string, kinds *protocolKinds) {
 
 // setMember adds a member or replaces the member with the same ID.
 func (t *memberTable[M]) setMember(id string, mb M) {
-	if _, known := t.members[id]; !known {
+	_, known := t.members[id]
+	t.members[id] = mb
+	if !known {
 		i, _ := slices.BinarySearch(t.order, id)
 		t.order = slices.Insert(t.order, i, id)
+		t.assertOrdered(i)
 	}
-	t.members[id] = mb
 }
 
 func (t *memberTable[M]) deleteMember(id string) {
 	if i, known := slices.BinarySearch(t.order, id); known {
 		t.order = slices.Delete(t.order, i, i+1)
 		delete(t.members, id)
+		t.assertOrdered(i)
 	}
 }
 

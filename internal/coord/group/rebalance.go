@@ -249,6 +249,7 @@ func (m *Machine) assign(tx *coordinator.Tx, g *classic, r *SyncRequest) {
 
 // synced returns the answer with a member's assignment.
 func (g *classic) synced(mb *member) *kmsg.SyncGroupResponse {
+	g.assertAssigned(mb)
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ProtocolType, resp.Protocol = &g.protocolType, g.protocol
 	resp.MemberAssignment = mb.assignment

@@ -7,7 +7,7 @@
 // (package coordinator). Handlers use [Service]. A sender owns the markers in flight. The state of
 // transactions in a partition's log belongs to package log.
 //
-// Invariants:
+// Invariants, which invariants.go asserts where a single step can break them:
 //
 //   - A partition is in the transaction's committed state before the first batch of the transaction
 //     is appended to it.

@@ -64,6 +64,9 @@ func (m *Markers) message() kmsg.WriteTxnMarkersRequestMarker {
 
 // sendMarkers sends the markers once the outcome is committed.
 func (m *Machine) sendMarkers(tx *coordinator.Tx, t *transaction) {
+	if t.assertDecided() != nil {
+		return
+	}
 	markers := Markers{
 		ID: t.id, Producer: t.producer, Commit: t.status == PrepareCommit, Decision: t.decision,
 		Version: t.version, Topics: cloneTopics(t.topics), Epoch: tx.Epoch, from: m,

@@ -56,6 +56,7 @@ func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka
 		m.Init(tx, r, p) // defers the request until the markers are written
 	default:
 		replaces := !r.named() && t.producer.Epoch != record.NoProducerEpoch
+		had := t.producer
 		if err := m.nextEpoch(t, r); err != nil {
 			coordinator.Refuse(tx, p, err)
 			return
@@ -63,6 +64,7 @@ func (m *Machine) Init(tx *coordinator.Tx, r *Init, p *coordinator.Promise[kafka
 		if replaces {
 			t.fencings.Replaced = tx.Millis()
 		}
+		t.assertInitialized(r, had)
 		t.status, t.timeout, t.started = Empty, r.Timeout, -1
 		t.uncommitted++
 		tx.OnCommit(func() { t.uncommitted-- })
@@ -162,11 +164,13 @@ func (m *Machine) Add(tx *coordinator.Tx, r *Add, p *coordinator.Promise[struct{
 		coordinator.Answer(tx, p, struct{}{})
 		return
 	}
-	t.status, t.version = Ongoing, r.Version
 	if began {
+		m.assertBegins(t)
 		t.started = tx.Millis()
 		m.scheduleTimeout(tx, t)
 	}
+	t.status, t.version = Ongoing, r.Version
+	t.assertAdded(r.Topics)
 	m.write(tx, t)
 	coordinator.Answer(tx, p, struct{}{})
 }
@@ -296,6 +300,9 @@ func (t *transaction) checkProducer(p kafka.Producer) error {
 // to use next.
 func (m *Machine) decide(tx *coordinator.Tx, t *transaction, commit bool, version Version) (kafka.Producer, error) {
 	next := t.producer
+	if err := t.assertUndecided(commit); err != nil {
+		return next, err
+	}
 	if version >= V2 {
 		if t.producer.Epoch >= epochLast {
 			id, ok := m.nextID()
@@ -354,6 +361,7 @@ func (m *Machine) Marked(tx *coordinator.Tx, markers *Markers, topics []Topic) {
 }
 
 func (m *Machine) complete(tx *coordinator.Tx, t *transaction) {
+	t.assertMarked()
 	if t.status == PrepareCommit {
 		t.status = CompleteCommit
 	} else {

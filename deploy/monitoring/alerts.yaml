@@ -172,6 +172,12 @@ groups:
           severity: warning
         annotations:
           summary: "A bug has ended requests or background jobs on {{ $labels.instance }}."
+      - alert: ChronikInvariantBroken
+        expr: chronik_invariant_violations_total > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A bug has broken an invariant on {{ $labels.instance }}."
       - alert: ChronikReplicasDiffer
         expr: increase(chronik_replica_differences_total[1h]) > 0
         labels:

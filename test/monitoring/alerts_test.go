@@ -60,7 +60,7 @@ func TestAlerts(t *testing.T) {
 	p.fires("waiting", "NodeNotServing")
 	p.fires("chronik", "NodeDown") // never reached
 	p.fires("altered", "DiskSlow", "DiskHung", "BrokerDemoted", "ReplicasDiffer", "AuditEventsDropped", "ClockSkew")
-	p.fires("altered", "WritesFailing", "NodeOverloaded", "Panics", "DiskFilling", "RecordsKept")
+	p.fires("altered", "WritesFailing", "NodeOverloaded", "Panics", "InvariantBroken", "DiskFilling", "RecordsKept")
 	damage(t, single)
 	p.fires("single", "RecordsDamaged", "CompactionFailing")
 	breakNodes(p, three)
@@ -110,6 +110,7 @@ func altered(t *testing.T, c *cluster) (addr string) {
 	var scrapes atomic.Int64
 	counters := regexp.MustCompile(`(?m)^(chronik_replica_differences_total|chronik_audit_events_dropped_total|chronik_replica_kept_files|` +
 		`chronik_writes_failing|chronik_overloaded|chronik_panics_total|chronik_volume_full_seconds\{.*\}|` +
+		`chronik_invariant_violations_total|` +
 		`chronik_clock_skew_seconds|chronik_disk_stall_seconds|chronik_broker_demoted\{.*\}|chronik_wal_sync_seconds_bucket\{le="\+Inf"\}) .*$`)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = fmt.Fprint(w, counters.ReplaceAllString(c.metrics(), fmt.Sprint("$1 ", scrapes.Add(1_000_000))))

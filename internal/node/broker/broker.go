@@ -215,11 +215,13 @@ type Broker struct {
 	state  atomic.Pointer[string] // why the node does not serve; nil while it does
 	broken atomic.Pointer[error]  // the error that was passed to Fatal
 
-	panics    panics
-	applying  applying // the progress of apply.file; see Applied
-	recovery  recovery // tracks the replicas that have yet to catch up; see InSync
-	outlook   outlook  // the forecasts of the disks
-	shortages sync.Map // the last shortage of each broker, by ID
+	panics panics
+
+	violations violations
+	applying   applying // the progress of apply.file; see Applied
+	recovery   recovery // tracks the replicas that have yet to catch up; see InSync
+	outlook    outlook  // the forecasts of the disks
+	shortages  sync.Map // the last shortage of each broker, by ID
 
 	stopping, servedInCluster bool // BeginStop was called; at that time, the node was a ready member of a cluster
 

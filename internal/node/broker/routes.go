@@ -64,7 +64,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 		Forecasts: b.outlook.forecasts,
 		Checks: []diagnosis.Check{
 			bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth, b.clockCheck(), b.checkLostMetadata,
-			b.checkRivals, b.checkVoters, b.checkForcedSyncs, b.checkPanics,
+			b.checkRivals, b.checkVoters, b.checkForcedSyncs, b.checkInvariants, b.checkPanics,
 		},
 		ClusterProblems: groups.DeadLetterProblems,
 		Explainers:      []diagnosis.Explainer{bucket.Explain, racks.Explain, links.Explain},
@@ -164,6 +164,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 		own := metrics.Node{
 			Listener: b.server, Store: b.store, Streams: b.streams, Peers: b.peers, Audit: b.handlers.Audit,
 			Certificates: b.certificates(), Budgets: b.budgets(), Now: n.Now, ClockSkew: b.wall.Skew, Panics: b.panics.total,
+			Violations: b.violations.Total,
 		}
 		features := append(b.features(cluster, reader, b.startRates(ctx), own.Certificates), web.Feature{Metrics: own.Collect})
 		if b.schemaServer != nil {

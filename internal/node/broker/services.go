@@ -38,6 +38,7 @@ var services = []struct {
 	start func(*Broker, context.Context) error
 }{
 	{openingListeners, (*Broker).watchPanics},
+	{openingListeners, (*Broker).watchInvariants},
 	{openingListeners, (*Broker).openListeners}, // the audit log, all ports, HTTP
 	{openingStorage, (*Broker).recallClock},
 	{openingStorage, (*Broker).openStorage},

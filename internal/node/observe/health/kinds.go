@@ -279,6 +279,11 @@ var (
 	// the last hour.
 	Panicked = Kind{"panic", warning, "A bug has ended requests or jobs on node {node}",
 		"Report the bug, with the stack from the node's log. Jobs are retried. This notice ends an hour after the last panic.", ""}
+	// [An assertion has failed](troubleshooting.md#a-node-logs-a-broken-invariant) since the node
+	// started.
+	BrokenInvariant = Kind{"invariant_broken", warning, "A bug has broken an invariant on node {node}",
+		"Report the bug, with the lines \"an invariant is broken\" from the node's log. " +
+			"This notice ends when the node restarts.", ""}
 	// The cluster has ACLs, but a node does not enforce them.
 	IgnoresRules = Kind{"acls_ignored", warning, "Node {node} ignores the cluster's ACLs",
 		"Set acl=true on the node, and restart it.", ""}

@@ -26,11 +26,14 @@ type Node struct {
 	Now          func() time.Time
 	ClockSkew    func() time.Duration
 	Panics       func() int64
+	Violations   func() int64
 }
 
 // Collect is a [Collector].
 func (n Node) Collect(out Samples) {
 	out.Counter("chronik_panics_total", "Requests and background jobs that a bug has ended while the node kept running. The log has the stacks.", n.Panics())
+	out.Counter("chronik_invariant_violations_total",
+		"Assertions that have failed because of a bug. The log has the first one of each place.", n.Violations())
 	serverSamples(out, n.Listener.Stats())
 	storeSamples(out, n.Store.Stats())
 	for _, b := range n.Budgets {

@@ -194,10 +194,12 @@ func (c *cluster) note(line string) {
 func (c *cluster) showLog(t *testing.T) {
 	c.log.Lock()
 	defer c.log.Unlock()
+	node.FailOnViolations(t, strings.Join(c.log.lines, "\n")) // while the cluster started, or between tests
 	c.log.lines = nil
 	t.Cleanup(func() {
 		c.log.Lock()
 		defer c.log.Unlock()
+		node.FailOnViolations(t, strings.Join(c.log.lines, "\n"))
 		if lines := c.log.lines; t.Failed() && len(lines) > 0 {
 			t.Logf("log of the cluster:\n%s", strings.Join(lines[max(0, len(lines)-30):], "\n"))
 			c.log.lines = nil

@@ -172,6 +172,8 @@ func removeAll(t *testing.T) {
 // container's process has ended, but its monitor has not yet recorded that: the signal then finds
 // the "container state improper". `kill --all` skips such a container.
 func removeContainers(t *testing.T) {
+	// A container may be gone by the time that its log is read.
+	node.FailOnViolations(t, shell(t, `for id in $(docker ps --all --quiet); do docker logs "$id" 2>&1 || true; done`))
 	docker(t, "kill", "--all")
 	for id := range strings.FieldsSeq(docker(t, "ps", "--all", "--quiet")) {
 		docker(t, "wait", id)

@@ -189,6 +189,10 @@ func (l lab) in(t *testing.T) lab {
 	l.t = t
 	t.Cleanup(func() {
 		for _, n := range all {
+			if l.on[n] != nil {
+				found, _ := l.ssh("root", n, "journalctl --unit chronik --grep invariant") // it fails if none matches
+				node.FailOnViolations(t, found)
+			}
 			if t.Failed() && l.on[n] != nil {
 				journal, err := l.ssh("root", n, "journalctl --boot --lines 40 --unit chronik")
 				t.Logf("machine %d: %v\n%s", n, err, journal)

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"chronik/internal/base/invariant"
 	"chronik/internal/testing/seeded"
 )
 
@@ -34,6 +35,9 @@ type mutation struct {
 
 // anyFailure matches a message of a Go test, the default of caught.
 var anyFailure = regexp.MustCompile(`_test\.go:[0-9]+: .*`)
+
+// assertion matches a broken invariant, which ends a test before its own checks see the mutation.
+var assertion = regexp.MustCompile(`.*` + regexp.QuoteMeta(invariant.Message))
 
 func load(t *testing.T, file string) mutation {
 	t.Helper()
@@ -109,6 +113,9 @@ func hunt(t *testing.T, m mutation, tree string) (string, time.Duration) {
 		t.Fatalf("the mutated tree does not build:\n%s", out)
 	}
 	found := m.caught.Find(out)
+	if found == nil {
+		found = assertion.Find(out)
+	}
 	if found == nil {
 		t.Fatalf("the test fails, but its output does not match %s:\n%s", m.caught, tail(out, 6000))
 	}

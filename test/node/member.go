@@ -190,6 +190,7 @@ func (m *Member) print(line string, _ bool) {
 	if strings.Contains(line, contain.Message) {
 		m.t.Errorf("node %d has contained a panic: %s", m.ID, line)
 	}
+	FailOnViolations(m.t, line)
 	if len(m.mu.log) > 2*logMax { // keep the end
 		m.mu.log = append(m.mu.log[:0], m.mu.log[len(m.mu.log)-logMax:]...)
 	}

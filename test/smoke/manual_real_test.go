@@ -221,6 +221,7 @@ func (r *reader) start(s guide.Step, script string) {
 		_ = cmd.Cancel() // the process may have exited
 		<-ended
 		_ = cmd.Wait() // a busy machine can exceed the time for a clean stop
+		node.FailOnViolations(t, log.String())
 		s.Check(t, log.String())
 		if t.Failed() {
 			t.Logf("%s:\n%s", script, &log)

@@ -59,6 +59,9 @@ func newRelease(t *testing.T, namespace string, values ...string) *release {
 	r.kubectl("create", "namespace", namespace)
 	r.kubectl("label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
 	t.Cleanup(func() {
+		logs, _ := r.try("", "kubectl", "logs", "--selector=app.kubernetes.io/name=chronik",
+			"--tail=-1", "--ignore-errors")
+		node.FailOnViolations(t, logs) // a pod that has not started has none
 		if t.Failed() {
 			r.report()
 		}

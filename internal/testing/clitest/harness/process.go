@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"chronik/internal/base/contain"
+	"chronik/internal/base/invariant"
 	"chronik/internal/base/vfs"
 	"chronik/internal/cli/exit"
 	sandbox "chronik/internal/cli/process"
@@ -62,6 +63,9 @@ func StartCommand(t *testing.T, args ...string) *Process {
 		_ = p.Cmd.Process.Kill()
 		if strings.Contains(output.String(), contain.Message) {
 			t.Errorf("the process has contained a panic:\n%s", &output)
+		}
+		if strings.Contains(output.String(), invariant.Message) {
+			t.Errorf("the process has broken an invariant:\n%s", &output)
 		}
 	})
 	return p

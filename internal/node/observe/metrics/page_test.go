@@ -25,7 +25,7 @@ const moduleRoot = "../../../../"
 // metricSubjects are the sections of docs/reference/metrics.md. The prefixes follow "chronik_", and
 // are in the order of the rows. A metric belongs to the longest prefix of its name, in any subject.
 var metricSubjects = []struct{ title, intro, prefixes string }{
-	{"Node", "", "info serving writes_ overloaded cpu_ clock_ memory_limit panics_ lease_ metadata_ peer_"},
+	{"Node", "", "info serving writes_ overloaded cpu_ clock_ memory_limit panics_ invariant_ lease_ metadata_ peer_"},
 	{"Cluster", "Every node reports these metrics for the whole cluster, so aggregate them with `max`, not `sum`.",
 		"cluster_level controller_ broker topics partitions isr_ leader_ unclean_ delegation_"},
 	{"Partitions that the node leads", "These metrics can be summed over all nodes, except for maxima.",

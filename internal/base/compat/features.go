@@ -132,6 +132,7 @@ var (
 // What a node can do as soon as it runs a release that supports the level, whatever the cluster's
 // level is; see [Release.Supports].
 var (
+	IntactAnswers     = Feature{8, "verifying records before a damaged follower truncates"}
 	ForwardedRequests = Feature{9, "running requests for other nodes"}
 	ReaderLists       = Feature{12, "listing readers"}
 	QueueSkips        = Feature{12, "skipping records"}

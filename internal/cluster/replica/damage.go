@@ -388,14 +388,11 @@ func (p *Partition) checkLeaderHas(ctx context.Context, leader kafka.BrokerID, f
 	return fmt.Errorf("a truncation would remove intact records that leader %d may not have: %w", leader, err)
 }
 
-// askIntactLevel is the first level all of whose releases answer askIntact.
-const askIntactLevel compat.Level = 8
-
-// lacksAskIntact reports whether err is how a leader rejects that request if its release does not
+// lacksAskIntact reports whether err is how a leader rejects askIntact if its release does not
 // know it: with an error that has no code. A request without a response proves nothing.
 func (n *node) lacksAskIntact(leader kafka.BrokerID, err error) bool {
 	b := n.registered(leader)
-	older := b != nil && b.Release.Highest > 0 && b.Release.Highest < askIntactLevel // 0 is unknown
+	older := b != nil && b.Release != (compat.Release{}) && !b.Release.Supports(compat.IntactAnswers)
 	return older && errors.As(err, new(*peer.RemoteError))
 }
 

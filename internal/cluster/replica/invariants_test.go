@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 
 	"chronik/internal/base/invariant"
 	"chronik/internal/base/kafka"
@@ -20,51 +21,55 @@ func leaderWithRecords(t *testing.T) (*Partition, *testDisk) {
 }
 
 func TestViolationsAreReported(t *testing.T) {
-	for name, step := range map[string]func(*Partition, *testDisk){
-		"the high watermark passes the end": func(p *Partition, _ *testDisk) { p.commitBelow(5) },
-		"the start passes the high watermark": func(p *Partition, d *testDisk) {
-			d.start, d.end = 5, 6
-			p.startRaised(nil)
-		},
-		"a leader's high watermark falls": func(p *Partition, d *testDisk) {
-			d.end, d.durable = 3, 3
-			p.truncated()
-		},
-		"a commit without the leader's disk": func(p *Partition, _ *testDisk) {
-			mustAppend(t, p, 1, AcksAll)
-			p.mu.progress.durable(2, 5)
-			p.onDurable(5)
-		},
-		"a session of another epoch": func(p *Partition, _ *testDisk) {
-			s := &session{p: p, follower: 2, epoch: 7}
-			p.mu.sessions = []*session{s}
-			if err := s.Acked(4, 0); err != nil {
-				t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		for name, step := range map[string]func(*Partition, *testDisk){
+			"the high watermark passes the end": func(p *Partition, _ *testDisk) { p.commitBelow(5) },
+			"the start passes the high watermark": func(p *Partition, d *testDisk) {
+				d.start, d.end = 5, 6
+				p.startRaised(nil)
+			},
+			"a leader's high watermark falls": func(p *Partition, d *testDisk) {
+				d.end, d.durable = 3, 3
+				p.truncated()
+			},
+			"a commit without the leader's disk": func(p *Partition, _ *testDisk) {
+				mustAppend(t, p, 1, AcksAll)
+				p.mu.progress.durable(2, 5)
+				p.onDurable(5)
+			},
+			"a session of another epoch": func(p *Partition, _ *testDisk) {
+				s := &session{p: p, follower: 2, epoch: 7}
+				p.mu.sessions = []*session{s}
+				if err := s.Acked(4, 0); err != nil {
+					t.Error(err)
+				}
+			},
+			"a request waits in a new epoch": func(p *Partition, _ *testDisk) {
+				p.mu.committed.add(9)
+				p.assertBeginsLocked(p.mu.meta)
+			},
+			"a member that has not caught up": func(p *Partition, _ *testDisk) {
+				p.assertProposesLocked([]kafka.BrokerID{1, 2, 3})
+			},
+			"a read passes its limit": func(p *Partition, _ *testDisk) { p.assertRead(0, 5, 4) },
+		} {
+			p, d := leaderWithRecords(t)
+			if caught := invariant.Catch(func() { step(p, d) }); len(caught) != 1 {
+				t.Errorf("%s: caught %v", name, caught)
 			}
-		},
-		"a request waits in a new epoch": func(p *Partition, _ *testDisk) {
-			p.mu.committed.add(9)
-			p.assertBeginsLocked(p.mu.meta)
-		},
-		"a member that has not caught up": func(p *Partition, _ *testDisk) {
-			p.assertProposesLocked([]kafka.BrokerID{1, 2, 3})
-		},
-		"a read passes its limit": func(p *Partition, _ *testDisk) { p.assertRead(0, 5, 4) },
-	} {
-		p, d := leaderWithRecords(t)
-		if caught := invariant.Catch(func() { step(p, d) }); len(caught) != 1 {
-			t.Errorf("%s: caught %v", name, caught)
 		}
-	}
+	})
 }
 
 func TestLeaderIsNotCut(t *testing.T) {
-	p, d := leaderWithRecords(t)
-	var err error
-	caught := invariant.Catch(func() { _, err = p.applyCut(t.Context(), cut{reason: byTierEnd, to: 9}) })
-	if len(caught) != 1 || !errors.Is(err, invariant.ErrBroken) || d.LogEnd() != 4 {
-		t.Errorf("caught %v; the cut returns %v, and the log ends at %d", caught, err, d.LogEnd())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		p, d := leaderWithRecords(t)
+		var err error
+		caught := invariant.Catch(func() { _, err = p.applyCut(t.Context(), cut{reason: byTierEnd, to: 9}) })
+		if len(caught) != 1 || !errors.Is(err, invariant.ErrBroken) || d.LogEnd() != 4 {
+			t.Errorf("caught %v; the cut returns %v, and the log ends at %d", caught, err, d.LogEnd())
+		}
+	})
 }
 
 func TestVerdictsThatNoRuleMayGive(t *testing.T) {

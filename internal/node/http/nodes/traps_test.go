@@ -146,6 +146,19 @@ var situations = map[string]situation{
 		m := s.member()
 		s.must(m.CommitRecords(s.t.Context(), m.PollFetches(s.t.Context()).Records()...))
 	}},
+	"its records are older than the group": {path: ofGroup, note: "orders/1,", stage: func(s *lagStage) {
+		s.produce(0, 5)
+		s.commit("orders/0")
+		s.member(kgo.DisableAutoCommit())
+		time.Sleep(time.Minute)
+		s.wantDoubt("missing commits", "never committed in orders/1")
+	}},
+	"a group has just started": {path: ofGroup, note: "orders/0, orders/1,", stage: func(s *lagStage) {
+		s.produce(5)
+		s.member()
+		s.awaitMembers(1)
+		s.wantDoubt("missing commits", "may just have started")
+	}},
 	"its group is stopped": {path: ofGroup, note: "no committed offset in orders/1,", stage: func(s *lagStage) {
 		s.commit("orders/0")
 		s.produce(0, 5)

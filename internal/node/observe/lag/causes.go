@@ -339,6 +339,8 @@ func (c *Case) steady() bool {
 	return c.settled() && (n == 0 || c.since(c.View.History[n-1].Time) >= patience)
 }
 
+// uncommitted has only a doubt about members that are new, or that commit in other partitions. A
+// healthy group that began at the end of a quiet partition looks the same.
 func (c *Case) uncommitted() ([]string, string) {
 	var names []string
 	for _, r := range c.Shown.WithoutCommit {
@@ -349,11 +351,15 @@ func (c *Case) uncommitted() ([]string, string) {
 	if names == nil {
 		return nil, ""
 	}
-	why := "they do not commit, are stuck at the first record, or have skipped the records with auto.offset.reset=latest"
-	if !c.steady() {
-		why = "they may just have started"
+	never := "the members have never committed in " + human.List(names, namedMax)
+	const others = "are stuck at the first record, or have skipped the records with auto.offset.reset=latest"
+	switch {
+	case !c.steady():
+		return nil, never + ", but may just have started"
+	case len(c.Shown.Offsets) > 0:
+		return nil, never + ": they " + others
 	}
-	return []string{fmt.Sprintf("the members have never committed in %s: %s", human.List(names, namedMax), why)}, ""
+	return []string{never + ": they do not commit, " + others}, ""
 }
 
 // still returns for how long a committed offset has not changed.

@@ -37,7 +37,7 @@ func (img *Image) MostComplete(p *Partition, replicas []kafka.BrokerID) []kafka.
 
 // MostComplete returns the brokers of the reports with the most complete log, in their order. A log
 // that retention has emptied has no epoch. All its offsets were committed, so it wins if it ends
-// later than the best of the others.
+// later than the best of the others, unless that one has used the offsets again.
 func (p *Partition) MostComplete(reports []LogReport) []kafka.BrokerID {
 	best := kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch}
 	emptied := best
@@ -45,10 +45,13 @@ func (p *Partition) MostComplete(reports []LogReport) []kafka.BrokerID {
 		return cmp.Or(p.lastAgreed(b).compare(p.lastAgreed(a)), cmp.Compare(b.End.Epoch, a.End.Epoch))
 	}
 	for _, r := range slices.SortedStableFunc(slices.Values(reports), latestFirst) {
-		if r.End.Epoch == kafka.NoLeaderEpoch {
-			emptied.Offset = max(emptied.Offset, r.End.Offset)
-		} else if r.continues(best) {
+		if r.End.Epoch != kafka.NoLeaderEpoch && r.continues(best) {
 			best = r.End
+		}
+	}
+	for _, r := range reports {
+		if r.End.Epoch == kafka.NoLeaderEpoch && !p.emptiedBefore(r, best.Epoch) {
+			emptied.Offset = max(emptied.Offset, r.End.Offset)
 		}
 	}
 	if emptied.Offset > best.Offset {
@@ -56,6 +59,15 @@ func (p *Partition) MostComplete(reports []LogReport) []kafka.BrokerID {
 	}
 	winners := lists.Filter(reports, func(r LogReport) bool { return r.End == best })
 	return lists.Map(winners, func(r LogReport) kafka.BrokerID { return r.Broker })
+}
+
+// emptiedBefore reports whether an empty log may belong to a history that an election has lost,
+// and the records of an epoch to the history since. Suppose that broker 1 is emptied at offset 100,
+// and broker 2 is elected uncleanly and commits the offsets 0 to 59. Broker 1 has deleted other
+// records than these, so it does not continue that log.
+func (p *Partition) emptiedBefore(empty LogReport, epoch kafka.LeaderEpoch) bool {
+	_, suspect := p.Suspect(empty.Broker)
+	return suspect && p.lastAgreed(empty).leaderEpoch < epoch
 }
 
 // ContainsLogs reports whether a replica's reported log has the last record of each of the others.

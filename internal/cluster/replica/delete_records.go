@@ -130,7 +130,10 @@ func (p *Partition) deleteRemote(ctx context.Context, offset kafka.Offset) error
 		if l.Tier.Empty() || offset <= l.Tier.Start {
 			return nil
 		}
-		_, epoch, _ := p.Leader()
+		_, epoch, led := p.Leader()
+		if !led { // the epoch is the successor's, which may use the offsets again
+			return kafka.ErrNotLeaderOrFollower
+		}
 		if err := p.node.tierRetention.DeleteBelow(ctx, l, epoch, offset); err != nil {
 			return err
 		}

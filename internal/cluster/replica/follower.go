@@ -203,17 +203,13 @@ func (p *Partition) advanceFollowerLocked() {
 // followLogStart raises the start of the files to the leader's, after retention or DeleteRecords on
 // the leader.
 func (p *Partition) followLogStart(ctx context.Context) {
-	p.mu.Lock()
-	to := min(p.mu.followed.logStart, p.mu.progress.highWatermark)
-	if p.mu.role != roleFollowing {
-		to = p.LocalStart() // a retry of repeatDeletion
-	}
-	p.mu.Unlock()
+	to := p.wantedStart()
 	if to <= p.disk.LogStart() {
 		return
 	}
 	done, err := noCut, p.awaitTier(ctx, to)
 	if err == nil {
+		to = min(to, p.wantedStart()) // after an unclean election meanwhile, the offsets are of other records
 		done, err = p.applyCut(ctx, cut{reason: byLeaderStart, to: to})
 	}
 	if err != nil {
@@ -228,6 +224,16 @@ func (p *Partition) followLogStart(ctx context.Context) {
 	if done != noCut {
 		p.node.streams.Durable(p) // the leader may wait for the new log start
 	}
+}
+
+// wantedStart returns the start that the leader of the current epoch asks for.
+func (p *Partition) wantedStart() kafka.Offset {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.mu.role != roleFollowing {
+		return p.LocalStart() // a retry of repeatDeletion
+	}
+	return min(p.mu.followed.logStart, p.mu.progress.highWatermark)
 }
 
 // awaitTier waits until this node's metadata have caught up with the leader's, so that they show

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/store"
 )
@@ -153,6 +154,7 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	p.endSessionLocked(r.Follower)
 	p.mu.progress.reset(r.Follower, kafka.NoOffset)
 	member := slices.Contains(p.mu.progress.committed, r.Follower)
+	outside, m := !p.mu.progress.inMaximalISR(r.Follower), p.mu.meta
 	p.mu.Unlock()
 
 	if p.endsWith(r) {
@@ -168,7 +170,7 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	d.Action = compareLogs(r, p.disk.LogStart(), p.disk.LogEnd(), found, same)
 	deletes := p.deletesBelow(l, r.LeaderEpoch)
 	switch missed := d.Action == FollowStream && p.missedDeletes(r, deletes); {
-	case missed && !member:
+	case missed && !member, outside && p.skipsRecords(r, m):
 		d.Action = FollowReset
 	case missed && p.loadedDeletes(r.LeaderEpoch) > 0: // the leader was emptied and is being refilled from a compacted log (Feed.Load)
 		d.Action, found = FollowTruncate, kafka.EpochOffset{Epoch: r.LastEpoch, Offset: p.disk.LogStart()}
@@ -196,6 +198,32 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 			r.Follower, r.LastEpoch, p.topic, p.id.Partition, r.LeaderEpoch)
 	}
 	return d
+}
+
+// skipsRecords reports whether an empty follower outside the ISR must copy the records below its
+// start. It would otherwise pass for a prefix of this log, and delete them once it leads.
+//
+// Suppose that the follower was emptied at offset 100, and this leader was then elected uncleanly
+// and has written the offsets 0 to 139. An empty log has no leader epoch to show that it has deleted
+// other records than these. A follower that has records is truncated by their epochs first.
+func (p *Partition) skipsRecords(r FollowRequest, m *metadata.Partition) bool {
+	if r.LastEpoch != kafka.NoLeaderEpoch || r.LogEnd <= p.LocalStart() {
+		return false
+	}
+	if _, suspect := m.Suspect(r.Follower); suspect { // the state of its producers is outdated, too
+		return true
+	}
+	_, uploaded := p.tier.Load().Range()
+	damage := p.disk.Damaged()
+	switch {
+	case r.LogEnd <= uploaded: // the bucket has the difference
+		return false
+	case m.Standing(r.Follower) == metadata.Eligible: // it could be elected before it is back at its end
+		return false
+	case len(damage) > 0 && damage[0].First < r.LogEnd: // it would never get past the damage
+		return false
+	}
+	return true
 }
 
 // wouldDestroy reports whether this damaged leader is about to make a follower drop records. They

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -33,6 +34,8 @@ var missedDeletions = []struct {
 	{"1", (*missedDeletion).byComparison},
 	{"1", (*missedDeletion).uncleanly},
 	{"1", (*missedDeletion).afterMoveBack},
+	{"1", (*missedDeletion).emptiedRejoins},
+	{"1", (*missedDeletion).emptiedIsCompared},
 }
 
 // RunMissedDeletion runs a seed in which a node is down during a DeleteRecords, and leads before it
@@ -40,7 +43,7 @@ var missedDeletions = []struct {
 func RunMissedDeletion(seed uint64) Report {
 	rng, way := rand.New(rand.NewPCG(seed, 0x6d6973)), missedDeletions[seed%uint64(len(missedDeletions))]
 	c := newCluster(&plan{seed: seed, nodes: 3, syncTime: slices.Repeat([]time.Duration{between(rng, 0, 2*time.Millisecond)}, 3),
-		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond})
+		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond, highest: oneOf(rng, compat.Newest-1, 0)})
 	order := rng.Perm(3)
 	m := &missedDeletion{&operator{workload: newWorkload(c), rng: rng, admin: c.client()}, c.nodes[order[0]], c.nodes[order[1]]}
 	c.startNodes()
@@ -83,6 +86,59 @@ func (m *missedDeletion) uncleanly() {
 	m.away.stop(closeLimit)
 	m.write(10)
 	m.deleteBelow(15)
+	m.reuseOffsets(8)
+	m.other.start()
+	m.converge("after the unclean election")
+	m.away.stop(closeLimit)
+	m.want(m.other, 10, 18)
+}
+
+// emptiedRejoins writes beyond the offset at which the old leader was emptied.
+func (m *missedDeletion) emptiedRejoins() {
+	m.emptyOther()
+	m.reuseOffsets(14)
+	m.other.start()
+	m.converge("after the unclean election")
+	m.away.stop(closeLimit)
+	m.want(m.other, 10, 24)
+}
+
+// emptiedIsCompared lets the controller choose between the emptied log and a shorter, later one.
+func (m *missedDeletion) emptiedIsCompared() {
+	m.emptyOther()
+	m.reuseOffsets(6)
+	m.away.crash(m.rng, true)
+	m.other.start()
+	m.away.start()
+	m.converge("after the comparison")
+	m.away.stop(closeLimit)
+	m.want(m.other, 10, 16)
+}
+
+// emptyOther leaves the node other with an empty log at offset 20, by a request or by retention.
+func (m *missedDeletion) emptyOther() {
+	m.away.stop(closeLimit)
+	m.write(10)
+	if m.rng.IntN(2) == 0 {
+		m.deleteBelow(20)
+		return
+	}
+	for _, millis := range []string{"1", "-1"} {
+		time.Sleep(time.Second)
+		m.command("set retention.ms="+millis, func(ctx context.Context, admin *kadm.Client) error {
+			results, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: &millis}}, topic)
+			for _, r := range results {
+				err = errors.Join(err, r.Err)
+			}
+			return err
+		})
+		time.Sleep(5 * time.Second)
+	}
+	m.want(m.other, 20, 20)
+}
+
+// reuseOffsets elects the node away uncleanly, and writes records from offset 10 on.
+func (m *missedDeletion) reuseOffsets(records int) {
 	m.other.crash(m.rng, true)
 	m.away.start()
 	m.noteHarm("an unclean election")
@@ -92,11 +148,7 @@ func (m *missedDeletion) uncleanly() {
 		return errors.Join(err, results[topic][0].Err)
 	})
 	m.want(m.away, 10, 10)
-	m.write(8)
-	m.other.start()
-	m.converge("after the unclean election")
-	m.away.stop(closeLimit)
-	m.want(m.other, 10, 18)
+	m.write(records)
 }
 
 // afterMoveBack deletes while away has files, but is not a replica. So nothing is recorded.

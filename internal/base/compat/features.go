@@ -126,6 +126,8 @@ var (
 	DeletionCauses = from(16, "showing why records were deleted")
 	HeldRecords    = from(16, "running on with a damaged checkpoint, or a partition that cannot be recovered")
 
+	ResetTransactions = from(17, "ending transactions on other nodes after `log reset-wal`")
+
 	ContinuedEpochs = from(17, "leader epochs that continue when a topic is deleted and created again")
 )
 

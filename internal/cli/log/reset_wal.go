@@ -51,7 +51,9 @@ func resetWAL(cmd *cobra.Command, fsys vfs.FS, dir string, acceptLoss bool) erro
 	case err != nil:
 		return err
 	}
-	outcome := "The newest records may be lost, and recent transactions may be incomplete."
+	outcome := "The newest records may be lost, also those of committed transactions.\n" +
+		"Where no other replica has them, the node ends the open transactions as it starts. It commits those\n" +
+		"whose commit is still on record, and aborts the others. Restart producers that it fences for that."
 	if clean {
 		outcome = "The node had stopped cleanly, so no record is lost."
 	}

@@ -81,6 +81,9 @@ const (
 
 	InheritOwners Method = 84 // call: to a transaction coordinator, with the producers of a replaced cluster; from level 13 on
 
+	SurveyProducers Method = 85 // call: after a reset of the WAL, for the producers in partitions; from level 17 on
+	RetireProducer  Method = 86 // call: after a reset of the WAL, to a transaction coordinator; from level 17 on
+
 	RecoverySurvey  Method = 90 // call: what a stopped survivor has; only `chronik recover` handles this and the next two
 	RecoveryInstall Method = 91 // call: a survivor stores the recovered metadata
 	RecoveryEnd     Method = 92 // call: the result of the recovery
@@ -150,6 +153,8 @@ var methods = map[Method]string{
 	TopicGroups:        "TopicGroups",
 	UndoGroup:          "UndoGroup",
 	InheritOwners:      "InheritOwners",
+	SurveyProducers:    "SurveyProducers",
+	RetireProducer:     "RetireProducer",
 	RecoverySurvey:     "RecoverySurvey",
 	RecoveryInstall:    "RecoveryInstall",
 	RecoveryEnd:        "RecoveryEnd",

@@ -171,7 +171,19 @@ func (p *Partition) answerLeaderEpochs() ([]byte, error) {
 	return log.AppendEpochs(nil, epochs), nil
 }
 
-// ReadMoved is store.Options.ReadMoved.
+// LeaderEnd asks another broker that leads a partition for the end of its log.
+func (m *Manager) LeaderEnd(id kafka.TopicPartition) (kafka.Offset, error) {
+	answer, err := m.node.askLeader(m.o.Metadata.Image().Partition(id), &compareRequest{action: askLeaderEpochs, id: id})
+	in := cursor.LittleEndian(answer)
+	epochs := log.ReadEpochs(&in, math.MaxUint32)
+	if err != nil || in.Err() != nil || len(epochs) == 0 {
+		return kafka.NoOffset, cmp.Or[error](err, kafka.ErrLeaderNotAvailable.With("the leader names no end of its log"))
+	}
+	return epochs[len(epochs)-1].Offset, nil
+}
+
+// ReadMoved reads committed batches from another broker that leads a partition. It is
+// store.Options.ReadMoved.
 func (m *Manager) ReadMoved(id kafka.TopicPartition, from kafka.Offset) (batches []byte, next kafka.Offset, err error) {
 	answer, err := m.node.askLeader(m.o.Metadata.Image().Partition(id), &compareRequest{action: askCommitted, id: id, from: from})
 	piece, invalid := decodePiece(answer)

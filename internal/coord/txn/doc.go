@@ -18,6 +18,8 @@
 //   - A producer epoch belongs to one client. Epoch 32,767 is used only for fencing.
 //   - A producer ID from before a restore, promotion or recovery neither begins nor commits a
 //     transaction (inherited.go).
+//   - After a reset of the WAL, a partition that no other replica restores takes no new transaction
+//     and no coordinator's marker before its open transactions have ended (reset.go).
 //
 // Operations on a transaction whose markers are being written wait for up to 100 ms. After that the
 // operations get CONCURRENT_TRANSACTIONS, on which clients retry.

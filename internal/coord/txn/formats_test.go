@@ -52,5 +52,10 @@ func TestFormats(t *testing.T) {
 	golden.Encoding(t, "response to WriteTxnMarkers", markersRPC.Response, written)
 	golden.Encoding(t, "InheritOwners", inheritRPC.Request, &[]Owner{{[]byte("id"), 1 << 40, 7, 6, 60_000, true}})
 	golden.Check(t, "method InheritOwners", []byte{byte(inheritRPC.Method)})
+	golden.Encoding(t, "SurveyProducers", surveyRPC.Request, &[]place{{"orders", 3}})
+	seen := &[]sighting{{"orders", 3, 1 << 40, 7, 5, want.updated, 100, 10, 200, true}}
+	golden.Encoding(t, "response to SurveyProducers", surveyRPC.Response, seen)
+	golden.Encoding(t, "RetireProducer", retireRPC.Request, &retirement{[]byte("id"), 1 << 40})
+	golden.Check(t, "methods after a reset", []byte{byte(surveyRPC.Method), byte(retireRPC.Method)})
 	golden.Check(t, "methods", []byte{byte(addRPC.Method), byte(markersRPC.Method)})
 }

@@ -88,6 +88,11 @@ func (m *Machine) retire(tx *coordinator.Tx, t *transaction, open openTransactio
 		m.fence(tx, t, open)
 		return nil
 	}
+	return m.replaceAfterwards(tx, t)
+}
+
+// replaceAfterwards lets a decided transaction end, and then gives its ID a new producer ID.
+func (m *Machine) replaceAfterwards(tx *coordinator.Tx, t *transaction) error {
 	next, ok := m.nextID()
 	if !ok {
 		return errNoProducerID

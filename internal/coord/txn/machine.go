@@ -41,7 +41,8 @@ type Machine struct {
 	ancestry func() ancestry
 	owners   map[string][]Owner // as of the last Hold, by its round
 
-	timeouts *timeouts // shared by the machines of a node
+	timeouts *timeouts                 // shared by the machines of a node
+	retiring map[kafka.ProducerID]bool // after a reset of the WAL; see Doubts.release
 
 	unloaded atomic.Bool // read by the sender of markers
 }
@@ -58,7 +59,11 @@ func New(limits func() Limits, nextID func() (kafka.ProducerID, bool), send func
 // Loaded continues unfinished transactions.
 func (m *Machine) Loaded(tx *coordinator.Tx) {
 	for _, id := range slices.Sorted(maps.Keys(m.byID)) {
-		switch t := m.byID[id]; {
+		t := m.byID[id]
+		if m.retiring[t.producer.ID] && !t.retired(t.producer.ID) {
+			_ = m.writeRetired(tx, t) // settler.confirm repeats it
+		}
+		switch {
 		case t.preparing() && len(t.topics) == 0:
 			m.complete(tx, t)
 		case t.preparing():

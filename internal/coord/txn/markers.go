@@ -319,6 +319,11 @@ type pending struct {
 
 // Write appends all markers and waits for their commit. The response has the order of the request.
 func (w *Writer) Write(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
+	return w.write(ctx, req, nil)
+}
+
+// write is Write for a coordinator, whose markers wait while their partition is in doubt.
+func (w *Writer) write(ctx context.Context, req *kmsg.WriteTxnMarkersRequest, d *Doubts) *kmsg.WriteTxnMarkersResponse {
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	deadline := w.Clock.Now().Add(writeWait)
 	var waits []pending
@@ -333,7 +338,7 @@ func (w *Writer) Write(ctx context.Context, req *kmsg.WriteTxnMarkersRequest) *k
 			for k, index := range t.Partitions {
 				answer := &out.Topics[j].Partitions[k]
 				answer.Partition = index
-				wait, err := w.append(m, t.Topic, index, deadline)
+				wait, err := w.append(m, t.Topic, index, deadline, d)
 				if err != nil {
 					answer.ErrorCode = kafka.CodeOf(err)
 				} else if wait != nil {
@@ -370,10 +375,15 @@ func (w *Writer) await(ctx context.Context, waits []pending, deadline time.Time)
 }
 
 // append appends one marker. wait is nil if the marker was written before.
-func (w *Writer) append(m *kmsg.WriteTxnMarkersRequestMarker, name string, index int32, deadline time.Time) (wait func(context.Context) error, err error) {
+func (w *Writer) append(
+	m *kmsg.WriteTxnMarkersRequestMarker, name string, index int32, deadline time.Time, doubts *Doubts,
+) (wait func(context.Context) error, err error) {
 	topic := w.Store.Image().Topic(name)
 	if topic == nil || topic.Partitions.At(index) == nil {
 		return nil, kafka.ErrUnknownTopicOrPartition
+	}
+	if err := doubts.Check(topic.TopicPartition(index)); err != nil {
+		return nil, err
 	}
 	producer := kafka.Producer{ID: kafka.ProducerID(m.ProducerID), Epoch: kafka.ProducerEpoch(m.ProducerEpoch)}
 	end := record.EndTransaction{Type: record.ControlAbort, CoordinatorEpoch: m.CoordinatorEpoch}

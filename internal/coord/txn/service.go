@@ -22,7 +22,7 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// Options configure a Service. All fields except Peers are required.
+// Options configure a Service. All fields except Peers and Doubts are required.
 type Options struct {
 	NodeID kafka.BrokerID
 	Store  metadata.Store
@@ -35,6 +35,8 @@ type Options struct {
 	Writer *Writer
 	// Peers is nil on a single node.
 	Peers peer.Endpoint
+	// Doubts is nil unless the node's WAL was reset.
+	Doubts *Doubts
 }
 
 // Service is the node's transaction coordinator: it runs the shards of __transaction_state that
@@ -64,10 +66,11 @@ func NewService(o Options) *Service {
 			m.cluster = s.cluster
 			m.budget = s.budget
 			m.timeouts = &s.timeouts
+			m.retiring = o.Doubts.released(partition)
 			m.ancestry = func() ancestry { return o.Store.Image() }
 			return m
 		},
-		Open: coordinator.OpenerOf(o.Store, kafka.TransactionStateTopic, o.Open), Clock: o.Clock, Logger: o.Logger,
+		Open: coordinator.OpenerOf(o.Store, kafka.TransactionStateTopic, s.open), Clock: o.Clock, Logger: o.Logger,
 		BatchBytes: func() int { return min(s.recordMax(), coordinator.BatchBytesMax) },
 		BatchMax:   s.recordMax,
 	})
@@ -76,6 +79,8 @@ func NewService(o Options) *Service {
 		addRPC.Handle(o.Peers, s.serveAdd)
 		markersRPC.Handle(o.Peers, s.serveMarkers)
 		inheritRPC.Handle(o.Peers, s.serveInherit)
+		surveyRPC.Handle(o.Peers, s.serveSurvey)
+		retireRPC.Handle(o.Peers, s.serveRetire)
 	}
 	return s
 }
@@ -95,6 +100,9 @@ func (s *Service) nextID() (kafka.ProducerID, bool) {
 func (s *Service) Run(ctx context.Context) {
 	s.running.Go(s.placement.Runtime.Run)
 	s.running.Go(func(ctx context.Context) { s.placement.Follow(ctx, func(metadata.Batch) {}) })
+	if s.opts.Doubts != nil {
+		s.running.Go(s.settle)
+	}
 	s.running.Run(ctx)
 }
 
@@ -227,7 +235,7 @@ func (s *Service) marked(m *Markers, topics []Topic) {
 // write sends markers to a broker and returns its response.
 func (s *Service) write(ctx context.Context, to kafka.BrokerID, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
 	if to == s.opts.NodeID || s.opts.Peers == nil {
-		return s.opts.Writer.Write(ctx, req), nil
+		return s.opts.Writer.write(ctx, req, s.opts.Doubts), nil
 	}
 	resp, err := markersRPC.Call(ctx, s.opts.Peers, to, req)
 	if err != nil {
@@ -293,7 +301,7 @@ func (s *Service) serveAdd(
 func (s *Service) serveMarkers(
 	ctx context.Context, _ peer.Identity, req *kmsg.WriteTxnMarkersRequest,
 ) (*kmsg.WriteTxnMarkersResponse, error) {
-	return s.opts.Writer.Write(ctx, req), nil
+	return s.opts.Writer.write(ctx, req, s.opts.Doubts), nil
 }
 
 // recordMin is the smallest max.message.bytes of __transaction_state: Kafka's default.

@@ -228,14 +228,25 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 		m.remove(key.TransactionalID)
 		return nil
 	}
+	t, err := decodeTransaction(key.TransactionalID, rec.Value)
+	if err != nil {
+		return err
+	}
+	t.inferFencings(m.byID[t.id])
+	m.put(t)
+	return nil
+}
+
+// decodeTransaction is the inverse of transaction.record, for the record's value.
+func decodeTransaction(id string, value []byte) (*transaction, error) {
 	v := kmsg.NewTxnMetadataValue()
-	if err := v.ReadFrom(rec.Value); err != nil {
-		return fmt.Errorf("state of transactional ID %s: %w", key.TransactionalID, err)
+	if err := v.ReadFrom(value); err != nil {
+		return nil, fmt.Errorf("state of transactional ID %s: %w", id, err)
 	}
 	if v.State < 0 || int(v.State) >= len(statusNames) {
-		return kafka.ErrInvalidRecord.With("transactional ID %s has unknown state %d", key.TransactionalID, v.State)
+		return nil, kafka.ErrInvalidRecord.With("transactional ID %s has unknown state %d", id, v.State)
 	}
-	t := newTransaction(key.TransactionalID, kafka.ProducerID(v.ProducerID))
+	t := newTransaction(id, kafka.ProducerID(v.ProducerID))
 	t.producer.Epoch = kafka.ProducerEpoch(v.ProducerEpoch)
 	t.previous, t.next = kafka.ProducerID(v.PreviousProducerID), kafka.ProducerID(v.NextProducerID)
 	t.timeout, t.status = v.TimeoutMillis, Status(v.State)
@@ -252,7 +263,5 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 	for i := range v.Topics {
 		t.add([]Topic{{v.Topics[i].Topic, v.Topics[i].Partitions}})
 	}
-	t.inferFencings(m.byID[t.id])
-	m.put(t)
-	return nil
+	return t, nil
 }

@@ -334,9 +334,17 @@ func (b *Broker) startTransactions(ctx context.Context) error {
 		Inherited: func(id kafka.ProducerID) bool { return b.controller.Image().Inherited(id) },
 	}
 	b.markers = &txn.Writer{Store: b.controller, Replicas: b.replicas, Clock: b.deps.Clock, Offsets: b.groups.EndTransaction}
+	reset, err := b.store.WALWasReset()
+	if err != nil {
+		return fmt.Errorf("look for a reset of the WAL: %w", err)
+	}
+	if reset {
+		b.handlers.Doubts = txn.NewDoubts(b.controller.Image(), b.id, b.store.ForgetWALReset)
+	}
 	b.txns = txn.NewService(txn.Options{
 		NodeID: b.id, Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), Config: b.live,
 		Clock: b.deps.Clock, Logger: b.logger("transactions"), IDs: b.producerIDs, Writer: b.markers, Peers: b.endpoint(),
+		Doubts: b.handlers.Doubts,
 	})
 	b.run(ctx, b.txns.Run)
 	return nil

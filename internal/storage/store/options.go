@@ -92,6 +92,7 @@ const (
 	checkpointName = "checkpoint"
 	unloggedName   = "unlogged"
 	bypassName     = "bypass"
+	walResetName   = "wal.reset"
 	walDir         = "wal"
 	partitionsDir  = "partitions"
 	damagedDir     = "damaged"

@@ -22,7 +22,8 @@ var ErrWALGone = fmt.Errorf("%w", ErrWALNeeded)
 // directory. It reports whether the node had stopped cleanly, in which case nothing is lost.
 // Otherwise it needs acceptLoss, and each log keeps what its files and the intact records of the
 // WAL have (wal_salvage.go). All logs are then listed as unsynced, so that a cluster does not count
-// them as complete. member says that the node has peers. An interrupted call can be repeated.
+// them as complete, and Store.WALWasReset is true. member says that the node has peers. An
+// interrupted call can be repeated.
 func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss, member bool) (clean bool, err error) {
 	lock, err := fsys.Lock(path.Join(dir, lockName))
 	if err != nil {
@@ -71,6 +72,9 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss, member b
 		from = max(from, records[n-1].LSN+1)
 	}
 	if !clean {
+		if err := vfs.ReplaceFile(fsys, path.Join(dir, walResetName), nil); err != nil {
+			return false, err
+		}
 		if err := l.salvageAll(ctx, c, records, broken, member); err != nil {
 			return false, err
 		}
@@ -94,6 +98,24 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss, member b
 	}
 	id.wal = walPlace{former: walDir} // the next start removes the mark
 	return clean, writeIdentity(fsys, dir, id)
+}
+
+// WALWasReset reports whether ResetWAL may have lost records since the last ForgetWALReset. Each
+// log may then end at another moment, so that they disagree about transactions.
+func (s *Store) WALWasReset() (bool, error) {
+	_, err := s.o.FS.Stat(path.Join(s.o.Dir, walResetName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// ForgetWALReset is called once the transactions from before the reset have ended.
+func (s *Store) ForgetWALReset() error {
+	if err := s.o.FS.Remove(path.Join(s.o.Dir, walResetName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return s.o.FS.SyncDir(s.o.Dir)
 }
 
 // remains returns the directory with the files that the node's WAL still has, or "". It refuses a

@@ -40,6 +40,7 @@ type Handlers struct {
 	Txns     *txn.Service
 	Schemas  *schemas.Service
 	Markers  *txn.Writer
+	Doubts   *txn.Doubts // nil unless the WAL was reset
 	IDs      *txn.ProducerIDs
 	Static   *config.Config // configuration at start
 	Config   *config.Live   // current configuration

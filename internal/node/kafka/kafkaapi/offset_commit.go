@@ -220,6 +220,12 @@ func (h *Handlers) txnCommit(ctx context.Context, req *kmsg.TxnOffsetCommitReque
 	if req.Group == "" {
 		return nil, kafka.ErrInvalidGroupID
 	}
+	if topic := h.Store.Image().Topic(kafka.OffsetsTopic); topic != nil {
+		p := topic.Partitions.At(coordinator.PartitionFor(req.Group, topic.Partitions.Len()))
+		if err := h.Doubts.Check(topic.TopicPartition(p.Index)); err != nil && p.Leader == h.NodeID {
+			return nil, kafka.ErrCoordinatorLoadInProgress.With("%v", err)
+		}
+	}
 	version := transactionVersion(req.Version, 5)
 	r := &group.TxnCommit{
 		Commit: *known, V2: version >= txn.V2,

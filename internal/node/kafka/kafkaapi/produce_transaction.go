@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -37,6 +38,10 @@ func producerOf(b record.Batch) kafka.Producer {
 // begin returns errBegins unless the transaction is open in the partition or its coordinator has
 // agreed.
 func (p *produce) begin(partition *replica.Partition, batch record.Batch) error {
+	if err := p.h.Doubts.Check(partition.ID()); err != nil {
+		_, notLeader := partition.Bounds(kafka.NoLeaderEpoch)
+		return cmp.Or(notLeader, err)
+	}
 	if !p.h.Static.Transactions.Verify && p.req.Version < producedV2 && !p.h.Store.Image().Inherited(batch.ProducerID()) {
 		return nil // clients of transaction protocol v1 have added the partition themselves
 	}

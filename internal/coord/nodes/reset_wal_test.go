@@ -115,8 +115,8 @@ func (r *resetRig) reset(crashed *vfstest.Mem, keep stages) {
 	disk := crashed.Clone()
 	err := disk.RemoveAll("/data/wal")
 	for i, id := range r.ids {
-		if name := fmt.Sprintf("/data/partitions/%s/%020d.log", id, 0); r.ends[len(r.ends)-1][i] > 0 {
-			err = errors.Join(err, cutSegment(disk, name, r.ends[keep[i]][i]))
+		if r.ends[len(r.ends)-1][i] > 0 {
+			err = errors.Join(err, cutSegment(disk, segmentOf(id), r.ends[keep[i]][i]))
 		}
 	}
 	_, failed := store.ResetWAL(r.t.Context(), disk, "/data", true, len(r.Nodes) > 1)
@@ -125,6 +125,8 @@ func (r *resetRig) reset(crashed *vfstest.Mem, keep stages) {
 	}
 	r.Disks[0] = disk
 }
+
+func segmentOf(id kafka.TopicPartition) string { return fmt.Sprintf("/data/partitions/%s/%020d.log", id, 0) }
 
 func cutSegment(disk *vfstest.Mem, name string, end kafka.Offset) error {
 	f, err := disk.OpenReadWrite(name)
@@ -222,6 +224,28 @@ func TestResetWALEndsTransactions(t *testing.T) {
 			r.StartAll()
 			r.check(keep, i%3 != 0)
 			r.Stop(0)
+		}
+	})
+}
+
+// A busy partition has its last records only in memory and in the WAL. The outcomes must not be.
+func TestKillLeavesAllOutcomesInTheSegments(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		r := newResetRig(t, 1, 0, "")
+		nodetest.Producers(t).Alternate(t, r.writer, "orders", "a", "b", "c", "d", "e", "f", "g", "h", "i")
+		end := r.Nodes[0].Store.Partition(r.ids[stateLog]).DurableEnd()
+		files, err := vfstest.ReadFiles(r.kill(), "/data/partitions/"+r.ids[stateLog].String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		var written kafka.Offset
+		for b, err := range record.Batches(files[segmentOf(r.ids[stateLog])]) {
+			if err == nil {
+				written = b.NextOffset()
+			}
+		}
+		if written < end {
+			t.Fatalf("the segment ends at offset %d of %d", written, end)
 		}
 	})
 }

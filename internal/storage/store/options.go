@@ -40,7 +40,8 @@ type Options struct {
 	// Fatal is called once, with the error after which nothing can be made durable. The process
 	// must stop.
 	Fatal func(error)
-	// Name returns a topic's name for messages; if Name is nil, the topic's ID is used.
+	// Name returns a topic's name for messages, and to recognize __transaction_state; if Name is
+	// nil, the topic's ID is used.
 	Name func(id [16]byte) string
 	// Held is called before retention by time, or compaction, deletes a partition's records below
 	// end. It returns the first offset that must be kept, or end if all may go. It may block

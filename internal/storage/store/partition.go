@@ -255,8 +255,18 @@ func (p *Partition) reconfigure(c config.Topic) {
 		p.expireProducers() // of a log that recovery has opened
 	}
 	if l := p.log.Load(); l != nil {
-		l.Reconfigure(p.s.logConfig(shared))
+		l.Reconfigure(p.logConfig(shared))
 	}
+}
+
+// logConfig keeps __transaction_state from buffering appends in memory. If the process ends and its
+// WAL is lost, the page cache then still proves the outcome of each transaction.
+func (p *Partition) logConfig(c *config.Topic) log.Config {
+	l := p.s.logConfig(c)
+	if name := p.s.o.Name; name != nil && name(p.id.Topic) == kafka.TransactionStateTopic {
+		l.TailAfter = 0
+	}
+	return l
 }
 
 func (s *Store) logConfig(c *config.Topic) log.Config {
@@ -340,7 +350,7 @@ func (p *Partition) use(l *log.Log) {
 	// Apply the updates again: before the log was stored above, other goroutines could neither
 	// update it nor see its damage.
 	l.OnHighWatermark(kafka.Offset(p.highWatermark.Load()))
-	l.Reconfigure(p.s.logConfig(p.topic()))
+	l.Reconfigure(p.logConfig(p.topic()))
 	p.expireProducers()
 	if f := p.onDamaged.Load(); f != nil && len(l.Damaged()) > 0 {
 		(*f)()
@@ -399,7 +409,7 @@ func (p *Partition) addEpoch(l *log.Log, e kafka.EpochOffset) error {
 // records count as missing.
 func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, error) {
 	o := log.Options{
-		FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Partition: p.id, Name: p.name(), Config: p.s.logConfig(p.topic()),
+		FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Partition: p.id, Name: p.name(), Config: p.logConfig(p.topic()),
 		Clock: p.s.o.Clock, Logger: p.s.o.Logger, Files: p.s.files, Codecs: p.s.o.Codecs,
 		Checkpoint: &st.synced, Found: p.damaged, LostBetween: p.s.o.LostBetween, Producers: p.s.producers.Budget,
 		ListsSegments: p.s.listsSegments, KeepsHistory: p.s.keepsHistory,

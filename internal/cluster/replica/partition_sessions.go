@@ -204,8 +204,8 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 // start. It would otherwise pass for a prefix of this log, and delete them once it leads.
 //
 // Suppose that the follower was emptied at offset 100, and this leader was then elected uncleanly
-// and has written the offsets 0 to 139. An empty log has no leader epoch to show that it has deleted
-// other records than these. A follower that has records is truncated by their epochs first.
+// and has written the offsets 0 to 139. An empty log has no leader epoch to show that it has
+// deleted other records than these. A follower that has records is truncated by their epochs first.
 func (p *Partition) skipsRecords(r FollowRequest, m *metadata.Partition) bool {
 	if r.LastEpoch != kafka.NoLeaderEpoch || r.LogEnd <= p.LocalStart() {
 		return false

@@ -126,7 +126,9 @@ func (r *resetRig) reset(crashed *vfstest.Mem, keep stages) {
 	r.Disks[0] = disk
 }
 
-func segmentOf(id kafka.TopicPartition) string { return fmt.Sprintf("/data/partitions/%s/%020d.log", id, 0) }
+func segmentOf(id kafka.TopicPartition) string {
+	return fmt.Sprintf("/data/partitions/%s/%020d.log", id, 0)
+}
 
 func cutSegment(disk *vfstest.Mem, name string, end kafka.Offset) error {
 	f, err := disk.OpenReadWrite(name)

@@ -19,9 +19,9 @@ import (
 //
 // With V2, the producer epoch names the transaction. An older producer has one epoch for all its
 // transactions, and the partition may have lost any number of them. But each marker is written
-// after its outcome is decided, and before its transaction is complete. Suppose that the history has
-// a commit from 10 to 12 ms, an abort from 20 to 23, and a commit from 30 to 31. If the partition's
-// last marker is a commit at 11 ms, its open transaction is the aborted one.
+// after its outcome is decided, and before its transaction is complete. Suppose that the history
+// has a commit from 10 to 12 ms, an abort from 20 to 23, and a commit from 30 to 31. If the
+// partition's last marker is a commit at 11 ms, its open transaction is the aborted one.
 
 const (
 	// skewMax is the largest difference between the clocks of two nodes that a proof allows for, in
@@ -212,7 +212,7 @@ func (c *chronicle) locate(in *sighting, t trace, skew int64) []*attempt {
 	case all[len(all)-1].decided < records.millis:
 		return nil
 	}
-	// The earlier markers are deleted. A client's timestamp may be old, but is seldom in the future.
+	// The earlier markers are deleted. Clients' timestamps may be old, but seldom run ahead.
 	return lists.Filter(all, func(a *attempt) bool { return a.decided >= records.millis-skewMax })
 }
 

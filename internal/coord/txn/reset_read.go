@@ -24,7 +24,7 @@ const (
 	readBytes        = 1 << 20 // of one read
 	// traceBytesMax ends the search for a producer's earlier batches in a partition.
 	traceBytesMax = 1 << 30
-	// traceOffsets is how far a trace goes back at least, so that it has several markers to compare.
+	// traceOffsets is how far a trace goes back at least, to have several markers to compare.
 	traceOffsets = 4096
 )
 

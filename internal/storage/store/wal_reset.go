@@ -72,9 +72,6 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss, member b
 		from = max(from, records[n-1].LSN+1)
 	}
 	if !clean {
-		if err := vfs.ReplaceFile(fsys, path.Join(dir, walResetName), nil); err != nil {
-			return false, err
-		}
 		if err := l.salvageAll(ctx, c, records, broken, member); err != nil {
 			return false, err
 		}

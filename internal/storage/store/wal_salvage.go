@@ -92,6 +92,15 @@ func (l layout) salvageAll(ctx context.Context, c *checkpoint, records []wal.Rec
 		pl.log = nil
 		c.partitions = append(c.partitions, checkpointEntry{id, pl.partitionState})
 	}
+	return l.noteLoss(unsynced)
+}
+
+// noteLoss tells the next start that the logs may lack records; see Store.Unsynced and
+// Store.WALWasReset.
+func (l layout) noteLoss(unsynced generations) error {
+	if err := vfs.ReplaceFile(l.fs, path.Join(l.data, walResetName), nil); err != nil {
+		return err
+	}
 	return vfs.ReplaceFile(l.fs, path.Join(l.data, bypassName), unsynced.encode())
 }
 

@@ -32,7 +32,7 @@ const (
 	none     fate = "none"   // the fork or the standby lacks it
 	gone     fate = "gone"
 	detached fate = "detached" // the new topic lacks it, but it stays in the bucket
-	cut      fate = "cut"      // what is before the partition's new start is gone
+	cut      fate = "trimmed"  // what is before the partition's new start is gone
 	fromZero fate = "from 0"   // it is kept, and begins at offset 0 in the new partitions
 )
 
@@ -57,9 +57,10 @@ var (
 			"topics/ packs/",
 	}
 	offsets = &kind{
-		name:   "committed offsets",
-		fates:  [events]fate{kept, gone, gone, kept, fromZero, none, copied, kept, kept, kept, kept},
-		note:   "A restore or standby caps them at the log's end. Only groups that had members start at 0.",
+		name:  "committed offsets",
+		fates: [events]fate{kept, gone, gone, kept, fromZero, none, copied, kept, kept, kept, kept},
+		note: "A restore or a standby lowers an offset that lies beyond the end of its log to that end. In added " +
+			"partitions, a group starts at offset 0 only if it has had members.",
 		stored: "offsetKeyVersion0 offsetKeyVersion nodes/",
 	}
 	members = &kind{
@@ -72,8 +73,10 @@ var (
 	positions = &kind{
 		name:  "queue positions",
 		fates: [events]fate{kept, gone, gone, cut, fromZero, none, copied, kept, kept, kept, kept},
-		note: "With settings, acknowledgements, delivery counts and delays, but no locks. A queue starts at its " +
-			"`share.auto.offset.reset` in a recreated topic, and at 0 in one that is restored empty.",
+		note: "A queue's position includes its settings, acknowledgements, delivery counts and delays. Locks are " +
+			"not kept, so records that were being processed are delivered again. In a topic that is created again, " +
+			"a queue starts at its `share.auto.offset.reset`. In a topic that is restored without records, it " +
+			"starts at offset 0.",
 		stored: "TopicKind StateKind shareMemberKind shareEpochKind shareTargetEpochKind shareTargetKind " +
 			"shareAssignmentKind GroupResource",
 	}
@@ -93,14 +96,15 @@ var (
 	tables = &kind{
 		name:  "Iceberg tables",
 		fates: [events]fate{kept, detached, gone, kept, kept, none, copied, kept, kept, kept, kept},
-		note: "A detached table stays in the bucket, for [`iceberg_scan`](tables.md#queries); so does that of a " +
-			"topic that is restored empty. Only the primary writes tables.",
+		note: "*Detached* means that the new topic does not continue the table. The table stays in the bucket, " +
+			"where you can query it with [`iceberg_scan`](tables.md#queries). The same happens if a topic is " +
+			"restored without records. A standby does not write tables until it is promoted.",
 		stored: "tables/",
 	}
 	indexes = &kind{
 		name:  "search indexes",
 		fates: [events]fate{kept, gone, gone, cut, kept, copied, copied, kept, kept, kept, kept},
-		note:  "New topics and clusters rebuild them.",
+		note:  "Search indexes are not stored in the bucket. A new topic or cluster rebuilds them from the records.",
 	}
 	subjects = &kind{
 		name:   "schemas",
@@ -110,8 +114,8 @@ var (
 	acls = &kind{
 		name:  "users, roles, ACLs",
 		fates: [events]fate{kept, kept, kept, kept, kept, none, copied, kept, kept, kept, kept},
-		note: "A new cluster's `first.user` and a standby's super users keep their passwords. " +
-			"The primary's super users get their rights at the promotion.",
+		note: "So that you are not locked out, a new cluster's `first.user` and a standby's own super users keep " +
+			"their passwords. The primary's super users become super users of a standby only when it is promoted.",
 		stored: "acls_changed scram_credential_changed token_changed token_removed RoleResource",
 	}
 	quotas = &kind{
@@ -122,7 +126,7 @@ var (
 	links = &kind{
 		name:   "migration links",
 		fates:  [events]fate{kept, gone, gone, kept, kept, none, copied, kept, kept, kept, kept},
-		note:   "An undo rejoins a link only after the cutover.",
+		note:   "An undo returns a topic to its link only if the topic had been cut over before its deletion.",
 		stored: "link_changed link_removed topic_linked partition_linked",
 	}
 	producers = &kind{

@@ -66,12 +66,25 @@ func (r *Reader) Page(ctx context.Context, g *Range, limits Limits) (*api.Record
 		view.More = view.More || p.err != nil || p.from < p.to
 	}
 	if failed == len(parts) && len(view.Records) == 0 {
-		return nil, fmt.Errorf("partition %d: %w", parts[0].Partition, parts[0].err)
+		return nil, unreadable(view.Gaps(), parts[0].err)
 	}
 	if view.More || !g.Newest {
 		view.Next = g.Cursor(r.topic.ID)
 	}
 	return view, nil
+}
+
+// unreadable returns the error of a page for which no partition could be read. It wraps first, the
+// error of the first gap, and names the other causes, so that one partition is not blamed for all.
+func unreadable(gaps []api.Gap, first error) error {
+	err := fmt.Errorf("%s: %w", gaps[0].Names(), first)
+	if len(gaps) == 1 && len(gaps[0].Partitions) == 1 {
+		return err
+	}
+	for _, gap := range gaps[1:min(len(gaps), namedMax)] {
+		err = fmt.Errorf("%w; %s: %s", err, gap.Names(), gap.Why)
+	}
+	return fmt.Errorf("no partition can be read: %w", err)
 }
 
 // after returns the range of the records that will be appended after the current end offsets of

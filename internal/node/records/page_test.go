@@ -3,6 +3,7 @@ package records
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -272,6 +273,23 @@ func TestLimitOfTime(t *testing.T) {
 		}
 		if got := c.pages(c.reader(), g, roomy); !slices.Equal(got, []string{"0@1", "0@2", "0@3"}) {
 			t.Errorf("the next pages have %v", got)
+		}
+	})
+}
+
+func TestUnreadableTopicNamesEachCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3)
+		c.before = func(node kafka.BrokerID, _ kmsg.Request) error {
+			if node == 2 {
+				return errors.New("node 2 is down")
+			}
+			return errNoLeader
+		}
+		_, err := c.reader().Page(t.Context(), c.whole(true), roomy)
+		want := fmt.Sprintf("no partition can be read: partitions 0, 2: %v; partition 1: node 2 is down", errNoLeader)
+		if !errors.Is(err, errNoLeader) || err.Error() != want {
+			t.Errorf("%v, want %s", err, want)
 		}
 	})
 }

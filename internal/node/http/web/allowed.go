@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 
@@ -75,9 +76,21 @@ func (s *Server) checkAnonymousChange(r *http.Request) error {
 			"add users or http.admin.tokens, or set %s=on to let everyone make changes", config.ChangesKey)
 	case !s.admitsAnonymous(r):
 		return forbid("changes need a login, as Kafka clients or reads do on this node: set http.admin.tokens or http.admin.ca")
+	case on && byNetworkAlias(r):
+		return nil
 	}
 	return s.foreignHost(r)
 }
+
+// byNetworkAlias reports whether a program in another container has sent a change to a name such as
+// "kafka". A node cannot learn its container's aliases, so the host check would refuse them. That
+// check is against browsers, which send Origin with every change, and against public names, which
+// have a dot.
+func byNetworkAlias(r *http.Request) bool {
+	return inImage() && !isRead(r) && r.Header["Origin"] == nil && !strings.Contains(HostName(r.Host), ".")
+}
+
+func inImage() bool { return os.Getenv(config.EnvImageData) != "" }
 
 // proxied reports whether a request shows signs of a proxy, whose clients may be on any host.
 func proxied(r *http.Request) bool {

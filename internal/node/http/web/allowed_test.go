@@ -100,6 +100,35 @@ func TestChangesWithoutSecurity(t *testing.T) {
 	})
 }
 
+func TestChangesByNetworkAlias(t *testing.T) {
+	for _, row := range []struct {
+		image   string
+		mode    config.HTTPChanges
+		details []string
+		allowed bool
+	}{
+		{"/data", config.ChangesOn, []string{"host=kafka:6092"}, true},
+		{"/data", config.ChangesOn, []string{"host=kafka:6092", "Origin=http://kafka:6092"}, false},
+		{"/data", config.ChangesOn, []string{"host=rebound.example:6092"}, false},
+		{"/data", config.ChangesAuto, []string{"host=kafka:6092"}, false},
+		{"", config.ChangesOn, []string{"host=kafka:6092"}, false},
+	} {
+		t.Setenv(config.EnvImageData, row.image)
+		synctest.Test(t, func(t *testing.T) {
+			s := openServer(t)
+			s.opts.Changes, s.loopback = row.mode, false
+			r, end := withCaller(sent(row.details...))
+			defer end()
+			if _, err := s.allowed(r); row.allowed != (err == nil) {
+				t.Errorf("%+v: %v", row, err)
+			}
+			if _, err := (visitors{Server: s}).Visitor(sent(row.details...)); err == nil {
+				t.Errorf("%+v: the console admits the name", row)
+			}
+		})
+	}
+}
+
 func TestChangesWithLogins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := guardedServer(t)

@@ -81,9 +81,15 @@ func newBrowser(t *testing.T, way func(*cluster) string) *browser {
 
 var failedLoad = regexp.MustCompile(`responded with a status of (\d+)`)
 
+// noConnection stands for the status of a request to a node that is down.
+const noConnection = 0
+
 func (b *browser) logged(text string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if strings.Contains(text, "net::ERR_") && slices.Contains(b.mu.allowed, noConnection) {
+		return
+	}
 	if match := failedLoad.FindStringSubmatch(text); match != nil &&
 		slices.ContainsFunc(b.mu.allowed, func(status int) bool { return fmt.Sprint(status) == match[1] }) {
 		return

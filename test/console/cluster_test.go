@@ -221,15 +221,24 @@ func (c *cluster) awaitHealthy(t *testing.T) {
 	}
 }
 
+// crash kills nodes for the rest of the test.
+func (c *cluster) crash(t *testing.T, ids ...int) {
+	for _, id := range ids {
+		c.processes[id-1].Kill()
+	}
+	c.killed = true
+	t.Cleanup(func() {
+		for _, id := range ids {
+			c.launch(t, id)
+		}
+		c.awaitHealthy(t)
+	})
+}
+
 // kill kills a node other than node 1 for the rest of the test, and waits until it is fenced.
 func (c *cluster) kill(t *testing.T, id int) {
 	t.Helper()
-	c.processes[id-1].Kill()
-	c.killed = true
-	t.Cleanup(func() {
-		c.launch(t, id)
-		c.awaitHealthy(t)
-	})
+	c.crash(t, id)
 	testkit.Eventually(t, "the node is fenced", func() bool {
 		return strings.Contains(c.v1(t, "GET /v1/cluster", ""), `"state": "fenced"`)
 	})

@@ -63,6 +63,34 @@ func TestOverview(t *testing.T) {
 	b.want("Node 3 was fenced", "Node 3 fell out of sync", "Move of partition stranded/0 cancelled")
 }
 
+// The page of a node that has died says so, and leads to the other nodes.
+func TestStaleOverview(t *testing.T) {
+	b := asAdmin(t)
+	b.open("")
+	b.await("All is well")
+	b.allow(noConnection)
+	b.site.crash(t, 1)
+	b.await("The node does not respond")
+	b.want("The state of the cluster is unknown", "Open this page on node 2, node 3")
+	b.wantNot("All is well")
+	b.screenshot("stale")
+	var link string
+	b.eval(&link, `document.querySelector("#consoles a").href`)
+	if want := "http://" + b.site.nodes[1].HTTP + "/console/"; link != want {
+		t.Errorf("the link leads to %s, want %s", link, want)
+	}
+}
+
+func TestPagesWithoutMajority(t *testing.T) {
+	b := asAdmin(t)
+	b.open("topics")
+	b.wantNot("Clients are affected")
+	b.site.crash(t, 2, 3)
+	b.await("There is no controller")
+	b.want("Clients are affected", "may be out of date")
+	b.screenshot("without majority")
+}
+
 func TestOverviewAsUser(t *testing.T) {
 	b := asUser(t)
 	b.open("")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"net/url"
 	"os"
@@ -183,7 +184,15 @@ func (b *Broker) authenticates() bool {
 }
 
 // ConsoleURL returns the address of the console for browsers; "" if the node has no HTTP listener.
-func (b *Broker) ConsoleURL() string {
+func (b *Broker) ConsoleURL() string { return b.consoleURL("localhost") }
+
+// advertisedConsole is like ConsoleURL, for browsers that may be on other hosts.
+func (b *Broker) advertisedConsole() string {
+	return b.consoleURL(cmp.Or(b.endpoints()[0].Host, "localhost"))
+}
+
+// consoleURL uses host if the listener binds all interfaces.
+func (b *Broker) consoleURL(host string) string {
 	switch {
 	case b.admin == nil:
 		return ""
@@ -195,7 +204,7 @@ func (b *Broker) ConsoleURL() string {
 		scheme = "https://"
 	}
 	if bound, err := netip.ParseAddrPort(addr); err == nil && bound.Addr().IsUnspecified() {
-		addr = fmt.Sprintf("localhost:%d", bound.Port())
+		addr = net.JoinHostPort(host, fmt.Sprint(bound.Port()))
 	}
 	return scheme + addr + "/console/"
 }

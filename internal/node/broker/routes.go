@@ -61,7 +61,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 	tables := &tableapi.API{Node: n, Tables: b.tables}
 	problems := &diagnosis.API{
 		API: cluster, Transactions: b.txns, Balancer: b.balancer, Certificates: certificates, Budgets: b.budgets,
-		Forecasts: b.outlook.forecasts,
+		Forecasts: b.outlook.forecasts, Console: b.advertisedConsole,
 		Checks: []diagnosis.Check{
 			bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth, b.clockCheck(), b.checkLostMetadata,
 			b.checkRivals, b.checkVoters, b.checkForcedSyncs, b.checkInvariants, b.checkPanics,

@@ -53,6 +53,9 @@ type NodeHealth struct {
 	DiskBytes   int64          `json:"disk_bytes"` // size of the data directory's file system; 0 if unknown
 	FreeBytes   int64          `json:"disk_free_bytes"`
 	Connections int64          `json:"connections"` // the number of Kafka client connections
+	// Console is the URL of the node's web console, as far as the node knows it: http.public.url,
+	// or else the HTTP listener, with the advertised host if it listens on all interfaces.
+	Console string `json:"console,omitempty"`
 }
 
 // DifferencesView is the response to GET /v1/differences.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"chronik/internal/base/contain"
 	"chronik/internal/node/http/api"
 )
 
@@ -57,6 +58,8 @@ type Node interface {
 	// Logout ends the sessions in the request's cookies, so that copies of those cookies stop
 	// working too.
 	Logout(r *http.Request) error
+	// InImage reports whether the node runs in the container image, where some advice differs.
+	InImage() bool
 
 	// SignOnURL returns the URL of [SignOnPage]; "" if the node has no single sign-on.
 	SignOnURL() string
@@ -125,6 +128,7 @@ func (c *console) ServeHTTP(w http.ResponseWriter, hr *http.Request) {
 
 	path, below := strings.CutPrefix(hr.URL.Path, Path)
 	r := &request{Request: hr, console: c, path: path, verdicts: new(verdicts)}
+	r.health = sync.OnceValue(r.loadHealth)
 	var err error
 	switch {
 	case !below:
@@ -186,6 +190,11 @@ func (c *console) serve(w http.ResponseWriter, r *request) error {
 	}
 	if route.raw != nil {
 		return route.raw(w, r)
+	}
+	if r.Method != http.MethodPost { // after a change, the frame shows the health that results from it
+		var loading contain.Group
+		defer loading.Wait()
+		loading.Go(func() { r.health() }) // meanwhile, so that a silent node delays the page only once
 	}
 	var p *page
 	if route.action != nil {

@@ -94,7 +94,7 @@ func (n nodeRow) Disk() *bar {
 func loadNodes(r *request, ratesOf string) (h part[api.HealthView], rates part[api.RatesView]) {
 	var loading contain.Group
 	loading.Go(func() { rates = load[api.RatesView](r, href(v1("rates"), "node", ratesOf)) })
-	h = load[api.HealthView](r, v1("health"))
+	h = r.health()
 	loading.Wait()
 	return h, rates
 }

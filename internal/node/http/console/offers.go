@@ -56,15 +56,20 @@ func (r *request) refusedAmong(targets []string) map[string]bool {
 		}
 	}
 	slices.Sort(all)
-	for unknown := range slices.Chunk(r.verdicts.unknown(slices.Compact(all)), api.PermissionsMax) {
-		query := url.Values{"request": unknown}
-		r.verdicts.add(load[api.PermissionsView](r, v1("permissions")+"?"+query.Encode()).Value)
-	}
+	r.learnVerdicts(slices.Compact(all))
 	refused := map[string]bool{}
 	for target, requests := range needed {
 		refused[target] = slices.ContainsFunc(requests, r.verdicts.refuses)
 	}
 	return refused
+}
+
+// learnVerdicts asks /v1 about those requests that have no cached verdict yet.
+func (r *request) learnVerdicts(requests []string) {
+	for unknown := range slices.Chunk(r.verdicts.unknown(requests), api.PermissionsMax) {
+		query := url.Values{"request": unknown}
+		r.verdicts.add(load[api.PermissionsView](r, v1("permissions")+"?"+query.Encode()).Value)
+	}
 }
 
 // unknown filters a list down to the requests that have no cached verdict yet.

@@ -45,7 +45,7 @@ func overviewPage(r *request) (*page, error) {
 	})
 	// The page refreshes itself, so it avoids requests that would be refused: each refusal is a
 	// line in the audit log.
-	switch v.Health = load[api.HealthView](r, v1("health")); {
+	switch v.Health = r.health(); {
 	case refused(v.Health.Err):
 		return &page{Title: "Overview", Template: "empty", Data: newEmpty("You have no permissions in this cluster yet",
 			"Ask its operator for the permission to read or write a topic, or to describe the cluster.")}, nil

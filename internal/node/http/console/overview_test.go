@@ -55,7 +55,7 @@ func TestOverviewOfOwnTopics(t *testing.T) {
 		"GET /v1/topic-summaries": api.TopicPage{Topics: []api.TopicSummary{{Name: "orders"}}}, "GET /v1/": denied,
 	})
 	s.get("").want(200, "All is well with your topics", "orders", "No consumer groups").lacks("lacks the permission")
-	if len(s.calls) != 3 {
+	if len(s.calls) != 2 {
 		t.Errorf("the page asks for what is refused: %q", s.calls)
 	}
 	for _, page := range []string{"timeline", "nodes", "moves"} {

@@ -90,6 +90,7 @@ type frame struct {
 	Ended    string // why the visitor has become anonymous
 	Session  bool   // the visitor can log out
 	Login    string // the URL of the login page
+	Outlook  outlook
 }
 
 func (r *request) render(w http.ResponseWriter, p *page) {
@@ -99,6 +100,7 @@ func (r *request) render(w http.ResponseWriter, p *page) {
 		f.User, f.ReadOnly, f.Session = r.visitor.Name(), r.visitor.ReadOnly(), err == nil
 		f.Ended = endings[r.visitor.Ended()]
 		f.Sections, f.Login = r.offerFrame(p), href("login", "next", r.with())
+		f.Outlook = r.outlook()
 	}
 	var html bytes.Buffer
 	for _, each := range slices.Concat([]fragment{{"top", f}, {p.Template, p.Data}}, p.more, []fragment{{"bottom", f}}) {

@@ -236,12 +236,17 @@ func (l *recordList) read(r *request) error {
 // may be empty.
 func (l *recordList) describe(got *api.RecordsView, later bool) {
 	f := l.Filter
+	for _, gap := range got.Gaps() {
+		verb := "are"
+		if len(gap.Partitions) == 1 {
+			verb = "is"
+		}
+		l.note("%s %s missing from this list: %s", gap.Names(), verb, gap.Why)
+	}
 	stored := false
 	for _, p := range got.Partitions {
-		switch stored = stored || p.End != p.Start; {
-		case p.Error != "":
-			l.note("Partition %d is missing from this list: %s", p.Partition, p.Error)
-		case p.Deleted > 0 && (later || f.From != "0"):
+		stored = stored || p.End != p.Start
+		if p.Error == "" && p.Deleted > 0 && (later || f.From != "0") {
 			l.note("Partition %d now starts at offset %d; the offsets before it were deleted", p.Partition, p.Start)
 		}
 		if p.From < p.To && len(l.Covered) < coveredMax {
@@ -254,6 +259,8 @@ func (l *recordList) describe(got *api.RecordsView, later bool) {
 		l.note("Reading took too long, so this page may be incomplete. The next page continues it")
 	}
 	switch {
+	case len(got.Gaps()) > 0:
+		l.Empty = newEmpty("No records in the partitions that can be read", "The missing partitions may have some.")
 	case got.More:
 		l.Empty = newEmpty("No records on this page", "Continue with the next page.")
 	case stored && (later || f.From+f.Before != ""):

@@ -25,6 +25,8 @@ type request struct {
 	section  string  // the navigation section of the route
 	visitor  Visitor // nil until the visitor is known
 	verdicts *verdicts
+	// health calls loadHealth once, for both a page and its frame. It needs a visitor.
+	health func() part[api.HealthView]
 }
 
 func (r *request) parseForm(w http.ResponseWriter, maxBytes int64) error {

@@ -27,6 +27,7 @@ func switchedOff(err error) bool { return api.Status(err) == http.StatusNotFound
 type subjectList struct {
 	api.SubjectPage
 	Off    bool
+	Start  string // the command or the variable that turns the registry on
 	Filter filter
 	Pager  pager
 }
@@ -36,6 +37,10 @@ func loadSubjects(r *request, topic string) (subjectList, error) {
 	err := r.get(href(v1("subjects"), "topic", topic, "contains", r.param("q"), "after", r.param("after"), "limit", pageRows), &list.SubjectPage)
 	if list.Off = switchedOff(err); list.Off {
 		err = nil
+	}
+	list.Start = "chronik start --schemas true"
+	if r.console.node.InImage() { // "true" would listen on the container's loopback interface
+		list.Start = "CHRONIK_SCHEMAS=0.0.0.0:8081"
 	}
 	list.Pager = r.pagerAfter(list.Next, counted(list.Total, "subject"))
 	return list, err

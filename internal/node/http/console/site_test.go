@@ -24,10 +24,13 @@ type site struct {
 	console  http.Handler
 	v1       *http.ServeMux
 	readOnly string
+	inImage  bool
 	secret   string // the password that visitors need; "" for none
 
 	mu    sync.Mutex
 	calls []string // "METHOD URL BODY" of each call of /v1
+	// healthCalls counts the requests for the health, which every page sends and calls omits.
+	healthCalls int
 }
 
 // newSite takes a response for each pattern of a ServeMux: an http.HandlerFunc, an
@@ -73,6 +76,8 @@ func (s *site) Accepts() (passwords, tokens bool) { return true, true }
 
 func (s *site) Logout(*http.Request) error { return nil }
 
+func (s *site) InImage() bool { return s.inImage }
+
 func (s *site) SignOnURL() string { return "" }
 
 func (s *site) BeginSignOn(http.ResponseWriter, *http.Request, string) (string, error) {
@@ -91,7 +96,11 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	r.Body = io.NopCloser(strings.NewReader(string(body)))
 	s.mu.Lock()
-	s.calls = append(s.calls, strings.TrimSpace(r.Method+" "+r.URL.String()+" "+string(body)))
+	if r.URL.String() == v1("health") {
+		s.healthCalls++
+	} else {
+		s.calls = append(s.calls, strings.TrimSpace(r.Method+" "+r.URL.String()+" "+string(body)))
+	}
 	s.mu.Unlock()
 	s.v1.ServeHTTP(w, r)
 }

@@ -95,6 +95,8 @@ func TestActions(t *testing.T) {
 func TestSchemaTableAndBucketPages(t *testing.T) {
 	off := newSite(t, nil)
 	off.get("schemas").want(200, "chronik start --schemas true")
+	off.inImage = true
+	off.get("schemas").want(200, "CHRONIK_SCHEMAS=0.0.0.0:8081").lacks("--schemas true")
 	for _, path := range []string{"tables", "backups", "region"} {
 		off.get(path).want(200, "chronik start --set bucket=")
 	}

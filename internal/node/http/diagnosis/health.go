@@ -32,6 +32,7 @@ type API struct {
 	Budgets      func() []*budget.Budget // of the state that clients create
 	// Forecasts returns the warnings for the data disk and the WAL disk; nil where there is none.
 	Forecasts func() (data, wal *forecast.Forecast)
+	Console   func() string // returns [api.NodeHealth.Console]
 
 	Checks []Check
 	// ClusterProblems returns the problems that concern the whole cluster. Every node would find
@@ -110,7 +111,7 @@ func (a *API) healthReport(
 	report := health.Report{OwnTopics: visible != nil, Factors: new(a.Kafka.Static.InternalReplicas())}
 	b := health.NewBuilder(a.NodeID, visible).About(about)
 	report.ID, report.Connections = a.NodeID, a.Listener.Stats().ConnectionsOpen
-	report.Machine = a.Machine
+	report.Machine, report.Console = a.Machine, a.Console()
 	img := a.Metadata.Image()
 	vitals := a.Vitals()
 	vitals.Check(b, a.Now(), img, a.LeaseValid())

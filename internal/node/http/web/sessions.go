@@ -98,6 +98,9 @@ func (n visitors) Visitor(r *http.Request) (console.Visitor, error) {
 	return v, nil
 }
 
+// InImage implements [console.Node].
+func (visitors) InImage() bool { return inImage() }
+
 // checkNavigation lets other sites link to the console, but not load it in the background.
 func (n visitors) checkNavigation(r *http.Request) error {
 	if site := r.Header.Get("Sec-Fetch-Site"); strings.HasSuffix(site, "-site") && r.Header.Get("Sec-Fetch-Mode") != "navigate" {

@@ -47,13 +47,36 @@ async function copy(button) {
   setTimeout(() => (button.textContent = "Copy"), 1500);
 }
 
+/** When the page was last known to be current. */
+let confirmed = new Date();
+
 /** @param {string} why the page is out of date; "" if it is not */
 function showStale(why) {
   const notice = document.getElementById("stale");
-  if (!notice) return;
-  const text = why && `${why} This page shows the last known state.`;
-  if (notice.textContent !== text) notice.textContent = text; // a screen reader repeats each change
+  const reason = document.getElementById("stale-why");
+  if (!notice || !reason) return;
+  if (!why) confirmed = new Date();
+  const time = confirmed.toISOString().slice(11, 19);
+  const text = why && `${why} This page shows the last known state, from ${time} UTC.`;
+  if (reason.textContent !== text) reason.textContent = text; // a screen reader repeats each change
   notice.hidden = !why;
+  root.classList.toggle("stale", Boolean(why));
+}
+
+/**
+ * Takes over what the frame of a newer page says about the cluster.
+ * @param {Document} page
+ */
+function updateFrame(page) {
+  const affected = page.getElementById("affected");
+  const consoles = page.getElementById("consoles");
+  // Without any links, the earlier ones are still the best guess.
+  for (const fresh of consoles?.hasChildNodes() ? [affected, consoles] : [affected]) {
+    const shown = fresh && document.getElementById(fresh.id);
+    if (!fresh || !shown || shown.isEqualNode(fresh)) continue;
+    shown.hidden = fresh.hidden;
+    shown.replaceChildren(...fresh.cloneNode(true).childNodes);
+  }
 }
 
 /** Lets the keyboard reach the boxes that scroll, and no others. */
@@ -84,9 +107,11 @@ const noResponse = "The node does not respond.";
  * @returns {Promise<Document | undefined>}
  */
 async function reload() {
+  const late = setTimeout(showStale, 10_000, noResponse); // a frozen node refuses no connection
   try {
     const response = await fetch(location.href, { signal: AbortSignal.timeout(30_000) });
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    updateFrame(page);
     const reason = page.querySelector("#main [role=alert]")?.textContent; // a proxy's error has none
     const other = response.ok && page.querySelector(".who")?.textContent !== document.querySelector(".who")?.textContent;
     if (response.redirected || other || (reason && [403, 404].includes(response.status))) {
@@ -100,6 +125,7 @@ async function reload() {
   } catch {
     showStale(noResponse);
   } finally {
+    clearTimeout(late);
     reloading = undefined;
   }
   return undefined;
@@ -114,7 +140,7 @@ async function reload() {
 function refresh(element) {
   let shown = element.cloneNode(true); // as the server has sent it
   const timer = setInterval(async () => {
-    if (document.hidden || inUse(element)) return;
+    if (document.hidden) return;
     const page = await (reloading ??= reload());
     const fresh = page?.getElementById(element.id);
     if (page && !fresh) location.reload(); // another kind of page, as after the loss of a permission
@@ -151,6 +177,7 @@ function stream(element) {
     const parsed = new DOMParser().parseFromString(`<template>${event.data}</template>`, "text/html");
     element.prepend(parsed.querySelector("template")?.content ?? "");
     element.dataset.lastEvent = event.lastEventId;
+    confirmed = new Date();
     while (element.childElementCount > Number(element.dataset.keep ?? 200)) element.lastElementChild?.remove();
   };
   return () => source.close();

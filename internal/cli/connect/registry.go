@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/login"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
@@ -27,8 +28,22 @@ const EnvRegistryAuth = "CHRONIK_REGISTRY_AUTH"
 const schemasKey = "schemas"
 
 // ErrNoRegistry means that no node serves a schema registry.
-var ErrNoRegistry = errors.New("the cluster has no schema registry: start a node with --schemas true, " +
-	"or name another registry with --registry URL")
+var ErrNoRegistry error = noRegistry{}
+
+type noRegistry struct{}
+
+func (noRegistry) Error() string {
+	setting := "--schemas true"
+	if os.Getenv(config.EnvImageData) != "" {
+		setting = SchemasInImage
+	}
+	return "the cluster has no schema registry: start a node with " + setting +
+		", or name another registry with --registry URL"
+}
+
+// SchemasInImage turns on the registry in a container, where the value true would bind a loopback
+// interface that no published port reaches.
+const SchemasInImage = "CHRONIK_SCHEMAS=0.0.0.0:8081"
 
 // RegistryFlags are the flags of commands that use a schema registry.
 type RegistryFlags struct {
@@ -167,7 +182,8 @@ func (r *RegistryFlags) find(ctx context.Context) (*serde.Client, error) {
 		}
 	}
 	return nil, fmt.Errorf("%w\nWith schemas=true a node serves the registry only to its own machine: "+
-		"set schemas=HOST:PORT on the nodes, or give an address with --registry URL", errors.Join(errs...))
+		"set schemas=HOST:PORT on the nodes (in a container, %s), or give an address with --registry URL",
+		errors.Join(errs...), SchemasInImage)
 }
 
 // registryNodes returns the nodes that serve the registry.

@@ -61,6 +61,11 @@ restarted. To run a single node yourself:
 
   chronik start --config DIR/node-1/node.toml
 
+The nodes listen on 127.0.0.1. In a container, add --all-interfaces and publish
+the ports under the same numbers: the nodes still advertise 127.0.0.1. Without
+--secure, everyone who reaches these ports can read and write. In the container
+image, DIR defaults to /data if the working directory is not writable.
+
 With --demo, a simulated shop produces and consumes a few records per second. It
 has shop.* topics with JSON, Avro and Protobuf, transactions, a group that lags,
 and a queue with delays and dead letters in dlq.shop.emails. Its group and
@@ -87,6 +92,8 @@ run with the same DIR continues where the last one stopped.`,
 	f.BoolVar(&d.secure, "secure", false, "set up authentication, TLS and access control, including between nodes; DIR stays secure until --secure=false")
 	f.BoolVar(&d.plan.Racks, "racks", false, "put the nodes into the racks a, b and c")
 	f.BoolVar(&d.noRestart, "no-restart", false, "do not restart nodes that exit")
+	f.BoolVar(&d.plan.AllInterfaces, "all-interfaces", false,
+		"listen for clients on all interfaces, not only on 127.0.0.1; for a container's published ports")
 	f.IntVar(&d.plan.KafkaPort, "kafka-port", 9092, "Kafka port of node 1; other nodes use the next ports; 0 selects free ports")
 	f.IntVar(&d.plan.ClusterPort, "cluster-port", 9291, "cluster port of node 1; other nodes use the next ports")
 	f.IntVar(&d.plan.HTTPPort, "http-port", 6092, "HTTP port of node 1; other nodes use the next ports")
@@ -104,6 +111,7 @@ func runDev(cmd *cobra.Command, d *devFlags) error {
 		output.Note(cmd, "the nodes ignore %s; use --set for their keys", strings.Join(names, ", "))
 	}
 	input.NoteReplaced(cmd, "set", d.plan.Set)
+	d.fitImage(cmd)
 	ctx, stop := context.WithCancel(cmd.Context())
 	defer stop()
 	kill, release := stopOnSignals(ctx, stop)

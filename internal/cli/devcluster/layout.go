@@ -26,7 +26,7 @@ import (
 // MaxVoters is the number of nodes that are voters. Further nodes join as learners.
 const MaxVoters = 5
 
-const host = "127.0.0.1"
+const host, anyHost = "127.0.0.1", "0.0.0.0"
 
 // Plan describes a cluster on this machine.
 type Plan struct {
@@ -47,6 +47,9 @@ type Plan struct {
 	Own func(id int) map[string]string
 	// Scheme is the prefix of the Kafka listeners, such as sasl+tls://.
 	Scheme string
+	// AllInterfaces makes the listeners for Kafka, HTTP and schemas bind all interfaces. The nodes
+	// still advertise 127.0.0.1, and their cluster ports stay there.
+	AllInterfaces bool
 }
 
 // Node is one node of a cluster on this machine. Its addresses are host:port.
@@ -123,7 +126,7 @@ func (p *Plan) write(n *Node, all []Node) error {
 		set = append(set, fmt.Sprintf("rack=%c", 'a'+(n.ID-1)%3))
 	}
 	if p.Own == nil && !secret {
-		return os.WriteFile(n.ConfigFile(), tomlOf(n, all, p.Scheme, set), 0o644)
+		return os.WriteFile(n.ConfigFile(), p.tomlOf(n, all, set), 0o644)
 	}
 	if p.Own != nil {
 		own = p.Own(n.ID)
@@ -137,7 +140,7 @@ func (p *Plan) write(n *Node, all []Node) error {
 	if err := os.Remove(n.ConfigFile()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return os.WriteFile(n.ConfigFile(), tomlOf(n, all, p.Scheme, set), 0o600)
+	return os.WriteFile(n.ConfigFile(), p.tomlOf(n, all, set), 0o600)
 }
 
 // Check returns an error if nodes cannot be laid out in this way.
@@ -192,7 +195,7 @@ func lastAddresses(file string) (kafka, cluster, http string) {
 		if _, port, err := config.SplitHostPort(v); err != nil || port == 0 {
 			return ""
 		}
-		return v
+		return strings.Replace(v, anyHost+":", host+":", 1) // each start must ask for all interfaces anew
 	}
 	return get("kafka"), get("cluster.listen"), get("http")
 }
@@ -251,17 +254,25 @@ func CheckPorts(all []Node) error {
 	return errors.Join(errs...)
 }
 
-func tomlOf(n *Node, all []Node, scheme string, set []string) []byte {
+// listening returns the address or the URL to listen on, for one that clients connect to.
+func (p *Plan) listening(addr string) string {
+	if p.AllInterfaces {
+		return strings.Replace(addr, host, anyHost, 1)
+	}
+	return addr
+}
+
+func (p *Plan) tomlOf(n *Node, all []Node, set []string) []byte {
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "# Node %d of %d on this machine. This file is replaced at each start of the cluster.\n", n.ID, len(all))
 	fmt.Fprintf(&b, "# To start only this node: chronik start --config %s\n\n", n.ConfigFile())
 	line := func(key, value string) { fmt.Fprintf(&b, "%s = %s\n", quoted(key), quoted(value)) }
 	fmt.Fprintf(&b, "%s = %d\n", quoted("node.id"), n.ID)
 	line("data", n.Dir)
-	line("kafka", scheme+n.Kafka)
-	line("http", n.HTTP)
+	line("kafka", p.Scheme+p.listening(n.Kafka))
+	line("http", p.listening(n.HTTP))
 	if n.Schemas != "" {
-		line("schemas", n.Schemas)
+		line("schemas", p.listening(n.Schemas))
 	}
 	line("cluster.listen", n.Cluster)
 	if len(all) > 1 {

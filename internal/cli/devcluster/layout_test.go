@@ -52,6 +52,26 @@ func TestLayout(t *testing.T) {
 	}
 }
 
+func TestAllInterfacesLastsForOneStart(t *testing.T) {
+	p := Plan{Dir: t.TempDir(), Nodes: 1, KafkaPort: 9092, ClusterPort: 9291, HTTPPort: 6092}
+	check := func(want string) {
+		t.Helper()
+		all, err := Lay(p)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := load(t, &all[0])
+		got := strings.Join([]string{c.Kafka[0].Addr, c.HTTP, c.ClusterAddr(), all[0].Kafka}, " ")
+		if got != want {
+			t.Errorf("Kafka, HTTP, cluster and bootstrap are %s, want %s", got, want)
+		}
+	}
+	p.AllInterfaces = true
+	check("0.0.0.0:9092 0.0.0.0:6092 127.0.0.1:9291 127.0.0.1:9092")
+	p = Plan{Dir: p.Dir, Nodes: 1} // keeps the ports
+	check("127.0.0.1:9092 127.0.0.1:6092 127.0.0.1:9291 127.0.0.1:9092")
+}
+
 func TestInvalidPlans(t *testing.T) {
 	single, three := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(single, "node"), nil, 0o644); err != nil {

@@ -269,6 +269,9 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 	_, _ = fmt.Fprintf(stdout, "chronik %s serves Kafka on %s (HTTP %s, data %s)\n", version, strings.Join(addrs, ", "), http, cfg.DataDir)
 	if url := node.SchemasURL(); url != "" {
 		_, _ = fmt.Fprintf(stdout, "The schema registry is at %s\n", url)
+		if os.Getenv(config.EnvImageData) != "" && protection.Loopback(cfg.Schemas) {
+			_, _ = fmt.Fprintf(stdout, "For a published port or other containers, set %s.\n", connect.SchemasInImage)
+		}
 	}
 	// With access control, the suggested commands would need ACLs first.
 	if addr := connect.LocalAddr(addrs); addr != "" && !cfg.Access.Control {
@@ -396,7 +399,7 @@ func withOwner(err error, self int) error {
 	}
 	advice := "start the node as the owner, or change the owner"
 	if os.Getenv(config.EnvImageData) != "" {
-		advice = fmt.Sprintf("the image does not run as root, as earlier images did. Give the files to its user, for a volume with "+
+		advice = fmt.Sprintf("the image does not run as root. Give the files to its user, for a volume with "+
 			"`docker run --rm -v VOLUME:/data busybox chown -R %d:%d /data`, or run the container with --user %d",
 			self, os.Getegid(), stat.Uid)
 	}

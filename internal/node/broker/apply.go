@@ -117,7 +117,8 @@ func (in inside) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, 
 // Registry returns a client of the node's schema registry.
 func (in inside) Registry(context.Context) (*serde.Client, error) {
 	if in.b.schemaServer == nil {
-		return nil, errors.New("the node has no schema registry: set schemas=true")
+		return nil, errors.New("the node has no schema registry: set schemas=true " +
+			"(in a container, CHRONIK_SCHEMAS=0.0.0.0:8081)")
 	}
 	return serde.ClientOptions{
 		URLs: []string{"http://this-node"}, Transport: in.b.schemaServer.OwnTransport(applyPrincipal),

@@ -26,8 +26,8 @@ type values struct {
 }
 
 // NeedsRegistry is the reason why a table with chronik.table.value=registry cannot be written.
-const NeedsRegistry = "chronik.table.value=registry needs a schema registry: start a node with --schemas true, " +
-	"or set the broker key schema.registry.url on all nodes"
+const NeedsRegistry = "chronik.table.value=registry needs a schema registry: start a node with --schemas true " +
+	"(in a container, CHRONIK_SCHEMAS=0.0.0.0:8081), or set the broker key schema.registry.url on all nodes"
 
 func valuesOf(t *config.Topic) values { return values{t.TableValue, t.TableSchema, t.TableMessage} }
 

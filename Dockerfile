@@ -1,4 +1,9 @@
-# docs/deploy/containers.md describes the image. `make image` builds the last stage without Docker.
+# docs/deploy/containers.md describes the image, and docs/start/testcontainers.md the one for tests:
+#
+#   docker build -t chronik .
+#   docker build --target test -t chronik-test:8.0.0 .
+#
+# `make image` builds both without Docker.
 FROM --platform=$BUILDPLATFORM golang:1.26-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
@@ -7,7 +12,11 @@ COPY . .
 ARG TARGETARCH
 RUN scripts/image-files.sh /image $TARGETARCH
 
-FROM scratch
+FROM build AS shell
+ARG TARGETARCH
+RUN scripts/image-shell.sh /image $TARGETARCH
+
+FROM scratch AS production
 COPY --from=build /image/files /
 COPY --from=build --chown=65532:0 /image/volumes /
 # These defaults rank below the user's file, variables and flags, and apply to any command.
@@ -16,6 +25,19 @@ ENV PATH=/
 USER 65532:65532
 VOLUME /data
 EXPOSE 9092 6092
-HEALTHCHECK --interval=5s --timeout=5s --start-period=5m CMD ["/chronik", "health", "--ready"]
+# The first check runs after one interval, and --start-interval would need Docker Engine 25.
+HEALTHCHECK --interval=1s --retries=15 --timeout=5s --start-period=5m CMD ["/chronik", "health", "--ready"]
 ENTRYPOINT ["/chronik"]
 CMD ["start"]
+
+FROM production AS test
+COPY --from=shell /image/shell /
+ENV PATH=/:/bin:/usr/bin
+# Modules write files to the working directory, and pass a shell as the command.
+WORKDIR /tmp
+EXPOSE 8081
+ENTRYPOINT []
+CMD ["/etc/kafka/docker/run"]
+
+# The last stage is the default.
+FROM production

@@ -16,6 +16,7 @@ GO ?= go
 FAST_GO = GOGC=off GOMEMLIMIT=1GiB $(GO)
 BINARY = bin/chronik
 ARCHITECTURES ?= amd64 arm64
+TEST_IMAGE = dist/chronik-test-image.tar
 
 # The commit that `chronik version` prints. Outside a repository it is empty, and the build information of Go is used.
 COMMIT = $(shell git describe --always --abbrev=40 --dirty --exclude='*' 2>/dev/null)
@@ -41,8 +42,8 @@ install: ## install the binary, manual, licences, completions and systemd unit b
 package: build ## create a .tar.gz, a .deb and an .rpm for this machine's architecture in dist/
 	@GO='$(GO)' scripts/package.sh
 
-image: ## write the container image for ARCHITECTURES (amd64 arm64) to dist/chronik-image.tar, without Docker
-	@GO='$(GO)' scripts/image.sh dist/chronik-image.tar $(ARCHITECTURES)
+image: ## write the container image and the one for tests to dist/, for ARCHITECTURES (amd64 arm64), without Docker
+	@GO='$(GO)' TEST_IMAGE='$(TEST_IMAGE)' scripts/image.sh dist/chronik-image.tar $(ARCHITECTURES)
 
 include test/suites.mk
 

@@ -14,8 +14,8 @@ scripts/documents.sh "$dir/files/usr"
 GOOS=linux GOARCH=${2:-} make --no-print-directory --silent build BINARY="$dir/files/chronik"
 
 # A new volume gets the owner of its mount point. All but the first two are those of other brokers' images.
-# The group may write too, because OpenShift runs an image as an arbitrary user in group 0.
+# Everyone may write, because Docker gives a tmpfs the mode of its mount point, but the owner root. OpenShift uses an arbitrary user.
 volumes=("$dir"/volumes/{data,wal,var/lib/kafka/data,bitnami/kafka,tmp/kraft-combined-logs,tmp/kafka-logs,kafka,var/lib/redpanda/data})
 mkdir -p "${volumes[@]}"
-chmod 775 "${volumes[@]}"
+chmod 777 "${volumes[@]}"
 chmod 1777 "$dir/volumes/tmp"

@@ -35,6 +35,15 @@ data in part 2. Part 3 has their licences and notices.
 The container image also contains /etc/ssl/certs/ca-certificates.crt from the
 system that built it. If that system has terms for the file, they are in
 /usr/share/doc/ca-certificates/copyright.
+
+The image for tests, chronik-test, also contains two separate programs from the
+packages of the system that built it: GNU Bash (GPL 3.0 or later) and BusyBox
+(GPL 2.0). Both are linked statically with the GNU C Library (LGPL 2.1 or
+later), and Bash with ncurses (MIT). In that image, /usr/share/doc/*/copyright
+and /usr/share/common-licenses have their notices and licences, and
+/usr/share/doc/shell/packages names the versions of their source packages. If
+you distribute that image, these licences require you to offer those sources.
+The production image contains none of these programs.
 `
 
 var (

@@ -15,17 +15,12 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/specs-go"
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
-)
-
-// The name of the image after it is loaded.
-const (
-	repository = "chronik"
-	tag        = "latest"
 )
 
 // The images have Docker's media types, because Podman ignores the health check of an image with
@@ -38,6 +33,7 @@ const (
 
 // archive is an OCI image layout with one image for each architecture.
 type archive struct {
+	name    string // of the image after it is loaded, as REPOSITORY:TAG
 	created time.Time
 	files   map[string][]byte
 	images  []oci.Descriptor
@@ -89,7 +85,7 @@ func (a *archive) addImage(s *stage, arch, root string) error {
 	// Docker's classic image store reads only this file, and holds one architecture for each name.
 	if len(a.images) == 0 || arch == runtime.GOARCH {
 		a.files["manifest.json"] = asJSON([]map[string]any{
-			{"Config": blobName(manifest.Config), "RepoTags": []string{repository + ":" + tag}, "Layers": layers},
+			{"Config": blobName(manifest.Config), "RepoTags": []string{a.name}, "Layers": layers},
 		})
 	}
 	a.images = append(a.images, d)
@@ -112,6 +108,13 @@ func (a *archive) writeLayer(to io.Writer, dir string, owner copied) error {
 		}
 		if entry.IsDir() {
 			h.Name, h.Typeflag = name+"/", tar.TypeDir
+			return w.WriteHeader(h)
+		}
+		if entry.Type() == fs.ModeSymlink {
+			h.Typeflag = tar.TypeSymlink
+			if h.Linkname, err = fs.ReadLink(files, name); err != nil {
+				return err
+			}
 			return w.WriteHeader(h)
 		}
 		content, err := fs.ReadFile(files, name)
@@ -138,7 +141,10 @@ func (a *archive) encode() ([]byte, error) {
 		return asJSON(oci.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: oci.MediaTypeImageIndex, Manifests: manifests})
 	}
 	all := a.addBlob(oci.MediaTypeImageIndex, index(a.images...))
-	all.Annotations = map[string]string{oci.AnnotationRefName: tag, "io.containerd.image.name": "docker.io/library/" + repository + ":" + tag}
+	_, tag, _ := strings.Cut(a.name, ":")
+	all.Annotations = map[string]string{
+		oci.AnnotationRefName: tag, "io.containerd.image.name": "docker.io/library/" + a.name,
+	}
 	a.files[oci.ImageIndexFile] = index(all)
 	a.files[oci.ImageLayoutFile] = asJSON(oci.ImageLayout{Version: oci.ImageLayoutVersion})
 	var out bytes.Buffer

@@ -4,19 +4,21 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	oci "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// stage is a stage that begins with FROM scratch.
+// stage is a stage that is based on scratch, directly or through others.
 type stage struct {
 	copies []copied
 	config config
 }
 
-// copied is a directory of the earlier stage that is copied to the root.
+// copied is a directory of an earlier stage that is copied to the root.
 type copied struct {
 	from     string
 	uid, gid int
@@ -31,16 +33,26 @@ type config struct {
 type healthcheck struct {
 	Test                           []string
 	Interval, Timeout, StartPeriod time.Duration
+	Retries                        int
 }
 
-// lastStage parses the forms of instructions that chronik's Dockerfile uses, and refuses others.
-func lastStage(dockerfile string) (*stage, error) {
-	_, text, ok := strings.Cut(dockerfile, "\nFROM scratch\n")
-	if !ok {
-		return nil, errors.New("no stage begins with FROM scratch")
+// parseStage parses the stage with a name, after those that it is based on, down to scratch. It
+// knows the forms of instructions that chronik's Dockerfile uses, and refuses others.
+func parseStage(dockerfile, name string) (*stage, error) {
+	if name == "scratch" {
+		s := &stage{}
+		s.config.Volumes, s.config.ExposedPorts = map[string]struct{}{}, map[string]struct{}{}
+		return s, nil
 	}
-	s := &stage{}
-	s.config.Volumes, s.config.ExposedPorts = map[string]struct{}{}, map[string]struct{}{}
+	from := regexp.MustCompile(`(?m)^FROM (\S+) AS ` + regexp.QuoteMeta(name) + `$`).FindStringSubmatchIndex(dockerfile)
+	if from == nil {
+		return nil, fmt.Errorf("no stage %s is based on scratch", name)
+	}
+	s, err := parseStage(dockerfile[:from[0]], dockerfile[from[2]:from[3]])
+	if err != nil {
+		return nil, err
+	}
+	text, _, _ := strings.Cut(dockerfile[from[1]:], "\nFROM ")
 	for line := range strings.Lines(text) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
@@ -72,7 +84,11 @@ func (s *stage) add(line string) error {
 	case "COPY":
 		return s.addCopy(words)
 	case "ENV":
-		s.config.Env = append(s.config.Env, words...)
+		for _, variable := range words {
+			s.setVariable(variable)
+		}
+	case "WORKDIR":
+		s.config.WorkingDir = rest
 	case "USER":
 		s.config.User = rest
 	case "VOLUME":
@@ -89,9 +105,16 @@ func (s *stage) add(line string) error {
 	return nil
 }
 
-// addCopy parses --from=build [--chown=UID:GID] DIRECTORY /.
+// setVariable adds NAME=VALUE to the environment, in place of an earlier value.
+func (s *stage) setVariable(variable string) {
+	name, _, _ := strings.Cut(variable, "=")
+	s.config.Env = slices.DeleteFunc(s.config.Env, func(v string) bool { return strings.HasPrefix(v, name+"=") })
+	s.config.Env = append(s.config.Env, variable)
+}
+
+// addCopy parses --from=STAGE [--chown=UID:GID] DIRECTORY /.
 func (s *stage) addCopy(words []string) error {
-	if len(words) < 3 || len(words) > 4 || words[0] != "--from=build" || words[len(words)-1] != "/" {
+	if len(words) < 3 || len(words) > 4 || !strings.HasPrefix(words[0], "--from=") || words[len(words)-1] != "/" {
 		return errUnsupported
 	}
 	c := copied{from: words[len(words)-2]}
@@ -113,6 +136,9 @@ func (s *stage) addHealthcheck(text string) error {
 	h.Test = append([]string{"CMD"}, h.Test...)
 	fields := map[string]*time.Duration{"--interval": &h.Interval, "--timeout": &h.Timeout, "--start-period": &h.StartPeriod}
 	for option := range strings.FieldsSeq(options) {
+		if _, err := fmt.Sscanf(option, "--retries=%d", &h.Retries); err == nil {
+			continue
+		}
 		name, value, _ := strings.Cut(option, "=")
 		d, err := time.ParseDuration(value)
 		if err != nil || fields[name] == nil {

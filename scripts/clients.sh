@@ -11,6 +11,7 @@
 # `clients.sh kerberos` installs MIT's KDC (Debian), for `make kerberos`.
 # `clients.sh keycloak samba` installs Keycloak (Maven) and Samba's domain controller (Debian), for `make providers`.
 # `clients.sh iproute podman compose` installs ip, Podman (Debian) and Docker Compose (conda-forge, or else Go module), for `make containers`.
+# `clients.sh docker spring quarkus tcpython tcjs tcgo testshell` installs Docker Engine (Debian) and Testcontainers' modules, for `make docker`.
 # `clients.sh qemu` installs the emulator of arm64 programs (Debian), for `make arm64`.
 # `clients.sh streams flink` installs Kafka Streams with Kafka Connect, and Flink, for `make streams`.
 # `clients.sh debezium postgres` installs Debezium's connector (Maven) and PostgreSQL (conda-forge), for `make debezium`.
@@ -224,12 +225,35 @@ containerd() {
   { have ip /usr/sbin/iptables openssl || apt_install --no-install-recommends iproute2 iptables openssl; } &&
     provide containerd "${containerd_packages[*]}"
 }
-install_containerd() ( # The packages are only unpacked, because their installation would start a server.
+install_containerd() { unpack "$1" "${containerd_packages[@]}"; }
+unpack() ( # destination, packages. They are only unpacked, because their installation would start a server.
   cd "$1" || exit
-  apt-get download "${containerd_packages[@]}" ||
-    { flock "$store/apt.lock" apt-get update -q && apt-get download "${containerd_packages[@]}"; } || exit
+  apt-get download "${@:2}" || { flock "$store/apt.lock" apt-get update -q && apt-get download "${@:2}"; } || exit
   for package in *.deb; do dpkg-deb -x "$package" . && rm "$package" || exit; done
 )
+docker_packages=('docker.io=20.10.*' 'containerd=1.6.*' 'runc=1.1.*') # the series of Debian 12
+docker() {
+  { have ip /usr/sbin/iptables /usr/sbin/dmsetup || apt_install --no-install-recommends iproute2 iptables dmsetup; } &&
+    provide docker "${docker_packages[*]}"
+}
+install_docker() { unpack "$1" "${docker_packages[@]}"; }
+spring() { jdk && provide spring "$(sum test/containers/modules/java/pom.xml)"; } # with Testcontainers 2
+install_spring() { maven test/containers/modules/java "$1"; }
+quarkus() { jdk && provide quarkus "$(sum test/containers/modules/quarkus/pom.xml)"; } # a Maven repository for tests without a network
+install_quarkus() {
+  have mvn || apt_install maven || return 1
+  cp -r test/containers/modules/quarkus "$1/project" &&
+    JAVA_TOOL_OPTIONS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC" mvn -q -B -f "$1/project" test -Dtest=DownloadTest \
+      -Dmaven.repo.local="$1/repository" -Dquarkus.devservices.enabled=false && rm -r "$1/project"
+}
+tcpython() { provide tcpython "$(sum test/containers/modules/python/requirements.txt)"; }
+install_tcpython() { pip_install "$1" -r test/containers/modules/python/requirements.txt; }
+tcjs() { nodejs && provide tcjs "$(sum test/containers/modules/js/package.json test/containers/modules/js/package-lock.json)"; }
+install_tcjs() { npm_ci test/containers/modules/js "$1"; }
+testshell() { # of the image for tests, whose script keeps the packages
+  rm -rf "$cache/shell" && scripts/image-shell.sh "$cache" "$(${GO:-go} env GOARCH)" >>"$log" 2>&1
+}
+tcgo() { ${GO:-go} -C test/containers/modules/go mod download >>"$log" 2>&1; }
 machines_kernel='user-mode-linux=6.1um4*' # the series of Debian 12, like the image
 machines() {
   { have bwrap ip ssh mmdebstrap mke2fs || apt_install --no-install-recommends bubblewrap iproute2 openssh-client mmdebstrap e2fsprogs; } &&

@@ -195,7 +195,12 @@ containers: build ## slow: the image on Podman: the guides, compose files, Testc
 	$(INSTALL) iproute podman compose junit
 	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
 	$(RUN_TESTS) -timeout $(TIMEOUT) -run LastRelease ./test/node $(QUIETLY)
-	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) ./test/containers $(if $(LONG),-architectures 'amd64 arm64') $(QUIETLY)
+	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) -skip DockerEngine ./test/containers $(if $(LONG),-architectures 'amd64 arm64') $(QUIETLY)
+
+docker: build ## slow: both images on Docker Engine: Testcontainers' modules in four languages, Spring Boot, Quarkus, and the manual's recipes (needs root and Debian 12). Long: the time to the first record, beside Apache Kafka
+	$(INSTALL) iproute docker compose junit spring quarkus tcpython tcjs tcgo testshell $(if $(LONG),java)
+	$(GO) -C tools list -deps ./image >/dev/null # downloads modules; the tests have no network
+	MAKEFLAGS= $(RUN_TESTS) -timeout $(TIMEOUT) -run DockerEngine ./test/containers $(if $(LONG),-compare) $(FLAGS) $(QUIETLY)
 
 tables: build ## ecosystem: tables, read by pyiceberg, DuckDB and Iceberg's library after KILLS (20) of nodes; counts and latest values, compared with DuckDB
 	$(INSTALL) tables iceberg

@@ -3,7 +3,6 @@
 package containers
 
 import (
-	"os"
 	"strings"
 	"testing"
 
@@ -32,34 +31,27 @@ func testGuide(t *testing.T) {
 func testGuideWithoutCompose(t *testing.T) {
 	steps := guide.Steps(t, containersPage)
 	steps[len(steps)-1].Run(t, func(line string) string {
-		id := shell(t, strings.Replace(line, "docker run", "docker run --detach", 1))
-		c := container{t, strings.TrimSpace(id)}.awaitHealthy()
+		c := detached(t, line)
 		onHost(t, nil, "first\n", "produce", "orders")
+		servesConsole(t)
 		return c.output()
 	})
 }
 
-const testcontainersPage = "docs/start/testcontainers.md"
+const testImagePage = "docs/reference/test-image.md"
 
 func testRandomPort(t *testing.T) {
-	start(t, "--name NAME -p 32768:9092 chronik").awaitHealthy()
-	guide.Steps(t, testcontainersPage)[0].Run(t, func(line string) string { return shell(t, line) })
+	const listeners = "-e CHRONIK_KAFKA=HOST=0.0.0.0:9092,CONTAINERS=0.0.0.0:19092"
+	docker(t, "network", "create", "tests")
+	c := start(t, listeners+" --network tests --network-alias kafka --name NAME -p 32768:9092 chronik").awaitHealthy()
+	guide.Steps(t, testImagePage)[0].Run(t, func(line string) string { return shell(t, line) })
 	onHost(t, nil, "first\n", "produce", "orders", "-b", "localhost:32768")
+	servesContainers(t, c, "kafka:19092")
 }
 
-// testTestcontainers starts the page's class, and uses it with Kafka's Java client.
+// testTestcontainers starts the manual's class for the production image.
 func testTestcontainers(t *testing.T) {
-	dir := t.TempDir()
-	_, class, _ := strings.Cut(guide.Read(t, testcontainersPage), "```java\n")
-	class, _, _ = strings.Cut(class, "```")
-	must(t, os.WriteFile(dir+"/ChronikContainer.java", []byte(class), 0o644))
-	t.Setenv("CLASSPATH", installed(t, "junit")+"/*:"+dir)
-	// Each of these would otherwise pull a helper image.
-	t.Setenv("TESTCONTAINERS_RYUK_DISABLED", "true")
-	t.Setenv("TESTCONTAINERS_CHECKS_DISABLE", "true")
-	t.Setenv("TESTCONTAINERS_HOST_OVERRIDE", "localhost")
-	shell(t, `javac -J-XX:TieredStopAtLevel=1 -d "$1" "$1/ChronikContainer.java" test/containers/testdata/RoundTrip.java`, dir)
-	if out := shell(t, `java -XX:TieredStopAtLevel=1 -Duser.home="$1" RoundTrip`, dir); !strings.Contains(out, "read first\n") {
-		t.Errorf("printed %q", out)
-	}
+	withModule(t, compileModules(t, "junit")+" Modules recipe chronik", func(c container) {
+		servesContainers(t, c, "kafka:9093")
+	})
 }

@@ -54,27 +54,20 @@ func TestImage(t *testing.T) {
 	}
 	startPodman(t)
 	t.Log(docker(t, "load", "-i", archive))
-	subtest := func(name string, test func(*testing.T)) {
-		t.Run(name, func(t *testing.T) {
-			// As a clean-up, this would run after those of t.TempDir, which delete mounted volumes.
-			defer removeAll(t)
-			test(t)
-		})
-	}
-	subtest("Guide", testGuide)
-	subtest("WithoutCompose", testGuideWithoutCompose)
-	subtest("RandomPort", testRandomPort)
-	subtest("Testcontainers", testTestcontainers)
-	subtest("Defaults", testDefaults)
-	subtest("UsersSettingsWin", testUsersSettingsWin)
-	subtest("ArbitraryUser", testArbitraryUser)
-	subtest("OtherVolumes", testOtherVolumes)
-	subtest("VolumeOfRoot", testVolumeOfRoot)
-	subtest("ScratchVolume", testScratchVolume)
-	subtest("MountedFiles", testMountedFiles)
-	subtest("Authorities", func(t *testing.T) { testAuthorities(t, certFile, keyFile) })
-	subtest("Files", testCompose)
-	subtest("Upgrade", testUpgrade)
+	subtest(t, "Guide", testGuide)
+	subtest(t, "WithoutCompose", testGuideWithoutCompose)
+	subtest(t, "RandomPort", testRandomPort)
+	subtest(t, "Testcontainers", testTestcontainers)
+	subtest(t, "Defaults", testDefaults)
+	subtest(t, "UsersSettingsWin", testUsersSettingsWin)
+	subtest(t, "ArbitraryUser", testArbitraryUser)
+	subtest(t, "OtherVolumes", testOtherVolumes)
+	subtest(t, "VolumeOfRoot", testVolumeOfRoot)
+	subtest(t, "ScratchVolume", testScratchVolume)
+	subtest(t, "MountedFiles", testMountedFiles)
+	subtest(t, "Authorities", func(t *testing.T) { testAuthorities(t, certFile, keyFile) })
+	subtest(t, "Files", testCompose)
+	subtest(t, "Upgrade", testUpgrade)
 }
 
 // A node starts beside a Kubernetes service named kafka, on a volume with lost+found.

@@ -81,7 +81,7 @@ func installed(t *testing.T, path string) string {
 	}
 	_, err := os.Stat(path)
 	if err != nil {
-		testkit.Missing(t, "%v; run make containers", err)
+		testkit.Missing(t, "%v; run make containers or make docker", err)
 	}
 	return path
 }
@@ -98,18 +98,9 @@ func startPodman(t *testing.T) {
 	} {
 		must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755))
 	}
-	must(t, os.Symlink(node.Binary(t), dir+"/chronik"))
-	for _, variable := range os.Environ() { // these could name another engine
-		name, _, _ := strings.Cut(variable, "=")
-		if strings.HasPrefix(name, "DOCKER_") || strings.HasPrefix(name, "CONTAINER") {
-			must(t, os.Unsetenv(name))
-		}
-	}
-	t.Setenv("PATH", dir+":"+os.Getenv("PATH")+":/usr/sbin")
+	useEngine(t, dir, socket)
 	t.Setenv("CONTAINERS_CONF", dir+"/containers.conf")
 	t.Setenv("CONTAINERS_STORAGE_CONF", dir+"/storage.conf")
-	t.Setenv("DOCKER_CONFIG", dir)
-	t.Setenv("DOCKER_HOST", "unix://"+socket)
 	t.Log(docker(t, "--version"), "with", docker(t, "compose", "version"))
 	docker(t, "ps") // creates the store
 	service := exec.Command("podman", "system", "service", "--time=0", "unix://"+socket)
@@ -127,7 +118,7 @@ func startPodman(t *testing.T) {
 // checkHealth triggers the health checks of starting containers until ctx ends. Podman leaves that
 // to timers of systemd, which the namespaces lack.
 func checkHealth(ctx context.Context) {
-	for ctx.Err() == nil {
+	for !onDocker && ctx.Err() == nil {
 		starting, _ := exec.Command("podman", "ps", "--quiet", "--filter=health=starting").Output()
 		for id := range strings.FieldsSeq(string(starting)) {
 			_ = exec.Command("podman", "healthcheck", "run", id).Run() // Podman records the result
@@ -156,6 +147,15 @@ func docker(t *testing.T, args ...string) string {
 	return strings.TrimSpace(shell(t, `exec docker "$@"`, args...))
 }
 
+// subtest runs a test, and removes what it has left in the engine.
+func subtest(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) {
+		// As a clean-up, this would run after those of t.TempDir, which delete mounted volumes.
+		defer removeAll(t)
+		test(t)
+	})
+}
+
 // removeAll removes the containers, volumes and networks of a test.
 func removeAll(t *testing.T) {
 	if t.Failed() {
@@ -164,7 +164,7 @@ func removeAll(t *testing.T) {
 		}
 	}
 	removeContainers(t)
-	docker(t, "volume", "rm", "--all")
+	shell(t, "docker volume ls --quiet | xargs -r docker volume rm")
 	docker(t, "network", "prune", "--force")
 }
 
@@ -174,6 +174,10 @@ func removeAll(t *testing.T) {
 func removeContainers(t *testing.T) {
 	// A container may be gone by the time that its log is read.
 	node.FailOnViolations(t, shell(t, `for id in $(docker ps --all --quiet); do docker logs "$id" 2>&1 || true; done`))
+	if onDocker {
+		shell(t, "docker ps --all --quiet | xargs -r docker rm --force")
+		return
+	}
 	docker(t, "kill", "--all")
 	for id := range strings.FieldsSeq(docker(t, "ps", "--all", "--quiet")) {
 		docker(t, "wait", id)
@@ -194,7 +198,10 @@ type container struct {
 // start is docker run with a read-only root.
 func start(t *testing.T, args string) container {
 	t.Helper()
-	const flags = "run --detach --read-only --read-only-tmpfs=false "
+	flags := "run --detach --read-only "
+	if !onDocker {
+		flags += "--read-only-tmpfs=false "
+	}
 	return container{t, docker(t, testkit.Words(flags+args)...)}
 }
 
@@ -216,15 +223,23 @@ func (c container) exec(command string) string {
 	return shell(c.t, `docker exec "$1" `+command, c.id)
 }
 
-// awaitHealthy runs the image's health check until it passes.
+// passesCheck reports whether the image's health check passes.
+func (c container) passesCheck() bool {
+	if onDocker {
+		return c.inspect("{{.State.Health.Status}}") == "healthy"
+	}
+	return exec.Command("podman", "healthcheck", "run", c.id).Run() == nil
+}
+
+// awaitHealthy waits until the image's health check passes.
 func (c container) awaitHealthy() container {
 	c.t.Helper()
 	testkit.Eventually(c.t, "the container is healthy", func() bool {
-		err := exec.Command("podman", "healthcheck", "run", c.id).Run()
-		if err != nil && c.inspect("{{.State.Running}}") != "true" {
+		healthy := c.passesCheck()
+		if !healthy && c.inspect("{{.State.Running}}") != "true" {
 			c.t.Fatal("the container has ended")
 		}
-		return err == nil
+		return healthy
 	})
 	return c
 }

@@ -11,28 +11,20 @@ import (
 	"time"
 
 	"chronik/internal/testing/testkit"
+	"chronik/test/guide"
 	"chronik/test/node"
 )
 
 // pages have the examples.
-var pages = []string{"start/testing.md", "start/testcontainers.md", "start/programs.md", "start/clients.md", "features/tables.md", "features/queues.md"}
+var pages = []string{
+	"docs/start/testing.md", "docs/reference/test-image.md", "docs/start/programs.md", "docs/start/clients.md",
+	"docs/features/tables.md", "docs/features/queues.md",
+}
 
 // block returns the first block of code on the pages that begins with a text.
 func block(t *testing.T, beginning string) string {
 	t.Helper()
-	for _, name := range pages {
-		page, err := os.ReadFile(filepath.Join(node.Root(t), "docs", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		for part := range strings.SplitSeq(string(page), "```") {
-			if _, code, _ := strings.Cut(part, "\n"); strings.HasPrefix(code, beginning) {
-				return code
-			}
-		}
-	}
-	t.Fatalf("no example begins with %q", beginning)
-	return ""
+	return guide.Block(t, beginning, pages...)
 }
 
 func write(t *testing.T, dir, name, text string) {
@@ -106,10 +98,11 @@ func TestPublishedPort(t *testing.T) {
 func TestJUnit(t *testing.T) {
 	t.Parallel()
 	dir, classes := t.TempDir(), filepath.Join(installed(t, "junit"), "*")+":."
-	for _, name := range []string{"OrdersTest.java", "ChronikContainer.java"} {
+	for _, name := range []string{"OrdersTest.java", "ChronikKafkaContainer.java"} {
 		write(t, dir, name, block(t, "// "+name))
 	}
-	run(t, dir, "", "javac", "-J-XX:TieredStopAtLevel=1", "-cp", classes, "-d", ".", "OrdersTest.java", "ChronikContainer.java")
+	run(t, dir, "", "javac", "-J-XX:TieredStopAtLevel=1", "-cp", classes, "-d", ".",
+		"OrdersTest.java", "ChronikKafkaContainer.java")
 	run(t, dir, " 1 tests successful", "java", "-XX:TieredStopAtLevel=1", "-cp", classes,
 		"org.junit.platform.console.ConsoleLauncher", "execute", "--select-class", "OrdersTest")
 }

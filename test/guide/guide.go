@@ -50,6 +50,20 @@ func Read(t *testing.T, name string) string {
 	return string(text)
 }
 
+// Block returns the first block of code on some pages that begins with a text.
+func Block(t *testing.T, beginning string, pages ...string) string {
+	t.Helper()
+	for _, page := range pages {
+		for part := range strings.SplitSeq(Read(t, page), "```") {
+			if _, code, _ := strings.Cut(part, "\n"); strings.HasPrefix(code, beginning) {
+				return code
+			}
+		}
+	}
+	t.Fatalf("no example in %v begins with %q", pages, beginning)
+	return ""
+}
+
 // Run passes each line of the commands to run, without its comment, and checks what they print.
 func (s Step) Run(t *testing.T, run func(line string) (printed string)) {
 	t.Helper()

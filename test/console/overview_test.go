@@ -68,7 +68,7 @@ func TestStaleOverview(t *testing.T) {
 	b := asAdmin(t)
 	b.open("")
 	b.await("All is well")
-	b.allow(noConnection)
+	b.allow(noConnection, http.StatusServiceUnavailable) // the second while the node starts again
 	b.site.crash(t, 1)
 	b.await("The node does not respond")
 	b.want("The state of the cluster is unknown", "Open this page on node 2, node 3")

@@ -168,7 +168,7 @@ func testLostVolumes(t *testing.T) {
 	if log := docker(t, "compose", "logs"); strings.Contains(log, "unreachable from this node") {
 		t.Errorf("the nodes warn about their addresses:\n%s", log)
 	}
-	if page := get(t, "localhost:6092/console/"); !strings.Contains(page, `href="http://localhost:6094/console/`) {
+	if page := get(t, "localhost:6092/console/"); !strings.Contains(page, `"http://localhost:6094/console/`) {
 		t.Errorf("the console has no link to node 3:\n%s", page)
 	}
 	onHost(t, nil, "first\n", "produce", "orders")

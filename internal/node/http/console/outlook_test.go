@@ -41,7 +41,7 @@ func TestLinksToOtherConsoles(t *testing.T) {
 		{ID: 4, Console: "http://balancer/console/"},
 		{ID: 5, Console: "http://balancer/console/"},
 	}}})
-	s.get("topic-create?name=a").want(200, `href="http://two/console/topic-create?name=a">node 2`).
+	s.get("topic-create?name=a").want(200, `data-url="http://two/console/topic-create?name=a">node 2`).
 		lacks("http://one", "node 3", "balancer")
 	s.healthCalls = 0
 	s.get("")

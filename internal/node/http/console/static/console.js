@@ -61,6 +61,8 @@ function showStale(why) {
   if (reason.textContent !== text) reason.textContent = text; // a screen reader repeats each change
   notice.hidden = !why;
   root.classList.toggle("stale", Boolean(why));
+  // Until they are needed, no link of a page leaves its console.
+  if (why) all("#consoles a").forEach((link) => link.setAttribute("href", link.dataset.url ?? ""));
 }
 
 /**

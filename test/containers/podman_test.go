@@ -209,8 +209,10 @@ func (c container) inspect(format string) string {
 	return docker(c.t, "inspect", "--format="+format, c.id)
 }
 
+// ip returns the container's address on its first network.
 func (c container) ip() string {
-	return c.inspect("{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}")
+	first, _, _ := strings.Cut(c.inspect("{{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}"), " ")
+	return first
 }
 
 func (c container) output() string { return shell(c.t, `docker logs "$1" 2>&1`, c.id) }

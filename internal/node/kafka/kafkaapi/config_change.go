@@ -226,11 +226,21 @@ func (c *configChange) apply(img *metadata.Image, current map[string]string) map
 	return next
 }
 
-// keepsOmitted reports whether a key survives an AlterConfigs that omits it. A tool that writes
-// back what it has read leaves out the keys that are described as read-only, and does not mean to
-// remove them.
+// keepsOmitted reports whether a key survives an AlterConfigs that omits it. A tool for Kafka does
+// not mean to remove the keys that Kafka lacks: it does not know them, or leaves them out because
+// they are described as read-only.
 func (c *configChange) keepsOmitted(name string) bool {
-	return name == metadata.SuperUsersKey || c.key.kind == kmsg.ConfigResourceTypeTopic && !portable(name)
+	switch c.key.kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return !portable(name)
+	case kmsg.ConfigResourceTypeBroker:
+		k := config.BrokerKey(name)
+		return k == nil || k.Own || name == metadata.SuperUsersKey
+	case kmsg.ConfigResourceTypeGroupConfig:
+		k := config.GroupKey(name)
+		return k != nil && k.Own
+	}
+	return false
 }
 
 // value validates an operation and returns the key's new value. Kafka reports invalid broker values

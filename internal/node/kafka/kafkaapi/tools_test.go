@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 )
 
 // MirrorMaker copies every key that is not read-only. The suite kafka-tools offers those to Kafka.
@@ -47,6 +48,36 @@ func TestAlterConfigsKeepsOmittedReadOnlyKeys(t *testing.T) {
 		want(map[string]string{"chronik.backup": "false", "sync": "commit", "retention.ms": "7"})
 		c.alter(1, false, topicResource, "t", "!chronik.backup")
 		want(map[string]string{"sync": "commit", "retention.ms": "7"})
+	})
+}
+
+func TestAlterConfigsKeepsOmittedOwnKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		for _, row := range []struct {
+			resource          metadata.Resource
+			own, omitted, set string // each takes the value 5000
+		}{
+			{metadata.Resource{Type: metadata.BrokerResource}, "backup.interval.ms", "log.roll.ms", "message.max.bytes"},
+			{metadata.BrokerConfig(1), "backup.interval.ms", "log.roll.ms", "message.max.bytes"},
+			{
+				metadata.Resource{Type: metadata.GroupResource, Name: "g"},
+				"chronik.share.backoff.ms", "share.heartbeat.interval.ms", "consumer.heartbeat.interval.ms",
+			},
+		} {
+			kind, name := kmsg.ConfigResourceType(row.resource.Type), row.resource.Name
+			if code, text := c.alter(1, false, kind, name, row.own+"=5000", row.omitted+"=5000"); code != 0 {
+				t.Fatal(text)
+			}
+			req := kmsg.NewPtrAlterConfigsRequest()
+			req.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: kind, ResourceName: name,
+				Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: row.set, Value: new("5000")}}}}
+			c.wantCode("replace", call[*kmsg.AlterConfigsResponse](c, 2, req).Resources[0].ErrorCode, nil)
+			got := c.Store.Image().Config(row.resource)
+			if !maps.Equal(got, map[string]string{row.own: "5000", row.set: "5000"}) {
+				t.Errorf("%+v: %v", row.resource, got)
+			}
+		}
 	})
 }
 

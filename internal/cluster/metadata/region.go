@@ -62,6 +62,16 @@ func (img *Image) AcceptsLoss(topic string) bool {
 // to such a topic.
 func (img *Image) Mirrors(topic *Topic) bool { return !topic.Internal && img.Follows() != "" }
 
+// Withdrawn reports whether this cluster is a standby, and a topic is neither tiered nor backed up
+// in the followed cluster. No new records arrive for such a topic. Those that arrived earlier stay,
+// because they may be the last copy. The topic may be nil.
+func (img *Image) Withdrawn(topic *Topic) bool {
+	if topic == nil || !img.Mirrors(topic) || img.Restores() || !img.Has(compat.Backups) {
+		return false
+	}
+	return !topic.Tiered() && !img.Copies(topic)
+}
+
 // MirrorPartitions changes partitions of a topic while this cluster follows another one.
 type MirrorPartitions struct {
 	Topic      kafka.TopicID

@@ -65,7 +65,7 @@ func (p *Partition) applyCut(ctx context.Context, c cut) (cutKind, error) {
 // weigh returns the verdict on a cut, and destroys nothing. A refusal is its error.
 func (p *Partition) weigh(c cut) (verdict, error) {
 	f, m := p.facts()
-	if c.reason == byDivergence {
+	if c.reason == byDivergence || c.reason == byUnknownEpoch {
 		l, err := p.disk.Log()
 		if err != nil {
 			return verdict{}, err
@@ -121,6 +121,11 @@ func (p *Partition) facts() (facts, *metadata.Partition) {
 	f.electedOutside = past.Outside == m.LeaderEpoch && m.Leader == p.node.broker
 	f.discards = past.Discard == m.LeaderEpoch
 	f.discarded = past.Discard > since
+	if f.fed {
+		img := p.node.metadata.Image()
+		f.withdrawn = img.Withdrawn(img.TopicByID(p.id.Topic))
+		f.emptied = img.Follows() != "" && past.Discard != kafka.NoLeaderEpoch && m.Tier.Empty()
+	}
 	// With sync=interval, a crash may have removed records from all in-sync replicas.
 	crashed := p.Config().Sync == config.SyncInterval && past.Leaderless > since
 	f.lossExplained = m.MayHaveLost(since) || max(past.Outside, past.Since) > since || crashed

@@ -2,6 +2,8 @@ package replica
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"chronik/internal/base/compat"
@@ -18,7 +20,7 @@ import (
 // and replicates them as usual. It adds no epoch of its own to the log, and its epoch is higher
 // than those of the records. So whichever broker leads, each replica holds a prefix of the source's
 // log. Replicas cannot diverge, and none is truncated while the partition is fed, except by
-// Feed.Discard.
+// Feed.Discard or if the source no longer supplies it (follower_refused.go).
 //
 // Sources are compared with ==. Their methods must not block or call the partition.
 type Source interface {
@@ -78,6 +80,10 @@ func (f Feed) check() error {
 	return nil
 }
 
+// ErrInsideBatch means that a log ends inside a batch of its source. Batches are never split, so
+// the two have different records.
+var ErrInsideBatch = errors.New("the log ends inside that batch")
+
 // Append appends a range of the source's log, without waiting for the disk. It takes the leader
 // epochs from the batches, and from r.Epochs those that begin in gaps. The log then ends at r.Next,
 // even if the batches have gaps. Errors:
@@ -85,6 +91,7 @@ func (f Feed) check() error {
 //   - OFFSET_OUT_OF_RANGE: this log does not end at r.From.
 //   - FENCED_LEADER_EPOCH: a batch has a lower leader epoch than the record before it.
 //   - UNKNOWN_LEADER_EPOCH: a batch has a higher epoch than this leader.
+//   - CORRUPT_MESSAGE: the batches are invalid, or with ErrInsideBatch do not fit this log.
 func (f Feed) Append(r log.CompactedRange) error { return f.AppendAged(r, nil) }
 
 // AppendAged is like Append, for batches that the source may have stored long ago.
@@ -172,9 +179,12 @@ func (f Feed) scan(r *log.CompactedRange) (s *log.CompactedRange, gaps bool, err
 	last := p.disk.LastRecordEpoch()
 	s = &log.CompactedRange{From: r.From, Next: r.From, Deletes: r.Deletes, Batches: r.Batches}
 	for b, err := range record.Batches(r.Batches) {
-		if err != nil || b.BaseOffset() < s.Next {
+		if err != nil {
 			return nil, false, kafka.ErrCorruptMessage.With("%s-%d: invalid record batch of the followed cluster after offset %d: %v",
 				p.topic, p.id.Partition, s.Next, err)
+		}
+		if b.BaseOffset() < s.Next {
+			return nil, false, f.overlapError(b, s.Next, r.From)
 		}
 		for ; len(r.Epochs) > 0 && r.Epochs[0].Offset <= b.BaseOffset(); r.Epochs = r.Epochs[1:] {
 			if e := r.Epochs[0]; e.Epoch > last && e.Offset < b.BaseOffset() {
@@ -198,6 +208,16 @@ func (f Feed) scan(r *log.CompactedRange) (s *log.CompactedRange, gaps bool, err
 		s.Next = b.NextOffset()
 	}
 	return s, gaps, nil
+}
+
+// overlapError returns the error for a batch that begins before offset next. The log ends at end.
+func (f Feed) overlapError(b record.Batch, next, end kafka.Offset) error {
+	err := kafka.ErrCorruptMessage.With("%s-%d needs offset %d next, but the followed cluster has a batch from %d to %d",
+		f.p.topic, f.p.id.Partition, next, b.BaseOffset(), b.NextOffset()-1)
+	if next == end && end < b.NextOffset() {
+		return fmt.Errorf("%w: %w", err, ErrInsideBatch)
+	}
+	return err
 }
 
 // Await waits until the records before an offset are on the disks of all in-sync replicas.

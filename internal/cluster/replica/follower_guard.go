@@ -132,10 +132,15 @@ func lostFrom(l store.Reader, d disk, m *metadata.Partition, broker kafka.Broker
 // askLeader is for a replica that cannot follow the leader to learn what an election has lost. It
 // returns no answer and no error if the cluster's level lacks the request.
 func (n *node) askLeader(m *metadata.Partition, q *compareRequest) ([]byte, error) {
-	switch {
-	case n.peers == nil || !n.has(compat.Suspects):
+	if n.peers == nil || !n.has(compat.Suspects) {
 		return nil, nil
-	case m == nil || m.Leader == kafka.NoLeader || m.Leader == n.broker:
+	}
+	return n.callLeader(m, q)
+}
+
+// callLeader asks at any level. A leader whose release lacks the request answers with an error.
+func (n *node) callLeader(m *metadata.Partition, q *compareRequest) ([]byte, error) {
+	if n.peers == nil || m == nil || m.Leader == kafka.NoLeader || m.Leader == n.broker {
 		return nil, kafka.ErrLeaderNotAvailable
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second) // the store's stop waits for ReadMoved
@@ -147,6 +152,11 @@ func (n *node) askLeader(m *metadata.Partition, q *compareRequest) ([]byte, erro
 // the same leader epoch are equal until it ends in either.
 func (n *node) agreedEnd(id kafka.TopicPartition, m *metadata.Partition, l store.Reader) (agreed kafka.Offset, err error) {
 	answer, err := n.askLeader(m, &compareRequest{action: askLeaderEpochs, id: id})
+	return agreedBy(answer, l), err
+}
+
+// agreedBy is agreedEnd for an answer to askLeaderEpochs.
+func agreedBy(answer []byte, l store.Reader) (agreed kafka.Offset) {
 	in := cursor.LittleEndian(answer)
 	theirs := log.ReadEpochs(&in, math.MaxUint32)
 	for i := 1; i < len(theirs) && in.Err() == nil; i++ {
@@ -154,7 +164,7 @@ func (n *node) agreedEnd(id kafka.TopicPartition, m *metadata.Partition, l store
 			agreed = max(agreed, min(own.Offset, theirs[i].Offset))
 		}
 	}
-	return agreed, err
+	return agreed
 }
 
 // answerLeaderEpochs returns the log's epochs, and then its end. A damaged log vouches for nothing.

@@ -44,6 +44,7 @@ const (
 	byDamage                          // the leader has an intact copy
 	byFutureEpoch                     // see dropFutureEpochs
 	bySourceLoss                      // see Feed.Discard
+	byUnknownEpoch                    // see DropUnknownEpochs
 	byEmptyEpoch                      // an epoch without records blocks the leader's
 	byLeaderReset                     // the log cannot continue from the leader's
 	byLostFraming                     // damage hides where to truncate
@@ -72,6 +73,7 @@ var rules = [cutReasons]rule{
 	byDamage:         {truncate, judgeDamage},
 	byFutureEpoch:    {truncate, judgeFutureEpoch},
 	bySourceLoss:     {truncate, judgeSourceLoss},
+	byUnknownEpoch:   {truncate, judgeUnknownEpoch},
 	byEmptyEpoch:     {truncate, judgeNothingAfter},
 	byLeaderReset:    {reset, judgeLeaderReset},
 	byLostFraming:    {reset, judgeDamage},
@@ -104,6 +106,8 @@ type facts struct {
 	// For a truncation.
 	suspect   bool // an election may have lost the records at the cut
 	compacted bool // they may have replaced older values of their keys, which are gone
+	withdrawn bool // see metadata.Image.Withdrawn
+	emptied   bool // a standby's leader has removed records, and has no segment objects to load
 }
 
 // A verdict says what to do about a cut.
@@ -215,6 +219,9 @@ func judgeDivergence(v verdict, f *facts) verdict {
 	if !f.fed && (committed || f.suspect) { // a source still has its records, or has lost them itself
 		v.keeps = keepCut
 	}
+	if f.withdrawn && f.discarded { // a leader of release 0.16.0 has emptied what may be the last copy
+		v.keeps = keepCut
+	}
 	if f.compacted && f.standing < metadata.InSync && v.to > f.start { // keys would be lost
 		v.kind = reset
 		v.to = f.start
@@ -245,6 +252,21 @@ func judgeFutureEpoch(v verdict, f *facts) verdict {
 func judgeSourceLoss(v verdict, f *facts) verdict {
 	if !f.discards || v.to >= f.end {
 		return verdict{}
+	}
+	return v
+}
+
+// judgeUnknownEpoch lets a follower wait while its leader may still get the records: they are in
+// the bucket, or the leader is loading them again and already has the first.
+func judgeUnknownEpoch(v verdict, f *facts) verdict {
+	leaderEmptied := f.emptied && v.to <= f.start
+	if f.standing == metadata.InSync || v.to >= f.end || !(f.withdrawn || leaderEmptied) {
+		return verdict{}
+	}
+	v.keeps = keepCut
+	if f.compacted && v.to > f.start { // keys would be lost
+		v.kind = reset
+		v.to = f.start
 	}
 	return v
 }

@@ -25,6 +25,8 @@ func allFacts() iter.Seq[*facts] {
 			for i, flag := range flags {
 				*flag = bits>>i&1 == 1
 			}
+			// No row reads both of a pair, and each flag of its own doubles the time.
+			f.withdrawn, f.emptied = f.tiered, f.repairable
 			for f.standing = metadata.Outside; f.standing <= metadata.InSync; f.standing++ {
 				for _, o := range offsets {
 					f.start, f.highWatermark, f.end, f.releasable, f.compared = o[0], o[1], o[2], o[3], o[4]
@@ -77,7 +79,11 @@ func wanted(c cut, f *facts) string {
 		done := when(f.compacted && f.standing != metadata.InSync && c.to > f.start,
 			fmt.Sprint("reset ", f.start), truncated)
 		return when(committed && !f.lossExplained && !f.discarded, refused,
-			done+when(!f.fed && (committed || f.suspect), ", kept", ""))
+			done+when((!f.fed && (committed || f.suspect)) || (f.withdrawn && f.discarded), ", kept", ""))
+	case byUnknownEpoch:
+		forGood := f.withdrawn || (f.emptied && c.to <= f.start)
+		done := when(f.compacted && c.to > f.start, fmt.Sprint("reset ", f.start), truncated)
+		return when(forGood && f.standing != metadata.InSync && c.to < f.end, done+", kept", nothing)
 	case byDamage, byLostFraming:
 		return when(f.follows && f.standing == metadata.Outside,
 			when(c.reason == byDamage, truncated, emptied), nothing)

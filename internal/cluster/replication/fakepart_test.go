@@ -305,6 +305,10 @@ func (p *fakePart) TruncateFollower(_ context.Context, epoch kafka.LeaderEpoch, 
 	return nil
 }
 
+func (p *fakePart) DropUnknownEpochs(context.Context, kafka.LeaderEpoch) (bool, error) {
+	return false, nil
+}
+
 func (p *fakePart) ResetFollower(_ context.Context, epoch kafka.LeaderEpoch, r log.ResetState) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

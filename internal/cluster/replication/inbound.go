@@ -417,6 +417,10 @@ func (in *inbound) repair(id sessionID, epoch kafka.LeaderEpoch, change func(*fo
 		if f.gone || in.src.mu.closed {
 			return
 		}
+		if errors.Is(err, errStillRefused) {
+			in.src.retryLaterLocked(f)
+			return
+		}
 		if err != nil {
 			if suppressed, ok := in.s.repairLog.Allow(kafka.CodeOf(err), in.s.clock.Now()); ok {
 				in.s.log.Warn("cannot truncate or reset a log as requested by its leader; retrying", "partition", f.id, "topic", f.p.Topic(),

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 
@@ -114,7 +115,12 @@ func (in *inbound) handle(frame peer.Frame) error {
 		if err != nil {
 			return err
 		}
-		in.refused(m)
+		// A node that does not lead in the follower's epoch names none with this code.
+		if m.code == kafka.ErrUnknownLeaderEpoch.Code && m.leaderEpoch != kafka.NoLeaderEpoch {
+			in.refusedForEpoch(m)
+		} else {
+			in.refused(m)
+		}
 	case frameMove:
 		m, err := decodeMove(frame.Body)
 		if err != nil {
@@ -259,6 +265,29 @@ func (in *inbound) refused(m refuse) {
 	}
 	in.src.dropLocked(f, false)
 	in.src.retryLaterLocked(f)
+}
+
+// errStillRefused makes a follower that has changed nothing wait before it follows again.
+var errStillRefused = errors.New("the leader lacks the epoch of this replica's last record")
+
+// refusedForEpoch handles the rejection of a Follow by a leader that lacks the follower's last
+// epoch.
+func (in *inbound) refusedForEpoch(m refuse) {
+	f, retried := in.find(m.session, m.leaderEpoch)
+	if f == nil {
+		return
+	}
+	in.s.stats.refusals.Add(1)
+	if !retried {
+		in.s.refused(in.src.leader, m.code, m.text)
+	}
+	in.repair(m.session, m.leaderEpoch, func(f *following) error {
+		dropped, err := f.p.DropUnknownEpochs(in.s.ctx, f.epoch)
+		if err == nil && !dropped {
+			return errStillRefused
+		}
+		return err
+	})
 }
 
 // moved handles a Move frame: the partition continues on another connection.

@@ -291,6 +291,7 @@ type partition interface {
 	FollowerWatermark(epoch kafka.LeaderEpoch, highWatermark, logStart kafka.Offset) error
 	TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoch, to kafka.EpochOffset) error
 	ResetFollower(ctx context.Context, epoch kafka.LeaderEpoch, r log.ResetState) error
+	DropUnknownEpochs(ctx context.Context, epoch kafka.LeaderEpoch) (dropped bool, err error)
 }
 
 // finder finds a partition of this node.

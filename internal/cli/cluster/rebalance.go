@@ -109,14 +109,20 @@ partitions that depend on it are failing already.`,
 		Example: "  chronik cluster may-stop 2 && ssh node2 systemctl restart chronik",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := nodeID(args[0]); err != nil {
+			id, err := nodeID(args[0])
+			if err != nil {
 				return err
 			}
 			var v api.MayStopView
 			if err := c.Get(cmd.Context(), "/v1/may-stop/"+args[0], &v); err != nil {
 				return err
 			}
-			if !v.MayStop {
+			switch {
+			case v.MayStop:
+			case onlyEmptiedObject(cmd.Context(), c, kafka.BrokerID(id), v.Reasons):
+				output.Note(cmd, "empty partitions of this standby lack replicas on nodes of release 0.16.0, "+
+					"which rejoin when they are upgraded")
+			default:
 				return fmt.Errorf("node %s must not be stopped now: %s", args[0], strings.Join(v.Reasons, "; "))
 			}
 			return output.Printf(cmd, "node %s may be stopped\n", args[0])

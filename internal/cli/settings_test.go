@@ -84,6 +84,7 @@ func TestPreviewsOfBackups(t *testing.T) {
 			{Args: "topic empty emptied"},
 			{Args: dry + "-c backup.keep.ms=7", Want: "which were emptied or have expired: emptied\n"},
 			{Args: "backup off", Want: "they lose their undo"},
+			{Args: "backup off", Want: "standby clusters keep their copy"},
 		})
 	})
 }

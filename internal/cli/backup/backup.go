@@ -110,7 +110,8 @@ func newOff(c *connect.ClusterFlags) *cobra.Command {
 		Long: `Stop backing up topics without tiered storage, and delete their backups from the
 bucket. These topics lose their undo: records that were or will be deleted from
 them cannot be restored. Local records are not affected. Tiered topics, cluster
-metadata and consumer offsets stay in the bucket.`,
+metadata and consumer offsets stay in the bucket. Standby clusters keep their
+copy of these topics, but get no new records.`,
 		Example: "  chronik backup off",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -122,7 +123,8 @@ metadata and consumer offsets stay in the bucket.`,
 			}
 			return output.Printf(cmd, "topics without tiered storage are only on the disks now; "+
 				"their backups are being deleted\n"+
-				"they lose their undo: records that were or will be deleted from them cannot be restored\n")
+				"they lose their undo: records that were or will be deleted from them cannot be restored\n"+
+				"standby clusters keep their copy of these topics, but get no new records\n")
 		},
 	}
 }

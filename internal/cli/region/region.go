@@ -176,6 +176,7 @@ func printRegion(w io.Writer, v *api.RegionView) error {
 	if v.Progress != "" {
 		lines = append(lines, "progress  "+v.Progress)
 	}
+	lines = append(lines, lists.Map(v.Kept, describeKept)...)
 	for _, p := range v.Problems {
 		lines = append(lines, "problem   "+output.Printable(p))
 	}
@@ -183,6 +184,15 @@ func printRegion(w io.Writer, v *api.RegionView) error {
 		return err
 	}
 	return printMissing(w, v)
+}
+
+func describeKept(k api.KeptTopicView) string {
+	last := "an unknown time"
+	if k.LastRecord != nil {
+		last = output.Time(*k.LastRecord)
+	}
+	return fmt.Sprintf("kept      %s has left the primary's backup; the last record of this copy is from %s. "+
+		"To erase it, run 'chronik topic delete --purge %s' on the primary", k.Topic, last, k.Topic)
 }
 
 // printMissing lists the partitions that lack records or wait.

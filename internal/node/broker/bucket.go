@@ -46,6 +46,7 @@ func (b *Broker) openBucket(ctx context.Context) (err error) {
 		Bucket: b.bucket, Directory: func() string { return b.controller.Image().BucketDirectory() },
 		FS: b.deps.FS, Dir: path.Join(b.cfg.DataDir, cacheDir), Config: b.live, Codecs: b.codecs,
 		Clock: b.deps.Clock, Logger: b.logger("tier"), Space: b.store.Space(),
+		Follows: func() bool { return b.controller.Image().Follows() != "" },
 	})
 	if err != nil {
 		return fmt.Errorf("open the bucket: %w", err)

@@ -386,41 +386,6 @@ func TestPromotedGroupKeepsOldOffsets(t *testing.T) {
 	})
 }
 
-// A topic that leaves the backup is emptied, whether its records were in packs or in segment
-// objects. It is loaded again when it returns.
-func TestStandbyEmptiesTopicsWithoutBackup(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
-		c := startAt(t, compat.Newest)
-		topics := []string{"flushed", "packed", "returns", "stays"}
-		for _, topic := range topics {
-			c.create(topic, "segment.ms=3600000")
-			c.writeTen(topic)
-		}
-		c.flushTopic("flushed")
-		c.flushTopic("returns")
-		commitAt(c.ctx, t, c.adm, "reader", "flushed", 7)
-		standby := c.follower()
-		for _, topic := range topics[:3] {
-			standby.wantStored("at first", topic, 10)
-			c.alter(topic, metadata.TopicBackupKey, "false")
-		}
-		time.Sleep(20 * time.Second)
-		standby.wantStored("without a backup", "returns", 0)
-		c.writeTen("returns")
-		c.alter("returns", metadata.TopicBackupKey, "true")
-		time.Sleep(30 * time.Second)
-		c.Stop(t)
-		standby.promote()
-		for i, want := range []int{0, 0, 20, 10} {
-			standby.wantStored("after the promotion", topics[i], want)
-		}
-		standby.wantGroups("after the promotion", "reader flushed/0@0")
-		if result := standby.awaitResult(); !slices.Equal(result.Empty, topics[:2]) {
-			t.Errorf("the result calls these topics empty: %q", result.Empty)
-		}
-	})
-}
-
 func TestRestartedStandbyRemembersItsCut(t *testing.T) {
 	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		c := standbyWithoutCuts(t, true).restarted()

@@ -30,10 +30,16 @@ type head struct {
 	generation int32
 	manifest   *format.Manifest
 	losses     int64 // the value of downloads.losses before the manifest was loaded
+	// followed is true if another cluster wrote the directory at that time. It may be rolled back,
+	// and then lists other objects for the same offsets in the same generation.
+	followed bool
 }
 
 // covers reports whether the cached manifest is current and contains offset.
 func (h *head) covers(t *metadata.Tier, offset kafka.Offset) bool {
+	if h.followed && h.id != format.ID(t.Manifest) {
+		return false
+	}
 	return h.generation == t.Generation && h.manifest.Start() <= offset && offset < h.manifest.End()
 }
 
@@ -73,9 +79,10 @@ func (c *catalog) loadHead(l replica.RemoteLog, id format.ID, wake chan<- struct
 	key := format.ManifestKey(c.o.Directory(), l.Partition, id)
 	return c.downloads.start(key, wake, func(ctx context.Context) error {
 		losses := c.downloads.losses.Load()
+		followed := c.o.Follows != nil && c.o.Follows()
 		m, size, err := c.loadManifest(ctx, key, id)
 		if err == nil {
-			c.heads.put(l.Partition, &head{id, l.Tier.Generation, m, losses}, size)
+			c.heads.put(l.Partition, &head{id, l.Tier.Generation, m, losses, followed}, size)
 		}
 		return err
 	})

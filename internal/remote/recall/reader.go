@@ -32,8 +32,10 @@ type Options struct {
 	Bucket bucket.Bucket
 	// Directory returns the cluster's directory in the bucket; see metadata.Image.BucketDirectory.
 	Directory func() string
-	FS        vfs.FS
-	Dir       string // the cache's directory; its content is deleted at startup
+	// Follows reports whether this cluster is a standby. It may be nil.
+	Follows func() bool
+	FS      vfs.FS
+	Dir     string // the cache's directory; its content is deleted at startup
 	// Space owns the space of the disk of Dir. With nil, the cache may use all of it.
 	Space *space.Disk
 	// CacheMinBytes is the size of the cache if the disk is short of space; 64 MiB if 0.

@@ -21,7 +21,7 @@ func (c *copier) deleteTopics(ctx context.Context) error {
 		there := c.from.img.Topic(topic.Name)
 		// If the followed cluster's built-in registry has taken over _schemas, that topic is
 		// internal there. Delete it here too, since this cluster's registry then needs its own.
-		if there != nil && !there.Internal && (there.ID == topic.ID || !c.from.img.HasTier(there) && !c.store.Image().HasTier(topic)) {
+		if there != nil && !there.Internal && c.continues(topic, there) {
 			continue
 		}
 		if err := c.result.fail("topic "+topic.Name, c.store.DeleteTopic(ctx, topic.ID)); err != nil {
@@ -29,6 +29,15 @@ func (c *copier) deleteTopics(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// continues reports whether a topic here stands for the followed cluster's topic of the same name.
+func (c *copier) continues(here, there *metadata.Topic) bool {
+	if here.ID == there.ID || c.from.img.HasTier(there) {
+		return here.ID == there.ID
+	}
+	// A restore gives a topic without a backup a new ID, but nobody has deleted its records.
+	return !c.store.Image().HasTier(here) || there.ID == emptyCopyID(c.from.img, here)
 }
 
 // changeTopic makes a topic match the same topic in the followed cluster.
@@ -59,6 +68,9 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 		}
 		m := metadata.MirrorPartition{Index: p.Index}
 		tier := p.Tier
+		if tier == nil && !own.Tier.Empty() && c.follows { // a rollback has undone the first upload
+			tier = &metadata.Tier{Copy: own.Tier.Copy}
+		}
 		if earlier, held := c.held[here.TopicPartition(p.Index)]; held {
 			tier = earlier
 		}

@@ -253,6 +253,7 @@ type Outcome struct {
 	Logs    map[kafka.TopicPartition]backup.Log // the logs of this cluster
 	Packs   map[kafka.TopicPartition][]Packed   // the replaced cluster's newest records, as it has published them
 	Aborted []string                            // see Result.Aborted
+	Kept    KeptLogs
 	// Skipped are the offsets in Logs that lack the replaced cluster's records. The list is known
 	// to be complete only for the partitions in Watched: a node forgets it when it restarts.
 	Skipped map[kafka.TopicPartition]Ranges
@@ -281,7 +282,10 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 			return err
 		}
 	}
-	r := from.result(f.chain.Directory, target{img: f.store.Image(), static: f.Static, logs: done.Logs, skipped: done.Skipped, watched: done.Watched})
+	r := from.result(f.chain.Directory, target{
+		img: f.store.Image(), static: f.Static,
+		logs: done.Logs, skipped: done.Skipped, watched: done.Watched, kept: done.Kept,
+	})
 	if err := (&copier{store: f.store, from: f.from, result: r}).superUsers(ctx); err != nil {
 		return err
 	}

@@ -75,8 +75,8 @@ func (s *Service) plan(ctx context.Context, b bucket.Bucket, directory string) (
 		return nil, err
 	}
 	img := s.o.Store.Image()
+	var copied Copied
 	if img.Has(compat.PackRestores) {
-		var copied Copied
 		if isStandby(img) {
 			copied = s.o.Standby.Copied(ctx)
 		}
@@ -84,7 +84,7 @@ func (s *Service) plan(ctx context.Context, b bucket.Bucket, directory string) (
 			return nil, err
 		}
 	}
-	r := from.result(directory, target{img: img, static: s.o.Static})
+	r := from.result(directory, target{img: img, static: s.o.Static, kept: copied.Kept})
 	r.Notes = append(r.Notes, from.surveyNotes()...)
 	if isStandby(img) { // a standby replaces conflicting topics and schemas
 		if len(r.Lost)+len(r.Hazards) > 0 {

@@ -81,6 +81,7 @@ type target struct {
 	// skipped and watched are those of the Outcome.
 	skipped map[kafka.TopicPartition]Ranges
 	watched map[kafka.TopicPartition]bool
+	kept    KeptLogs // of a standby
 }
 
 // result returns the result of a restore, or of its dry run.
@@ -100,12 +101,16 @@ func (s *source) result(directory string, to target) *Result {
 		r.Topics++
 		r.Sparse = r.Sparse || s.compacts(topic)
 		before := r.Records
+		last, kept := to.kept.LastOf(to.img.Topic(topic.Name))
+		if kept {
+			r.Notes = append(r.Notes, keptNote(topic.Name, last))
+		}
 		for p := range topic.Partitions.All() {
-			if end := s.account(r, topic, p, to, missing[topic.TopicPartition(p.Index)]); s.img.HasTier(topic) {
+			if end := s.account(r, topic, p, to, missing[topic.TopicPartition(p.Index)]); s.img.HasTier(topic) || kept {
 				ends[place{topic.ID.Hex(), p.Index}] = end
 			}
 		}
-		if !topic.Tiered() && !s.img.Copies(topic) && r.Records == before {
+		if !topic.Tiered() && !s.img.Copies(topic) && r.Records == before && !kept {
 			r.Empty = append(r.Empty, topic.Name)
 		}
 	}
@@ -144,6 +149,9 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 			own.Topic, own.Partition = id.Topic.Hex(), id.Partition
 			r.Ends = append(r.Ends, own)
 		}
+	} else if own := to.kept[id]; own != nil {
+		first, end = own.Start, max(end, own.End)
+		gaps = gaps.within(own.End, end)
 	}
 	start := tier.Start
 	if tier.Empty() {
@@ -152,7 +160,7 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 		start = max(start, min(deleted, end))
 	}
 	r.Records += int64(max(0, end-start))
-	if !s.img.Uploads(topic) && end > tier.End {
+	if !s.img.Uploads(topic) && end > tier.End && to.kept[id] == nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster",
 			topic.Name, p.Index, max(start, tier.End)))
 	}

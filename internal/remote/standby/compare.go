@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sort"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/format"
@@ -69,15 +68,27 @@ func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 	if there == kafka.NoLeaderEpoch || here == kafka.NoLeaderEpoch || there == here {
 		return nil
 	}
-	return kafka.ErrFencedLeaderEpoch.With("the followed cluster has lost records that this one has: "+
-		"the record at offset %d has leader epoch %d there, and %d here. "+
-		"To keep its records, promote this cluster; to continue without them, run `chronik region discard`", offset, there, here)
+	return divergence(fmt.Sprintf("the record at offset %d has leader epoch %d there, and %d here", offset, there, here))
 }
+
+// divergence returns the error for a log that differs from the followed cluster's.
+func divergence(evidence string) error {
+	return kafka.ErrFencedLeaderEpoch.With("the followed cluster has lost records that this one has: %s. "+
+		"To keep its records, promote this cluster; to continue without them, run `chronik region discard`", evidence)
+}
+
+// errOldMetadata means that the packs are from after a rollback or a restore of the followed
+// cluster, and the metadata from before it. Their tier may be of the abandoned history.
+var errOldMetadata = errors.New("the followed cluster's leader epochs have jumped, and its metadata are not copied yet")
 
 // epochThere returns a record's leader epoch in the followed cluster; NoLeaderEpoch if neither the
 // uploaded segments (the tier) nor a pack has the record. The tier takes precedence, because after
 // an unclean election the old leader's packs can outlive those of its successor.
 func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
+	// Copying the metadata keeps this cluster's epoch at least PromotedEpochs/2 ahead.
+	if p.epoch < p.claim.LeaderEpoch+metadata.PromotedEpochs/4 && !r.final {
+		return kafka.NoLeaderEpoch, errOldMetadata
+	}
 	l := p.RemoteLog()
 	if tier := r.s.o.Store.Image().TierOf(p.ID()); tier.Copy {
 		if offset < tier.End && r.s.o.Store.Image().Restores() { // the log was just loaded from there
@@ -123,51 +134,16 @@ func (r *reader) discard(ctx context.Context, img *metadata.Image, all map[kafka
 		return nil
 	}
 	for _, p := range all {
-		if r.usable(p) {
+		if r.usable(p) || p.withdrawn {
 			continue
 		}
 		from, err := r.commonEnd(ctx, p)
+		if from >= p.LogEnd() { // both histories have used the same leader epochs, so none can be trusted
+			from = p.LocalStart()
+		}
 		if err == nil {
 			err = r.truncate(ctx, p, from)
 		}
-		if err != nil && !errors.Is(err, kafka.ErrNotLeaderOrFollower) && !errors.Is(err, kafka.ErrUnknownTopicID) {
-			return err
-		}
-	}
-	return nil
-}
-
-// splitWithdrawn separates the logs whose records the followed cluster has removed from the bucket,
-// because their topic is neither tiered nor backed up any more. A promotion takes what packs still
-// have of them, like a restore.
-func (r *reader) splitWithdrawn(
-	img *metadata.Image, all map[kafka.TopicPartition]*led,
-) (rest map[kafka.TopicPartition]*led, withdrawn []*led) {
-	if r.final || img.Restores() || !img.Has(compat.Backups) {
-		return all, nil
-	}
-	rest = make(map[kafka.TopicPartition]*led, len(all))
-	for id, p := range all {
-		topic, tier := img.TopicByID(id.Topic), img.TierOf(id)
-		if topic != nil && !topic.Tiered() && !img.Copies(topic) && tier.Empty() {
-			withdrawn = append(withdrawn, p)
-		} else {
-			rest[id] = p
-		}
-	}
-	return rest, withdrawn
-}
-
-// empty removes all records of logs. No later deletion or tombstone would reach them. Their starts
-// stay, so that they can be loaded again if their topics return to the backup.
-func (r *reader) empty(ctx context.Context, logs []*led) error {
-	for _, p := range logs {
-		if p.LogEnd() == p.LocalStart() {
-			continue
-		}
-		r.s.o.Logger.Info("emptying a partition, because the other cluster no longer keeps it in the bucket",
-			"topic", p.Topic(), "partition", p.ID().Partition)
-		err := r.truncate(ctx, p, p.LocalStart())
 		if err != nil && !errors.Is(err, kafka.ErrNotLeaderOrFollower) && !errors.Is(err, kafka.ErrUnknownTopicID) {
 			return err
 		}

@@ -21,6 +21,9 @@
 //   - A marker that commits a transaction is appended only when everything that the transaction
 //     wrote is published. So a promotion can leave each transaction in all of its partitions or in
 //     none, together with its offsets (decisions.go).
+//   - Records go only if the followed cluster has deleted them or their topic, by the topic's
+//     retention and compaction, or by an operator's discard. A topic that leaves the backup stays
+//     (kept.go).
 //   - Retention and compaction wait until the queues that may hold a record are here (holds.go).
 //   - The packs of the replaced cluster stay until this cluster has uploaded their records
 //     (promote.go).

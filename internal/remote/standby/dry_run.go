@@ -61,6 +61,7 @@ func (s *Service) Copied(ctx context.Context) restore.Copied {
 	ctx, cancel := context.WithTimeout(ctx, copiedWait)
 	defer cancel()
 	nodes, problems := s.nodes(ctx, img)
+	copied.Kept = keptLogs(nodes)
 	for _, n := range nodes {
 		if n.Partitions == nil {
 			problems = append(problems, "a node has not read the bucket since its start")

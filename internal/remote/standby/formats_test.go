@@ -17,6 +17,8 @@ func TestFormats(t *testing.T) {
 	golden.JSON[NodeStatus](t, "status of a node with a gap")
 	golden.JSON[NodeStatus](t, "status of a node with aborted transactions")
 	golden.JSON[Partition](t, "partition with an unaccepted loss")
+	golden.JSON[Partition](t, "partition that is kept")
+	golden.JSON[Status](t, "status with kept topics")
 	golden.JSON[Behind](t, "comparison with an unaccepted loss")
 	golden.JSON[Partition](t, "partition with its start")
 	golden.JSON[NodeStatus](t, "status of a node with skipped records")

@@ -232,10 +232,13 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 			status.Problems = append(status.Problems, n.Gap)
 		}
 	}
-	led := leaders(nodes)
+	led, kept := leaders(nodes), keptLogs(nodes)
 	for topic := range img.Topics() {
 		if !img.Mirrors(topic) {
 			continue
+		}
+		if last, ok := kept.LastOf(topic); ok {
+			status.Kept = append(status.Kept, KeptTopic{Topic: topic.Name, Last: last})
 		}
 		for p := range topic.Partitions.All() {
 			id := topic.TopicPartition(p.Index)

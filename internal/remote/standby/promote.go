@@ -148,6 +148,7 @@ func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeS
 		done.Logs[id] = backup.Log{LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, p.LocalStart), End: p.End}
 	}
 	done.Aborted = abortedIn(nodes)
+	done.Kept = keptLogs(nodes)
 	for _, n := range nodes {
 		done.Partial = append(done.Partial, n.Partial...)
 		for _, o := range n.Skipped {

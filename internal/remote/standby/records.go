@@ -65,6 +65,9 @@ type reader struct {
 	tiered   bool                                         // learnTiered has run for the final packs
 	losses   losses
 
+	kept  restore.KeptLogs              // as of the last poll; see kept.go
+	halts map[kafka.TopicPartition]halt // the logs that wait; see stuck.go
+
 	stored *backup.Cut // the one in the data directory; see cut_file.go
 	warned clock.LogLimit[struct{}]
 
@@ -93,6 +96,7 @@ type led struct {
 	ends       []format.PackEnd   // what each node's newest pack says about the partition
 	unreadable *recall.Unreadable // why the log's copy could not be loaded further; or nil
 	unaccepted bool               // see Partition.Unaccepted
+	withdrawn  bool               // see kept.go
 }
 
 func (p *led) feed() replica.Feed { return p.Feed(p.epoch) }
@@ -133,13 +137,9 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	}
 	r.s.setCut(r.decided.cut, r.final)
 	r.storeCut(img)
-	led := r.led()
-	all, withdrawn := r.splitWithdrawn(img, led)
+	all := r.led(img)
 	newest, err := r.claims(ctx, img, objects, all)
 	var behind int64
-	if err == nil {
-		err = r.empty(ctx, withdrawn)
-	}
 	if err == nil {
 		err = r.decided.learn(ctx, r, img)
 	}
@@ -167,7 +167,7 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 		err = r.complete(ctx, objects, all)
 	}
 	r.noteApplied(img, newest, all)
-	r.publish(led, behind+r.unloaded(), err)
+	r.publish(all, behind+r.unloaded(), err)
 	if err == nil && loaded {
 		return errAgain
 	}
@@ -270,11 +270,11 @@ func (r *reader) owner(ctx context.Context, img *metadata.Image) (ownership.Reco
 	return own, nil
 }
 
-func (r *reader) led() map[kafka.TopicPartition]*led {
+func (r *reader) led(img *metadata.Image) map[kafka.TopicPartition]*led {
 	all := map[kafka.TopicPartition]*led{}
 	for _, p := range r.s.o.Replicas.Partitions() {
 		if _, epoch, leads := p.Leader(); leads && p.Source() == Source {
-			all[p.ID()] = &led{Partition: p, epoch: epoch}
+			all[p.ID()] = &led{Partition: p, epoch: epoch, withdrawn: img.Withdrawn(img.TopicByID(p.ID().Topic))}
 			if !r.final || p.LogEnd() == p.LocalStart() {
 				r.losses.watched[p.ID()] = true
 			}
@@ -306,17 +306,22 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 			}
 		}
 	}
+	kept := restore.KeptLogs{}
 	for id, p := range all {
 		row := Partition{Topic: id.Topic[:], Index: id.Partition, LeaderEpoch: p.epoch,
 			End: p.LogEnd(), HighWatermark: p.HighWatermark(), Known: p.claim.HighWatermark,
-			Complete: p.done, Watched: r.final && r.losses.watched[id], Waits: p.waits, Unaccepted: p.unaccepted}
-		if b := r.broken[id]; b != nil && b.epoch == p.epoch {
-			row.Waits, row.Differs = b.err.Error(), true
-		} else {
+			Complete: p.done, Watched: r.final && r.losses.watched[id], Unaccepted: p.unaccepted}
+		row.Waits, row.Differs = r.waitOf(p)
+		if r.usable(p) {
 			row.Start, row.LocalStart = min(p.claim.LogStart, row.HighWatermark), p.LocalStart()
+		}
+		if row.Kept = r.keptLog(p); row.Kept != nil {
+			kept[id] = row.Kept
 		}
 		n.Partitions = append(n.Partitions, row)
 	}
+	r.kept = kept
+	n.stuck = r.findStuck(all)
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 	r.s.mu.node = n
@@ -363,6 +368,9 @@ func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batche
 // failed records why a partition cannot continue. The next poll tries again, unless the log has
 // diverged from the followed cluster's.
 func (r *reader) failed(p *led, err error) {
+	if errors.Is(err, replica.ErrInsideBatch) && !r.losses.afterGap(p) {
+		err = divergence(fmt.Sprintf("one of its batches spans offset %d, where this log ends", p.LogEnd()))
+	}
 	if errors.Is(err, kafka.ErrFencedLeaderEpoch) {
 		r.broken[p.ID()] = &brokenLog{p.epoch, err}
 		r.s.o.Logger.Error("a partition cannot follow the other cluster", "topic", p.Topic(), "partition", p.ID().Partition, "error", err)
@@ -374,7 +382,7 @@ func (r *reader) failed(p *led, err error) {
 }
 
 // between returns the batches that end after the offset from, up to the offset to. before is the
-// leader epoch of the batch before them, or NoLeaderEpoch.
+// leader epoch of the last batch that begins below from, or NoLeaderEpoch.
 func between(batches []byte, from, to kafka.Offset) (before kafka.LeaderEpoch, _ []byte, _ error) {
 	before = kafka.NoLeaderEpoch
 	var first, end int
@@ -382,12 +390,14 @@ func between(batches []byte, from, to kafka.Offset) (before kafka.LeaderEpoch, _
 		if err != nil {
 			return before, nil, err
 		}
+		if b.BaseOffset() < from {
+			before = b.LeaderEpoch()
+		}
 		if b.NextOffset() > to {
 			break
 		}
 		end += len(b)
 		if b.NextOffset() <= from {
-			before = b.LeaderEpoch()
 			first = end
 		}
 	}

@@ -54,7 +54,9 @@ type NodeStatus struct {
 	// Current is true if this node lacks at most the followed cluster's last minute.
 	Current bool `json:"current,omitempty"`
 
-	rule searchRule // stays on its node
+	// These stay on their node.
+	rule  searchRule
+	stuck []Stuck
 }
 
 // Partition is the state of a mirrored partition at its leader.
@@ -81,6 +83,8 @@ type Partition struct {
 	Watched bool `json:"watched,omitempty"`
 	// Unaccepted is true if the log waits for metadata.AcceptLossKey.
 	Unaccepted bool `json:"unaccepted,omitempty"`
+	// Kept is set if the log has records, and its topic is no longer in the bucket; see kept.go.
+	Kept *restore.KeptLog `json:"kept,omitempty"`
 }
 
 // Status describes how this cluster follows another one.
@@ -108,6 +112,14 @@ type Status struct {
 	MissingSettings []string `json:"missingSettings,omitempty"`
 	// Stalled is true if a promotion may need consent, because not all nodes are current.
 	Stalled bool `json:"stalled,omitempty"`
+	// Kept are the topics that have records here, but no longer in the bucket, sorted by name.
+	Kept []KeptTopic `json:"kept,omitempty"`
+}
+
+// KeptTopic is a topic that has left the followed cluster's backup; see kept.go.
+type KeptTopic struct {
+	Topic string `json:"topic"`
+	Last  int64  `json:"last"` // the largest timestamp, in milliseconds since 1970; 0 if unknown
 }
 
 // Behind compares a partition with the same partition in the followed cluster.
@@ -336,7 +348,10 @@ func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*for
 		lacks := slices.ContainsFunc(pack.Ends, func(e format.PackEnd) bool {
 			p := all[e.Partition]
 			_, holds := r.held[e.Partition]
-			return p != nil && p.claim.LeaderEpoch == e.LeaderEpoch && (p.LogEnd() < e.End && !holds || !r.usable(p))
+			if p == nil || p.withdrawn {
+				return false
+			}
+			return p.claim.LeaderEpoch == e.LeaderEpoch && (p.LogEnd() < e.End && !holds || !r.usable(p))
 		})
 		r.applied[node] = before[node] // 0 if nothing is known to be complete
 		if !lacks && found == "" {

@@ -201,6 +201,16 @@ type RegionView struct {
 	LagRecords int64                 `json:"lag_records"`
 	Problems   []string              `json:"problems"`
 	Partitions []RegionPartitionView `json:"partitions"`
+	// Kept are the topics that have left the followed cluster's backup, and still have records in
+	// this cluster.
+	Kept []KeptTopicView `json:"kept,omitempty"`
+}
+
+// KeptTopicView is a topic that a standby keeps, but gets no new records for. Deleting the topic in
+// the followed cluster erases it.
+type KeptTopicView struct {
+	Topic      string     `json:"topic"`
+	LastRecord *time.Time `json:"last_record"` // the largest timestamp of its records; null if unknown
 }
 
 // RegionPartitionView compares a partition with the same partition in the followed cluster.

@@ -253,6 +253,9 @@ func (a *API) getRegion(r *web.Request) (any, error) {
 	if s.Published && s.Applied > 0 {
 		v.LagSeconds = new(api.LagSeconds(a.Now(), s.Applied))
 	}
+	for _, k := range s.Kept {
+		v.Kept = append(v.Kept, api.KeptTopicView{Topic: k.Topic, LastRecord: api.MillisOrNull(k.Last)})
+	}
 	for _, b := range s.Behinds {
 		v.LagRecords += b.Missing()
 		v.Partitions = append(v.Partitions, api.RegionPartitionView{Topic: b.Topic,
@@ -291,6 +294,12 @@ func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
 	if a.Standby != nil && a.Metadata.Image().Follows() != "" {
 		if s := a.Standby.Local(); s.Error != "" || s.Gap != "" {
 			b.Add(health.Finding{Kind: &health.Region, Why: "cannot follow: " + cmp.Or(s.Error, s.Gap)})
+		}
+		for _, p := range a.Standby.Stuck() {
+			b.Add(health.Finding{ // the wait may have begun under an earlier leader
+				Kind: &health.StandbyStuck, Topic: p.Topic, Partition: p.Partition,
+				Since: p.Since, AtLeast: true, Why: p.Why,
+			})
 		}
 		for _, missing := range a.Standby.MissingSettings() {
 			b.Add(health.Finding{Kind: &health.StandbySettings, Why: missing})

@@ -299,6 +299,10 @@ var (
 	// cannot be promoted.
 	StandbySettings = Kind{"region_settings", warning, "Node {node} lacks settings of the primary cluster",
 		"Add the settings on all nodes; until then, this standby cannot be promoted.", "chronik region status"}
+	// A standby [cannot copy partitions](region.md#failures): they differ from the primary's, or
+	// have made no progress for a minute.
+	StandbyStuck = Kind{"region_stuck", warning, "Node {node} cannot copy {partitions} from the primary cluster",
+		"Remove the cause; until then, a promotion loses the primary's newer records there.", "chronik region status"}
 	// The file in [`apply.file`](apply.md#at-the-start-of-a-node) could not be applied.
 	Unapplied = Kind{"apply_file", warning, "Node {node} has not applied all of apply.file",
 		"Correct the file, or remove the cause; the node tries again.", ""}

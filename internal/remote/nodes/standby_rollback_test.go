@@ -1,0 +1,156 @@
+package nodes
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
+	"chronik/internal/base/lists"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/testing/buckettest"
+	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
+)
+
+// writeBatch writes one batch to the topic "orders".
+func (c *copying) writeBatch(prefix string, count int) {
+	client := c.Client(c.t, kgo.ManualFlushing())
+	defer client.Close()
+	for i := range count {
+		client.Produce(c.ctx, &kgo.Record{Topic: "orders", Value: fmt.Append(nil, prefix, i)}, nil)
+	}
+	c.must(client.Flush(c.ctx))
+}
+
+func (c *copying) orders() []string {
+	return lists.Map(read(c.ctx, c.t, c.Node, "orders"), func(r *kgo.Record) string { return string(r.Value) })
+}
+
+// rollback says how a primary with ten records loses ten more, and what it writes in their place.
+type rollback struct {
+	name    string
+	keys    []string // of the topic
+	shared  bool     // the copy of the disk has an upload too
+	batches []int    // their sizes
+	uploads bool     // of the new records
+	early   bool     // they are written before the claim, in the leader epoch of the lost ones
+	absent  bool     // the standby is down meanwhile
+}
+
+func TestDiscardAfterRollback(t *testing.T) {
+	tiered := []string{"remote.storage.enable=true"}
+	for _, r := range []rollback{
+		{name: "more records", batches: []int{5, 5, 5}},
+		{name: "fewer records", batches: []int{3}},
+		{name: "a batch across the end", batches: []int{15}},
+		{name: "an earlier upload", shared: true, batches: []int{4, 11}},
+		{name: "a new upload", batches: []int{4, 11}, uploads: true},
+		{name: "the same leader epoch", batches: []int{15}, early: true},
+		{name: "an absent standby", batches: []int{5, 5, 5}, absent: true},
+		{name: "tiered", keys: tiered, batches: []int{15}},
+		{name: "tiered with a new upload", keys: tiered, batches: []int{5, 5, 5}, uploads: true},
+	} {
+		nodetest.Sub(t, r.name, r.run)
+	}
+}
+
+func (r rollback) run(t *testing.T) {
+	b := buckettest.NewMem(clock.System{}, 0)
+	cfg := nodetest.Load(t, "/data", append(slices.Clone(copyingKeys), fewShards, "backup.enable=true")...)
+	startOn := func(disk *vfstest.Mem) *copying {
+		n := nodetest.NewNode(t, cfg, disk)
+		n.Deps.Bucket = b
+		return copyingOn(t, b, n)
+	}
+	disk := vfstest.NewMem(0)
+	c := startOn(disk)
+	c.create("orders", append(r.keys, "segment.ms=3600000")...)
+	c.writeBatch("first-", 10)
+	if r.shared {
+		c.flushTopic("orders")
+	}
+	c.Stop(t)
+	snapshot := disk.Clone()
+	c = startOn(disk)
+	standby := c.follower()
+	c.writeBatch("lost-", 10)
+	time.Sleep(10 * time.Second)
+	c.flushTopic("orders")
+	time.Sleep(15 * time.Second)
+	standby.wantStored("before the rollback", "orders", 20)
+	if r.absent {
+		standby.Stop(t)
+	}
+	c.Stop(t)
+
+	c = startOn(snapshot)
+	write := func() {
+		for i, size := range r.batches {
+			c.writeBatch(fmt.Sprint("new-", i, "-"), size)
+			time.Sleep(6 * time.Second)
+		}
+	}
+	if r.early {
+		write()
+	}
+	testkit.Eventually(t, "the claim", func() bool { return c.Backups.Claim(c.ctx, false) == nil })
+	time.Sleep(10 * time.Second)
+	if !r.early {
+		write()
+	}
+	if r.uploads {
+		c.flushTopic("orders")
+	}
+	if r.absent {
+		standby = startCopying(t, b, standby.Config)
+	}
+	time.Sleep(15 * time.Second)
+	if p := standby.stuck(); p == nil || !strings.Contains(p.Why, "region discard") {
+		t.Fatalf("after the rollback, the problem is %+v", p)
+	}
+	standby.wantStored("before the discard", "orders", 20)
+	c.must(alterCluster(c.ctx, standby.adm, metadata.DiscardsKey, "true"))
+	testkit.Eventually(t, "the end of the discard", func() bool { return !standby.Image().Discards() })
+	if got, want := standby.orders(), c.orders(); !slices.Equal(got, want) || standby.stuck() != nil {
+		t.Errorf("the standby has %q, want %q; problem %+v", got, want, standby.stuck())
+	}
+}
+
+// A short wait is usual with a replicated bucket. One that lasts is a problem until it ends.
+func TestStandbyReportsPartitionThatWaits(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := startAt(t, compat.Newest)
+		c.create("orders", "segment.ms=3600000")
+		c.writeBatch("first-", 10)
+		standby := c.follower()
+		standby.Stop(t)
+		c.writeBatch("missing-", 10)
+		time.Sleep(15 * time.Second)
+		keys, before := c.bucket.Holding("missing-"), c.remains()
+		c.must(c.bucket.Delete(c.ctx, keys...))
+		standby = startCopying(t, c.bucket, standby.Config)
+		c.Stop(t)
+		time.Sleep(30 * time.Second)
+		if p := standby.stuck(); p != nil {
+			t.Errorf("after 30 s: %+v", p)
+		}
+		time.Sleep(time.Minute)
+		if p := standby.stuck(); p == nil || !slices.Equal(p.Examples, []string{"orders/0"}) {
+			t.Errorf("after 90 s: %+v", p)
+		}
+		for _, key := range keys {
+			c.must(c.bucket.Replace(c.ctx, key, before.byKey[key]))
+		}
+		time.Sleep(10 * time.Second)
+		if p := standby.stuck(); p != nil {
+			t.Errorf("after the pack has arrived: %+v", p)
+		}
+	})
+}

@@ -53,6 +53,8 @@ type deletions struct {
 	logs  []*fatedLog // the first is that of the topic plain
 	disks []*sharedDisk
 
+	standby *cluster // nil unless the opening starts one
+
 	troubles   atomic.Int32 // faults that the nodes' processes do not show
 	bucketAway atomic.Bool
 	bucketBack atomic.Int64 // when uploads have resumed after its outage, in ns since 1970
@@ -127,8 +129,9 @@ func RunDeletions(seed uint64) Report {
 	d.faults.Wait()
 	d.running.Wait()
 	d.admin.Close()
+	clusters := d.endStandby()
 	c.end()
-	return Report{Acked: int(d.acked.Load()), Measured: first.name}.of(c)
+	return Report{Acked: int(d.acked.Load()), Measured: first.name}.of(clusters...)
 }
 
 var healthyBucket = buckettest.Faults{DelayMax: 20 * time.Millisecond}
@@ -285,6 +288,7 @@ func (d *deletions) endRound() {
 	if !d.passing() || !d.converge("after the round") {
 		return
 	}
+	d.checkStandby()
 	for _, l := range d.logs {
 		l.taken = l.TakenBelow()
 		d.checkReplicas(l, l.Replicas...)

@@ -114,6 +114,11 @@ var openings = []opening{
 		},
 	},
 	{
+		name:  "a standby's topic leaves the backup",
+		needs: func(f *features) { f.backup = true },
+		play:  (*deletions).leaveBackup,
+	},
+	{
 		name:  "a replica misses its log's end",
 		needs: func(f *features) { f.single, f.twoReplicas = false, false },
 		play: func(d *deletions) {

@@ -6,5 +6,6 @@
 // before it demand nothing. From its confirmation on, it demands, and they allow no more. What has
 // once been allowed stays allowed, because the ledger does not know when a node acts.
 //
-// Start reading at log.go for the requests, then rules.go and disks.go. check.go compares.
+// Start reading at log.go for the requests, then rules.go and disks.go. check.go compares, and
+// standby.go does so for a standby.
 package fate

@@ -55,6 +55,8 @@ type Log struct {
 	held      int64     // a share group may have finished all below this offset, and no more
 	taken     int64     // the bytes that were deleted early
 	dueBelow  int64     // the records below this offset must go without a regular check
+
+	requested []Settings // all since the first; see standby.go
 }
 
 // applied are settings, and the times from which their limits may delete.
@@ -78,6 +80,7 @@ type record struct {
 	goneBy   time.Time // when it must be gone; zero if it need not
 	mustGo   string    // the reason for goneBy
 	final    bool      // no change of the settings takes goneBy back
+	copiedTo uint64    // has a bit for each node of the standby that has had it
 }
 
 // AddLog adds an empty partition.
@@ -144,6 +147,7 @@ func (g *Log) request(s Settings, explicit bool) {
 		sizeFrom: from(lowered.RetentionBytes != Unlimited, before.sizeFrom),
 	}
 	g.applying = append(g.applying, next)
+	g.requested = append(g.requested, s)
 	g.compacted = g.compacted || s.Compact
 	g.confirmed = false
 	g.dueBelow = 0

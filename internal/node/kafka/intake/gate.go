@@ -20,18 +20,25 @@ type Partition interface {
 
 // Gate admits the appends of one node's producers. It is safe for concurrent use.
 type Gate struct {
+	// Followed returns how many bytes the node has received as a follower, and must not block. Set
+	// it before the first use. It may be nil.
+	Followed func() int64
+
 	clock clock.Clock
 
 	mu struct {
 		sync.Mutex
-		lanes   [laneCount]lane
-		appends []claim           // appends that are not durable everywhere
-		inMain  map[Partition]int // number of claims in the main lane
-		waiters []*waiter         // in the order of their turns
-		front   Place             // the place that the turns have reached
-		updated time.Time
-		timer   clock.Timer
-		due     time.Duration // the delay with which the timer was set; 0 while it is stopped
+		lanes    [laneCount]lane
+		paces    [64]pace
+		known    Replicas          // the replicas whose paces are in use
+		appends  []claim           // appends that are not durable everywhere
+		inMain   map[Partition]int // number of claims in the main lane
+		waiters  []*waiter         // in the order of their turns
+		front    int64             // the place that the turns have reached
+		updated  time.Time
+		followed int64 // the result of Followed at that time
+		timer    clock.Timer
+		due      time.Duration // the delay with which the timer was set; 0 while it is stopped
 	}
 }
 
@@ -41,7 +48,8 @@ type claim struct {
 	lane      int
 	replicas  Replicas
 	bytes     int64
-	since     time.Time // the last update before the admission, which saves reading the clock
+	since     time.Time     // the last update before the admission, which saves reading the clock
+	within    time.Duration // it should be acknowledged within this time from then
 
 	// The arguments for Partition.Lacking; not used for a reservation.
 	epoch     kafka.LeaderEpoch
@@ -53,8 +61,9 @@ type claim struct {
 type waiter struct {
 	pass     *Pass
 	batch    Batch
-	turn     Place // the connection's place after its turn
+	turn     int64 // the connection's place after its turn
 	deadline time.Time
+	waitsFor Replicas
 	admitted chan bool // gets one value
 }
 
@@ -77,18 +86,67 @@ func (b *Batch) lacking() Replicas {
 // was any. In the main lane, the room includes some of the request's next batches.
 func (g *Gate) admitLocked(p *Pass, b *Batch, end int) bool {
 	for lane := range end {
-		if !g.mayUseLocked(p, b, lane) || g.mu.lanes[lane].full(p.needs, p.Timeout) != 0 {
+		if !g.mayUseLocked(p, b, lane) || g.fullLocked(p, b, lane) != 0 {
 			continue
 		}
 		p.room = claim{partition: b.Partition, lane: lane, replicas: p.needs, bytes: b.size(), since: g.mu.updated}
+		p.room.within = p.latencyAllowed(g.mu.updated)
 		if lane == mainLane {
 			p.room.bytes = p.turnSize(b)
 		}
 		p.Queued = p.Queued || g.mu.lanes[mainLane].deep(p.needs)
+		g.mu.known |= p.needs
+		for i := range members(p.needs) {
+			g.mu.paces[i].admitted(g.mu.updated, g.loadLocked(i), p.room.bytes)
+		}
+		g.tightenLocked(&p.room)
 		g.takeLocked(&p.room)
 		return true
 	}
 	return false
+}
+
+// fullLocked returns the replicas that a pass needs and that have no room for it in a lane.
+func (g *Gate) fullLocked(p *Pass, b *Batch, lane int) Replicas {
+	full := p.needs & g.mu.lanes[lane].queued
+	for i := range members(p.needs &^ full) {
+		if !g.hasRoomLocked(p, b, lane, i) {
+			full |= 1 << i
+		}
+	}
+	return full
+}
+
+func (g *Gate) hasRoomLocked(p *Pass, b *Batch, lane, replica int) bool {
+	l, pace := &g.mu.lanes[lane], &g.mu.paces[replica]
+	switch {
+	case pace.probing() && lane == smallLane:
+		return l.hasRoom(replica, 0)
+	case pace.probing():
+		return g.loadLocked(replica).empty()
+	case l.hasRoom(replica, p.Timeout):
+		return true
+	}
+	return lane == mainLane && g.loadLocked(replica).all+b.size() <= pace.allowance(p.latencyAllowed(g.mu.updated))
+}
+
+func (g *Gate) tightenLocked(c *claim) {
+	for i := range members(c.replicas) {
+		g.mu.paces[i].tightest = min(g.mu.paces[i].tightest, c.within)
+	}
+}
+
+// rateLocked returns the bytes per second that a replica has lately made durable.
+func (g *Gate) rateLocked(replica int) (rate float64) {
+	for i := range g.mu.lanes {
+		rate += g.mu.lanes[i].recent[replica] / fadeTime.Seconds()
+	}
+	return rate
+}
+
+func (g *Gate) loadLocked(replica int) load {
+	heavy := g.mu.lanes[mainLane].pending[replica] + g.mu.lanes[sideLane].pending[replica]
+	return load{all: heavy + g.mu.lanes[smallLane].pending[replica], heavy: heavy}
 }
 
 func (g *Gate) mayUseLocked(p *Pass, b *Batch, lane int) bool {
@@ -121,25 +179,50 @@ func (g *Gate) dropLocked(c *claim) {
 
 // updateLocked frees the room of appends that have become durable, and gives it to the waiters.
 func (g *Gate) updateLocked(now time.Time) {
+	passed, waitedFor := now.Sub(g.mu.updated), g.mu.lanes[mainLane].queued
 	for i := range g.mu.lanes {
-		g.mu.lanes[i].fade(now.Sub(g.mu.updated))
+		g.mu.lanes[i].fade(passed)
 		g.mu.lanes[i].queued = 0
 	}
 	g.mu.updated = now
+	for i := range members(g.mu.known) {
+		g.mu.paces[i].tightest = math.MaxInt64
+	}
 	left := g.mu.appends[:0]
 	for i := range g.mu.appends {
 		c := &g.mu.appends[i]
 		done := c.replicas &^ c.partition.Lacking(c.epoch, c.end, c.followers)
 		g.mu.lanes[c.lane].durable(done, c.bytes, now.Sub(c.since))
+		for i := range members(done) {
+			g.mu.paces[i].durable(c.bytes, now.Sub(c.since))
+		}
 		if c.replicas &^= done; c.replicas == 0 {
 			g.dropLocked(c)
 		} else {
+			g.tightenLocked(c)
 			left = append(left, *c)
 		}
 	}
 	clear(g.mu.appends[len(left):])
 	g.mu.appends = left
+	followed := g.newlyFollowedLocked(passed)
+	for i := range members(g.mu.known) {
+		g.mu.paces[i].foreign += followed
+		g.mu.paces[i].hold.update(now, passed, waitedFor&(1<<i) != 0)
+		g.mu.paces[i].update(now, passed, g.loadLocked(i).all, g.rateLocked(i))
+	}
 	g.admitWaitersLocked(now)
+}
+
+// newlyFollowedLocked returns the bytes that the node has followed since the last update, or in the
+// end of that time if it was long.
+func (g *Gate) newlyFollowedLocked(passed time.Duration) float64 {
+	if g.Followed == nil {
+		return 0
+	}
+	before := g.mu.followed
+	g.mu.followed = g.Followed()
+	return float64(g.mu.followed-before) * fadeTime.Seconds() / max(passed, fadeTime).Seconds()
 }
 
 // admitWaitersLocked ends the waits for which there is room, or no time left.
@@ -149,12 +232,12 @@ func (g *Gate) admitWaitersLocked(now time.Time) {
 		p := w.pass
 		p.needs = w.batch.lacking() // the leader or the ISR may have changed
 		switch {
-		case !w.deadline.IsZero() && now.After(w.deadline):
-			w.admitted <- false
+		case w.overdue(now, g.latencyLocked(p.needs)):
+			g.refuseLocked(w, now)
 		case g.admitLocked(p, &w.batch, laneCount):
-			*p.Place += Place(p.room.bytes)
+			p.charge()
 			if len(waiting) == 0 { // it has overtaken nobody
-				g.mu.front = max(g.mu.front, *p.Place)
+				g.mu.front = max(g.mu.front, p.Place.bytes)
 			}
 			w.admitted <- true
 		default:
@@ -166,14 +249,31 @@ func (g *Gate) admitWaitersLocked(now time.Time) {
 	g.mu.waiters = waiting
 }
 
+// latencyLocked returns how long the slowest of some replicas has lately taken.
+func (g *Gate) latencyLocked(of Replicas) (latency time.Duration) {
+	for i := range members(of) {
+		latency = max(latency, g.mu.paces[i].proven.took)
+	}
+	return latency
+}
+
+func (g *Gate) refuseLocked(w *waiter, now time.Time) {
+	for i := range members(w.waitsFor) {
+		g.mu.paces[i].hold.refused++
+	}
+	w.pass.Place.refused = now
+	w.admitted <- false
+}
+
 // queueLocked keeps later requests from the windows that a waiter has found full. Its other windows
 // stay open: one that waits for a dead follower must not block the disk.
 func (g *Gate) queueLocked(w *waiter) {
 	for i := range g.mu.lanes {
-		if l := &g.mu.lanes[i]; g.mayUseLocked(w.pass, &w.batch, i) {
-			l.queued |= l.full(w.pass.needs, w.pass.Timeout)
+		if g.mayUseLocked(w.pass, &w.batch, i) {
+			g.mu.lanes[i].queued |= g.fullLocked(w.pass, &w.batch, i)
 		}
 	}
+	w.waitsFor = w.pass.needs & g.mu.lanes[mainLane].queued
 }
 
 // idlePoll is the time between updates while no request waits.

@@ -318,3 +318,72 @@ func TestWaitEndsWithLeadership(t *testing.T) {
 		}
 	})
 }
+
+// The others need 8 s for a round, and 100 s until each of them has had 10 MB.
+func TestLargeRequestsGetTheirTurn(t *testing.T) {
+	for name, large := range map[string]*producer{
+		"one batch":    {batchBytes: 10e6},
+		"many batches": {batchBytes: 1e6, batches: 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 4e6, func(t *testing.T, w *world) {
+				large.to = w.partitions(1)
+				for range 40 {
+					w.start(&producer{to: large.to, batchBytes: 800e3})
+				}
+				time.Sleep(8 * time.Second)
+				w.start(large)
+				time.Sleep(45 * time.Second)
+				if stored, refused := large.stored.Load(), large.refused.Load(); stored < 30e6 || refused > 0 {
+					t.Errorf("%d bytes were stored, and %d refused", stored, refused)
+				}
+			})
+		})
+	}
+}
+
+// The gate lets the disk run empty to measure it, which never happens.
+func TestProbeGivesUpOnAStuckPartition(t *testing.T) {
+	run(t, 4e6, func(t *testing.T, w *world) {
+		stuck := w.partitions(1)
+		stuck[0].stuck = true
+		w.start(&producer{to: stuck, batchBytes: 1e6})
+		time.Sleep(time.Second)
+		other := w.start(&producer{to: w.partitions(20), batchBytes: 1e6})
+		if rate := rateOf(other, time.Minute); rate < 3e6 {
+			t.Errorf("another producer stores %.0f bytes a second", rate)
+		}
+	})
+}
+
+func TestHoldsNameTheSlowReplica(t *testing.T) {
+	run(t, 100e6, func(t *testing.T, w *world) {
+		follower := &device{bit: 4, rate: 1e6}
+		to := w.partitions(1, follower)
+		all := w.ctx
+		busy, stop := context.WithCancel(all)
+		w.ctx = busy
+		began := time.Now()
+		for range 40 {
+			w.start(&producer{to: to, batchBytes: 1e6})
+		}
+		time.Sleep(5 * time.Second)
+		if h := w.gate.Holds()[1]; !h.Since.IsZero() || h.Total == 0 {
+			t.Errorf("after a short time: %+v", h)
+		}
+		time.Sleep(25 * time.Second)
+		holds := w.gate.Holds()
+		if disk := holds[0]; !disk.Since.IsZero() || disk.Refused > 0 {
+			t.Errorf("the disk: %+v", disk)
+		}
+		h := holds[1]
+		if h.Replica != follower.bit || h.Since.Sub(began).Abs() > time.Second || h.Refused == 0 {
+			t.Errorf("the follower: %+v", h)
+		}
+		stop()
+		time.Sleep(30 * time.Second)
+		if later := w.gate.Holds()[1]; !later.Since.IsZero() || later.Total > h.Total+time.Second {
+			t.Errorf("after the load: %+v", later)
+		}
+	})
+}

@@ -10,8 +10,15 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// turnBytes is how much of a request is admitted at once. A larger request takes several turns.
-const turnBytes = 1 << 20
+const (
+	// turnBytes is how much of a request is admitted at once, unless one batch is larger. A turn
+	// never counts for more. Otherwise a batch of 10 MB would wait until each of the other
+	// connections has had 10 MB, which can take longer than any timeout.
+	turnBytes = 1 << 20
+	// strideBytes is how much of a request with many batches follows its first turn without
+	// waiting for the other connections again.
+	strideBytes = 16 << 20
+)
 
 // Place counts the bytes that a connection has been given in its turns. The waiter whose count will
 // be lowest after its turn goes first (fair queueing). If the busy connections have reached 50 MB,
@@ -20,7 +27,10 @@ const turnBytes = 1 << 20
 // A connection may be one turn behind, so it keeps its place if a request gives up. Otherwise
 // clients with a long timeout would take all turns from those with a short one. The zero value is a
 // new connection. The gate's mutex guards it.
-type Place int64
+type Place struct {
+	bytes   int64
+	refused time.Time // when one of its batches last was
+}
 
 // Pass takes the batches of one request through the gate, one at a time: [Pass.Enter], then
 // [Pass.Wait] if that has returned false, then the append and [Pass.Appended]. It is for one
@@ -32,6 +42,10 @@ type Pass struct {
 	Bytes   int64         // size of all batches
 	// Queued is set once a batch has waited, or was admitted behind many others.
 	Queued bool
+
+	expires time.Time // when the client really times out; zero if that is unknown. See Expect
+	patient bool      // it has more time than it says
+	paid    int64     // the turns that begin below this part of Bytes count for nothing
 
 	room     claim    // reserved for the next batches; without a partition if there is none
 	needs    Replicas // what the current batch waits for
@@ -49,6 +63,22 @@ func (b *Batch) size() int64 { return int64(max(b.Bytes, batchMin)) }
 
 // turnSize returns how many bytes the request needs for a turn that begins with a batch.
 func (p *Pass) turnSize(b *Batch) int64 { return max(b.size(), min(p.Bytes-p.appended, turnBytes)) }
+
+// cost returns how far a turn of some bytes advances the connection's place.
+func (p *Pass) cost(bytes int64) int64 {
+	if p.appended < p.paid {
+		return 0
+	}
+	return min(bytes, turnBytes)
+}
+
+// charge counts the turn that a waiter has got.
+func (p *Pass) charge() {
+	if cost := p.cost(p.room.bytes); cost > 0 {
+		p.Place.bytes += cost
+		p.paid = p.appended + strideBytes
+	}
+}
 
 // Enter reserves room for a batch if there is some now, and reports whether it has.
 func (p *Pass) Enter(b Batch) bool {
@@ -70,12 +100,10 @@ func (p *Pass) Enter(b Batch) bool {
 	return g.admitLocked(p, &b, laneCount)
 }
 
-// Wait reserves room for a batch when its turn comes. It returns false if the deadline passes or
-// ctx ends first. A zero deadline never passes.
+// Wait reserves room for a batch when its turn comes. It returns false if ctx ends first, or if the
+// batch is refused, which is never before the deadline. A zero deadline never passes.
 func (p *Pass) Wait(ctx context.Context, b Batch, deadline time.Time) bool {
-	w := &waiter{pass: p, batch: b, deadline: deadline, admitted: make(chan bool, 1)}
-	p.Queued = true
-	p.Gate.join(w)
+	w := p.join(b, deadline)
 	select {
 	case admitted := <-w.admitted:
 		return admitted
@@ -85,16 +113,23 @@ func (p *Pass) Wait(ctx context.Context, b Batch, deadline time.Time) bool {
 	}
 }
 
-func (g *Gate) join(w *waiter) {
+func (p *Pass) join(b Batch, deadline time.Time) *waiter {
+	g, w := p.Gate, &waiter{pass: p, batch: b, deadline: deadline, admitted: make(chan bool, 1)}
+	p.Queued = true
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	place := w.pass.Place
-	*place = max(cmp.Or(*place, g.mu.front), g.mu.front-turnBytes)
-	w.turn = *place + Place(w.pass.turnSize(&w.batch))
+	if now := g.clock.Now(); w.overdue(now, g.latencyLocked(p.needs)) {
+		w.waitsFor = g.fullLocked(p, &b, mainLane)
+		g.refuseLocked(w, now)
+		return w
+	}
+	p.Place.bytes = max(cmp.Or(p.Place.bytes, g.mu.front), g.mu.front-turnBytes)
+	w.turn = p.Place.bytes + p.cost(p.turnSize(&b))
 	at := sort.Search(len(g.mu.waiters), func(i int) bool { return g.mu.waiters[i].turn > w.turn })
 	g.mu.waiters = slices.Insert(g.mu.waiters, at, w)
 	g.queueLocked(w)
 	g.scheduleLocked(g.pollLocked())
+	return w
 }
 
 // leave ends a wait. If the waiter was just admitted, its pass has room until Release.
@@ -110,7 +145,7 @@ func (p *Pass) Appended(b Batch, epoch kafka.LeaderEpoch, end kafka.Offset) {
 	g, room := p.Gate, &p.room
 	c := claim{
 		partition: b.Partition, lane: room.lane, replicas: p.needs, bytes: b.size(),
-		since: room.since, epoch: epoch, end: end, followers: b.Followers,
+		since: room.since, within: room.within, epoch: epoch, end: end, followers: b.Followers,
 	}
 	p.appended += int64(b.Bytes)
 

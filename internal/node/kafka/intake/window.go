@@ -1,6 +1,7 @@
 package intake
 
 import (
+	"iter"
 	"math"
 	"math/bits"
 	"time"
@@ -18,6 +19,8 @@ import (
 // That sum needs seconds to build up, during which the WAL sees no backlog and writes everything
 // twice. So a window also jumps to what one round proves: a disk that has written 1 MB within 0.5 s
 // can write 4 MB in two seconds.
+//
+// A replica whose delay does not come from its backlog gets more than its window; see pace.go.
 const (
 	// fadeTime is the time in which bytes fade to 1/e.
 	fadeTime = 3500 * time.Millisecond
@@ -40,6 +43,17 @@ const (
 
 // Replicas is a set of replicas, with a bit for each; see [Partition].
 type Replicas = uint64
+
+// members returns the numbers of a set's bits.
+func members(set Replicas) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for left := set; left != 0; left &= left - 1 {
+			if !yield(bits.TrailingZeros64(left)) {
+				return
+			}
+		}
+	}
+}
 
 // A lane has one window for each replica.
 type lane struct {
@@ -76,18 +90,11 @@ func newLanes() [laneCount]lane {
 	return [...]lane{mainLane: {least: windowMin, most: windowMax}, smallLane: lesser, sideLane: lesser}
 }
 
-// full returns the replicas among these whose window has no room for a request with the timeout.
-// The last batch may exceed a window, so that batches of any size get in.
-func (l *lane) full(among Replicas, timeout time.Duration) Replicas {
+// hasRoom reports whether a replica's window has room for a request with the timeout. The last
+// batch may exceed a window, so that batches of any size get in.
+func (l *lane) hasRoom(replica int, timeout time.Duration) bool {
 	part := min(timeout, timeoutFull).Seconds() / timeoutFull.Seconds()
-	full := among & l.queued
-	for ; among != 0; among &= among - 1 {
-		i := bits.TrailingZeros64(among)
-		if float64(l.pending[i]) >= l.least+part*l.recent[i] {
-			full |= 1 << i
-		}
-	}
-	return full
+	return float64(l.pending[replica]) < l.least+part*l.recent[replica]
 }
 
 // deep reports whether one of the replicas has more to do than a few batches.

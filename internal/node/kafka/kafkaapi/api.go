@@ -25,6 +25,8 @@ type Request struct {
 	// Delayed may be set by the server. It estimates for how long the node had kept a Produce
 	// request waiting before Received. The handler adds its own waits.
 	Delayed time.Duration
+	// DelayedMax is a pessimistic estimate of the same time, before the waits of the handler.
+	DelayedMax time.Duration
 
 	// Ready may be set by a handler. It reports, without blocking, whether the reply would return
 	// at once. The server then delays responses that are already encoded, to send several in one

@@ -10,16 +10,12 @@ import (
 	"chronik/internal/node/kafka/intake"
 )
 
-// On an overloaded node, a batch waits for its turn before it is appended; see package intake. Its
-// client's timeout runs meanwhile. If the batch were appended just before that ends, or afterwards,
-// the client would send it again, and it would be stored twice. So a batch that has waited for too
-// long is refused. It is not stored, and the client retries.
+// On an overloaded node, a batch waits for its turn before it is appended, and is refused if its
+// client would time out before the acknowledgement; see package intake.
 
-// patienceMin is how long a request may wait however late it is, so that only real overload refuses
-// it.
-const patienceMin = 25 * time.Millisecond
-
-// The error is REQUEST_TIMED_OUT because all producers retry it.
+// The error is REQUEST_TIMED_OUT because all producers retry it. They read it as "perhaps stored",
+// which is cautious, but never wrong. NOT_ENOUGH_REPLICAS would mean "not stored" to them, and send
+// operators to look for a failed replica.
 var (
 	errOverloaded = kafka.ErrRequestTimedOut.With("the records were not stored, because the node is overloaded: " +
 		"producers send more than its disk or its followers can write; retry, or add capacity")
@@ -30,7 +26,7 @@ var (
 type produceTurn struct {
 	intake.Pass
 	ctx    context.Context // ends with the connection
-	giveUp time.Time       // when its batches stop waiting; zero for never
+	giveUp time.Time       // from when its batches may be refused; zero for never
 	began  time.Time       // when the first of several batches was admitted
 	place  intake.Place    // for a request without a connection
 }
@@ -46,7 +42,11 @@ func (p *produce) startIntake(ctx context.Context, timeout time.Duration) {
 		t.Timeout = math.MaxInt64
 		return
 	}
-	t.giveUp = p.received.Add(max(patience(p.r.Conn, timeout)-p.r.Delayed, patienceMin))
+	client := intake.Client{
+		Timeout: timeout, Librdkafka: p.r.Conn != nil && p.r.Conn.IsLibrdkafka(),
+		Delayed: p.r.Delayed, DelayedMax: p.r.DelayedMax,
+	}
+	t.giveUp = t.Expect(client, p.received)
 }
 
 // recordBytes returns the size of all batches of the request.
@@ -71,8 +71,7 @@ func (p *produce) awaitTurn(b intake.Batch) error {
 	if !t.Enter(b) {
 		p.hold.Release() // the room may have to come from the request's own batches
 		began := p.h.Clock.Now()
-		late := !t.giveUp.IsZero() && began.After(t.giveUp)
-		admitted := !late && t.Wait(t.ctx, b, t.giveUp)
+		admitted := t.Wait(t.ctx, b, t.giveUp)
 		p.r.Delayed += p.h.Clock.Now().Sub(began)
 		if !admitted {
 			p.extendDeadline()
@@ -102,23 +101,11 @@ func (p *produce) stalled() bool {
 	return now.After(t.giveUp) && now.Sub(t.began) >= minWait
 }
 
-// extendDeadline gives a request that has met a queue more time for its acknowledgement, because a
-// timeout after an append causes a duplicate. librdkafka and franz-go wait twice as long as they
-// say, which helps if a busy disk suddenly becomes slow.
+// extendDeadline gives a request that has met a queue more time for its acknowledgement.
 func (p *produce) extendDeadline() {
 	if t := &p.turn; t.Queued && p.req.Acks != 0 {
-		p.deadline = p.received.Add(t.Timeout * 5 / 3)
+		p.deadline = p.received.Add(intake.AcknowledgeWithin(t.Timeout))
 	}
-}
-
-// patience returns how long a request with a timeout may wait for its turn. The other half is for
-// its acknowledgement, which a saturated disk can delay by many seconds while it writes a
-// checkpoint. librdkafka has more time than it says, and a retry would reorder its records.
-func patience(c *Conn, timeout time.Duration) time.Duration {
-	if c != nil && c.IsLibrdkafka() {
-		return timeout * 2 / 3
-	}
-	return timeout / 2
 }
 
 // IsLibrdkafka reports whether the client is built on librdkafka.

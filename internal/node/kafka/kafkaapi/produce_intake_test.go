@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,13 +21,18 @@ func TestProduceThatWaitsForItsTurn(t *testing.T) {
 		software string
 		acks     int16
 		hangs    time.Duration
+		timeout  time.Duration // 0 for 30 s
 		hungUp   bool
 		refusal  string
 	}{
 		{name: "its turn comes", acks: -1, hangs: 14 * time.Second},
 		{name: "too late", acks: -1, hangs: 16 * time.Second, refusal: "overloaded"},
-		{name: "librdkafka's turn comes", software: "librdkafka", acks: -1, hangs: 19 * time.Second},
-		{name: "too late for it", software: "librdkafka", acks: -1, hangs: 21 * time.Second, refusal: "overloaded"},
+		{name: "librdkafka's turn comes", software: "librdkafka", acks: -1, hangs: 29 * time.Second},
+		{name: "too late for it", software: "librdkafka", acks: -1, hangs: 46 * time.Second, refusal: "overloaded"},
+		{name: "its socket times out first", software: "librdkafka", acks: -1, hangs: 46 * time.Second,
+			timeout: 90 * time.Second, refusal: "overloaded"},
+		{name: "its timeout is short", software: "librdkafka", acks: -1, hangs: 7 * time.Second,
+			timeout: 9 * time.Second, refusal: "overloaded"},
 		{name: "its client has given up", acks: 1, hangs: 11 * time.Second, hungUp: true, refusal: "closed"},
 		{name: "its client has closed without waiting", acks: 1, hangs: 9 * time.Second, hungUp: true},
 		{name: "acks=0 is never refused", acks: 0, hangs: time.Minute, hungUp: true},
@@ -43,7 +49,7 @@ func TestProduceThatWaitsForItsTurn(t *testing.T) {
 				node.conn.SoftwareName = c.software
 				node.conn.HungUp = func() bool { return c.hungUp }
 				req := produceOf(topic, c.acks, batchOf(nil, strings.Repeat("y", 100_000)))
-				req.TimeoutMillis = 30_000
+				req.TimeoutMillis = int32(cmp.Or(c.timeout, 30*time.Second).Milliseconds())
 				resp, _ := node.dispatch(12, req)(t.Context()).Message.(*kmsg.ProduceResponse)
 				if resp != nil {
 					answer := resp.Topics[0].Partitions[0]

@@ -18,6 +18,7 @@ import (
 // less than the steps, because a proxy may hide a buffer.
 type delays struct {
 	steps  [5]time.Duration // how long the current step and the last ones have held the read loop
+	busy   time.Duration    // how long all requests have held it since the socket was last empty
 	bytes  int64            // size of the requests in the current step
 	total  int64            // size of all finished requests
 	marks  []mark           // in ascending order
@@ -46,6 +47,7 @@ func (d *delays) arrive(now time.Time) {
 	d.since = now
 	if d.idle += min(now.Sub(d.ended), emptySocket); d.idle >= emptySocket {
 		clear(d.steps[:])
+		d.busy = 0
 		d.idle = 0
 	}
 }
@@ -66,11 +68,27 @@ func (d *delays) before(at time.Time) time.Duration {
 	return max(sum, (sum+at.Sub(d.marks[0].at))/2)
 }
 
+// atMost returns the longest that the current request of librdkafka is likely to have waited: the
+// whole time in both sockets, and at least half as much again as the steps, for hidden buffers. But
+// it was sent after the socket was last empty. So the third request of a burst has waited for two.
+func (d *delays) atMost(at time.Time) time.Duration {
+	own := at.Sub(d.since)
+	likely := d.inSteps() * 3 / 2
+	switch {
+	case d.unread == nil: // nothing is known about the node's socket
+		likely = d.inSteps() * 2
+	case len(d.marks) > 0:
+		likely = max(likely, d.inSteps()+d.since.Sub(d.marks[0].at))
+	}
+	return min(likely, d.busy) + own
+}
+
 // finish ends a request. unlimited says that its client does not limit its requests in flight.
 func (d *delays) finish(now time.Time, bytes int64, unlimited bool) {
 	held := now.Sub(d.since)
 	d.ended = now
 	d.steps[0] += held
+	d.busy += held
 	d.idle = max(0, d.idle-held)
 	d.total += bytes
 	if unlimited {

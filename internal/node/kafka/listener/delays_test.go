@@ -162,3 +162,28 @@ func TestLargeSocketBufferIsADelay(t *testing.T) {
 		t.Errorf("a delay of %v after the socket was emptied", got)
 	}
 }
+
+// Each request of 1 MB holds the read loop for 4 s.
+func TestLongestDelay(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		requests int
+		inSocket int64
+		want     time.Duration
+	}{
+		{"the third of a burst has waited for two", 2, 0, 8 * time.Second},
+		{"a flood may hide in a proxy", 50, 0, 24 * time.Second},
+		{"a flood fills the node's socket", 50, 10e6, 56 * time.Second},
+	} {
+		d, now := delays{unread: func() int64 { return c.inSocket }}, time.Unix(0, 0)
+		for range c.requests {
+			d.arrive(now)
+			now = now.Add(4 * time.Second)
+			d.finish(now, 1e6, true)
+		}
+		d.arrive(now)
+		if got := d.atMost(now); got < c.want || got > c.want+4*time.Second {
+			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+		}
+	}
+}

@@ -213,6 +213,7 @@ func (c *connection) dispatch(it *inflight) {
 	}
 	delayed := c.delays.before(it.request.Received)
 	it.request.Delayed = delayed
+	it.request.DelayedMax = c.delays.atMost(it.request.Received)
 	it.reply = c.server.opts.Handlers.Dispatch(c.ctx, &it.request)
 	c.chargeTime(it, it.request.Delayed-delayed)
 }

@@ -186,6 +186,11 @@ var notCompared = []string{
 	"**Delegation token owners** must be principals of type User. `allow.everyone.if.no.acl.found` does not give a " +
 		"user access to other users' tokens.",
 	"**CreateDelegationToken**: chronik [limits](security.md#delegation-tokens) the number and size of tokens.",
+	"**An overloaded node** [refuses batches](sizing.md#when-a-batch-is-refused) that it cannot store before " +
+		"their client times out; Apache Kafka stores them late, and then again when they are retried. The error is " +
+		"REQUEST_TIMED_OUT, which clients read as \"perhaps stored\" although the batch was not. So if the retries " +
+		"run out, librdkafka reports the records as possibly persisted. An idempotent franz-go producer retries such " +
+		"a batch until it is stored, even after its delivery timeout, its retry limit or the end of its context.",
 	"**Quotas** throttle a client for at most 30 seconds at a time; in Apache Kafka, throttle time has no limit. If " +
 		"a producer is so far over its quota that it would have to wait longer, chronik rejects its request with " +
 		"REQUEST_TIMED_OUT, which producers retry. Removing a quota ends any throttling that is in progress.",

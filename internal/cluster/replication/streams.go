@@ -478,3 +478,6 @@ func (o *Options) setDefaults() {
 	l.RetryMax = cmp.Or(l.RetryMax, time.Second)
 	l.Repairs = cmp.Or(l.Repairs, 16)
 }
+
+// BytesReceived returns Stats().BytesReceived without taking a lock.
+func (s *Streams) BytesReceived() int64 { return s.stats.bytesReceived.Load() }

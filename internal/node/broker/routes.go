@@ -66,6 +66,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 			bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth, b.clockCheck(), b.checkLostMetadata,
 			b.checkRivals, b.checkVoters, b.checkForcedSyncs, b.checkInvariants, b.checkPanics,
 		},
+		CheckIntake:     b.checkIntake,
 		ClusterProblems: groups.DeadLetterProblems,
 		Explainers:      []diagnosis.Explainer{bucket.Explain, racks.Explain, links.Explain},
 	}
@@ -165,6 +166,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 			Listener: b.server, Store: b.store, Streams: b.streams, Peers: b.peers, Audit: b.handlers.Audit,
 			Certificates: b.certificates(), Budgets: b.budgets(), Now: n.Now, ClockSkew: b.wall.Skew, Panics: b.panics.total,
 			Violations: b.violations.Total,
+			Holds:      b.replicaHolds,
 		}
 		features := append(b.features(cluster, reader, b.startRates(ctx), own.Certificates), web.Feature{Metrics: own.Collect})
 		if b.schemaServer != nil {

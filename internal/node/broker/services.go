@@ -163,6 +163,7 @@ func (b *Broker) newHandlers(audit *auditlog.Log) {
 		Volume: func() (int64, int64, error) { return b.store.Volume() },
 		Intake: intake.New(b.deps.Clock), AwaitsFile: b.awaitsFile,
 	}
+	b.handlers.Intake.Followed = b.followedBytes
 	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
 	if b.cfg.HTTP != "" {
 		b.handlers.Traffic = traffic.NewMeter()

@@ -35,6 +35,8 @@ type API struct {
 	Console   func() string // returns [api.NodeHealth.Console]
 
 	Checks []Check
+	// CheckIntake needs no disk, so it also runs while each sync takes seconds. It may be nil.
+	CheckIntake Check
 	// ClusterProblems returns the problems that concern the whole cluster. Every node would find
 	// the same ones, so only the node that received the request calls it.
 	ClusterProblems func(*web.Request) []api.HealthProblem
@@ -121,6 +123,9 @@ func (a *API) healthReport(
 	}
 	a.checkAccess(b, img)
 	report.DiskBytes, report.FreeBytes = a.checkDisk(b, vitals)
+	if a.CheckIntake != nil {
+		a.CheckIntake(r, b)
+	}
 	if !vitals.Hung() { // these checks could wait for the disk
 		for _, p := range a.Replicas.Partitions() {
 			a.checkReplica(b, p)

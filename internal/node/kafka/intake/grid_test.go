@@ -147,7 +147,7 @@ func TestGrid(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s has no recorded result: %v", name, err)
 		}
-		got, ungated := c.run(true), c.run(false)
+		got, ungated := c.simulate(true), c.simulate(false)
 		if missed := missedGoal(got, ungated, previous); missed != exceptions[name] {
 			t.Errorf("%s misses %q, want %q: %v; without a gate %v; in 0.16.0 %v",
 				name, missed, exceptions[name], got, ungated, previous)

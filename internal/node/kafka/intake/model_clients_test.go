@@ -61,7 +61,7 @@ type model struct {
 // sendFor is how long producers get new records. They then have as long again for their retries.
 const sendFor = 120 * time.Second
 
-func (c cell) run(gated bool) outcome {
+func (c cell) simulate(gated bool) outcome {
 	m := &model{cell: c}
 	if gated {
 		m.gate = New(&m.events)
@@ -117,7 +117,7 @@ func (m *model) synced() {
 	for len(m.blocked) > 0 && !m.writesBlock() {
 		l := m.blocked[0]
 		m.blocked = m.blocked[1:]
-		l.append()
+		l.appendBatch()
 		l.read()
 	}
 	answering := m.answering
@@ -285,7 +285,7 @@ func (l *link) begin(r *request) {
 	r.received = m.now
 	r.within = statedTimeout
 	if m.gate == nil {
-		l.write()
+		l.appendOrBlock()
 		return
 	}
 	l.delayed = 0
@@ -311,24 +311,24 @@ func (l *link) admitted(admitted bool) {
 	}
 	hungUp := l.closed && l.delayed+l.sender.node.now-r.received >= statedTimeout/3
 	if admitted && !hungUp {
-		l.write()
+		l.appendOrBlock()
 	} else {
 		l.finish()
 	}
 }
 
-func (l *link) write() {
+func (l *link) appendOrBlock() {
 	if m := l.sender.node; len(m.blocked) > 0 || m.writesBlock() {
 		m.blocked = append(m.blocked, l)
 	} else {
-		l.append()
+		l.appendBatch()
 	}
 }
 
-func (l *link) append() {
+func (l *link) appendBatch() {
 	m, r := l.sender.node, l.current
 	for _, d := range m.disks {
-		d.write(int64(m.batchBytes))
+		d.accept(int64(m.batchBytes))
 	}
 	r.end = m.disks[0].written
 	l.sender.store(r.batch)

@@ -127,7 +127,7 @@ type syncer struct {
 	busy             bool
 }
 
-func (s *syncer) write(bytes int64) {
+func (s *syncer) accept(bytes int64) {
 	s.written += bytes
 	if !s.busy {
 		s.begin()

@@ -52,6 +52,11 @@ var (
 	// load](../operate/sick-nodes.md#overload).
 	Overloaded = Kind{"node_overloaded", warning, "Node {node} is overloaded",
 		"Limit the client with a quota, spread its partitions, or add capacity. Another node would be as slow with this work.", ""}
+	// Producers have been waiting for a node's disk or for one of its followers for at least 10 s.
+	// See monitoring.md#producers-that-are-held-back.
+	ProducersHeld = Kind{"producers_held_back", warning, "Node {node} slows producers down",
+		"If this load is expected, nothing needs repair. Otherwise check that disk or follower " +
+			"and what else uses it, limit the clients with quotas, or add capacity.", ""}
 	// A node responds slowly because it waits for a processor.
 	CPUShort = Kind{"cpu_short", warning, "Node {node} is short of CPU",
 		"Raise its CPU limit, or stop what else uses its processors.", ""}

@@ -66,8 +66,8 @@ func (s Samples) Counter(name, help string, value int64, labels ...string) {
 }
 
 // Seconds is a counter of time.
-func (s Samples) Seconds(name, help string, value time.Duration) {
-	s.simple(prometheus.CounterValue, name, help, value.Seconds(), nil)
+func (s Samples) Seconds(name, help string, value time.Duration, labels ...string) {
+	s.simple(prometheus.CounterValue, name, help, value.Seconds(), labels)
 }
 
 func (s Samples) simple(kind prometheus.ValueType, name, help string, value float64, labels []string) {

@@ -6,8 +6,10 @@ import (
 
 	"chronik/internal/base/budget"
 	"chronik/internal/base/certs"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replication"
+	"chronik/internal/node/kafka/intake"
 	"chronik/internal/node/kafka/listener"
 	"chronik/internal/node/observe/auditlog"
 	"chronik/internal/storage/store"
@@ -27,6 +29,15 @@ type Node struct {
 	ClockSkew    func() time.Duration
 	Panics       func() int64
 	Violations   func() int64
+	Holds        func() []ReplicaHold
+}
+
+// ReplicaHold says how a broker has held this node's producers back: the node itself with its disk,
+// or a follower.
+type ReplicaHold struct {
+	intake.Hold
+	Broker   kafka.BrokerID
+	Follower bool
 }
 
 // Collect is a [Collector].
@@ -36,6 +47,9 @@ func (n Node) Collect(out Samples) {
 		"Assertions that have failed because of a bug. The log has the first one of each place.", n.Violations())
 	serverSamples(out, n.Listener.Stats())
 	storeSamples(out, n.Store.Stats())
+	for _, h := range n.Holds() {
+		holdSamples(out, h)
+	}
 	for _, b := range n.Budgets {
 		clientStateSamples(out, b.Status())
 	}
@@ -57,6 +71,19 @@ func (n Node) Collect(out Samples) {
 		out.Gauge(connections, help, s.Encrypted, "encryption", "tls")
 		out.Gauge(connections, help, s.Plaintext, "encryption", "none")
 	}
+}
+
+func holdSamples(out Samples, h ReplicaHold) {
+	cause, broker := "disk", strconv.Itoa(int(h.Broker))
+	if h.Follower {
+		cause = "follower"
+	}
+	out.Seconds("chronik_produce_held_seconds_total",
+		"Time in which producers have waited because this node's disk, or a follower, had enough to write.",
+		h.Total, "cause", cause, "broker", broker)
+	out.Counter("chronik_produce_held_refusals_total",
+		"Batches that were refused because they had waited too long for this node's disk, or for a follower.",
+		h.Refused, "cause", cause, "broker", broker)
 }
 
 func serverSamples(out Samples, s listener.Stats) {

@@ -76,6 +76,7 @@ var metricNotes = map[string]string{
 	"chronik_replica_differences_total": "The log has the offsets, and names the replica that is repaired.",
 	"chronik_produce_expired_records_total": "Retention will delete them soon. The log shows the topic and client, and `chronik explain " +
 		"TOPIC/PARTITION` the latest cases.",
+	"chronik_produce_held_seconds_total":   "See [monitoring](monitoring.md#producers-that-are-held-back).",
 	"chronik_group_lag":                    "A coordinator without a replica of the partition asks the leader. See [Lag](troubleshooting.md#lag).",
 	"chronik_group_lag_omitted":            "The limit is 20,000; a partition of a share group counts as four.",
 	"chronik_authentications_failed_total": "The HTTP port is the listener `http`.",

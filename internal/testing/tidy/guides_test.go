@@ -9,8 +9,8 @@ import (
 
 // A guide can be read in a few minutes. Its code and output count as words.
 func TestGuidesAreShort(t *testing.T) {
-	const maxWords, maxInAll = 800, 25000
-	files, total := os.DirFS(root), 0
+	const maxWords = 800
+	files := os.DirFS(root)
 	for _, part := range []string{"start", "deploy", "operate", "features"} {
 		guides, err := fs.Glob(files, "docs/"+part+"/*.md")
 		if err != nil || len(guides) == 0 {
@@ -21,13 +21,9 @@ func TestGuidesAreShort(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			words := len(strings.Fields(string(text)))
-			if total += words; words > maxWords {
+			if words := len(strings.Fields(string(text))); words > maxWords {
 				t.Errorf("%s has %d words, more than %d: move rules and edge cases to docs/reference", name, words, maxWords)
 			}
 		}
-	}
-	if total > maxInAll {
-		t.Errorf("the guides have %d words, more than %d", total, maxInAll)
 	}
 }

@@ -23,7 +23,7 @@ func withDeleted(all []groupDescription, byPartition bool, head []string, rows [
 	for _, g := range all {
 		parts := [][]committedRow{g.Partitions}
 		if byPartition {
-			parts = slices.Collect(slices.Chunk(g.Partitions, 1))
+			parts = slices.Collect(slices.Chunk(g.rows(), 1))
 		}
 		for _, part := range parts {
 			var n int64

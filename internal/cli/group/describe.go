@@ -79,7 +79,7 @@ func printGroup(cmd *cobra.Command, g *groupDescription) error {
 		return p.Err
 	}
 	var rows [][]string
-	for _, p := range g.Partitions {
+	for _, p := range g.rows() {
 		rows = append(rows, output.Row(p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), output.Offset(p.Lag), p.Member))
 	}
 	p.Table(withDeleted([]groupDescription{*g}, true, []string{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}, rows))
@@ -101,7 +101,8 @@ column DELETED UNREAD counts them. A warning comes at half of retention.ms.
 
 With --partitions, a partition with neither an offset nor a member is listed
 too, if the group has an offset in its topic. It adds nothing to the total. If
-it has records, a note says that auto.offset.reset=latest would skip them.
+it has records, a note says that auto.offset.reset=latest would skip them. With
+--json, such partitions are in the field quiet_partitions, and there is no note.
 
 Transaction markers and aborted records do not count as lag. To recognize them,
 the command reads the first unconsumed records, which requires READ permission
@@ -122,7 +123,9 @@ These columns come from the HTTP API of the nodes.`,
 				}
 				head, rows := lagTable(all, byPartition)
 				head, rows = withDeleted(all, byPartition, head, rows)
-				defer noteQuiet(cmd, all)
+				if !c.JSON {
+					defer noteQuiet(cmd, all)
+				}
 				defer noteExpiries(ctx, cmd, admin.Over(client), all)
 				return errors.Join(c.PrintList(cmd, all, head, rows), err)
 			})
@@ -173,13 +176,13 @@ func lagTable(all []groupDescription, byPartition bool) (head []string, rows [][
 	}
 	if !byPartition {
 		for _, g := range all {
-			cells := output.Row(g.Group, g.State, len(g.Members), g.partitionsInUse(), g.lag(), output.Age(g.LagSeconds))
+			cells := output.Row(g.Group, g.State, len(g.Members), len(g.Partitions), g.lag(), output.Age(g.LagSeconds))
 			rows = append(rows, join(cells, g.queueCells(g.committed(), g.Queue)))
 		}
 		return join([]string{"GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "BEHIND"}, output.QueueHead()), rows
 	}
 	for _, g := range all {
-		for _, p := range g.Partitions {
+		for _, p := range g.rows() {
 			cells := output.Row(g.Group, p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), g.lagIn(&p), output.Age(p.LagSeconds))
 			rows = append(rows, join(cells, g.queueCells(p.Committed >= 0, p.counts()), p.Member))
 		}

@@ -41,6 +41,9 @@ type groupDescription struct {
 	// none, absent if it is unknown or was not requested.
 	LagSeconds *float64         `json:"lag_seconds,omitempty"`
 	Queue      *api.QueueCounts `json:"queue,omitempty"` // set for a share group, unless the counts are unknown
+	// Quiet has the partitions with neither an offset nor a member; see addQuiet. They are not in
+	// Partitions, where scripts add up the lags, or wait until all are 0.
+	Quiet []committedRow `json:"quiet_partitions,omitempty"`
 
 	owners map[fetch.TopicPartition]string // member IDs by assigned partition
 }
@@ -71,7 +74,6 @@ type committedRow struct {
 	Queue *api.QueuePartition `json:"queue,omitempty"`
 
 	first *time.Time // timestamp of the first record after the committed offset; nil if it is unknown
-	quiet bool       // it has neither an offset nor a member; see addQuiet
 }
 
 func compareRows(a, b committedRow) int {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"chronik/internal/base/lists"
+	"chronik/internal/base/human"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/deadletter/retry"
@@ -27,30 +27,44 @@ func (g *groupDescription) addQuiet(logs admin.Topics) {
 	for topic, ok := range started { // sorted below
 		for _, l := range logs[topic] {
 			if ok && l.Err == nil && !listed[l.Partition] {
-				row := committedRow{Topic: topic, Partition: l.Index, Committed: -1, quiet: true}
-				g.Partitions = append(g.Partitions, row)
+				row := committedRow{Topic: topic, Partition: l.Index, Start: l.Start, End: l.End}
+				row.Committed, row.Lag = -1, -1
+				g.Quiet = append(g.Quiet, row)
 			}
 		}
 	}
-	slices.SortFunc(g.Partitions, compareRows)
+	slices.SortFunc(g.Quiet, compareRows)
 }
 
-// partitionsInUse returns the number of partitions that have an offset or a member.
-func (g *groupDescription) partitionsInUse() int {
-	return len(lists.Filter(g.Partitions, func(p committedRow) bool { return !p.quiet }))
+// rows returns the partitions that a table lists.
+func (g *groupDescription) rows() []committedRow {
+	all := slices.Concat(g.Partitions, g.Quiet)
+	slices.SortFunc(all, compareRows)
+	return all
 }
 
-// noteQuiet warns of records that a stopped group may skip when it starts again.
+// quietNamedMax limits the other groups that noteQuiet names.
+const quietNamedMax = 5
+
+// noteQuiet warns of records that a stopped group may skip when it starts again. Healthy groups
+// have such records too, so only the first group gets the whole text.
 func noteQuiet(cmd *cobra.Command, all []groupDescription) {
+	var groups []string
 	for _, g := range all {
 		var names []string
-		for _, p := range g.Partitions {
-			if p.quiet && p.End > p.Start {
+		for _, p := range g.Quiet {
+			if p.End > p.Start {
 				names = append(names, fmt.Sprintf("%s/%d", p.Topic, p.Partition))
 			}
 		}
-		if names != nil {
+		if names == nil || g.Type == "streams" { // Kafka Streams begins at the start of a partition
+			continue
+		}
+		if groups = append(groups, g.Group); len(groups) == 1 {
 			output.Note(cmd, "group %s: %s", g.Group, lag.WithoutOffsetText(names))
 		}
+	}
+	if len(groups) > 1 {
+		output.Note(cmd, "other groups with such partitions: %s", human.List(groups[1:], quietNamedMax))
 	}
 }

@@ -1,6 +1,8 @@
 package group_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"testing"
 
 	"chronik/internal/testing/clitest"
@@ -18,6 +20,21 @@ func TestLagShowsQuietPartitions(t *testing.T) {
 			{Stdin: "1\n2\n", Args: "produce t --partition 1", Want: "="},
 			{Args: "group lag g", Want: "g      Empty  0        1           0"},
 			{Args: "group lag g", Want: "group g: the group has no committed offset in t/1"},
+			{Args: "group lag g", Want: "reset-offsets GROUP --topic t/1 --to @TIME"},
+			{Args: "group copy-offsets g h", Want: "t"},
+			{Args: "group lag", Want: "other groups with such partitions: h"},
 		})
+		// A script that waits until each partition has no lag must not see them, nor the note.
+		text := harness.Eventually(t, "quiet_partitions", "group", "lag", "g", "--json")
+		var groups []struct {
+			Partitions []struct{ Lag int64 }
+			Quiet      []struct{ Partition, End int64 } `json:"quiet_partitions"`
+		}
+		if err := json.Unmarshal([]byte(text), &groups); err != nil {
+			t.Fatal(err, text)
+		}
+		if got, want := fmt.Sprint(groups), "[{[{0}] [{1 2}]}]"; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	})
 }

@@ -30,7 +30,7 @@ func (a *API) compactionNotes(t *metadata.Topic, index int32) []string {
 			return "", nil
 		}
 		return fmt.Sprintf("offsets %d to %d are not compacted yet, "+
-			"so consumers still get old values and deleted keys: %s", first, end-1, whenCompacted(t.Name, &keys)), nil
+			"so consumers may get old values and deleted keys: %s", first, end-1, whenCompacted(t.Name, &keys)), nil
 	})
 	switch {
 	case err != nil:

@@ -41,6 +41,7 @@ func (a *API) addCauses(r *web.Request, v *group.View, g *api.GroupView) {
 		return
 	}
 	c.LeaderLogs = a.logsBelow(r.Context(), c.Image, g.Offsets)
+	c.FirstTimes = func(spans []bounds.Span) map[bounds.Span]int64 { return a.Bounds.FirstTimes(r.Context(), spans) }
 	g.Causes, g.RuledOut, g.NotRuledOut = c.Explain()
 	g.Notes = c.Notes()
 }

@@ -135,7 +135,18 @@ var situations = map[string]situation{
 			s.joinStatic("killed")
 			s.joinStatic("successor")
 		}},
-	"an offset is beyond the end": {path: ofGroup, alarm: "skips the records up to it", note: "orders/1",
+	"its successor has the ID now": {path: ofGroup, note: "had to wait for its group.instance.id",
+		stage: func(s *lagStage) {
+			s.commit("orders")
+			s.joinStatic("killed")
+			s.joinStatic("successor")
+			leave := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+			leave.Group, leave.MemberID, leave.InstanceID, leave.MemberEpoch = "g", "killed", new("pod-1"), -1
+			_, err := leave.RequestWith(s.t.Context(), s.Client(s.t))
+			s.must(err)
+			s.joinStatic("successor")
+		}},
+	"an offset is beyond the end": {path: ofGroup, alarm: "GROUP --topic orders/0 --to", note: "orders/1",
 		stage: func(s *lagStage) {
 			var at kadm.Offsets
 			at.AddOffset("orders", 0, 99, -1)
@@ -153,6 +164,22 @@ var situations = map[string]situation{
 		time.Sleep(time.Minute)
 		s.wantDoubt("missing commits", "never committed in orders/1")
 	}},
+	"a record has only just arrived there": {path: ofGroup, note: "orders/1,", stage: func(s *lagStage) {
+		s.produce(0, 5)
+		s.commit("orders/0")
+		s.member(kgo.DisableAutoCommit())
+		time.Sleep(time.Minute)
+		s.produce(0, 3)
+	}},
+	"a member is stuck at the first record": {path: ofGroup, alarm: "never committed in orders/1, although records",
+		stage: func(s *lagStage) {
+			s.commit("orders/0")
+			s.member(kgo.DisableAutoCommit())
+			for range 8 {
+				time.Sleep(10 * time.Second)
+				s.produce(0, 5)
+			}
+		}},
 	"a group has just started": {path: ofGroup, note: "orders/0, orders/1,", stage: func(s *lagStage) {
 		s.produce(5)
 		s.member()

@@ -43,9 +43,12 @@ type Case struct {
 	Expiry          func(api.GroupOffset) Expiry
 	// LeaderLogs has the leaders' logs of the partitions that seem to end below their offset.
 	LeaderLogs map[kafka.TopicPartition]bounds.Bounds
+	// FirstTimes is [bounds.Finder.FirstTimes].
+	FirstTimes func([]bounds.Span) map[bounds.Span]int64
 
 	owners map[string]*group.MemberView // by TOPIC/PARTITION
 	causes []string                     // those found so far
+	busy   []string                     // partitions without an offset that are not quiet
 }
 
 // checks are the causes of lag that Explain looks for, the most certain first. A check returns its
@@ -242,7 +245,9 @@ func (c *Case) refused() ([]string, string) {
 
 // Refused returns sentences about the group's refused clients. It also suits share groups.
 func (c *Case) Refused() (found []string) {
-	own := api.RefusalTexts(c.Refusals, c.Now, func(r *api.ClientRefusal) bool { return r.Group == c.View.Group && r.Group != "" })
+	own := api.RefusalTexts(c.Refusals, c.Now, func(r *api.ClientRefusal) bool {
+		return r.Group == c.View.Group && r.Group != "" && !c.hasSucceeded(r)
+	})
 	reading := c.ofMembers(func(r *api.ClientRefusal) bool {
 		explained := r.Error == kafka.ErrOffsetOutOfRange.Name || r.Error == kafka.ErrUnknownTopicOrPartition.Name
 		return !explained && c.reads(r.Topic) || LacksTopic(c.Image, r) && !c.reads(r.Topic)
@@ -339,8 +344,9 @@ func (c *Case) steady() bool {
 	return c.settled() && (n == 0 || c.since(c.View.History[n-1].Time) >= patience)
 }
 
-// uncommitted has only a doubt about members that are new, or that commit in other partitions. A
-// healthy group that began at the end of a quiet partition looks the same.
+// uncommitted has only a doubt about members that are new, or that commit in other partitions and
+// have been sent no record in this one. A healthy group that began at the end of a quiet partition
+// looks the same.
 func (c *Case) uncommitted() ([]string, string) {
 	var names []string
 	for _, r := range c.Shown.WithoutCommit {
@@ -356,10 +362,15 @@ func (c *Case) uncommitted() ([]string, string) {
 	switch {
 	case !c.steady():
 		return nil, never + ", but may just have started"
-	case len(c.Shown.Offsets) > 0:
+	case len(c.Shown.Offsets) == 0:
+		return []string{never + ": they do not commit, " + others}, ""
+	}
+	if c.busy = c.writtenSinceRebalance(); c.busy == nil {
 		return nil, never + ": they " + others
 	}
-	return []string{never + ": they do not commit, " + others}, ""
+	return []string{fmt.Sprintf("the members have never committed in %s, although records have arrived there since "+
+		"the last rebalance: they are stuck at the first record, or have paused the partition",
+		human.List(c.busy, namedMax))}, ""
 }
 
 // still returns for how long a committed offset has not changed.
@@ -377,7 +388,8 @@ func (c *Case) beyond() (found []string, doubt string) {
 		if l, ok := c.LeaderLogs[t.TopicPartition(o.Partition)]; ok && o.Offset > l.End || c.still(o) >= patience/6 {
 			found = append(found, fmt.Sprintf("the committed offset %d of %s is beyond the end, %d: "+
 				"a consumer that starts there gets OFFSET_OUT_OF_RANGE and follows auto.offset.reset or, once the log "+
-				"has grown, skips the records up to it; correct it with `chronik group reset-offsets`",
+				"has grown, skips the records up to it. Stop the group, and correct it with "+
+				"`chronik group reset-offsets GROUP --topic %[2]s --to POSITION`",
 				o.Offset, offsetName(o), o.End))
 		}
 	}

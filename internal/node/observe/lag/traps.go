@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/cluster/bounds"
 	"chronik/internal/coord/group"
 	"chronik/internal/node/http/api"
 )
@@ -15,28 +17,74 @@ import (
 // Some traps show no lag: the group has no offset where it does not get on, or its consumer is not
 // a member yet.
 
-// Notes returns sentences about what could go wrong in a group that may well be healthy.
-func (c *Case) Notes() []string {
+// Notes returns sentences about what is over, or could go wrong, in a group that may well be
+// healthy. Call Explain first.
+func (c *Case) Notes() (notes []string) {
+	for _, text := range api.RefusalTexts(c.Refusals, c.Now, c.hasSucceeded) {
+		notes = append(notes, "a consumer had to wait for its group.instance.id, and has it now: "+text)
+	}
 	if c.isStreams() || RetriesOf(c.View) != "" { // both begin at the start of a partition
-		return nil
+		return notes
 	}
-	names := c.withoutOffset()
-	if names == nil {
-		return nil
+	if names := c.withoutOffset(); names != nil {
+		notes = append(notes, WithoutOffsetText(names))
 	}
-	return []string{WithoutOffsetText(names)}
+	return notes
 }
 
-// WithoutOffsetText says what a restart can do in partitions without a committed offset.
+// WithoutOffsetText says what a restart can do in partitions without a committed offset. Without
+// --topic, reset-offsets would move all partitions but these.
 func WithoutOffsetText(partitions []string) string {
 	return fmt.Sprintf("the group has no committed offset in %s, as is usual in a quiet partition. "+
 		"With auto.offset.reset=latest, the default, a restart or a rebalance skips the records that arrive there "+
-		"meanwhile: set auto.offset.reset=earliest, or set an offset with `chronik group reset-offsets`",
-		human.List(partitions, namedMax))
+		"meanwhile. Set auto.offset.reset=earliest, which also reads the older records there, or stop the group and "+
+		"run `chronik group reset-offsets GROUP --topic %s --to @TIME` with the time of the stop",
+		human.List(partitions, namedMax), partitions[0])
 }
 
-// withoutOffset returns the partitions that have no committed offset, of the topics in which the
-// group has an offset or an assignment.
+// writtenSinceRebalance returns the assigned partitions without an offset that have a record which
+// the members should have committed: one that is newer than the last rebalance, and has waited for
+// too long.
+//
+// It looks 1, 2, 4, ... offsets back from the end, until a record is old enough. A quiet partition
+// thus costs one read, or two if it ends with a transaction marker.
+func (c *Case) writtenSinceRebalance() (names []string) {
+	assigned := c.View.StateSince
+	if n := len(c.View.History); n > 0 {
+		assigned = c.View.History[n-1].Time.Add(c.View.History[n-1].Took)
+	}
+	if assigned.IsZero() {
+		return nil
+	}
+	positioned := assigned.Add(patience / 6) // a member needs a moment to look up the end
+	open := lists.Filter(c.Shown.WithoutCommit, func(r api.LogRange) bool {
+		return r.End > r.Start && c.Image.Topic(r.Topic) != nil
+	})
+	for back := kafka.Offset(1); len(open) > 0; back *= 2 {
+		spans := lists.Map(open, func(r api.LogRange) bounds.Span {
+			id := c.Image.Topic(r.Topic).TopicPartition(r.Partition)
+			return bounds.Span{ID: id, From: max(r.Start, r.End-back), To: r.End}
+		})
+		times := c.FirstTimes(spans)
+		var further []api.LogRange
+		for i, r := range open {
+			millis, known := times[spans[i]]
+			switch written := time.UnixMilli(millis); {
+			case known && written.After(positioned) && c.since(written) >= patience:
+				names = append(names, nameOf(r.Topic, r.Partition))
+			case spans[i].From == r.Start:
+			case known && written.After(positioned), !known && back == 1:
+				further = append(further, r)
+			}
+		}
+		open = further
+	}
+	slices.Sort(names)
+	return names
+}
+
+// withoutOffset returns the quiet partitions that have no committed offset, of the topics in which
+// the group has an offset or an assignment.
 func (c *Case) withoutOffset() (names []string) {
 	committed := map[string]bool{}
 	topics := lists.Map(c.Shown.WithoutCommit, func(r api.LogRange) string { return r.Topic })
@@ -52,12 +100,17 @@ func (c *Case) withoutOffset() (names []string) {
 			continue
 		}
 		for p := range int32(t.Partitions.Len()) {
-			if name := nameOf(topic, p); !committed[name] {
+			if name := nameOf(topic, p); !committed[name] && !c.isBusy(name) {
 				names = append(names, name)
 			}
 		}
 	}
 	return names
+}
+
+func (c *Case) isBusy(partition string) bool {
+	_, found := slices.BinarySearch(c.busy, partition)
+	return found
 }
 
 func (c *Case) isStreams() bool {
@@ -84,6 +137,18 @@ func (c *Case) unread() (found []string) {
 		}
 	}
 	return found
+}
+
+// hasSucceeded reports whether a consumer was refused for its group.instance.id, which has passed
+// to a new member since.
+func (c *Case) hasSucceeded(r *api.ClientRefusal) bool {
+	if r.Group != c.View.Group || r.Error != kafka.ErrUnreleasedInstanceID.Name {
+		return false
+	}
+	return slices.ContainsFunc(c.View.Members, func(m group.MemberView) bool {
+		return strings.Contains(r.Detail, "instance id "+m.Instance+" cannot") &&
+			strings.Contains(r.Detail, "owned by ") && !strings.Contains(r.Detail, "owned by "+m.ID)
+	})
 }
 
 // instanceAdvice says what to do about a consumer whose group.instance.id was taken; "" if the

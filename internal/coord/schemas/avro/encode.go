@@ -159,8 +159,10 @@ func (e *encoder) doubts(n *node, text string) bool {
 	_, isNumber := n.logical.parseDecimal(text, n.size)
 	_, isBytes := decimalBytes(n, text)
 	switch {
-	case e.standard: // an encoder cannot avoid the values whose bytes happen to be digits
-		return isNumber && !isBytes
+	case e.standard:
+		// An encoder cannot avoid the values whose bytes happen to be digits. But "1.234" is hardly
+		// meant as five bytes if they exceed the precision, even if the number exceeds the scale.
+		return !isBytes && (isNumber || isNumeral(text))
 	case e.wary:
 		return isNumber || isBytes
 	}

@@ -68,6 +68,8 @@ func TestTwoEncodings(t *testing.T) {
 		{cents, `"\u0007Ï"`, "\x07\xcf", invalid},
 		{cents, `123.45`, "09", "09"},
 		{cents, `"123.45"`, unclear, "09"},
+		{cents, `"1.234"`, unclear, invalid}, // beyond the scale as a number, and beyond the precision as bytes
+		{`['null',` + cents + `]`, `{"bytes":"1234567890123"}`, unclear, invalid},
 		{`['null',` + cents + `]`, `{"bytes":"2"}`, "\x02\x022", unclear},
 		{`['null',` + cents + `]`, `{"bytes":"A"}`, "\x02\x02A", invalid},
 		{`['string',` + cents + `]`, `{"string":"2"}`, "\x00\x022", "\x00\x022"},

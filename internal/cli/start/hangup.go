@@ -107,8 +107,14 @@ func lookAtTerminal() (t terminal) {
 	return t
 }
 
+// inScriptBackground says that a script has started the process with &. A script has no job
+// control, so such a process stays in the terminal's foreground group, and bash even leaves it the
+// terminal as input in a pipeline, or after `while read ...; done <file`. But POSIX makes the shell
+// ignore SIGINT for it. That shows only until the first signal.Notify.
+var inScriptBackground = signal.Ignored(syscall.SIGINT)
+
 // inForeground reports whether the process is in the foreground of the terminal that is its input.
 func inForeground() bool {
 	group, err := unix.IoctlGetInt(syscall.Stdin, unix.TIOCGPGRP)
-	return err == nil && group == syscall.Getpgrp()
+	return err == nil && group == syscall.Getpgrp() && !inScriptBackground
 }

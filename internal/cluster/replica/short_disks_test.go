@@ -14,7 +14,7 @@ import (
 
 // roomOf describes the replicas 1, 2 and so on by a word each; 1 leads. The letters stand for a
 // short or a full disk, a replica outside the ISR, a node that is down, one that is demoted as
-// slow, and the target of a move.
+// slow, the target of a move, and a node that has just stopped or returned.
 func roomOf(replicas string, minInsync int) room {
 	words := strings.Fields(replicas)
 	is := func(id kafka.BrokerID, letters string) bool { return strings.ContainsAny(words[id-1], letters) }
@@ -32,11 +32,16 @@ func roomOf(replicas string, minInsync int) room {
 		}
 	}
 	move.Target = m.Replicas
+	now := time.Unix(1_700_000_000, 0)
 	return room{
-		Partition: m, minInsync: minInsync, demotes: true,
+		Partition: m, minInsync: minInsync, demotes: true, now: now,
 		disk: func(id kafka.BrokerID) Disk { return Disk{Cramped: is(id, "sf"), Full: is(id, "f")} },
 		broker: func(id kafka.BrokerID) *metadata.Broker {
-			return &metadata.Broker{Fenced: is(id, "d"), Demoted: is(id, "w")}
+			b := &metadata.Broker{Fenced: is(id, "d"), Demoted: is(id, "w"), Since: now.Add(-rejoinWait)}
+			if is(id, "j") {
+				b.Since = now.Add(-time.Second)
+			}
+			return b
 		},
 	}
 }
@@ -52,6 +57,11 @@ func TestWhichDiskProducersDependOn(t *testing.T) {
 		{"then only the leader deletes", "s s s", 2, 2, false},
 		{"one has room", "s s -", 2, 1, false},
 		{"one is down", "s s d", 2, 1, true},
+		{"the one with room restarts", "s dj", 1, 1, false},
+		{"it catches up after its restart", "s s oj", 2, 1, false},
+		{"it has returned without room", "s osj", 1, 1, true},
+		{"a full leader does not wait for it", "f dj", 1, 1, true},
+		{"a new node as the target", "s otj", 2, 1, true},
 		{"a single replica", "s", 2, 1, true},
 		{"it moves to an empty disk", "s ot", 2, 1, true},
 		{"a full leader hands over", "f - -", 2, 1, false},

@@ -94,7 +94,8 @@ func (n *Node) serve(socket net.Conn) {
 	if h.kind == Control {
 		c := newControl(n.ctx, n, in.conn, false, h.identity, me.ClusterID)
 		defer c.cancel()
-		c.admitted = h.expected != anyBroker
+		c.forCall = h.expected == anyBroker
+		c.admitted = !c.forCall
 		if n.register(&c.baseConn, c) == nil { // if register refuses, the peer learns the reason when it dials again
 			n.release(socket)
 			if blind || n.routes.Load() != routes {

@@ -18,6 +18,7 @@ type baseConn struct {
 	conn    net.Conn // the socket, or a *tls.Conn on it
 	kind    Kind
 	dialled bool   // this node has dialled the connection
+	forCall bool   // it carries one call to an address, whichever broker is there
 	seq     uint64 // numbers the connections in the order in which they were made
 	peer    atomic.Pointer[Identity]
 
@@ -184,13 +185,14 @@ func (n *Node) within(d time.Duration, conn net.Conn) (done func() bool) {
 	return timer.Stop
 }
 
-// closeReplaced closes the connections with other processes of a broker.
+// closeReplaced closes the connections with other processes of a broker. It spares the calls to an
+// address, by which nodes find out whether such a process is alive, and which one is the broker.
 func (n *Node) closeReplaced(now Identity) {
 	n.mu.Lock()
 	conns := oldestFirst(n.mu.conns)
 	n.mu.Unlock()
 	for _, bc := range conns {
-		if peer := bc.identity(); peer.Broker == now.Broker && !peer.SameProcess(now) {
+		if peer := bc.identity(); peer.Broker == now.Broker && !peer.SameProcess(now) && !bc.forCall {
 			bc.close(errReplaced)
 		}
 	}

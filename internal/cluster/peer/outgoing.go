@@ -185,6 +185,7 @@ func (n *Node) dialControl(ctx context.Context, address string, expected kafka.B
 	}
 	defer n.release(conn)
 	c := newControl(ctx, n, conn, true, peer, sentCluster)
+	c.forCall = expected == anyBroker
 	if err := n.register(&c.baseConn, c); err != nil {
 		c.cancel()
 		_ = conn.Close()

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"context"
 	"errors"
 	"net"
 	"strings"
@@ -213,6 +214,33 @@ func TestRefusalEndsWithTheLeftover(t *testing.T) {
 				leftover.kill()
 				time.Sleep(3 * time.Second)
 				other.wantRefusal(t, c.refusal)
+			})
+		})
+	}
+}
+
+// A starting node connects to a moved node's leftover while it asks the node itself. If that ended
+// the call, the node would count as absent, and the leftover would vote in its place.
+func TestCallToAnAddressOutlastsAConnectionToATwin(t *testing.T) {
+	for _, name := range []string{"sent", "received"} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, func(t *testing.T, l *lab) {
+				one := l.boot(1, 1)
+				l.boot(2, 1)
+				moved := l.bootWith(elsewhere[2], 2, 9, func(*Options) {})
+				caller, callee, address := one, moved, elsewhere[2]
+				if name == "received" {
+					caller, callee, address = moved, one, ips[1]
+				}
+				callee.Handle(OwnEpoch, func(context.Context, Identity, []byte) ([]byte, error) {
+					one.SetPeer(2, ips[2]+":9291")
+					time.Sleep(500 * time.Millisecond)
+					return nil, nil
+				})
+				_, _, err := caller.CallAddress(t.Context(), address+":9291", OwnEpoch, nil)
+				if s, _ := one.Status(2); err != nil || !s.Connected {
+					t.Errorf("the call ends with %v; connected to the leftover: %v", err, s.Connected)
+				}
 			})
 		})
 	}

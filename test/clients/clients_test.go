@@ -31,6 +31,11 @@ func broker(t *testing.T) string {
 			t.Errorf("the node did not stop cleanly: %v", err)
 		}
 	})
+	t.Cleanup(func() {
+		if !t.Failed() && !t.Skipped() {
+			explainEnded(t, n.Kafka)
+		}
+	})
 	return n.Kafka
 }
 

@@ -38,6 +38,10 @@ type failover struct {
 	printed  sync.Map // the lines of franz-go's consumers
 }
 
+// offsetSenders commit offsets in their transactions. The second has connections.max.idle.ms, which
+// the manual advises against a hang.
+var offsetSenders = []string{"librdkafka-transactional-offsets", "librdkafka-transactional-offsets-idle"}
+
 // named returns the names of the clients of some kinds.
 func (*failover) named(kinds ...string) (names []string) {
 	for _, kind := range kinds {
@@ -69,6 +73,12 @@ func TestClientsOutliveAPromotion(t *testing.T) {
 		return append(f.unread("saved"), slices.DeleteFunc(slices.Clone(consumers), func(name string) bool { return strings.Contains(groups, name) })...)
 	})
 	f.awaitProducers(standby)
+	for _, group := range consumers {
+		wantHealthyGroup(t, primary.Kafka, group)
+	}
+	for _, id := range append(f.named("transactional"), offsetSenders...) {
+		wantHealthyProducer(t, primary.Kafka, id)
+	}
 
 	f.must(os.Remove(link))
 	f.run(primary, "produce in", "lost\nlost\nlast\n")
@@ -304,7 +314,7 @@ func (f *failover) awaitProducers(n *node.Member) {
 	before := f.output(n)
 	f.await("new records of the producers", func() []string {
 		now := f.output(n)
-		names := append(f.named("plain", "idempotent", "transactional"), "librdkafka-transactional-offsets")
+		names := append(f.named("plain", "idempotent", "transactional"), offsetSenders...)
 		return slices.DeleteFunc(names, func(name string) bool { return len(now[name]) > len(before[name])+2 })
 	})
 }

@@ -119,6 +119,7 @@ func TestConsumerProtocol(t *testing.T) {
 		t.Errorf("described as %+v", d)
 	}
 	g.consumed()
+	wantHealthyGroup(t, g.addr, group)
 
 	calm(t, "topic created", func() {
 		g.create(ctx, g.prefix+"-orders-2", 3)
@@ -133,6 +134,7 @@ func TestConsumerProtocol(t *testing.T) {
 	had, _ := java.owns()
 	calm(t, "static member returned", func() { // franz-go 1.22 cannot leave as a static member: it does not send its instance ID
 		java.leave()
+		wantStalledGroup(t, g.addr, group, `"static"`)
 		java = g.join("java", group, "static", "consumer", pattern)
 		g.await("static member returned", map[*nextMember]int{java: 4, franz: 4, confluent: 4})
 	}, franz, confluent)
@@ -147,6 +149,7 @@ func TestConsumerProtocol(t *testing.T) {
 	franz.leave()
 	g.await("two members left", map[*nextMember]int{java: 12})
 	g.consumed()
+	wantHealthyGroup(t, g.addr, group)
 }
 
 // A group with members migrates from the classic protocol to KIP-848 and back while it consumes.
@@ -165,6 +168,7 @@ func TestConsumerProtocolMigration(t *testing.T) {
 			t.Errorf("%s: group type %s", what, got)
 		}
 		g.consumed()
+		wantHealthyGroup(t, g.addr, group)
 	}
 	java := g.join("java", group, "-", "classic", topic)
 	step("one classic member", "classic", share{java: 6})
@@ -188,6 +192,25 @@ func TestConsumerProtocolMigration(t *testing.T) {
 	step("first KIP-848 member left", "consumer", share{other: 3, back: 3})
 	other.leave()
 	step("last KIP-848 member left", "classic", share{back: 6})
+	back.leave()
+	wantStalledGroup(t, g.addr, group, noMembers)
+}
+
+// As the leader of a classic group, librdkafka's cooperative-sticky assignor puts user data into
+// the assignments. The group migrates nevertheless.
+func TestMigrationUnderLibrdkafka(t *testing.T) {
+	t.Parallel()
+	g := newNextGroup(t, "sticky")
+	group, topic := g.prefix+"-group", g.prefix+"-orders"
+	g.create(testkit.Context(t, 4*time.Minute), topic, 6)
+	leader := g.join("confluent", group, "-", "classic", topic)
+	g.await("one classic member", map[*nextMember]int{leader: 6})
+	franz := g.join("franz-go", group, "-", "classic", topic)
+	g.await("two classic members", map[*nextMember]int{leader: 3, franz: 3})
+	next := g.join("confluent", group, "-", "consumer", topic)
+	g.await("first KIP-848 member", map[*nextMember]int{leader: 2, franz: 2, next: 2})
+	g.consumed()
+	wantHealthyGroup(t, g.addr, group)
 }
 
 // Partitions that are added to the topic of a classic group are assigned at once, although clients
@@ -222,6 +245,7 @@ func TestClassicGroupGrows(t *testing.T) {
 	}
 	for _, kind := range kinds {
 		g.await("partitions added to the topic of "+kind, map[*nextMember]int{members[kind][0]: 2, members[kind][1]: 2})
+		wantHealthyGroup(t, g.addr, g.prefix+"-"+kind)
 	}
 }
 

@@ -22,13 +22,14 @@ def produce(kind: str) -> None:
 
 def transact(kind: str) -> None:
     name = f"librdkafka-{kind}"
-    producer = Producer({**COMMON, "transactional.id": name})
+    settings = {"connections.max.idle.ms": 10000} if kind.endswith("-idle") else {}
+    producer = Producer({**COMMON, **settings, "transactional.id": name})
     producer.init_transactions()
     group = Consumer({"group.id": name, "log_level": 2}).consumer_group_metadata()
     for n in itertools.count():
         producer.begin_transaction()
         try:
-            if kind == "transactional-offsets":
+            if "offsets" in kind:
                 producer.send_offsets_to_transaction([TopicPartition("in", 0, 0)], group)
             for partition in 0, 1:
                 producer.produce("out", str(n), name, partition=partition)
@@ -37,7 +38,7 @@ def transact(kind: str) -> None:
             producer.commit_transaction()
         except KafkaException:
             producer.abort_transaction()  # fails after a fatal error
-        if kind == "transactional-offsets":  # so that the failover usually finds it between transactions
+        if "offsets" in kind:  # so that the failover usually finds it between transactions
             time.sleep(3 * PAUSE)
 
 
@@ -67,6 +68,6 @@ def start(client: Callable[[str], None], *kinds: str) -> None:
 
 
 start(produce, "plain", "idempotent")
-start(transact, "transactional", "transactional-offsets")
+start(transact, "transactional", "transactional-offsets", "transactional-offsets-idle")
 start(consume, "classic", "consumer")
 start(share, "share")

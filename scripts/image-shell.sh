@@ -43,7 +43,7 @@ install -D -m 755 "$(find "$work/unpacked" -type f -path '*bin/bash-static')" "$
 install -D -m 755 "$(find "$work/unpacked" -type f -path '*bin/busybox')" "$root/bin/busybox"
 ln -s bash "$root/bin/sh" # as in Confluent's image, whose health checks use /dev/tcp
 for applet in awk base64 basename cat chmod chown cp cut date df dirname du echo egrep env expr false find grep gzip head hostname id \
-  kill ln ls mkdir mktemp mv netstat nslookup pidof printf ps pwd readlink rm sed seq sleep sort stat tail tar tee test timeout touch tr \
+  kill ln ls mkdir mktemp mv netstat nslookup pidof printf ps pwd readlink rm sed seq sleep sort stat tail tar tee test touch tr \
   true uname uniq vi wc wget which whoami xargs; do
   ln -s busybox "$root/bin/$applet"
 done
@@ -57,6 +57,7 @@ for terms in /usr/share/doc/{libc6,libtinfo6}/copyright /usr/share/common-licens
 done
 
 install -D -m 755 deploy/test-image/nc.sh "$root/bin/nc"
+install -D -m 755 deploy/test-image/timeout.sh "$root/bin/timeout"
 install -D -m 755 deploy/test-image/rpk.sh "$root/usr/bin/rpk"
 install -D -m 755 deploy/test-image/run.sh "$root/etc/kafka/docker/run"
 ln -s /bin/busybox "$root/usr/bin/env"

@@ -211,11 +211,16 @@ func testHealthChecks(t *testing.T) {
 		"nc -zw1 127.0.0.1 9092": true, "nc localhost 9092 -z": true, "nc -w 1 localhost 9092 </dev/null": true,
 		"nc -z localhost 1": false, "nc -zv -w 1 localhost 1": false, "nc -z localhost": false,
 		"echo >/dev/tcp/localhost/1": false, "rpk cluster health": false,
+		"timeout 60 nc -z localhost 9092": true, "timeout 60 false": false, "timeout 0.1 sleep 600": false,
 	} {
 		out, err := exec.Command("docker", "exec", c.id, "sh", "-c", check).CombinedOutput()
 		if passes != (err == nil) {
 			t.Errorf("%s: %v\n%s", check, err, out)
 		}
+	}
+	// As process 1, the node reaps no orphans. BusyBox's timeout would leave one for each check.
+	if out := docker(t, "exec", c.id, "ps", "-o", "ppid,comm"); strings.Contains(out, " 1 timeout") {
+		t.Errorf("the checks have left processes:\n%s", out)
 	}
 }
 

@@ -89,6 +89,9 @@ func TestPagesWithoutMajority(t *testing.T) {
 	b.await("There is no controller")
 	b.want("Clients are affected", "may be out of date")
 	b.screenshot("without majority")
+	// Other pages fail to refresh now, such as that of a group. They still say what is wrong.
+	b.eval(nil, `document.documentElement.classList.add("stale")`)
+	b.want("Clients are affected")
 }
 
 func TestOverviewAsUser(t *testing.T) {

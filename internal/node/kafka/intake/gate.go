@@ -127,7 +127,7 @@ func (g *Gate) hasRoomLocked(p *Pass, b *Batch, lane, replica int) bool {
 	case l.hasRoom(replica, p.Timeout):
 		return true
 	}
-	return lane == mainLane && g.loadLocked(replica).all+b.size() <= pace.allowance(p.latencyAllowed(g.mu.updated))
+	return lane == mainLane && g.loadLocked(replica).all+b.size() <= pace.allowance(g.mu.updated, p.latencyAllowed(g.mu.updated))
 }
 
 func (g *Gate) tightenLocked(c *claim) {
@@ -232,7 +232,7 @@ func (g *Gate) admitWaitersLocked(now time.Time) {
 		p := w.pass
 		p.needs = w.batch.lacking() // the leader or the ISR may have changed
 		switch {
-		case w.overdue(now, g.latencyLocked(p.needs)):
+		case g.overdueLocked(w, now):
 			g.refuseLocked(w, now)
 		case g.admitLocked(p, &w.batch, laneCount):
 			p.charge()
@@ -249,17 +249,10 @@ func (g *Gate) admitWaitersLocked(now time.Time) {
 	g.mu.waiters = waiting
 }
 
-// latencyLocked returns how long the slowest of some replicas has lately taken.
-func (g *Gate) latencyLocked(of Replicas) (latency time.Duration) {
-	for i := range members(of) {
-		latency = max(latency, g.mu.paces[i].proven.took)
-	}
-	return latency
-}
-
 func (g *Gate) refuseLocked(w *waiter, now time.Time) {
 	for i := range members(w.waitsFor) {
 		g.mu.paces[i].hold.refused++
+		g.mu.paces[i].refusedAt = now
 	}
 	w.pass.Place.refused = now
 	w.admitted <- false

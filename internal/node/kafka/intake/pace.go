@@ -58,6 +58,9 @@ const (
 	rateMemory = time.Minute
 	// creditRateMin stands in for that throughput if producers have only just begun.
 	creditRateMin = 1e6
+	// A replica stalls if its base delay is at least stallDelay, or an append has taken stallTime.
+	stallDelay = 800 * time.Millisecond
+	stallTime  = 3 * settleTime
 	// foreignMax is how much of other leaders' traffic may be ahead of a sample of the base delay.
 	foreignMax = 512 << 10
 	// aloneMax is how much other work a replica may have beside an append that counts as alone:
@@ -133,7 +136,8 @@ type pace struct {
 	probeEnds time.Time     // when the probe is given up; zero while there is none
 	probeTime time.Duration // the time for each of its steps: running empty, and the turn
 
-	hold hold
+	refusedAt time.Time // when a batch that waited for the replica was last refused
+	hold      hold
 }
 
 func (p *pace) delay() time.Duration { return max(p.base, p.former) }
@@ -155,11 +159,14 @@ func (p *pace) confirmed() time.Duration {
 	return min(p.base, p.before)
 }
 
+// stalls reports whether the replica is much slower than its backlog explains.
+func (p *pace) stalls() bool { return p.delay() >= stallDelay || p.running >= stallTime }
+
 func (p *pace) probing() bool { return !p.probeEnds.IsZero() }
 
 // allowance returns the backlog up to which a request is admitted that must be acknowledged within
-// a time.
-func (p *pace) allowance(within time.Duration) int64 {
+// a time from now.
+func (p *pace) allowance(now time.Time, within time.Duration) int64 {
 	if within < p.base { // no backlog is small enough
 		return 0
 	}
@@ -168,9 +175,24 @@ func (p *pace) allowance(within time.Duration) int64 {
 	most := windowMax * max(1, p.confirmed().Seconds()/baseForMax.Seconds())
 	bytes := proven.within(within, p.fixed())
 	if p.credited && p.running < p.target() {
-		bytes = max(bytes, min(max(p.rate, creditRateMin)*within.Seconds(), windowMax))
+		bytes = max(bytes, min(p.creditRate()*within.Seconds(), windowMax))
+	}
+	// With refusals, the order is lost anyway, and requests have little time left. A long queue would
+	// turn a drop of the bandwidth into duplicates.
+	if now.Sub(p.refusedAt) < refusalMemory {
+		most = windowMax / 2
+		if p.credited {
+			most = windowMax
+		}
 	}
 	return int64(min(bytes, most, allowanceMax))
+}
+
+// creditRate returns the throughput that a credited replica is trusted with. Syncs of many seconds
+// wait for another program's writes, and a disk that takes those is no slow one.
+func (p *pace) creditRate() float64 {
+	factor := min(max(2*p.delay().Seconds()/stallTime.Seconds(), 1), 2)
+	return max(p.rate, factor*creditRateMin)
 }
 
 // admitted is called when a turn has got room. before is the replica's backlog without it.

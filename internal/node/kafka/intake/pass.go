@@ -118,7 +118,7 @@ func (p *Pass) join(b Batch, deadline time.Time) *waiter {
 	p.Queued = true
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if now := g.clock.Now(); w.overdue(now, g.latencyLocked(p.needs)) {
+	if now := g.clock.Now(); g.overdueLocked(w, now) {
 		w.waitsFor = g.fullLocked(p, &b, mainLane)
 		g.refuseLocked(w, now)
 		return w

@@ -9,9 +9,10 @@ import "time"
 //
 // A batch may wait for half of its timeout. The rest covers a disk that suddenly becomes much
 // slower, or writes a checkpoint. librdkafka has more time than it says, and no idempotence by
-// default. Its batches may wait for two thirds of their timeout, and beyond that until 15 s of its
-// real limit are left. Once a connection has had a refusal, its order is lost, and waiting so long
-// would only risk duplicates.
+// default. Its batches may wait for two thirds of their timeout, and beyond that as long as they can
+// be acknowledged within it. The node relies on the extra time only while a replica stalls, because
+// users do lower that limit, and overload alone must not cause duplicates. Once a connection has had
+// a refusal, its order is lost, and waiting longer would gain nothing.
 const (
 	// patienceMin is how long a request may wait however late it is, so that only real overload
 	// refuses it.
@@ -23,12 +24,16 @@ const (
 	// with socket.timeout.ms, by default librdkafkaLimit. The node cannot see that setting.
 	librdkafkaTimeout = 30 * time.Second
 	librdkafkaLimit   = 60 * time.Second
+	// franzOverhead is how much longer than it says franz-go waits by default. It is idempotent by
+	// default too, so a wrong guess causes no duplicate.
+	franzOverhead = 10 * time.Second
 )
 
 // Client is what the node knows about the time that a request has.
 type Client struct {
 	Timeout    time.Duration // as stated in the request
 	Librdkafka bool
+	Franz      bool // franz-go
 	// Delayed estimates how long the request had waited before the node read it. With librdkafka,
 	// it may have been twice as long.
 	Delayed time.Duration
@@ -41,7 +46,10 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 	// Who has lowered one of librdkafka's two timeouts may have lowered the other, too.
 	p.patient = c.Librdkafka && c.Timeout >= librdkafkaTimeout
 	p.expires = received.Add(c.Timeout - c.Delayed)
-	if p.patient {
+	switch {
+	case c.Franz:
+		p.expires = p.expires.Add(min(franzOverhead, c.Timeout))
+	case p.patient:
 		p.expires = received.Add(librdkafkaLimit - max(c.Delayed, c.DelayedMax))
 	}
 	patience := c.Timeout / 2
@@ -66,14 +74,24 @@ func (p *Pass) latencyAllowed(now time.Time) time.Duration {
 	return left / 5 * 3
 }
 
-// overdue reports whether a waiter must be refused. Its replicas have lately taken latency.
-func (w *waiter) overdue(now time.Time, latency time.Duration) bool {
+// overdueLocked reports whether a waiter must be refused.
+func (g *Gate) overdueLocked(w *waiter, now time.Time) bool {
 	p := w.pass
 	switch {
 	case w.deadline.IsZero() || !now.After(w.deadline):
 		return false
 	case !p.patient || now.Sub(p.Place.refused) < refusalMemory:
 		return true
+	}
+	var latency time.Duration
+	stalls := false
+	for i := range members(p.needs) {
+		latency = max(latency, g.mu.paces[i].proven.took)
+		stalls = stalls || g.mu.paces[i].stalls()
+	}
+	if !stalls {
+		reserve := librdkafkaLimit - librdkafkaTimeout + max(latency, settleTime) + settleTime
+		return now.After(p.expires.Add(-reserve))
 	}
 	// One long stall looks like a lasting latency, so that does not take all of the time.
 	reserve := min(max(2*latency, librdkafkaLimit/4), librdkafkaLimit/2)

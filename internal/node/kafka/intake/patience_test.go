@@ -7,32 +7,67 @@ import (
 
 func TestWhenABatchIsRefused(t *testing.T) {
 	const s = time.Second
+	java, librdkafka := Client{Timeout: 30 * s}, Client{Timeout: 30 * s, Librdkafka: true}
+	longTimeout := Client{Timeout: 90 * s, Librdkafka: true}
 	for _, c := range []struct {
 		name    string
 		client  Client
 		latency time.Duration
+		stalls  bool
 		refused bool // the connection has just had a refusal
 		want    time.Duration
 	}{
-		{name: "Java", client: Client{Timeout: 30 * s}, want: 15 * s},
+		{name: "Java", client: java, want: 15 * s},
 		{name: "Java, after a wait in the socket", client: Client{Timeout: 30 * s, Delayed: 10 * s}, want: 5 * s},
-		{name: "librdkafka", client: Client{Timeout: 30 * s, Librdkafka: true}, want: 45 * s},
-		{name: "a long timeout", client: Client{Timeout: 90 * s, Librdkafka: true}, want: 45 * s},
-		{name: "a short timeout", client: Client{Timeout: 9 * s, Librdkafka: true}, want: 6 * s},
-		{name: "slow writes", client: Client{Timeout: 30 * s, Librdkafka: true}, latency: 10 * s, want: 40 * s},
-		{name: "after a stall", client: Client{Timeout: 30 * s, Librdkafka: true}, latency: 25 * s, want: 30 * s},
-		{name: "after a refusal", client: Client{Timeout: 90 * s, Librdkafka: true}, refused: true, want: 20 * s},
+		{name: "overload", client: librdkafka, want: 26 * s},
+		{name: "overload with a long timeout", client: longTimeout, want: 26 * s},
+		{name: "overload with slow writes", client: librdkafka, latency: 5 * s, want: 23 * s},
+		{name: "a short timeout", client: Client{Timeout: 9 * s, Librdkafka: true}, stalls: true, want: 6 * s},
+		{name: "a stall", client: librdkafka, stalls: true, want: 45 * s},
+		{name: "a stall with a long timeout", client: longTimeout, stalls: true, want: 45 * s},
+		{name: "a stall with slow writes", client: librdkafka, stalls: true, latency: 10 * s, want: 40 * s},
+		{name: "after a long stall", client: librdkafka, stalls: true, latency: 25 * s, want: 30 * s},
+		{name: "after a refusal", client: longTimeout, stalls: true, refused: true, want: 20 * s},
 		{name: "full sockets", client: Client{Timeout: 30 * s, Librdkafka: true, Delayed: 20 * s, DelayedMax: 40 * s},
-			want: 5 * s},
+			stalls: true, want: 5 * s},
 	} {
-		received, pass := time.Unix(1e9, 0), &Pass{Place: &Place{}}
+		g := New(&events{})
+		g.mu.paces[0].proven.took = c.latency
+		if c.stalls {
+			g.mu.paces[0].running = stallTime
+		}
+		received, pass := time.Unix(1e9, 0), &Pass{Place: &Place{}, needs: 1}
 		if c.refused {
 			pass.Place.refused = received
 		}
 		w := &waiter{pass: pass, deadline: pass.Expect(c.client, received)}
 		last := received.Add(c.want)
-		if w.overdue(last, c.latency) || !w.overdue(last.Add(time.Millisecond), c.latency) {
+		if g.overdueLocked(w, last) || !g.overdueLocked(w, last.Add(time.Millisecond)) {
 			t.Errorf("%s: the batch is not refused after exactly %v", c.name, c.want)
 		}
+	}
+}
+
+// Users lower socket.timeout.ms, which the node cannot see.
+func TestOverloadWithLowerSocketTimeout(t *testing.T) {
+	hasty := modelLibrdkafka
+	hasty.limit = statedTimeout
+	hasty.inFlight = 2
+	for _, connections := range []int{20, 30, 40, 60, 100} {
+		c := cell{
+			disks: []medium{{rate: 2e6, flush: 2 * time.Millisecond}}, sync: syncCommit,
+			library: hasty, connections: connections, batchBytes: 800e3,
+		}
+		if got := c.simulate(true); got.duplicates > 0 || got.acknowledged == 0 {
+			t.Errorf("%d connections: %+v", connections, got)
+		}
+	}
+}
+
+func TestFranzWaitsLongerThanItSays(t *testing.T) {
+	received, pass := time.Unix(1e9, 0), &Pass{}
+	pass.Expect(Client{Timeout: 10 * time.Second, Franz: true}, received)
+	if left := pass.expires.Sub(received); left != AcknowledgeWithin(10*time.Second) {
+		t.Errorf("it times out after %v", left)
 	}
 }

@@ -42,9 +42,10 @@ func (p *produce) startIntake(ctx context.Context, timeout time.Duration) {
 		t.Timeout = math.MaxInt64
 		return
 	}
-	client := intake.Client{
-		Timeout: timeout, Librdkafka: p.r.Conn != nil && p.r.Conn.IsLibrdkafka(),
-		Delayed: p.r.Delayed, DelayedMax: p.r.DelayedMax,
+	client := intake.Client{Timeout: timeout, Delayed: p.r.Delayed, DelayedMax: p.r.DelayedMax}
+	if conn := p.r.Conn; conn != nil {
+		client.Librdkafka = conn.IsLibrdkafka()
+		client.Franz = conn.SoftwareName == "kgo"
 	}
 	t.giveUp = t.Expect(client, p.received)
 }

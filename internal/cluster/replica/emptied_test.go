@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
@@ -53,6 +54,45 @@ func TestEmptyFollowerAboveItsLeader(t *testing.T) {
 			})
 			if d.Action != test.want || d.Reset.Offset != 0 {
 				t.Errorf("%s: %+v, want the action %d", name, d, test.want)
+			}
+		})
+	}
+}
+
+// A standby's leader has discarded its log, and has loaded the offsets 0 to 9 again before its
+// empty follower in the ISR asks.
+func TestEmptyFollowerAboveADiscard(t *testing.T) {
+	for name, test := range map[string]struct {
+		reason   string
+		start    kafka.Offset
+		uploaded kafka.Offset
+		want     FollowAction
+	}{
+		"above the leader's start":      {metadata.DiscardReason, 6, 0, FollowTruncate},
+		"above the leader's end":        {metadata.DiscardReason, 20, 0, FollowTruncate},
+		"at the leader's start":         {metadata.DiscardReason, 0, 0, FollowStream},
+		"the bucket has the difference": {metadata.DiscardReason, 6, 6, FollowStream},
+		"without a discard":             {"elected", 6, 0, FollowStream},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newMemDisk()
+			p := newPartition(testID, "orders", d, config.Default().Topic, testNode(1))
+			p.setSource(testSource{})
+			for range 10 {
+				if _, err := d.Append(batch(1), 0, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
+			m := leading(6, 6, 1, 2)
+			cause := &metadata.Cause{Reason: test.reason}
+			m.History = []metadata.Change{{LeaderEpoch: 6, Leader: 1, ISR: m.ISR, Cause: cause}}
+			apply(t, p, m)
+			p.tier.Store(&metadata.Tier{End: test.uploaded})
+			got := p.Follow(FollowRequest{
+				Follower: 2, BrokerEpoch: 1000, LeaderEpoch: 6, LogEnd: test.start, LastEpoch: kafka.NoLeaderEpoch,
+			})
+			if got.Action != test.want || got.Truncate.Offset != 0 {
+				t.Errorf("%s: %+v, want the action %d", name, got, test.want)
 			}
 		})
 	}

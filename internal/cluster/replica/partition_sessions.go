@@ -170,6 +170,9 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 	d.Action = compareLogs(r, p.disk.LogStart(), p.disk.LogEnd(), found, same)
 	deletes := p.deletesBelow(l, r.LeaderEpoch)
 	switch missed := d.Action == FollowStream && p.missedDeletes(r, deletes); {
+	case p.startsAboveDiscard(r, m):
+		d.Action = FollowTruncate
+		found = kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: p.disk.LogStart()}
 	case missed && !member, outside && p.skipsRecords(r, m):
 		d.Action = FollowReset
 	case missed && p.loadedDeletes(r.LeaderEpoch) > 0: // the leader was emptied and is being refilled from a compacted log (Feed.Load)
@@ -224,6 +227,14 @@ func (p *Partition) skipsRecords(r FollowRequest, m *metadata.Partition) bool {
 		return false
 	}
 	return true
+}
+
+// startsAboveDiscard is like skipsRecords, for a leader that has lowered its own start with
+// Feed.Discard. The follower may still be in the ISR, where it truncates but never resets.
+func (p *Partition) startsAboveDiscard(r FollowRequest, m *metadata.Partition) bool {
+	_, uploaded := p.tier.Load().Range()
+	above := r.LastEpoch == kafka.NoLeaderEpoch && r.LogEnd > max(p.disk.LogStart(), uploaded)
+	return above && m.Past().Discard == r.LeaderEpoch && p.Source() != nil
 }
 
 // wouldDestroy reports whether this damaged leader is about to make a follower drop records. They

@@ -1,12 +1,14 @@
 package nodes
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
@@ -42,6 +44,8 @@ type rollback struct {
 	uploads bool     // of the new records
 	early   bool     // they are written before the claim, in the leader epoch of the lost ones
 	absent  bool     // the standby is down meanwhile
+	deleted int      // before the rollback, the records below this offset are deleted
+	blank   bool     // the copy of the disk has no records, so the primary has none to upload
 }
 
 func TestDiscardAfterRollback(t *testing.T) {
@@ -54,6 +58,14 @@ func TestDiscardAfterRollback(t *testing.T) {
 		{name: "a new upload", batches: []int{4, 11}, uploads: true},
 		{name: "the same leader epoch", batches: []int{15}, early: true},
 		{name: "an absent standby", batches: []int{5, 5, 5}, absent: true},
+		{name: "an emptied log", deleted: 20, batches: []int{5, 5, 5}},
+		{name: "an emptied log and one batch", deleted: 20, batches: []int{15}},
+		{name: "an emptied log and fewer records", deleted: 20, batches: []int{3}},
+		{name: "an emptied log and an absent standby", deleted: 20, batches: []int{15}, absent: true, uploads: true},
+		{name: "an emptied tier", deleted: 20, blank: true, batches: []int{10, 10, 5}},
+		{name: "a start among the new records", deleted: 15, batches: []int{5, 5, 5}},
+		{name: "a start above the new records", deleted: 15, batches: []int{3}},
+		{name: "tiered and emptied", keys: tiered, deleted: 20, batches: []int{15}},
 		{name: "tiered", keys: tiered, batches: []int{15}},
 		{name: "tiered with a new upload", keys: tiered, batches: []int{5, 5, 5}, uploads: true},
 	} {
@@ -72,7 +84,9 @@ func (r rollback) run(t *testing.T) {
 	disk := vfstest.NewMem(0)
 	c := startOn(disk)
 	c.create("orders", append(r.keys, "segment.ms=3600000")...)
-	c.writeBatch("first-", 10)
+	if !r.blank {
+		c.writeBatch("first-", 10)
+	}
 	if r.shared {
 		c.flushTopic("orders")
 	}
@@ -80,11 +94,21 @@ func (r rollback) run(t *testing.T) {
 	snapshot := disk.Clone()
 	c = startOn(disk)
 	standby := c.follower()
+	if r.blank {
+		c.writeBatch("first-", 10)
+	}
 	c.writeBatch("lost-", 10)
 	time.Sleep(10 * time.Second)
 	c.flushTopic("orders")
 	time.Sleep(15 * time.Second)
 	standby.wantStored("before the rollback", "orders", 20)
+	if r.deleted > 0 {
+		var below kadm.Offsets
+		below.AddOffset("orders", 0, int64(r.deleted), -1)
+		results, err := c.adm.DeleteRecords(c.ctx, below)
+		c.must(errors.Join(err, results.Error()))
+		time.Sleep(30 * time.Second)
+	}
 	if r.absent {
 		standby.Stop(t)
 	}
@@ -112,12 +136,17 @@ func (r rollback) run(t *testing.T) {
 		standby = startCopying(t, b, standby.Config)
 	}
 	time.Sleep(15 * time.Second)
-	if p := standby.stuck(); p == nil || !strings.Contains(p.Why, "region discard") {
-		t.Fatalf("after the rollback, the problem is %+v", p)
+	if left := 20 - r.deleted; left > 0 { // an empty log needs no decision
+		if p := standby.stuck(); p == nil || !strings.Contains(p.Why, "region discard") {
+			t.Fatalf("after the rollback, the problem is %+v", p)
+		}
+		standby.wantStored("before the discard", "orders", left)
+		c.must(alterCluster(c.ctx, standby.adm, metadata.DiscardsKey, "true"))
+		testkit.Eventually(t, "the end of the discard", func() bool { return !standby.Image().Discards() })
 	}
-	standby.wantStored("before the discard", "orders", 20)
-	c.must(alterCluster(c.ctx, standby.adm, metadata.DiscardsKey, "true"))
-	testkit.Eventually(t, "the end of the discard", func() bool { return !standby.Image().Discards() })
+	if r.keys == nil { // a consumer would wait for the primary's next upload
+		standby.wantStored("in the end", "orders", len(c.orders()))
+	}
 	if got, want := standby.orders(), c.orders(); !slices.Equal(got, want) || standby.stuck() != nil {
 		t.Errorf("the standby has %q, want %q; problem %+v", got, want, standby.stuck())
 	}

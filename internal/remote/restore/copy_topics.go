@@ -68,7 +68,9 @@ func (c *copier) changeTopic(ctx context.Context, here, there *metadata.Topic) e
 		}
 		m := metadata.MirrorPartition{Index: p.Index}
 		tier := p.Tier
-		if tier == nil && !own.Tier.Empty() && c.follows { // a rollback has undone the first upload
+		// A rollback may have undone the first upload. Even an emptied tier must go then, because
+		// its start would delete the new records.
+		if _, end := own.Tier.Range(); tier == nil && end > 0 && c.follows {
 			tier = &metadata.Tier{Copy: own.Tier.Copy}
 		}
 		if earlier, held := c.held[here.TopicPartition(p.Index)]; held {

@@ -81,12 +81,17 @@ func divergence(evidence string) error {
 // cluster, and the metadata from before it. Their tier may be of the abandoned history.
 var errOldMetadata = errors.New("the followed cluster's leader epochs have jumped, and its metadata are not copied yet")
 
+// hasOldMetadata reports whether errOldMetadata applies. Copying the metadata keeps this cluster's
+// epoch at least PromotedEpochs/2 ahead.
+func (r *reader) hasOldMetadata(p *led) bool {
+	return p.epoch < p.claim.LeaderEpoch+metadata.PromotedEpochs/4 && !r.final
+}
+
 // epochThere returns a record's leader epoch in the followed cluster; NoLeaderEpoch if neither the
 // uploaded segments (the tier) nor a pack has the record. The tier takes precedence, because after
 // an unclean election the old leader's packs can outlive those of its successor.
 func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
-	// Copying the metadata keeps this cluster's epoch at least PromotedEpochs/2 ahead.
-	if p.epoch < p.claim.LeaderEpoch+metadata.PromotedEpochs/4 && !r.final {
+	if r.hasOldMetadata(p) {
 		return kafka.NoLeaderEpoch, errOldMetadata
 	}
 	l := p.RemoteLog()
@@ -140,6 +145,9 @@ func (r *reader) discard(ctx context.Context, img *metadata.Image, all map[kafka
 		from, err := r.commonEnd(ctx, p)
 		if from >= p.LogEnd() { // both histories have used the same leader epochs, so none can be trusted
 			from = p.LocalStart()
+		}
+		if err == nil && from == p.LocalStart() { // the logs may differ further down; see reused.go
+			from = min(from, r.sourceStart(p))
 		}
 		if err == nil {
 			err = r.truncate(ctx, p, from)

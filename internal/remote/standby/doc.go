@@ -23,7 +23,7 @@
 //     none, together with its offsets (decisions.go).
 //   - Records go only if the followed cluster has deleted them or their topic, by the topic's
 //     retention and compaction, or by an operator's discard. A topic that leaves the backup stays
-//     (kept.go).
+//     (kept.go). A deletion does not apply to later records with the same offsets (reused.go).
 //   - Retention and compaction wait until the queues that may hold a record are here (holds.go).
 //   - The packs of the replaced cluster stay until this cluster has uploaded their records
 //     (promote.go).

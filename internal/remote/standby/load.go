@@ -51,7 +51,7 @@ func (r *reader) load(ctx context.Context, img *metadata.Image, all map[kafka.To
 	group.SetLimit(loadsAtOnce)
 	for id, p := range all {
 		tier := img.TierOf(id)
-		if !tier.Copy || tier.End <= p.LogEnd() || !r.usable(p) {
+		if !tier.Copy || tier.End <= p.LogEnd() || !r.usable(p) || p.unchecked {
 			continue
 		}
 		l := r.loads[id]

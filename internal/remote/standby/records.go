@@ -68,6 +68,8 @@ type reader struct {
 	kept  restore.KeptLogs              // as of the last poll; see kept.go
 	halts map[kafka.TopicPartition]halt // the logs that wait; see stuck.go
 
+	startsChecked map[kafka.TopicPartition]kafka.EpochOffset // what checkStarts has already verified
+
 	stored *backup.Cut // the one in the data directory; see cut_file.go
 	warned clock.LogLimit[struct{}]
 
@@ -97,6 +99,7 @@ type led struct {
 	unreadable *recall.Unreadable // why the log's copy could not be loaded further; or nil
 	unaccepted bool               // see Partition.Unaccepted
 	withdrawn  bool               // see kept.go
+	unchecked  bool               // an append in this poll could hide reused offsets; see reused.go
 }
 
 func (p *led) feed() replica.Feed { return p.Feed(p.epoch) }
@@ -112,6 +115,7 @@ func (r *reader) reset() {
 	r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
 	r.decided, r.held = newDecisions(), map[kafka.TopicPartition]record.Marker{}
 	r.partial, r.loads = map[string]bool{}, nil
+	r.startsChecked = nil
 	r.losses = newLosses()
 	r.cached = 0
 	r.s.setCut(nil, false)
@@ -145,6 +149,9 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	}
 	if err == nil {
 		err = r.learnTiered(ctx)
+	}
+	if err == nil && !r.final {
+		err = r.checkStarts(ctx, all)
 	}
 	loaded := false
 	if err == nil {
@@ -336,7 +343,7 @@ func (r *reader) publishBehind(bytes int64) {
 // append appends those batches of a pack's entry that the log lacks, and reports whether there were
 // any. Errors concern only this partition.
 func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batches []byte, written time.Time) bool {
-	if !follows(p, e) { // the previous entry could not be appended
+	if p.unchecked || !follows(p, e) { // the previous entry may not have been appended
 		return false
 	}
 	end := p.LogEnd()
@@ -409,6 +416,9 @@ func between(batches []byte, from, to kafka.Offset) (before kafka.LeaderEpoch, _
 func (r *reader) restart(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
 	now := r.s.o.Clock.Now()
 	for id, p := range all {
+		if p.unchecked {
+			continue
+		}
 		if !p.behind() {
 			p.found = false // the log has caught up with the records that were found in packs
 		}

@@ -163,8 +163,13 @@ func (r *pass) sizeBelow(offset kafka.Offset) int64 {
 // check compares the log's copy, as the metadata describe it, with the log and the bucket. missing
 // is the key of an object that is gone.
 func (r *pass) check(ctx context.Context, tier metadata.Tier) (differs bool, missing string, err error) {
-	if differs = r.p.LogEnd() < tier.End; differs || tier.Empty() {
-		return differs, "", nil
+	if r.p.LogEnd() < tier.End {
+		return true, "", nil
+	}
+	// An empty copy has no epochs to compare. Suppose that it was emptied at offset 100, and after
+	// an unclean election the log has new records from 0 to 139: no deletion applies to these.
+	if tier.Empty() {
+		return tier.End > r.p.LocalStart() && r.log.EpochForOffset(tier.End-1) > tier.LeaderEpoch, "", nil
 	}
 	missing, last, err := r.m.missing(ctx, r.id, tier)
 	if n := len(last.Epochs); n > 0 && tier.End > r.p.LocalStart() {

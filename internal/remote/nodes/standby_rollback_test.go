@@ -73,16 +73,56 @@ func TestDiscardAfterRollback(t *testing.T) {
 	}
 }
 
+// A compacted log that has missed tombstones is loaded anew, but not if it has records that the
+// primary has lost.
+func TestReloadSparesLostRecords(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		b := buckettest.NewMem(clock.System{}, 0)
+		disk := vfstest.NewMem(0)
+		c := primaryOn(t, b, disk)
+		c.create("state")
+		c.churn(1)
+		c.Stop(t)
+		snapshot := disk.Clone()
+		c = primaryOn(t, b, disk)
+		c.churn(1)
+		standby := c.follower()
+		end := standby.Partition(t, "state").LogEnd()
+		standby.Stop(t)
+		c.Stop(t)
+
+		c = primaryOn(t, b, snapshot)
+		testkit.Eventually(t, "the claim", func() bool { return c.Backups.Claim(c.ctx, false) == nil })
+		if c.churn(60); c.deletesBelow() <= int64(end) {
+			t.Fatal("compaction has removed no new tombstone")
+		}
+		time.Sleep(30 * time.Minute) // the packs are deleted
+		standby = startCopying(t, b, standby.Config)
+		time.Sleep(30 * time.Second)
+		now := standby.Partition(t, "state").LogEnd()
+		if p := standby.stuck(); now != end || p == nil || !strings.Contains(p.Why, "region discard") {
+			t.Fatalf("the log ends at %d instead of %d, and the problem is %+v", now, end, p)
+		}
+		c.must(alterCluster(c.ctx, standby.adm, metadata.DiscardsKey, "true"))
+		testkit.Eventually(t, "the reload", func() bool {
+			return standby.Partition(t, "state").HighWatermark() == c.Partition(t, "state").LogEnd()
+		})
+		c.checkState(standby.Node)
+	})
+}
+
+// primaryOn starts a node with a backup on a given disk.
+func primaryOn(t *testing.T, b *buckettest.Mem, disk *vfstest.Mem) *copying {
+	cfg := nodetest.Load(t, "/data", append(slices.Clone(copyingKeys), fewShards, "backup.enable=true")...)
+	n := nodetest.NewNode(t, cfg, disk)
+	n.Deps.Bucket = b
+	return copyingOn(t, b, n)
+}
+
 func (r rollback) run(t *testing.T) {
 	b := buckettest.NewMem(clock.System{}, 0)
-	cfg := nodetest.Load(t, "/data", append(slices.Clone(copyingKeys), fewShards, "backup.enable=true")...)
-	startOn := func(disk *vfstest.Mem) *copying {
-		n := nodetest.NewNode(t, cfg, disk)
-		n.Deps.Bucket = b
-		return copyingOn(t, b, n)
-	}
 	disk := vfstest.NewMem(0)
-	c := startOn(disk)
+	c := primaryOn(t, b, disk)
 	c.create("orders", append(r.keys, "segment.ms=3600000")...)
 	if !r.blank {
 		c.writeBatch("first-", 10)
@@ -92,7 +132,7 @@ func (r rollback) run(t *testing.T) {
 	}
 	c.Stop(t)
 	snapshot := disk.Clone()
-	c = startOn(disk)
+	c = primaryOn(t, b, disk)
 	standby := c.follower()
 	if r.blank {
 		c.writeBatch("first-", 10)
@@ -114,7 +154,7 @@ func (r rollback) run(t *testing.T) {
 	}
 	c.Stop(t)
 
-	c = startOn(snapshot)
+	c = primaryOn(t, b, snapshot)
 	write := func() {
 		for i, size := range r.batches {
 			c.writeBatch(fmt.Sprint("new-", i, "-"), size)

@@ -129,6 +129,10 @@ func (r *reader) appendNext(ctx context.Context, p *led, l *load) (*log.Compacte
 	if err != nil {
 		return nil, err
 	}
+	// Compare first: a log must not be emptied if it has records that the other cluster has lost.
+	if err := l.compare(p, c); err != nil && !r.losses.afterGap(p) {
+		return nil, err
+	}
 	end := p.LogEnd()
 	switch {
 	case end == p.LocalStart():
@@ -139,9 +143,6 @@ func (r *reader) appendNext(ctx context.Context, p *led, l *load) (*log.Compacte
 		r.s.o.Logger.Info("loading a compacted log from its start, because the backup no longer has tombstones that this copy has missed",
 			"topic", p.Topic(), "partition", p.ID().Partition, "logEnd", int64(end))
 		return nil, r.truncate(ctx, p, p.LocalStart())
-	}
-	if err := l.compare(p, c); err != nil && !r.losses.afterGap(p) {
-		return nil, err
 	}
 	return l.Append(ctx, p.Partition, l.tier)
 }

@@ -216,7 +216,8 @@ func judgeDivergence(v verdict, f *facts) verdict {
 			"the leader requested truncation to offset %d, below the high watermark %d; rejected",
 			v.to, f.highWatermark)}
 	}
-	if !f.fed && (committed || f.suspect) { // a source still has its records, or has lost them itself
+	atSource := f.fed && !f.withdrawn // it still has its records, or has lost them itself
+	if !atSource && (committed || f.suspect) {
 		v.keeps = keepCut
 	}
 	if f.withdrawn && f.discarded { // a leader of release 0.16.0 has emptied what may be the last copy

@@ -78,8 +78,9 @@ func wanted(c cut, f *facts) string {
 		committed := c.to < f.highWatermark
 		done := when(f.compacted && f.standing != metadata.InSync && c.to > f.start,
 			fmt.Sprint("reset ", f.start), truncated)
-		return when(committed && !f.lossExplained && !f.discarded, refused,
-			done+when((!f.fed && (committed || f.suspect)) || (f.withdrawn && f.discarded), ", kept", ""))
+		kept := when(!f.fed && (committed || f.suspect), ", kept", "")
+		kept = when(f.withdrawn && (committed || f.suspect || f.discarded), ", kept", kept)
+		return when(committed && !f.lossExplained && !f.discarded, refused, done+kept)
 	case byUnknownEpoch:
 		forGood := f.withdrawn || (f.emptied && c.to <= f.start)
 		done := when(f.compacted && c.to > f.start, fmt.Sprint("reset ", f.start), truncated)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
@@ -64,6 +65,8 @@ func newResetRig(t *testing.T, nodes int, level compat.Level, outcomes string, o
 	for i, name := range resetLogs {
 		r.ids[i] = r.Nodes[0].Image().Topic(name).TopicPartition(0)
 	}
+	// A checkpoint may follow a start or a move. It must not cover the records that reset removes.
+	time.Sleep(5 * time.Second)
 	r.noteStage(0)
 	for i, outcome := range outcomes {
 		r.transact(r.writer, fmt.Sprint(i), fmt.Sprint("group", i), 1)
@@ -136,7 +139,7 @@ func cutSegment(disk *vfstest.Mem, name string, end kafka.Offset) error {
 		return err
 	}
 	defer f.Close()
-	content := make([]byte, 1<<16)
+	content := make([]byte, 1<<18)
 	n, _ := f.ReadAt(content, 0) // the file is shorter
 	size := 0
 	for b, err := range record.Batches(content[:n]) {
@@ -230,6 +233,51 @@ func TestResetWALEndsTransactions(t *testing.T) {
 	})
 }
 
+// A producer with one epoch aborts a transaction before it has sent a record, so its first records
+// belong to the second one. Many records of others lie in between.
+func TestResetWALCommitsAfterEmptyAbort(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		r := newResetRig(t, 1, 0, "")
+		if nodetest.Producers(t) == txntest.OneEpoch {
+			r.abortNothing()
+		}
+		others := make([]*kgo.Record, 9000)
+		for i := range others {
+			others[i] = &kgo.Record{Topic: "orders"}
+		}
+		plain := r.Client()
+		nodetest.MustProduce(t, plain, others...)
+		r.transact(r.writer, "committed", "group", 1)
+		r.noteStage(0)
+		r.end(r.writer, kgo.TryCommit)
+		r.noteStage(0)
+		time.Sleep(3 * time.Second) // the segments get the records
+		r.reset(r.kill(), stages{1, 2, 2})
+		r.startFirst()
+		nodetest.MustProduce(t, plain, &kgo.Record{Topic: "orders", Value: []byte("last")})
+		if !slices.Contains(r.readUpTo("last"), "committed") {
+			t.Fatalf("the acknowledged commit was aborted\n%s", r.Nodes[0].Log)
+		}
+	})
+}
+
+// abortNothing adds orders to a transaction of the writer, and aborts it.
+func (r *resetRig) abortNothing() {
+	id, epoch, _ := r.writer.ProducerID(r.t.Context())
+	add := kmsg.NewPtrAddPartitionsToTxnRequest()
+	add.TransactionalID, add.ProducerID, add.ProducerEpoch = "writer", id, epoch
+	add.Topics = []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "orders", Partitions: []int32{0}}}
+	if _, err := add.RequestWith(r.t.Context(), r.writer); err != nil {
+		r.t.Fatal(err)
+	}
+	end := kmsg.NewPtrEndTxnRequest()
+	end.TransactionalID, end.ProducerID, end.ProducerEpoch = "writer", id, epoch
+	if resp, err := end.RequestWith(r.t.Context(), r.writer); err != nil || resp.ErrorCode != 0 {
+		r.t.Fatal(resp, err)
+	}
+	time.Sleep(time.Second) // for the marker
+}
+
 // A busy partition has its last records only in memory and in the WAL. The outcomes must not be.
 func TestKillLeavesAllOutcomesInTheSegments(t *testing.T) {
 	nodetest.RunWithBothProducers(t, func(t *testing.T) {
@@ -314,6 +362,7 @@ func TestResetWALSparesProducers(t *testing.T) {
 			r.reset(r.kill(), stages{1, 1, 1})
 			r.startFirst()
 			r.AwaitFullISR("orders")
+			time.Sleep(time.Second) // the node must have seen that others lead; it looks ten times a second
 			if _, err := r.adm().ElectLeaders(t.Context(), kadm.ElectPreferredReplica, nil); err != nil {
 				t.Fatal(err)
 			}

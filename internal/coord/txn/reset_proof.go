@@ -171,6 +171,11 @@ func (t trace) anchored() bool {
 	return slices.ContainsFunc(t.steps, func(s step) bool { return s.marker || s.first })
 }
 
+// marked reports whether the trace has a marker.
+func (t trace) marked() bool {
+	return slices.ContainsFunc(t.steps, func(s step) bool { return s.marker })
+}
+
 // endsRecords reports whether a step is a marker that follows records of an epoch.
 func (t trace) endsRecords(i int, epoch kafka.ProducerEpoch) bool {
 	return i > 0 && t.steps[i].marker && !t.steps[i-1].marker && t.steps[i-1].epoch == epoch

@@ -331,8 +331,13 @@ func (n *round) proveOr(ctx context.Context, s *sighting, c *chronicle, otherwis
 			return m, err
 		}
 	}
+	// A transaction may be aborted before it sends anything, so even the first records of an epoch
+	// may follow a marker.
+	aborts := slices.ContainsFunc(epoch, func(a *attempt) bool { return a.markers != nil && !a.markers.Commit })
+	needsMarker := aborts && len(epoch) > 1
 	t, err := n.traceBefore(ctx, s, s.First+1, func(t trace, offsets kafka.Offset) bool {
-		return t.before(s.Epoch) || offsets >= traceOffsets && t.anchored()
+		anchored := t.marked() || t.anchored() && !needsMarker
+		return t.before(s.Epoch) || offsets >= traceOffsets && anchored
 	})
 	if err != nil {
 		return nil, err

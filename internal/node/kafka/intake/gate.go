@@ -97,6 +97,7 @@ func (g *Gate) admitLocked(p *Pass, b *Batch, end int) bool {
 		p.Queued = p.Queued || g.mu.lanes[mainLane].deep(p.needs)
 		g.mu.known |= p.needs
 		for i := range members(p.needs) {
+			p.Queued = p.Queued || g.mu.paces[i].stalls()
 			g.mu.paces[i].admitted(g.mu.updated, g.loadLocked(i), p.room.bytes)
 		}
 		g.tightenLocked(&p.room)

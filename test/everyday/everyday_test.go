@@ -35,6 +35,8 @@ var situations = []struct {
 	{"a nightly dry run of a restore", nightlyDryRun},
 	{"monitoring scripts", monitoringScripts},
 
+	{"a static member restarts", staticMemberRestarts},
+
 	{"a node moves", movedNode},
 	{"outdated voters", outdatedVoters},
 

@@ -90,14 +90,13 @@ func (g *Gate) admitLocked(p *Pass, b *Batch, end int) bool {
 			continue
 		}
 		p.room = claim{partition: b.Partition, lane: lane, replicas: p.needs, bytes: b.size(), since: g.mu.updated}
-		p.room.within = p.latencyAllowed(g.mu.updated)
+		p.room.within = g.latencyAllowedLocked(p)
 		if lane == mainLane {
 			p.room.bytes = p.turnSize(b)
 		}
-		p.Queued = p.Queued || g.mu.lanes[mainLane].deep(p.needs)
+		p.Queued = p.Queued || g.mu.lanes[mainLane].deep(p.needs) || g.stallsLocked(p.needs)
 		g.mu.known |= p.needs
 		for i := range members(p.needs) {
-			p.Queued = p.Queued || g.mu.paces[i].stalls()
 			g.mu.paces[i].admitted(g.mu.updated, g.loadLocked(i), p.room.bytes)
 		}
 		g.tightenLocked(&p.room)
@@ -128,7 +127,7 @@ func (g *Gate) hasRoomLocked(p *Pass, b *Batch, lane, replica int) bool {
 	case l.hasRoom(replica, p.Timeout):
 		return true
 	}
-	return lane == mainLane && g.loadLocked(replica).all+b.size() <= pace.allowance(g.mu.updated, p.latencyAllowed(g.mu.updated))
+	return lane == mainLane && g.loadLocked(replica).all+b.size() <= pace.allowance(g.mu.updated, g.latencyAllowedLocked(p))
 }
 
 func (g *Gate) tightenLocked(c *claim) {

@@ -58,8 +58,9 @@ const (
 	rateMemory = time.Minute
 	// creditRateMin stands in for that throughput if producers have only just begun.
 	creditRateMin = 1e6
-	// A replica stalls if its base delay is at least stallDelay, or an append has taken stallTime.
-	stallDelay = 800 * time.Millisecond
+	// A replica stalls if its base delay is at least stallDelay, or if an append has taken at
+	// least stallTime and much longer than it should.
+	stallDelay = 1500 * time.Millisecond
 	stallTime  = 3 * settleTime
 	// foreignMax is how much of other leaders' traffic may be ahead of a sample of the base delay.
 	foreignMax = 512 << 10
@@ -160,7 +161,9 @@ func (p *pace) confirmed() time.Duration {
 }
 
 // stalls reports whether the replica is much slower than its backlog explains.
-func (p *pace) stalls() bool { return p.delay() >= stallDelay || p.running >= stallTime }
+func (p *pace) stalls() bool {
+	return p.delay() >= stallDelay || p.running >= max(stallTime, p.target()*3/2)
+}
 
 func (p *pace) probing() bool { return !p.probeEnds.IsZero() }
 
@@ -177,8 +180,8 @@ func (p *pace) allowance(now time.Time, within time.Duration) int64 {
 	if p.credited && p.running < p.target() {
 		bytes = max(bytes, min(p.creditRate()*within.Seconds(), windowMax))
 	}
-	// With refusals, the order is lost anyway, and requests have little time left. A long queue would
-	// turn a drop of the bandwidth into duplicates.
+	// With refusals, the order is lost anyway, and requests have little time left. A long queue
+	// would turn a drop of the bandwidth into duplicates.
 	if now.Sub(p.refusedAt) < refusalMemory {
 		most = windowMax / 2
 		if p.credited {

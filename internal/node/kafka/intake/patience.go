@@ -9,10 +9,10 @@ import "time"
 //
 // A batch may wait for half of its timeout. The rest covers a disk that suddenly becomes much
 // slower, or writes a checkpoint. librdkafka has more time than it says, and no idempotence by
-// default. Its batches may wait for two thirds of their timeout, and beyond that as long as they can
-// be acknowledged within it. The node relies on the extra time only while a replica stalls, because
-// users do lower that limit, and overload alone must not cause duplicates. Once a connection has had
-// a refusal, its order is lost, and waiting longer would gain nothing.
+// default. Its batches may wait for two thirds of their timeout, and beyond that as long as they
+// can be acknowledged within it. The node relies on the extra time only while a replica stalls,
+// because users do lower that limit, and overload alone must not cause duplicates. Once a
+// connection has had a refusal, its order is lost, and waiting longer would gain nothing.
 const (
 	// patienceMin is how long a request may wait however late it is, so that only real overload
 	// refuses it.
@@ -64,12 +64,30 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 // default, librdkafka and franz-go wait twice as long as they say.
 func AcknowledgeWithin(timeout time.Duration) time.Duration { return 2 * timeout }
 
-// latencyAllowed returns how long the batch may be expected to take if it is appended now. That
+// stallsLocked reports whether one of some replicas stalls.
+func (g *Gate) stallsLocked(among Replicas) bool {
+	for i := range members(among) {
+		if g.mu.paces[i].stalls() {
+			return true
+		}
+	}
+	return false
+}
+
+// expiryLocked returns the time by which a request must be acknowledged; zero if it is unknown.
+func (g *Gate) expiryLocked(p *Pass) time.Time {
+	if p.patient && !g.stallsLocked(p.needs) {
+		return p.expires.Add(librdkafkaTimeout - librdkafkaLimit)
+	}
+	return p.expires
+}
+
+// latencyAllowedLocked returns how long a batch may be expected to take if it is appended now. That
 // leaves a margin for a replica that becomes slower.
-func (p *Pass) latencyAllowed(now time.Time) time.Duration {
+func (g *Gate) latencyAllowedLocked(p *Pass) time.Duration {
 	left := p.Timeout
-	if !p.expires.IsZero() {
-		left = p.expires.Sub(now)
+	if expiry := g.expiryLocked(p); !expiry.IsZero() {
+		left = expiry.Sub(g.mu.updated)
 	}
 	return left / 5 * 3
 }
@@ -84,16 +102,13 @@ func (g *Gate) overdueLocked(w *waiter, now time.Time) bool {
 		return true
 	}
 	var latency time.Duration
-	stalls := false
 	for i := range members(p.needs) {
 		latency = max(latency, g.mu.paces[i].proven.took)
-		stalls = stalls || g.mu.paces[i].stalls()
 	}
-	if !stalls {
-		reserve := librdkafkaLimit - librdkafkaTimeout + max(latency, settleTime) + settleTime
-		return now.After(p.expires.Add(-reserve))
+	reserve := max(latency, settleTime) + settleTime
+	if g.stallsLocked(p.needs) {
+		// One long stall looks like a lasting latency, so that does not take all of the time.
+		reserve = min(max(2*latency, librdkafkaLimit/4), librdkafkaLimit/2)
 	}
-	// One long stall looks like a lasting latency, so that does not take all of the time.
-	reserve := min(max(2*latency, librdkafkaLimit/4), librdkafkaLimit/2)
-	return now.After(p.expires.Add(-reserve))
+	return now.After(g.expiryLocked(p).Add(-reserve))
 }

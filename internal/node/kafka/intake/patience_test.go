@@ -54,12 +54,13 @@ func TestOverloadWithLowerSocketTimeout(t *testing.T) {
 	hasty.limit = statedTimeout
 	hasty.inFlight = 2
 	for _, connections := range []int{20, 30, 40, 60, 100} {
-		c := cell{
-			disks: []medium{{rate: 2e6, flush: 2 * time.Millisecond}}, sync: syncCommit,
-			library: hasty, connections: connections, batchBytes: 800e3,
-		}
-		if got := c.simulate(true); got.duplicates > 0 || got.acknowledged == 0 {
-			t.Errorf("%d connections: %+v", connections, got)
+		for _, disk := range []medium{{rate: 2e6, flush: 2 * time.Millisecond}, {rate: 4e6, flush: time.Second}} {
+			c := cell{
+				disks: []medium{disk}, sync: syncCommit, library: hasty, connections: connections, batchBytes: 800e3,
+			}
+			if got := c.simulate(true); got.duplicates > 0 || got.acknowledged == 0 {
+				t.Errorf("%d connections, %+v: %+v", connections, disk, got)
+			}
 		}
 	}
 }

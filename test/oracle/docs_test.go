@@ -74,6 +74,8 @@ var notCompared = []string{
 	"**--bootstrap-controller** (KIP-919) fails, because controllers have no endpoints for clients. Use `--bootstrap-server`.",
 	"**Topic settings that Apache Kafka lacks**, such as `chronik.search`, are described as read-only, so that MirrorMaker " +
 		"[does not copy them](clients.md#mirrormaker-2-and-other-tools). You can still change them, and AlterConfigs keeps those that it omits.",
+	"**Broker and group settings that Apache Kafka lacks**, such as `backup.enable`, also survive a " +
+		"non-incremental AlterConfigs that omits them. Remove them with IncrementalAlterConfigs.",
 	"**min.insync.replicas** defaults to 2 with three or more nodes; Apache Kafka's default is 1. A topic with two replicas " +
 		"therefore [refuses acks=all while one of its nodes restarts](nodes.md#minimum-in-sync-replicas).",
 	"**min.insync.replicas** has a single default for the whole cluster. If the brokers are configured with different " +

@@ -65,8 +65,9 @@ func newResetRig(t *testing.T, nodes int, level compat.Level, outcomes string, o
 	for i, name := range resetLogs {
 		r.ids[i] = r.Nodes[0].Image().Topic(name).TopicPartition(0)
 	}
-	// A checkpoint may follow a start or a move. It must not cover the records that reset removes.
-	time.Sleep(5 * time.Second)
+	// Checkpoints follow a start or a move, up to 30 s later. They must not cover the records that
+	// reset removes.
+	time.Sleep(35 * time.Second)
 	r.noteStage(0)
 	for i, outcome := range outcomes {
 		r.transact(r.writer, fmt.Sprint(i), fmt.Sprint("group", i), 1)
@@ -362,7 +363,10 @@ func TestResetWALSparesProducers(t *testing.T) {
 			r.reset(r.kill(), stages{1, 1, 1})
 			r.startFirst()
 			r.AwaitFullISR("orders")
-			time.Sleep(time.Second) // the node must have seen that others lead; it looks ten times a second
+			testkit.Eventually(t, "the node has seen that others lead, and forgets the reset", func() bool {
+				reset, err := r.Nodes[0].Store.WALWasReset()
+				return err == nil && !reset
+			})
 			if _, err := r.adm().ElectLeaders(t.Context(), kadm.ElectPreferredReplica, nil); err != nil {
 				t.Fatal(err)
 			}

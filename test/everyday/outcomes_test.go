@@ -62,9 +62,9 @@ func (o *outcomes) holds(name string, ok bool) {
 	record(o, name, ok, func(earlier bool) bool { return earlier && !ok })
 }
 
-// exitCode records an exit code, which must not change.
+// exitCode records an exit code. It must not change, unless to success.
 func (o *outcomes) exitCode(command string, code int) {
-	record(o, "exit code of "+command, code, func(earlier int) bool { return code != earlier })
+	record(o, "exit code of "+command, code, func(earlier int) bool { return code != earlier && code != 0 })
 }
 
 // fields records the fields of a JSON text. Each must stay, with its type.

@@ -143,8 +143,11 @@ func monitoringScripts(l *lab) {
 	for _, command := range []string{
 		"cluster status --check", "cluster status --json", "cluster may-stop 1", "topic list --json",
 		"topic describe orders --json", "group list --json", "group lag --json", "group describe billing --json",
-		"explain orders/0 --json", "explain billing --json", "txn list --json", "topic describe missing",
+		"explain orders/0 --json", "explain billing --json", "txn list --json",
 	} {
 		l.script(command, c.try(command))
 	}
+	missing := c.try("topic describe missing")
+	l.exitCode("topic describe missing", missing.code)
+	l.holds("it fails", missing.code != 0)
 }

@@ -33,6 +33,9 @@ const (
 	// It gives way to a base delay above 5 s: a busy append may need several syncs in a row.
 	latencyMax = 20 * time.Second
 	syncsMax   = 4
+	// sharedLatencyMax replaces latencyMax beside other leaders' traffic. Their first appends can
+	// pass for a base delay, and long syncs on all nodes cost leases and ISR members.
+	sharedLatencyMax = 2 * settleTime
 	// growthMax limits the allowance to a multiple of the bytes that have been measured.
 	growthMax = 5
 	// rateMin is less than any disk or network transfers, in bytes per second.
@@ -85,6 +88,9 @@ func (s sample) within(d, fixed time.Duration) float64 {
 func (s sample) fixed() time.Duration {
 	return max(s.took-time.Duration(s.bytes/rateMin*float64(time.Second)), 0)
 }
+
+// stalled reports whether the sample has taken long, and much longer than the slowest transfer.
+func (s sample) stalled() bool { return s.took >= stallTime && s.fixed() > s.took/3 }
 
 // watch takes a sample. It begins with an admission, and ends when the replica has finished as much
 // as it had then.
@@ -145,7 +151,11 @@ func (p *pace) delay() time.Duration { return max(p.base, p.former) }
 
 // target returns how long appends should take.
 func (p *pace) target() time.Duration {
-	return min(baseGain*p.delay()+fixedGain*p.fixed(), max(latencyMax, syncsMax*p.delay()))
+	most := latencyMax
+	if p.foreign > foreignMax {
+		most = sharedLatencyMax
+	}
+	return min(baseGain*p.delay()+fixedGain*p.fixed(), max(most, syncsMax*p.delay()))
 }
 
 // fixed returns the part of the base delay that is certainly no transfer of bytes.
@@ -162,7 +172,8 @@ func (p *pace) confirmed() time.Duration {
 
 // stalls reports whether the replica is much slower than its backlog explains.
 func (p *pace) stalls() bool {
-	return p.delay() >= stallDelay || p.running >= max(stallTime, p.target()*3/2)
+	overdue := p.running >= max(stallTime, p.target()*3/2)
+	return p.delay() >= stallDelay || overdue || p.proven.stalled() && p.foreign <= foreignMax
 }
 
 func (p *pace) probing() bool { return !p.probeEnds.IsZero() }
@@ -340,8 +351,10 @@ func (p *pace) measuredBusy(now time.Time, s sample) {
 	surprising := s.took > 2*max(p.target(), settleTime)
 	p.busy = s
 	p.credited = p.credited && s.took < p.target()
-	if !p.watch.shared && s.took >= settleTime && s.fixed() > s.took/2 {
-		p.stalled(now, s.fixed())
+	switch {
+	case p.watch.shared:
+	case s.took >= settleTime && s.fixed() > s.took/2, s.stalled():
+		p.stalled(now, max(s.fixed(), s.took/2))
 		return
 	}
 	p.considerProbe(now, s, surprising)

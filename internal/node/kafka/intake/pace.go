@@ -33,8 +33,9 @@ const (
 	// It gives way to a base delay above 5 s: a busy append may need several syncs in a row.
 	latencyMax = 20 * time.Second
 	syncsMax   = 4
-	// sharedLatencyMax replaces latencyMax beside other leaders' traffic. Their first appends can
-	// pass for a base delay, and long syncs on all nodes cost leases and ISR members.
+	// sharedLatencyMax limits the backlog beside other leaders' traffic, but for the part of the
+	// base delay that is certain. Their first appends can pass for a base delay, and long syncs on
+	// all nodes cost leases and ISR members.
 	sharedLatencyMax = 2 * settleTime
 	// growthMax limits the allowance to a multiple of the bytes that have been measured.
 	growthMax = 5
@@ -153,7 +154,7 @@ func (p *pace) delay() time.Duration { return max(p.base, p.former) }
 func (p *pace) target() time.Duration {
 	most := latencyMax
 	if p.foreign > foreignMax {
-		most = sharedLatencyMax
+		most = min(most, sharedLatencyMax+baseGain*p.fixed())
 	}
 	return min(baseGain*p.delay()+fixedGain*p.fixed(), max(most, syncsMax*p.delay()))
 }

@@ -55,6 +55,7 @@ type Guard struct {
 		sync.Mutex
 		directory string // the directory that the following fields describe; empty for none
 		learned   int64  // when these fields were read, in milliseconds since 1970
+		recheck   int64  // the value of learned for which a check was asked for ahead of its time
 		failed    error  // the error of the last attempt
 		failing   int64  // when attempts began to fail, in milliseconds since 1970
 		last      *Entry // the newest backup; nil if there is none
@@ -151,6 +152,10 @@ func (s *Guard) Fenced() error {
 	defer s.mu.Unlock()
 	age := time.Duration(s.o.Clock.Now().UnixMilli()-s.mu.learned) * time.Millisecond
 	stale := age.Abs() > max(knownFor, 2*s.o.Config.Load().BackupInterval) // negative if the clock was set back
+	if stale && s.mu.failed == nil && s.mu.recheck != s.mu.learned {       // the clock has stepped
+		s.mu.recheck = s.mu.learned
+		s.Wake()
+	}
 	if s.mu.directory != directory || s.mu.history.directory != directory || stale {
 		if s.mu.failed != nil {
 			return fmt.Errorf("%w: %w", errOwnerUnknown, s.mu.failed)

@@ -189,7 +189,9 @@ func TestDiskThatFillsAgainDoesNotPause(t *testing.T) {
 	onShortDisk(t, time.Minute, func(d shortDisk) {
 		p := d.led(1, 0, func(c *config.Topic) { c.SegmentBytes = 200_000 })
 		fillLog(d.t, p, 400, distinct)
-		d.leave(3*leastFree/2, 3*spaceInterval)
+		// One loop measures the disk and another deletes, at the same instants and in either order.
+		// So it can take two checks until the deletion, and two more until its effect is seen.
+		d.leave(3*leastFree/2, 5*spaceInterval)
 		first := p.LogStart()
 		d.fs.SetCapacity(d.fs.Used() + 3*leastFree/2)
 		time.Sleep(3 * spaceInterval)

@@ -124,7 +124,7 @@ var (
 	WholeUndo   = from(16, "the undo of a topic's table, dead letters and link")
 
 	DeletionCauses = from(16, "showing why records were deleted")
-	HeldRecords    = from(16, "running on with a damaged checkpoint, or a partition that cannot be recovered")
+	CarriedRecords = from(16, "running on with a damaged checkpoint, or a partition that cannot be recovered")
 
 	ResetTransactions = from(17, "ending transactions on other nodes after `log reset-wal`")
 

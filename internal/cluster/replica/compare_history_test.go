@@ -225,8 +225,8 @@ func TestTruncationOfInheritedCompaction(t *testing.T) {
 		c.extend(1, &log.CompactedRange{Next: 30, Compacted: 20, Batches: slices.Concat(updates(15, 30)...)})
 		p := c.parts[1]
 		apply(t, p, &metadata.Partition{Replicas: []kafka.BrokerID{1, 2}, ISR: []kafka.BrokerID{1}, Leader: 1, LeaderEpoch: 9, PartitionEpoch: 5})
-		for to, want := range map[kafka.Offset]cutKind{17: reset, 20: truncate} {
-			if v, err := p.weigh(cut{reason: byDivergence, to: to}); err != nil || v.kind != want {
+		for to, want := range map[kafka.Offset]removalKind{17: reset, 20: truncate} {
+			if v, err := p.weigh(removal{reason: byDivergence, to: to}); err != nil || v.kind != want {
 				t.Errorf("a truncation to %d: %s, %v", to, v.text(), err)
 			}
 		}

@@ -150,15 +150,15 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 		p.endDamage(mended)
 		return nil
 	}
-	c := cut{reason: byDamage, to: damage[0].First}
-	if v, err := p.weigh(c); v.kind == noCut {
+	rm := removal{reason: byDamage, to: damage[0].First}
+	if v, err := p.weigh(rm); v.kind == noRemoval {
 		return errors.Join(incomplete, err)
 	}
 	if err := p.checkLeaderHas(ctx, leader, damage[0].First); err != nil {
 		return errors.Join(incomplete, err)
 	}
 	defer p.requestComparison(ctx, others)
-	err = p.cutDamage(ctx, leader, epoch, damage[0], c)
+	err = p.cutDamage(ctx, leader, epoch, damage[0], rm)
 	if broken := (*log.Corruption)(nil); !errors.As(err, &broken) {
 		return err
 	}
@@ -166,7 +166,7 @@ func (p *Partition) tryRepair(ctx context.Context) error {
 	if err := p.checkLeaderHas(ctx, leader, p.disk.LogStart()); err != nil {
 		return err
 	}
-	return p.cutDamage(ctx, leader, epoch, damage[0], cut{reason: byLostFraming, to: p.disk.LogStart()})
+	return p.cutDamage(ctx, leader, epoch, damage[0], removal{reason: byLostFraming, to: p.disk.LogStart()})
 }
 
 // distinct returns ids in order, without duplicates and without the broker except.
@@ -194,10 +194,10 @@ func (p *Partition) endDamage(repaired bool) {
 	p.node.damageChanged()
 }
 
-// cutDamage applies a cut that removes a damaged range, provided that the replica still follows in
+// cutDamage applies the removal of a damaged range, provided that the replica still follows in
 // the leader epoch, and lets the leader refill the log.
 func (p *Partition) cutDamage(
-	ctx context.Context, leader kafka.BrokerID, epoch kafka.LeaderEpoch, d log.Damage, c cut,
+	ctx context.Context, leader kafka.BrokerID, epoch kafka.LeaderEpoch, d log.Damage, rm removal,
 ) error {
 	if p.order(epoch) != nil {
 		return nil
@@ -207,11 +207,11 @@ func (p *Partition) cutDamage(
 		return nil
 	}
 	had := p.disk.DurableEnd()
-	done, err := p.applyCut(ctx, c)
+	done, err := p.applyRemoval(ctx, rm)
 	if err != nil {
 		return fmt.Errorf("truncate it to offset %d: %w", d.First, err)
 	}
-	if done == noCut {
+	if done == noRemoval {
 		return nil
 	}
 	p.mu.Lock()

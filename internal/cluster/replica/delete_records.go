@@ -40,7 +40,7 @@ func (p *Partition) DeleteRecords(ctx context.Context, offset kafka.Offset) (kaf
 		return kafka.NoOffset, kafka.ErrOffsetOutOfRange.With("cannot delete records of %s-%d up to offset %d: the high watermark is %d",
 			p.topic, p.id.Partition, offset, highWatermark)
 	}
-	if err := p.deleteBelow(ctx, cut{reason: byDeleteRecords, to: offset}); err != nil {
+	if err := p.deleteBelow(ctx, removal{reason: byDeleteRecords, to: offset}); err != nil {
 		return kafka.NoOffset, err
 	}
 	low, missed, err := p.awaitLowWatermark(ctx, offset)
@@ -85,26 +85,26 @@ func (p *Partition) commitDamaged(offset kafka.Offset) bool {
 }
 
 // deleteBelow raises the start of the log in the bucket and in this leader's files.
-func (p *Partition) deleteBelow(ctx context.Context, c cut) error {
-	if err := p.deleteRemote(ctx, c.to); err != nil {
+func (p *Partition) deleteBelow(ctx context.Context, rm removal) error {
+	if err := p.deleteRemote(ctx, rm.to); err != nil {
 		return err
 	}
-	if _, err := p.applyCut(ctx, c); err != nil {
+	if _, err := p.applyRemoval(ctx, rm); err != nil {
 		return err
 	}
 	// If the bucket had no records, the first call did nothing. An upload may have been committed
 	// since then, with records below the new start.
-	if err := p.fenceFirstUpload(ctx, c); err != nil {
+	if err := p.fenceFirstUpload(ctx, rm); err != nil {
 		return err
 	}
-	return p.deleteRemote(ctx, c.to)
+	return p.deleteRemote(ctx, rm.to)
 }
 
 // fenceFirstUpload records a client's deletion at once if a first upload may be on its way to the
 // controller. Afterwards that upload is either refused, or known here.
-func (p *Partition) fenceFirstUpload(ctx context.Context, c cut) error {
+func (p *Partition) fenceFirstUpload(ctx context.Context, rm removal) error {
 	awaitsUpload := p.Config().RemoteStorage && p.tier.Load().Empty()
-	if c.reason != byDeleteRecords || c.to == 0 || !awaitsUpload || !p.node.has(compat.RecordedDeletions) {
+	if rm.reason != byDeleteRecords || rm.to == 0 || !awaitsUpload || !p.node.has(compat.RecordedDeletions) {
 		return nil
 	}
 	_, epoch, led := p.Leader()

@@ -243,7 +243,7 @@ func TestFormerLeaderFencesNoUpload(t *testing.T) {
 		tiered.RemoteStorage = true
 		p.config.Store(&tiered)
 		p.node.applied = func(context.Context, metadata.Offset) error { return nil }
-		err := p.deleteBelow(t.Context(), cut{reason: byDeleteRecords, to: 6})
+		err := p.deleteBelow(t.Context(), removal{reason: byDeleteRecords, to: 6})
 		if !errors.Is(err, kafka.ErrNotLeaderOrFollower) || c.recorded > 0 {
 			t.Errorf("%v, and the metadata have %+v", err, c.meta.Deleted)
 		}

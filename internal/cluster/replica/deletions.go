@@ -33,8 +33,9 @@ type unrecorded struct {
 	list metadata.Deletions
 }
 
-// causeOf names the cause of a cut for operators; "" if it only repeats a deletion, or is none.
-func causeOf(asked cut, c *config.Topic) string {
+// causeOf names the cause of a removal for operators. It returns "" if the removal only repeats a
+// deletion, or is none.
+func causeOf(asked removal, c *config.Topic) string {
 	switch asked.reason {
 	case byRetention:
 		if c.RetentionBytes < 0 {
@@ -56,11 +57,11 @@ func causeOf(asked cut, c *config.Topic) string {
 
 // describeDeletion returns what must be recorded once the start is raised; nil if nothing. It needs
 // the records that go.
-func (p *Partition) describeDeletion(c cut, to kafka.Offset) (*unrecorded, error) {
-	d := metadata.Deletion{From: p.LogStart(), End: to, Cause: causeOf(c, p.config.Load())}
-	fed := p.Source() != nil
+func (p *Partition) describeDeletion(rm removal, to kafka.Offset) (*unrecorded, error) {
+	d := metadata.Deletion{From: p.LogStart(), End: to, Cause: causeOf(rm, p.config.Load())}
+	mirrored := p.Source() != nil
 	needs := compat.RecordedDeletions
-	if fed {
+	if mirrored {
 		needs = compat.DeletionCauses
 	}
 	if d.Cause == "" || d.From >= to || !p.tier.Load().Empty() || !p.node.has(needs) {
@@ -74,7 +75,7 @@ func (p *Partition) describeDeletion(c cut, to kafka.Offset) (*unrecorded, error
 	below, _ := l.SplitSize(to)
 	d.Bytes = max(0, below-before)
 	u := &unrecorded{kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: to}, metadata.Deletions{d}}
-	if !fed {
+	if !mirrored {
 		return u, nil
 	}
 	if u.below.Epoch = l.EpochForOffset(to - 1); d.Bytes == 0 || u.below.Epoch == kafka.NoLeaderEpoch {
@@ -181,7 +182,7 @@ func (p *Partition) repeatDeletion(ctx context.Context, deleted kafka.EpochOffse
 		return nil
 	}
 	p.hiddenBelow.Store(int64(start))
-	if _, err := p.applyCut(ctx, cut{reason: byMissedDeletion, to: start}); err != nil {
+	if _, err := p.applyRemoval(ctx, removal{reason: byMissedDeletion, to: start}); err != nil {
 		p.node.background.add(p, jobLogStart) // it reports the error
 	}
 	return nil

@@ -4,18 +4,19 @@
 // [Manager] follows the metadata and creates, reconfigures and deletes partitions accordingly.
 // [Partition] is what the API and the coordinators use: append, wait until records are durable or
 // committed, read, and watch for more. [Streams], implemented by package replication, replicates
-// records: a leader decides how a follower continues and reads for it (partition_sessions.go); a
-// follower appends, truncates and resets its log as its leader requests (follower.go).
+// records: a leader decides how a follower continues (partition_follow.go) and reads for it
+// (partition_sessions.go); a follower appends, truncates and resets its log as its leader requests
+// (follower.go).
 //
 // The store owns what is on disk and the order of appends. A Partition owns leadership, sessions,
 // the in-sync set, the high watermark and the requests that wait for it, all under one mutex that
 // is never held over I/O. Changes that a leader requests of its follower's log are ordered against
 // changes of leadership by a slot (Partition.ordered). The decisions are pure functions:
 // progress.go, compareLogs, truncationOffset, and judge.go, which has the rules for raising a log's
-// start, truncating it and resetting it. Partition.applyCut alone acts on those. The removal of a
-// whole replica (follower_guard.go) and the acceptance of a gap (damage_gaps.go) are decided apart;
-// docs/internals/architecture.md lists all that destroys records. short_disks.go says when a full
-// disk justifies an early deletion.
+// start, truncating it and resetting it. Partition.applyRemoval alone acts on those. The deletion
+// of a whole replica (follower_guard.go) and the acceptance of a gap (damage_gaps.go) are decided
+// apart; docs/internals/architecture.md lists all that destroys records. short_disks.go says when a
+// full disk justifies an early deletion.
 //
 // Features attach at two seams. A [Source] feeds partitions in place of clients, with the offsets
 // of another cluster (feed.go). A [Remote] reads the older records, which are no longer in the
@@ -44,6 +45,5 @@
 //   - A leader without a lease serves reads only while its whole maximal in-sync set has promised
 //     not to lead (vouch.go).
 //
-// Start reading at partition.go, then progress.go, partition_sessions.go, follower.go and
-// manager.go.
+// Start reading at partition.go, then progress.go, partition_follow.go, follower.go and manager.go.
 package replica

@@ -212,7 +212,8 @@ func (f Feed) scan(r *log.CompactedRange) (s *log.CompactedRange, gaps bool, err
 
 // overlapError returns the error for a batch that begins before offset next. The log ends at end.
 func (f Feed) overlapError(b record.Batch, next, end kafka.Offset) error {
-	err := kafka.ErrCorruptMessage.With("%s-%d needs offset %d next, but the followed cluster has a batch from %d to %d",
+	err := kafka.ErrCorruptMessage.With(
+		"%s-%d needs offset %d next, but the followed cluster has a batch from %d to %d",
 		f.p.topic, f.p.id.Partition, next, b.BaseOffset(), b.NextOffset()-1)
 	if next == end && end < b.NextOffset() {
 		return fmt.Errorf("%w: %w", err, ErrInsideBatch)
@@ -231,7 +232,7 @@ func (f Feed) Delete(ctx context.Context, to kafka.Offset) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	_, err := f.p.applyCut(ctx, cut{reason: bySourceStart, to: to})
+	_, err := f.p.applyRemoval(ctx, removal{reason: bySourceStart, to: to})
 	return err
 }
 
@@ -241,7 +242,7 @@ func (f Feed) DeleteTiered(ctx context.Context, to kafka.Offset) error {
 	if err := f.check(); err != nil {
 		return err
 	}
-	return f.p.deleteBelow(ctx, cut{reason: bySourceStart, to: min(to, f.p.HighWatermark())})
+	return f.p.deleteBelow(ctx, removal{reason: bySourceStart, to: min(to, f.p.HighWatermark())})
 }
 
 // Discard schedules the truncation of this leader's log to offset from, because the source has lost
@@ -265,11 +266,11 @@ func (p *Partition) discard(ctx context.Context) error {
 	if from == kafka.NoOffset {
 		return nil
 	}
-	done, err := p.applyCut(ctx, cut{reason: bySourceLoss, to: from})
+	done, err := p.applyRemoval(ctx, removal{reason: bySourceLoss, to: from})
 	if err != nil {
 		return err // the offset stays for the next attempt to lead in this epoch
 	}
-	if done != noCut {
+	if done != noRemoval {
 		p.node.log.Warn("removing records that the primary cluster has lost", "topic", p.topic,
 			"partition", p.id.Partition, "from", int64(from), "to", int64(end))
 	}

@@ -154,7 +154,7 @@ func (p *Partition) replicate(epoch kafka.LeaderEpoch, from kafka.Offset, batche
 		// When this node last led, it began an epoch at this offset but appended nothing. That
 		// empty epoch blocks the leader's records, which have an older one. Truncating at the end
 		// removes it.
-		if _, err = p.applyCut(context.Background(), cut{reason: byEmptyEpoch, to: end}); err == nil {
+		if _, err = p.applyRemoval(context.Background(), removal{reason: byEmptyEpoch, to: end}); err == nil {
 			_, err = write(end)
 		}
 	}
@@ -207,10 +207,10 @@ func (p *Partition) followLogStart(ctx context.Context) {
 	if to <= p.disk.LogStart() {
 		return
 	}
-	done, err := noCut, p.awaitTier(ctx, to)
+	done, err := noRemoval, p.awaitTier(ctx, to)
 	if err == nil {
 		to = min(to, p.wantedStart()) // after an unclean election meanwhile, the offsets are of other records
-		done, err = p.applyCut(ctx, cut{reason: byLeaderStart, to: to})
+		done, err = p.applyRemoval(ctx, removal{reason: byLeaderStart, to: to})
 	}
 	if err != nil {
 		if ctx.Err() == nil {
@@ -221,7 +221,7 @@ func (p *Partition) followLogStart(ctx context.Context) {
 		}
 		return
 	}
-	if done != noCut {
+	if done != noRemoval {
 		p.node.streams.Durable(p) // the leader may wait for the new log start
 	}
 }
@@ -263,11 +263,11 @@ func (p *Partition) TruncateFollower(ctx context.Context, epoch kafka.LeaderEpoc
 	if err != nil {
 		return err
 	}
-	c := cut{reason: byDivergence, to: truncationOffset(l.EndOffsetForEpoch(to.Epoch), to, p.disk.LogEnd())}
-	done, err := p.applyCut(ctx, c)
+	rm := removal{reason: byDivergence, to: truncationOffset(l.EndOffsetForEpoch(to.Epoch), to, p.disk.LogEnd())}
+	done, err := p.applyRemoval(ctx, rm)
 	if done == reset {
 		p.node.log.Warn("resetting replica: truncation point is in a compacted range", "topic", p.topic,
-			"partition", p.id.Partition, "truncation", int64(c.to), "from", int64(p.disk.LogStart()))
+			"partition", p.id.Partition, "truncation", int64(rm.to), "from", int64(p.disk.LogStart()))
 	}
 	return err
 }
@@ -289,7 +289,7 @@ func (p *Partition) ResetFollower(ctx context.Context, epoch kafka.LeaderEpoch, 
 		return err
 	}
 	defer p.ordered.Free()
-	_, err := p.applyCut(ctx, cut{reason: byLeaderReset, to: r.Offset, state: r})
+	_, err := p.applyRemoval(ctx, removal{reason: byLeaderReset, to: r.Offset, state: r})
 	return err
 }
 
@@ -313,7 +313,7 @@ func (p *Partition) appendStraddling(base kafka.Offset, write func() error) erro
 	ctx, start := context.Background(), p.disk.LogStart()
 	l, err := p.disk.Log()
 	if err == nil {
-		_, err = p.applyCut(ctx, cut{reason: byBatchBase, to: base, state: l.Rewound(base)})
+		_, err = p.applyRemoval(ctx, removal{reason: byBatchBase, to: base, state: l.Rewound(base)})
 	}
 	if err != nil {
 		return err
@@ -322,7 +322,7 @@ func (p *Partition) appendStraddling(base kafka.Offset, write func() error) erro
 		p.truncated()
 		return err
 	}
-	_, err = p.applyCut(ctx, cut{reason: byBatchStart, to: start})
-	p.endCut()
+	_, err = p.applyRemoval(ctx, removal{reason: byBatchStart, to: start})
+	p.endRemoval()
 	return err
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // This file finds the records that an election may have lost, and keeps them aside before a replica
-// is cut (judge.go) or removed.
+// loses records (judge.go) or is deleted.
 
 // guardRemoval returns nil once a replica may be deleted. It may have moved to another broker
 // because this one was down during an election.
@@ -79,7 +79,7 @@ func (p *Partition) dropFutureEpochs(ctx context.Context, m *metadata.Partition)
 		return nil
 	}
 	from := max(epochs[i].Offset, p.disk.LogStart())
-	if _, err := p.applyCut(ctx, cut{reason: byFutureEpoch, to: from}); err != nil {
+	if _, err := p.applyRemoval(ctx, removal{reason: byFutureEpoch, to: from}); err != nil {
 		return fmt.Errorf("truncate the records of the unknown leader epoch %d: %w", epochs[i].Epoch, err)
 	}
 	return nil
@@ -183,11 +183,13 @@ func (p *Partition) answerLeaderEpochs() ([]byte, error) {
 
 // LeaderEnd asks another broker that leads a partition for the end of its log.
 func (m *Manager) LeaderEnd(id kafka.TopicPartition) (kafka.Offset, error) {
-	answer, err := m.node.askLeader(m.o.Metadata.Image().Partition(id), &compareRequest{action: askLeaderEpochs, id: id})
+	request := &compareRequest{action: askLeaderEpochs, id: id}
+	answer, err := m.node.askLeader(m.o.Metadata.Image().Partition(id), request)
 	in := cursor.LittleEndian(answer)
 	epochs := log.ReadEpochs(&in, math.MaxUint32)
 	if err != nil || in.Err() != nil || len(epochs) == 0 {
-		return kafka.NoOffset, cmp.Or[error](err, kafka.ErrLeaderNotAvailable.With("the leader names no end of its log"))
+		noEnd := kafka.ErrLeaderNotAvailable.With("the leader names no end of its log")
+		return kafka.NoOffset, cmp.Or[error](err, noEnd)
 	}
 	return epochs[len(epochs)-1].Offset, nil
 }

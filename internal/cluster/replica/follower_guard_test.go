@@ -149,7 +149,7 @@ func TestRecordsOfEarlierEpochsAreKept(t *testing.T) {
 	r := follower()
 	r.p.mu.progress.highWatermark = 0
 	r.p.mu.meta = markedPartition(elected, 1, 2) // its log is an older copy
-	if _, err := r.p.applyCut(t.Context(), cut{reason: byDivergence, to: 4}); err != nil || len(r.disk.kept) != 1 ||
+	if _, err := r.p.applyRemoval(t.Context(), removal{reason: byDivergence, to: 4}); err != nil || len(r.disk.kept) != 1 ||
 		r.disk.kept[0].First != 4 {
 		t.Errorf("a truncation has kept %+v, %v", r.disk.kept, err)
 	}

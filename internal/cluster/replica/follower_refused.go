@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/kafka"
 )
 
-// The leader of a fed partition adds no epoch to its log. So it refuses a follower whose last
+// The leader of a mirrored partition adds no epoch to its log. So it refuses a follower whose last
 // record is from a later epoch than all of its own, until the source has supplied that epoch to it
 // too. On a standby, that may never happen.
 //
@@ -20,7 +20,7 @@ import (
 // It changes nothing if the leader may still get that epoch. The caller has to follow again.
 func (p *Partition) DropUnknownEpochs(ctx context.Context, epoch kafka.LeaderEpoch) (dropped bool, err error) {
 	f, m := p.facts()
-	if v := judge(cut{reason: byUnknownEpoch, to: f.start}, &f); v.kind == noCut {
+	if v := judge(removal{reason: byUnknownEpoch, to: f.start}, &f); v.kind == noRemoval {
 		return false, nil
 	}
 	answer, err := p.node.callLeader(m, &compareRequest{action: askLeaderEpochs, id: p.id})
@@ -39,6 +39,6 @@ func (p *Partition) DropUnknownEpochs(ctx context.Context, epoch kafka.LeaderEpo
 		return false, err
 	}
 	from := max(agreedBy(answer, l), p.disk.LogStart())
-	done, err := p.applyCut(ctx, cut{reason: byUnknownEpoch, to: from})
-	return done != noCut, err
+	done, err := p.applyRemoval(ctx, removal{reason: byUnknownEpoch, to: from})
+	return done != noRemoval, err
 }

@@ -12,9 +12,9 @@ import (
 // start <= high watermark <= end (invariant 3).
 //
 // A truncation or reset changes the log without the mutex, and the high watermark afterwards. So
-// the offsets may disagree from beginCut until endCutLocked.
+// the offsets may disagree from beginRemoval until endRemovalLocked.
 func (p *Partition) assertOffsetsLocked() {
-	if p.mu.cutting || p.mu.role == roleGone {
+	if p.mu.removing || p.mu.role == roleGone {
 		return
 	}
 	start, highWatermark, end := p.disk.LogStart(), p.mu.progress.highWatermark, p.disk.LogEnd()
@@ -24,11 +24,12 @@ func (p *Partition) assertOffsetsLocked() {
 	}
 }
 
-// beginCut refuses to truncate or reset the log of a leader, whose followers and waiting requests
-// rely on all that it has appended. The exception is an empty log that begins again lower.
+// beginRemoval refuses to truncate or reset the log of a leader, whose followers and waiting
+// requests rely on all that it has appended. The exception is an empty log that begins again lower.
 //
-// If the cut fails, the log may or may not have changed, so it counts as running until the next.
-func (p *Partition) beginCut(c cut, v verdict) error {
+// If the removal fails, the log may or may not have changed, so it counts as running until the
+// next.
+func (p *Partition) beginRemoval(rm removal, v verdict) error {
 	if v.kind == raiseStart {
 		return nil
 	}
@@ -36,49 +37,49 @@ func (p *Partition) beginCut(c cut, v verdict) error {
 	defer p.mu.Unlock()
 	if p.mu.role.leads() && p.disk.LogStart() < p.disk.LogEnd() {
 		return invariant.Broken("%s-%d would be cut at offset %d, for reason %d, while this node leads it",
-			p.topic, p.id.Partition, v.to, c.reason)
+			p.topic, p.id.Partition, v.to, rm.reason)
 	}
-	p.mu.cutting = true
+	p.mu.removing = true
 	return nil
 }
 
-// endCutLocked is called once the high watermark fits the log again.
-func (p *Partition) endCutLocked() {
-	p.mu.cutting = false
+// endRemovalLocked is called once the high watermark fits the log again.
+func (p *Partition) endRemovalLocked() {
+	p.mu.removing = false
 	p.assertOffsetsLocked()
 }
 
-func (p *Partition) endCut() {
+func (p *Partition) endRemoval() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.endCutLocked()
+	p.endRemovalLocked()
 }
 
-// assertVerdict refuses a verdict that no rule of judge may give, whatever the reason for the cut
-// (invariants 6 and 51).
-func assertVerdict(c cut, v verdict, f *facts) error {
+// assertVerdict refuses a verdict that no rule of judge may give, whatever the reason for the
+// removal (invariants 6 and 51).
+func assertVerdict(rm removal, v verdict, f *facts) error {
 	if v.kind == raiseStart {
-		if v.to > c.to || (v.to > f.highWatermark && !v.commits) {
+		if v.to > rm.to || (v.to > f.highWatermark && !v.commits) {
 			return invariant.Broken("for reason %d, the start would rise to %d; %d was requested, and %d is committed",
-				c.reason, v.to, c.to, f.highWatermark)
+				rm.reason, v.to, rm.to, f.highWatermark)
 		}
 		return nil
 	}
-	from := f.start // the first offset that the cut destroys
+	from := f.start // the first offset that the removal destroys
 	if v.kind == truncate {
 		from = max(from, v.to)
 	}
-	destroys := v.kind != noCut && from < min(f.highWatermark, f.end)
-	elsewhere := v.keeps != keepNothing || f.fed || c.reason == bySourceLoss || c.reason == byTierEnd
+	destroys := v.kind != noRemoval && from < min(f.highWatermark, f.end)
+	elsewhere := v.keeps != keepNothing || f.mirrored || rm.reason == bySourceLoss || rm.reason == byTierEnd
 	if destroys && !elsewhere && f.standing == metadata.InSync {
 		return invariant.Broken("for reason %d, an in-sync replica would destroy the committed offsets %d to %d",
-			c.reason, from, f.highWatermark-1)
+			rm.reason, from, f.highWatermark-1)
 	}
 	return nil
 }
 
-// assertRisesLocked is called before a cut moves the high watermark. Clients that write a partition
-// never see it fall (invariant 3).
+// assertRisesLocked is called before a removal moves the high watermark. Clients that write a
+// partition never see it fall (invariant 3).
 func (p *Partition) assertRisesLocked(to kafka.Offset) {
 	if from := p.mu.progress.highWatermark; to < from && p.mu.role.leads() && p.mu.source == nil {
 		invariant.Report("the leader of %s-%d lowers its high watermark from %d to %d",

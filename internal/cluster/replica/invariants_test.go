@@ -61,13 +61,13 @@ func TestViolationsAreReported(t *testing.T) {
 	})
 }
 
-func TestLeaderIsNotCut(t *testing.T) {
+func TestLeaderIsNotTruncated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, d := leaderWithRecords(t)
 		var err error
-		caught := invariant.Catch(func() { _, err = p.applyCut(t.Context(), cut{reason: byTierEnd, to: 9}) })
+		caught := invariant.Catch(func() { _, err = p.applyRemoval(t.Context(), removal{reason: byTierEnd, to: 9}) })
 		if len(caught) != 1 || !errors.Is(err, invariant.ErrBroken) || d.LogEnd() != 4 {
-			t.Errorf("caught %v; the cut returns %v, and the log ends at %d", caught, err, d.LogEnd())
+			t.Errorf("caught %v; the removal returns %v, and the log ends at %d", caught, err, d.LogEnd())
 		}
 	})
 }
@@ -84,12 +84,12 @@ func TestVerdictsThatNoRuleMayGive(t *testing.T) {
 		{verdict{kind: raiseStart, to: 36, commits: true}, true}, // more than was asked for
 		{verdict{kind: truncate, to: 30}, false},
 		{verdict{kind: truncate, to: 29}, true},
-		{verdict{kind: truncate, to: 29, keeps: keepCut}, false},
+		{verdict{kind: truncate, to: 29, keeps: keepRemoved}, false},
 		{verdict{kind: reset, to: 50}, true},
 		{verdict{}, false},
 	} {
 		var err error
-		invariant.Catch(func() { err = assertVerdict(cut{to: 35}, given.v, f) })
+		invariant.Catch(func() { err = assertVerdict(removal{to: 35}, given.v, f) })
 		if errors.Is(err, invariant.ErrBroken) != given.broken {
 			t.Errorf("%+v: %v", given.v, err)
 		}

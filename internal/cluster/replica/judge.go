@@ -9,58 +9,58 @@ import (
 )
 
 // This file decides whether records of a replica may be destroyed. It has no I/O, lock or clock.
-// cut.go gathers the facts and acts on the verdict.
+// removal.go gathers the facts and acts on the verdict.
 
-// A cut is a request to destroy records.
-type cut struct {
-	reason cutReason
+// A removal is a request to destroy records of this replica.
+type removal struct {
+	reason removalReason
 	to     kafka.Offset   // the new start of the log, its new end, or both
 	state  log.ResetState // of a reset, without its offset
-	// proposal has what the store knows of a cut by retention or a full disk; nil for others.
+	// proposal has what the store knows of a removal by retention or a full disk; nil for others.
 	proposal *store.Deletion
 }
 
-type cutKind int8
+type removalKind int8
 
 const (
-	noCut      cutKind = iota
-	raiseStart         // removes the records below an offset
-	truncate           // removes those from an offset on
-	reset              // removes all, and continues at an offset
+	noRemoval  removalKind = iota
+	raiseStart             // removes the records below an offset
+	truncate               // removes those from an offset on
+	reset                  // removes all, and continues at an offset
 )
 
-type cutReason int8
+type removalReason int8
 
 const (
-	byRetention      cutReason = iota // a limit of retention
-	byFullDisk                        // disk.full.retention.ms, or local copies of tiered records
-	byDeleteRecords                   // a client's request
-	bySourceStart                     // the source of a fed partition has deleted the records
-	byLeaderStart                     // the leader has
-	byMissedDeletion                  // an earlier leader has, while this replica was away
-	byTier                            // the bucket has the committed records, and these may differ
-	byBatchStart                      // the last step of appendStraddling
-	byDivergence                      // the leader's log has other records, or fewer
-	byDamage                          // the leader has an intact copy
-	byFutureEpoch                     // see dropFutureEpochs
-	bySourceLoss                      // see Feed.Discard
-	byUnknownEpoch                    // see DropUnknownEpochs
-	byEmptyEpoch                      // an epoch without records blocks the leader's
-	byLeaderReset                     // the log cannot continue from the leader's
-	byLostFraming                     // damage hides where to truncate
-	byTierEnd                         // the log ends before the records in the bucket do
-	byBatchBase                       // the first step of appendStraddling
-	cutReasons
+	byRetention      removalReason = iota // a limit of retention
+	byFullDisk                            // disk.full.retention.ms, or local copies of tiered records
+	byDeleteRecords                       // a client's request
+	bySourceStart                         // the source of a mirrored partition has deleted the records
+	byLeaderStart                         // the leader has
+	byMissedDeletion                      // an earlier leader has, while this replica was away
+	byTier                                // the bucket has the committed records, and these may differ
+	byBatchStart                          // the last step of appendStraddling
+	byDivergence                          // the leader's log has other records, or fewer
+	byDamage                              // the leader has an intact copy
+	byFutureEpoch                         // see dropFutureEpochs
+	bySourceLoss                          // see Feed.Discard
+	byUnknownEpoch                        // see DropUnknownEpochs
+	byEmptyEpoch                          // an epoch without records blocks the leader's
+	byLeaderReset                         // the log cannot continue from the leader's
+	byLostFraming                         // damage hides where to truncate
+	byTierEnd                             // the log ends before the records in the bucket do
+	byBatchBase                           // the first step of appendStraddling
+	removalReasons
 )
 
 // A rule is the row of one reason.
 type rule struct {
-	kind cutKind
+	kind removalKind
 	// limit gets the verdict to do all that was asked for, and returns what remains of it.
 	limit func(verdict, *facts) verdict
 }
 
-var rules = [cutReasons]rule{
+var rules = [removalReasons]rule{
 	byRetention:      {raiseStart, judgeRetention},
 	byFullDisk:       {raiseStart, judgeFullDisk},
 	byDeleteRecords:  {raiseStart, judgeRequest},
@@ -85,7 +85,7 @@ var rules = [cutReasons]rule{
 type facts struct {
 	follows  bool
 	standing metadata.Standing
-	fed      bool // a Source writes the partition
+	mirrored bool // a Source writes the partition
 
 	start, highWatermark, end kafka.Offset
 
@@ -104,34 +104,34 @@ type facts struct {
 	compared   kafka.Offset // the bucket may lack this replica's tiered records from here on
 
 	// For a truncation.
-	suspect   bool // an election may have lost the records at the cut
+	suspect   bool // an election may have lost the records at the removal's offset
 	compacted bool // they may have replaced older values of their keys, which are gone
 	withdrawn bool // see metadata.Image.Withdrawn
 	emptied   bool // a standby's leader has removed records, and has no segment objects to load
 }
 
-// A verdict says what to do about a cut.
+// A verdict says what to do about a removal.
 type verdict struct {
-	kind    cutKind      // noCut if there is nothing to do, or not now; reset may stand for truncate
+	kind    removalKind  // noRemoval if there is nothing to do, or not now; reset may stand for truncate
 	to      kafka.Offset // perhaps less than was asked for
 	keeps   keeping
 	commits bool // the records below to were committed, although the high watermark may be lower
-	bounded bool // facts.compared limits this cut
+	bounded bool // facts.compared limits this removal
 	refusal error
 }
 
-// keeping says which records are copied aside before a cut; see store.Kept.
+// keeping says which records are copied aside before a removal; see store.Kept.
 type keeping int8
 
 const (
 	keepNothing keeping = iota
-	keepCut             // all from the offset of the cut on
+	keepRemoved         // all from the offset of the removal on
 	keepLost            // those that an election may have lost
 )
 
-func judge(c cut, f *facts) verdict {
-	r := rules[c.reason]
-	v := r.limit(verdict{kind: r.kind, to: c.to}, f)
+func judge(rm removal, f *facts) verdict {
+	row := rules[rm.reason]
+	v := row.limit(verdict{kind: row.kind, to: rm.to}, f)
 	if v.kind == raiseStart && v.to <= f.start {
 		return verdict{}
 	}
@@ -216,12 +216,12 @@ func judgeDivergence(v verdict, f *facts) verdict {
 			"the leader requested truncation to offset %d, below the high watermark %d; rejected",
 			v.to, f.highWatermark)}
 	}
-	atSource := f.fed && !f.withdrawn // it still has its records, or has lost them itself
+	atSource := f.mirrored && !f.withdrawn // it still has its records, or has lost them itself
 	if !atSource && (committed || f.suspect) {
-		v.keeps = keepCut
+		v.keeps = keepRemoved
 	}
 	if f.withdrawn && f.discarded { // a leader of release 0.16.0 has emptied what may be the last copy
-		v.keeps = keepCut
+		v.keeps = keepRemoved
 	}
 	if f.compacted && f.standing < metadata.InSync && v.to > f.start { // keys would be lost
 		v.kind = reset
@@ -239,17 +239,18 @@ func judgeDamage(v verdict, f *facts) verdict {
 	return v
 }
 
-// judgeFutureEpoch also cuts a crashed member of the ELR, whose log would win every comparison.
+// judgeFutureEpoch also truncates a crashed member of the ELR, whose log would win every
+// comparison.
 func judgeFutureEpoch(v verdict, f *facts) verdict {
 	if f.standing >= metadata.Eligible {
 		return verdict{}
 	}
-	v.keeps = keepCut
+	v.keeps = keepRemoved
 	return v
 }
 
-// judgeSourceLoss waits for the leader epoch that began for this cut. In any other, other brokers
-// may have led and continued the log.
+// judgeSourceLoss waits for the leader epoch that began for this removal. In any other, other
+// brokers may have led and continued the log.
 func judgeSourceLoss(v verdict, f *facts) verdict {
 	if !f.discards || v.to >= f.end {
 		return verdict{}
@@ -264,7 +265,7 @@ func judgeUnknownEpoch(v verdict, f *facts) verdict {
 	if f.standing == metadata.InSync || v.to >= f.end || !(f.withdrawn || leaderEmptied) {
 		return verdict{}
 	}
-	v.keeps = keepCut
+	v.keeps = keepRemoved
 	if f.compacted && v.to > f.start { // keys would be lost
 		v.kind = reset
 		v.to = f.start
@@ -278,7 +279,7 @@ func judgeLeaderReset(v verdict, f *facts) verdict {
 	switch {
 	case f.standing == metadata.InSync:
 		return verdict{refusal: kafka.ErrInvalidRequest.With("it is in the in-sync set and does not reset its log")}
-	case f.fed:
+	case f.mirrored:
 	case overlaps && f.standing == metadata.Eligible:
 		return verdict{refusal: kafka.ErrInvalidRequest.With("it has all committed records and does not reset its log")}
 	case overlaps:
@@ -290,7 +291,7 @@ func judgeLeaderReset(v verdict, f *facts) verdict {
 	return v
 }
 
-// judgeNothingAfter is for cuts that must destroy no record from their offset on.
+// judgeNothingAfter is for removals that must destroy no record from their offset on.
 func judgeNothingAfter(v verdict, f *facts) verdict {
 	if v.to < f.end {
 		return verdict{refusal: invariant.Broken("a cut at offset %d would destroy the records up to %d", v.to, f.end)}

@@ -19,7 +19,7 @@ func allFacts() iter.Seq[*facts] {
 			{10, 30, 40, 99, 99, 99, 99}, {10, 30, 40, 15, 99, 17, 99}, {10, 30, 40, 99, 15, 99, 99},
 			{10, 30, 40, 99, 99, 99, 20}, {10, 10, 10, 99, 99, 99, 99},
 		}
-		flags := []*bool{&f.follows, &f.fed, &f.electedOutside, &f.discards, &f.discarded, &f.lossExplained,
+		flags := []*bool{&f.follows, &f.mirrored, &f.electedOutside, &f.discards, &f.discarded, &f.lossExplained,
 			&f.repairable, &f.tiered, &f.suspect, &f.compacted, &f.cramped}
 		for bits := range 1 << len(flags) {
 			for i, flag := range flags {
@@ -41,7 +41,7 @@ func allFacts() iter.Seq[*facts] {
 }
 
 // wanted is the table of the architecture page, written without the code's helpers.
-func wanted(c cut, f *facts) string {
+func wanted(rm removal, f *facts) string {
 	const nothing, refused = "nothing", "refused"
 	startAt := func(to kafka.Offset, more string) string {
 		if to <= f.start {
@@ -55,49 +55,49 @@ func wanted(c cut, f *facts) string {
 		}
 		return otherwise
 	}
-	truncated, emptied := fmt.Sprint("truncate ", c.to), fmt.Sprint("reset ", c.to)
+	truncated, emptied := fmt.Sprint("truncate ", rm.to), fmt.Sprint("reset ", rm.to)
 	needed := f.standing == metadata.InSync || f.standing == metadata.Eligible
-	switch c.reason {
+	switch rm.reason {
 	case byRetention:
-		return when(f.repairable, nothing, startAt(min(c.to, f.highWatermark, f.compared, f.queued, f.unsaved), ""))
+		return when(f.repairable, nothing, startAt(min(rm.to, f.highWatermark, f.compared, f.queued, f.unsaved), ""))
 	case byFullDisk:
 		spared := !f.tiered && !f.cramped
-		waits := f.repairable || c.to > f.unsaved
-		return when(spared || waits, nothing, startAt(min(c.to, f.highWatermark, f.compared), ""))
+		waits := f.repairable || rm.to > f.unsaved
+		return when(spared || waits, nothing, startAt(min(rm.to, f.highWatermark, f.compared), ""))
 	case byDeleteRecords:
-		return when(c.to > f.highWatermark, refused, startAt(c.to, ""))
+		return when(rm.to > f.highWatermark, refused, startAt(rm.to, ""))
 	case bySourceStart:
-		return startAt(min(c.to, f.highWatermark), "")
+		return startAt(min(rm.to, f.highWatermark), "")
 	case byLeaderStart:
-		return startAt(min(c.to, f.highWatermark, f.releasable, f.compared), "")
+		return startAt(min(rm.to, f.highWatermark, f.releasable, f.compared), "")
 	case byMissedDeletion, byBatchStart:
-		return startAt(c.to, ", committed")
+		return startAt(rm.to, ", committed")
 	case byTier:
-		return when(f.electedOutside, startAt(c.to, ", committed"), nothing)
+		return when(f.electedOutside, startAt(rm.to, ", committed"), nothing)
 	case byDivergence:
-		committed := c.to < f.highWatermark
-		done := when(f.compacted && f.standing != metadata.InSync && c.to > f.start,
+		committed := rm.to < f.highWatermark
+		done := when(f.compacted && f.standing != metadata.InSync && rm.to > f.start,
 			fmt.Sprint("reset ", f.start), truncated)
-		kept := when(!f.fed && (committed || f.suspect), ", kept", "")
+		kept := when(!f.mirrored && (committed || f.suspect), ", kept", "")
 		kept = when(f.withdrawn && (committed || f.suspect || f.discarded), ", kept", kept)
 		return when(committed && !f.lossExplained && !f.discarded, refused, done+kept)
 	case byUnknownEpoch:
-		forGood := f.withdrawn || (f.emptied && c.to <= f.start)
-		done := when(f.compacted && c.to > f.start, fmt.Sprint("reset ", f.start), truncated)
-		return when(forGood && f.standing != metadata.InSync && c.to < f.end, done+", kept", nothing)
+		forGood := f.withdrawn || (f.emptied && rm.to <= f.start)
+		done := when(f.compacted && rm.to > f.start, fmt.Sprint("reset ", f.start), truncated)
+		return when(forGood && f.standing != metadata.InSync && rm.to < f.end, done+", kept", nothing)
 	case byDamage, byLostFraming:
 		return when(f.follows && f.standing == metadata.Outside,
-			when(c.reason == byDamage, truncated, emptied), nothing)
+			when(rm.reason == byDamage, truncated, emptied), nothing)
 	case byFutureEpoch:
 		return when(needed, nothing, truncated+", kept")
 	case bySourceLoss:
-		return when(f.discards && c.to < f.end, truncated, nothing)
+		return when(f.discards && rm.to < f.end, truncated, nothing)
 	case byLeaderReset:
-		overlaps := c.to < f.end && f.start < f.end
-		refuses := f.standing == metadata.InSync || (needed && overlaps && !f.fed)
-		return when(refuses, refused, emptied+when(f.fed || overlaps, "", ", lost ones kept"))
+		overlaps := rm.to < f.end && f.start < f.end
+		refuses := f.standing == metadata.InSync || (needed && overlaps && !f.mirrored)
+		return when(refuses, refused, emptied+when(f.mirrored || overlaps, "", ", lost ones kept"))
 	case byEmptyEpoch, byTierEnd:
-		return when(c.reason == byTierEnd, emptied, truncated)
+		return when(rm.reason == byTierEnd, emptied, truncated)
 	case byBatchBase:
 		return emptied
 	}
@@ -108,7 +108,7 @@ func (v verdict) text() string {
 	if v.refusal != nil {
 		return "refused"
 	}
-	if v.kind == noCut {
+	if v.kind == noRemoval {
 		return "nothing"
 	}
 	text := fmt.Sprint([]string{"", "start ", "truncate ", "reset "}[v.kind], v.to,
@@ -119,28 +119,28 @@ func (v verdict) text() string {
 	return text
 }
 
-// impossible reports whether no caller asks for a cut; see TestJudgeAssertsThatNothingIsLost.
-func impossible(c cut, f *facts) bool {
-	if c.reason == byBatchBase {
+// impossible reports whether no caller asks for a removal; see TestJudgeAssertsThatNothingIsLost.
+func impossible(rm removal, f *facts) bool {
+	if rm.reason == byBatchBase {
 		return f.start < f.end
 	}
-	return (c.reason == byEmptyEpoch || c.reason == byTierEnd) && c.to < f.end
+	return (rm.reason == byEmptyEpoch || rm.reason == byTierEnd) && rm.to < f.end
 }
 
 // firstMistake returns the first verdict for a reason that is not as wanted; "" if there is none.
-func firstMistake(reason cutReason) string {
+func firstMistake(reason removalReason) string {
 	comparesTier := reason == byRetention || reason == byFullDisk || reason == byLeaderStart
 	for f := range allFacts() {
 		for _, to := range []kafka.Offset{5, 10, 20, 30, 35, 40, 45} {
-			c := cut{reason: reason, to: to}
-			if impossible(c, f) {
+			rm := removal{reason: reason, to: to}
+			if impossible(rm, f) {
 				continue
 			}
-			v := judge(c, f)
-			if got, want := v.text(), wanted(c, f); got != want {
+			v := judge(rm, f)
+			if got, want := v.text(), wanted(rm, f); got != want {
 				return fmt.Sprintf("to offset %d with %+v: %s, want %s", to, *f, got, want)
 			}
-			if v.kind != noCut && v.bounded != comparesTier {
+			if v.kind != noRemoval && v.bounded != comparesTier {
 				return fmt.Sprintf("compared with the bucket: %v", v.bounded)
 			}
 		}
@@ -149,7 +149,7 @@ func firstMistake(reason cutReason) string {
 }
 
 func TestJudgeOnAllFacts(t *testing.T) {
-	for reason := range cutReasons {
+	for reason := range removalReasons {
 		if mistake := firstMistake(reason); mistake != "" {
 			t.Errorf("reason %d: %s", reason, mistake)
 		}
@@ -162,12 +162,12 @@ func TestEachRowOfJudgeMatters(t *testing.T) {
 	none := func(verdict, *facts) verdict { return verdict{} }
 	for reason, row := range rules {
 		broken := []func(verdict, *facts) verdict{none, all}
-		if impossible(cut{reason: cutReason(reason)}, &facts{end: 1}) { // the row only asserts; see below
+		if impossible(removal{reason: removalReason(reason)}, &facts{end: 1}) { // the row only asserts; see below
 			broken = broken[:1]
 		}
 		for i, limit := range broken {
 			rules[reason].limit = limit
-			if firstMistake(cutReason(reason)) == "" {
+			if firstMistake(removalReason(reason)) == "" {
 				t.Errorf("reason %d: fault %d passes", reason, i)
 			}
 		}
@@ -179,15 +179,15 @@ func TestEachRowOfJudgeMatters(t *testing.T) {
 // only below a new start, into a file aside, or because their source has them or has lost them.
 func TestNeededReplicaKeepsCommittedRecords(t *testing.T) {
 	for f := range allFacts() {
-		if f.standing < metadata.Eligible || f.fed || f.discards || f.start == f.end {
+		if f.standing < metadata.Eligible || f.mirrored || f.discards || f.start == f.end {
 			continue
 		}
-		for reason := range cutReasons {
-			c := cut{reason: reason, to: 20}
-			if impossible(c, f) {
+		for reason := range removalReasons {
+			rm := removal{reason: reason, to: 20}
+			if impossible(rm, f) {
 				continue
 			}
-			if v := judge(c, f); v.kind > raiseStart && v.keeps != keepCut {
+			if v := judge(rm, f); v.kind > raiseStart && v.keeps != keepRemoved {
 				t.Fatalf("reason %d with %+v: %s", reason, *f, v.text())
 			}
 		}
@@ -195,14 +195,14 @@ func TestNeededReplicaKeepsCommittedRecords(t *testing.T) {
 }
 
 func TestJudgeAssertsThatNothingIsLost(t *testing.T) {
-	for _, reason := range []cutReason{byEmptyEpoch, byTierEnd, byBatchBase} {
+	for _, reason := range []removalReason{byEmptyEpoch, byTierEnd, byBatchBase} {
 		func() {
 			defer func() {
 				if err, _ := recover().(error); !errors.Is(err, invariant.ErrBroken) {
 					t.Errorf("reason %d: %v", reason, err)
 				}
 			}()
-			judge(cut{reason: reason, to: 20}, &facts{start: 10, highWatermark: 30, end: 40})
+			judge(removal{reason: reason, to: 20}, &facts{start: 10, highWatermark: 30, end: 40})
 		}()
 	}
 }

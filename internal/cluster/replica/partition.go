@@ -91,7 +91,7 @@ type guarded struct {
 	sentStart   kafka.Offset // the log start that was last reported to the streams
 	followed    followed
 	refill      refill
-	cutting     bool     // the high watermark may not fit the log; see assertOffsetsLocked
+	removing    bool     // the high watermark may not fit the log; see assertOffsetsLocked
 	tierEnd     *tierEnd // the producer state that continueTier waits for; nil if it is not waiting
 	// discards is the offset from which this leader removes its records when its next epoch begins;
 	// NoOffset for none.

@@ -191,8 +191,8 @@ func (p *Partition) continueTier(ctx context.Context, m *metadata.Partition) err
 		p.node.log.Warn("the local log is behind remote storage; continuing at the end offset of remote storage", "topic", p.topic, "partition", p.id.Partition,
 			"logEnd", int64(end), "tierEnd", int64(m.Tier.End))
 	}
-	c := cut{reason: byTierEnd, to: m.Tier.End, state: log.ResetState{Producers: producers}}
-	if _, err := p.applyCut(ctx, c); err != nil {
+	rm := removal{reason: byTierEnd, to: m.Tier.End, state: log.ResetState{Producers: producers}}
+	if _, err := p.applyRemoval(ctx, rm); err != nil {
 		return err
 	}
 	p.mu.Lock()
@@ -208,7 +208,7 @@ func (p *Partition) preferTier(ctx context.Context, t *metadata.Tier) error {
 	if t.Empty() {
 		return nil
 	}
-	_, err := p.applyCut(ctx, cut{reason: byTier, to: t.End})
+	_, err := p.applyRemoval(ctx, removal{reason: byTier, to: t.End})
 	return err
 }
 

@@ -26,7 +26,7 @@ const (
 	noticeExhausted
 )
 
-// shortage is the last word of a node that is short of space.
+// shortage is the latest notice from a node that is short of space.
 type shortage struct {
 	at       time.Time
 	disk     replica.Disk

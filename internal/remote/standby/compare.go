@@ -68,7 +68,8 @@ func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 	if there == kafka.NoLeaderEpoch || here == kafka.NoLeaderEpoch || there == here {
 		return nil
 	}
-	return divergence(fmt.Sprintf("the record at offset %d has leader epoch %d there, and %d here", offset, there, here))
+	detail := fmt.Sprintf("the record at offset %d has leader epoch %d there, and %d here", offset, there, here)
+	return divergence(detail)
 }
 
 // divergence returns the error for a log that differs from the followed cluster's.

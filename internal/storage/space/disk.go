@@ -106,8 +106,8 @@ func (d *Disk) Least() int64 {
 	return min(d.o.Least(), 1<<55)
 }
 
-// floor returns what a rank leaves free. Records go on while a rewrite has borrowed up to half of
-// that, which is still more than commits leave.
+// floor returns the bytes that a rank must leave free. A rewrite's temporary copy must not stop
+// records, so their ranks may go lower by its size, down to half. That is still above Commits.
 func (d *Disk) floor(r Rank) int64 {
 	floor := d.Least() * sixteenths[r] / 16
 	if r > Commits {

@@ -168,7 +168,8 @@ func (p *Partition) append(op operation, batches []byte, by appender, rank space
 	p.assertAppended(&at)
 	p.logEnd.Store(int64(at.EndOffset))
 	if bypasses {
-		// Without the entry, a recovery only cannot tell a changed byte from a torn write.
+		// If this note is lost, no record is. A recovery then merely takes a damaged byte among
+		// these batches for a torn write.
 		p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch())
 		err = p.bypassed(&at)
 	} else {

@@ -138,12 +138,12 @@ func (p *Partition) checkFiles() {
 		return
 	}
 	p.mu.Lock()
-	c, held := p.mu.state.synced, p.mu.held != nil
+	c, pending := p.mu.state.synced, p.mu.pending != nil
 	p.mu.Unlock()
 	suspect := c.EndOffset > c.LogStart && log.Suspect(log.Options{FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Files: p.s.files, Checkpoint: &c})
 	// The next start would take an unfinished first append for an operator's files.
 	unfinished := p.s.unclean && p.LogEnd() == 0 && p.hasSegmentBytes()
-	if suspect || unfinished || held {
+	if suspect || unfinished || pending {
 		_, _ = p.opened() // it records and logs a failure
 	}
 }

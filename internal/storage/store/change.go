@@ -61,8 +61,8 @@ func (p *Partition) generation() uint64 {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.mu.held != nil { // its state may be from before a truncation
-		return p.mu.held.generation
+	if p.mu.pending != nil { // its state may be from before a truncation
+		return p.mu.pending.generation
 	}
 	return p.mu.state.synced.Generation
 }

@@ -24,8 +24,8 @@ type checkpoint struct {
 	stamp      [16]byte // of the process that has stopped cleanly; see Store.SetStamp
 	from       wal.LSN  // the first record to replay
 	partitions []checkpointEntry
-	carries    bool       // the records of held partitions go into held, and need not stay in the WAL
-	held       []gathered // records from before the start of replay; see recover_held.go
+	carries    bool       // the records of pending partitions go into carried, and can leave the WAL
+	carried    []gathered // records from before the start of replay; see recover_pending.go
 	damaged    bool       // it was read from the intact copy in a damaged file
 }
 
@@ -48,7 +48,8 @@ var stampedFormat = vfs.Format{
 	Magic: checkpointFormat.Magic, Version: 2, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian,
 }
 
-// copyGap separates the two copies in a file of heldFormat, so that no sector has bytes of both.
+// copyGap separates the two copies in a file of carryingFormat, so that no sector has bytes of
+// both.
 const copyGap = 4 << 10
 
 const oneCopyDamaged = "one of the checkpoint's two copies is damaged; a start replaces it. Check the disk"
@@ -56,9 +57,10 @@ const oneCopyDamaged = "one of the checkpoint's two copies is damaged; a start r
 // copyBytes returns the size of each copy in such a file.
 func copyBytes(file int64) int64 { return max(file-copyGap-4, 0) / 2 }
 
-// heldFormat adds checkpoint.held to stampedFormat. All partitions need the checkpoint, so the file
-// has it twice. Its own checksum at the end lets earlier releases tell the format from damage.
-var heldFormat = vfs.Format{
+// carryingFormat adds checkpoint.carried to stampedFormat. All partitions need the checkpoint, so
+// the file has it twice. Its own checksum at the end lets earlier releases tell the format from
+// damage.
+var carryingFormat = vfs.Format{
 	Magic: checkpointFormat.Magic, Version: 3, HeaderSize: checkpointHeadSize, Order: binary.LittleEndian,
 }
 
@@ -69,10 +71,10 @@ func (c *checkpoint) encode() []byte {
 		format = &stampedFormat
 	}
 	if c.carries {
-		format = &heldFormat
+		format = &carryingFormat
 	}
 	size := checkpointHeadSize + len(c.stamp) + len(c.partitions)*(checkpointEntrySize+8) + 4
-	for _, records := range c.held {
+	for _, records := range c.carried {
 		size += len(records)
 	}
 	b := make([]byte, 0, size)
@@ -100,7 +102,7 @@ func (c *checkpoint) encode() []byte {
 			b = binary.LittleEndian.AppendUint64(b, uint64(e.synced.Listed))
 		}
 	}
-	for _, records := range c.held {
+	for _, records := range c.carried {
 		b = append(b, records...)
 	}
 	b = format.Seal(b)
@@ -114,8 +116,8 @@ func decodeCheckpoint(b []byte) (*checkpoint, error) {
 	switch {
 	case checkpointFormat.Check(b) == nil:
 		return decodeCopy(&checkpointFormat, b)
-	case heldFormat.Check(b) == nil:
-		return decodeCopy(&heldFormat, b[:copyBytes(int64(len(b)))])
+	case carryingFormat.Check(b) == nil:
+		return decodeCopy(&carryingFormat, b[:copyBytes(int64(len(b)))])
 	}
 	return decodeCopy(&stampedFormat, b)
 }
@@ -142,8 +144,8 @@ func decodeCopy(format *vfs.Format, b []byte) (*checkpoint, error) {
 			e.synced.Listed = in.Offset()
 		}
 	}
-	if format == &heldFormat {
-		c.carries, c.held = true, []gathered{in.Rest()}
+	if format == &carryingFormat {
+		c.carries, c.carried = true, []gathered{in.Rest()}
 	}
 	if in.Done() != nil {
 		return nil, errors.New("the checkpoint's number of partitions does not match its file size")
@@ -175,7 +177,7 @@ func readCheckpoint(fsys vfs.FS, dir string) (*checkpoint, error) {
 		if _, err := file.ReadAt(b, int64(at)); err != nil {
 			continue
 		}
-		if c, err := decodeCopy(&heldFormat, b); err == nil {
+		if c, err := decodeCopy(&carryingFormat, b); err == nil {
 			c.damaged = true
 			return c, nil
 		}

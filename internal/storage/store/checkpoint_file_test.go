@@ -22,7 +22,7 @@ func TestCheckpointSurvivesEachSector(t *testing.T) {
 			for i := range 60 { // each copy takes two pages
 				create(t, before.s, 2+i)
 			}
-			before.s.FollowLevel(func() compat.Level { return compat.HeldRecords.Level })
+			before.s.FollowLevel(func() compat.Level { return compat.CarriedRecords.Level })
 			time.Sleep(2 * spaceInterval)
 			before.write(3)
 			if end == "stop" {
@@ -69,7 +69,7 @@ func (n *twoDisks) startWithBadPage(name string, at int64, readable bool) {
 // Earlier releases can read the checkpoint below level 16, and that of a node without partitions,
 // which may still join a cluster at a lower level.
 func TestOneCopyForEarlierReleases(t *testing.T) {
-	for name, level := range map[string]compat.Level{"used": 15, "unused": compat.HeldRecords.Level} {
+	for name, level := range map[string]compat.Level{"used": 15, "unused": compat.CarriedRecords.Level} {
 		withTwoDisks(t, name, func(t *testing.T, n *twoDisks) {
 			for _, level := range []compat.Level{level, 15} {
 				n.must(n.open(n.fs, ""))
@@ -82,7 +82,7 @@ func TestOneCopyForEarlierReleases(t *testing.T) {
 			}
 			file, err := vfs.ReadFile(n.fs, path.Join(n.data, checkpointName))
 			n.must(err)
-			if bytes.Count(file, []byte(checkpointFormat.Magic)) != 1 || heldFormat.Check(file) == nil {
+			if bytes.Count(file, []byte(checkpointFormat.Magic)) != 1 || carryingFormat.Check(file) == nil {
 				t.Error("the checkpoint has the format of level 16")
 			}
 		})

@@ -20,7 +20,7 @@
 // synced state that they start from, and durable before any file changes. So replay does not depend
 // on what the files contained before. The exceptions are a leader's appends with sync=interval
 // after a kill (unlogged.go), and appends with sync=background, which bypass the WAL (bypass.go).
-// A partition that cannot be replayed waits, while the others are served (recover_held.go).
+// A partition that cannot be replayed waits, while the others are served (recover_pending.go).
 //
 // The WAL may be on another disk. Open then checks that the two directories belong together, and
 // moves the WAL if the setting has changed (wal_dir.go).
@@ -41,7 +41,7 @@
 //   - Deleting a partition needs no free space. Everything that grows asks package space first
 //     (admit.go), and pressure.go and shorten.go make room.
 //   - A failed sync is fatal (Options.Fatal). Only the replay of a partition goes on, with a new
-//     file (recover_held.go). The loss of a directory is fatal too (vanished.go).
+//     file (recover_pending.go). The loss of a directory is fatal too (vanished.go).
 //   - Damaged bytes are not served. Reads and the scrub (scrub.go) find them, and report them
 //     alike. Files that cannot be read are reported too, but left as they are (unreadable.go).
 //

@@ -109,7 +109,7 @@ func (s *Store) eraseWAL(quiet bool) {
 	if s.space.Ask(space.Commits, smallWALBytes) != nil || s.walStalled() { // the deletions that free space need the preallocated files
 		return
 	}
-	if !s.carriesHeld() && len(s.heldPartitions()) > 0 { // each attempt would only start another file
+	if !s.carriesPending() && len(s.pendingPartitions()) > 0 { // each attempt would only start another file
 		return
 	}
 	if quiet && e.wanted.Swap(false) {

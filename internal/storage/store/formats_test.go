@@ -50,11 +50,11 @@ func TestFormats(t *testing.T) {
 		t.Errorf("decoded checkpoint: %+v, %v", got, err)
 	}
 	c.carries = true
-	c.held = []gathered{gathered("\x00\x00\x00\x00\x02\x00\x00\x00" + "\x09\x00\x00\x80" + "operation")}
+	c.carried = []gathered{gathered("\x00\x00\x00\x00\x02\x00\x00\x00" + "\x09\x00\x00\x80" + "operation")}
 	file := c.encode()
 	one := golden.Check(t, "checkpoint with held records", file[:copyBytes(int64(len(file)))])
-	got, err := decodeCheckpoint(heldFormat.Seal(slices.Concat(one, make([]byte, 4096), one)))
-	if err != nil || !reflect.DeepEqual(*got, c) || heldFormat.Check(file) != nil {
+	got, err := decodeCheckpoint(carryingFormat.Seal(slices.Concat(one, make([]byte, 4096), one)))
+	if err != nil || !reflect.DeepEqual(*got, c) || carryingFormat.Check(file) != nil {
 		t.Errorf("decoded checkpoint: %+v, %v", got, err)
 	}
 

@@ -209,7 +209,7 @@ func (h *history) open(mayFail bool) bool {
 		}
 		// Otherwise they are first used by the operations that follow.
 		deep := !mayFail || h.rng.IntN(2) == 0
-		err = h.heldForGood()
+		err = h.pendingForGood()
 		for _, m := range h.parts {
 			if err == nil && !m.compare(s, deep) {
 				err = errors.New("reading back")
@@ -225,7 +225,7 @@ func (h *history) open(mayFail bool) bool {
 			h.faulty.Add(vfstest.Rule{Op: vfstest.OpSync, Delay: time.Millisecond})
 		}
 		time.Sleep(10 * time.Millisecond) // a checkpoint in the background may just have failed
-		err = h.heldForGood()
+		err = h.pendingForGood()
 	}
 	if err == nil {
 		h.ailing.Store(false)
@@ -244,9 +244,9 @@ func (h *history) open(mayFail bool) bool {
 	return false
 }
 
-// heldForGood returns the error of a partition whose replay has met a failed sync that cannot be
+// pendingForGood returns the error of a partition whose replay has met a failed sync that cannot be
 // made up for. Such an error asks the operator for a restart, after which nothing may be missing.
-func (h *history) heldForGood() error {
+func (h *history) pendingForGood() error {
 	if !h.ailing.Load() {
 		return nil
 	}

@@ -290,14 +290,14 @@ func (s *Store) shutdown() error {
 		return errors.Join(s.wal.Close(), s.closeLogs())
 	}
 	from, err := s.syncLogs(0)
-	if err == nil && len(s.heldPartitions()) > 0 { // the next start must replay the WAL
+	if err == nil && len(s.pendingPartitions()) > 0 { // the next start must replay the WAL
 		return errors.Join(s.writeCheckpoint(from), s.wal.Close(), s.closeLogs())
 	}
 	if err != nil && s.wal.Durable() < s.wal.Next() {
 		s.wal.Abort(err) // the WAL may be full, and no checkpoint will make room
 	}
 	c := s.end.checkpoint()
-	c.carries = s.carriesHeld()
+	c.carries = s.carriesPending()
 	for _, p := range s.Partitions() {
 		p.checkpointInto(&c, s.wal.Next())
 	}

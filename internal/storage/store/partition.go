@@ -82,8 +82,8 @@ type Partition struct {
 		sync.Mutex
 		// The state until the log is opened; afterwards the log has the current state.
 		state      partitionState
-		changeFrom wal.LSN     // a lower bound on the LSN of a logged change that is not applied yet, or 0
-		held       *heldReplay // nil unless the partition is held; see recover_held.go
+		changeFrom wal.LSN        // a lower bound on the LSN of a logged change that is not applied yet, or 0
+		pending    *pendingReplay // nil unless the partition is pending; see recover_pending.go
 	}
 }
 
@@ -329,7 +329,7 @@ func (p *Partition) opened() (*log.Log, error) {
 		case p.late == nil:
 			p.s.failIfSync(err)
 		case !vfs.Temporary(err): // even after a failed sync, the WAL has the records
-			p.holdAfter(err)
+			p.markPendingAfter(err)
 		}
 		p.noteFailure(err, !passes(err))
 		return nil, err
@@ -345,7 +345,7 @@ func (p *Partition) use(l *log.Log) {
 	p.log.Store(l)
 	p.late = nil
 	p.mu.Lock()
-	p.mu.held = nil
+	p.mu.pending = nil
 	p.mu.Unlock()
 	// Apply the updates again: before the log was stored above, other goroutines could neither
 	// update it nor see its damage.
@@ -372,7 +372,7 @@ func (p *Partition) openCurrent() (*log.Log, error) {
 	if err == nil {
 		err = p.finishRecovery(l)
 	}
-	if err == nil && p.late != nil && p.late.held { // in a checkpoint, a failed sync would stop the node
+	if err == nil && p.late != nil && p.late.pending { // in a checkpoint, a failed sync would stop the node
 		_, err = l.Sync()
 	}
 	if err != nil && l != nil {

@@ -56,7 +56,7 @@ func (s *Store) spaceLoop() {
 	started := s.o.Clock.Now()
 	for {
 		s.checkSpace(s.o.Clock.Now().Sub(started) >= reserveDelay)
-		if !s.carries.Load() && s.carriesHeld() { // the level now allows two copies in a checkpoint
+		if !s.carries.Load() && s.carriesPending() { // the level now allows two copies in a checkpoint
 			s.requestCheckpoint()
 		}
 		select {

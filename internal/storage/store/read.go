@@ -86,8 +86,8 @@ func (p *Partition) LastRecordEpoch() kafka.LeaderEpoch {
 	if end == p.LogStart() {
 		return kafka.NoLeaderEpoch
 	}
-	held := p.held() != nil // its epoch may be older than its records
-	if last := p.Epoch(); last.Epoch != kafka.NoLeaderEpoch && last.Offset < end && !held {
+	pending := p.pending() != nil // its epoch may be older than its records
+	if last := p.Epoch(); last.Epoch != kafka.NoLeaderEpoch && last.Offset < end && !pending {
 		return last.Epoch
 	}
 	if epoch, ok := p.closedEpoch(end); ok {
@@ -136,7 +136,7 @@ func (p *Partition) closedEpoch(end kafka.Offset) (epoch kafka.LeaderEpoch, ok b
 	synced := p.mu.state.synced
 	p.mu.Unlock()
 	if p.late != nil {
-		return p.late.lastRecord, !p.late.held
+		return p.late.lastRecord, !p.late.pending
 	}
 	if p.log.Load() != nil || synced.EndOffset != end {
 		return kafka.NoLeaderEpoch, false

@@ -110,7 +110,7 @@ func (s *Store) recover(ctx context.Context, c *checkpoint, failures map[kafka.T
 			failures[id] = new(setbacks)
 		}
 		pl.setbacks = failures[id]
-		pl.careful, pl.held = pl.setbacks.last != nil, pl.setbacks.count >= heldAfter
+		pl.careful, pl.pending = pl.setbacks.last != nil, pl.setbacks.count >= pendingAfter
 		pl.p = s.newPartition(id, pl.partitionState)
 		s.mu.partitions[id] = pl.p
 		s.mu.sorted = nil
@@ -196,15 +196,15 @@ func (s *Store) removeLeftover(id kafka.TopicPartition) {
 // background, and most of them are not even opened (canWait). Their new records stay in the WAL
 // until that checkpoint, so another recovery would replay them again.
 func (r *recovery) finish(ctx context.Context) error {
-	var now, late, held []*plan
+	var now, late, pending []*plan
 	for _, pl := range r.plans {
 		switch {
 		case pl.deleted:
-		case pl.held:
+		case pl.pending:
 			if err := r.checkEnd(pl); err != nil {
 				return err
 			}
-			held = append(held, pl)
+			pending = append(pending, pl)
 		case pl.canWait():
 			late = append(late, pl)
 		case len(pl.records) > 0 || pl.rebased || pl.log != nil || pl.unlogged != nil:
@@ -236,15 +236,15 @@ func (r *recovery) finish(ctx context.Context) error {
 		pl.err = pl.postpone()
 	}
 	err := each(ctx, now, r.alone(func(pl *plan) error {
-		if pl.ended && len(held) > 0 {
+		if pl.ended && len(pending) > 0 {
 			if err := pl.leaveGeneration(); err != nil {
 				return err
 			}
 		}
 		return pl.settle(r.deferred && !pl.referenced && !pl.careful && !pl.truncated())
 	}))
-	for _, pl := range held {
-		pl.holdUnopened()
+	for _, pl := range pending {
+		pl.leaveUnopened()
 	}
 	return cmp.Or(r.countFailures(), err)
 }
@@ -406,14 +406,14 @@ func (p *Partition) syncLate() error {
 	}
 	p.opening.Take()
 	defer p.opening.Free()
-	if p.late == nil || p.late.held || p.deleting.Load() {
+	if p.late == nil || p.late.pending || p.deleting.Load() {
 		return nil
 	}
 	err := p.replayLate()
 	if err == nil || vfs.Temporary(err) {
 		return err
 	}
-	p.holdAfter(err)
+	p.markPendingAfter(err)
 	p.noteFailure(err, true)
 	return nil
 }

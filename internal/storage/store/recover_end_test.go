@@ -133,7 +133,7 @@ func TestChangedByteInBypassingBatch(t *testing.T) {
 
 // recoversOnlyWithFiles starts twice without the files of partition 0, and writes to another one.
 func recoversOnlyWithFiles(t *testing.T, mem *vfstest.Mem, want []string) {
-	for _, level := range []compat.Level{compat.HeldRecords.Level - 1, compat.HeldRecords.Level} {
+	for _, level := range []compat.Level{compat.CarriedRecords.Level - 1, compat.CarriedRecords.Level} {
 		disk := mem.Clone()
 		for range 2 {
 			faulty, allow := deny(disk, 0)
@@ -205,7 +205,7 @@ func TestUnknownEndWaitsForTheNextStart(t *testing.T) {
 }
 
 // Each start begins a file of the WAL, but small files do not fill it.
-func TestRestartsWithHeldPartition(t *testing.T) {
+func TestRestartsWithPendingPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		faulty, _ := deny(filledStore(t, false), 2)
 		for range 24 {
@@ -234,8 +234,8 @@ func TestUnreadableLastPageOnXFS(t *testing.T) {
 			s, err := sectorOptions(bad).open()
 			must(t, err)
 			defer s.Close()
-			if len(s.heldPartitions()) > 0 {
-				t.Fatalf("%d more bytes: the partition is held", extra)
+			if len(s.pendingPartitions()) > 0 {
+				t.Fatalf("%d more bytes: the partition is pending", extra)
 			}
 			p := s.Partition(id(1))
 			t.Log(extra, end%4096, m.onlyIn(t, p, sector))
@@ -258,8 +258,8 @@ func TestUnwritableSector(t *testing.T) {
 			s = openStore(t, vfstest.NewBadSector(mem, vfstest.Sector{Name: firstSegment(0)}, vfstest.Unwritable),
 				options)
 			must(t, errors.Join(s.Checkpoint(), s.Checkpoint()))
-			if len(s.heldPartitions()) > 0 {
-				t.Errorf("%s: the partition is held", name)
+			if len(s.pendingPartitions()) > 0 {
+				t.Errorf("%s: the partition is pending", name)
 			}
 			mem = mem.PowerLoss(nil)
 			_ = s.Close()

@@ -277,8 +277,8 @@ func (m *sectorImage) fail(
 		outcome = "refused"
 	case len(content(t, s.Partition(id(2)))) != 1:
 		t.Fatal("the other partition has lost its record")
-	case len(s.heldPartitions()) > 0:
-		t.Fatal("the partition is held")
+	case len(s.pendingPartitions()) > 0:
+		t.Fatal("the partition is pending")
 	case m.onlyIn(t, s.Partition(id(1)), sector) > 0:
 		outcome, mayLose = "damaged", m.end != "stop" && !m.onDisk(t, sector)
 	default:

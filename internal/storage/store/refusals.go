@@ -26,7 +26,7 @@ func readSmall[T any](fsys vfs.FS, dir, base string, decode func([]byte) (T, err
 		return v, err
 	}
 	defer file.Close()
-	// Held records may exceed the limit of vfs.ReadFile.
+	// Carried records may exceed the limit of vfs.ReadFile.
 	b, err := io.ReadAll(io.NewSectionReader(file, 0, math.MaxInt64))
 	if err == nil {
 		v, err = decode(b)

@@ -30,7 +30,7 @@ func (r *recovery) gather(ctx context.Context, rec wal.Record) error {
 	}
 	before := len(pl.records)
 	pl.records.add(rec)
-	if pl.held {
+	if pl.pending {
 		return nil // its records stay in memory
 	}
 	if r.gathered += int64(len(pl.records) - before); r.gathered > r.s.o.ReplayBytes {
@@ -66,7 +66,7 @@ func (pl *plan) needs(op *operation) bool {
 func (r *recovery) applyLargest(ctx context.Context) error {
 	var list []*plan
 	for _, pl := range r.plans {
-		if len(pl.records) > 0 && !pl.held {
+		if len(pl.records) > 0 && !pl.pending {
 			list = append(list, pl)
 		}
 	}
@@ -325,11 +325,11 @@ type plan struct {
 	log        *log.Log
 	ended      bool // the log ends before an append stored by reference whose bytes did not reach the disk
 
-	// See recover_held.go.
+	// See recover_pending.go.
 	err            error // why this attempt has failed
 	setbacks       *setbacks
 	careful        bool
-	held           bool
+	pending        bool
 	lastReference  wal.LSN
 	endUnknown     error   // see checkEnd
 	confirmedUntil wal.LSN // replaces survey.referencesUntil unless it is 0

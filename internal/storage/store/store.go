@@ -47,8 +47,8 @@ type Store struct {
 
 	released     atomic.Uint64 // the LSN below which this process has released the WAL
 	replayedFrom wal.LSN       // the first record that the start has needed
-	carries      atomic.Bool   // see carriesHeld
-	carried      atomic.Int64  // bytes of held records in a checkpoint, for whose next copy space stays free
+	carries      atomic.Bool   // see carriesPending
+	carried      atomic.Int64  // bytes of carried records in a checkpoint, for whose next copy space stays free
 
 	layout   layout
 	separate bool        // the WAL has a directory of its own: layout.wanted

@@ -114,7 +114,7 @@ func (s *Store) failIfSync(err error) {
 // checkpoint syncs all dirty logs and writes a checkpoint. For spread, see syncSpread. The caller
 // holds syncSlot.
 func (s *Store) checkpoint(spread int64) error {
-	if err := s.retryHeld(); err != nil {
+	if err := s.retryPending(); err != nil {
 		return err
 	}
 	covered := s.sinceCheckpoint.Load()
@@ -256,7 +256,7 @@ func (s *Store) pause(d time.Duration) {
 // but not applied yet. Everything below from is synced.
 func (s *Store) writeCheckpoint(from wal.LSN) error {
 	// After a clean start the WAL has no file until something is logged.
-	c := checkpoint{from: from, clean: from == s.cleanStart, carries: s.carriesHeld()}
+	c := checkpoint{from: from, clean: from == s.cleanStart, carries: s.carriesPending()}
 	s.mu.Lock()
 	creating := s.mu.creatingFrom
 	s.mu.Unlock()
@@ -269,7 +269,7 @@ func (s *Store) writeCheckpoint(from wal.LSN) error {
 		p.checkpointInto(&c, from)
 	}
 	var carried int
-	for _, records := range c.held {
+	for _, records := range c.carried {
 		carried += len(records)
 	}
 	s.carried.Store(2 * int64(carried)) // the file has two copies
@@ -292,16 +292,16 @@ func (s *Store) writeCheckpoint(from wal.LSN) error {
 // changeFrom before the log's state, or it could miss a change that is applied in between.
 func (p *Partition) checkpointInto(c *checkpoint, start wal.LSN) {
 	p.mu.Lock()
-	from, st, held := p.mu.changeFrom, p.mu.state, p.mu.held
+	from, st, pending := p.mu.changeFrom, p.mu.state, p.mu.pending
 	p.mu.Unlock()
 	if p.deleting.Load() || st.created >= start {
 		return // replay from start will meet the partition's creation or deletion in the WAL
 	}
-	if held != nil && c.carries {
-		c.carry(p.id, held, st.epoch)
+	if pending != nil && c.carries {
+		c.carry(p.id, pending, st.epoch)
 		return
 	}
-	if held != nil {
+	if pending != nil {
 		from = p.s.replayedFrom
 	}
 	if from != 0 {

@@ -175,7 +175,7 @@ func (r *recovery) findUnlogged() error {
 	for _, e := range inBoot {
 		if pl := r.plans[e.id]; pl != nil && pl.generation == e.generation {
 			pl.killed = true
-			if pl.held { // keep the file, and add new entries after these
+			if pl.pending { // keep the file, and add new entries after these
 				r.s.mu.unlogged.count = len(inBoot)
 			}
 		}

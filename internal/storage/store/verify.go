@@ -171,7 +171,7 @@ func (in *inspection) wal(dir string, from wal.LSN, fn func(wal.Record) error) e
 		return nil
 	}
 	if fn != nil {
-		if err := in.checkpoint.replayHeld(fn); err != nil {
+		if err := in.checkpoint.replayCarried(fn); err != nil {
 			return err
 		}
 	}

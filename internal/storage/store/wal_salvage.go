@@ -41,7 +41,7 @@ func (l layout) salvageAll(ctx context.Context, c *checkpoint, records []wal.Rec
 		logged[op.id] = append(logged[op.id], rec)
 		return r.add(rec)
 	}
-	if err := c.replayHeld(add); err != nil {
+	if err := c.replayCarried(add); err != nil {
 		return err
 	}
 	for _, rec := range records {

@@ -296,7 +296,7 @@ const replicasDiffer = "replicas have different committed records"
 
 // alarms are log messages that mean a violated invariant, with the file that logs each message.
 var alarms = map[string]string{
-	"rejected truncation of committed records": "../../cluster/replica/cut.go", // invariant 6
+	"rejected truncation of committed records": "../../cluster/replica/removal.go", // invariant 6
 	replicasDiffer:  "../../cluster/replica/compare.go", // invariant 5
 	contain.Message: "../../base/contain/contain.go",
 }

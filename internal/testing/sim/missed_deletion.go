@@ -126,7 +126,8 @@ func (m *missedDeletion) emptyOther() {
 	for _, millis := range []string{"1", "-1"} {
 		time.Sleep(time.Second)
 		m.command("set retention.ms="+millis, func(ctx context.Context, admin *kadm.Client) error {
-			results, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: &millis}}, topic)
+			change := []kadm.AlterConfig{{Name: "retention.ms", Value: &millis}}
+			results, err := admin.AlterTopicConfigs(ctx, change, topic)
 			for _, r := range results {
 				err = errors.Join(err, r.Err)
 			}

@@ -16,11 +16,13 @@ var owners = []struct {
 	functions []string
 }{
 	{"raises a log's start", "internal/", regexp.MustCompile(`\.SetLogStart\(`), []string{
-		"replica.applyCut",
+		"replica.applyRemoval",
 		"store.startAt",     // the store's part of the step
 		"survivors.install", // `chronik recover` runs no replica
 	}},
-	{"cuts a replica", "internal/cluster/replica", regexp.MustCompile(`\b(disk|d)\.(Truncate|Reset)\(`), []string{"replica.applyCut"}},
+	{"truncates a replica", "internal/cluster/replica", regexp.MustCompile(`\b(disk|d)\.(Truncate|Reset)\(`), []string{
+		"replica.applyRemoval",
+	}},
 	{"changes the list of segments", "internal/storage/log", regexp.MustCompile(`mu\.segments(\[\w*\])?(, [\w.]+)* = `), []string{
 		"log.setSegmentsLocked",
 	}},

@@ -62,7 +62,8 @@ func (r *ClientRefusal) Text(now time.Time) string {
 		asked += fmt.Sprintf(", topic %q", r.Topic)
 	}
 	parts := slices.DeleteFunc([]string{who, asked, r.Error, r.Detail}, func(s string) bool { return s == "" })
-	return fmt.Sprintf("%s (%s, last %v ago)", strings.Join(parts, ": "), human.Count(r.Count, "time"), ago(r.Last, now))
+	times := human.Count(r.Count, "time")
+	return fmt.Sprintf("%s (%s, last %v ago)", strings.Join(parts, ": "), times, ago(r.Last, now))
 }
 
 // refusalsMax limits the refusals that an explanation or a problem names.

@@ -20,25 +20,26 @@ import (
 
 // An error in the files of one partition does not stop the start. Recovery begins again, as after a
 // crash, and is careful with that partition: it reads back what the disk has, and writes only what
-// is missing. If that fails too, the partition is held.
+// is missing. If that fails too, the partition is pending: its replay is still to come.
 //
 // Suppose that root has copied a partition's directory after a crash. The records since the last
 // checkpoint may exist only in the WAL. So each checkpoint carries them until the log opens, and a
 // start replays them before the WAL. Meanwhile the partition is unreadable (unreadable.go). Below
-// the level of compat.HeldRecords they stay in the WAL instead, and the node stops once it is full.
+// the level of compat.CarriedRecords they stay in the WAL instead, and the node stops once it is
+// full.
 //
 // Sometimes only the files can tell where a log ends; see checkEnd. The end that this process has
 // published cannot move, so such a partition gets no epoch and stays closed until the next start.
 
-// heldAfter is the number of failed attempts from which a partition is held.
-const heldAfter = 2
+// pendingAfter is the number of failed attempts from which a partition is pending.
+const pendingAfter = 2
 
 // setbacks is what the failed attempts to replay a partition have shown.
 type setbacks struct {
 	last       error
 	count      int      // without those after which a file was renewed
 	renewed    []string // see renew
-	failedSync error    // a sync that this process must not repeat, so the partition stays held
+	failedSync error    // a sync that this process must not repeat, so the partition stays pending
 }
 
 // errRecoverAgain ends a recovery in which a partition has failed.
@@ -103,7 +104,7 @@ func (pl *plan) noteSetback(err error) error {
 	}
 	b.count++
 	if failedSync {
-		b.count = heldAfter
+		b.count = pendingAfter
 		b.failedSync = fmt.Errorf("%w; check the disk, and start the node again", err)
 	}
 	return nil
@@ -143,9 +144,9 @@ func renew(fsys vfs.FS, name string) error {
 	return fsys.SyncDir(path.Dir(name))
 }
 
-// checkEnd notes whether only the files of a held partition can tell its end: they may continue
-// beyond the WAL's records, or lack the bytes of an unconfirmed reference. A guess would either cut
-// acknowledged records, or turn a torn write into damage.
+// checkEnd notes whether only the files of a pending partition can tell its end: they may continue
+// beyond the WAL's records, or lack the bytes of an unconfirmed reference. A guess would either
+// drop acknowledged records, or turn a torn write into damage.
 func (r *recovery) checkEnd(pl *plan) error {
 	if pl.lastReference != 0 && !r.confirmed(pl, pl.lastReference) {
 		pl.confirmedUntil = cmp.Or(pl.confirmedUntil, r.referencesUntil, 1)
@@ -158,29 +159,35 @@ func (r *recovery) checkEnd(pl *plan) error {
 		next += ", before the machine reboots"
 	}
 	pl.endUnknown = fmt.Errorf("only the files of partition %s tell where it ends after the crash: %w. %s. %s",
-		pl.p.name(), pl.setbacks.last, pl.p.heldAdvice(), next)
+		pl.p.name(), pl.setbacks.last, pl.p.pendingAdvice(), next)
 	if r.s.wal.Lost() != nil { // no later start would know that its files have the only copy
 		return pl.endUnknown
 	}
 	return nil
 }
 
-// unconfirmed returns plan.confirmedUntil in the form of an epoch that no generation has. All
-// releases skip such an operation.
+// unconfirmed encodes plan.confirmedUntil as the start of a leader epoch, so that it can be stored
+// without a new kind of WAL record. The record names noGeneration, which no log has, so a release
+// that does not know this use ignores it.
 func (pl *plan) unconfirmed() kafka.EpochOffset {
 	return kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: kafka.Offset(pl.confirmedUntil)}
 }
 
-// epochRecord returns the start of an epoch as a record that the WAL has never had.
+// epochRecord builds the WAL record for the start of an epoch. It was not read from the WAL, so it
+// borrows the LSN of the partition's creation.
 func (st *partitionState) epochRecord(id kafka.TopicPartition, generation uint64, e kafka.EpochOffset) wal.Record {
 	op := operation{kind: opEpoch, id: id, generation: generation, epoch: e.Epoch, offset: e.Offset}
 	return wal.Record{LSN: st.created, Data: op.encode(nil)}
 }
 
-// logUnconfirmed exempts the references that this recovery could not read from the WAL's next
-// group, which declares all earlier ones synced. The records are lazy, so they share that group.
+// logUnconfirmed notes in the WAL which references of pending partitions are still unconfirmed.
+//
+// A reference is a WAL record whose batches are only in the segment. The WAL's next group declares
+// that the batches of all earlier references are synced, but this recovery could not check those of
+// a pending partition. Without the note, a later start would take a torn write there for damage.
+// The notes are lazy entries, so they become durable together with that group.
 func (r *recovery) logUnconfirmed() error {
-	for _, p := range r.s.heldPartitions() {
+	for _, p := range r.s.pendingPartitions() {
 		if pl := r.plans[p.id]; pl.endUnknown != nil && pl.confirmedUntil != 0 {
 			rec := pl.epochRecord(p.id, noGeneration, pl.unconfirmed())
 			if _, err := r.s.submitEntry(&wal.Entry{Head: rec.Data, Lazy: true}); err != nil {
@@ -191,82 +198,83 @@ func (r *recovery) logUnconfirmed() error {
 	return nil
 }
 
-func (p *Partition) heldAdvice() string {
+func (p *Partition) pendingAdvice() string {
 	return fmt.Sprintf("Correct the owner and permissions of %s, or replace that directory with a copy; "+
 		"in a cluster, you can also remove it", p.s.partitionDir(p.id))
 }
 
-// holdUnopened takes the log's end from the WAL, and leaves the replay to plan.open.
-func (pl *plan) holdUnopened() {
+// leaveUnopened takes the log's end from the WAL, and leaves the replay to plan.open.
+func (pl *plan) leaveUnopened() {
 	p, end := pl.p, pl.logged().EndOffset
 	p.late = pl
 	p.logEnd.Store(int64(end))
 	p.durable.Store(int64(end))
-	p.hold()
+	p.markPending()
 }
 
-// holdAfter holds a partition whose postponed replay has failed. The caller holds the slot
+// markPendingAfter is for a partition whose postponed replay has failed. The caller holds the slot
 // p.opening.
-func (p *Partition) holdAfter(err error) {
+func (p *Partition) markPendingAfter(err error) {
 	if fatal := p.late.noteSetback(err); fatal != nil {
 		p.s.fail(fatal)
 	}
-	p.hold()
+	p.markPending()
 }
 
-// heldReplay is what a later start needs to replay a held partition. It is never modified.
-type heldReplay struct {
+// pendingReplay is what a later start needs to replay a pending partition. It is never modified.
+type pendingReplay struct {
 	partitionState
 	generation uint64
 	records    gathered
 	endUnknown error
 }
 
-// hold keeps the partition's records until the log is open. The caller holds the slot p.opening.
-func (p *Partition) hold() {
-	p.late.careful, p.late.held = true, true
+// markPending keeps the partition's records until the log is open. The caller holds the slot
+// p.opening.
+func (p *Partition) markPending() {
+	p.late.careful, p.late.pending = true, true
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.held = &heldReplay{p.late.partitionState, p.late.generation, p.late.records, p.late.endUnknown}
+	p.mu.pending = &pendingReplay{p.late.partitionState, p.late.generation, p.late.records, p.late.endUnknown}
 }
 
-// held returns nil unless the partition is held.
-func (p *Partition) held() *heldReplay {
+// pending returns nil unless the partition is pending.
+func (p *Partition) pending() *pendingReplay {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.held
+	return p.mu.pending
 }
 
 // EndUnknown returns an error if the log's end is a guess, on which no election may rest.
 func (p *Partition) EndUnknown() error {
-	if h := p.held(); h != nil {
-		return h.endUnknown
+	if replay := p.pending(); replay != nil {
+		return replay.endUnknown
 	}
 	return nil
 }
 
-// carriesHeld reports whether checkpoints carry the records of held partitions. Once one has, the
-// WAL has released them, so all must, even before the cluster's level is known.
-func (s *Store) carriesHeld() bool {
-	if s.has(compat.HeldRecords) {
+// carriesPending reports whether checkpoints carry the records of pending partitions. Once one has,
+// the WAL has released them, so all must, even before the cluster's level is known.
+func (s *Store) carriesPending() bool {
+	if s.has(compat.CarriedRecords) {
 		s.carries.Store(true)
 	}
 	return s.carries.Load()
 }
 
-// carry adds a held partition to a checkpoint. epoch may have begun after its records.
-func (c *checkpoint) carry(id kafka.TopicPartition, h *heldReplay, epoch kafka.EpochOffset) {
+// carry adds a pending partition to a checkpoint. epoch may have begun after its records.
+func (c *checkpoint) carry(id kafka.TopicPartition, replay *pendingReplay, epoch kafka.EpochOffset) {
 	var later gathered
-	if epoch != h.epoch {
-		later.add(h.epochRecord(id, h.generation, epoch))
+	if epoch != replay.epoch {
+		later.add(replay.epochRecord(id, replay.generation, epoch))
 	}
-	c.partitions = append(c.partitions, checkpointEntry{id, h.partitionState})
-	c.held = append(c.held, h.records, later)
+	c.partitions = append(c.partitions, checkpointEntry{id, replay.partitionState})
+	c.carried = append(c.carried, replay.records, later)
 }
 
-// replayHeld passes the carried records to fn.
-func (c *checkpoint) replayHeld(fn func(wal.Record) error) error {
-	for _, records := range c.held {
+// replayCarried passes the carried records to fn.
+func (c *checkpoint) replayCarried(fn func(wal.Record) error) error {
+	for _, records := range c.carried {
 		err := records.each(func(rec wal.Record) error {
 			rec.ReferencesUntil = c.from
 			return fn(rec)
@@ -280,30 +288,31 @@ func (c *checkpoint) replayHeld(fn func(wal.Record) error) error {
 
 // replay passes all records that follow a checkpoint's states to fn.
 func (s *Store) replay(c *checkpoint, fn func(wal.Record) error) error {
-	if err := c.replayHeld(fn); err != nil {
+	if err := c.replayCarried(fn); err != nil {
 		return err
 	}
 	return s.wal.Replay(c.from, fn)
 }
 
-func (s *Store) heldPartitions() []*Partition {
-	return lists.Filter(s.Partitions(), func(p *Partition) bool { return p.held() != nil && !p.deleting.Load() })
+func (s *Store) pendingPartitions() []*Partition {
+	return lists.Filter(s.Partitions(), func(p *Partition) bool { return p.pending() != nil && !p.deleting.Load() })
 }
 
-// retryHeld tries to open the held partitions. It returns an error only if they keep the WAL full.
-func (s *Store) retryHeld() error {
-	for _, p := range s.heldPartitions() {
+// retryPending tries to open the pending partitions. It returns an error only if they keep the WAL
+// full.
+func (s *Store) retryPending() error {
+	for _, p := range s.pendingPartitions() {
 		_, err := p.opened()
-		if err != nil && !s.carriesHeld() && s.wal.Full() && !p.deleting.Load() {
+		if err != nil && !s.carriesPending() && s.wal.Full() && !p.deleting.Load() {
 			return fmt.Errorf("the write-ahead log is full, because it keeps the records of partition %s: %w. %s",
-				p.name(), err, p.heldAdvice())
+				p.name(), err, p.pendingAdvice())
 		}
 	}
 	return nil
 }
 
 // leaveGeneration makes later recoveries ignore the WAL's records of a log that has ended before
-// them. A checkpoint does that, unless a held partition keeps those records.
+// them. A checkpoint does that, unless a pending partition keeps those records.
 func (pl *plan) leaveGeneration() error {
 	epoch := pl.log.Epoch()
 	if _, err := pl.log.TruncateTo(pl.log.LogEnd()); err != nil {

@@ -28,7 +28,7 @@ func deny(fs vfs.FS, n int) (faulty *vfstest.Fault, allow func()) {
 
 // After a power loss, the node may not open the files of a partition whose records only the WAL
 // has. It runs and restarts without them, and loses none.
-func TestHeldPartition(t *testing.T) {
+func TestPendingPartition(t *testing.T) {
 	for name, options := range map[string]func(*testOptions){"at the start": nil, "late": lateOptions} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -76,17 +76,17 @@ func TestHeldPartition(t *testing.T) {
 	}
 }
 
-// A held partition keeps the WAL's record of an append that never reached another partition's
+// A pending partition keeps the WAL's record of an append that never reached another partition's
 // segment. That record must not return when its offsets are in use again.
-func TestHeldPartitionKeepsTornReference(t *testing.T) {
+func TestPendingPartitionKeepsTornReference(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := &stalled{Mem: vfstest.NewMem(0)}
 		s := openStore(t, fs, nil)
-		p, held := create(t, s, 1), create(t, s, 2)
+		p, pending := create(t, s, 1), create(t, s, 2)
 		fs.stall.Store(true)
 		produce(t, p, 0, 40<<10, "torn", "too")
-		produce(t, held, 0, 10, "v")
-		waitDurable(t, held)
+		produce(t, pending, 0, 10, "v")
+		waitDurable(t, pending)
 		mem := fs.PowerLoss(nil)
 		_ = s.Close()
 		faulty, _ := deny(mem, 2)
@@ -103,8 +103,8 @@ func TestHeldPartitionKeepsTornReference(t *testing.T) {
 	})
 }
 
-// Below the level of compat.HeldRecords, a full WAL stops the node rather than lose the records.
-func TestHeldPartitionFillsWAL(t *testing.T) {
+// Below the level of compat.CarriedRecords, a full WAL stops the node rather than lose the records.
+func TestPendingPartitionFillsWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		faulty, _ := deny(filledStore(t, false), 2)
 		s := openStore(t, faulty, func(o *testOptions) { o.Config.WALMaxBytes, o.Config.WALReferenceMinBytes = 1<<20, -1 })
@@ -161,9 +161,9 @@ func overflow(s *Store) error {
 	return nil
 }
 
-// However long a partition is held, and however often the node crashes meanwhile, the others go on,
-// and it ends up as after an undisturbed recovery.
-func TestHeldRecordsLeaveTheWAL(t *testing.T) {
+// However long a partition is pending, and however often the node crashes meanwhile, the others go
+// on, and it ends up as after an undisturbed recovery.
+func TestCarriedRecordsLeaveTheWAL(t *testing.T) {
 	state := func(p *Partition) string {
 		return fmt.Sprint(p.LogStart(), p.LogEnd(), content(t, p), logOf(p).EpochsIn(0, p.LogEnd()), p.Damaged())
 	}
@@ -182,7 +182,7 @@ func TestHeldRecordsLeaveTheWAL(t *testing.T) {
 				faulty, _ := deny(mem, 1)
 				s = openStore(t, faulty, options)
 				if round != 1 { // otherwise the node does not learn the level
-					s.FollowLevel(func() compat.Level { return compat.HeldRecords.Level })
+					s.FollowLevel(func() compat.Level { return compat.CarriedRecords.Level })
 				}
 				if e := s.Partition(id(1)).LastRecordEpoch(); e != kafka.NoLeaderEpoch && e != twin.Partition(id(1)).LastRecordEpoch() {
 					t.Errorf("seed %d: the last record is said to be of epoch %d", seed, e)
@@ -213,7 +213,7 @@ func TestHeldRecordsLeaveTheWAL(t *testing.T) {
 				mem = mem.PowerLoss(rng)
 				_ = s.Close()
 			}
-			if c, err := readCheckpoint(mem, "data"); err != nil || len(c.held) > 0 && len(c.held[0]) > 0 {
+			if c, err := readCheckpoint(mem, "data"); err != nil || len(c.carried) > 0 && len(c.carried[0]) > 0 {
 				t.Errorf("seed %d: the checkpoint still carries records: %v", seed, err)
 			}
 		})
@@ -221,7 +221,7 @@ func TestHeldRecordsLeaveTheWAL(t *testing.T) {
 }
 
 // The process cannot repeat a failed sync of the partition's directory, but it runs on.
-func TestFailedSyncOfHeldPartitionEndsNothing(t *testing.T) {
+func TestFailedSyncOfPendingPartitionEndsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := vfstest.NewMem(0)
 		s := openStore(t, mem, nil)
@@ -233,9 +233,9 @@ func TestFailedSyncOfHeldPartitionEndsNothing(t *testing.T) {
 		faulty := vfstest.NewFault(mem, clock.System{})
 		faulty.Add(vfstest.Rule{Path: id(0).String(), Op: vfstest.OpSyncDir, Times: 1, Err: syscall.EIO})
 		s = openStore(t, faulty, func(o *testOptions) { o.Config.WALMaxBytes = 256 << 10 })
-		s.FollowLevel(func() compat.Level { return compat.HeldRecords.Level })
-		if err := overflow(s); err != nil || len(s.heldPartitions()) != 1 {
-			t.Errorf("%d partitions are held: %v", len(s.heldPartitions()), err)
+		s.FollowLevel(func() compat.Level { return compat.CarriedRecords.Level })
+		if err := overflow(s); err != nil || len(s.pendingPartitions()) != 1 {
+			t.Errorf("%d partitions are pending: %v", len(s.pendingPartitions()), err)
 		}
 		mem = mem.PowerLoss(nil)
 		_ = s.Close()
@@ -259,7 +259,7 @@ func carrying(t *testing.T, erased func(kafka.TopicID) bool) (s *Store, mem *vfs
 	_ = s.Close()
 	faulty, allow := deny(mem, 1)
 	s = openStore(t, faulty, func(o *testOptions) { o.Erased = erased })
-	s.FollowLevel(func() compat.Level { return compat.HeldRecords.Level })
+	s.FollowLevel(func() compat.Level { return compat.CarriedRecords.Level })
 	must(t, s.Checkpoint())
 	if s.carried.Load() == 0 {
 		t.Fatal("the checkpoint carries nothing")
@@ -285,7 +285,7 @@ func TestResetWALKeepsCarriedRecords(t *testing.T) {
 
 // The carried records of a purged partition go at once, and its files as soon as they can. Until
 // then the store says so, also after a restart.
-func TestPurgeOfHeldPartition(t *testing.T) {
+func TestPurgeOfPendingPartition(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			erased := func(kafka.TopicID) bool { return true }

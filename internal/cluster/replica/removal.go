@@ -13,22 +13,22 @@ import (
 	"chronik/internal/storage/store"
 )
 
-// applyCut is the only function that raises the start of a live replica, truncates it or resets it:
-// it judges a cut, keeps aside what the verdict names, and changes the log. It returns what it has
-// done, which is durable. docs/internals/architecture.md lists what else destroys records.
+// applyRemoval is the only function that raises the start of a live replica, truncates it or resets
+// it: it judges a removal, keeps aside what the verdict names, and changes the log. It returns what
+// it has done, which is durable. docs/internals/architecture.md lists what else destroys records.
 //
 // For a truncation or a reset, the caller holds p.ordered. Raising the start needs no order, and
 // must not block appends: records below the high watermark may be deleted whichever broker leads.
-func (p *Partition) applyCut(ctx context.Context, c cut) (cutKind, error) {
-	v, err := p.weigh(c)
-	if err != nil || v.kind == noCut {
-		return noCut, err
+func (p *Partition) applyRemoval(ctx context.Context, rm removal) (removalKind, error) {
+	v, err := p.weigh(rm)
+	if err != nil || v.kind == noRemoval {
+		return noRemoval, err
 	}
-	if err := p.beginCut(c, v); err != nil {
-		return noCut, err
+	if err := p.beginRemoval(rm, v); err != nil {
+		return noRemoval, err
 	}
-	if err := p.keepAside(c, v); err != nil {
-		return noCut, err
+	if err := p.keepAside(rm, v); err != nil {
+		return noRemoval, err
 	}
 	var deleted *unrecorded
 	switch v.kind {
@@ -36,59 +36,59 @@ func (p *Partition) applyCut(ctx context.Context, c cut) (cutKind, error) {
 		if v.commits {
 			p.commitBelow(v.to)
 		}
-		if deleted, err = p.describeDeletion(c, v.to); err == nil {
+		if deleted, err = p.describeDeletion(rm, v.to); err == nil {
 			err = p.disk.SetLogStart(ctx, v.to)
 		}
 	case truncate:
 		err = p.disk.Truncate(ctx, v.to)
 	case reset:
 		var state log.ResetState
-		if state, err = p.stateAfter(c, v); err == nil {
+		if state, err = p.stateAfter(rm, v); err == nil {
 			err = p.disk.Reset(ctx, state)
 		}
 	}
-	if _, corrupt := errors.AsType[*log.Corruption](err); corrupt && c.reason == byDivergence {
+	if _, corrupt := errors.AsType[*log.Corruption](err); corrupt && rm.reason == byDivergence {
 		p.node.background.add(p, jobScrub) // it rebuilds an index, or finds the damage for a repair
 	}
 	if err != nil {
-		return noCut, diskError(err)
+		return noRemoval, diskError(err)
 	}
 	switch {
 	case v.kind == raiseStart:
 		p.startRaised(deleted)
-	case c.reason != byBatchBase: // the offsets are restored at once, and clients must not see them fall
+	case rm.reason != byBatchBase: // the offsets are restored at once, and clients must not see them fall
 		p.truncated()
 	}
 	return v.kind, nil
 }
 
-// weigh returns the verdict on a cut, and destroys nothing. A refusal is its error.
-func (p *Partition) weigh(c cut) (verdict, error) {
+// weigh returns the verdict on a removal, and destroys nothing. A refusal is its error.
+func (p *Partition) weigh(rm removal) (verdict, error) {
 	f, m := p.facts()
-	if c.reason == byDivergence || c.reason == byUnknownEpoch {
+	if rm.reason == byDivergence || rm.reason == byUnknownEpoch {
 		l, err := p.disk.Log()
 		if err != nil {
 			return verdict{}, err
 		}
 		_, suspect := m.Suspect(p.node.broker)
-		f.suspect = suspect && m.MayHaveLost(l.EpochForOffset(max(c.to, f.start)))
-		f.compacted = p.compactedFrom(l, c.to, c.to < f.highWatermark)
+		f.suspect = suspect && m.MayHaveLost(l.EpochForOffset(max(rm.to, f.start)))
+		f.compacted = p.compactedFrom(l, rm.to, rm.to < f.highWatermark)
 	}
-	if d := c.proposal; d != nil {
+	if d := rm.proposal; d != nil {
 		f.queued = d.Queued
 		f.unsaved = d.Unsaved
 		f.cramped = d.Early && m != nil && m.Leader == p.node.broker && p.dependsOn(m, d.For)
 	}
-	v := judge(c, &f)
+	v := judge(rm, &f)
 	if v.bounded { // the comparison may download, so it goes only as far as all else allows
 		f.compared = p.inBucket(v.to)
-		v = judge(c, &f)
+		v = judge(rm, &f)
 	}
 	if v.refusal == nil {
-		return v, assertVerdict(c, v, &f)
+		return v, assertVerdict(rm, v, &f)
 	}
 	err := fmt.Errorf("%s-%d on broker %d: %w", p.topic, p.id.Partition, p.node.broker, v.refusal)
-	if c.reason == byDivergence {
+	if rm.reason == byDivergence {
 		p.node.log.Error("rejected truncation of committed records", "topic", p.topic,
 			"partition", p.id.Partition, "leaderEpoch", m.LeaderEpoch, "error", err)
 	}
@@ -109,7 +109,7 @@ func (p *Partition) facts() (facts, *metadata.Partition) {
 	}
 	p.mu.Lock()
 	f.follows = p.mu.role == roleFollowing
-	f.fed = p.mu.source != nil
+	f.mirrored = p.mu.source != nil
 	f.highWatermark = p.mu.progress.highWatermark
 	m, since := p.mu.meta, p.mu.watermarkEpoch
 	p.mu.Unlock()
@@ -121,7 +121,7 @@ func (p *Partition) facts() (facts, *metadata.Partition) {
 	f.electedOutside = past.Outside == m.LeaderEpoch && m.Leader == p.node.broker
 	f.discards = past.Discard == m.LeaderEpoch
 	f.discarded = past.Discard > since
-	if f.fed {
+	if f.mirrored {
 		img := p.node.metadata.Image()
 		f.withdrawn = img.Withdrawn(img.TopicByID(p.id.Topic))
 		f.emptied = img.Follows() != "" && past.Discard != kafka.NoLeaderEpoch && m.Tier.Empty()
@@ -132,10 +132,10 @@ func (p *Partition) facts() (facts, *metadata.Partition) {
 	return f, m
 }
 
-func (p *Partition) keepAside(c cut, v verdict) error {
+func (p *Partition) keepAside(rm removal, v verdict) error {
 	switch v.keeps {
-	case keepCut:
-		return keep(p.node.log, p.disk, p.topic, max(c.to, p.disk.LogStart()))
+	case keepRemoved:
+		return keep(p.node.log, p.disk, p.topic, max(rm.to, p.disk.LogStart()))
 	case keepLost:
 		p.mu.Lock()
 		m := p.mu.meta
@@ -147,10 +147,10 @@ func (p *Partition) keepAside(c cut, v verdict) error {
 
 // stateAfter returns the state to which a log is reset. In place of a truncation, the log begins
 // again at its own start.
-func (p *Partition) stateAfter(c cut, v verdict) (log.ResetState, error) {
-	if rules[c.reason].kind == reset {
-		c.state.Offset = v.to
-		return c.state, nil
+func (p *Partition) stateAfter(rm removal, v verdict) (log.ResetState, error) {
+	if rules[rm.reason].kind == reset {
+		rm.state.Offset = v.to
+		return rm.state, nil
 	}
 	l, err := p.disk.Log()
 	if err != nil {
@@ -184,11 +184,11 @@ func (p *Partition) truncated() {
 	p.mu.progress.reset(p.node.broker, p.disk.DurableEnd())
 	within := max(p.mu.progress.highWatermark, p.disk.LogStart())
 	p.moveWatermarkLocked(min(within, p.disk.LogEnd()))
-	p.endCutLocked()
+	p.endRemovalLocked()
 }
 
-// moveWatermarkLocked sets the high watermark for a cut. The store gets it in any case, because a
-// reset lowers the store's own.
+// moveWatermarkLocked sets the high watermark for a removal. The store gets it in any case, because
+// a reset lowers the store's own.
 func (p *Partition) moveWatermarkLocked(to kafka.Offset) {
 	p.assertRisesLocked(to)
 	if to != p.mu.progress.highWatermark {
@@ -202,21 +202,21 @@ func (p *Partition) moveWatermarkLocked(to kafka.Offset) {
 // deleter is the store.Deleter of a partition. Its other methods are in short_disks.go.
 type deleter struct{ p *Partition }
 
-func cutOf(d store.Deletion) cut {
+func removalOf(d store.Deletion) removal {
 	if d.Early {
-		return cut{reason: byFullDisk, to: d.Below, proposal: &d}
+		return removal{reason: byFullDisk, to: d.Below, proposal: &d}
 	}
-	return cut{reason: byRetention, to: d.Below, proposal: &d}
+	return removal{reason: byRetention, to: d.Below, proposal: &d}
 }
 
 func (d deleter) Permit(proposed store.Deletion) kafka.Offset {
-	if v, err := d.p.weigh(cutOf(proposed)); err == nil && v.kind == raiseStart {
+	if v, err := d.p.weigh(removalOf(proposed)); err == nil && v.kind == raiseStart {
 		return v.to
 	}
 	return d.p.disk.LogStart()
 }
 
 func (d deleter) Delete(ctx context.Context, proposed store.Deletion) error {
-	_, err := d.p.applyCut(ctx, cutOf(proposed))
+	_, err := d.p.applyRemoval(ctx, removalOf(proposed))
 	return err
 }

@@ -89,6 +89,7 @@ CORE = $$($(GO) list ./internal/storage/... ./internal/cluster/... ./internal/co
   ./internal/base/record ./internal/base/wire
 # These run franz-go's client on fake time.
 KAFKA_API = ./internal/node/kafka/kafkaapi ./internal/node/kafka/listener ./internal/node/broker/...
+WHOLE_NODES = $$($(GO) list ./internal/.../nodes | grep -v /cli/)
 # One test of each feature, on whole nodes. These names follow "Test".
 FEATURES = GroupRebalancesAndRestart Transactions QueueReadsCommittedRecords DeadLettersWithoutCopies \
   SchemasSurviveRestart ValidationByID TieredTopic ForkAtTime RestoreFromBucket UndoTopic \
@@ -113,7 +114,7 @@ test: build ## quick: storage, replication, the controller, the coordinators, Ka
 	@echo "Testing Kafka's API, the assembly of a node, and a sample of all operations on all kinds of topic."
 	@$(SHORT_TEST) $(FAKE_TIME) -skip '^TestCell$$' $(KAFKA_API) ./internal/testing/matrix ./internal/testing/lifecycle $(REPORT)
 	@echo 'Testing each feature on whole nodes.'
-	@$(SHORT_TEST) $(FAKE_TIME) -run '^Test($(call alternatives,$(FEATURES)))$$' ./internal/.../nodes $(REPORT)
+	@$(SHORT_TEST) $(FAKE_TIME) -run '^Test($(call alternatives,$(FEATURES)))$$' $(WHOLE_NODES) $(REPORT)
 	@echo 'All passed. Left to `make units`: the commands, the HTTP API, object storage, search, tables, schema formats, the rest of base, and all seeds.'
 
 TYPECHECK = $(GO) run -modfile=tools/go.mod tools/typecheck/main.go

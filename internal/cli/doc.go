@@ -24,6 +24,7 @@
 //   - secure, devcluster, takeover: --secure; the processes of a cluster; restores and promotions
 //
 // This package lists the commands in root.go, and has the parts that all of them share: the
-// version, completion, manual pages, and the permissions that each command needs. Its tests run
-// whole command lines, most of them on fake time with package clitest. Start reading at root.go.
+// version, completion, manual pages, and the permissions that each command needs. Its tests span
+// several commands; those of one command's whole lines are in package nodes. Start reading at
+// root.go.
 package cli

@@ -3,6 +3,7 @@ package verify
 import (
 	"bytes"
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,11 @@ import (
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/testkit"
 )
+
+func TestMain(m *testing.M) {
+	testkit.ForFakeTime()
+	os.Exit(m.Run())
+}
 
 // stored is a record in a partition.
 type stored struct {

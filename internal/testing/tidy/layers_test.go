@@ -30,7 +30,7 @@ var wings = []struct {
 		"http/linkapi http/bucketapi http/rackapi http/tableapi http/diagnosis http/schemaapi http/nodes survivors broker"},
 	{"cli", "exit output process input connect problems fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
-		"health explain audit log telemetry tier backup restore recovery region link bench verify ."},
+		"health explain audit log telemetry tier backup restore recovery region link bench verify nodes ."},
 	{"testing", "testkit txntest peertest vfstest buckettest coordtest clustertest backuptest seeded sim nodetest webtest rights clitest matrix lifecycle tidy"},
 }
 

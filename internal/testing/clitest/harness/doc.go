@@ -1,5 +1,5 @@
 // Package harness runs chronik's command line in the tests of commands. Those tests stand in the
-// folder of their command, in an external test package whose TestMain calls [Main].
+// packages cli and cli/nodes, whose TestMain calls [Main].
 //
 // Within clitest.Bubble, a test starts nodes with [StartNode] or one of its variants, and checks
 // commands with [RunSteps]. With the build tag integration, it can also start child processes.

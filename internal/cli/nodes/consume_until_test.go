@@ -1,0 +1,88 @@
+package nodes
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
+	"chronik/internal/testing/txntest"
+)
+
+func TestUntilAndExports(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		var input strings.Builder
+		for day, partition := range []int{1, 0, 0, 0} { // partition 1 is idle after the first day, and 2 is empty
+			fmt.Fprintf(&input, `{"partition":%d,"timestamp":%d,"key":"\u0000\u0007","value":{"n":%d}}`, partition, 631152000000+int64(day)*86400000, day)
+		}
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create t -p 3 -c retention.ms=-1"},
+			{Args: "produce t --format json", Stdin: input.String()},
+			{Args: "consume t --until 2 -p 0,2 --columns n", Want: "=n\n1\n2\n"},
+			{Args: "consume t --until 2 -p 1,2 --columns n", Want: "=n\n0\n"},
+			{Args: "consume t --until 0 --columns n", Want: "=n\n"},
+			{Args: "consume t --from -1 --until 2 -p 0 --columns n", Want: "=n\n2\n"},
+			{Args: "consume t --until 1990-01-02 --columns n", Want: "=n\n0\n"},
+			{Args: "consume t --from 1 --until @1990-01-04T00:00Z --columns key,n --key-decoder int16 --format jsonl", Want: `={"key":7,"n":2}` + "\n"},
+			{Args: "consume t --until end -p 1 --format csv", Want: `t,1,0,1990-01-01T00:00:00.000Z,AAc=,binary,"{""n"":0}",json,`},
+			{Args: "search t n:>1 --columns offset,n", Want: "offset,n\n1,2\n2,3\n"},
+			{Args: "consume t --until 2100-01-01", Want: "is in the future"},
+			{Args: "consume t --until end --columns m", Want: `no record has the field "m"`},
+			{Args: "consume t --until 631152000000", Code: 2, Want: "@TIME for a time"},
+			{Args: "consume t --from 2 --until 1", Code: 2, Want: "--until 1 is before --from 2"},
+			{Args: "consume t --until 1 --group g", Code: 2, Want: "excludes --follow, --group"},
+			{Args: "consume t --columns n --format value", Code: 2, Want: "needs --format csv or json"},
+			{Args: "produce t -p 2 --format csv --timestamp-field at", Stdin: "at\n1990-01-05\n1990-01-01\n"},
+			{Args: "consume t -p 2 --until 1990-01-03", Want: "t/2: stopped at offset 0, but older records follow"},
+		})
+	})
+}
+
+func TestUntilWarnsOfOlderRecordsFarBehind(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		rows := "at,text\n" + strings.Repeat("1990-01-05,"+strings.Repeat("x", 500_000)+"\n", 40) + "1990-01-01,old\n"
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create t -c retention.ms=-1 -c compression.type=uncompressed"},
+			{Args: "produce t --format csv --timestamp-field at", Stdin: rows},
+			{Args: "consume t --until 1990-01-03", Want: "t/0: stopped at offset 0, but older records follow"},
+		})
+	})
+}
+
+func TestUntilIgnoresTheTimeOfMarkers(t *testing.T) {
+	for _, kind := range txntest.Kinds {
+		t.Run(string(kind), func(t *testing.T) { untilIgnoresMarkers(t, kind) })
+	}
+}
+
+func untilIgnoresMarkers(t *testing.T, kind txntest.Kind) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		harness.RunSteps(t, addr, []harness.Step{{Args: "topic create t -c retention.ms=-1"}})
+		txn, err := harness.NewClient(t, kind.Producer("x", kgo.SeedBrokers(addr))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer txn.Close()
+		for day := 1; day <= 3; day++ {
+			r := &kgo.Record{Topic: "t", Value: fmt.Append(nil, day), Timestamp: time.Date(1990, 1, day, 0, 0, 0, 0, time.UTC)}
+			err := errors.Join(txn.BeginTransaction(), txn.ProduceSync(t.Context(), r).FirstErr(), txn.EndTransaction(t.Context(), kgo.TryCommit))
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "consume t --until 1990-01-03", Want: "=1\n2\n"},
+			{Args: "consume t --from -1 --until 1990-01-03", Want: "=2\n"},
+			{Args: "consume t --from -1 --until 1990-01-09", Want: "=3\n"},
+			{Args: "consume t --from -1 --until 1990-01-01", Want: "="},
+		})
+	})
+}

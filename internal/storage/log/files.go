@@ -19,9 +19,6 @@ type Files struct {
 	// Memory is the node's memory limit, which lowers the limit on the write buffers of all
 	// segments (tail.go). It must be set before the first use.
 	Memory memory.Limit
-	// SkipsTail reports whether an append of n bytes goes to the file even if the segment has a
-	// tail in memory. It must not block, and must be set before the first use. nil means no.
-	SkipsTail func(n int) bool
 
 	fs     vfs.FS
 	limit  int

@@ -379,6 +379,9 @@ type Options struct {
 	// LostBetween reports whether a restore of the cluster may have lost batches of a producer
 	// between two leader epochs. nil means never.
 	LostBetween func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool
+	// SyncsSoon reports whether the segment will be synced right after an append of n bytes, which
+	// therefore skips the tail in memory (tail.go). It must not block. nil means no.
+	SyncsSoon func(n int) bool
 	// ListsSegments reports whether the cluster's level allows the file "segments". nil means no.
 	ListsSegments func() bool
 	// KeepsHistory reports whether the cluster's level allows storing [Log.EverCompactedBelow]. nil

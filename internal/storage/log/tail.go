@@ -104,7 +104,7 @@ func (f *tailFile) wanted(n, after int) bool {
 	if after == 0 {
 		return false
 	}
-	now, skips := f.of.log.nowNanos(), f.of.log.files.SkipsTail
+	now, skips := f.of.log.nowNanos(), f.of.log.o.SyncsSoon
 	small := n <= tailAppendMax && (skips == nil || !skips(n))
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -220,6 +220,10 @@ func (p *Partition) submitAppend(op *operation, batches []byte, by appender, at 
 	return nil
 }
 
+// inBacklog reports whether the WAL wants to refer to an append of n bytes, which it cannot do
+// while they are in the segment's tail.
+func (p *Partition) inBacklog(n int) bool { return p.s.wal.InBacklog(&p.stream, n) }
+
 // appendError maps an error of the log or the file system.
 func (p *Partition) appendError(err error) error {
 	switch {

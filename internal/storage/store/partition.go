@@ -412,7 +412,7 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 		FS: p.s.o.FS, Dir: p.s.partitionDir(p.id), Partition: p.id, Name: p.name(), Config: p.logConfig(p.topic()),
 		Clock: p.s.o.Clock, Logger: p.s.o.Logger, Files: p.s.files, Codecs: p.s.o.Codecs,
 		Checkpoint: &st.synced, Found: p.damaged, LostBetween: p.s.o.LostBetween, Producers: p.s.producers.Budget,
-		ListsSegments: p.s.listsSegments, KeepsHistory: p.s.keepsHistory,
+		ListsSegments: p.s.listsSegments, KeepsHistory: p.s.keepsHistory, SyncsSoon: p.inBacklog,
 		// Without synced bytes, the files may be left over from a failed append.
 		Unclean: p.s.unclean && !p.synced || st.synced.Position == 0, Rewrites: rewrites,
 	}

@@ -14,7 +14,6 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/space"
@@ -36,6 +35,8 @@ type recovery struct {
 	partitions int          // number of partitions that replay has changed
 	bytes      atomic.Int64 // total size of the replayed batches
 	diverged   atomic.Bool  // a log and the WAL disagree: referenced bytes never reached the disk, or the log has more records
+	carried    bool         // the checkpoint carries records that the WAL no longer has
+	late       []*plan      // the partitions whose replay is postponed
 	deferred   bool         // syncing the logs is left to the next checkpoint; see finish
 	salvaged   atomic.Int64 // number of batches that were found beyond the WAL's records
 }
@@ -95,7 +96,7 @@ func (s *Store) forgetPartitions() error {
 // recover replays the WAL. No recovered data counts as durable before it is synced again.
 func (s *Store) recover(ctx context.Context, c *checkpoint, failures map[kafka.TopicPartition]*setbacks) error {
 	started := s.o.Clock.Now()
-	r := recovery{s: s, survey: newSurvey(c)}
+	r := recovery{s: s, survey: newSurvey(c), carried: len(c.carried) > 0}
 	if !s.wal.Clean() {
 		if err := s.replay(c, r.add); err != nil {
 			return err
@@ -132,6 +133,12 @@ func (s *Store) recover(ctx context.Context, c *checkpoint, failures map[kafka.T
 		return err
 	}
 	if err := r.checkpoint(); err != nil {
+		return err
+	}
+	for _, pl := range r.late { // after the checkpoint, which needs their state from before the records
+		pl.err = pl.postpone()
+	}
+	if err := r.countFailures(); err != nil {
 		return err
 	}
 	if err := r.logUnconfirmed(); err != nil {
@@ -224,7 +231,7 @@ func (r *recovery) finish(ctx context.Context) error {
 	if err := r.checkSalvaged(now); err != nil {
 		return err
 	}
-	if r.diverged.Load() { // if a log and the WAL disagree, the checkpoint cannot be deferred
+	if r.diverged.Load() && (len(pending) > 0 || !r.defersBesideEnded(now, late)) {
 		if err := each(ctx, late, r.alone(r.apply)); err != nil {
 			return err
 		}
@@ -232,21 +239,48 @@ func (r *recovery) finish(ctx context.Context) error {
 	}
 	now = slices.DeleteFunc(now, func(pl *plan) bool { return pl.log == nil })
 	r.partitions = len(now) + len(late)
-	for _, pl := range late {
-		pl.err = pl.postpone()
-	}
+	r.late = late
 	err := each(ctx, now, r.alone(func(pl *plan) error {
-		if pl.ended && len(pending) > 0 {
+		if pl.ended && (len(pending) > 0 || r.deferred) {
 			if err := pl.leaveGeneration(); err != nil {
 				return err
 			}
 		}
-		return pl.settle(r.deferred && !pl.referenced && !pl.careful && !pl.truncated())
+		return pl.settle(r.deferred && !r.needsSync(pl))
 	}))
 	for _, pl := range pending {
 		pl.leaveUnopened()
 	}
 	return cmp.Or(r.countFailures(), err)
+}
+
+// needsSync reports whether a replayed log must be synced before the start, even if others are not.
+func (r *recovery) needsSync(pl *plan) bool {
+	return pl.referenced || pl.careful || pl.truncated() || pl.changed && r.diverged.Load()
+}
+
+// defersBesideEnded reports whether syncs are left to the background although logs have ended
+// before their last references, as the busy ones do after a power loss under a backlog.
+//
+// The next recovery must not meet those references again. A checkpoint after them would need all
+// logs synced, also thousands of quiet ones. Instead, each log that has ended can move to a new
+// generation, in a checkpoint whose replay starts where this one did. That triples its syncs.
+func (r *recovery) defersBesideEnded(now, late []*plan) bool {
+	if !r.deferred || r.carried || r.s.wal.Lost() != nil {
+		return false
+	}
+	saved := len(late)
+	for _, pl := range now {
+		switch {
+		case pl.unlogged != nil:
+			return false
+		case pl.ended:
+			saved -= 2
+		case !r.needsSync(pl):
+			saved++
+		}
+	}
+	return saved > r.s.o.RecoverySyncs
 }
 
 // checkpoint writes a checkpoint at the end of the replay. If the disk is full, the checkpoint is
@@ -255,7 +289,7 @@ func (r *recovery) checkpoint() error {
 	s := r.s
 	if r.deferred {
 		s.retrySync() // write the checkpoint in the background, so that the next recovery is short
-		return nil
+		return r.checkpointEnded()
 	}
 	if s.dirtyCount.Load() == 0 {
 		err := s.writeCheckpoint(s.wal.Durable())
@@ -267,12 +301,29 @@ func (r *recovery) checkpoint() error {
 			return err
 		}
 	} else if r.diverged.Load() {
-		return &fs.PathError{Op: "write", Path: path.Join(s.o.Dir, checkpointName), Err: syscall.ENOSPC}
+		return r.noSpace()
 	}
 	s.o.Logger.Warn("recovered without a checkpoint: no space left; retrying", "dir", s.o.Dir)
 	s.syncDeferred.Store(true)
 	s.retrySync()
 	return nil
+}
+
+// checkpointEnded records the new generations of the logs that have ended; see defersBesideEnded.
+func (r *recovery) checkpointEnded() error {
+	if !r.diverged.Load() {
+		return nil
+	}
+	for _, pl := range r.plans {
+		if pl.ended && pl.p.dirty.Load() { // see settle
+			return r.noSpace()
+		}
+	}
+	return r.s.writeCheckpointKeeping(r.s.wal.Durable(), r.s.replayedFrom)
+}
+
+func (r *recovery) noSpace() error {
+	return &fs.PathError{Op: "write", Path: path.Join(r.s.o.Dir, checkpointName), Err: syscall.ENOSPC}
 }
 
 func (pl *plan) settle(deferred bool) error {
@@ -318,124 +369,4 @@ func (pl *plan) ends() {
 	pl.p.logEnd.Store(int64(pl.log.LogEnd()))
 	pl.p.durable.Store(int64(pl.log.LogEnd()))
 	pl.p.logStart.Store(int64(pl.log.LogStart()))
-}
-
-// After a kill the WAL may have new records for thousands of partitions. Opening all their logs
-// would take seconds, during which the node serves nobody. So recovery keeps the records in memory,
-// and computes only each log's end and leader epoch from them. A partition's records are applied
-// when its log is first used, or by the next checkpoint, which starts at once in the background.
-// Until then the partition's files are unchanged and the WAL is not released, so a second crash
-// loses nothing.
-
-// canWait reports whether replaying the partition's records can be postponed until after startup.
-// That requires that the log's end offset and epoch are known without reading its files.
-func (pl *plan) canWait() bool {
-	known := pl.epoch.Epoch != kafka.NoLeaderEpoch || pl.synced.EndOffset == 0
-	if pl.careful || pl.err != nil {
-		return false
-	}
-	return pl.appends && pl.log == nil && known && !pl.changed && !pl.referenced && len(pl.records) > 0
-}
-
-// postpone computes the log's end and epoch from the records, and leaves their replay to plan.open.
-func (pl *plan) postpone() error {
-	end, epoch := pl.synced.EndOffset, pl.epoch
-	pl.lastRecord = epoch.Epoch
-	err := pl.records.each(func(rec wal.Record) error {
-		op, batches, err := decodeOperation(rec)
-		switch {
-		case err != nil:
-			return err
-		case op.kind == opEpoch && op.epoch > epoch.Epoch && op.offset == end:
-			epoch = kafka.EpochOffset{Epoch: op.epoch, Offset: op.offset}
-		case op.kind == opAppend && op.end > end && op.first != end:
-			return fmt.Errorf("replay WAL record %d (append of partition %s): offset %d to %d, the log ends at %d: %w",
-				rec.LSN, op.id, op.first, op.end, end, log.ErrNotAtEnd)
-		case op.kind == opAppend && op.end > end:
-			for b, err := range record.Batches(batches) {
-				if err != nil {
-					return fmt.Errorf("WAL record %d, an append to partition %s: %w", rec.LSN, op.id, err)
-				}
-				if e := b.LeaderEpoch(); e >= 0 && e != epoch.Epoch {
-					epoch = kafka.EpochOffset{Epoch: e, Offset: b.BaseOffset()}
-				}
-			}
-			end, pl.lastRecord, pl.bytes = op.end, epoch.Epoch, pl.bytes+int64(op.length)
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	p := pl.p
-	p.late = pl
-	p.mu.state.epoch = epoch
-	p.logEnd.Store(int64(end))
-	p.durable.Store(int64(end))
-	p.markDirty()
-	return nil
-}
-
-// open opens the log and applies the records. The partition may have started an epoch since. After
-// an error, the records can be applied again.
-func (pl *plan) open(epoch kafka.EpochOffset) (*log.Log, error) {
-	if err := cmp.Or(pl.endUnknown, pl.setbacks.failedSync); err != nil {
-		return nil, err
-	}
-	r := recovery{s: pl.p.s, survey: survey{referencesUntil: allSynced}}
-	_, err := r.open(pl)
-	if err == nil {
-		err = pl.replay(&r)
-	}
-	l := pl.log
-	pl.log = nil
-	if err == nil && l.LogEnd() != pl.p.LogEnd() {
-		err = fmt.Errorf("open partition %s: its records in the write-ahead log end at offset %d, not at %d", pl.p.name(), l.LogEnd(), pl.p.LogEnd())
-	}
-	if err == nil {
-		err = pl.p.addEpoch(l, epoch)
-	}
-	return l, err
-}
-
-// syncLate applies and syncs the records that recovery postponed, if the partition's log was not
-// used since. The log stays closed.
-func (p *Partition) syncLate() error {
-	if p.log.Load() != nil {
-		return nil
-	}
-	p.opening.Take()
-	defer p.opening.Free()
-	if p.late == nil || p.late.pending || p.deleting.Load() {
-		return nil
-	}
-	err := p.replayLate()
-	if err == nil || vfs.Temporary(err) {
-		return err
-	}
-	p.markPendingAfter(err)
-	p.noteFailure(err, true)
-	return nil
-}
-
-func (p *Partition) replayLate() error {
-	l, err := p.openCurrent()
-	if err != nil {
-		return err
-	}
-	if len(l.Damaged()) > 0 { // the log must stay open to be repaired
-		p.use(l)
-		return nil
-	}
-	synced, err := l.Sync()
-	epoch := l.Epoch()
-	if err := errors.Join(err, l.Close()); err != nil {
-		return err
-	}
-	p.mu.Lock()
-	p.mu.state.synced, p.mu.state.epoch = synced, epoch
-	p.mu.Unlock()
-	p.late, p.synced = nil, true
-	p.sealedBytes = 0
-	return nil
 }

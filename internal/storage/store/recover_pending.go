@@ -312,7 +312,7 @@ func (s *Store) retryPending() error {
 }
 
 // leaveGeneration makes later recoveries ignore the WAL's records of a log that has ended before
-// them. A checkpoint does that, unless a pending partition keeps those records.
+// them. A checkpoint does that, unless other partitions keep those records in the WAL.
 func (pl *plan) leaveGeneration() error {
 	epoch := pl.log.Epoch()
 	if _, err := pl.log.TruncateTo(pl.log.LogEnd()); err != nil {

@@ -205,3 +205,51 @@ func TestCheckpointDuringTruncation(t *testing.T) {
 		}
 	})
 }
+
+// A reference that never reached the disk does not make the start open the logs of quiet
+// partitions. Later recoveries replay the same records, and must not take it for damage.
+func TestQuietLogsStayClosedBesideAnEndedOne(t *testing.T) {
+	const quiet = 10
+	synctest.Test(t, func(t *testing.T) {
+		options := func(o *testOptions) { o.RecoverySyncs, o.NoBackground = quiet/2, true }
+		mem := vfstest.NewMem(0)
+		fs := &stalled{Mem: mem}
+		s := openStore(t, fs, options)
+		busy := create(t, s, quiet)
+		produce(t, busy, 0, 10, "a")
+		waitDurable(t, busy)
+		for n := range quiet {
+			create(t, s, n)
+		}
+		fs.stall.Store(true)
+		produce(t, busy, 0, 40<<10, "referenced")
+		for n := range quiet {
+			produce(t, s.Partition(id(n)), 0, 10, "quiet")
+			waitDurable(t, s.Partition(id(n)))
+		}
+		want := []string{"a"}
+		for range 2 {
+			mem = mem.PowerLoss(nil)
+			s.Close()
+			s = openStore(t, mem, options)
+			for n := range quiet {
+				if s.Partition(id(n)).log.Load() != nil {
+					t.Fatalf("the start has opened the log of partition %d", n)
+				}
+			}
+			busy = s.Partition(id(quiet))
+			if got := content(t, busy); fmt.Sprint(got) != fmt.Sprint(want) || len(busy.Damaged()) > 0 {
+				t.Fatalf("content %v, want %v; damage: %+v", got, want, busy.Damaged())
+			}
+			produce(t, busy, 0, 10, "again")
+			waitDurable(t, busy)
+			want = append(want, "again")
+		}
+		defer s.Close()
+		for n := range quiet {
+			if got := fmt.Sprint(content(t, s.Partition(id(n)))); got != "[quiet]" {
+				t.Errorf("partition %d has %s", n, got)
+			}
+		}
+	})
+}

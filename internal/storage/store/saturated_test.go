@@ -91,6 +91,18 @@ func (l *saturation) produce(producers, inFlight, wide, batchBytes int) {
 	}
 }
 
+// addQuiet adds partitions with one small durable record each.
+func (l *saturation) addQuiet(t *testing.T, n int) (quiet []*Partition) {
+	for i := range n {
+		quiet = append(quiet, create(t, l.s, len(l.partitions)+i))
+		produce(t, quiet[i], 0, 200, "quiet")
+	}
+	for _, p := range quiet {
+		waitDurable(t, p)
+	}
+	return quiet
+}
+
 // endLoad stops the producers, and waits for their records.
 func (l *saturation) endLoad(t *testing.T) {
 	l.stop.Store(true)
@@ -104,18 +116,20 @@ func TestBytesWrittenOnSaturatedDisk(t *testing.T) {
 	for _, c := range []struct {
 		name             string
 		partitions, wide int
+		quiet            int
 		once             bool
 		most             float64 // bytes written per byte
 	}{
-		{"400 KB wait for each partition", 100, 64, true, 1.2},
-		{"few partitions", 16, 16, true, 1.2},
-		{"little in flight", 100, 1, false, 2.15},
-		{"too many partitions to recover", recoverySyncs + 1, 64, false, 2.15},
+		{"400 KB wait for each partition", 100, 64, 0, true, 1.2},
+		{"beside quiet partitions", 100, 64, 300, true, 1.2},
+		{"few partitions", 16, 16, 0, true, 1.2},
+		{"little in flight", 100, 1, 0, false, 2.15},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newSaturation(t, c.partitions, nil)
 				defer l.s.Close()
+				l.addQuiet(t, c.quiet)
 				l.produce(8, 5, c.wide, 16_000)
 				time.Sleep(6 * time.Second)
 				if got := float64(l.disk.Written.Load()) / float64(l.stored.Load()); got > c.most {

@@ -254,15 +254,18 @@ func (s *Store) pause(d time.Duration) {
 
 // writeCheckpoint writes a checkpoint whose replay starts at from, or earlier if a change is logged
 // but not applied yet. Everything below from is synced.
-func (s *Store) writeCheckpoint(from wal.LSN) error {
-	// After a clean start the WAL has no file until something is logged.
-	c := checkpoint{from: from, clean: from == s.cleanStart, carries: s.carriesPending()}
+func (s *Store) writeCheckpoint(from wal.LSN) error { return s.writeCheckpointKeeping(from, from) }
+
+// writeCheckpointKeeping is like writeCheckpoint if only the records below keep are all synced. It
+// has the partitions that were created below from.
+func (s *Store) writeCheckpointKeeping(from, keep wal.LSN) error {
 	s.mu.Lock()
-	creating := s.mu.creatingFrom
-	s.mu.Unlock()
-	if creating != 0 {
-		c.from, c.clean = min(c.from, creating), c.clean && creating >= c.from
+	if creating := s.mu.creatingFrom; creating != 0 {
+		keep = min(keep, creating)
 	}
+	s.mu.Unlock()
+	// After a clean start the WAL has no file until something is logged.
+	c := checkpoint{from: keep, clean: from == s.cleanStart && keep == from, carries: s.carriesPending()}
 	all := s.Partitions()
 	c.partitions = make([]checkpointEntry, 0, len(all))
 	for _, p := range all {

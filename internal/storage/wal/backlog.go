@@ -25,6 +25,8 @@ const (
 	behindRounds = 3
 	// behindSyncsMin is the least number of a backlog's files that are synced at a time.
 	behindSyncsMin = 8
+	// busyStreams is the number of equal streams that still count as busy.
+	busyStreams = 256
 )
 
 // backlogLimits are sizes in bytes. They follow Options.ReferenceBytes, which says what a sync is
@@ -33,7 +35,7 @@ type backlogLimits struct {
 	entry  int64 // 4 KiB: smaller entries are copied, because a producer with a backlog fills its batches
 	share  int64 // 128 KiB have to wait for each file
 	least  int64 // 4 MiB have to wait in all. Twice that is synced at a time
-	window int64 // 16 MiB: a stream is busy if it has a budgetStreams-th of that many recent bytes
+	window int64 // 16 MiB: a stream is busy if it has a busyStreams-th of that many recent bytes
 }
 
 func newBacklogLimits(o *Options) backlogLimits {
@@ -57,38 +59,41 @@ type backlog struct {
 	referred  int64       // size of the bodies that it has stored by reference, and that are not durable
 	lastRound int64       // the value of referred at the end of the last round
 	submitted int64       // size of all bodies so far
-
-	releases               uint16 // calls of Release
-	streams, streamsBefore int    // streams with bodies since the last Release, and before it
 }
 
 // streamLoad is a stream's part of the backlog's state. It is small because each partition has one.
 // If a number wraps around, one stream is misjudged for a while.
 type streamLoad struct {
-	bytes   int32  // size of the stream's bodies in its last window
-	counted uint16 // backlog.releases plus 1 when the stream was last added to backlog.streams
-	window  uint8  // the number of that window
-	wasBusy bool   // the stream was busy in the window before
+	bytes   int32 // size of the stream's bodies in its last window
+	window  uint8 // the number of that window
+	wasBusy bool  // the stream was busy in the window before
 }
 
 // addSize adds to a size that stops at 2 GiB.
 func addSize(size int32, n int) int32 { return int32(min(int64(size)+int64(n), math.MaxInt32)) }
 
-// count counts a body of n bytes, and reports whether its stream is busy.
-func (b *backlog) count(s *streamLoad, n int) (busy bool) {
-	if s.counted != b.releases+1 {
-		s.counted = b.releases + 1
-		b.streams++
-	}
-	b.submitted += int64(n)
-	enough := b.limits.window / budgetStreams
+// loadWith returns a stream's load with another body of n bytes, and whether the stream is then
+// busy.
+func (b *backlog) loadWith(s streamLoad, n int) (_ streamLoad, busy bool) {
+	enough := b.limits.window / busyStreams
 	if window := uint8(b.submitted / b.limits.window); window != s.window {
 		s.wasBusy = window == s.window+1 && int64(s.bytes) >= enough
 		s.window, s.bytes = window, 0
 	}
 	s.bytes = addSize(s.bytes, n)
-	return s.wasBusy || int64(s.bytes) >= enough
+	return s, s.wasBusy || int64(s.bytes) >= enough
 }
+
+// takes reports whether a stream's next body, of n bytes, is part of the backlog.
+func (b *backlog) takes(s *Stream, n int) bool {
+	_, busy := b.loadWith(s.load, n)
+	// A producer that awaits each acknowledgement has no backlog, however much it sends.
+	queues := s.group > b.written || s.referenced >= b.since
+	return b.mayTake(n) && busy && queues
+}
+
+// mayTake is the part of takes that needs no lock.
+func (b *backlog) mayTake(n int) bool { return b.behind.Load() && int64(n) >= b.limits.entry }
 
 // groupTaken is called when the writing of a group begins. Its records have waited together with
 // those of the group before.
@@ -130,11 +135,16 @@ func (b *backlog) syncsAtOnce(files int) int {
 	return int(min(max(n, behindSyncsMin), referenceSyncsMax))
 }
 
-// Behind reports whether the disk is behind, and a body of n bytes is large enough to be part of
-// the backlog. The owner should then write it to the file that the entry refers to.
-func (l *Log) Behind(n int) bool {
+// InBacklog reports whether the stream's next body, of n bytes, would be stored by reference
+// because the disk is behind. The owner should then write it to the file that the entry refers to.
+func (l *Log) InBacklog(s *Stream, n int) bool {
 	b := &l.mu.backlog
-	return b.behind.Load() && int64(n) >= b.limits.entry
+	if !b.mayTake(n) {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return b.takes(s, n)
 }
 
 // joinsBacklogLocked counts an entry, and reports whether it is to be stored by reference because
@@ -144,11 +154,8 @@ func (l *Log) joinsBacklogLocked(e *Entry) bool {
 	if e.Stream == nil || n == 0 {
 		return false
 	}
-	// A producer that awaits each acknowledgement has no backlog, however much it sends.
-	queues := e.Stream.group > b.written || e.Stream.referenced >= b.since
-	busy := b.count(&e.Stream.load, n) && queues
-	// A power loss is likely to break one of the references. The owner must then recover all
-	// streams before it serves, so there must be few.
-	few := max(b.streams, b.streamsBefore) <= budgetStreams
-	return l.Behind(n) && busy && few && e.Reference != nil && !e.Lazy
+	joins := b.takes(e.Stream, n) && e.Reference != nil && !e.Lazy
+	e.Stream.load, _ = b.loadWith(e.Stream.load, n)
+	b.submitted += int64(n)
+	return joins
 }

@@ -31,8 +31,7 @@ func TestEntriesOfBacklog(t *testing.T) {
 		{name: "a lazy entry", entry: func(e *Entry) { e.Lazy = true }},
 		{name: "a quiet stream", entry: func(e *Entry) { e.Stream = &Stream{OnDurable: func(int64) {}} }},
 		{name: "a disk of its own", options: func(o *Options) { o.OwnDisk = true }},
-		{name: "as many streams as may be", others: budgetStreams - busy, want: true},
-		{name: "too many streams", others: budgetStreams - busy + 1},
+		{name: "thousands of quiet streams", others: 5000, want: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -50,7 +49,7 @@ func TestEntriesOfBacklog(t *testing.T) {
 					return e.ByReference
 				}
 				for range c.others {
-					submit(Entry{Body: make([]byte, small), Stream: &Stream{OnDurable: func(int64) {}}})
+					submit(Entry{Body: make([]byte, 100), Stream: &Stream{OnDurable: func(int64) {}}})
 				}
 				streams := slices.Repeat([]Stream{{OnDurable: func(int64) {}}}, busy)
 				e := Entry{Body: make([]byte, large), Reference: slowReference(time.Second)}
@@ -63,6 +62,9 @@ func TestEntriesOfBacklog(t *testing.T) {
 				time.Sleep(3 * delay) // the entry begins a group, so its stream has no reference in it yet
 				if c.entry != nil {
 					c.entry(&e)
+				}
+				if got := l.InBacklog(e.Stream, len(e.Body)); got != c.want && !e.Lazy {
+					t.Errorf("announced as part of the backlog: %v", got)
 				}
 				if got := submit(e); got != c.want {
 					t.Errorf("stored by reference: %v", got)

@@ -83,7 +83,7 @@ func (w *historyWriter) append(serial int) error {
 	if err != nil {
 		return err
 	}
-	if e.ByReference && w.l.Behind(len(body)) {
+	if e.ByReference && w.l.InBacklog(e.Stream, len(body)) {
 		w.h.hadBacklog.Store(true)
 	}
 	if wal.HasPrepared(w.l) {

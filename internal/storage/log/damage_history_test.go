@@ -74,6 +74,12 @@ func newHistory(t *testing.T, compacted, listed bool) *history {
 			h.earlier = append(h.earlier, readDirectory(t, h.o))
 		}
 	}
+	h.endWith(t, l)
+	return h
+}
+
+// endWith records the final state of the log.
+func (h *history) endWith(t *testing.T, l *Log) {
 	if err := l.Snapshot(); err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +90,6 @@ func newHistory(t *testing.T, compacted, listed bool) *history {
 	h.visible, _ = readCommitted(t, l)
 	h.o.Checkpoint, h.files, h.epochs, h.deletes = &c, readDirectory(t, h.o), l.Epochs(), l.DeletesRemovedBelow()
 	h.o.LastEpoch = &h.epochs[len(h.epochs)-1].Epoch
-	return h
 }
 
 // readCommitted returns the batches that a read_committed consumer gets, and the offsets that it is

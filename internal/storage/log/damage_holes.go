@@ -84,7 +84,7 @@ func (l *Log) findHoles(names []string, list segmentList) error {
 		}
 		if reach > next {
 			err = v.overlap(present[i:], reach)
-		} else if by, replaced := v.replacedBy(s, offsets{reach, next}, s.size < size); replaced {
+		} else if by, replaced := v.replacedBy(s, offsets{reach, next}, short != "", s.size < size); replaced {
 			err = l.distrustReplaced(s, by)
 		} else {
 			err = v.judge(offsets{reach, next}, false, short)
@@ -114,6 +114,9 @@ func (v *survey) findAbsent() {
 func (v *survey) measure(s *segment, next kafka.Offset) (reach kafka.Offset, short string, err error) {
 	e, isListed := v.list.find(s.base)
 	isListed = isListed && e.size == s.size
+	if v.l.mu.cleaner.gaps && v.list.precedesHole(s.base, next) {
+		isListed = false // both may be from before the compaction that has merged the missing segment
+	}
 	// A compacted segment often has the size of its predecessor of the same name.
 	if isListed && e.reach == next && !v.l.mu.cleaner.gaps {
 		s.reach = next

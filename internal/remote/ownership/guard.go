@@ -186,8 +186,9 @@ func (s *Guard) PublishInterval() time.Duration {
 func (s *Guard) newest(ctx context.Context, c *Chain, limit time.Duration) (last *Entry, owned, err error) {
 	s.mu.Lock()
 	last, owned = s.mu.last, s.ownedLocked()
-	age := s.o.Clock.Now().UnixMilli() - s.mu.confirmed
-	recent := s.mu.failed == nil && s.mu.directory == c.Directory && age >= 0 && age < limit.Milliseconds()
+	now := s.o.Clock.Now().UnixMilli()
+	stepped := s.mu.learned < s.mu.confirmed || now < s.mu.learned
+	recent := s.mu.failed == nil && s.mu.directory == c.Directory && !stepped && now-s.mu.confirmed < limit.Milliseconds()
 	s.mu.Unlock()
 	if recent {
 		return last, owned, nil

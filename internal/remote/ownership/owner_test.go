@@ -114,3 +114,27 @@ func TestFencedAfterClockChange(t *testing.T) {
 		}
 	})
 }
+
+// After a clock step, the owner is checked again at once, and only once. That also holds for the
+// step that corrects the clock, which makes an earlier Confirm look recent.
+func TestClockStepEndsPause(t *testing.T) {
+	for _, by := range []time.Duration{time.Hour, -time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newLoneNode(t, mem(), compat.TieredStorage.Level)
+			mustDo(t, s.Step(t.Context()), s.Confirm(t.Context()))
+			wakes := func() bool {
+				_ = s.Fenced()
+				began := time.Now()
+				s.Pause(t.Context(), time.Millisecond)
+				return time.Since(began) == 0
+			}
+			for _, c := range []setBack{{by: by}, {}} {
+				s.SetClock(c)
+				if !wakes() || wakes() {
+					t.Errorf("with a clock that is %v behind, the pause does not end exactly once", c.by)
+				}
+				mustDo(t, s.Step(t.Context()), s.Fenced())
+			}
+		})
+	}
+}

@@ -1,6 +1,9 @@
 package chans
 
-import "context"
+import (
+	"context"
+	"sync"
+)
 
 // Signal wakes the receiver of c without blocking. c must have a capacity of one, so that a signal
 // is kept while the receiver is busy. Signals that have not been received yet merge into one.
@@ -50,3 +53,27 @@ func (s Semaphore) TryAcquire() bool {
 
 // Release returns a slot.
 func (s Semaphore) Release() { <-s }
+
+// OnceValue is sync.OnceValue for concurrent callers of a load that waits, such as for another
+// node. They wait on a channel, because a wait for a mutex would stop the fake time of tests.
+func OnceValue[T any](load func() T) func() T {
+	value, turn := sync.OnceValue(load), make(Semaphore, 1)
+	return func() T {
+		turn.Take()
+		defer turn.Release()
+		return value()
+	}
+}
+
+// OnceValues is [OnceValue] for a load that can fail.
+func OnceValues[T any](load func() (T, error)) func() (T, error) {
+	var value T
+	loaded := OnceValue(func() (err error) {
+		value, err = load()
+		return err
+	})
+	return func() (T, error) {
+		err := loaded()
+		return value, err
+	}
+}

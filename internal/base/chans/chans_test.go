@@ -3,7 +3,10 @@ package chans
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestSignalsMerge(t *testing.T) {
@@ -28,4 +31,25 @@ func TestSemaphore(t *testing.T) {
 	if s.Release(); !s.TryAcquire() {
 		t.Error("a released slot is not free")
 	}
+}
+
+// With sync.OnceValues, the second caller would stop fake time, and the load would never end.
+func TestOnceValuesOnFakeTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		loads := 0
+		get := OnceValues(func() (int, error) {
+			time.Sleep(time.Second)
+			loads++
+			return loads, context.Canceled
+		})
+		var callers sync.WaitGroup
+		for range 3 {
+			callers.Go(func() {
+				if n, err := get(); n != 1 || !errors.Is(err, context.Canceled) {
+					t.Errorf("got %d and %v, want the results of the first load", n, err)
+				}
+			})
+		}
+		callers.Wait()
+	})
 }

@@ -9,9 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/contain"
 	"chronik/internal/base/record"
 	"chronik/internal/base/record/decoder"
@@ -51,7 +51,7 @@ func (r *Reader) attempt(ctx context.Context) func() error {
 	r.registry.Lock()
 	defer r.registry.Unlock()
 	if r.registry.attempt == nil {
-		r.registry.attempt = sync.OnceValue(func() error {
+		r.registry.attempt = chans.OnceValue(func() error {
 			ctx, cancel := context.WithTimeout(ctx, catchUpMax)
 			defer cancel()
 			return r.o.Registry.CatchUp(ctx)

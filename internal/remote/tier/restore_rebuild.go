@@ -50,7 +50,7 @@ type packEntry struct {
 func (m *Manager) newSpares(ctx context.Context, topic kafka.TopicID) *spares {
 	limit := m.o.Config.Load().Memory
 	return &spares{
-		entries:  sync.OnceValues(func() (map[int32][]packEntry, error) { return m.packEntries(ctx, topic) }),
+		entries:  chans.OnceValues(func() (map[int32][]packEntry, error) { return m.packEntries(ctx, topic) }),
 		bytesMax: limit.Scale(rebuildBytesMax),
 		reads:    make(chans.Semaphore, limit.Count(packReadsMax, 2)),
 	}

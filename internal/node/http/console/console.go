@@ -129,7 +129,7 @@ func (c *console) ServeHTTP(w http.ResponseWriter, hr *http.Request) {
 
 	path, below := strings.CutPrefix(hr.URL.Path, Path)
 	r := &request{Request: hr, console: c, path: path, verdicts: new(verdicts)}
-	r.health = loadOnce(r.loadHealth)
+	r.health = chans.OnceValue(r.loadHealth)
 	var err error
 	switch {
 	case !below:
@@ -208,17 +208,6 @@ func (c *console) serve(w http.ResponseWriter, r *request) error {
 	}
 	r.render(w, p)
 	return nil
-}
-
-// loadOnce is sync.OnceValue for a load that waits for other nodes. Further callers wait on a
-// channel, because a wait for a mutex would stop the fake time of tests.
-func loadOnce[T any](load func() T) func() T {
-	value, turn := sync.OnceValue(load), make(chans.Semaphore, 1)
-	return func() T {
-		turn.Take()
-		defer turn.Release()
-		return value()
-	}
 }
 
 // redirect sends a redirect with a relative location. http.Redirect would make the location

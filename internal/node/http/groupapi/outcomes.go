@@ -3,10 +3,10 @@ package groupapi
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/chans"
 	"chronik/internal/base/contain"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/node/auth"
@@ -26,7 +26,7 @@ const (
 func (a *API) addOutcomes(r *web.Request, q *readersQuery, page *api.Readers) {
 	ctx, cancel := context.WithTimeout(r.Context(), lookUpWait)
 	defer cancel()
-	source := sync.OnceValue(func() retry.Source {
+	source := chans.OnceValue(func() retry.Source {
 		s, span := retry.Source{Topic: q.Topic, ID: q.ID, Offset: q.Offset}, bounds.Span{ID: q.ID, From: q.Offset, To: q.Offset + 1}
 		if topic := a.Metadata.Image().TopicByID(q.ID.Topic); topic != nil {
 			s.ID.Topic = topic.FirstID()

@@ -15,8 +15,8 @@ import (
 // segment. So both count as damaged, and are copied too.
 //
 // If segment 0 comes back alone, it looks like the listed one without its end. It counts as that
-// only if it ends inside a batch. If the list is lost or just as old, the index of the newer segment
-// still describes more than the copy has.
+// only if it ends inside a batch. If the list is lost or just as old, the index of the newer
+// segment still describes more than the copy has.
 
 // covering returns the entry whose offsets include the given one.
 func (list *segmentList) covering(offset kafka.Offset) (listed, bool) {
@@ -57,5 +57,6 @@ func (v *survey) replacedBy(s *segment, gap offsets, short, torn bool) (listed, 
 // segment is repaired.
 func (l *Log) distrustReplaced(s *segment, by listed) error {
 	s.replacedBy = &listed{base: s.base, reach: by.reach, size: -1}
+	s.index, s.short = indexState{}, false // an index that was fitted to the copy would vouch for it
 	return l.distrust(s, SegmentName(s.base)+" is an old copy, from before a compaction")
 }

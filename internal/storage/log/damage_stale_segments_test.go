@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"testing"
 
@@ -35,8 +36,8 @@ func newMergedHistory(t *testing.T, intervalBytes int64) *history {
 }
 
 // TestOlderSegmentWithAnotherFault puts back a segment from before a compaction, and also loses the
-// list of segments, or puts back any file other than the segment's index. The copy does not pass for
-// a segment that has lost its end, so the repair brings no deleted key back.
+// list of segments, or puts back any file other than the segment's index. The copy does not pass
+// for a segment that has lost its end, so the repair brings no deleted key back.
 func TestOlderSegmentWithAnotherFault(t *testing.T) {
 	for _, h := range []*history{newMergedHistory(t, 1), newMergedHistory(t, 4096)} {
 		other := openFresh(t, h.with(t))
@@ -57,6 +58,20 @@ func TestOlderSegmentWithAnotherFault(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestOlderSegmentKeepsTheNewerIndex: the index still exposes the copy if the node has crashed
+// before it wrote the list of segments.
+func TestOlderSegmentKeepsTheNewerIndex(t *testing.T) {
+	h := newMergedHistory(t, 4096)
+	older := fault{"older", SegmentName(0), h.earlier[0][SegmentName(0)]}
+	activeIndex := fault{file: fileName(h.o.Checkpoint.Segment, indexSuffix)} // so that rebuilt indexes are written
+	o := h.with(t, older, activeIndex, fault{file: listName})
+	h.check(t, o, "first start")
+	if err := o.FS.Remove(path.Join(o.Dir, listName)); err != nil {
+		t.Fatal(err)
+	}
+	h.checkRepair(t, o, openFresh(t, h.with(t)))
 }
 
 // checkRepair checks a damaged log before and after its repair from another replica.

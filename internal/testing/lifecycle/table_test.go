@@ -23,7 +23,7 @@ var eventNames = [events]string{
 	"standby", "restore", "promotion", "failback", "claim",
 }
 
-// fate is what an event does to a kind of state. Its text is that of the manual.
+// fate is what an event does to a kind of state.
 type fate string
 
 const (
@@ -40,7 +40,6 @@ const (
 type kind struct {
 	name  string
 	fates [events]fate
-	note  string
 	// stored names the metadata's records and resource types, the group coordinator's records, and
 	// the directories in the bucket that hold this state.
 	stored string
@@ -57,10 +56,8 @@ var (
 			"topics/ packs/",
 	}
 	offsets = &kind{
-		name:  "committed offsets",
-		fates: [events]fate{kept, gone, gone, kept, fromZero, none, copied, kept, kept, kept, kept},
-		note: "A restore or a standby lowers an offset that lies beyond the end of its log to that end. In added " +
-			"partitions, a group starts at offset 0 only if it has had members.",
+		name:   "committed offsets",
+		fates:  [events]fate{kept, gone, gone, kept, fromZero, none, copied, kept, kept, kept, kept},
 		stored: "offsetKeyVersion0 offsetKeyVersion nodes/",
 	}
 	members = &kind{
@@ -73,15 +70,11 @@ var (
 	positions = &kind{
 		name:  "queue positions",
 		fates: [events]fate{kept, gone, gone, cut, fromZero, none, copied, kept, kept, kept, kept},
-		note: "A queue's position includes its settings, acknowledgements, delivery counts and delays. Locks are " +
-			"not kept, so records that were being processed are delivered again. In a topic that is created again, " +
-			"a queue starts at its `share.auto.offset.reset`. In a topic that is restored without records, it " +
-			"starts at offset 0.",
 		stored: "TopicKind StateKind shareMemberKind shareEpochKind shareTargetEpochKind shareTargetKind " +
 			"shareAssignmentKind GroupResource",
 	}
 	holds = &kind{
-		name:   "holds on retention",
+		name:   "queues' holds on retention",
 		fates:  [events]fate{kept, gone, gone, kept, kept, none, copied, kept, kept, kept, kept},
 		stored: "QueuesResource",
 	}
@@ -94,17 +87,13 @@ var (
 		fates: [events]fate{kept, kept, kept, kept, kept, none, copied, kept, kept, kept, kept},
 	}
 	tables = &kind{
-		name:  "Iceberg tables",
-		fates: [events]fate{kept, detached, gone, kept, kept, none, copied, kept, kept, kept, kept},
-		note: "*Detached* means that the new topic does not continue the table. The table stays in the bucket, " +
-			"where you can query it with [`iceberg_scan`](tables.md#queries). The same happens if a topic is " +
-			"restored without records. A standby does not write tables until it is promoted.",
+		name:   "Iceberg tables",
+		fates:  [events]fate{kept, detached, gone, kept, kept, none, copied, kept, kept, kept, kept},
 		stored: "tables/",
 	}
 	indexes = &kind{
 		name:  "search indexes",
 		fates: [events]fate{kept, gone, gone, cut, kept, copied, copied, kept, kept, kept, kept},
-		note:  "Search indexes are not stored in the bucket. A new topic or cluster rebuilds them from the records.",
 	}
 	subjects = &kind{
 		name:   "schemas",
@@ -112,10 +101,8 @@ var (
 		stored: "schemas/",
 	}
 	acls = &kind{
-		name:  "users, roles, ACLs",
-		fates: [events]fate{kept, kept, kept, kept, kept, none, copied, kept, kept, kept, kept},
-		note: "So that you are not locked out, a new cluster's `first.user` and a standby's own super users keep " +
-			"their passwords. The primary's super users become super users of a standby only when it is promoted.",
+		name:   "users, roles, ACLs",
+		fates:  [events]fate{kept, kept, kept, kept, kept, none, copied, kept, kept, kept, kept},
 		stored: "acls_changed scram_credential_changed token_changed token_removed RoleResource",
 	}
 	quotas = &kind{
@@ -126,7 +113,6 @@ var (
 	links = &kind{
 		name:   "migration links",
 		fates:  [events]fate{kept, gone, gone, kept, kept, none, copied, kept, kept, kept, kept},
-		note:   "An undo returns a topic to its link only if the topic had been cut over before its deletion.",
 		stored: "link_changed link_removed topic_linked partition_linked",
 	}
 	producers = &kind{

@@ -34,6 +34,9 @@
 //   - A voter that has lost entries votes only for a log that is as up to date as its own was, and
 //     does not lead until it has them again (refill.go).
 //
+// One case is left to package survivors: the controller's disk is lost in the milliseconds in which
+// the quorum grows to three. The cluster must then be recovered as from a lost majority.
+//
 // Package formation finds or forms the cluster before [Open]. Package transport sends Raft messages
 // and forwards commands to the leader. Neither imports this package.
 //

@@ -28,6 +28,9 @@
 //   - Only the bytes that the checkpoint declares synced are trusted: an opened log ends at the
 //     checkpoint, and replay continues from there.
 //
+// A checksum covers a whole index interval. So in a compacted log, a read may also refuse the
+// intact batches within index.interval.bytes of a corrupt one.
+//
 // Start reading at log.go (state), then append.go, read.go and recover.go. The files of other jobs
 // share a prefix: clean (compaction), damage (recording and repairing it), producers, retention and
 // verify. The formats are in format-*.md.

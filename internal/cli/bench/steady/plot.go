@@ -1,15 +1,13 @@
 package steady
 
 import (
-	"bytes"
 	"fmt"
-	"html"
 	"math"
 	"slices"
-	"strings"
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/lists"
+	"chronik/internal/cli/bench/plot"
 )
 
 // Sizes of the plot, in pixels.
@@ -21,17 +19,6 @@ const (
 	panelTop    = 84
 	panelHeight = 230
 )
-
-// plotStyle has an opaque background in both schemes, because an image follows the scheme of the
-// reader's system, which may not be that of the page.
-const plotStyle = `<style>
-.back{fill:#fff} text{fill:#1f2328} .grid{stroke:#d8dee4}
-.line0{stroke:#0969da} .dot0{fill:#0969da} .line1{stroke:#bc4c00} .dot1{fill:#bc4c00}
-@media (prefers-color-scheme:dark){
-.back{fill:#0d1117} text{fill:#e6edf3} .grid{stroke:#30363d}
-.line0{stroke:#58a6ff} .dot0{fill:#58a6ff} .line1{stroke:#f0883e} .dot1{fill:#f0883e}}
-</style>
-`
 
 // Plot returns an SVG image of the delay over the rate, with a panel for each number of partitions.
 // It shows the published rows of the largest cluster on the unlimited disk that have the setup of
@@ -47,15 +34,9 @@ func (r *Results) Plot() []byte {
 	setup := slices.MaxFunc(rows, func(a, b Row) int { return a.At.Compare(b.At) }).Setup
 	rows = lists.Filter(rows, func(row Row) bool { return row.Setup == setup })
 	p := newCanvas(rows)
-	fmt.Fprintf(p, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" font-family="sans-serif" font-size="12">`+
-		"\n%[3]s"+`<rect class="back" width="%[1]d" height="%[2]d"/>`+"\n", plotWidth, plotHeight, plotStyle)
-	p.text(12, 24, `font-size="15" font-weight="bold"`,
-		fmt.Sprintf("Delay from producer to consumer, %s (lower is better)", human.Count(rows[0].Nodes, "node")))
-	for i, name := range setup.products() {
-		p.marker(i, float64(18+90*i), 44, 4)
-		p.text(float64(28+90*i), 48, "", name)
-	}
-	p.text(plotWidth-12, 48, `text-anchor="end"`,
+	title := fmt.Sprintf("Delay from producer to consumer, %s (lower is better)", human.Count(rows[0].Nodes, "node"))
+	p.Canvas = plot.New(plotWidth, plotHeight, title, setup.products())
+	p.Text(plotWidth-12, 48, plot.End,
 		fmt.Sprintf("solid: median; dashed: p99; large mark: the highest rate sustained for %.0f s", setup.Sustain.Seconds()))
 	partitions := lists.Set(lists.Map(rows, func(row Row) int { return row.Partitions }))
 	p.width = float64(plotWidth-panelsLeft)/float64(len(partitions)) - panelGap
@@ -67,15 +48,14 @@ func (r *Results) Plot() []byte {
 		}
 	}
 	for i, line := range setup.conditions()[:3] {
-		p.text(12, float64(panelTop+panelHeight+62+16*i), `font-size="11"`, line)
+		p.Text(12, float64(panelTop+panelHeight+62+16*i), plot.Small, line)
 	}
-	p.WriteString("</svg>\n")
-	return p.Bytes()
+	return p.Finish()
 }
 
 // canvas draws panels with the same logarithmic axes.
 type canvas struct {
-	bytes.Buffer
+	*plot.Canvas
 	rates, millis [2]float64 // the ends of the axes
 	left, width   float64    // of the current panel
 }
@@ -107,32 +87,21 @@ func (p *canvas) y(millis float64) float64 {
 	return panelTop + panelHeight*(1-position(millis, p.millis))
 }
 
-func (p *canvas) text(x, y float64, attributes, s string) {
-	fmt.Fprintf(p, `<text x="%.1f" y="%.1f" %s>%s</text>`+"\n", x, y, attributes, html.EscapeString(s))
-}
-
-// marker draws a circle for chronik and a square for the other product.
-func (p *canvas) marker(product int, x, y, radius float64) {
-	fmt.Fprintf(p, `<rect class="dot%d" x="%.1f" y="%.1f" width="%.1f" height="%.1[4]f" rx="%.1f"/>`+"\n",
-		product, x-radius, y-radius, 2*radius, radius*float64(1-product))
-}
-
 func (p *canvas) axes(partitions int, labelled bool) {
-	const middle = `text-anchor="middle"`
-	p.text(p.left+p.width/2, panelTop-8, middle+` font-weight="bold"`, thousands(float64(partitions))+" partitions")
-	p.text(p.left+p.width/2, panelTop+panelHeight+34, middle, "thousand records per second")
-	fmt.Fprintf(p, `<rect class="grid" fill="none" x="%.1f" y="%d" width="%.1f" height="%d"/>`+"\n", p.left, panelTop, p.width, panelHeight)
+	p.Text(p.left+p.width/2, panelTop-8, plot.Heading, thousands(float64(partitions))+" partitions")
+	p.Text(p.left+p.width/2, panelTop+panelHeight+34, plot.Middle, "thousand records per second")
+	p.Grid(p.left, panelTop, p.width, panelHeight)
 	for ms := p.millis[0]; ms < p.millis[1]; ms *= 10 {
-		fmt.Fprintf(p, `<path class="grid" d="M%.1f %.1fh%.1f"/>`+"\n", p.left, p.y(ms), p.width)
+		p.Grid(p.left, p.y(ms), p.width, 0)
 		if labelled {
-			p.text(p.left-6, p.y(ms)+4, `text-anchor="end"`, fmt.Sprintf("%g ms", ms))
+			p.Text(p.left-6, p.y(ms)+4, plot.End, fmt.Sprintf("%g ms", ms))
 		}
 	}
 	for decade := 100.; decade < p.rates[1]; decade *= 10 {
 		for _, rate := range []float64{decade, 2 * decade, 5 * decade} {
 			if rate > p.rates[0] && rate < p.rates[1] {
-				fmt.Fprintf(p, `<path class="grid" d="M%.1f %dv%d"/>`+"\n", p.x(rate), panelTop, panelHeight)
-				p.text(p.x(rate), panelTop+panelHeight+16, middle, fmt.Sprintf("%g", rate/1000))
+				p.Grid(p.x(rate), panelTop, 0, panelHeight)
+				p.Text(p.x(rate), panelTop+panelHeight+16, plot.Middle, fmt.Sprintf("%g", rate/1000))
 			}
 		}
 	}
@@ -141,19 +110,18 @@ func (p *canvas) axes(partitions int, labelled bool) {
 func (p *canvas) curves(product int, rows []Row) {
 	rows = lists.Filter(rows, func(r Row) bool { return r.Sides[product].Sustained })
 	slices.SortFunc(rows, func(a, b Row) int { return a.Sides[product].Run.Rate - b.Sides[product].Run.Rate })
-	var medians, tails []string
+	var medians, tails []plot.Point
 	for _, row := range rows {
 		r, radius := row.Sides[product].Run, 3.
 		if row.Rate == 0 {
 			radius = 5.5
 		}
 		x := p.x(r.perSecond())
-		p.marker(product, x, p.y(r.medianMillis()), radius)
-		p.marker(product, x, p.y(r.p99Millis()), 1.5)
-		medians = append(medians, fmt.Sprintf("%.1f,%.1f", x, p.y(r.medianMillis())))
-		tails = append(tails, fmt.Sprintf("%.1f,%.1f", x, p.y(r.p99Millis())))
+		p.Marker(product, x, p.y(r.medianMillis()), radius)
+		p.Marker(product, x, p.y(r.p99Millis()), 1.5)
+		medians = append(medians, plot.Point{X: x, Y: p.y(r.medianMillis())})
+		tails = append(tails, plot.Point{X: x, Y: p.y(r.p99Millis())})
 	}
-	const line = `<polyline class="line%d" fill="none" %s points="%s"/>` + "\n"
-	fmt.Fprintf(p, line, product, `stroke-width="2"`, strings.Join(medians, " "))
-	fmt.Fprintf(p, line, product, `stroke-width="1.2" stroke-dasharray="5 4"`, strings.Join(tails, " "))
+	p.Curve(product, plot.Solid, medians)
+	p.Curve(product, plot.Dashed, tails)
 }

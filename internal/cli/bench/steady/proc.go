@@ -92,3 +92,9 @@ func (d disk) written() Written {
 	fields := strings.Fields(string(stat))
 	return Written{Bytes: number(fields, 6) * sectorBytes, Writes: number(fields, 4)}
 }
+
+// WrittenTo returns what all programs have written to the disk of dir, or zero if that is unknown.
+func WrittenTo(dir string) (Written, error) {
+	d, err := diskOf(dir)
+	return d.written(), err
+}

@@ -367,7 +367,7 @@ queue-rate: build ## soak: rate and CPU time of share groups on three nodes, bes
 	$(REQUIRE) java
 	CHRONIK_QUEUE_RATE=1 $(RUN_TESTS) $(QUIET_NET) -timeout 30m ./test/queue -profiles '$(if $(PROFILES),$(abspath $(PROFILES)))' $(FLAGS)
 
-compare: build ## soak: everyday workloads, compaction, a refill, a start after a kill and rebalances, beside Apache Kafka (30 minutes, 11 GB); FLAGS selects rows
+compare: build ## soak: everyday workloads, throughput by partitions, compaction, a refill, a start after a kill and rebalances, beside Apache Kafka (40 minutes, 15 GB); FLAGS selects rows
 	$(REQUIRE) java
 	CHRONIK_COMPARE=1 $(RUN_TESTS) $(QUIET_NET) -timeout 60m ./test/compare $(FLAGS)
 

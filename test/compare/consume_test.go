@@ -93,7 +93,11 @@ func shortLivedConsumers(s *side) round {
 // latencyAfterBulkLoad loads 2.6 GB into another topic, syncs the disk and deletes that topic. It
 // then measures end-to-end latency for 8 s, while the broker gets rid of the files.
 func latencyAfterBulkLoad(s *side) round {
-	s.latency(max(time.Second, time.Duration(scaled(4000))*time.Millisecond)) // warms up
+	latency := func(millis int) result {
+		defer s.closeClients()
+		return s.latency(partitions, 2000, inTurn...)(max(time.Second, time.Duration(scaled(millis))*time.Millisecond))
+	}
+	latency(4000) // warms up
 	return func() result {
 		// Some machines drop their page cache periodically. Rounds must not fall in step with that.
 		time.Sleep(rand.N(time.Duration(scaled(10_000)) * time.Millisecond))
@@ -103,7 +107,7 @@ func latencyAfterBulkLoad(s *side) round {
 		freed := s.sizeOf(s.brokers[0], bulk)
 		s.deleteTopic(bulk)
 		s.topics = s.topics[:len(s.topics)-1]
-		r := s.latency(max(time.Second, time.Duration(scaled(8000))*time.Millisecond))
+		r := latency(8000)
 		s.clear()
 		if s.name == chronikName { // Apache Kafka has freed the files during the round
 			settle(freed)
@@ -112,17 +116,31 @@ func latencyAfterBulkLoad(s *side) round {
 	}
 }
 
-// latency measures the time from when a record is due until a consumer has it, at 2,000 records/s.
-func (s *side) latency(duration time.Duration) result {
-	const interval = time.Second / 2000
-	defer s.closeClients()
+// steadyLatency measures end-to-end latency at 20,000 records/s, which go to the partitions in turn
+// with a linger of 1 ms.
+func steadyLatency(partitions int) func(*side) round {
+	return func(s *side) round {
+		run := s.latency(scaled(partitions), 20_000,
+			kgo.ProducerLinger(time.Millisecond), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+		return func() result { return run(*roundTime) }
+	}
+}
+
+// latency connects a producer and a consumer to a new topic. The function that it returns measures
+// the time from when a record is due until the consumer has it.
+func (s *side) latency(partitions, perSecond int, producerOpts ...kgo.Opt) func(time.Duration) result {
 	topic := s.createTopic(partitions).Topic
-	producer := s.client(inTurn...)
+	producer := s.client(producerOpts...)
 	consumer := s.client(kgo.ConsumeTopics(topic))
 	s.must(s.produceOrders(producer, topic, partitions))
 	s.must(s.consume(consumer, partitions, nil))
+	interval := time.Second / time.Duration(perSecond)
+	return func(duration time.Duration) result {
+		return s.timeRecords(producer, consumer, topic, int(duration/interval), interval)
+	}
+}
 
-	n := int(duration / interval)
+func (s *side) timeRecords(producer, consumer *kgo.Client, topic string, n int, interval time.Duration) result {
 	var latencies []time.Duration
 	start := time.Now()
 	received := func(r *kgo.Record) {
@@ -143,6 +161,7 @@ func (s *side) latency(duration time.Duration) result {
 		s.must(fmt.Errorf("%d of %d records have their key", len(latencies), n))
 	}
 	slices.Sort(latencies)
+	r.p50 = latencies[n/2]
 	r.p99 = latencies[n*99/100]
 	return r
 }

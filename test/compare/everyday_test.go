@@ -6,20 +6,16 @@ import (
 	"flag"
 	"fmt"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"chronik/test/node"
 )
 
 var (
 	roundTime = flag.Duration("round", 1500*time.Millisecond, "the duration of a round of an everyday workload")
 	warmUp    = flag.Duration("warm", 150*time.Second, "the most that Apache Kafka warms up, for all everyday workloads together")
-	earlier   = flag.String("earlier", "", "another binary of chronik, to measure in the same everyday rounds")
 )
 
 const (
@@ -34,7 +30,11 @@ type workload struct {
 	measure measure
 	// prepare creates what all rounds share, and returns the function that runs a round.
 	prepare func(*side) round
+	rivals  rivals
 }
+
+// longRounds names the row whose rounds take too long to warm up with. Its prepare does that.
+const longRounds = "p99 after a bulk load is deleted"
 
 type round func() result
 
@@ -43,94 +43,64 @@ var records = perSecond("records")
 // Metadata comes before the rows that create internal topics, which differ between the products.
 func workloads(java *javaProducer) []workload {
 	return []workload{
-		{"produce, uncompressed", records, produceWith(kgo.NoCompression())},
-		{"produce, lz4", records, produceWith(kgo.Lz4Compression())},
-		{"produce, zstd", records, produceWith(kgo.ZstdCompression())},
-		{"produce, gzip", records, produceWith(kgo.GzipCompression())},
-		{"produce, snappy", records, produceWith(kgo.SnappyCompression())},
-		{"produce, TLS", records, produceSecurely},
-		{"Java's producer", records, java.with("none")},
-		{"Java's producer, lz4", records, java.with("lz4")},
-		{"one waiting producer", records, waitingProducer()},
-		{"one waiting producer, `sync=background`", records, waitingProducer("sync=background")},
-		{"fetch a backlog", records, fetchBacklog},
-		{"fan-out to 100 consumers", records, fanOut},
-		{"metadata", perSecond("requests"), metadata},
-		{"offsets by timestamp", perSecond("requests"), offsetsByTimestamp},
-		{"transactions, 1 producer", perSecond("commits"), transactions(1)},
-		{"transactions, 16 producers", perSecond("commits"), transactions(16)},
-		{"offset commits, 1 group", perSecond("commits"), offsetCommits(1)},
-		{"offset commits, 16 groups", perSecond("commits"), offsetCommits(16)},
-		{"short-lived producers", perSecond("clients"), shortLivedProducers},
-		{"short-lived consumers", perSecond("clients"), shortLivedConsumers},
-		{"p99 after a bulk load is deleted", p99Millis, latencyAfterBulkLoad},
+		{"produce, uncompressed", records, produceWith(kgo.NoCompression()), alsoWithFsync},
+		{"produce, lz4", records, produceWith(kgo.Lz4Compression()), asItComes},
+		{"produce, zstd", records, produceWith(kgo.ZstdCompression()), asItComes},
+		{"produce, gzip", records, produceWith(kgo.GzipCompression()), asItComes},
+		{"produce, snappy", records, produceWith(kgo.SnappyCompression()), asItComes},
+		{"produce, TLS", records, produceSecurely, asItComes},
+		{"Java's producer", records, java.with("none"), alsoWithFsync},
+		{"Java's producer, lz4", records, java.with("lz4"), asItComes},
+		{"one waiting producer", records, waitingProducer(), alsoWithFsync},
+		{"one waiting producer, `sync=background`", records, waitingProducer("sync=background"), asItComes},
+		{"median latency", p50Millis, steadyLatency(partitions), alsoWithFsync},
+		{"median latency, 100 partitions", p50Millis, steadyLatency(100), asItComes},
+		{"fetch a backlog", records, fetchBacklog, asItComes},
+		{"fan-out to 100 consumers", records, fanOut, asItComes},
+		{"metadata", perSecond("requests"), metadata, asItComes},
+		{"offsets by timestamp", perSecond("requests"), offsetsByTimestamp, asItComes},
+		{"transactions, 1 producer", perSecond("commits"), transactions(1), asItComes},
+		{"transactions, 16 producers", perSecond("commits"), transactions(16), alsoWithFsync},
+		{"offset commits, 1 group", perSecond("commits"), offsetCommits(1), alsoWithFsync},
+		{"offset commits, 16 groups", perSecond("commits"), offsetCommits(16), asItComes},
+		{"short-lived producers", perSecond("clients"), shortLivedProducers, asItComes},
+		{"short-lived consumers", perSecond("clients"), shortLivedConsumers, asItComes},
+		{longRounds, p99Millis, latencyAfterBulkLoad, alsoWithFsync},
 	}
-}
-
-// build is one node of a binary of chronik, with its table and the row that is being measured.
-type build struct {
-	binary  string
-	product *product
-	table   *table
-	side    *side
-	round   round
-	results []result
-}
-
-func startBuild(t *testing.T, binary string) *build {
-	t.Setenv("CHRONIK_BIN", binary)
-	b := &build{binary: binary, product: startChronik(t, 1, noJoinDelay)}
-	b.table = newTable("CPU, µs each", time.Microsecond)
-	t.Cleanup(func() {
-		fmt.Printf("\n%s\n", binary)
-		b.table.print()
-	})
-	return b
 }
 
 // TestEveryday uses the same brokers for all rows, so that Apache Kafka's code stays compiled.
 func TestEveryday(t *testing.T) {
 	rows := selected(t, workloads(&javaProducer{t: t}), func(w workload) string { return w.name })
-	kafka := startKafka(t, 1, noJoinDelay)
-	builds := []*build{startBuild(t, node.Binary(t))}
-	if *earlier != "" {
-		builds = append(builds, startBuild(t, *earlier))
+	brokers := startLineup(t)
+	var tables []*table
+	for _, binary := range brokers.binaries {
+		table := newTable("CPU, µs each", time.Microsecond)
+		tables = append(tables, table)
+		defer table.print()
+		defer fmt.Printf("\n%s\n", binary)
 	}
 	warmUpLeft := *warmUp
 	for i, w := range rows {
 		t.Run(w.name, func(t *testing.T) {
-			theirs := newSide(t, kafka)
+			kafka, builds := brokers.entrants(t)
 			limit := warmUpLeft / time.Duration(len(rows)-i)
 			if i == 0 { // all rows need the code that the first one has compiled
 				limit = min(4*limit, warmUpLeft)
 			}
-			if w.measure.lowWins { // the row with latency warms up in prepare, because its rounds are long
+			if w.name == longRounds {
 				limit = 0
 			}
-			theirRound, took := theirs.prepareWarm(w, limit)
+			var took time.Duration
+			kafka.run, took = kafka.prepareWarm(w, limit)
 			warmUpLeft -= took
 			for _, b := range builds {
-				b.side = newSide(t, b.product)
-				b.round = w.prepare(b.side)
-				b.results = nil
+				b.run = w.prepare(b.side)
 			}
-			var theirResults []result
-			for n := range *rounds {
-				theirResults = append(theirResults, theirRound())
-				for turn := range builds {
-					b := builds[(n+turn)%len(builds)] // none always follows Kafka
-					syscall.Sync()                    // or Kafka's records would be written during chronik's fsyncs
-					b.results = append(b.results, b.round())
-					t.Logf("round %d of %s: %s / %s %s", n+1, b.binary,
-						figure(w.measure.of(b.results[n])), figure(w.measure.of(theirResults[n])), w.measure.unit)
-				}
+			for b, c := range alternate(w.measure, kafka, w.rivals, builds) {
+				tables[b].add(w.name, w.measure, c)
 			}
-			freed := theirs.clear()
-			for _, b := range builds {
-				b.table.add(w.name, w.measure, b.results, theirResults)
-				freed += b.side.clear()
-			}
-			settle(freed)
+			clearAll(kafka, builds)
 		})
 	}
 }

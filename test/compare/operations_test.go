@@ -56,7 +56,7 @@ func TestOperations(t *testing.T) {
 			round(chronikName, startChronik, &ours)
 		}
 		if len(ours) == *rounds && len(theirs) == *rounds {
-			table.add(o.name, o.measure, ours, theirs)
+			table.add(o.name, o.measure, comparison{ours, theirs})
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (j *javaProducer) start() {
 }
 
 // with leaves all settings but the compression at their defaults, so batches have 16 KiB. The tool
-// needs a number of records, which follows from the previous round's rate.
+// needs a number of records, which follows from the last round with the same durability.
 func (j *javaProducer) with(compression string) func(*side) round {
 	return func(s *side) round {
 		if j.tools == nil {
@@ -73,20 +73,20 @@ func (j *javaProducer) with(compression string) func(*side) round {
 		}
 		topic := s.primedTopic().Topic
 		stored := partitions
-		next := scaled(200_000)
+		next := map[bool]int{false: scaled(200_000), true: scaled(50_000)} // by s.fsync
 		run := func() result {
 			r := s.timed(func() int {
 				out, err := j.tools.Run(s.ctx, "", "org.apache.kafka.tools.ProducerPerformance", "--bootstrap-server", s.brokers[0].addr,
-					"--topic", topic, "--payload-file", j.payload, "--num-records", fmt.Sprint(next), "--throughput", "-1",
-					"--command-property", "compression.type="+compression)
+					"--topic", topic, "--payload-file", j.payload, "--num-records", fmt.Sprint(next[s.fsync]),
+					"--throughput", "-1", "--command-property", "compression.type="+compression)
 				if err != nil {
 					s.must(fmt.Errorf("%w\n%s", err, out))
 				}
-				return next
+				return next[s.fsync]
 			})
 			stored += r.operations
 			s.awaitRecords(topic, partitions, stored)
-			next = max(1000, int(r.rate()*roundTime.Seconds()))
+			next[s.fsync] = max(1000, int(r.rate()*roundTime.Seconds()))
 			return r
 		}
 		run()

@@ -111,11 +111,20 @@ func buildTimedBatch(n int, key func(i int) []byte, first int64, perMilli int) [
 		if key != nil {
 			r.Key = key(i)
 		}
-		r.Length = int32(len(r.AppendTo(nil)) - 1) // a length of 0 takes one byte
-		batch.Records = r.AppendTo(batch.Records)
+		batch.Records = appendRecord(batch.Records, r)
 	}
+	return encodeBatch(nil, &batch)
+}
+
+func appendRecord(records []byte, r kmsg.Record) []byte {
+	r.Length = int32(len(r.AppendTo(nil)) - 1) // a length of 0 takes one byte
+	return r.AppendTo(records)
+}
+
+// encodeBatch encodes a batch with its length and checksum, and overwrites buffer to do so.
+func encodeBatch(buffer []byte, batch *kmsg.RecordBatch) []byte {
 	const lengthAt, checksumAt = 8, 17 // each covers what follows it
-	b := batch.AppendTo(nil)
+	b := batch.AppendTo(buffer[:0])
 	binary.BigEndian.PutUint32(b[lengthAt:], uint32(len(b)-lengthAt-4))
 	binary.BigEndian.PutUint32(b[checksumAt:], crc32.Checksum(b[checksumAt+4:], crc32.MakeTable(crc32.Castagnoli)))
 	return b

@@ -30,6 +30,7 @@ type side struct {
 	admin   *kadm.Client
 	clients []*kgo.Client
 	topics  []kadm.CreateTopicResponse
+	fsync   bool // Apache Kafka is in a round with fsync
 }
 
 // newSide returns once all brokers of the product serve.

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cli/bench"
 )
 
@@ -51,7 +52,13 @@ type result struct {
 	took       time.Duration
 	cpu        time.Duration // of the brokers, without their JIT compilers
 	compiling  time.Duration
-	p99        time.Duration // only in rounds that measure latency
+
+	p50, p99 time.Duration // only in rounds that measure latency
+
+	// Only in rounds that end with a sync.
+	bytes   int64         // of the stored batches
+	written int64         // to the disk; 0 if that is unknown
+	syncing time.Duration // after took
 }
 
 // timed measures work, which returns the number of its operations.
@@ -81,6 +88,7 @@ type measure struct {
 func perSecond(operations string) measure { return measure{unit: operations + "/s", of: result.rate} }
 
 var (
+	p50Millis = measure{"ms", func(r result) float64 { return r.p50.Seconds() * 1e3 }, true}
 	p99Millis = measure{"ms", func(r result) float64 { return r.p99.Seconds() * 1e3 }, true}
 	seconds   = measure{"s", func(r result) float64 { return r.took.Seconds() }, true}
 )
@@ -93,24 +101,39 @@ type table struct {
 
 func newTable(cpuTitle string, cpuUnit time.Duration) *table {
 	t := &table{cpuUnit: cpuUnit}
-	fmt.Fprintf(&t.text, "| workload | chronik / Kafka | speed ratio | %s | CPU ratio | Kafka's JIT, %% |\n", cpuTitle)
-	t.text.WriteString("| --- | --- | --- | --- | --- | --- |\n")
+	t.text.WriteString(tableHead("workload", "results", "speed ratio", cpuTitle, "CPU ratio", "Kafka's JIT, %"))
 	return t
 }
 
-// add adds a row. Its speed ratio is above 1 if chronik is faster, whatever the measure.
-func (t *table) add(name string, m measure, chronik, kafka []result) {
-	ours := median(chronik, m.of)
-	theirs := median(kafka, m.of)
-	speed := ours / theirs
-	if m.lowWins {
-		speed = theirs / ours
-	}
+// add adds a row. Its speed ratios are above 1 if chronik is faster, whatever the measure.
+func (t *table) add(name string, m measure, c comparison) {
 	cpu := func(r result) float64 { return float64(r.cpu) / float64(t.cpuUnit) / float64(r.operations) }
-	ourCPU := median(chronik, cpu)
-	theirCPU := median(kafka, cpu)
-	fmt.Fprintf(&t.text, "| %s | %s / %s %s | %.2f | %s / %s | %.2f | %.0f |\n", name, figure(ours), figure(theirs), m.unit, speed,
-		figure(ourCPU), figure(theirCPU), ourCPU/theirCPU, 100*median(kafka, result.compilingShare))
+	speed := m.of
+	if m.lowWins {
+		speed = func(r result) float64 { return 1 / m.of(r) }
+	}
+	jit := fmt.Sprintf("%.0f", 100*median(c[1], result.compilingShare))
+	t.text.WriteString(tableRow(name, c.figures(m.of)+" "+m.unit, c.ratios(speed), c.figures(cpu), c.ratios(cpu), jit))
+}
+
+func tableRow(cells ...string) string { return "| " + strings.Join(cells, " | ") + " |\n" }
+
+func tableHead(titles ...string) string {
+	return tableRow(titles...) + tableRow(slices.Repeat([]string{"---"}, len(titles))...)
+}
+
+// comparison has the rounds of chronik, of Apache Kafka, and perhaps of Apache Kafka with fsync.
+type comparison [][]result
+
+// figures formats the median of each system.
+func (c comparison) figures(of func(result) float64) string {
+	return strings.Join(lists.Map(c, func(rounds []result) string { return figure(median(rounds, of)) }), " / ")
+}
+
+// ratios formats chronik's median divided by that of each other system.
+func (c comparison) ratios(of func(result) float64) string {
+	ratio := func(rounds []result) string { return fmt.Sprintf("%.2f", median(c[0], of)/median(rounds, of)) }
+	return strings.Join(lists.Map(c[1:], ratio), " / ")
 }
 
 func (t *table) print() {
@@ -149,11 +172,12 @@ func TestRowOfTable(t *testing.T) {
 	}
 	chronik := []result{round(9_000_000, time.Second, 0), round(1_234_567, 2*time.Millisecond, 0), round(5, 0, 0)}
 	kafka := []result{round(600_000, 8*time.Millisecond, time.Second)}
+	fsync := []result{round(100_000, 20*time.Millisecond, 0)}
 	table := newTable("CPU", time.Microsecond)
-	table.add("rate", perSecond("records"), chronik, kafka)
-	table.add("latency", p99Millis, chronik, kafka)
+	table.add("rate", perSecond("records"), comparison{chronik, kafka})
+	table.add("latency", p99Millis, comparison{chronik, kafka, fsync})
 	const want = "| rate | 1,230,000 / 600,000 records/s | 2.06 | 2.43 / 5.00 | 0.49 | 25 |\n" +
-		"| latency | 2.00 / 8.00 ms | 4.00 | 2.43 / 5.00 | 0.49 | 25 |\n"
+		"| latency | 2.00 / 8.00 / 20.0 ms | 4.00 / 10.00 | 2.43 / 5.00 / 30.0 | 0.49 / 0.08 | 25 |\n"
 	if got := table.text.String(); !strings.HasSuffix(got, want) {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}

@@ -17,7 +17,7 @@ func newResetWAL() *cobra.Command {
 	var acceptLoss bool
 	cmd := &cobra.Command{
 		Use:   "reset-wal DIR",
-		Short: "Let a node start after the loss of its WAL disk",
+		Short: "Let a node start after its WAL was lost or damaged",
 		Long: `Reset-wal replaces a lost or damaged write-ahead log (WAL) or checkpoint.
 After a clean stop with wal.dir, a lost WAL costs no record. Otherwise it needs
 --accept-loss, and keeps the records that are intact in the segments or the WAL.

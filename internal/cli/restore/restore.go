@@ -42,8 +42,8 @@ with the records, use 'chronik region follow'.
 The nodes need the same 'bucket' setting as the lost cluster, and no topics
 that use the bucket. Restore creates the topics with the records that are in the
 bucket, at their offsets. It also restores configuration, users, ACLs, quotas
-and consumer offsets. The records are not copied: this cluster
-continues with the same objects.
+and consumer offsets. Tiered topics continue with their objects in the bucket.
+Other backed-up topics are downloaded, so the nodes need disk space for them.
 
 If BUCKET is given, it must match the nodes' setting. Without CLUSTER, the
 command lists the clusters in the bucket if there is more than one. It prints

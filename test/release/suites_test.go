@@ -201,6 +201,9 @@ func TestFeaturesNameTests(t *testing.T) {
 	}
 	var untagged strings.Builder
 	for _, file := range tracked(t, "internal/*/nodes/*_test.go") {
+		if strings.HasPrefix(file, "internal/cli/") { // make test leaves out the commands
+			continue
+		}
 		if text := read(t, filepath.Join(root, file)); !strings.HasPrefix(text, "//go:build integration") {
 			untagged.WriteString(text)
 		}

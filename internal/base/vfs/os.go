@@ -177,8 +177,12 @@ func openOS(name string, flag int) (File, error) {
 	return osFile{f}, nil
 }
 
-// folioMax is the size of the largest unit in which the kernel caches a file, in bytes.
-const folioMax = 2 << 20
+// FolioMax is the size of the largest unit in which the kernel caches a file, in bytes.
+var FolioMax = folioMax(int64(os.Getpagesize()))
+
+// folioMax returns what one page of a page table maps, up to the page cache's limit of 2,048 pages:
+// 2 MiB with pages of 4 KiB, 32 MiB with 16 KiB, and 128 MiB with 64 KiB.
+func folioMax(pageSize int64) int64 { return pageSize * min(pageSize/8, 2048) }
 
 // ReadAt fails only if the disk cannot read a page of the range itself. The kernel reads ahead into
 // large folios, and one bad sector fails every read of its folio, which can be megabytes away.
@@ -188,11 +192,11 @@ func (f osFile) ReadAt(b []byte, offset int64) (int, error) {
 		return n, err
 	}
 	at := offset + int64(n)
-	from := at / folioMax * folioMax
+	from := at / FolioMax * FolioMax
 	// If one of these hints fails, the second read only repeats the first.
 	_ = setReadAhead(f.File, false)
 	defer func() { _ = setReadAhead(f.File, true) }()
-	_ = dropCache(f.File, from, (offset+int64(len(b))-from)/folioMax*folioMax+folioMax)
+	_ = dropCache(f.File, from, (offset+int64(len(b))-from)/FolioMax*FolioMax+FolioMax)
 	more, err := f.File.ReadAt(b[n:], at)
 	return n + more, err
 }

@@ -29,16 +29,24 @@ func TestMain(m *testing.M) {
 }
 
 var (
-	long     = flag.Bool("long", false, "send 1 GB and kill more often")
-	size     = flag.Int64("bytes", 48<<20, "bytes of text to send")
-	unfrozen = flag.Bool("unfrozen", false, "keep the process running after a power cut; see test/ext4/doc.go")
-	seed     = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the times of the kills")
+	long       = flag.Bool("long", false, "send 1 GB and kill more often")
+	size       = flag.Int64("bytes", 48<<20, "bytes of text to send")
+	partitions = flag.Int("partitions", 4, "number of partitions; with more than 100, they form a backlog")
+	unfrozen   = flag.Bool("unfrozen", false, "keep the process running after a power cut; see test/ext4/doc.go")
+	seed       = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the times of the kills")
 )
 
-const partitions = 4
+// backlog returns the flags with which the small batches of many partitions are stored by reference,
+// as full ones are on a saturated disk.
+func backlog() []string {
+	if *partitions <= 100 {
+		return nil
+	}
+	return []string{"--set", "wal.reference.min.bytes=4096"}
+}
 
 func TestKill(t *testing.T) {
-	n := node.New(t, t.TempDir())
+	n := node.New(t, t.TempDir(), backlog()...)
 	survive(t, n, func(*recorder) {
 		n.Kill()
 		n.Start()
@@ -57,7 +65,7 @@ func TestKillWithSyncInterval(t *testing.T) {
 // TestPowerCut is TestKill with power cuts on ext4. test/powercut checks less data more closely.
 func TestPowerCut(t *testing.T) {
 	disk := ext4.New(t)
-	n := node.New(t, filepath.Join(disk.Mount, "data"))
+	n := node.New(t, filepath.Join(disk.Mount, "data"), backlog()...)
 	survive(t, n, func(rec *recorder) {
 		if *unfrozen {
 			// During the cut an fdatasync may return without an error and without writing. Records
@@ -91,12 +99,12 @@ func survive(t *testing.T, n *node.Node, interrupt func(*recorder)) {
 	n.Start()
 	ctx := testkit.Context(t, 50*time.Minute)
 	admin := newClient(t, n.Kafka)
-	if _, err := kadm.NewClient(admin).CreateTopics(ctx, partitions, 1, nil, "text", "kcat"); err != nil {
+	if _, err := kadm.NewClient(admin).CreateTopics(ctx, int32(*partitions), 1, nil, "text", "kcat"); err != nil {
 		t.Fatal(err)
 	}
 
 	producing := make(chan struct{})
-	rec := &recorder{}
+	rec := newRecorder()
 	go func() {
 		defer close(producing)
 		rec.err = rec.produce(ctx, n.Kafka, limit, minKills)

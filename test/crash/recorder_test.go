@@ -35,12 +35,17 @@ type recorder struct {
 	doubts       atomic.Int64 // how often doubtful was set
 
 	mu     sync.Mutex
-	acked  [partitions][]uint64 // hash by offset, 0 if not acknowledged
-	line   [partitions][]uint32 // line number by offset
-	doubt  [partitions][]bool   // acknowledged while doubtful
-	twice  []string             // offsets acknowledged for two lines
-	gone   int64                // number of those whose first line was in doubt
+	acked  [][]uint64 // hash by offset, 0 if not acknowledged
+	line   [][]uint32 // line number by offset
+	doubt  [][]bool   // acknowledged while doubtful
+	twice  []string   // offsets acknowledged for two lines
+	gone   int64      // number of those whose first line was in doubt
 	errors []error
+}
+
+func newRecorder() *recorder {
+	n := *partitions
+	return &recorder{acked: make([][]uint64, n), line: make([][]uint32, n), doubt: make([][]bool, n)}
 }
 
 var hashSeed = maphash.MakeSeed()
@@ -88,7 +93,7 @@ func (r *recorder) produce(ctx context.Context, addr string, limit, kills int64)
 		err := text(func(line []byte) bool {
 			value := append(strconv.AppendInt(nil, r.lines, 10), ':')
 			value = append(value, line...)
-			client.Produce(ctx, &kgo.Record{Value: value, Partition: int32(r.lines % partitions)}, r.ack)
+			client.Produce(ctx, &kgo.Record{Value: value, Partition: int32(r.lines % int64(*partitions))}, r.ack)
 			r.lines++
 			r.bytes += int64(len(value))
 			return more()
@@ -147,7 +152,7 @@ func (r *recorder) verify(t *testing.T, ctx context.Context, addr string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
 	seen := make([]bool, r.lines)
-	var next, last [partitions]int64
+	next, last := make([]int64, *partitions), make([]int64, *partitions)
 	for p := range last {
 		last[p] = -1
 	}

@@ -16,9 +16,8 @@ import (
 )
 
 const (
-	topic      = "records"
-	group      = "committers"
-	partitions = 3
+	topic = "records"
+	group = "committers"
 )
 
 var hashSeed = maphash.MakeSeed()
@@ -31,7 +30,7 @@ type users struct {
 	stopped chan struct{}
 
 	mu      sync.Mutex
-	records [partitions][]uint64 // hash by offset, 0 if not acknowledged
+	records [][]uint64 // hash by offset, 0 if not acknowledged
 	count   int64
 	topics  []string
 	commit  int64
@@ -40,13 +39,13 @@ type users struct {
 
 func newUsers(t *testing.T, ctx context.Context, addr string) *users {
 	t.Helper()
-	u := &users{addr: addr, stopped: make(chan struct{}), commit: -1}
+	u := &users{addr: addr, stopped: make(chan struct{}), commit: -1, records: make([][]uint64, *partitions)}
 	client, err := newClient(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	if _, err := kadm.NewClient(client).CreateTopics(ctx, partitions, 1, nil, topic); err != nil {
+	if _, err := kadm.NewClient(client).CreateTopics(ctx, int32(*partitions), 1, nil, topic); err != nil {
 		t.Fatal(err)
 	}
 	u.work.Go(func() { u.note(u.produce(ctx)) })
@@ -101,7 +100,7 @@ func (u *users) produce(ctx context.Context) error {
 		for len(value) < size {
 			value = binary.BigEndian.AppendUint64(value, i*0x9e3779b97f4a7c15+uint64(len(value)))
 		}
-		client.Produce(ctx, &kgo.Record{Value: value, Partition: int32(i % partitions)}, func(rec *kgo.Record, err error) {
+		client.Produce(ctx, &kgo.Record{Value: value, Partition: int32(i % uint64(*partitions))}, func(rec *kgo.Record, err error) {
 			if err != nil {
 				if ctx.Err() == nil {
 					u.note(fmt.Errorf("produce: %w", err))
@@ -181,7 +180,7 @@ func (u *users) stop() error {
 func (u *users) verify(ctx context.Context) error {
 	u.mu.Lock()
 	topics, commit := append([]string(nil), u.topics...), u.commit
-	var records [partitions][]uint64
+	records := make([][]uint64, *partitions)
 	for p := range records {
 		records[p] = append([]uint64(nil), u.records[p]...)
 	}
@@ -218,7 +217,7 @@ func (u *users) verify(ctx context.Context) error {
 	return nil
 }
 
-func (u *users) verifyRecords(ctx context.Context, records [partitions][]uint64) error {
+func (u *users) verifyRecords(ctx context.Context, records [][]uint64) error {
 	client, err := newClient(u.addr, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchMaxPartitionBytes(8<<20))
 	if err != nil {
 		return err
@@ -237,7 +236,7 @@ func (u *users) verifyRecords(ctx context.Context, records [partitions][]uint64)
 			return lost("partition %d up to offset %d; end offset %d", p, n, end.Offset)
 		}
 	}
-	var next, numbers [partitions]int64
+	next, numbers := make([]int64, *partitions), make([]int64, *partitions)
 	for p := range numbers {
 		numbers[p] = -1
 	}

@@ -31,13 +31,13 @@ func TestMain(m *testing.M) {
 var (
 	long       = flag.Bool("long", false, "send 1 GB and kill more often")
 	size       = flag.Int64("bytes", 48<<20, "bytes of text to send")
-	partitions = flag.Int("partitions", 4, "number of partitions; with more than 100, they form a backlog")
-	unfrozen   = flag.Bool("unfrozen", false, "keep the process running after a power cut; see test/ext4/doc.go")
+	partitions = flag.Int("partitions", 4, "number of partitions; above 100, small batches are references")
+	unfrozen   = flag.Bool("unfrozen", false, "keep the process running after a power cut (test/ext4/doc.go)")
 	seed       = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the times of the kills")
 )
 
-// backlog returns the flags with which the small batches of many partitions are stored by reference,
-// as full ones are on a saturated disk.
+// backlog returns the flags with which the WAL stores the small batches of many partitions by
+// reference.
 func backlog() []string {
 	if *partitions <= 100 {
 		return nil

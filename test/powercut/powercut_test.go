@@ -20,7 +20,7 @@ import (
 
 var (
 	rounds     = flag.Int("rounds", 6, "number of power cuts")
-	partitions = flag.Int("partitions", 3, "number of partitions; with more than 100, they form a backlog")
+	partitions = flag.Int("partitions", 3, "number of partitions; above 100, small batches are references")
 	seed       = flag.Uint64("seed", uint64(time.Now().UnixNano()), "seed of the times of the cuts")
 )
 
@@ -96,7 +96,7 @@ func newRun(t *testing.T, bin string, flags ...string) *run {
 	// Small limits, so that files are recycled and checkpoints written during the test.
 	flags = append(flags, "--set", "wal.file.bytes=4194304", "--set", "wal.max.bytes=33554432",
 		"--set", "checkpoint.bytes=8388608", "--set", "log.segment.bytes=4194304")
-	if *partitions > 100 { // store small batches by reference, like full ones on a saturated disk
+	if *partitions > 100 { // their batches are small
 		flags = append(flags, "--set", "wal.reference.min.bytes=4096")
 	}
 	r.n = node.New(t, filepath.Join(d.Mount, "data"), flags...)

@@ -7,6 +7,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"chronik/internal/base/kafka"
@@ -151,7 +152,8 @@ func (l *Log) makeDir() error {
 		return err
 	}
 	l.mu.Lock()
-	l.mu.dirMade, l.mu.unsyncedDir = true, true
+	l.files.parents.names.Add(1)
+	l.mu.dirMade, l.mu.unsyncedDir, l.mu.uncut = true, true, true
 	l.mu.Unlock()
 	return nil
 }
@@ -192,11 +194,37 @@ func (l *Log) syncDirName() error {
 	if !unsynced {
 		return nil
 	}
-	if err := l.o.FS.SyncDir(path.Dir(l.o.Dir)); err != nil {
+	if err := l.files.parents.sync(l.o.FS, path.Dir(l.o.Dir)); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	l.mu.unsyncedDir = false
 	l.mu.Unlock()
+	return nil
+}
+
+// parents lets new logs share the syncs of the directory that has their names. If 1,000 partitions
+// are created and then synced, the first of them makes all their names durable.
+type parents struct {
+	names atomic.Uint64 // counts the names that are not known to be durable
+
+	syncing chan struct{} // one slot; guards the fields below
+	dir     string        // the directory that was synced last
+	synced  uint64        // the value of names before that sync
+}
+
+// sync makes the names in dir durable that were counted before the call.
+func (p *parents) sync(fsys vfs.FS, dir string) error {
+	named := p.names.Load()
+	p.syncing <- struct{}{}
+	defer func() { <-p.syncing }()
+	if dir == p.dir && named <= p.synced {
+		return nil
+	}
+	names := p.names.Load()
+	if err := fsys.SyncDir(dir); err != nil {
+		return err
+	}
+	p.dir, p.synced = dir, names
 	return nil
 }

@@ -19,13 +19,18 @@ type Files struct {
 	// Memory is the node's memory limit, which lowers the limit on the write buffers of all
 	// segments (tail.go). It must be set before the first use.
 	Memory memory.Limit
+	// CanSpare reports whether that many bytes of the disk may be reserved only to save writes
+	// (tail_ahead.go). It must not block, and must be set before the first use. nil means no.
+	CanSpare func(bytes int64) bool
 
-	fs     vfs.FS
-	limit  int
-	failed func(error)
-	tails  atomic.Int64  // memory of all segments' write buffers (tail.go), in bytes
-	forced atomic.Int64  // see ForcedSyncs
-	done   chan struct{} // closed by Close, which ends the pause between two steps of shrink
+	fs      vfs.FS
+	limit   int
+	failed  func(error)
+	tails   atomic.Int64 // memory of all segments' write buffers (tail.go), in bytes
+	ahead   atomic.Int64 // number of segments with disk space ahead (tail_ahead.go)
+	parents parents
+	forced  atomic.Int64  // see ForcedSyncs
+	done    chan struct{} // closed by Close, which ends the pause between two steps of shrink
 
 	mu struct {
 		sync.Mutex
@@ -46,6 +51,7 @@ type Files struct {
 // too.
 func NewFiles(fs vfs.FS, limit int, failed func(error)) *Files {
 	f := &Files{fs: fs, limit: max(limit, 8), failed: failed, done: make(chan struct{})}
+	f.parents.syncing = make(chan struct{}, 1)
 	f.mu.clean.init()
 	f.mu.dirty.init()
 	return f
@@ -400,16 +406,14 @@ func (r *ring) holdLocked(n int) []*handle {
 // flush syncs acquired files and releases them.
 func (f *Files) flush(held []*handle) {
 	f.forced.Add(int64(len(held)))
-	var wait sync.WaitGroup
-	for _, h := range held {
-		wait.Go(func() {
-			if _, err := h.sync(); err != nil && f.failed != nil {
-				f.failed(err)
-			}
-			h.release()
-		})
+	err := vfs.SyncAll(held, nil, func(h *handle) error {
+		defer h.release()
+		_, err := h.sync()
+		return err
+	})
+	if err != nil && f.failed != nil {
+		f.failed(err)
 	}
-	wait.Wait()
 	f.mu.Lock()
 	close(f.mu.flushing)
 	f.mu.flushing = nil

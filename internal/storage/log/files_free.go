@@ -21,10 +21,6 @@ import (
 const (
 	// freeAtOnce is the size up to which a file is deleted at once.
 	freeAtOnce = 4 << 20
-	// freeStep is the number of bytes freed in one step. Steps are aligned to it, because the
-	// kernel zeroes the rest of a cached folio that a truncation cuts, even if a socket has yet to
-	// send these bytes.
-	freeStep = cachePiece
 	// freePause and freePauseMax are the bounds of the pause after a step.
 	freePause    = 4 * time.Millisecond
 	freePauseMax = 200 * time.Millisecond
@@ -43,6 +39,11 @@ const (
 	// deleted at once.
 	freeMax = 128
 )
+
+// freeStep is the number of bytes freed in one step. Steps are aligned to it, because the kernel
+// zeroes the rest of a cached folio that a truncation cuts, even if a socket has yet to send these
+// bytes.
+var freeStep = vfs.FolioMax
 
 // deleteNames unlinks the files of segments by calling remove. It keeps large files open meanwhile,
 // so that their blocks can be freed in steps after the last reader is done.

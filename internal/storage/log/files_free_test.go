@@ -14,6 +14,9 @@ import (
 	"chronik/internal/testing/testkit"
 )
 
+// The sizes in this package's tests assume pages of 4 KiB.
+func init() { cachePiece, freeStep, dropOverlap = 2<<20, 2<<20, 2<<20 }
+
 // truncations is a disk that records to which sizes files are truncated, and when one of them is
 // closed.
 type truncations struct {
@@ -211,7 +214,7 @@ func TestCachedFilesDoNotPileUp(t *testing.T) {
 		}
 		return sum
 	}
-	slowPart := freeCachedPause * (freeCachedMax / freeStep)
+	slowPart := freeCachedPause * time.Duration(freeCachedMax/freeStep)
 	for _, bytes := range []int64{4 << 30, 40 << 30, 400 << 30} {
 		uncached := timeToFree(bytes, 1, false)
 		if cached := timeToFree(bytes, 1, true); cached > uncached+slowPart+2*freeWithin {

@@ -98,7 +98,10 @@ func (l *Log) openSealed(names []string) error {
 	l.mu.transactions = l.mu.transactions || list.transactions
 	l.mu.cleaner = cleanerState{gaps: list.gaps || slices.Contains(names, cleanerName), deletesBelow: list.deletesBelow}
 	// The process that created the directory may not have synced its name.
-	l.mu.unsyncedDir = l.mu.dirMade && (l.o.Unclean || len(bases) == 0)
+	if l.mu.dirMade && (l.o.Unclean || len(bases) == 0) {
+		l.files.parents.names.Add(1)
+		l.mu.unsyncedDir = true
+	}
 	if c != nil {
 		l.mu.logStart, l.mu.end = c.LogStart, c.EndOffset
 		l.mu.generation = c.Generation

@@ -18,7 +18,7 @@ const scrubChunk = 1 << 20
 
 // cachePiece is the unit in which a scrub drops cached pages, in bytes. The kernel may cache pages
 // in aligned folios of up to this size, and drops only complete ones.
-const cachePiece = 2 << 20
+var cachePiece = vfs.FolioMax
 
 // scrubEntries is the number of index entries read at once.
 const scrubEntries = 512

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
 )
 
 // Synced returns the latest state in which every byte is synced.
@@ -94,6 +95,21 @@ func (l *Log) SyncData() error {
 		}
 	}
 	return nil
+}
+
+// SyncRemovals makes sure that no truncated bytes or deleted files return after a power loss. An
+// error is fatal to the process.
+func (l *Log) SyncRemovals() error {
+	l.mu.Lock()
+	uncut := l.mu.uncut
+	l.mu.Unlock()
+	if uncut { // only the directory of a deleted partition with the same name could return
+		return l.syncDirName()
+	}
+	if err := l.SyncData(); err != nil {
+		return err
+	}
+	return l.o.FS.SyncDir(l.o.Dir)
 }
 
 // SyncOldest syncs the oldest segment with unsynced bytes (data, index and name), the epoch history
@@ -197,7 +213,7 @@ const dropSegments = 4
 
 // dropOverlap is how far before the last position DropBehind begins, in bytes: file systems cache
 // pages in folios of up to that size and drop only complete ones.
-const dropOverlap = 2 << 20
+var dropOverlap = vfs.FolioMax
 
 // DropBehind drops the cached pages of all but the last keep bytes of the log. Unsynced pages stay.
 // This is an optimization: errors are ignored.
@@ -228,10 +244,18 @@ const writeBackUnit = 16 << 10
 // WriteBack starts writing to the disk the bytes appended since the last call, and returns their
 // number. It does not wait and makes nothing durable, but leaves less work for the next sync. An
 // error is fatal to the process.
-func (s *SegmentFile) WriteBack() (bytes int64, err error) {
+func (s *SegmentFile) WriteBack() (bytes int64, err error) { return s.writeBackIn(writeBackUnit) }
+
+// BeginSync is like WriteBack, up to the last byte, for vfs.SyncAll. It leaves an error to Sync.
+func (s *SegmentFile) BeginSync() (bytes int64) {
+	bytes, _ = s.writeBackIn(1) // the handle keeps the error
+	return bytes
+}
+
+func (s *SegmentFile) writeBackIn(unit int64) (bytes int64, err error) {
 	l, seg := s.log, s.seg
 	l.mu.Lock()
-	from, to := seg.writtenBack, seg.size&^(writeBackUnit-1)
+	from, to := seg.writtenBack, seg.size/unit*unit
 	if seg.base == l.mu.synced.Segment {
 		from = max(from, l.mu.synced.Position)
 	}

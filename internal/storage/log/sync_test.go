@@ -3,7 +3,9 @@ package log
 import (
 	"errors"
 	"math/rand/v2"
+	"path"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -61,7 +63,8 @@ func (s *forgetful) take() []drop {
 // TestDropBehind checks that everything but the last bytes is dropped once, also across segments,
 // and can still be read.
 func TestDropBehind(t *testing.T) {
-	const keep, overlap = 5 << 10, dropOverlap
+	const keep = 5 << 10
+	overlap := dropOverlap
 	fs := &forgetful{Mem: vfstest.NewMem(0)}
 	l := openFresh(t, options(fs, Config{SegmentBytes: 8 << 10}))
 	covered := map[string]int64{} // dropped up to here, by file
@@ -205,4 +208,46 @@ func TestDataSyncLeavesIndexToNextSync(t *testing.T) {
 		verifyClean(t, after)
 		_ = after.Close()
 	}
+}
+
+// New logs share one sync of their parent directory, and have no removals to sync before their
+// first truncation.
+func TestNewLogsShareOneSync(t *testing.T) { synctest.Test(t, newLogsShareOneSync) }
+
+func newLogsShareOneSync(t *testing.T) {
+	faults := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+	var synced []string
+	faults.Add(vfstest.Rule{Op: vfstest.OpSync | vfstest.OpSyncDir, Hook: func(_ vfstest.Operation, name string) {
+		synced = append(synced, path.Base(name))
+	}})
+	files := NewFiles(faults, 64, nil)
+	create := func(name string) *Log {
+		dir := path.Join("data/partitions", name)
+		l := openFresh(t, Options{FS: faults, Dir: dir, Files: files, Checkpoint: &Checkpoint{Generation: 1}})
+		for range 2 {
+			if _, err := l.Append(plain(1, 100, 1000), 0, record.FromClient); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return l
+	}
+	want := func(names string, logs ...*Log) {
+		t.Helper()
+		synced = nil
+		for _, l := range logs {
+			if err := l.SyncRemovals(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := strings.Join(slices.Compact(synced), " "); got != names || len(logs) > 1 && len(synced) > 1 {
+			t.Errorf("synced %v, want %s", synced, names)
+		}
+	}
+	a, b := create("a"), create("b")
+	want("partitions", a, b)
+	want("partitions", create("c"))
+	if _, err := a.TruncateTo(1); err != nil {
+		t.Fatal(err)
+	}
+	want(SegmentName(0)+" a", a)
 }

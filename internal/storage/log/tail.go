@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 	"time"
 
@@ -48,6 +49,7 @@ type tailFile struct {
 	// earlier descriptor is still being closed, and that descriptor's end method would otherwise
 	// truncate the new append.
 	writing chan struct{}
+	ahead   ahead
 
 	mu struct {
 		sync.Mutex
@@ -57,7 +59,7 @@ type tailFile struct {
 		frequent int         // number of consecutive small appends without a pause
 		last     int64       // time of the last append, by the file system's clock; see trust
 		failed   bool        // the last write of the tail failed
-		timer    clock.Timer // runs while bytes is not nil
+		timer    clock.Timer // runs while there is a tail, or space ahead
 	}
 }
 
@@ -80,6 +82,9 @@ func (f *tailFile) unlock() { <-f.writing }
 // append adds b at p.Position, the file's end, and sets p.InMemory and p.Reserved. After an error
 // the file ends at the same position, unless the error is ErrFailed.
 func (f *tailFile) append(b []byte, p *Placement, c *Config) error {
+	if soon := f.of.log.o.SyncsSoon; c.TailAfter > 0 && soon != nil && soon(len(b)) {
+		return f.appendAhead(b, p, c)
+	}
 	wanted := f.wanted(len(b), c.TailAfter)
 	if wanted && f.take(b, p) {
 		return nil
@@ -92,7 +97,7 @@ func (f *tailFile) append(b []byte, p *Placement, c *Config) error {
 	if err := f.writeTail(); err != nil {
 		return err
 	}
-	if wanted && f.grow() && f.reserve(p, c) && f.take(b, p) {
+	if wanted && f.grow(len(b)) && f.reserve(p, c) && f.take(b, p) {
 		return nil
 	}
 	return f.writeAtEnd(b, p.Position)
@@ -104,8 +109,7 @@ func (f *tailFile) wanted(n, after int) bool {
 	if after == 0 {
 		return false
 	}
-	now, skips := f.of.log.nowNanos(), f.of.log.o.SyncsSoon
-	small := n <= tailAppendMax && (skips == nil || !skips(n))
+	now, small := f.of.log.nowNanos(), n <= tailAppendMax
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !small || !recent(f.mu.last, now, tailDelay) {
@@ -142,49 +146,67 @@ func (f *tailFile) reserve(p *Placement, c *Config) bool {
 		step = 0
 	}
 	f.mu.Unlock()
-	at, end := p.Position, p.Position+p.Length
-	if step == 0 || end <= reserved {
+	if step == 0 || p.Position+p.Length <= reserved {
 		return step > 0
 	}
-	end = max(end, min(at+step, c.SegmentBytes, c.RollBytes))
-	err := f.change(at, func() error { return f.File.Allocate(at, end-at) })
+	if f.allocate(p, c, step) {
+		return true
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err != nil { // fall back to a plain write, which succeeds or reports the cause
-		f.mu.frequent = 0
+	f.mu.frequent = 0 // fall back to a plain write, which succeeds or reports the cause
+	return false
+}
+
+// allocate reserves disk space for an append, and for later ones up to step bytes in all. It
+// reports whether that has succeeded. The caller holds writing.
+func (f *tailFile) allocate(p *Placement, c *Config, step int64) bool {
+	at := p.Position
+	end := max(at+p.Length, min(at+step, c.SegmentBytes, c.RollBytes))
+	if f.change(at, func() error { return f.File.Allocate(at, end-at) }) != nil {
 		return false
 	}
-	f.mu.reserved, p.Reserved, f.of.reserver = end, end-at, f
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.mu.reserved, p.Reserved, f.of.reserver = max(f.mu.reserved, end), end-at, f
 	return true
 }
 
-// grow enlarges the empty tail as far as the limits allow, and reports whether there is one. The
-// caller holds writing.
-func (f *tailFile) grow() bool {
+// grow enlarges the empty tail as far as the limits allow, and reports whether there is one. n is
+// the size of the next append. The caller holds writing.
+func (f *tailFile) grow(n int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	t, all := &f.mu, &f.of.files.tails
 	size := max(min(2*cap(t.bytes), tailMax), tailAppendMax)
+	if 2*n > size { // a tail that takes only one append saves no write
+		size *= 2
+	}
 	more := int64(size - cap(t.bytes))
 	if more == 0 {
 		return t.bytes != nil
 	}
 	most := f.of.files.Memory.Scale(tailsMax)
-	if t.bytes != nil { // a first tail saves more writes than a doubled one, so leave room for those
+	if size > tailAppendMax { // a first tail saves more writes than a doubled one, so leave room for those
 		most /= 2
 	}
 	if all.Add(more) > most {
 		all.Add(-more)
 		return t.bytes != nil
 	}
-	if t.bytes == nil {
-		t.timer = f.of.log.o.Clock.AfterFunc(tailDelay, f.expire)
-	}
+	f.startTimerLocked()
 	t.bytes = make([]byte, 0, size)
 	return true
 }
 
-// expire runs every tailDelay. It writes the tail, and frees it if appends are no longer frequent.
+func (f *tailFile) startTimerLocked() {
+	if f.mu.timer == nil {
+		f.mu.timer = f.of.log.o.Clock.AfterFunc(tailDelay, f.expire)
+	}
+}
+
+// expire runs every tailDelay. It writes the tail, and frees it and the reserved space once they
+// are no longer worth having.
 func (f *tailFile) expire() {
 	f.lock()
 	defer f.unlock()
@@ -192,14 +214,15 @@ func (f *tailFile) expire() {
 	f.mu.Lock()
 	rare := f.mu.frequent <= 1 || !recent(f.mu.last, now, tailDelay)
 	f.mu.Unlock()
-	if rare {
+	unused := rare && !recent(f.ahead.last, now, aheadFor)
+	if unused || f.ahead.last != 0 && !f.of.files.canSpare(0) {
 		_ = f.end() // the next append or sync tries again, and returns the error
 	} else {
 		_ = f.writeTail()
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.bytes != nil {
+	if f.mu.timer != nil {
 		f.mu.timer.Reset(tailDelay)
 	}
 }
@@ -212,6 +235,9 @@ func (f *tailFile) end() error {
 	f.mu.Unlock()
 	if err := f.writeTail(); err != nil {
 		return err
+	}
+	if f.ahead.last != 0 { // the size of inherited space is unknown
+		reserved = math.MaxInt64
 	}
 	f.free()
 	if f.of.reserver != f { // a later descriptor has reserved space since, which a truncation would free
@@ -228,9 +254,10 @@ func (f *tailFile) end() error {
 }
 
 func (f *tailFile) free() {
+	f.forgetAhead()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if t := &f.mu; t.bytes != nil {
+	if t := &f.mu; t.timer != nil {
 		t.timer.Stop()
 		f.of.files.tails.Add(-int64(cap(t.bytes)))
 		t.bytes, t.timer = nil, nil
@@ -402,6 +429,7 @@ func (f *tailFile) truncate(size int64) error {
 	f.mu.Lock()
 	f.mu.reserved = 0 // a truncation frees the space after the end
 	f.mu.Unlock()
+	f.ahead.next = 0
 	return f.File.Truncate(size)
 }
 

@@ -139,6 +139,7 @@ func (l *Log) TruncateTo(offset kafka.Offset) (kafka.Offset, error) {
 
 // nextGenerationLocked starts a generation, in which the last list of segments does not count.
 func (l *Log) nextGenerationLocked() {
+	l.mu.uncut = false
 	l.mu.generation++
 	l.mu.synced.Listed = 0
 }

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/base/vfs"
 	"chronik/internal/storage/log"
 )
 
@@ -145,11 +146,18 @@ func (s *Store) backgroundSyncLoop() {
 		case <-s.stop:
 			return
 		}
-		if err := inParallel(s.bypass.members(), (*Partition).syncBypassed); err != nil {
+		if err := vfs.SyncAll(s.bypass.members(), (*Partition).beginSync, (*Partition).syncBypassed); err != nil {
 			s.fail(err)
 			return
 		}
 	}
+}
+
+func (p *Partition) beginSync() (bytes int64) {
+	if s := p.segment.Load(); s != nil && p.bypass.Load().unsynced.Load() {
+		return s.BeginSync()
+	}
+	return 0
 }
 
 func (p *Partition) syncBypassed() error {

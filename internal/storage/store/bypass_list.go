@@ -196,7 +196,7 @@ func (s *Store) updateBypass(ctx context.Context) error {
 	if err := inParallel(leaving, (*Partition).leaveBypass); err != nil {
 		return err
 	}
-	if err := inParallel(entering, (*Partition).syncRemovals); err != nil {
+	if err := vfs.SyncAll(entering, nil, (*Partition).syncRemovals); err != nil {
 		return err
 	}
 	// Recovery must find the state of the leaving logs, and the creation of the entering ones. It
@@ -217,12 +217,7 @@ func (s *Store) updateBypass(ctx context.Context) error {
 }
 
 // syncRemovals makes sure that no truncated bytes or deleted segments return after a power loss.
-func (p *Partition) syncRemovals() error {
-	if err := p.log.Load().SyncData(); err != nil {
-		return p.unlessDeleted(err)
-	}
-	return p.unlessDeleted(p.s.o.FS.SyncDir(p.s.partitionDir(p.id)))
-}
+func (p *Partition) syncRemovals() error { return p.unlessDeleted(p.log.Load().SyncRemovals()) }
 
 // leaveBypass returns a partition to the WAL, even if it gets no further append.
 func (p *Partition) leaveBypass() error {

@@ -246,8 +246,11 @@ func (r *recovery) finish(ctx context.Context) error {
 				return err
 			}
 		}
-		return pl.settle(r.deferred && !r.needsSync(pl))
+		return pl.p.finishRecovery(pl.log)
 	}))
+	if err == nil { // in a second pass, so that the logs share the commits of the file system's journal
+		err = vfs.SyncAll(now, nil, r.alone(func(pl *plan) error { return pl.settle(r.deferred && !r.needsSync(pl)) }))
+	}
 	for _, pl := range pending {
 		pl.leaveUnopened()
 	}
@@ -280,7 +283,7 @@ func (r *recovery) defersBesideEnded(now, late []*plan) bool {
 			saved++
 		}
 	}
-	return saved > r.s.o.RecoverySyncs
+	return saved > 0
 }
 
 // checkpoint writes a checkpoint at the end of the replay. If the disk is full, the checkpoint is
@@ -326,10 +329,8 @@ func (r *recovery) noSpace() error {
 	return &fs.PathError{Op: "write", Path: path.Join(r.s.o.Dir, checkpointName), Err: syscall.ENOSPC}
 }
 
+// settle syncs a recovered log, or leaves that to the next checkpoint.
 func (pl *plan) settle(deferred bool) error {
-	if err := pl.p.finishRecovery(pl.log); err != nil {
-		return err
-	}
 	if deferred {
 		pl.p.markDirty()
 		pl.ends()

@@ -23,9 +23,9 @@ const (
 	// behindRounds is the number of consecutive rounds of syncs, or groups, with little to do after
 	// which the log copies again.
 	behindRounds = 3
-	// behindSyncsMin is the least number of a backlog's files that are synced at a time.
-	behindSyncsMin = 8
-	// busyStreams is the number of equal streams that still count as busy.
+	// busyStreams is the number of equal streams that still count as busy. If more are busy between
+	// two calls of Release, all are copied: a power loss is likely to break the last reference of
+	// each, and the owner must then sync their files before it serves.
 	busyStreams = 256
 )
 
@@ -34,7 +34,7 @@ const (
 type backlogLimits struct {
 	entry  int64 // 4 KiB: smaller entries are copied, because a producer with a backlog fills its batches
 	share  int64 // 128 KiB have to wait for each file
-	least  int64 // 4 MiB have to wait in all. Twice that is synced at a time
+	least  int64 // 4 MiB have to wait in all.
 	window int64 // 16 MiB: a stream is busy if it has a busyStreams-th of that many recent bytes
 }
 
@@ -57,16 +57,20 @@ type backlog struct {
 	since     LSN         // the log has been behind since this record
 	written   uint64      // sequence number of the last group that was written
 	referred  int64       // size of the bodies that it has stored by reference, and that are not durable
-	lastRound int64       // the value of referred at the end of the last round
+	lastRound int64       // the value of referred at the end of the last round; it halves at most
 	submitted int64       // size of all bodies so far
+
+	releases               uint16 // calls of Release
+	streams, streamsBefore int    // streams that were busy since the last Release, and before it
 }
 
 // streamLoad is a stream's part of the backlog's state. It is small because each partition has one.
 // If a number wraps around, one stream is misjudged for a while.
 type streamLoad struct {
-	bytes   int32 // size of the stream's bodies in its last window
-	window  uint8 // the number of that window
-	wasBusy bool  // the stream was busy in the window before
+	bytes   int32  // size of the stream's bodies in its last window
+	counted uint16 // backlog.releases plus 1 when the stream was last added to backlog.streams
+	window  uint8  // the number of that window
+	wasBusy bool   // the stream was busy in the window before
 }
 
 // addSize adds to a size that stops at 2 GiB.
@@ -84,12 +88,24 @@ func (b *backlog) loadWith(s streamLoad, n int) (_ streamLoad, busy bool) {
 	return s, s.wasBusy || int64(s.bytes) >= enough
 }
 
+// count counts a stream's body of n bytes.
+func (b *backlog) count(s *streamLoad, n int) {
+	var busy bool
+	*s, busy = b.loadWith(*s, n)
+	if busy && s.counted != b.releases+1 {
+		s.counted = b.releases + 1
+		b.streams++
+	}
+	b.submitted += int64(n)
+}
+
 // takes reports whether a stream's next body, of n bytes, is part of the backlog.
 func (b *backlog) takes(s *Stream, n int) bool {
 	_, busy := b.loadWith(s.load, n)
 	// A producer that awaits each acknowledgement has no backlog, however much it sends.
 	queues := s.group > b.written || s.referenced >= b.since
-	return b.mayTake(n) && busy && queues
+	few := max(b.streams, b.streamsBefore) <= busyStreams
+	return b.mayTake(n) && busy && queues && few
 }
 
 // mayTake is the part of takes that needs no lock.
@@ -100,6 +116,7 @@ func (b *backlog) mayTake(n int) bool { return b.behind.Load() && int64(n) >= b.
 func (b *backlog) groupTaken(g *group) {
 	if b.rounds == 0 {
 		b.since = g.first
+		b.lastRound = 2 * b.limits.window // most of a new backlog is still in the sockets
 	}
 	waited := b.lastGroup + int64(len(g.buf))
 	b.lastGroup = int64(len(g.buf))
@@ -121,19 +138,15 @@ func (b *backlog) judge(much bool) {
 
 // filesSynced is called after a round of syncs, before its groups are finished.
 func (b *backlog) filesSynced(files int) {
-	b.lastRound = b.referred
+	b.lastRound = max(b.referred, b.lastRound/2)
 	if b.referred > 0 {
 		b.judge(b.referred >= max(b.limits.least, int64(files)*b.limits.share))
 	}
 }
 
-// syncsAtOnce returns how many of the backlog's files to sync at a time. The log's own syncs queue
-// behind their bytes, and light producers with them. What the last round has acknowledged is about
-// to be replaced, so it counts, too.
-func (b *backlog) syncsAtOnce(files int) int {
-	n := int64(files) * 2 * b.limits.least / max(b.referred, b.lastRound)
-	return int(min(max(n, behindSyncsMin), referenceSyncsMax))
-}
+// bytesPerFile returns how much the sync of one of the backlog's files may have to write. What the
+// last round has acknowledged is about to be replaced, so it counts, too.
+func (b *backlog) bytesPerFile(files int) int64 { return max(b.referred, b.lastRound) / int64(files) }
 
 // InBacklog reports whether the stream's next body, of n bytes, would be stored by reference
 // because the disk is behind. The owner should then write it to the file that the entry refers to.
@@ -155,7 +168,6 @@ func (l *Log) joinsBacklogLocked(e *Entry) bool {
 		return false
 	}
 	joins := b.takes(e.Stream, n) && e.Reference != nil && !e.Lazy
-	e.Stream.load, _ = b.loadWith(e.Stream.load, n)
-	b.submitted += int64(n)
+	b.count(&e.Stream.load, n)
 	return joins
 }

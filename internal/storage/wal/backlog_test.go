@@ -20,18 +20,21 @@ func ShrinkBacklog(l *Log) {
 func TestEntriesOfBacklog(t *testing.T) {
 	const large, small, busy = 16 << 10, 1 << 10, 50
 	for _, c := range []struct {
-		name    string
-		options func(*Options)
-		others  int // streams that have one small entry each
-		entry   func(e *Entry)
-		want    bool
+		name       string
+		options    func(*Options)
+		others     int // streams that have one entry each
+		otherBytes int
+		entry      func(e *Entry)
+		want       bool
 	}{
 		{name: "a full batch", want: true},
 		{name: "a small batch", entry: func(e *Entry) { e.Body = e.Body[:small] }},
 		{name: "a lazy entry", entry: func(e *Entry) { e.Lazy = true }},
 		{name: "a quiet stream", entry: func(e *Entry) { e.Stream = &Stream{OnDurable: func(int64) {}} }},
 		{name: "a disk of its own", options: func(o *Options) { o.OwnDisk = true }},
-		{name: "thousands of quiet streams", others: 5000, want: true},
+		{name: "thousands of quiet streams", others: 5000, otherBytes: 100, want: true},
+		{name: "as many busy streams as may be", others: busyStreams - busy, otherBytes: 64 << 10, want: true},
+		{name: "too many busy streams", others: busyStreams - busy + 1, otherBytes: 64 << 10},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -49,7 +52,8 @@ func TestEntriesOfBacklog(t *testing.T) {
 					return e.ByReference
 				}
 				for range c.others {
-					submit(Entry{Body: make([]byte, 100), Stream: &Stream{OnDurable: func(int64) {}}})
+					submit(Entry{Body: make([]byte, c.otherBytes), Stream: &Stream{OnDurable: func(int64) {}}})
+					time.Sleep(delay / 10) // they are no backlog
 				}
 				streams := slices.Repeat([]Stream{{OnDurable: func(int64) {}}}, busy)
 				e := Entry{Body: make([]byte, large), Reference: slowReference(time.Second)}

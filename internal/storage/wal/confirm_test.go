@@ -12,7 +12,8 @@ import (
 
 type syncedFile struct{}
 
-func (syncedFile) Sync() error { return nil }
+func (syncedFile) Sync() error      { return nil }
+func (syncedFile) BeginSync() int64 { return 0 }
 
 // A log that has lost a confirmed group says so. The confirmation does not vouch for the record
 // that then gets the same LSN.

@@ -276,6 +276,8 @@ func (l *Log) Release(lsn LSN) {
 	}
 	l.mu.Lock()
 	clear(l.mu.budget.streams)
+	b := &l.mu.backlog
+	b.releases, b.streams, b.streamsBefore = b.releases+1, 0, b.streams
 	l.mu.Unlock()
 	fs := &l.files
 	var free []*file

@@ -137,3 +137,5 @@ func (w *historyWriter) Sync() error {
 	}
 	return w.disk.SyncDir("data")
 }
+
+func (w *historyWriter) BeginSync() int64 { return 4 << 20 } // two files make a window

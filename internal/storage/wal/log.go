@@ -50,6 +50,8 @@ type Stream struct {
 // body that was damaged later.
 type Reference interface {
 	Sync() error
+	// BeginSync starts to write the content, and returns its size; see vfs.SyncAll.
+	BeginSync() (bytes int64)
 }
 
 // Entry is a record to submit. Submit copies the bytes, so the caller may reuse them.

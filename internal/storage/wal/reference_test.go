@@ -159,3 +159,5 @@ func TestReferencesCountPerGroup(t *testing.T) {
 		t.Error(kinds)
 	}
 }
+
+func (r *reference) BeginSync() int64 { return 0 }

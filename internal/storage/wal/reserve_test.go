@@ -97,7 +97,8 @@ func appendUpTo(t *testing.T, l *Log, last LSN) LSN {
 // unsynced is a referenced file that needs no sync.
 type unsynced struct{}
 
-func (unsynced) Sync() error { return nil }
+func (unsynced) Sync() error      { return nil }
+func (unsynced) BeginSync() int64 { return 0 }
 
 // When the disk fills up, more bytes wait than the reserve files have room for, and one body is
 // larger than such a file. The record behind them gets through, and a crash loses no durable one.

@@ -1,14 +1,21 @@
 package wal
 
 import (
-	"errors"
-	"sync"
 	"sync/atomic"
+	"time"
+
+	"chronik/internal/base/vfs"
 )
 
-// referenceSyncsMax limits the syncs in progress, because each one blocks a thread. It is far above
-// the number at which a disk or its journal is busy.
-const referenceSyncsMax = 128
+// slowSyncTime shows that a sync has waited for more than the bytes of its window. Where each flush
+// of the disk is slow, windows only add flushes.
+const slowSyncTime = time.Second
+
+// dueFile is a file that a round has to sync.
+type dueFile struct {
+	Reference
+	began LSN // the log's end when the sync began
+}
 
 // syncRound makes the bodies durable that consecutive groups refer to. synced has the LSN below
 // which a file's bodies are durable already, and is updated.
@@ -17,30 +24,29 @@ const referenceSyncsMax = 128
 // that a round for the records below 100 reaches a file when the log is at 180. The next round can
 // then skip that file, unless one of its groups has a reference at 180 or later.
 func (l *Log) syncRound(groups []*group, synced map[Reference]LSN) error {
-	var due []Reference
+	var due []*dueFile
 	files, behind := map[Reference]bool{}, false // whether each file is due
 	for _, g := range groups {
 		behind = behind || g.backlog > 0
 		for _, ref := range g.refs {
 			needed := synced[ref] <= g.lastReference
 			if needed && !files[ref] {
-				due = append(due, ref)
+				due = append(due, &dueFile{Reference: ref})
 			}
 			files[ref] = files[ref] || needed
 		}
 	}
-	atOnce := referenceSyncsMax
+	var expected int64
 	if behind {
 		l.mu.Lock()
-		atOnce = l.mu.backlog.syncsAtOnce(len(files))
+		expected = l.mu.backlog.bytesPerFile(len(files))
 		l.mu.Unlock()
 	}
-	began, err := l.syncReferences(due, atOnce)
-	if err != nil {
+	if err := l.syncFiles(due, expected); err != nil {
 		return err
 	}
-	for i, ref := range due {
-		synced[ref] = began[i]
+	for _, f := range due {
+		synced[f.Reference] = f.began
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -48,22 +54,30 @@ func (l *Log) syncRound(groups []*group, synced map[Reference]LSN) error {
 	return nil
 }
 
-// syncReferences syncs files, and returns the log's end at the time when each sync began.
-func (l *Log) syncReferences(refs []Reference, atOnce int) ([]LSN, error) {
-	l.stats.referenceSyncs.Add(int64(len(refs)))
-	began, errs := make([]LSN, len(refs)), make([]error, len(refs))
-	var taken atomic.Int64
-	work := func() {
-		for i := taken.Add(1) - 1; i < int64(len(refs)); i = taken.Add(1) - 1 {
-			began[i] = l.Next()
-			errs[i] = refs[i].Sync()
+// syncFiles syncs a round's files. A backlog is synced in windows, because the log's own syncs
+// queue behind its bytes, and light producers with them. Other rounds would only take longer.
+//
+// expected is 0 for those, and otherwise the least size of a file in a window: its sync also writes
+// what has arrived since the window began.
+func (l *Log) syncFiles(due []*dueFile, expected int64) error {
+	l.stats.referenceSyncs.Add(int64(len(due)))
+	var slow atomic.Bool
+	var begin func(*dueFile) int64
+	if expected > 0 {
+		begin = func(f *dueFile) int64 {
+			if bytes := f.BeginSync(); !slow.Load() {
+				return max(bytes, expected)
+			}
+			return 0
 		}
 	}
-	var wait sync.WaitGroup
-	for range min(len(refs), atOnce) - 1 {
-		wait.Go(work)
-	}
-	work()
-	wait.Wait()
-	return began, errors.Join(errs...)
+	return vfs.SyncAll(due, begin, func(f *dueFile) error {
+		f.began = l.Next()
+		began := l.o.Clock.Now()
+		err := f.Sync()
+		if l.o.Clock.Now().Sub(began) >= slowSyncTime {
+			slow.Store(true)
+		}
+		return err
+	})
 }

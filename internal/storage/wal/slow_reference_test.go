@@ -1,9 +1,6 @@
 package wal
 
 import (
-	"errors"
-	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,6 +17,8 @@ func (d slowReference) Sync() error {
 	time.Sleep(time.Duration(d))
 	return nil
 }
+
+func (slowReference) BeginSync() int64 { return 0 }
 
 // TestSlowReferenceDelaysNoOtherStream checks that entries of other streams become durable while a
 // referenced file is synced, however many groups that takes.
@@ -143,18 +142,24 @@ func TestStreamWaitsOnlyForItsReferences(t *testing.T) {
 	})
 }
 
-// funcReference is a referenced file that syncs by calling a function.
-type funcReference func() error
+// largeReference is a slow file that fills a window of vfs.SyncAll.
+type largeReference struct{ slowReference }
 
-func (f funcReference) Sync() error { return f() }
+func (largeReference) BeginSync() int64 { return 1 << 30 }
 
-func TestSyncsOfReferencesAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		refs := slices.Repeat([]Reference{slowReference(time.Second)}, 3*referenceSyncsMax)
-		refs = append(refs, funcReference(func() error { return io.ErrShortWrite }))
-		began := time.Now()
-		if _, err := new(Log).syncReferences(refs, referenceSyncsMax); !errors.Is(err, io.ErrShortWrite) || time.Since(began) != 3*time.Second {
-			t.Errorf("%v after %v", err, time.Since(began))
-		}
-	})
+func TestWindowsEndOnceASyncIsSlow(t *testing.T) {
+	for each, want := range map[time.Duration]time.Duration{slowSyncTime / 2: 4, slowSyncTime: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			l := open(t, vfstest.NewMem(0), nil)
+			defer l.Close()
+			var due []*dueFile
+			for range 4 {
+				due = append(due, &dueFile{Reference: largeReference{slowReference(each)}})
+			}
+			began := time.Now()
+			if err := l.syncFiles(due, 1); err != nil || time.Since(began) != want*each {
+				t.Errorf("four syncs of %v have taken %v: %v", each, time.Since(began), err)
+			}
+		})
+	}
 }

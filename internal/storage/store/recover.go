@@ -96,7 +96,8 @@ func (s *Store) forgetPartitions() error {
 // recover replays the WAL. No recovered data counts as durable before it is synced again.
 func (s *Store) recover(ctx context.Context, c *checkpoint, failures map[kafka.TopicPartition]*setbacks) error {
 	started := s.o.Clock.Now()
-	r := recovery{s: s, survey: newSurvey(c), carried: len(c.carried) > 0}
+	r := recovery{s: s, survey: newSurvey(c)}
+	r.carried = slices.ContainsFunc(c.carried, func(g gathered) bool { return len(g) > 0 })
 	if !s.wal.Clean() {
 		if err := s.replay(c, r.add); err != nil {
 			return err

@@ -221,6 +221,8 @@ func TestQuietLogsStayClosedBesideAnEndedOne(t *testing.T) {
 		for n := range quiet {
 			create(t, s, n)
 		}
+		s.carries.Store(true) // the format of today's cluster level
+		must(t, s.Checkpoint())
 		fs.stall.Store(true)
 		produce(t, busy, 0, 40<<10, "referenced")
 		for n := range quiet {

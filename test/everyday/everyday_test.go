@@ -25,6 +25,7 @@ var situations = []struct {
 	script func(*lab)
 }{
 	{"a busy disk", busyDisk},
+	{"a lowered socket timeout", loweredSocketTimeout},
 	{"slow flushes on three nodes", slowFlushes},
 	{"a large record beside busy producers", largeRecord},
 	{"a rolling restart", rollingRestart},

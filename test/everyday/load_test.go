@@ -20,9 +20,10 @@ import (
 type load struct {
 	Bootstrap, Topic string
 	Producers        int
-	Partitions       []int // they get the records in turn
-	Size             int   // of a record
-	PerSecond        int   // of all producers together; with 0, each waits for its previous record
+	Partitions       []int             // they get the records in turn
+	Size             int               // of a record
+	PerSecond        int               // of all producers together; with 0, each waits for its previous record
+	Settings         map[string]string // that differ from the defaults
 }
 
 // produced is what the producers of a load have seen.

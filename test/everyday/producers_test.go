@@ -42,6 +42,20 @@ func busyDisk(l *lab) {
 	c.order("events")
 }
 
+// The node cannot see that these producers give up after 30 s instead of 60.
+func loweredSocketTimeout(l *lab) {
+	c := l.start(1)
+	c.run("topic create events -p 8")
+	end := c.slowSyncs(2 * time.Second)
+	work := load{
+		Topic: "events", Producers: 8, Partitions: eightPartitions, Size: 100_000, PerSecond: 20,
+		Settings: map[string]string{"socket.timeout.ms": "30000"},
+	}
+	l.progress(c.produce(work, lasting(time.Minute)))
+	end()
+	c.order("events")
+}
+
 // All nodes are on busy shared storage.
 func slowFlushes(l *lab) {
 	c := l.start(3)

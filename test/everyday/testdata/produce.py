@@ -1,4 +1,4 @@
-"""Runs producers of librdkafka at their defaults until standard input ends, and prints what they saw.
+"""Runs producers of librdkafka until standard input ends, and prints what they saw.
 
 The argument is a load in JSON; load_test.go describes its fields. A record's key is "PRODUCER NUMBER".
 """
@@ -11,7 +11,7 @@ import time
 from confluent_kafka import Producer
 
 load = json.loads(sys.argv[1])
-settings = {"bootstrap.servers": load["Bootstrap"], "log_level": 0}
+settings = {"bootstrap.servers": load["Bootstrap"], "log_level": 0, **(load["Settings"] or {})}
 producers = [Producer(settings) for _ in range(load["Producers"])]
 for producer in producers:
     producer.list_topics(load["Topic"], 120)

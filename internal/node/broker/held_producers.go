@@ -15,13 +15,13 @@ import (
 // followerBit returns a follower's bit in the results of replica.Partition.Lacking.
 func followerBit(id kafka.BrokerID) intake.Replicas { return 2 << (uint32(id) % 63) }
 
-func (b *Broker) replicaHolds() (all []metrics.ReplicaHold) {
-	holds := b.handlers.Intake.Holds()
-	all = append(all, metrics.ReplicaHold{Hold: holds[0], Broker: b.id})
+func (b *Broker) replicaSlowdowns() (all []metrics.ReplicaSlowdown) {
+	slowdowns := b.handlers.Intake.Slowdowns()
+	all = append(all, metrics.ReplicaSlowdown{Slowdown: slowdowns[0], Broker: b.id})
 	for other := range b.controller.Image().Brokers() {
-		for _, h := range holds[1:] {
+		for _, h := range slowdowns[1:] {
 			if other.ID != b.id && h.Replica == followerBit(other.ID) {
-				all = append(all, metrics.ReplicaHold{Hold: h, Broker: other.ID, Follower: true})
+				all = append(all, metrics.ReplicaSlowdown{Slowdown: h, Broker: other.ID, Follower: true})
 			}
 		}
 	}
@@ -32,7 +32,7 @@ func (b *Broker) replicaHolds() (all []metrics.ReplicaHold) {
 func (b *Broker) checkIntake(_ *web.Request, problems *health.Builder) {
 	finding := health.Finding{Kind: &health.ProducersHeld}
 	var causes []string
-	for _, h := range b.replicaHolds() {
+	for _, h := range b.replicaSlowdowns() {
 		if h.Since.IsZero() {
 			continue
 		}

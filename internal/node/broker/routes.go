@@ -166,7 +166,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 			Listener: b.server, Store: b.store, Streams: b.streams, Peers: b.peers, Audit: b.handlers.Audit,
 			Certificates: b.certificates(), Budgets: b.budgets(), Now: n.Now, ClockSkew: b.wall.Skew, Panics: b.panics.total,
 			Violations: b.violations.Total,
-			Holds:      b.replicaHolds,
+			Slowdowns:  b.replicaSlowdowns,
 		}
 		features := append(b.features(cluster, reader, b.startRates(ctx), own.Certificates), web.Feature{Metrics: own.Collect})
 		if b.schemaServer != nil {

@@ -34,7 +34,7 @@ type Gate struct {
 		appends  []claim           // appends that are not durable everywhere
 		inMain   map[Partition]int // number of claims in the main lane
 		waiters  []*waiter         // in the order of their turns
-		front    int64             // the place that the turns have reached
+		front    Place             // the place that the turns have reached
 		updated  time.Time
 		followed int64 // the result of Followed at that time
 		timer    clock.Timer
@@ -61,7 +61,7 @@ type claim struct {
 type waiter struct {
 	pass     *Pass
 	batch    Batch
-	turn     int64 // the connection's place after its turn
+	turn     Place // the connection's place after its turn
 	deadline time.Time
 	waitsFor Replicas
 	admitted chan bool // gets one value
@@ -124,10 +124,17 @@ func (g *Gate) hasRoomLocked(p *Pass, b *Batch, lane, replica int) bool {
 		return l.hasRoom(replica, 0)
 	case pace.probing():
 		return g.loadLocked(replica).empty()
-	case l.hasRoom(replica, p.Timeout):
+	case l.hasRoom(replica, g.windowPartLocked(p)):
 		return true
 	}
-	return lane == mainLane && g.loadLocked(replica).all+b.size() <= pace.allowance(g.mu.updated, g.latencyAllowedLocked(p))
+	if lane != mainLane {
+		return false
+	}
+	backlog := g.loadLocked(replica).all + b.size()
+	if b.Early && backlog <= pace.earlyAllowance(g.timeLeftLocked(p)) {
+		return true
+	}
+	return backlog <= pace.allowance(g.mu.updated, g.latencyAllowedLocked(p))
 }
 
 func (g *Gate) tightenLocked(c *claim) {
@@ -208,7 +215,7 @@ func (g *Gate) updateLocked(now time.Time) {
 	followed := g.newlyFollowedLocked(passed)
 	for i := range members(g.mu.known) {
 		g.mu.paces[i].foreign += followed
-		g.mu.paces[i].hold.update(now, passed, waitedFor&(1<<i) != 0)
+		g.mu.paces[i].slowdown.update(now, passed, waitedFor&(1<<i) != 0)
 		g.mu.paces[i].update(now, passed, g.loadLocked(i).all, g.rateLocked(i))
 	}
 	g.admitWaitersLocked(now)
@@ -237,7 +244,7 @@ func (g *Gate) admitWaitersLocked(now time.Time) {
 		case g.admitLocked(p, &w.batch, laneCount):
 			p.charge()
 			if len(waiting) == 0 { // it has overtaken nobody
-				g.mu.front = max(g.mu.front, p.Place.bytes)
+				g.mu.front = max(g.mu.front, *p.Place)
 			}
 			w.admitted <- true
 		default:
@@ -251,10 +258,12 @@ func (g *Gate) admitWaitersLocked(now time.Time) {
 
 func (g *Gate) refuseLocked(w *waiter, now time.Time) {
 	for i := range members(w.waitsFor) {
-		g.mu.paces[i].hold.refused++
+		g.mu.paces[i].slowdown.refused++
 		g.mu.paces[i].refusedAt = now
+		if w.pass.patient { // even the extra time was not enough
+			g.mu.paces[i].overloaded = true
+		}
 	}
-	w.pass.Place.refused = now
 	w.admitted <- false
 }
 

@@ -356,7 +356,7 @@ func TestProbeGivesUpOnAStuckPartition(t *testing.T) {
 	})
 }
 
-func TestHoldsNameTheSlowReplica(t *testing.T) {
+func TestSlowdownsNameTheSlowReplica(t *testing.T) {
 	run(t, 100e6, func(t *testing.T, w *world) {
 		follower := &device{bit: 4, rate: 1e6}
 		to := w.partitions(1, follower)
@@ -368,21 +368,21 @@ func TestHoldsNameTheSlowReplica(t *testing.T) {
 			w.start(&producer{to: to, batchBytes: 1e6})
 		}
 		time.Sleep(5 * time.Second)
-		if h := w.gate.Holds()[1]; !h.Since.IsZero() || h.Total == 0 {
+		if h := w.gate.Slowdowns()[1]; !h.Since.IsZero() || h.Total == 0 {
 			t.Errorf("after a short time: %+v", h)
 		}
 		time.Sleep(25 * time.Second)
-		holds := w.gate.Holds()
-		if disk := holds[0]; !disk.Since.IsZero() || disk.Refused > 0 {
+		slowdowns := w.gate.Slowdowns()
+		if disk := slowdowns[0]; !disk.Since.IsZero() || disk.Refused > 0 {
 			t.Errorf("the disk: %+v", disk)
 		}
-		h := holds[1]
+		h := slowdowns[1]
 		if h.Replica != follower.bit || h.Since.Sub(began).Abs() > time.Second || h.Refused == 0 {
 			t.Errorf("the follower: %+v", h)
 		}
 		stop()
 		time.Sleep(30 * time.Second)
-		if later := w.gate.Holds()[1]; !later.Since.IsZero() || later.Total > h.Total+time.Second {
+		if later := w.gate.Slowdowns()[1]; !later.Since.IsZero() || later.Total > h.Total+time.Second {
 			t.Errorf("after the load: %+v", later)
 		}
 	})

@@ -13,6 +13,8 @@ var (
 	// The application waits for each acknowledgement.
 	modelOneByOne = library{name: "one-by-one", librdkafka: true, inFlight: 1, limit: time.Minute}
 	modelJava     = library{name: "java", inFlight: 5, limit: 30 * time.Second}
+	// socket.timeout.ms is 30 s, which the node cannot see.
+	modelHasty = library{name: "librdkafka-30s", librdkafka: true, inFlight: 1e6, limit: 30 * time.Second}
 )
 
 // storage is a named set of disks. steady is the rate that they can write at all times.
@@ -85,6 +87,10 @@ var workloads = []workload{
 	{modelJava, 300, 250e3, 0, syncCommit},
 	{modelJava, 40, 100e3, 0.2, syncCommit},
 	{modelJava, 40, 250e3, 0, syncInterval},
+	{modelHasty, 8, 1e6, 0, syncCommit},
+	{modelHasty, 8, 50e3, 0.075, syncCommit},
+	{modelHasty, 40, 500e3, 0.3, syncCommit},
+	{modelHasty, 300, 1e6, 0, syncCommit},
 }
 
 // grid calls visit for each cell.

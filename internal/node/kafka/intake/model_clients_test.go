@@ -39,6 +39,7 @@ type cell struct {
 	connections int
 	batchBytes  int
 	offered     float64 // bytes per second of all producers; 0 if they always have more
+	seed        uint64  // for the times of a backup's syncs
 }
 
 // outcome counts batches.
@@ -67,7 +68,7 @@ func (c cell) simulate(gated bool) outcome {
 		m.gate = New(&m.events)
 	}
 	for i, d := range c.disks {
-		m.disks = append(m.disks, &syncer{medium: d, node: m, random: rand.New(rand.NewPCG(1, uint64(i)))})
+		m.disks = append(m.disks, &syncer{medium: d, node: m, random: rand.New(rand.NewPCG(1+c.seed, uint64(i)))})
 	}
 	for i := range c.connections {
 		s := &sender{node: m, partition: &modelPartition{m}, highest: -1}
@@ -255,7 +256,8 @@ type link struct {
 }
 
 func (l *link) batch() Batch {
-	return Batch{Partition: l.sender.partition, Bytes: l.sender.node.batchBytes, Followers: true}
+	m := l.sender.node
+	return Batch{Partition: l.sender.partition, Bytes: m.batchBytes, Followers: true, Early: m.sync == syncInterval}
 }
 
 // read wakes the client and the read loop.

@@ -27,10 +27,7 @@ const (
 // A connection may be one turn behind, so it keeps its place if a request gives up. Otherwise
 // clients with a long timeout would take all turns from those with a short one. The zero value is a
 // new connection. The gate's mutex guards it.
-type Place struct {
-	bytes   int64
-	refused time.Time // when one of its batches last was
-}
+type Place int64
 
 // Pass takes the batches of one request through the gate, one at a time: [Pass.Enter], then
 // [Pass.Wait] if that has returned false, then the append and [Pass.Appended]. It is for one
@@ -57,6 +54,7 @@ type Batch struct {
 	Partition Partition
 	Bytes     int
 	Followers bool // its acknowledgement waits for the followers
+	Early     bool // it passes through the WAL, but is acknowledged before the sync
 }
 
 func (b *Batch) size() int64 { return int64(max(b.Bytes, batchMin)) }
@@ -75,7 +73,7 @@ func (p *Pass) cost(bytes int64) int64 {
 // charge counts the turn that a waiter has got.
 func (p *Pass) charge() {
 	if cost := p.cost(p.room.bytes); cost > 0 {
-		p.Place.bytes += cost
+		*p.Place += Place(cost)
 		p.paid = p.appended + strideBytes
 	}
 }
@@ -123,8 +121,8 @@ func (p *Pass) join(b Batch, deadline time.Time) *waiter {
 		g.refuseLocked(w, now)
 		return w
 	}
-	p.Place.bytes = max(cmp.Or(p.Place.bytes, g.mu.front), g.mu.front-turnBytes)
-	w.turn = p.Place.bytes + p.cost(p.turnSize(&b))
+	*p.Place = max(cmp.Or(*p.Place, g.mu.front), g.mu.front-turnBytes)
+	w.turn = *p.Place + Place(p.cost(p.turnSize(&b)))
 	at := sort.Search(len(g.mu.waiters), func(i int) bool { return g.mu.waiters[i].turn > w.turn })
 	g.mu.waiters = slices.Insert(g.mu.waiters, at, w)
 	g.queueLocked(w)
@@ -137,6 +135,14 @@ func (g *Gate) leave(w *waiter) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.waiters = slices.DeleteFunc(g.mu.waiters, func(other *waiter) bool { return other == w })
+}
+
+// Refused counts a batch that its request has refused without a wait, because the appends before it
+// were blocked by the node's disk.
+func (p *Pass) Refused() {
+	p.Gate.mu.Lock()
+	defer p.Gate.mu.Unlock()
+	p.Gate.mu.paces[0].slowdown.refused++
 }
 
 // Appended hands the room of a batch over to the gate, which frees it when the records below end

@@ -8,17 +8,14 @@ import "time"
 // idempotence, so the refusal comes as late as is safe.
 //
 // A batch may wait for half of its timeout. The rest covers a disk that suddenly becomes much
-// slower, or writes a checkpoint. librdkafka has more time than it says, and no idempotence by
-// default. Its batches may wait for two thirds of their timeout, and beyond that as long as they
-// can be acknowledged within it. The node relies on the extra time only while a replica stalls,
-// because users do lower that limit, and overload alone must not cause duplicates. Once a
-// connection has had a refusal, its order is lost, and waiting longer would gain nothing.
+// slower, or writes a checkpoint. librdkafka has no idempotence by default, so its batches may wait
+// for two thirds. It also has more time than it says, unless its user has lowered a setting that the
+// node cannot see. The node relies on that extra time only where it saves the order: while a replica
+// stalls that was keeping up before, and until the first such batch is refused.
 const (
 	// patienceMin is how long a request may wait however late it is, so that only real overload
 	// refuses it.
 	patienceMin = 25 * time.Millisecond
-	// refusalMemory is how long a connection's batches are refused early after a refusal.
-	refusalMemory = time.Minute
 
 	// librdkafka does not time out with its requests' timeout, by default librdkafkaTimeout, but
 	// with socket.timeout.ms, by default librdkafkaLimit. The node cannot see that setting.
@@ -64,32 +61,41 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 // default, librdkafka and franz-go wait twice as long as they say.
 func AcknowledgeWithin(timeout time.Duration) time.Duration { return 2 * timeout }
 
-// stallsLocked reports whether one of some replicas stalls.
+// stallsLocked reports whether one of some replicas may stall.
 func (g *Gate) stallsLocked(among Replicas) bool {
 	for i := range members(among) {
-		if g.mu.paces[i].stalls() {
+		if g.mu.paces[i].mayStall() {
 			return true
 		}
 	}
 	return false
 }
 
-// expiryLocked returns the time by which a request must be acknowledged; zero if it is unknown.
-func (g *Gate) expiryLocked(p *Pass) time.Time {
-	if p.patient && !g.stallsLocked(p.needs) {
-		return p.expires.Add(librdkafkaTimeout - librdkafkaLimit)
+// timeLeftLocked returns the time within which a request must be acknowledged.
+func (g *Gate) timeLeftLocked(p *Pass) time.Duration {
+	if p.expires.IsZero() {
+		return p.Timeout
 	}
-	return p.expires
+	left := p.expires.Sub(g.mu.updated)
+	if p.patient && !g.stallsLocked(p.needs) {
+		left -= librdkafkaLimit - librdkafkaTimeout
+	}
+	return left
 }
 
 // latencyAllowedLocked returns how long a batch may be expected to take if it is appended now. That
 // leaves a margin for a replica that becomes slower.
-func (g *Gate) latencyAllowedLocked(p *Pass) time.Duration {
-	left := p.Timeout
-	if expiry := g.expiryLocked(p); !expiry.IsZero() {
-		left = expiry.Sub(g.mu.updated)
+func (g *Gate) latencyAllowedLocked(p *Pass) time.Duration { return g.timeLeftLocked(p) / 5 * 3 }
+
+// windowPartLocked returns how much of a window a request may fill, from 0 to 1.
+func (g *Gate) windowPartLocked(p *Pass) float64 {
+	left := g.timeLeftLocked(p)
+	if left <= 0 || p.Timeout <= 0 {
+		return 0
 	}
-	return left / 5 * 3
+	byTimeout := min(p.Timeout.Seconds()/timeoutFull.Seconds(), 1)
+	byAge := min(left.Seconds()/p.Timeout.Seconds()/leftFull, 1)
+	return byTimeout * byAge
 }
 
 // overdueLocked reports whether a waiter must be refused.
@@ -98,17 +104,14 @@ func (g *Gate) overdueLocked(w *waiter, now time.Time) bool {
 	switch {
 	case w.deadline.IsZero() || !now.After(w.deadline):
 		return false
-	case !p.patient || now.Sub(p.Place.refused) < refusalMemory:
+	case !p.patient || !g.stallsLocked(p.needs):
 		return true
 	}
 	var latency time.Duration
 	for i := range members(p.needs) {
 		latency = max(latency, g.mu.paces[i].proven.took)
 	}
-	reserve := max(latency, settleTime) + settleTime
-	if g.stallsLocked(p.needs) {
-		// One long stall looks like a lasting latency, so that does not take all of the time.
-		reserve = min(max(2*latency, librdkafkaLimit/4), librdkafkaLimit/2)
-	}
-	return now.After(g.expiryLocked(p).Add(-reserve))
+	// One long stall looks like a lasting latency, so that does not take all of the time.
+	reserve := min(max(2*latency, librdkafkaLimit/4), librdkafkaLimit/2)
+	return now.After(p.expires.Add(-reserve))
 }

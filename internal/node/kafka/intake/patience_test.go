@@ -10,36 +10,33 @@ func TestWhenABatchIsRefused(t *testing.T) {
 	java, librdkafka := Client{Timeout: 30 * s}, Client{Timeout: 30 * s, Librdkafka: true}
 	longTimeout := Client{Timeout: 90 * s, Librdkafka: true}
 	for _, c := range []struct {
-		name    string
-		client  Client
-		latency time.Duration
-		stalls  bool
-		refused bool // the connection has just had a refusal
-		want    time.Duration
+		name       string
+		client     Client
+		latency    time.Duration
+		stalls     bool
+		overloaded bool // it was before the stall
+		want       time.Duration
 	}{
 		{name: "Java", client: java, want: 15 * s},
 		{name: "Java, after a wait in the socket", client: Client{Timeout: 30 * s, Delayed: 10 * s}, want: 5 * s},
-		{name: "overload", client: librdkafka, want: 26 * s},
-		{name: "overload with a long timeout", client: longTimeout, want: 26 * s},
-		{name: "overload with slow writes", client: librdkafka, latency: 5 * s, want: 23 * s},
+		{name: "overload", client: librdkafka, want: 20 * s},
+		{name: "overload with a long timeout", client: longTimeout, want: 20 * s},
+		{name: "a stall on top of overload", client: librdkafka, stalls: true, overloaded: true, want: 20 * s},
 		{name: "a short timeout", client: Client{Timeout: 9 * s, Librdkafka: true}, stalls: true, want: 6 * s},
 		{name: "a stall", client: librdkafka, stalls: true, want: 45 * s},
 		{name: "a stall with a long timeout", client: longTimeout, stalls: true, want: 45 * s},
 		{name: "a stall with slow writes", client: librdkafka, stalls: true, latency: 10 * s, want: 40 * s},
 		{name: "after a long stall", client: librdkafka, stalls: true, latency: 25 * s, want: 30 * s},
-		{name: "after a refusal", client: longTimeout, stalls: true, refused: true, want: 20 * s},
 		{name: "full sockets", client: Client{Timeout: 30 * s, Librdkafka: true, Delayed: 20 * s, DelayedMax: 40 * s},
 			stalls: true, want: 5 * s},
 	} {
 		g := New(&events{})
 		g.mu.paces[0].proven.took = c.latency
+		g.mu.paces[0].overloaded = c.overloaded
 		if c.stalls {
-			g.mu.paces[0].running = stallTime
+			g.mu.paces[0].running = overdueFrom
 		}
-		received, pass := time.Unix(1e9, 0), &Pass{Place: &Place{}, needs: 1}
-		if c.refused {
-			pass.Place.refused = received
-		}
+		received, pass := time.Unix(1e9, 0), &Pass{needs: 1}
 		w := &waiter{pass: pass, deadline: pass.Expect(c.client, received)}
 		last := received.Add(c.want)
 		if g.overdueLocked(w, last) || !g.overdueLocked(w, last.Add(time.Millisecond)) {
@@ -50,8 +47,7 @@ func TestWhenABatchIsRefused(t *testing.T) {
 
 // Users lower socket.timeout.ms, which the node cannot see.
 func TestOverloadWithLowerSocketTimeout(t *testing.T) {
-	hasty := modelLibrdkafka
-	hasty.limit = statedTimeout
+	hasty := modelHasty
 	hasty.inFlight = 2
 	for _, connections := range []int{20, 30, 40, 60, 100} {
 		for _, disk := range []medium{{rate: 2e6, flush: 2 * time.Millisecond}, {rate: 4e6, flush: time.Second}} {
@@ -70,5 +66,38 @@ func TestFranzWaitsLongerThanItSays(t *testing.T) {
 	pass.Expect(Client{Timeout: 10 * time.Second, Franz: true}, received)
 	if left := pass.expires.Sub(received); left != AcknowledgeWithin(10*time.Second) {
 		t.Errorf("it times out after %v", left)
+	}
+}
+
+// A backup's syncs vary, and a quick one must not end the stall.
+func TestBackupKeepsTheOrder(t *testing.T) {
+	good := medium{rate: 100e6, flush: 2 * time.Millisecond}
+	busy := medium{rate: 20e6, flush: 2 * time.Millisecond, backup: true}
+	for seed := range uint64(10) {
+		for _, disks := range [][]medium{{busy}, {good, good, busy}} {
+			for connections, batchBytes := range map[int]int{8: 50e3, 300: 10e3} {
+				c := cell{
+					disks: disks, sync: syncCommit, library: modelLibrdkafka, connections: connections,
+					batchBytes: batchBytes, offered: 1e6, seed: seed,
+				}
+				if got := c.simulate(true); got.duplicates > 0 || got.reordered > 0 || got.acknowledged == 0 {
+					t.Errorf("seed %d, %d nodes, %d connections: %+v", seed, len(disks), connections, got)
+				}
+			}
+		}
+	}
+}
+
+// A disk that has become slow first works off the node's own write-back, which looks like a stall.
+func TestSlowDiskThatBeginsWithAStall(t *testing.T) {
+	for stall := 5 * time.Second; stall <= 25*time.Second; stall += time.Second {
+		disk := medium{rate: 20e6, flush: 2 * time.Millisecond, laterRate: 0.9e6, stall: stall}
+		c := cell{
+			disks: []medium{disk}, sync: syncCommit, library: modelLibrdkafka, connections: 8,
+			batchBytes: 50e3, offered: 1.5e6,
+		}
+		if got := c.simulate(true); got.duplicates > 0 || got.acknowledged == 0 {
+			t.Errorf("a stall of %v: %+v", stall, got)
+		}
 	}
 }

@@ -31,6 +31,9 @@ const (
 	// timeoutFull is the shortest timeout for which the whole window counts, and franz-go's
 	// default. A request with half that timeout gets half the window.
 	timeoutFull = 10 * time.Second
+	// leftFull is the part of its timeout that a request must have left to get the whole window. A
+	// backlog that is fine for new requests is too much for old ones if the disk slows down.
+	leftFull = 0.8
 
 	windowMin = 768 << 10 // one batch of the usual maximum size fills it
 	// windowMax is what a disk has to work off if it suddenly becomes slow. It leaves the WAL
@@ -90,10 +93,9 @@ func newLanes() [laneCount]lane {
 	return [...]lane{mainLane: {least: windowMin, most: windowMax}, smallLane: lesser, sideLane: lesser}
 }
 
-// hasRoom reports whether a replica's window has room for a request with the timeout. The last
-// batch may exceed a window, so that batches of any size get in.
-func (l *lane) hasRoom(replica int, timeout time.Duration) bool {
-	part := min(timeout, timeoutFull).Seconds() / timeoutFull.Seconds()
+// hasRoom reports whether a replica's window has room, if only a part of what it has earned counts.
+// The last batch may exceed a window, so that batches of any size get in.
+func (l *lane) hasRoom(replica int, part float64) bool {
 	return float64(l.pending[replica]) < l.least+part*l.recent[replica]
 }
 

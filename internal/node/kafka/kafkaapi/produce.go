@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
@@ -247,6 +248,7 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 	}
 	followers := acks == replica.AcksAll && !partition.Config().ViaBucket // the bucket's delay is no load
 	batch := intake.Batch{Partition: partition, Bytes: len(in.Records), Followers: followers}
+	batch.Early = partition.Config().Sync == config.SyncInterval
 	if err := p.awaitTurn(batch); err != nil {
 		return err
 	}

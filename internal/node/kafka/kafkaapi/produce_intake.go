@@ -67,6 +67,7 @@ func (p *produce) awaitTurn(b intake.Batch) error {
 		return nil
 	}
 	if p.stalled() {
+		t.Refused()
 		return errOverloaded
 	}
 	if !t.Enter(b) {

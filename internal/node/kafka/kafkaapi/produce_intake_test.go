@@ -109,5 +109,8 @@ func TestProduceWhoseAppendsBlock(t *testing.T) {
 		if took := time.Since(began); took >= 30*time.Second {
 			t.Errorf("the response comes after %v", took)
 		}
+		if disk := node.Intake.Slowdowns()[0]; disk.Refused == 0 {
+			t.Error("the refusals are not counted")
+		}
 	})
 }

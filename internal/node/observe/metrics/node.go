@@ -29,13 +29,13 @@ type Node struct {
 	ClockSkew    func() time.Duration
 	Panics       func() int64
 	Violations   func() int64
-	Holds        func() []ReplicaHold
+	Slowdowns    func() []ReplicaSlowdown
 }
 
-// ReplicaHold says how a broker has held this node's producers back: the node itself with its disk,
+// ReplicaSlowdown says how a broker has held this node's producers back: the node itself with its disk,
 // or a follower.
-type ReplicaHold struct {
-	intake.Hold
+type ReplicaSlowdown struct {
+	intake.Slowdown
 	Broker   kafka.BrokerID
 	Follower bool
 }
@@ -47,8 +47,8 @@ func (n Node) Collect(out Samples) {
 		"Assertions that have failed because of a bug. The log has the first one of each place.", n.Violations())
 	serverSamples(out, n.Listener.Stats())
 	storeSamples(out, n.Store.Stats())
-	for _, h := range n.Holds() {
-		holdSamples(out, h)
+	for _, h := range n.Slowdowns() {
+		slowdownSamples(out, h)
 	}
 	for _, b := range n.Budgets {
 		clientStateSamples(out, b.Status())
@@ -73,7 +73,7 @@ func (n Node) Collect(out Samples) {
 	}
 }
 
-func holdSamples(out Samples, h ReplicaHold) {
+func slowdownSamples(out Samples, h ReplicaSlowdown) {
 	cause, broker := "disk", strconv.Itoa(int(h.Broker))
 	if h.Follower {
 		cause = "follower"

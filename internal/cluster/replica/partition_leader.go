@@ -299,7 +299,7 @@ func (p *Partition) checkLag(now time.Time) {
 	if p.mu.progress.lagMax = p.node.lagMax; p.Config().ViaBucket {
 		p.mu.progress.lagMax = max(p.node.lagMax, bucketLagMin)
 	}
-	p.mu.progress.checkLag(now, p.disk.LogEnd())
+	p.mu.progress.checkLag(now, p.disk.LogEnd(), p.disk.DurableEnd())
 	p.reviewLocked()
 	if start > p.mu.sentStart { // retention raises the log start without telling the streams
 		p.mu.sentStart, p.mu.changed = start, true

@@ -187,28 +187,34 @@ func (p *progress) replica(b kafka.BrokerID) *replicaEnd {
 // at 9000 now. A replica at 6000 is in sync, and one at 4000 is not. A limit in records would drop
 // healthy replicas after every burst. To know past log ends, checkLag runs several times per lagMax
 // and records each in an endMark.
+//
+// Only what the leader has synced counts. If all disks need 11 s for a burst, the followers hold
+// nobody up, and removing them would fail the waiting requests after their append.
 
 // endMark is the log end at a point in time.
 type endMark struct {
-	at  time.Time
-	end kafka.Offset
+	at     time.Time
+	end    kafka.Offset
+	synced kafka.Offset // the part that the leader had synced
 }
 
 // begin forgets the past log ends for a new leader epoch. Members of the in-sync set have lagMax
 // from now to start following.
 func (p *progress) begin(now time.Time, end kafka.Offset) {
 	p.epochStart = end
-	p.marks = append(p.marks[:0], endMark{now, end})
+	p.marks = append(p.marks[:0], endMark{at: now, end: end, synced: end})
 	for i := range p.ends {
 		r := &p.ends[i]
 		r.streamed, r.since, r.known = false, now, kafka.NoOffset
 	}
 }
 
-// checkLag records the current log end, and drops past log ends that are no longer needed.
-func (p *progress) checkLag(now time.Time, end kafka.Offset) {
-	if n := len(p.marks); n == 0 || p.marks[n-1].end != end {
-		p.marks = append(p.marks, endMark{now, end})
+// checkLag records the current log end and the leader's durable end, and drops past ones that are
+// no longer needed.
+func (p *progress) checkLag(now time.Time, end, durable kafka.Offset) {
+	synced := min(max(durable, p.epochStart), end)
+	if n := len(p.marks); n == 0 || p.marks[n-1].end != end || p.marks[n-1].synced != synced {
+		p.marks = append(p.marks, endMark{at: now, end: end, synced: synced})
 	}
 	keepLonger := max(0, stallTime-p.lagMax) // a Stall needs an old mark, too
 	if i := p.markBefore(now.Add(-keepLonger)); i > 0 {
@@ -259,8 +265,9 @@ func (p *progress) lagging(b kafka.BrokerID, now time.Time) string {
 	case !r.streamed && now.Sub(r.since) >= p.lagMax:
 		return fmt.Sprintf("broker %d has not followed for %v", b, now.Sub(r.since).Round(time.Millisecond))
 	}
-	if i := p.markBefore(now); i >= 0 && r.known < p.marks[i].end {
-		return fmt.Sprintf("broker %d has synced up to offset %d, but the log ended at %d more than %v ago", b, r.known, p.marks[i].end, p.lagMax)
+	if i := p.markBefore(now); i >= 0 && r.known < p.marks[i].synced {
+		return fmt.Sprintf("broker %d has synced up to offset %d, but the log ended at %d more than %v ago",
+			b, r.known, p.marks[i].synced, p.lagMax)
 	}
 	return ""
 }

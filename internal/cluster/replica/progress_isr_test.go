@@ -47,7 +47,7 @@ func TestISR(t *testing.T) {
 			p.reset(1, end)
 			clear(refuses)
 		case "look":
-			p.checkLag(now, end)
+			p.checkLag(now, end, end-kafka.Offset(number("unsynced")))
 		case "follows":
 			p.reset(broker, kafka.NoOffset)
 			p.streams(broker, true, now)

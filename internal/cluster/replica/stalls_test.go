@@ -12,7 +12,7 @@ func TestUncommittedMarkOutlastsAShortLagMax(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	for end := range kafka.Offset(20) {
 		now = now.Add(time.Second)
-		p.checkLag(now, end+1)
+		p.checkLag(now, end+1, end+1)
 	}
 	if mark, ok := p.oldestUncommitted(); !ok || now.Sub(mark.at) != stallTime {
 		t.Errorf("the oldest uncommitted mark is %v old (%v), want %v", now.Sub(mark.at), ok, stallTime)

@@ -30,10 +30,11 @@ const (
 	syncsMax   = 4
 	// stallLatencyMax replaces latencyMax during a stall. No client has more time.
 	stallLatencyMax = librdkafkaLimit / 5 * 3
-	// sharedLatencyMax limits the backlog beside other leaders' traffic, but for the part of the
-	// base delay that is certain. Their first appends can pass for a base delay, and long syncs on
-	// all nodes cost leases and ISR members.
+	// sharedLatencyMax limits the backlog beside other leaders' traffic, whose first appends can
+	// pass for a base delay. The part of that delay that is certain raises it up to sharedFixedMax.
+	// Beyond that, followers drop out of the ISR after 10 s, which fails requests after their append.
 	sharedLatencyMax = 2 * settleTime
+	sharedFixedMax   = 7 * time.Second
 	// growthMax limits the allowance to a multiple of the bytes that have been measured.
 	growthMax = 5
 	// rateMin is less than any disk or network transfers, in bytes per second.
@@ -124,14 +125,14 @@ func (p *pace) delay() time.Duration { return max(p.base, p.former) }
 
 // target returns how long appends should take.
 func (p *pace) target() time.Duration {
-	most := latencyMax
-	if p.stalling() {
+	most := max(latencyMax, syncsMax*p.delay())
+	switch {
+	case p.foreign > foreignMax:
+		most = min(sharedLatencyMax+baseGain*p.fixed(), sharedFixedMax)
+	case p.stalling():
 		most = stallLatencyMax
 	}
-	if p.foreign > foreignMax {
-		most = min(most, sharedLatencyMax+baseGain*p.fixed())
-	}
-	return min(baseGain*p.delay()+fixedGain*p.fixed(), max(most, syncsMax*p.delay()))
+	return min(baseGain*p.delay()+fixedGain*p.fixed(), most)
 }
 
 // fixed returns the part of the base delay that is certainly no transfer of bytes.

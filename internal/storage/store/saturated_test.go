@@ -121,7 +121,7 @@ func TestBytesWrittenOnSaturatedDisk(t *testing.T) {
 		most             float64 // bytes written per byte
 	}{
 		{"400 KB wait for each partition", 100, 64, 0, true, 1.2},
-		{"beside quiet partitions", 100, 64, 300, false, 2.15},
+		{"beside quiet partitions", 100, 64, 300, true, 1.2},
 		{"few partitions", 16, 16, 0, true, 1.2},
 		{"little in flight", 100, 1, 0, false, 2.15},
 	} {

@@ -23,9 +23,9 @@ const (
 	// behindRounds is the number of consecutive rounds of syncs, or groups, with little to do after
 	// which the log copies again.
 	behindRounds = 3
-	// busyStreams is the number of equal streams that still count as busy. If more have bodies
-	// between two calls of Release, all are copied: a power loss is likely to break references,
-	// whose files the owner must sync before it serves. With so many, it otherwise syncs none.
+	// busyStreams is the number of equal streams that still count as busy. If more are busy between
+	// two calls of Release, all are copied: a power loss is likely to break the last reference of
+	// each, and the owner must then sync their files before it serves.
 	busyStreams = 256
 )
 
@@ -61,7 +61,7 @@ type backlog struct {
 	submitted int64       // size of all bodies so far
 
 	releases               uint16 // calls of Release
-	streams, streamsBefore int    // streams with bodies since the last Release, and before it
+	streams, streamsBefore int    // streams that were busy since the last Release, and before it
 }
 
 // streamLoad is a stream's part of the backlog's state. It is small because each partition has one.
@@ -90,8 +90,9 @@ func (b *backlog) loadWith(s streamLoad, n int) (_ streamLoad, busy bool) {
 
 // count counts a stream's body of n bytes.
 func (b *backlog) count(s *streamLoad, n int) {
-	*s, _ = b.loadWith(*s, n)
-	if s.counted != b.releases+1 {
+	var busy bool
+	*s, busy = b.loadWith(*s, n)
+	if busy && s.counted != b.releases+1 {
 		s.counted = b.releases + 1
 		b.streams++
 	}

@@ -32,7 +32,7 @@ func TestEntriesOfBacklog(t *testing.T) {
 		{name: "a lazy entry", entry: func(e *Entry) { e.Lazy = true }},
 		{name: "a quiet stream", entry: func(e *Entry) { e.Stream = &Stream{OnDurable: func(int64) {}} }},
 		{name: "a disk of its own", options: func(o *Options) { o.OwnDisk = true }},
-		{name: "thousands of quiet streams", others: 5000, otherBytes: 100},
+		{name: "thousands of quiet streams", others: 5000, otherBytes: 100, want: true},
 		{name: "as many busy streams as may be", others: busyStreams - busy, otherBytes: 64 << 10, want: true},
 		{name: "too many busy streams", others: busyStreams - busy + 1, otherBytes: 64 << 10},
 	} {

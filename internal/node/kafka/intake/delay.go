@@ -110,7 +110,7 @@ func (p *pace) fade(now time.Time, passed time.Duration) {
 	left := func(scale time.Duration) float64 {
 		return math.Exp(-passed.Seconds() / max(scale, fadeTime).Seconds())
 	}
-	p.foreign *= left(fadeTime)
+	p.foreign *= left(2 * p.proven.took) // it arrives in bursts, between slow syncs
 	p.rate *= left(rateMemory)
 	if p.fading {
 		p.former = time.Duration(float64(p.former) * left(4*p.former))
@@ -202,7 +202,7 @@ func (p *pace) measuredAlone(now time.Time, s sample, slack time.Duration) {
 func (p *pace) measuredBusy(now time.Time, s sample) {
 	surprising := s.took > 2*max(p.target(), settleTime)
 	p.busy = s
-	p.credited = p.credited && s.took < p.target()
+	p.credited = p.credited && s.took < p.creditTime()
 	if s.stalled() && !p.watch.shared {
 		p.stalled(now, max(s.fixed(), s.took/2))
 		return

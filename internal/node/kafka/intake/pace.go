@@ -170,7 +170,7 @@ func (p *pace) allowance(now time.Time, within time.Duration) int64 {
 	proven := sample{p.proven.bytes, max(p.proven.took, p.running)}
 	most := windowMax * max(1, p.confirmed().Seconds()/baseForMax.Seconds())
 	bytes := proven.within(within, p.fixed())
-	if p.credited && p.running < p.target() {
+	if p.credited && p.running < p.creditTime() {
 		bytes = max(bytes, min(p.creditRate()*within.Seconds(), windowMax))
 	}
 	// With refusals, the order is lost anyway, and requests have little time left. A long queue
@@ -192,6 +192,15 @@ func (p *pace) earlyAllowance(left time.Duration) int64 {
 		return 0
 	}
 	return int64(min(creditRateMin*left.Seconds(), windowMax))
+}
+
+// creditTime returns how long an append may take before the replica loses its credit. Beside other
+// leaders the target is short, and their bursts alone can exceed it.
+func (p *pace) creditTime() time.Duration {
+	if p.foreign > foreignMax {
+		return 2 * p.target()
+	}
+	return p.target()
 }
 
 // creditRate returns the throughput that a credited replica is trusted with.

@@ -368,6 +368,7 @@ func (l *Log) roll() error {
 		}
 	}
 	s.loaded, s.abortedLoaded, s.changes = true, true, 1
+	s.data.neverReserved = !recovering
 	if _, err := s.data.create(recovering); err != nil {
 		return fmt.Errorf("create segment of %s at offset %d: %w", l.o.Name, end, err)
 	}
@@ -440,6 +441,7 @@ func (l *Log) seal(s *segment, recovering bool) error {
 		return err // replay does not depend on the index: the entries stay in memory until Sync
 	}
 	if !recovering {
+		l.freeExcess(s)
 		return nil
 	}
 	return l.cut(s)

@@ -19,6 +19,9 @@ type SegmentFile struct {
 
 	writing  chan struct{} // held while the file changes (see tailFile); created when the file is first opened
 	reserver *tailFile     // the descriptor that has reserved disk space last; guarded by writing
+	// neverReserved says that this process has created the file, and has reserved no space for it
+	// (tail_excess.go). Only appends and rolls use it, which the caller serializes.
+	neverReserved bool
 }
 
 // Name returns the file's path.

@@ -50,6 +50,7 @@ type tailFile struct {
 	// truncate the new append.
 	writing chan struct{}
 	ahead   ahead
+	excess  bool // end has to free the space beyond the file's end; guarded by writing
 
 	mu struct {
 		sync.Mutex
@@ -59,7 +60,7 @@ type tailFile struct {
 		frequent int         // number of consecutive small appends without a pause
 		last     int64       // time of the last append, by the file system's clock; see trust
 		failed   bool        // the last write of the tail failed
-		timer    clock.Timer // runs while there is a tail, or space ahead
+		timer    clock.Timer // runs while there is a tail, or space to free
 	}
 }
 
@@ -161,6 +162,7 @@ func (f *tailFile) reserve(p *Placement, c *Config) bool {
 // allocate reserves disk space for an append, and for later ones up to step bytes in all. It
 // reports whether that has succeeded. The caller holds writing.
 func (f *tailFile) allocate(p *Placement, c *Config, step int64) bool {
+	f.of.neverReserved = false
 	at := p.Position
 	end := max(at+p.Length, min(at+step, c.SegmentBytes, c.RollBytes))
 	if f.change(at, func() error { return f.File.Allocate(at, end-at) }) != nil {
@@ -236,8 +238,8 @@ func (f *tailFile) end() error {
 	if err := f.writeTail(); err != nil {
 		return err
 	}
-	if f.ahead.last != 0 { // the size of inherited space is unknown
-		reserved = math.MaxInt64
+	if f.ahead.last != 0 || f.excess { // the size of inherited or excess space is unknown
+		reserved, f.excess = math.MaxInt64, false
 	}
 	f.free()
 	if f.of.reserver != f { // a later descriptor has reserved space since, which a truncation would free

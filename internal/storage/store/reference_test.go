@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -251,6 +253,73 @@ func TestQuietLogsStayClosedBesideAnEndedOne(t *testing.T) {
 		for n := range quiet {
 			if got := fmt.Sprint(content(t, s.Partition(id(n)))); got != "[quiet]" {
 				t.Errorf("partition %d has %s", n, got)
+			}
+		}
+	})
+}
+
+// The start that moves an ended log to a new generation is interrupted at each of its steps.
+func TestCrashWhileQuietLogsStayClosed(t *testing.T) {
+	const quiet = 5
+	synctest.Test(t, func(t *testing.T) {
+		options := func(o *testOptions) { o.RecoverySyncs, o.NoBackground = -1, true }
+		fs := &stalled{Mem: vfstest.NewMem(0)}
+		s := openStore(t, fs, options)
+		busy := create(t, s, quiet)
+		produce(t, busy, 0, 10, "a")
+		waitDurable(t, busy)
+		must(t, s.Checkpoint())
+		for n := range quiet { // only the WAL knows these
+			create(t, s, n)
+		}
+		produce(t, busy, 1, 10, "b")
+		waitDurable(t, busy)
+		fs.stall.Store(true)
+		produce(t, busy, 1, 40<<10, "referenced")
+		for n := range quiet {
+			produce(t, s.Partition(id(n)), 0, 10, "quiet")
+			waitDurable(t, s.Partition(id(n)))
+		}
+		mem := fs.PowerLoss(nil)
+		_ = s.Close()
+
+		var crashes []*vfstest.Mem
+		fault := vfstest.NewFault(mem, clock.System{})
+		var mu sync.Mutex
+		steps := vfstest.OpWrite | vfstest.OpSync | vfstest.OpSyncDir | vfstest.OpRename | vfstest.OpRemove
+		fault.Add(vfstest.Rule{Op: steps, Hook: func(vfstest.Operation, string) {
+			mu.Lock()
+			defer mu.Unlock()
+			rng := rand.New(rand.NewPCG(uint64(len(crashes)), 0))
+			crashes = append(crashes, mem.Clone().Kill(), mem.Clone().PowerLoss(nil), mem.Clone().PowerLoss(rng))
+		}})
+		s = openStore(t, fault, options)
+		if s.Partition(id(0)).log.Load() != nil || s.Stats().Checkpoints != 1 {
+			t.Fatal("the start has not deferred the quiet logs beside an ended one")
+		}
+		_ = s.Close()
+
+		for i, mem := range crashes {
+			want := []string{"a", "b"}
+			for range 2 {
+				s := openStore(t, mem, options)
+				busy := s.Partition(id(quiet))
+				if got := content(t, busy); !slices.Equal(got, want) || len(busy.Damaged()) > 0 {
+					t.Fatalf("crash %d: content %v, want %v; damage: %+v", i, got, want, busy.Damaged())
+				}
+				if got := busy.Epoch(); got != (kafka.EpochOffset{Epoch: 1, Offset: 1}) {
+					t.Fatalf("crash %d: the last epoch is %+v", i, got)
+				}
+				for n := range quiet {
+					if got := fmt.Sprint(content(t, s.Partition(id(n)))); got != "[quiet]" {
+						t.Fatalf("crash %d: partition %d has %s", i, n, got)
+					}
+				}
+				produce(t, busy, 1, 10, "again")
+				waitDurable(t, busy)
+				want = append(want, "again")
+				mem = mem.PowerLoss(nil)
+				_ = s.Close()
 			}
 		}
 	})

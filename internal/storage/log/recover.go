@@ -49,9 +49,6 @@ func (l *Log) ReplayReference(s *CompactedRange, base kafka.Offset, position, le
 	if err := l.reaches(base, position, first); err != nil {
 		return Placement{}, err
 	}
-	l.mu.Lock()
-	l.mu.referred = true
-	l.mu.Unlock()
 	name := l.finalPath(base, dataSuffix)
 	corrupt := func(reason string) error {
 		return &Corruption{File: name, Position: position, Offset: l.LogEnd(), Reason: reason}
@@ -112,7 +109,7 @@ func (l *Log) FinishRecovery() error {
 		return err
 	}
 	end, active, made := l.mu.end, l.activeLocked(), l.mu.dirMade
-	sealed, referred := active != nil && l.sealedLocked(active), l.mu.referred
+	sealed := active != nil && l.sealedLocked(active)
 	keep := map[string]bool{}
 	for _, s := range l.mu.segments {
 		keep[s.data.path], keep[s.indexFile.path], keep[s.abortedPath()] = true, true, true
@@ -137,9 +134,6 @@ func (l *Log) FinishRecovery() error {
 	if active != nil && !sealed {
 		if err := l.cut(active); err != nil {
 			return err
-		}
-		if referred {
-			active.data.inheritAhead()
 		}
 	}
 	l.mu.Lock()

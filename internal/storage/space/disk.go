@@ -47,8 +47,6 @@ const (
 	// shortChecks is the number of checks for which a disk stays short. The first files that a
 	// deletion frees must not end the hurry for the others, which followers delete a little later.
 	shortChecks = 30
-	// spareMargin is the room that CanSpare wants for each byte.
-	spareMargin = 4
 	// stepBytes is how much Take grants before it asks the file system again.
 	stepBytes = 16 << 20
 )
@@ -187,11 +185,6 @@ func (d *Disk) Used(n int64) {
 // Room returns how many bytes a rank may write, without calling the file system. It is negative if
 // that much has to be freed first.
 func (d *Disk) Room(r Rank) int64 { return d.free.Load() - d.floor(r) }
-
-// CanSpare reports whether files may hold that many bytes in all, only to save time. They have to
-// ask again about once a second, and to free the bytes after a no. That comes so early that they
-// make no disk short: for 1 GiB, while 4 GiB more are free than caches have to leave.
-func (d *Disk) CanSpare(bytes int64) bool { return d.Room(Caches) >= spareMargin*bytes }
 
 // Full reports whether the disk is nearly full, so that other brokers should lead.
 func (d *Disk) Full() bool { return d.full.Load() }

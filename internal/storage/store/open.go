@@ -128,7 +128,6 @@ func (s *Store) open(ctx context.Context) (err error) {
 	s.boot = fsys.Boot()
 	s.files = log.NewFiles(fsys, s.o.OpenFiles, s.fail)
 	s.files.Memory = s.o.Config.Memory
-	s.files.CanSpare = s.space.CanSpare
 	if err := s.placeWAL(c); err != nil {
 		return err
 	}

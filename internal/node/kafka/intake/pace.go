@@ -10,8 +10,8 @@ import "time"
 // with nothing ahead of it (delay.go). The replica may then have as much work as it is known to
 // finish within baseGain times that delay. If the base delay is 0.5 s, and 8 MB have taken 2 s, it
 // gets 18 MB for 4.5 s. That is safe whatever the cause of the 2 s, because twice the bytes take at
-// most twice the time. If the base delay is small, the windows allow more, and this allowance has no
-// effect. TestGrid shows the price: a disk with slow syncs that then loses bandwidth has more to
+// most twice the time. If the base delay is small, the windows allow more, and this allowance has
+// no effect. TestGrid shows the price: a disk with slow syncs that then loses bandwidth has more to
 // work off.
 //
 // When syncs suddenly take seconds, the replica stalls. Proof then comes too slowly, one sample in
@@ -32,7 +32,8 @@ const (
 	stallLatencyMax = librdkafkaLimit / 5 * 3
 	// sharedLatencyMax limits the backlog beside other leaders' traffic, whose first appends can
 	// pass for a base delay. The part of that delay that is certain raises it up to sharedFixedMax.
-	// Beyond that, followers drop out of the ISR after 10 s, which fails requests after their append.
+	// Beyond that, followers drop out of the ISR after 10 s, which fails requests after their
+	// append.
 	sharedLatencyMax = 2 * settleTime
 	sharedFixedMax   = 7 * time.Second
 	// growthMax limits the allowance to a multiple of the bytes that have been measured.
@@ -46,7 +47,8 @@ const (
 	allowanceMax = 8 * windowMax
 	// rateMemory is the time in which a replica's past throughput fades to 1/e.
 	rateMemory = time.Minute
-	// creditRateMin stands in for that throughput if producers have only just begun, and in a stall.
+	// creditRateMin stands in for that throughput if producers have only just begun, and in a
+	// stall.
 	creditRateMin = 1e6
 	// refusalMemory is how long the allowance stays small after a refusal.
 	refusalMemory = time.Minute

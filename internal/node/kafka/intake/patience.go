@@ -9,9 +9,9 @@ import "time"
 //
 // A batch may wait for half of its timeout. The rest covers a disk that suddenly becomes much
 // slower, or writes a checkpoint. librdkafka has no idempotence by default, so its batches may wait
-// for two thirds. It also has more time than it says, unless its user has lowered a setting that the
-// node cannot see. The node relies on that extra time only where it saves the order: while a replica
-// stalls that was keeping up before, and until the first such batch is refused.
+// for two thirds. It also has more time than it says, unless its user has lowered a setting that
+// the node cannot see. The node relies on that extra time only where it saves the order: while a
+// replica stalls that was keeping up before, and until the first such batch is refused.
 const (
 	// patienceMin is how long a request may wait however late it is, so that only real overload
 	// refuses it.

@@ -8,8 +8,8 @@ import (
 const (
 	// slowdownMemory is the time in which the time that producers have waited fades to 1/e.
 	slowdownMemory = 20 * time.Second
-	// A slowdown lasts once that faded time reaches lastingFrom, after 10 s without a break, and until
-	// it falls below lastingUntil. The difference keeps a notice from flickering.
+	// A slowdown lasts once that faded time reaches lastingFrom, after 10 s without a break, and
+	// until it falls below lastingUntil. The difference keeps a notice from flickering.
 	lastingFrom  = 8 * time.Second
 	lastingUntil = 5 * time.Second
 )
@@ -50,8 +50,8 @@ func (s *slowdown) update(now time.Time, passed time.Duration, waited bool) {
 // recent reports whether a request has waited a moment ago.
 func (s *slowdown) recent(now time.Time) bool { return now.Sub(s.last) < fadeTime }
 
-// Slowdowns returns the replicas that appends have waited for since the node's start, in the order of
-// their bits. The first is always the node's own disk.
+// Slowdowns returns the replicas that appends have waited for since the node's start, in the order
+// of their bits. The first is always the node's own disk.
 func (g *Gate) Slowdowns() []Slowdown {
 	g.mu.Lock()
 	defer g.mu.Unlock()

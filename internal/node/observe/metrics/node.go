@@ -32,8 +32,8 @@ type Node struct {
 	Slowdowns    func() []ReplicaSlowdown
 }
 
-// ReplicaSlowdown says how a broker has held this node's producers back: the node itself with its disk,
-// or a follower.
+// ReplicaSlowdown says how a broker has held this node's producers back: the node itself with its
+// disk, or a follower.
 type ReplicaSlowdown struct {
 	intake.Slowdown
 	Broker   kafka.BrokerID

@@ -19,15 +19,11 @@ type Files struct {
 	// Memory is the node's memory limit, which lowers the limit on the write buffers of all
 	// segments (tail.go). It must be set before the first use.
 	Memory memory.Limit
-	// CanSpare reports whether that many bytes of the disk may be reserved only to save writes
-	// (tail_ahead.go). It must not block, and must be set before the first use. nil means no.
-	CanSpare func(bytes int64) bool
 
 	fs      vfs.FS
 	limit   int
 	failed  func(error)
 	tails   atomic.Int64 // memory of all segments' write buffers (tail.go), in bytes
-	ahead   atomic.Int64 // number of segments with disk space ahead (tail_ahead.go)
 	parents parents
 	forced  atomic.Int64  // see ForcedSyncs
 	done    chan struct{} // closed by Close, which ends the pause between two steps of shrink

@@ -87,7 +87,6 @@ type Log struct {
 		dirMade      bool
 		unsyncedDir  bool // the partition's directory was created and its parent is not synced
 		uncut        bool // this process has made the directory, and has not truncated or reset the log
-		referred     bool // replay has met an append by reference
 		transactions bool // there is a sign that the log has had transactions
 		unsaved      bool // holes or rebuilt files wait for the next sync; see writeDerived
 	}
@@ -382,7 +381,7 @@ type Options struct {
 	// between two leader epochs. nil means never.
 	LostBetween func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool
 	// SyncsSoon reports whether the segment will be synced right after an append of n bytes, which
-	// therefore skips the tail in memory (tail_ahead.go). It must not block. nil means no.
+	// therefore skips the tail in memory (tail.go). It must not block. nil means no.
 	SyncsSoon func(n int) bool
 	// ListsSegments reports whether the cluster's level allows the file "segments". nil means no.
 	ListsSegments func() bool

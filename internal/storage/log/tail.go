@@ -49,7 +49,6 @@ type tailFile struct {
 	// earlier descriptor is still being closed, and that descriptor's end method would otherwise
 	// truncate the new append.
 	writing chan struct{}
-	ahead   ahead
 	excess  bool // end has to free the space beyond the file's end; guarded by writing
 
 	mu struct {
@@ -83,9 +82,6 @@ func (f *tailFile) unlock() { <-f.writing }
 // append adds b at p.Position, the file's end, and sets p.InMemory and p.Reserved. After an error
 // the file ends at the same position, unless the error is ErrFailed.
 func (f *tailFile) append(b []byte, p *Placement, c *Config) error {
-	if soon := f.of.log.o.SyncsSoon; c.TailAfter > 0 && soon != nil && soon(len(b)) {
-		return f.appendAhead(b, p, c)
-	}
 	wanted := f.wanted(len(b), c.TailAfter)
 	if wanted && f.take(b, p) {
 		return nil
@@ -110,7 +106,8 @@ func (f *tailFile) wanted(n, after int) bool {
 	if after == 0 {
 		return false
 	}
-	now, small := f.of.log.nowNanos(), n <= tailAppendMax
+	now, skips := f.of.log.nowNanos(), f.of.log.o.SyncsSoon
+	small := n <= tailAppendMax && (skips == nil || !skips(n))
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !small || !recent(f.mu.last, now, tailDelay) {
@@ -147,30 +144,20 @@ func (f *tailFile) reserve(p *Placement, c *Config) bool {
 		step = 0
 	}
 	f.mu.Unlock()
-	if step == 0 || p.Position+p.Length <= reserved {
+	at, end := p.Position, p.Position+p.Length
+	if step == 0 || end <= reserved {
 		return step > 0
 	}
-	if f.allocate(p, c, step) {
-		return true
-	}
+	end = max(end, min(at+step, c.SegmentBytes, c.RollBytes))
+	f.of.neverReserved = false
+	err := f.change(at, func() error { return f.File.Allocate(at, end-at) })
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.mu.frequent = 0 // fall back to a plain write, which succeeds or reports the cause
-	return false
-}
-
-// allocate reserves disk space for an append, and for later ones up to step bytes in all. It
-// reports whether that has succeeded. The caller holds writing.
-func (f *tailFile) allocate(p *Placement, c *Config, step int64) bool {
-	f.of.neverReserved = false
-	at := p.Position
-	end := max(at+p.Length, min(at+step, c.SegmentBytes, c.RollBytes))
-	if f.change(at, func() error { return f.File.Allocate(at, end-at) }) != nil {
+	if err != nil { // fall back to a plain write, which succeeds or reports the cause
+		f.mu.frequent = 0
 		return false
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.mu.reserved, p.Reserved, f.of.reserver = max(f.mu.reserved, end), end-at, f
+	f.mu.reserved, p.Reserved, f.of.reserver = end, end-at, f
 	return true
 }
 
@@ -207,8 +194,7 @@ func (f *tailFile) startTimerLocked() {
 	}
 }
 
-// expire runs every tailDelay. It writes the tail, and frees it and the reserved space once they
-// are no longer worth having.
+// expire runs every tailDelay. It writes the tail, and frees it if appends are no longer frequent.
 func (f *tailFile) expire() {
 	f.lock()
 	defer f.unlock()
@@ -216,8 +202,7 @@ func (f *tailFile) expire() {
 	f.mu.Lock()
 	rare := f.mu.frequent <= 1 || !recent(f.mu.last, now, tailDelay)
 	f.mu.Unlock()
-	unused := rare && !recent(f.ahead.last, now, aheadFor)
-	if unused || f.ahead.last != 0 && !f.of.files.canSpare(0) {
+	if rare {
 		_ = f.end() // the next append or sync tries again, and returns the error
 	} else {
 		_ = f.writeTail()
@@ -238,7 +223,7 @@ func (f *tailFile) end() error {
 	if err := f.writeTail(); err != nil {
 		return err
 	}
-	if f.ahead.last != 0 || f.excess { // the size of inherited or excess space is unknown
+	if f.excess { // its size is unknown
 		reserved, f.excess = math.MaxInt64, false
 	}
 	f.free()
@@ -256,7 +241,6 @@ func (f *tailFile) end() error {
 }
 
 func (f *tailFile) free() {
-	f.forgetAhead()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if t := &f.mu; t.timer != nil {
@@ -431,7 +415,6 @@ func (f *tailFile) truncate(size int64) error {
 	f.mu.Lock()
 	f.mu.reserved = 0 // a truncation frees the space after the end
 	f.mu.Unlock()
-	f.ahead.next = 0
 	return f.File.Truncate(size)
 }
 

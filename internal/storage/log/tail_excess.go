@@ -2,9 +2,8 @@ package log
 
 // XFS allocates blocks beyond the end of a growing file, up to the file's size, and frees them when
 // the file is closed. But it never frees those of a file for which space was once reserved. Suppose
-// that a segment has a tail or space ahead for a moment, and then grows to 70 MiB by plain writes.
-// It would take 128 MiB until it is deleted. So such a segment is truncated to its own size once it
-// is sealed.
+// that a segment has a tail for a moment, and then grows to 70 MiB by plain writes. It would take
+// 128 MiB until it is deleted. So such a segment is truncated to its own size once it is sealed.
 
 // excessFrom is the size from which a segment's excess is worth a truncation.
 const excessFrom = 1 << 20

@@ -45,10 +45,7 @@ func busyOptions(o *testOptions) { o.Config = busyConfig() }
 // newBusyStore returns once the appends of all partitions are stored by reference, as far as they
 // can be.
 func newBusyStore(t *testing.T) *busyStore {
-	return newBusyStoreOn(t, vfstest.NewMem(0), *busyPartitions)
-}
-
-func newBusyStoreOn(t *testing.T, mem *vfstest.Mem, partitions int) *busyStore {
+	mem, partitions := vfstest.NewMem(0), *busyPartitions
 	b := &busyStore{mem: mem}
 	b.fault = vfstest.NewFault(b.mem, clock.System{})
 	b.saturation = &saturation{disk: vfstest.NewLimited(b.fault, 25e6)}
@@ -181,33 +178,4 @@ func TestSectorFailsAmongBusyPartitions(t *testing.T) {
 			_ = s.Close() // it fails if it writes the sector
 		}
 	})
-}
-
-// The space ahead of busy segments is free again soon after a kill, and while the disk fills.
-func TestSpaceAheadIsOnlyLent(t *testing.T) {
-	const capacity, partitions = 4 << 30, 50
-	for _, event := range []string{"kill", "full"} {
-		synctest.Test(t, func(t *testing.T) {
-			b := newBusyStoreOn(t, vfstest.NewMem(capacity), partitions)
-			b.endLoad(t)
-			mem, s := b.mem, b.s
-			wait := 2 * time.Second
-			if event == "kill" {
-				mem = mem.Kill()
-				_ = s.Close()
-				s, wait = openStore(t, mem, busyOptions), 15*time.Second
-			} else { // another program leaves a little more than a disk needs not to be short
-				other, err := mem.Create("other")
-				must(t, err)
-				free, _ := mem.Free("data")
-				must(t, other.Allocate(0, free-5*s.space.Least()))
-			}
-			defer s.Close()
-			before, _ := mem.Free("data")
-			time.Sleep(wait)
-			if after, _ := mem.Free("data"); after-before < partitions<<20/4 || s.space.Short() {
-				t.Errorf("%s: %d bytes have come back; short: %v", event, after-before, s.space.Short())
-			}
-		})
-	}
 }

@@ -164,6 +164,7 @@ func (b *Broker) newHandlers(audit *auditlog.Log) {
 		Intake: intake.New(b.deps.Clock), AwaitsFile: b.awaitsFile,
 	}
 	b.handlers.Intake.Followed = b.followedBytes
+	b.handlers.Intake.LagMax = b.cfg.ReplicaLagMax
 	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
 	if b.cfg.HTTP != "" {
 		b.handlers.Traffic = traffic.NewMeter()

@@ -129,7 +129,7 @@ func (p *pace) finishWatch(now time.Time, passed time.Duration, backlog int64) {
 		p.foreign = 0
 	}
 	// A long sample says nothing against a stall, but one that the gate has caused says nothing for
-	// it either. Beside other leaders there are no probes, which could end it.
+	// it either. Beside other leaders, no probe could end it.
 	contradicted := s.took < p.delay() || p.fading && p.slowdown.recent(now)
 	p.fading = contradicted || w.shared || p.overloaded
 	// The oldest append may also have waited for bytes before the watch, which is no stall.

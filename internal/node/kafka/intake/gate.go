@@ -23,6 +23,9 @@ type Gate struct {
 	// Followed returns how many bytes the node has received as a follower, and must not block. Set
 	// it before the first use. It may be nil.
 	Followed func() int64
+	// LagMax is how far a follower may lag before it leaves the ISR; 0 for no limit. Set it before
+	// the first use.
+	LagMax time.Duration
 
 	clock clock.Clock
 
@@ -90,7 +93,10 @@ func (g *Gate) admitLocked(p *Pass, b *Batch, end int) bool {
 			continue
 		}
 		p.room = claim{partition: b.Partition, lane: lane, replicas: p.needs, bytes: b.size(), since: g.mu.updated}
-		p.room.within = g.latencyAllowedLocked(p)
+		p.room.within = math.MaxInt64
+		if !p.hasty() {
+			p.room.within = g.latencyAllowedLocked(p)
+		}
 		if lane == mainLane {
 			p.room.bytes = p.turnSize(b)
 		}
@@ -131,7 +137,10 @@ func (g *Gate) hasRoomLocked(p *Pass, b *Batch, lane, replica int) bool {
 		return false
 	}
 	backlog := g.loadLocked(replica).all + b.size()
-	if b.Early && backlog <= pace.earlyAllowance(g.timeLeftLocked(p)) {
+	switch {
+	case b.Early && backlog <= pace.stallAllowance(g.timeLeftLocked(p)):
+		return true
+	case b.Idempotent && replica == ownDisk && backlog <= pace.stallAllowance(stallLatencyMax):
 		return true
 	}
 	return backlog <= pace.allowance(g.mu.updated, g.latencyAllowedLocked(p))
@@ -214,11 +223,26 @@ func (g *Gate) updateLocked(now time.Time) {
 	g.mu.appends = left
 	followed := g.newlyFollowedLocked(passed)
 	for i := range members(g.mu.known) {
+		g.mu.paces[i].inSyncWithin = g.inSyncWithinLocked(i)
 		g.mu.paces[i].foreign += followed
 		g.mu.paces[i].slowdown.update(now, passed, waitedFor&(1<<i) != 0)
 		g.mu.paces[i].update(now, passed, g.loadLocked(i).all, g.rateLocked(i))
 	}
 	g.admitWaitersLocked(now)
+}
+
+// inSyncWithinLocked returns how long a follower's appends may take; 0 for no limit. Its lag counts
+// from the leader's sync. Producers that always have more really fill that time, so they need a
+// margin.
+func (g *Gate) inSyncWithinLocked(replica int) time.Duration {
+	if replica == ownDisk || g.LagMax == 0 {
+		return 0
+	}
+	lag := g.LagMax
+	if g.mu.paces[replica].slowdown.lasts {
+		lag = lag / 5 * 3
+	}
+	return g.mu.paces[ownDisk].proven.took + lag
 }
 
 // newlyFollowedLocked returns the bytes that the node has followed since the last update, or in the
@@ -259,7 +283,9 @@ func (g *Gate) admitWaitersLocked(now time.Time) {
 func (g *Gate) refuseLocked(w *waiter, now time.Time) {
 	for i := range members(w.waitsFor) {
 		g.mu.paces[i].slowdown.refused++
-		g.mu.paces[i].refusedAt = now
+		if !w.pass.hasty() {
+			g.mu.paces[i].refusedAt = now
+		}
 		if w.pass.patient { // even the extra time was not enough
 			g.mu.paces[i].overloaded = true
 		}

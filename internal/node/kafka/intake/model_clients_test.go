@@ -66,6 +66,7 @@ func (c cell) simulate(gated bool) outcome {
 	m := &model{cell: c}
 	if gated {
 		m.gate = New(&m.events)
+		m.gate.LagMax = 10 * time.Second // the default, although the model's ISR never shrinks
 	}
 	for i, d := range c.disks {
 		m.disks = append(m.disks, &syncer{medium: d, node: m, random: rand.New(rand.NewPCG(1+c.seed, uint64(i)))})

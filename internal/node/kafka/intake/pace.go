@@ -43,6 +43,9 @@ const (
 	// baseForMax is the base delay from which the allowance may exceed windowMax, in proportion,
 	// once it is confirmed.
 	baseForMax = 125 * time.Millisecond
+	// largeLatencyMax limits a backlog above windowMax. If the disk drops to a tenth of its
+	// bandwidth, that takes 40 s, which librdkafka can still wait.
+	largeLatencyMax = 2 * settleTime
 	// allowanceMax is the largest allowance.
 	allowanceMax = 8 * windowMax
 	// rateMemory is the time in which a replica's past throughput fades to 1/e.
@@ -112,6 +115,10 @@ type pace struct {
 	// foreign is other leaders' traffic since the replica was last quick, in faded bytes.
 	foreign float64
 
+	// inSyncWithin is how long a follower's appends may take without a risk that it leaves the ISR,
+	// which can fail requests after their append. It is 0 for the node's own disk.
+	inSyncWithin time.Duration
+
 	// tightest is the shortest time within which a part of the backlog should be acknowledged.
 	// Later appends can delay that part, because they may share its sync.
 	tightest time.Duration
@@ -133,6 +140,9 @@ func (p *pace) target() time.Duration {
 		most = min(sharedLatencyMax+baseGain*p.fixed(), sharedFixedMax)
 	case p.stalling():
 		most = stallLatencyMax
+	}
+	if p.inSyncWithin > 0 {
+		most = min(most, p.inSyncWithin)
 	}
 	return min(baseGain*p.delay()+fixedGain*p.fixed(), most)
 }
@@ -171,6 +181,7 @@ func (p *pace) allowance(now time.Time, within time.Duration) int64 {
 	within = min(within, max(p.tightest, least), p.target())
 	proven := sample{p.proven.bytes, max(p.proven.took, p.running)}
 	most := windowMax * max(1, p.confirmed().Seconds()/baseForMax.Seconds())
+	most = min(most, max(windowMax, proven.within(largeLatencyMax, 0)))
 	bytes := proven.within(within, p.fixed())
 	if p.credited && p.running < p.creditTime() {
 		bytes = max(bytes, min(p.creditRate()*within.Seconds(), windowMax))
@@ -186,14 +197,14 @@ func (p *pace) allowance(now time.Time, within time.Duration) int64 {
 	return int64(min(bytes, most, allowanceMax))
 }
 
-// earlyAllowance is for a batch that is acknowledged before its sync, and has some time left. A
-// stall does not delay its producer until the WAL's buffers are full, so it needs no proof of the
-// stall, and no margin.
-func (p *pace) earlyAllowance(left time.Duration) int64 {
+// stallAllowance returns the credit for some time, without proof of the stall and without a margin.
+// It is for batches that a slow sync cannot duplicate: idempotent ones, and those that are
+// acknowledged before it.
+func (p *pace) stallAllowance(d time.Duration) int64 {
 	if !p.mayStall() {
 		return 0
 	}
-	return int64(min(creditRateMin*left.Seconds(), windowMax))
+	return int64(min(creditRateMin*d.Seconds(), windowMax))
 }
 
 // creditTime returns how long an append may take before the replica loses its credit. Beside other

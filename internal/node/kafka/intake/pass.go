@@ -51,10 +51,11 @@ type Pass struct {
 
 // Batch describes an append.
 type Batch struct {
-	Partition Partition
-	Bytes     int
-	Followers bool // its acknowledgement waits for the followers
-	Early     bool // it passes through the WAL, but is acknowledged before the sync
+	Partition  Partition
+	Bytes      int
+	Followers  bool // its acknowledgement waits for the followers
+	Early      bool // it passes through the WAL, but is acknowledged before the sync
+	Idempotent bool // a retry cannot duplicate it
 }
 
 func (b *Batch) size() int64 { return int64(max(b.Bytes, batchMin)) }
@@ -142,7 +143,7 @@ func (g *Gate) leave(w *waiter) {
 func (p *Pass) Refused() {
 	p.Gate.mu.Lock()
 	defer p.Gate.mu.Unlock()
-	p.Gate.mu.paces[0].slowdown.refused++
+	p.Gate.mu.paces[ownDisk].slowdown.refused++
 }
 
 // Appended hands the room of a batch over to the gate, which frees it when the records below end

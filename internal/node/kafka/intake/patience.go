@@ -61,6 +61,10 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 // default, librdkafka and franz-go wait twice as long as they say.
 func AcknowledgeWithin(timeout time.Duration) time.Duration { return 2 * timeout }
 
+// hasty reports whether a request's timeout is too short even for a settled window. Such a client
+// must not shorten the queue for all others.
+func (p *Pass) hasty() bool { return p.Timeout < 2*settleTime }
+
 // stallsLocked reports whether one of some replicas may stall.
 func (g *Gate) stallsLocked(among Replicas) bool {
 	for i := range members(among) {
@@ -94,7 +98,8 @@ func (g *Gate) windowPartLocked(p *Pass) float64 {
 		return 0
 	}
 	byTimeout := min(p.Timeout.Seconds()/timeoutFull.Seconds(), 1)
-	byAge := min(left.Seconds()/p.Timeout.Seconds()/leftFull, 1)
+	whole := min(p.Timeout, librdkafkaTimeout) // librdkafka's longer timeouts do not count
+	byAge := min(left.Seconds()/whole.Seconds()/leftFull, 1)
 	return byTimeout * byAge
 }
 

@@ -71,10 +71,9 @@ func TestFranzWaitsLongerThanItSays(t *testing.T) {
 
 // A backup's syncs vary, and a quick one must not end the stall.
 func TestBackupKeepsTheOrder(t *testing.T) {
-	good := medium{rate: 100e6, flush: 2 * time.Millisecond}
 	busy := medium{rate: 20e6, flush: 2 * time.Millisecond, backup: true}
 	for seed := range uint64(10) {
-		for _, disks := range [][]medium{{busy}, {good, good, busy}} {
+		for _, disks := range [][]medium{{busy}, {busy, busy, busy}} {
 			for connections, batchBytes := range map[int]int{8: 50e3, 300: 10e3} {
 				c := cell{
 					disks: disks, sync: syncCommit, library: modelLibrdkafka, connections: connections,

@@ -47,6 +47,9 @@ const (
 // Replicas is a set of replicas, with a bit for each; see [Partition].
 type Replicas = uint64
 
+// ownDisk is the number of the bit that stands for the node itself.
+const ownDisk = 0
+
 // members returns the numbers of a set's bits.
 func members(set Replicas) iter.Seq[int] {
 	return func(yield func(int) bool) {

@@ -249,6 +249,7 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 	followers := acks == replica.AcksAll && !partition.Config().ViaBucket // the bucket's delay is no load
 	batch := intake.Batch{Partition: partition, Bytes: len(in.Records), Followers: followers}
 	batch.Early = partition.Config().Sync == config.SyncInterval
+	batch.Idempotent = idempotent(in.Records)
 	if err := p.awaitTurn(batch); err != nil {
 		return err
 	}

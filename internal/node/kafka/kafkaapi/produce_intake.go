@@ -18,7 +18,7 @@ import (
 // operators to look for a failed replica.
 var (
 	errOverloaded = kafka.ErrRequestTimedOut.With("the records were not stored, because the node is overloaded: " +
-		"producers send more than its disk or its followers can write; retry, or add capacity")
+		"producers send more than its disk or its followers can write; retry, and see `chronik cluster status`")
 	errHungUp = kafka.ErrRequestTimedOut.With("the records were not stored, because the connection was closed")
 )
 

@@ -137,10 +137,7 @@ func (g *Gate) hasRoomLocked(p *Pass, b *Batch, lane, replica int) bool {
 		return false
 	}
 	backlog := g.loadLocked(replica).all + b.size()
-	switch {
-	case b.Early && backlog <= pace.stallAllowance(g.timeLeftLocked(p)):
-		return true
-	case b.Idempotent && replica == ownDisk && backlog <= pace.stallAllowance(stallLatencyMax):
+	if (b.Early || b.Idempotent) && backlog <= pace.stallAllowance(g.timeLeftLocked(p)) {
 		return true
 	}
 	return backlog <= pace.allowance(g.mu.updated, g.latencyAllowedLocked(p))

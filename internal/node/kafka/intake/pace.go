@@ -204,6 +204,9 @@ func (p *pace) stallAllowance(d time.Duration) int64 {
 	if !p.mayStall() {
 		return 0
 	}
+	if p.inSyncWithin > 0 {
+		d = min(d, p.inSyncWithin)
+	}
 	return int64(min(creditRateMin*d.Seconds(), windowMax))
 }
 

@@ -208,6 +208,7 @@ def _():
         w.begin_transaction()
         for i in range(50):
             w.produce(topic("txn-in"), b"%s%d-%d" % (b"aborted " if turn % 3 == 2 else b"", turn, i))
+        w.flush(PATIENCE)  # an abort discards what is unsent, so there might be nothing to hide
         w.abort_transaction(PATIENCE) if turn % 3 == 2 else w.commit_transaction(PATIENCE)
     copied, turn = 0, 0
     while copied < 200 and turn < 20:

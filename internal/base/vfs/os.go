@@ -215,6 +215,10 @@ func (f osFile) Datasync() error { return datasyncFile(f.File) }
 
 func (f osFile) WriteBack(offset, length int64) error { return writeBack(f.File, offset, length) }
 
+func (f osFile) AwaitWriteBack(offset, length int64) error {
+	return awaitWriteBack(f.File, offset, length)
+}
+
 func (f osFile) DropCache(offset, length int64) error { return dropCache(f.File, offset, length) }
 
 func (f osFile) Cached(offset, length int64) bool { return cached(f.File, offset, length) }

@@ -37,9 +37,15 @@ func allocate(f *os.File, offset, length int64) error {
 }
 
 func writeBack(f *os.File, offset, length int64) error {
-	err := control(f, "sync_file_range", func(fd int) error {
-		return unix.SyncFileRange(fd, offset, length, unix.SYNC_FILE_RANGE_WRITE)
-	})
+	return syncRange(f, offset, length, unix.SYNC_FILE_RANGE_WRITE)
+}
+
+func awaitWriteBack(f *os.File, offset, length int64) error {
+	return syncRange(f, offset, length, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
+}
+
+func syncRange(f *os.File, offset, length int64, flags int) error {
+	err := control(f, "sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, offset, length, flags) })
 	if keepsPages(err) {
 		return nil
 	}

@@ -20,6 +20,8 @@ func allocate(*os.File, int64, int64) error { return errors.ErrUnsupported }
 // writeBack does nothing: there is no such system call.
 func writeBack(*os.File, int64, int64) error { return nil }
 
+func awaitWriteBack(*os.File, int64, int64) error { return nil }
+
 // dropCache does nothing, because this operating system has no such system call. Only Linux needs
 // it, to discard pages that a failed fsync has marked clean.
 func dropCache(*os.File, int64, int64) error { return nil }

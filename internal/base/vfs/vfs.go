@@ -95,6 +95,10 @@ type File interface {
 	// not wait for them and makes nothing durable, but leaves less work for the next sync. After an
 	// error pages may be lost, as after a failed sync.
 	WriteBack(offset, length int64) error
+	// AwaitWriteBack waits for the writes of a range that have started. It makes nothing durable.
+	// Its error counts as a failed sync of the file, because the next sync no longer reports it. So
+	// it must not be used on a file that another goroutine syncs.
+	AwaitWriteBack(offset, length int64) error
 	// DropCache drops the clean cached pages of a range (POSIX_FADV_DONTNEED), so that the next
 	// read comes from the disk. length 0 means to the end.
 	DropCache(offset, length int64) error

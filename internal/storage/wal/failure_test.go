@@ -76,6 +76,22 @@ func TestFailedSyncOfASpareIsFatal(t *testing.T) {
 	})
 }
 
+// The wait for a spare's zeros takes the error that its sync would have reported.
+func TestFailedWriteBackOfASpareIsFatal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var fatal error
+		fs := &failing{FS: vfstest.NewMem(0)}
+		fs.writeBack.Store(true)
+		l := open(t, fs, func(o *Options) { o.FileSize, o.Fatal = 8<<20, func(err error) { fatal = err } })
+		commitBodies(t, l, 5, bulkBytes/2) // they begin a spare
+		time.Sleep(time.Second)
+		l.Close()
+		if !errors.Is(fatal, syscall.EIO) {
+			t.Errorf("Fatal got %v, want EIO", fatal)
+		}
+	})
+}
+
 func TestNoSpaceHeals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := &failing{FS: vfstest.NewMem(0)}
@@ -102,7 +118,7 @@ func TestNoSpaceHeals(t *testing.T) {
 // failing injects EIO in syncs and ENOSPC in writes.
 type failing struct {
 	vfs.FS
-	sync, space atomic.Bool
+	sync, writeBack, space atomic.Bool
 }
 
 type failingFile struct {
@@ -120,6 +136,13 @@ func (f failingFile) Datasync() error {
 		return syscall.EIO
 	}
 	return f.File.Datasync()
+}
+
+func (f failingFile) AwaitWriteBack(at, length int64) error {
+	if f.fs.writeBack.Load() {
+		return syscall.EIO
+	}
+	return f.File.AwaitWriteBack(at, length)
 }
 
 func (f failingFile) WriteAt(b []byte, at int64) (int, error) {

@@ -41,6 +41,28 @@ func TestSparesKeepPace(t *testing.T) {
 	})
 }
 
+// A commit does not wait behind all the zeros that a quiet log has had time to write.
+func TestZerosWaitForASlowDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const fileSize, bytesPerSecond = 32 << 20, 1 << 20
+		l := open(t, vfstest.NewLimited(vfstest.NewMem(0), bytesPerSecond), func(o *Options) { o.FileSize = fileSize })
+		defer l.Close()
+		commitBodies(t, l, 5, bulkBytes/2) // they begin a spare
+		const most = 2 * zerosQueued * time.Second / bytesPerSecond
+		for range 40 {
+			time.Sleep(time.Second)
+			began := time.Now()
+			commitBodies(t, l, 1, 100)
+			if took := time.Since(began); took > most {
+				t.Fatalf("a commit took %v, want at most %v", took, most)
+			}
+		}
+		if zeros, growing := preallocated(t, l); zeros < fileSize || growing > 1 {
+			t.Errorf("%d bytes of zeros and %d growing files, want a whole spare", zeros, growing)
+		}
+	})
+}
+
 // preallocated returns the bytes in all files that do not grow, and the number of those that do.
 func preallocated(t *testing.T, l *Log) (size int64, growing int) {
 	t.Helper()

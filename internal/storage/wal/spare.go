@@ -13,10 +13,16 @@ import (
 // disk, so it proceeds only a third faster than the log itself grows: the spare is begun when the
 // current file is one eighth full, and is ready when one eighth is left. Under a bulk load, no
 // zeros are written (bulk.go).
+//
+// A quiet log does not hold the zeros back, so they also wait for the disk. Otherwise a disk that
+// has dropped to 1 MB/s would get 16 MB of them each second, and the next commit would wait for
+// half a minute.
 
 const (
 	spareFrom = 8
 	zeroChunk = 256 << 10
+	// zerosQueued is the most that the disk may have yet to write.
+	zerosQueued = 3 * zeroChunk
 	// zeroPause and zeroPauseMax are the bounds of the pause between two chunks.
 	zeroPause    = 2 * time.Millisecond
 	zeroPauseMax = 16 * time.Millisecond
@@ -124,8 +130,7 @@ func (l *Log) zero(f *file) (ok bool, err error) {
 		if _, err := f.f.WriteAt(zeros[:n], at); err != nil {
 			return false, err
 		}
-		// A sync of each chunk would hold up group commits; makeSpare syncs the file.
-		if err := f.f.WriteBack(at, n); err != nil {
+		if err := queueZeros(f.f, at, n); err != nil {
 			return false, syncError{fmt.Errorf("write spare write-ahead log %s: %w", f.name, err)}
 		}
 		if !l.awaitWritten(before + (at+n)*3/4) {
@@ -133,6 +138,17 @@ func (l *Log) zero(f *file) (ok bool, err error) {
 		}
 	}
 	return true, nil
+}
+
+// queueZeros starts to write a chunk to the disk, once there is room for it in zerosQueued. A sync
+// of each chunk would hold up group commits; makeSpare syncs the file.
+func queueZeros(f vfs.File, at, n int64) error {
+	if at >= zerosQueued {
+		if err := f.AwaitWriteBack(at-zerosQueued, zeroChunk); err != nil {
+			return err
+		}
+	}
+	return f.WriteBack(at, n)
 }
 
 // awaitWritten pauses at least once, and then until the log has written that many bytes or

@@ -55,6 +55,7 @@ type limitedFile struct {
 	vfs.File
 	disk  *Limited
 	dirty atomic.Int64 // bytes that are not in the queue yet
+	ends  sync.Map     // when the write-back from an offset ends
 }
 
 func (f *limitedFile) WriteAt(b []byte, at int64) (int, error) {
@@ -64,8 +65,17 @@ func (f *limitedFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 func (f *limitedFile) WriteBack(at, length int64) error {
-	f.disk.enqueue(f.dirty.Swap(0), 0)
+	wait := f.disk.enqueue(f.dirty.Swap(0), 0)
+	f.ends.Store(at, time.Now().Add(wait))
 	return f.File.WriteBack(at, length)
+}
+
+// AwaitWriteBack knows only the ranges that were passed to WriteBack.
+func (f *limitedFile) AwaitWriteBack(at, length int64) error {
+	if end, started := f.ends.LoadAndDelete(at); started {
+		time.Sleep(time.Until(end.(time.Time)))
+	}
+	return f.File.AwaitWriteBack(at, length)
 }
 
 // afterQueue waits after the call, so that the sync does not cover what is written meanwhile.

@@ -120,6 +120,8 @@ func (f *memFile) WriteBack(int64, int64) error {
 	return nil
 }
 
+func (f *memFile) AwaitWriteBack(int64, int64) error { return nil }
+
 func (f *memFile) mutate(op string, do func(share float64) error) error {
 	return f.m.mutate(op, f.name, func(share float64) error {
 		if f.closed {

@@ -214,6 +214,7 @@ func ownProcess(cfg *config.Config, deps *broker.Deps, logger *slog.Logger) *con
 		process.RelaxTimers()
 	}
 	deps.FS, deps.OpenFiles, deps.Unmounted = vfs.OS{}, vfs.RaiseOpenFiles, vfs.Unmounted
+	deps.DiskOf = vfs.DiskOf
 	deps.Used = used
 	deps.Uptime = machineUptime()
 	return fitMemory(cfg, os.DirFS("/"), logger)

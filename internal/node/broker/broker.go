@@ -110,6 +110,8 @@ type Deps struct {
 	// Unmounted returns a mount point at or above dir that is listed in /etc/fstab but is not
 	// mounted, or "" if there is none. nil disables the check.
 	Unmounted func(dir string) string
+	// DiskOf returns the block device of a directory. With nil, the node reads no counts of it.
+	DiskOf func(dir string) (vfs.Disk, error)
 	// Apply keeps the cluster in line with the file that apply.file names, until its context ends.
 	// It runs only if that key is set.
 	Apply func(context.Context, *Inside)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -178,6 +179,10 @@ func (b *Broker) completeHandlers(context.Context) error {
 	h.Replicas, h.Bounds = b.replicas, b.bounds.AtLeaders
 	h.Written, h.Syncs = b.store.Written, b.store.Syncs
 	h.ForeseeRelief = b.store.ForeseeRelief
+	if b.deps.DiskOf != nil {
+		disk, _ := b.deps.DiskOf(cmp.Or(b.store.WALDir(), b.cfg.DataDir)) // the intake can do without
+		h.Intake.DiskCounts = disk.Counts
+	}
 	h.Groups, h.Shares, h.Retention = b.groups, b.shares, b.retention.Load()
 	h.Txns, h.Markers, h.IDs = b.txns, b.markers, b.producerIDs
 	h.Producers = b.store.ProducerBudget()

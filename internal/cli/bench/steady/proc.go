@@ -9,13 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"chronik/internal/base/vfs"
 )
 
 const (
 	tick         = time.Second / 100 // the unit of CPU times in /proc
 	kernelThread = 0x00200000        // PF_KTHREAD in the flags of a process
-	sectorBytes  = 512
 )
 
 // number returns field i of a line of the kernel, or 0 if there is no such number.
@@ -69,28 +68,18 @@ func dirtiedBytes(pid int) (bytes int64, err error) {
 	return bytes, err
 }
 
-// disk is the number of a block device, such as "254:0"; "" for a file system without one.
-type disk string
+// disk is a block device; "" for a file system without one.
+type disk vfs.Disk
 
-// diskOf returns the whole disk that has the file system of dir.
 func diskOf(dir string) (disk, error) {
-	var stat unix.Stat_t
-	if err := unix.Stat(dir, &stat); err != nil {
-		return "", fmt.Errorf("stat %s: %w", dir, err)
-	}
-	device := fmt.Sprintf("/sys/dev/block/%d:%d/", unix.Major(uint64(stat.Dev)), unix.Minor(uint64(stat.Dev)))
-	if _, err := os.Stat(device + "partition"); err == nil {
-		device += "../"
-	}
-	id, _ := os.ReadFile(device + "dev") // empty without a block device
-	return disk(strings.TrimSpace(string(id))), nil
+	d, err := vfs.DiskOf(dir)
+	return disk(d), err
 }
 
 // written returns what all programs have written to the disk, or zero if that is unknown.
 func (d disk) written() Written {
-	stat, _ := os.ReadFile("/sys/dev/block/" + string(d) + "/stat")
-	fields := strings.Fields(string(stat))
-	return Written{Bytes: number(fields, 6) * sectorBytes, Writes: number(fields, 4)}
+	counts := vfs.Disk(d).Counts()
+	return Written{Bytes: counts.WrittenBytes, Writes: counts.Writes}
 }
 
 // WrittenTo returns what all programs have written to the disk of dir, or zero if that is unknown.

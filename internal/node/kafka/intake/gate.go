@@ -7,6 +7,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
 )
 
 // Partition is a partition that this node may lead.
@@ -26,6 +27,9 @@ type Gate struct {
 	// LagMax is how far a follower may lag before it leaves the ISR; 0 for no limit. Set it before
 	// the first use.
 	LagMax time.Duration
+	// DiskCounts returns the counts of the disk with the WAL. Set it before the first append. It
+	// may be nil.
+	DiskCounts func() vfs.DiskCounts
 
 	clock clock.Clock
 
@@ -39,7 +43,8 @@ type Gate struct {
 		waiters  []*waiter         // in the order of their turns
 		front    Place             // the place that the turns have reached
 		updated  time.Time
-		followed int64 // the result of Followed at that time
+		followed int64     // the result of Followed at that time
+		counted  time.Time // when DiskCounts was last called
 		timer    clock.Timer
 		due      time.Duration // the delay with which the timer was set; 0 while it is stopped
 	}
@@ -250,7 +255,7 @@ func (g *Gate) newlyFollowedLocked(passed time.Duration) float64 {
 	}
 	before := g.mu.followed
 	g.mu.followed = g.Followed()
-	return float64(g.mu.followed-before) * fadeTime.Seconds() / max(passed, fadeTime).Seconds()
+	return float64(g.mu.followed-before) * recentPart(passed)
 }
 
 // admitWaitersLocked ends the waits for which there is room, or no time left.
@@ -323,6 +328,7 @@ func (g *Gate) scheduleLocked(d time.Duration) {
 }
 
 func (g *Gate) tick() {
+	g.countDisk(g.clock.Now())
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.updateLocked(g.clock.Now())

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
 )
 
 const (
@@ -67,6 +68,9 @@ func (c cell) simulate(gated bool) outcome {
 	if gated {
 		m.gate = New(&m.events)
 		m.gate.LagMax = 10 * time.Second // the default, although the model's ISR never shrinks
+	}
+	if gated && !c.disks[0].uncounted {
+		m.gate.DiskCounts = func() vfs.DiskCounts { return m.disks[0].counts() }
 	}
 	for i, d := range c.disks {
 		m.disks = append(m.disks, &syncer{medium: d, node: m, random: rand.New(rand.NewPCG(1+c.seed, uint64(i)))})

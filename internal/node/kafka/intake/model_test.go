@@ -1,12 +1,14 @@
 package intake
 
 import (
+	"cmp"
 	"container/heap"
 	"math/rand/v2"
 	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/vfs"
 )
 
 // The grid runs the real gate in a model of a node: a loop of events without goroutines, so that a
@@ -114,6 +116,8 @@ type medium struct {
 	laterFlush time.Duration
 	backup     bool          // from changeAt on, most syncs wait for another program's file
 	stall      time.Duration // the first sync after changeAt takes that much longer
+	ahead      float64       // the first sync after changeAt has to write that many more bytes
+	uncounted  bool          // the node cannot read its counts
 }
 
 const changeAt = 30 * time.Second
@@ -125,6 +129,8 @@ type syncer struct {
 	random           *rand.Rand
 	written, durable int64
 	busy             bool
+	done, doing      vfs.DiskCounts // the finished syncs, and the one in progress
+	began            time.Duration
 }
 
 func (s *syncer) accept(bytes int64) {
@@ -144,7 +150,11 @@ func (s *syncer) begin() {
 
 func (s *syncer) sync() {
 	upTo := s.written
-	s.node.after(s.duration(float64(upTo-s.durable)), func() {
+	s.doing = s.work(float64(upTo - s.durable))
+	s.began = s.node.now
+	s.node.after(s.doing.Busy, func() {
+		s.done = s.counts()
+		s.doing = vfs.DiskCounts{}
 		s.durable = upTo
 		if s.busy = s.written > upTo; s.busy {
 			s.begin()
@@ -153,25 +163,44 @@ func (s *syncer) sync() {
 	})
 }
 
-func (s *syncer) duration(bytes float64) time.Duration {
+// counts returns what the kernel would report. A sync writes its bytes evenly, and then flushes.
+func (s *syncer) counts() vfs.DiskCounts {
+	c, passed := s.done, min(s.node.now-s.began, s.doing.Busy)
+	writing := max(s.doing.Busy-s.doing.Flushing, 1)
+	c.WrittenBytes += int64(float64(s.doing.WrittenBytes) * min(passed.Seconds()/writing.Seconds(), 1))
+	c.Busy += passed
+	if passed == s.doing.Busy {
+		c.Flushing += s.doing.Flushing
+	}
+	return c
+}
+
+// work returns what the disk does for a sync of some bytes.
+func (s *syncer) work(bytes float64) vfs.DiskCounts {
+	flush, extra := s.flush, time.Duration(0)
+	var others float64
+	if s.node.now >= changeAt {
+		flush = cmp.Or(s.laterFlush, flush)
+		bytes += s.ahead
+		extra = s.stall
+		s.ahead, s.stall = 0, 0
+		if s.backup && s.random.IntN(5) > 0 {
+			extra += 3*time.Second + time.Duration(s.random.Int64N(3e9))
+			others = s.rate * extra.Seconds()
+		}
+	}
+	busy := s.transfer(bytes) + extra + flush
+	// The rates are those of records, which a real disk writes twice.
+	return vfs.DiskCounts{WrittenBytes: int64(2*bytes + others), Busy: busy, Flushing: flush}
+}
+
+func (s *syncer) transfer(bytes float64) time.Duration {
 	seconds := bytes / s.rate
 	if s.laterRate > 0 {
 		before := min(seconds, max(0, (changeAt-s.node.now).Seconds()))
 		seconds = before + (bytes-before*s.rate)/s.laterRate
 	}
-	transfer := time.Duration(seconds * 1e9)
-	if s.node.now < changeAt {
-		return transfer + s.flush
-	}
-	extra := s.stall
-	s.stall = 0
-	if s.backup && s.random.IntN(5) > 0 {
-		extra += 3*time.Second + time.Duration(s.random.Int64N(3e9))
-	}
-	if s.laterFlush > 0 {
-		return transfer + extra + s.laterFlush
-	}
-	return transfer + extra + s.flush
+	return time.Duration(seconds * 1e9)
 }
 
 // modelPartition is a partition of a model. Its offsets are the bytes that the node has appended.

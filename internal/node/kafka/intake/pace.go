@@ -16,7 +16,7 @@ import "time"
 //
 // When syncs suddenly take seconds, the replica stalls. Proof then comes too slowly, one sample in
 // 20 s, so the replica gets credit. The credit must stay small, because a disk that has dropped to
-// 1 MB/s begins in the same way: 2 MB take 13 s, behind the node's own write-back.
+// 1 MB/s begins in the same way, and only the node's own disk can be asked (bandwidth.go).
 const (
 	// baseGain keeps a replica busy with data for about 80% of the time: an append waits for the
 	// sync in progress, and then for its own.
@@ -106,8 +106,9 @@ type pace struct {
 	// rate is the highest recent throughput, in bytes per second. When the base delay rises, the
 	// replica is trusted to keep it up, until appends take too long. Without that credit, producers
 	// would fall far behind while the allowance grows, with one sample for every two slow syncs.
-	rate     float64
-	credited bool
+	rate      float64
+	credited  bool
+	bandwidth bandwidth // unknown for a follower
 	// overloaded says that producers have long waited for the replica although it did not stall,
 	// or longer than librdkafka can. They will not catch up, so patience only risks duplicates.
 	overloaded bool
@@ -207,7 +208,7 @@ func (p *pace) stallAllowance(d time.Duration) int64 {
 	if p.inSyncWithin > 0 {
 		d = min(d, p.inSyncWithin)
 	}
-	return int64(min(creditRateMin*d.Seconds(), windowMax))
+	return int64(min(p.bandwidth.credit(creditRateMin)*d.Seconds(), windowMax))
 }
 
 // creditTime returns how long an append may take before the replica loses its credit. Beside other
@@ -222,7 +223,7 @@ func (p *pace) creditTime() time.Duration {
 // creditRate returns the throughput that a credited replica is trusted with.
 func (p *pace) creditRate() float64 {
 	if p.delay() >= stallDelay {
-		return creditRateMin
+		return p.bandwidth.credit(creditRateMin)
 	}
-	return max(p.rate, creditRateMin)
+	return p.bandwidth.credit(max(p.rate, creditRateMin))
 }

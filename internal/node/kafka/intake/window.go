@@ -144,3 +144,6 @@ func (l *lane) fade(passed time.Duration) {
 
 // faded returns the part of a number of bytes that still counts after d.
 func faded(d time.Duration) float64 { return math.Exp(-d.Seconds() / fadeTime.Seconds()) }
+
+// recentPart returns the part of an interval's events that fall into its last fadeTime.
+func recentPart(d time.Duration) float64 { return fadeTime.Seconds() / max(d, fadeTime).Seconds() }

@@ -1,0 +1,72 @@
+package intake
+
+import (
+	"time"
+
+	"chronik/internal/base/vfs"
+)
+
+// A sync of 2 MB that takes 10 s can mean two things. The disk may be fast, and have written a
+// backup's 200 MB first, or have been slow to flush. Then the credit of pace.go keeps producers
+// going. Or it has dropped to 1 MB/s, and has written 8 MB of segments first. Then that credit
+// would take longer than any client waits.
+//
+// The kernel's counts of the node's own disk tell these apart, so they limit its credit. They limit
+// nothing that a sample has proven.
+
+// bandwidthShare is the ratio of a disk's bandwidth to its largest credit. Most records are written
+// twice, and the rest is a margin.
+const bandwidthShare = 3
+
+// bandwidth is how fast a disk has lately been while it transferred bytes.
+type bandwidth struct {
+	counts         vfs.DiskCounts
+	countedAt      time.Time
+	bytes, seconds float64 // faded
+}
+
+// count takes the disk's current counts.
+func (b *bandwidth) count(now time.Time, c vfs.DiskCounts) {
+	old, passed := b.counts, now.Sub(b.countedAt)
+	bytes := c.ReadBytes + c.WrittenBytes - old.ReadBytes - old.WrittenBytes
+	// A flush counts as busy at once, but as a flush only at its end. So wait for the next bytes.
+	if bytes == 0 || c == (vfs.DiskCounts{}) {
+		return
+	}
+	b.counts = c
+	b.countedAt = now
+	// A flush's time can include earlier intervals, in which it has waited behind other requests.
+	busy := max((c.Busy-old.Busy)-(c.Flushing-old.Flushing), 0)
+	part := recentPart(passed)
+	b.bytes = b.bytes*faded(passed) + float64(max(bytes, 0))*part
+	b.seconds = b.seconds*faded(passed) + busy.Seconds()*part
+}
+
+// credit returns the part of a rate that the disk may be trusted with, in bytes per second.
+func (b *bandwidth) credit(rate float64) float64 {
+	if b.seconds == 0 {
+		return rate
+	}
+	return min(rate, b.bytes/b.seconds/bandwidthShare)
+}
+
+// countDisk reads the disk's counts, if that is due.
+func (g *Gate) countDisk(now time.Time) {
+	if g.DiskCounts == nil || !g.countIsDue(now) {
+		return
+	}
+	counts := g.DiskCounts()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.paces[ownDisk].bandwidth.count(now, counts)
+}
+
+func (g *Gate) countIsDue(now time.Time) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if now.Sub(g.mu.counted) < idlePoll {
+		return false
+	}
+	g.mu.counted = now
+	return true
+}

@@ -1,0 +1,68 @@
+package intake
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"chronik/internal/base/vfs"
+)
+
+// The first sync on a disk that has lost its bandwidth waits behind other writes, and so looks like
+// one during a backup.
+func TestSlowDiskGetsNoCreditForAStall(t *testing.T) {
+	disk := medium{rate: 20e6, flush: 2 * time.Millisecond, laterRate: 0.5e6, ahead: 6e6}
+	c := cell{
+		disks: []medium{disk}, sync: syncCommit, library: modelLibrdkafka, connections: 8,
+		batchBytes: 50e3, offered: 1.5e6,
+	}
+	if got := c.simulate(true); got.duplicates > 0 {
+		t.Errorf("%+v, want no duplicates", got)
+	}
+	c.disks[0].uncounted = true
+	if got := c.simulate(true); got.duplicates == 0 {
+		t.Error("the cell has no duplicates even without the disk's counts")
+	}
+}
+
+func TestBandwidth(t *testing.T) {
+	const ms, asked = time.Millisecond, 1e12
+	type step struct {
+		bytes          int64
+		busy, flushing time.Duration
+	}
+	for name, c := range map[string]struct {
+		steps []step // one every 100 ms, repeated
+		want  float64
+	}{
+		"frozen":         {[]step{{0, 100 * ms, 0}}, 1e13 / 3600},
+		"slow":           {[]step{{0, 100 * ms, 0}, {200e3, 100 * ms, 0}}, 1e6},
+		"mostly idle":    {[]step{{200e3, 10 * ms, 0}}, 20e6},
+		"slow flushes":   {[]step{{0, 100 * ms, 0}, {0, 100 * ms, 200 * ms}, {200e3, 10 * ms, 0}}, 20e6},
+		"queued flushes": {[]step{{1e5, 100 * ms, 0}, {1e5, 100 * ms, 0}, {1e5, 100 * ms, 300 * ms}}, 1.5e6},
+	} {
+		var b bandwidth
+		now := time.Unix(1e9, 0)
+		counts := vfs.DiskCounts{WrittenBytes: 1e13, Busy: time.Hour} // an earlier, fast life
+		b.count(now, counts)
+		for i := range 300 {
+			s := c.steps[i%len(c.steps)]
+			counts.WrittenBytes += s.bytes
+			counts.Busy += s.busy
+			counts.Flushing += s.flushing
+			now = now.Add(100 * ms)
+			b.count(now, counts)
+		}
+		if got := b.credit(asked) * bandwidthShare; math.Abs(got/c.want-1) > 0.05 {
+			t.Errorf("%s: %.0f bytes/s, want %.0f", name, got, c.want)
+		}
+	}
+}
+
+func TestUnknownBandwidthLimitsNothing(t *testing.T) {
+	var b bandwidth
+	b.count(time.Unix(1e9, 0), vfs.DiskCounts{})
+	if got := b.credit(1e9); got != 1e9 {
+		t.Errorf("the credit is %.0f bytes/s, want all", got)
+	}
+}

@@ -59,7 +59,9 @@ var clusterKeys = []Key{
 		"Whether the controller may demote this broker when it is sick, so that other brokers lead its partitions. With false, a "+
 			"demotion ends at once. See docs/operate/sick-nodes.md.").own().dynamic().needs(compat.DemotionSwitch),
 	duration("replica.lag.time.max.ms", Long, 10_000, 100, func(c *Config) *time.Duration { return &c.ReplicaLagMax },
-		"How long a replica may lag before it is removed from the ISR, in milliseconds."),
+		"How long a follower may lag before it is removed from the ISR, in milliseconds. With sync=commit, the lag "+
+			"counts from the leader's own fsync of a record. A slow follower that stays within this time stays in "+
+			"the ISR, and sets the pace of producers with acks=all."),
 	boolean("auto.leader.rebalance.enable", true, func(c *Config) *bool { return &c.LeaderRebalance },
 		"Whether the controller returns leadership to the preferred leader once that is in sync again."),
 	number("leader.imbalance.check.interval.seconds", Long, 30, 1, math.MaxInt32, func(c *Config) *int64 { return &c.LeaderRebalanceSeconds },

@@ -90,11 +90,13 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 		found = kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: p.disk.LogStart()}
 	case missed && !member, outside && p.skipsRecords(r, m):
 		d.Action = FollowReset
-	case missed && p.loadedDeletes(r.LeaderEpoch) > 0: // the leader was emptied and is being refilled from a compacted log (Feed.Load)
+	case missed && p.loadedDeletes(r.LeaderEpoch) > 0:
+		// The leader was emptied and is being refilled from a compacted log (Feed.Load).
 		d.Action, found = FollowTruncate, kafka.EpochOffset{Epoch: r.LastEpoch, Offset: p.disk.LogStart()}
 	}
 	if p.wouldDestroy(r, d.Action) {
-		return d.refuse(kafka.ErrKafkaStorageError.With("the replica of %s-%d on its leader %d is damaged, so broker %d keeps its records until that is repaired",
+		return d.refuse(kafka.ErrKafkaStorageError.With(
+			"the replica of %s-%d on its leader %d is damaged, so broker %d keeps its records until that is repaired",
 			p.topic, p.id.Partition, p.node.broker, r.Follower))
 	}
 	switch d.Action {
@@ -105,14 +107,17 @@ func (p *Partition) Follow(r FollowRequest) FollowDecision {
 		d.Truncate = found
 	case FollowReset:
 		if member {
-			return d.refuse(kafka.ErrInvalidRequest.With("broker %d must leave the in-sync set of %s-%d before its log is reset: "+
-				"the log ends at %d, the leader's starts at %d", r.Follower, p.topic, p.id.Partition, r.LogEnd, p.disk.LogStart()))
+			return d.refuse(kafka.ErrInvalidRequest.With(
+				"broker %d must leave the in-sync set of %s-%d before its log is reset: "+
+					"the log ends at %d, the leader's starts at %d",
+				r.Follower, p.topic, p.id.Partition, r.LogEnd, p.disk.LogStart()))
 		}
 		if d.Reset, err = l.ResetState(); err != nil {
 			return d.refuse(err)
 		}
 	case FollowRefuse:
-		d.Err = kafka.ErrUnknownLeaderEpoch.With("broker %d has records of leader epoch %d in %s-%d, which the leader in epoch %d does not have",
+		d.Err = kafka.ErrUnknownLeaderEpoch.With(
+			"broker %d has records of leader epoch %d in %s-%d, which the leader in epoch %d does not have",
 			r.Follower, r.LastEpoch, p.topic, p.id.Partition, r.LeaderEpoch)
 	}
 	return d
@@ -189,10 +194,12 @@ func (p *Partition) admitFollowerLocked(r FollowRequest) (d FollowDecision, ok b
 		d.Action = FollowPark
 		return d, false
 	case r.LeaderEpoch < p.mu.leaderEpoch:
-		return d.refuse(kafka.ErrFencedLeaderEpoch.With("broker %d follows %s-%d in leader epoch %d; the current one is %d",
+		return d.refuse(kafka.ErrFencedLeaderEpoch.With(
+			"broker %d follows %s-%d in leader epoch %d; the current one is %d",
 			r.Follower, p.topic, p.id.Partition, r.LeaderEpoch, p.mu.leaderEpoch)), false
 	case !p.mu.role.leads():
-		return d.refuse(kafka.ErrNotLeaderOrFollower.With("broker %d does not lead %s-%d", p.node.broker, p.topic, p.id.Partition)), false
+		return d.refuse(kafka.ErrNotLeaderOrFollower.With(
+			"broker %d does not lead %s-%d", p.node.broker, p.topic, p.id.Partition)), false
 	case p.mu.progress.replica(r.Follower) == nil || r.Follower == p.node.broker:
 		d.Action = FollowPark // this node has not yet learned of the follower's assignment
 		return d, false

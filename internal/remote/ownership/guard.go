@@ -188,7 +188,8 @@ func (s *Guard) newest(ctx context.Context, c *Chain, limit time.Duration) (last
 	last, owned = s.mu.last, s.ownedLocked()
 	now := s.o.Clock.Now().UnixMilli()
 	stepped := s.mu.learned < s.mu.confirmed || now < s.mu.learned
-	recent := s.mu.failed == nil && s.mu.directory == c.Directory && !stepped && now-s.mu.confirmed < limit.Milliseconds()
+	known := s.mu.failed == nil && s.mu.directory == c.Directory
+	recent := known && !stepped && now-s.mu.confirmed < limit.Milliseconds()
 	s.mu.Unlock()
 	if recent {
 		return last, owned, nil

@@ -82,7 +82,8 @@ func (pl *plan) open(epoch kafka.EpochOffset) (*log.Log, error) {
 	l := pl.log
 	pl.log = nil
 	if err == nil && l.LogEnd() != pl.p.LogEnd() {
-		err = fmt.Errorf("open partition %s: its records in the write-ahead log end at offset %d, not at %d", pl.p.name(), l.LogEnd(), pl.p.LogEnd())
+		err = fmt.Errorf("open partition %s: its records in the write-ahead log end at offset %d, not at %d",
+			pl.p.name(), l.LogEnd(), pl.p.LogEnd())
 	}
 	if err == nil {
 		err = pl.p.addEpoch(l, epoch)

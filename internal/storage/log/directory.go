@@ -211,9 +211,12 @@ type parents struct {
 	syncing chan struct{} // one slot; guards the fields below
 	dir     string        // the directory that was synced last
 	synced  uint64        // the value of names before that sync
+	failed  error         // the error of the first failed sync
 }
 
-// sync makes the names in dir durable that were counted before the call.
+// sync makes the names in dir durable that were counted before the call. The kernel reports a
+// failed sync only once, to a log that may not care because it is being deleted. So none succeeds
+// after a failed one.
 func (p *parents) sync(fsys vfs.FS, dir string) error {
 	named := p.names.Load()
 	p.syncing <- struct{}{}
@@ -221,8 +224,14 @@ func (p *parents) sync(fsys vfs.FS, dir string) error {
 	if dir == p.dir && named <= p.synced {
 		return nil
 	}
+	if p.failed != nil {
+		return p.failed
+	}
 	names := p.names.Load()
 	if err := fsys.SyncDir(dir); err != nil {
+		if vfs.IsSync(err) && !vfs.Temporary(err) {
+			p.failed = err
+		}
 		return err
 	}
 	p.dir, p.synced = dir, names

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -250,4 +251,24 @@ func newLogsShareOneSync(t *testing.T) {
 		t.Fatal(err)
 	}
 	want(SegmentName(0)+" a", a)
+}
+
+func TestFailedSyncOfTheParentIsNotRepeated(t *testing.T) { synctest.Test(t, failedSyncOfTheParent) }
+
+func failedSyncOfTheParent(t *testing.T) {
+	for cause, want := range map[error]error{syscall.EIO: syscall.EIO, syscall.EMFILE: nil} {
+		faults := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+		files := NewFiles(faults, 64, nil)
+		faults.Add(vfstest.Rule{Op: vfstest.OpSyncDir, Times: 1, Err: cause})
+		files.parents.names.Add(2)
+		if err := faults.MkdirAll("data"); err != nil {
+			t.Fatal(err)
+		}
+		if err := files.parents.sync(faults, "data"); !errors.Is(err, cause) {
+			t.Fatalf("the first sync returns %v, want %v", err, cause)
+		}
+		if err := files.parents.sync(faults, "data"); !errors.Is(err, want) {
+			t.Errorf("after %v, the next sync returns %v, want %v", cause, err, want)
+		}
+	}
 }

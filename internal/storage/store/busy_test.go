@@ -134,7 +134,7 @@ func TestOneSyncFailsAmongMany(t *testing.T) {
 			b := newBusyStore(t)
 			name := b.atSync(rand.New(rand.NewPCG(seed, 2)), vfstest.Rule{Err: syscall.EIO})
 			for limit := testkit.NewLimit(time.Minute); b.s.failed() == nil && !limit.Over(); {
-				time.Sleep(100 * time.Millisecond) // a checkpoint syncs its other logs first
+				time.Sleep(100 * time.Millisecond)
 			}
 			if err := b.s.failed(); !strings.Contains(fmt.Sprint(err), name) {
 				t.Errorf("a sync of %s has failed, and the store's error is %v", name, err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/record"
 	"chronik/internal/storage/wal"
 	"chronik/internal/testing/vfstest"
 )
@@ -146,6 +147,30 @@ func TestPowerLossAroundSpreadCheckpoint(t *testing.T) {
 			if got := fmt.Sprint(content(t, s.Partition(id(n)))); got != "[before during]" {
 				t.Errorf("partition %d has %s", n, got)
 			}
+		}
+	})
+}
+
+// A second sync of the directory would succeed, so it must not lead to an acknowledgement.
+func TestFailedSyncStopsAppendsBeforeTheCheckpointEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fault := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+		s := openStore(t, fault, func(o *testOptions) { o.NoBackground = true })
+		for n := range 2 {
+			produce(t, create(t, s, n), 0, 0, "before")
+		}
+		fault.Add(vfstest.Rule{Path: id(0).String(), Op: vfstest.OpSyncDir, Times: 1, Err: syscall.EIO})
+		resume := fault.Add(vfstest.Rule{Path: id(1).String(), Op: vfstest.OpSync, Hang: true})
+		ended := make(chan error, 1)
+		go func() { ended <- s.Checkpoint() }()
+		synctest.Wait()
+		large := batch(int(s.o.Config.WALReferenceMinBytes), "by reference")
+		if _, err := s.Partition(id(0)).Append(large, 0, record.FromClient); err == nil {
+			t.Error("the partition takes records after the sync of its directory has failed")
+		}
+		resume()
+		if err := <-ended; !errors.Is(err, syscall.EIO) {
+			t.Errorf("the checkpoint returns %v", err)
 		}
 	})
 }

@@ -195,7 +195,11 @@ func (p *Partition) syncDirty() error {
 	}
 	if err != nil && !p.deleting.Load() {
 		p.markDirty()
-		return fmt.Errorf("sync partition %s: %w", p.name(), err)
+		err = fmt.Errorf("sync partition %s: %w", p.name(), err)
+		// The checkpoint's other logs may take seconds. Meanwhile, the WAL could repeat a failed
+		// sync of the log's directory, which would succeed, and acknowledge records in it.
+		p.s.failIfSync(err)
+		return err
 	}
 	return nil
 }

@@ -71,8 +71,9 @@ func TestSizeWithoutOpening(t *testing.T) {
 		if err != nil || p.log.Load() != nil {
 			t.Errorf("size: %v; the log is open: %v", err, p.log.Load() != nil)
 		}
-		if again, err := p.Bytes(); again != size || err != nil || p.sealedBytes == 0 {
-			t.Errorf("the second time: %d bytes of which %d are cached, want %d (%v)", again, p.sealedBytes, size, err)
+		cached := p.closedBytes.Load()
+		if again, err := p.Bytes(); again != size || err != nil || cached == 0 {
+			t.Errorf("the second time: %d bytes of which %d are cached, want %d (%v)", again, cached, size, err)
 		}
 		if want := logOf(p).Size(); size != want || want < 110_000 {
 			t.Errorf("the closed log has %d bytes, the open one %d", size, want)

@@ -74,9 +74,9 @@ type Partition struct {
 	uncleanable    atomic.Int64                   // time of the next attempt after a failed compaction, nanoseconds since 1970; 0 if none failed
 
 	late *plan // guarded by opening: WAL records that recovery postponed; nil if there are none
-	// sealedBytes caches the size of the sealed segments until the log is opened, because each
-	// scrape of the metrics asks for it. It is 0 if unknown, and guarded by opening.
-	sealedBytes int64
+	// closedBytes caches the size of the segments until the log is opened, because each scrape of
+	// the metrics asks for it. It is 0 if unknown, and changes only under opening.
+	closedBytes atomic.Int64
 
 	mu struct {
 		sync.Mutex

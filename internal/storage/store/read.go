@@ -150,25 +150,30 @@ func (p *Partition) Bytes() (int64, error) {
 	if l := p.log.Load(); l != nil {
 		return l.Size(), nil
 	}
+	if bytes := p.closedBytes.Load(); bytes > 0 {
+		return bytes, nil
+	}
 	p.opening.Take()
 	defer p.opening.Free()
 	if l := p.log.Load(); l != nil {
 		return l.Size(), nil
 	}
+	return p.measureClosed()
+}
+
+// measureClosed is Bytes for a log that is not open. The caller holds the slot p.opening.
+func (p *Partition) measureClosed() (int64, error) {
 	p.mu.Lock()
 	synced := p.mu.state.synced
 	p.mu.Unlock()
-	if p.sealedBytes == 0 {
-		all, err := log.SizeOf(p.s.o.FS, p.s.partitionDir(p.id), &synced)
-		if err != nil {
-			return 0, storageError(err)
-		}
-		p.sealedBytes = all - synced.Position
+	bytes, err := log.SizeOf(p.s.o.FS, p.s.partitionDir(p.id), &synced)
+	if err != nil {
+		return 0, storageError(err)
 	}
-	bytes := p.sealedBytes + synced.Position
 	if p.late != nil {
 		bytes += p.late.bytes
 	}
+	p.closedBytes.Store(bytes)
 	return bytes, nil
 }
 

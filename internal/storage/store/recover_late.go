@@ -102,6 +102,7 @@ func (p *Partition) syncLate() error {
 	if p.late == nil || p.late.pending || p.deleting.Load() {
 		return nil
 	}
+	_, _ = p.measureClosed() // or a scrape would wait for the sync of one log after the other
 	err := p.replayLate()
 	if err == nil || vfs.Temporary(err) {
 		return err
@@ -129,6 +130,6 @@ func (p *Partition) replayLate() error {
 	p.mu.state.synced, p.mu.state.epoch = synced, epoch
 	p.mu.Unlock()
 	p.late, p.synced = nil, true
-	p.sealedBytes = 0
+	p.closedBytes.Store(0)
 	return nil
 }

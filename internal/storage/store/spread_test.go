@@ -174,3 +174,36 @@ func TestFailedSyncStopsAppendsBeforeTheCheckpointEnds(t *testing.T) {
 		}
 	})
 }
+
+// A scrape of the metrics asks for the sizes in the order in which the checkpoint syncs the logs.
+// If it waited for one of them, it would wait for all.
+func TestSizeDoesNotWaitForTheSyncOfAPostponedReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		options := func(o *testOptions) { o.RecoverySyncs, o.NoBackground = 1, true }
+		mem := vfstest.NewMem(0)
+		s := openStore(t, mem, options)
+		for n := range 2 {
+			produce(t, create(t, s, n), 0, 0, "before")
+			waitDurable(t, s.Partition(id(n)))
+		}
+		fault := vfstest.NewFault(mem.PowerLoss(nil), clock.System{})
+		s.Close()
+		s = openStore(t, fault, options)
+		defer s.Close()
+		resume := fault.Add(vfstest.Rule{Path: "*.log", Op: vfstest.OpSync, Hang: true})
+		ended := make(chan error, 1)
+		go func() { ended <- s.Checkpoint() }()
+		synctest.Wait()
+		var size atomic.Int64
+		go func() {
+			bytes, _ := s.Partition(id(0)).Bytes()
+			size.Store(bytes)
+		}()
+		synctest.Wait()
+		if got, want := size.Load(), len(batch(0, "before")); got != int64(want) {
+			t.Errorf("during the sync, the size is %d, want %d", got, want)
+		}
+		resume()
+		must(t, <-ended)
+	})
+}

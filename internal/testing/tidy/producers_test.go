@@ -21,6 +21,7 @@ var ownProducers = map[string]string{
 	"TestDelayedTransactionRequests": "it has a step for each version of the protocol",
 	"test/oracle/transactions":       "it compares the responses of single versions with those of Apache Kafka",
 	"TestTransactions":               "besides both kinds, it has the versions of Kafka 3.9 and 4.0",
+	"TestAbortWaitsForAdditions":     "franz-go never sends an abort before the response to an addition",
 	"TestIdleProducers":              "it measures the memory of producers that have had one transaction",
 }
 

@@ -133,6 +133,8 @@ type Conn struct {
 	deferredProduces atomic.Int32
 	producer         connProducer
 	place            intake.Place
+	// additions counts the requests that have yet to add to a transaction; see adding.
+	additions atomic.Int32
 	// heldBefore is shortly after the last response that has waited for the bucket, in Unix
 	// nanoseconds. Requests that arrive earlier have waited for that response.
 	heldBefore atomic.Int64

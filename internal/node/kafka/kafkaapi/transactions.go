@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -256,6 +257,25 @@ func (h *Handlers) offsetsPartition(ctx context.Context, group string) ([]txn.To
 	return []txn.Topic{{Name: kafka.OffsetsTopic, Partitions: []int32{coordinator.PartitionFor(group, n)}}}, nil
 }
 
+// adding wraps a handler that adds to a transaction only in its reply, so that a later EndTxn of
+// the connection waits for it. librdkafka aborts without awaiting its AddPartitionsToTxn. If the
+// abort came first, it would find no transaction, which is fatal to the client. Or the addition
+// would begin another transaction, whose timeout fences an idle client.
+func adding(handle handler) handler {
+	return func(h *Handlers, ctx context.Context, r *Request) Reply {
+		if r.Conn == nil {
+			return handle(h, ctx, r)
+		}
+		additions := &r.Conn.additions
+		additions.Add(1)
+		reply := handle(h, ctx, r)
+		return func(ctx context.Context) Response {
+			defer additions.Add(-1)
+			return reply(ctx)
+		}
+	}
+}
+
 // endTxn (key 26) commits or aborts a transaction. It responds once the outcome is committed; the
 // markers follow.
 //
@@ -269,11 +289,17 @@ func (h *Handlers) endTxn(_ context.Context, r *Request) Reply {
 		Commit: req.Commit, Version: transactionVersion(r.Version, 5),
 	}
 	queue := func() *coordinator.Promise[kafka.Producer] { again := *end; return h.Txns.End(&again) }
-	op := enqueue(r.access.check(acl.Write, acl.TransactionalID, req.TransactionalID), queue)
+	refused := r.access.check(acl.Write, acl.TransactionalID, req.TransactionalID)
+	start := sync.OnceValue(func() operation[kafka.Producer] { return enqueue(refused, queue) })
+	// Behind other slow replies, the request must not wait: the client could repeat it on another
+	// connection, and this one would then end the next transaction.
+	if r.Conn == nil || r.Conn.additions.Load() == 0 {
+		start()
+	}
 	return func(ctx context.Context) Response {
 		resp := req.ResponseKind().(*kmsg.EndTxnResponse)
 		resp.ProducerID, resp.ProducerEpoch = -1, -1
-		next, err := op.wait(ctx, h)
+		next, err := start().wait(ctx, h)
 		// A restore has aborted this transaction already. Only librdkafka (below version 2) needs
 		// the error, to ask for a new producer ID; in other clients the abort would fail.
 		if !req.Commit && r.Version >= 2 && errors.Is(err, kafka.ErrUnknownProducerID) {

@@ -1,6 +1,7 @@
 package intake
 
 import (
+	"math"
 	"time"
 
 	"chronik/internal/base/vfs"
@@ -11,8 +12,9 @@ import (
 // going. Or it has dropped to 1 MB/s, and has written 8 MB of segments first. Then that credit
 // would take longer than any client waits.
 //
-// The kernel's counts of the node's own disk tell these apart, so they limit its credit. They limit
-// nothing that a sample has proven.
+// The kernel's counts of the node's own disk tell these apart, so they limit its credit. They also
+// limit that of its followers, whose disks are usually of the same kind. They limit nothing that a
+// sample has proven.
 
 // bandwidthShare is the ratio of a disk's bandwidth to its largest credit. Most records are written
 // twice, and the rest is a margin.
@@ -42,13 +44,16 @@ func (b *bandwidth) count(now time.Time, c vfs.DiskCounts) {
 	b.seconds = b.seconds*faded(passed) + busy.Seconds()*part
 }
 
-// credit returns the part of a rate that the disk may be trusted with, in bytes per second.
-func (b *bandwidth) credit(rate float64) float64 {
+// creditMax returns the highest rate that the disk may be trusted with, in bytes per second.
+func (b *bandwidth) creditMax() float64 {
 	if b.seconds == 0 {
-		return rate
+		return math.Inf(1)
 	}
-	return min(rate, b.bytes/b.seconds/bandwidthShare)
+	return b.bytes / b.seconds / bandwidthShare
 }
+
+// low reports whether the disk is slow because of the bytes, and not whatever their number.
+func (b *bandwidth) low() bool { return b.creditMax() < creditRateMin }
 
 // countDisk reads the disk's counts, if that is due.
 func (g *Gate) countDisk(now time.Time) {
@@ -58,7 +63,7 @@ func (g *Gate) countDisk(now time.Time) {
 	counts := g.DiskCounts()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.paces[ownDisk].bandwidth.count(now, counts)
+	g.mu.bandwidth.count(now, counts)
 }
 
 func (g *Gate) countIsDue(now time.Time) bool {

@@ -26,7 +26,7 @@ func TestSlowDiskGetsNoCreditForAStall(t *testing.T) {
 }
 
 func TestBandwidth(t *testing.T) {
-	const ms, asked = time.Millisecond, 1e12
+	const ms = time.Millisecond
 	type step struct {
 		bytes          int64
 		busy, flushing time.Duration
@@ -53,7 +53,7 @@ func TestBandwidth(t *testing.T) {
 			now = now.Add(100 * ms)
 			b.count(now, counts)
 		}
-		if got := b.credit(asked) * bandwidthShare; math.Abs(got/c.want-1) > 0.05 {
+		if got := b.creditMax() * bandwidthShare; math.Abs(got/c.want-1) > 0.05 {
 			t.Errorf("%s: %.0f bytes/s, want %.0f", name, got, c.want)
 		}
 	}
@@ -62,7 +62,7 @@ func TestBandwidth(t *testing.T) {
 func TestUnknownBandwidthLimitsNothing(t *testing.T) {
 	var b bandwidth
 	b.count(time.Unix(1e9, 0), vfs.DiskCounts{})
-	if got := b.credit(1e9); got != 1e9 {
-		t.Errorf("the credit is %.0f bytes/s, want all", got)
+	if got := b.creditMax(); !math.IsInf(got, 1) || b.low() {
+		t.Errorf("the credit is limited to %.0f bytes/s", got)
 	}
 }

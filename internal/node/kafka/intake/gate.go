@@ -35,18 +35,19 @@ type Gate struct {
 
 	mu struct {
 		sync.Mutex
-		lanes    [laneCount]lane
-		paces    [64]pace
-		known    Replicas          // the replicas whose paces are in use
-		appends  []claim           // appends that are not durable everywhere
-		inMain   map[Partition]int // number of claims in the main lane
-		waiters  []*waiter         // in the order of their turns
-		front    Place             // the place that the turns have reached
-		updated  time.Time
-		followed int64     // the result of Followed at that time
-		counted  time.Time // when DiskCounts was last called
-		timer    clock.Timer
-		due      time.Duration // the delay with which the timer was set; 0 while it is stopped
+		lanes     [laneCount]lane
+		paces     [64]pace
+		known     Replicas          // the replicas whose paces are in use
+		appends   []claim           // appends that are not durable everywhere
+		inMain    map[Partition]int // number of claims in the main lane
+		waiters   []*waiter         // in the order of their turns
+		front     Place             // the place that the turns have reached
+		updated   time.Time
+		followed  int64 // the result of Followed at that time
+		bandwidth bandwidth
+		counted   time.Time // when DiskCounts was last called
+		timer     clock.Timer
+		due       time.Duration // the delay with which the timer was set; 0 while it is stopped
 	}
 }
 
@@ -226,6 +227,7 @@ func (g *Gate) updateLocked(now time.Time) {
 	followed := g.newlyFollowedLocked(passed)
 	for i := range members(g.mu.known) {
 		g.mu.paces[i].inSyncWithin = g.inSyncWithinLocked(i)
+		g.mu.paces[i].creditMax = g.mu.bandwidth.creditMax()
 		g.mu.paces[i].foreign += followed
 		g.mu.paces[i].slowdown.update(now, passed, waitedFor&(1<<i) != 0)
 		g.mu.paces[i].update(now, passed, g.loadLocked(i).all, g.rateLocked(i))
@@ -243,6 +245,10 @@ func (g *Gate) inSyncWithinLocked(replica int) time.Duration {
 	lag := g.LagMax
 	if g.mu.paces[replica].slowdown.lasts {
 		lag = lag / 5 * 3
+	}
+	// Where the bytes take the time, a follower that has just missed a sync is a whole backlog late.
+	if g.mu.bandwidth.low() {
+		return lag
 	}
 	return g.mu.paces[ownDisk].proven.took + lag
 }

@@ -108,7 +108,7 @@ type pace struct {
 	// would fall far behind while the allowance grows, with one sample for every two slow syncs.
 	rate      float64
 	credited  bool
-	bandwidth bandwidth // unknown for a follower
+	creditMax float64 // see bandwidth.creditMax
 	// overloaded says that producers have long waited for the replica although it did not stall,
 	// or longer than librdkafka can. They will not catch up, so patience only risks duplicates.
 	overloaded bool
@@ -174,7 +174,7 @@ func (p *pace) probing() bool { return !p.probeEnds.IsZero() }
 // allowance returns the backlog up to which a request is admitted that must be acknowledged within
 // a time from now.
 func (p *pace) allowance(now time.Time, within time.Duration) int64 {
-	if within < p.base { // no backlog is small enough
+	if within < p.delay() { // no backlog is small enough
 		return 0
 	}
 	// One nearly expired append must not limit the next ones to less than a few syncs.
@@ -208,7 +208,7 @@ func (p *pace) stallAllowance(d time.Duration) int64 {
 	if p.inSyncWithin > 0 {
 		d = min(d, p.inSyncWithin)
 	}
-	return int64(min(p.bandwidth.credit(creditRateMin)*d.Seconds(), windowMax))
+	return int64(min(min(creditRateMin, p.creditMax)*d.Seconds(), windowMax))
 }
 
 // creditTime returns how long an append may take before the replica loses its credit. Beside other
@@ -223,7 +223,7 @@ func (p *pace) creditTime() time.Duration {
 // creditRate returns the throughput that a credited replica is trusted with.
 func (p *pace) creditRate() float64 {
 	if p.delay() >= stallDelay {
-		return p.bandwidth.credit(creditRateMin)
+		return min(creditRateMin, p.creditMax)
 	}
-	return p.bandwidth.credit(max(p.rate, creditRateMin))
+	return min(max(p.rate, creditRateMin), p.creditMax)
 }

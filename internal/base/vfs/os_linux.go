@@ -37,19 +37,24 @@ func allocate(f *os.File, offset, length int64) error {
 }
 
 func writeBack(f *os.File, offset, length int64) error {
-	return syncRange(f, offset, length, unix.SYNC_FILE_RANGE_WRITE)
-}
-
-func awaitWriteBack(f *os.File, offset, length int64) error {
-	return syncRange(f, offset, length, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
-}
-
-func syncRange(f *os.File, offset, length int64, flags int) error {
-	err := control(f, "sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, offset, length, flags) })
+	err := syncRange(f, offset, length, unix.SYNC_FILE_RANGE_WRITE)
 	if keepsPages(err) {
 		return nil
 	}
 	return err
+}
+
+func awaitWriteBack(f *os.File, offset, length int64) error {
+	err := syncRange(f, offset, length, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
+	// A failed write can have any error. If the call is unavailable, it also fails without flags.
+	if keepsPages(err) && syncRange(f, offset, length, 0) != nil {
+		return nil
+	}
+	return err
+}
+
+func syncRange(f *os.File, offset, length int64, flags int) error {
+	return control(f, "sync_file_range", func(fd int) error { return unix.SyncFileRange(fd, offset, length, flags) })
 }
 
 // keepsPages reports whether an error of sync_file_range is harmless, because the pages are still

@@ -14,7 +14,7 @@ import (
 //
 // The kernel's counts of the node's own disk tell these apart, so they limit its credit. They also
 // limit that of its followers, whose disks are usually of the same kind. They limit nothing that a
-// sample has proven.
+// sample has proven. And on a disk that they show to be fast, a stall is recognized sooner.
 
 // bandwidthShare is the ratio of a disk's bandwidth to its largest credit. Most records are written
 // twice, and the rest is a margin.
@@ -38,7 +38,8 @@ func (b *bandwidth) count(now time.Time, c vfs.DiskCounts) {
 	b.counts = c
 	b.countedAt = now
 	// A flush's time can include earlier intervals, in which it has waited behind other requests.
-	busy := max((c.Busy-old.Busy)-(c.Flushing-old.Flushing), 0)
+	flushing := max(c.Flushing-old.Flushing, 0) // the kernel's times wrap around
+	busy := max(c.Busy-old.Busy-flushing, 0)
 	part := recentPart(passed)
 	b.bytes = b.bytes*faded(passed) + float64(max(bytes, 0))*part
 	b.seconds = b.seconds*faded(passed) + busy.Seconds()*part
@@ -54,6 +55,9 @@ func (b *bandwidth) creditMax() float64 {
 
 // low reports whether the disk is slow because of the bytes, and not whatever their number.
 func (b *bandwidth) low() bool { return b.creditMax() < creditRateMin }
+
+// high reports whether the disk is known not to be slow because of the bytes.
+func (b *bandwidth) high() bool { return b.seconds > 0 && !b.low() }
 
 // countDisk reads the disk's counts, if that is due.
 func (g *Gate) countDisk(now time.Time) {

@@ -62,7 +62,28 @@ func TestBandwidth(t *testing.T) {
 func TestUnknownBandwidthLimitsNothing(t *testing.T) {
 	var b bandwidth
 	b.count(time.Unix(1e9, 0), vfs.DiskCounts{})
-	if got := b.creditMax(); !math.IsInf(got, 1) || b.low() {
+	if got := b.creditMax(); !math.IsInf(got, 1) || b.low() || b.high() {
 		t.Errorf("the credit is limited to %.0f bytes/s", got)
+	}
+}
+
+func TestIdempotentBatchesPassTheLeastWindowOfAFastDisk(t *testing.T) {
+	for _, c := range []struct {
+		bytesPerSecond int64
+		idempotent     bool
+		want           int
+	}{{20e6, true, lightMax}, {20e6, false, windowMin}, {1e6, true, windowMin}, {0, true, windowMin}} {
+		node := &model{disks: []*syncer{{}}}
+		g := New(&node.events)
+		g.mu.bandwidth.count(node.Now(), vfs.DiskCounts{WrittenBytes: c.bytesPerSecond, Busy: time.Second})
+		g.updateLocked(node.Now())
+		b := Batch{Partition: &modelPartition{node}, Bytes: 256 << 10, Idempotent: c.idempotent}
+		admitted := 0
+		for (&Pass{Gate: g, Timeout: statedTimeout, Bytes: int64(b.Bytes)}).Enter(b) {
+			admitted += b.Bytes
+		}
+		if admitted != c.want {
+			t.Errorf("%+v: %d bytes were admitted", c, admitted)
+		}
 	}
 }

@@ -143,6 +143,10 @@ func (g *Gate) hasRoomLocked(p *Pass, b *Batch, lane, replica int) bool {
 		return false
 	}
 	backlog := g.loadLocked(replica).all + b.size()
+	// Java's few requests in flight need not wait for a stall to show.
+	if b.Idempotent && pace.fast && backlog <= lightMax {
+		return true
+	}
 	if (b.Early || b.Idempotent) && backlog <= pace.stallAllowance(g.timeLeftLocked(p)) {
 		return true
 	}
@@ -225,6 +229,7 @@ func (g *Gate) updateLocked(now time.Time) {
 	clear(g.mu.appends[len(left):])
 	g.mu.appends = left
 	followed := g.newlyFollowedLocked(passed)
+	g.mu.paces[ownDisk].fast = g.mu.bandwidth.high()
 	for i := range members(g.mu.known) {
 		g.mu.paces[i].inSyncWithin = g.inSyncWithinLocked(i)
 		g.mu.paces[i].creditMax = g.mu.bandwidth.creditMax()

@@ -86,6 +86,11 @@ func (s sample) stalled() bool {
 	return s.took >= settleTime && s.fixed() > s.took/2
 }
 
+// stalledAt is stalled for a replica that is known to finish some bytes per second.
+func (s sample) stalledAt(rate float64) bool {
+	return s.took >= 2*settleTime && s.bytes < rate*s.took.Seconds()/4
+}
+
 // pace is what the gate has measured of one replica.
 type pace struct {
 	watch    watch
@@ -109,6 +114,7 @@ type pace struct {
 	rate      float64
 	credited  bool
 	creditMax float64 // see bandwidth.creditMax
+	fast      bool    // it is the node's own disk, and its counts show a high bandwidth
 	// overloaded says that producers have long waited for the replica although it did not stall,
 	// or longer than librdkafka can. They will not catch up, so patience only risks duplicates.
 	overloaded bool

@@ -48,6 +48,7 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 		p.expires = p.expires.Add(min(franzOverhead, c.Timeout))
 	case p.patient:
 		p.expires = received.Add(librdkafkaLimit - max(c.Delayed, c.DelayedMax))
+		p.Queued = true
 	}
 	patience := c.Timeout / 2
 	if c.Librdkafka {

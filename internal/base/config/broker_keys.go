@@ -246,7 +246,7 @@ var storageKeys = []Key{
 	number("metadata.wal.file.bytes", Long, 4*mib, mib, 1<<40, func(c *Config) *int64 { return &c.MetadataWALFileBytes },
 		"The size of each file of the metadata's write-ahead log, in bytes.").own(),
 	number("checkpoint.bytes", Long, 512*mib, mib, 1<<50, func(c *Config) *int64 { return &c.CheckpointBytes },
-		"The maximum number of bytes written between two checkpoints of the write-ahead log, including large writes that go directly to segment files. Crash recovery reads up to about 1.5 times as much.").own(),
+		"The maximum number of bytes written between two checkpoints of the write-ahead log, including large writes that go directly to segment files. Crash recovery replays up to about 1.5 times as much.").own(),
 	number("segment.sync.rate.bytes", Long, 0, 0, math.MaxInt64, func(c *Config) *int64 { return &c.SegmentSyncRateBytes },
 		"The rate at which segments are flushed to disk in the background, in bytes per second; 0 for no limit.").own(),
 	number("follower.cache.bytes", Long, 16*mib, -1, math.MaxInt64, func(c *Config) *int64 { return &c.FollowerCacheBytes },

@@ -251,7 +251,7 @@ func (g *Gate) inSyncWithinLocked(replica int) time.Duration {
 	if g.mu.paces[replica].slowdown.lasts {
 		lag = lag / 5 * 3
 	}
-	// Where the bytes take the time, a follower that has just missed a sync is a whole backlog late.
+	// Where the bytes take the time, a follower that has missed a sync is a whole backlog late.
 	if g.mu.bandwidth.low() {
 		return lag
 	}

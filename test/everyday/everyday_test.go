@@ -26,6 +26,7 @@ var situations = []struct {
 }{
 	{"a busy disk", busyDisk},
 	{"a lowered socket timeout", loweredSocketTimeout},
+	{"a disk pauses", pausedDisk},
 	{"slow flushes on three nodes", slowFlushes},
 	{"a large record beside busy producers", largeRecord},
 	{"a rolling restart", rollingRestart},

@@ -56,6 +56,20 @@ func loweredSocketTimeout(l *lab) {
 	c.order("events")
 }
 
+// A network disk is gone for longer than a request's timeout, but not than librdkafka waits.
+func pausedDisk(l *lab) {
+	c := l.start(1)
+	c.run("topic create events -p 8")
+	work := load{Topic: "events", Producers: 8, Partitions: eightPartitions, Size: 1000, PerSecond: 30}
+	l.progress(c.produce(work, func() {
+		end := c.slowSyncs(time.Minute)
+		time.Sleep(40 * time.Second)
+		end()
+		time.Sleep(10 * time.Second)
+	}))
+	c.order("events")
+}
+
 // All nodes are on busy shared storage.
 func slowFlushes(l *lab) {
 	c := l.start(3)

@@ -45,9 +45,17 @@ func writeBack(f *os.File, offset, length int64) error {
 }
 
 func awaitWriteBack(f *os.File, offset, length int64) error {
-	err := syncRange(f, offset, length, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
-	// A failed write can have any error. If the call is unavailable, it also fails without flags.
-	if keepsPages(err) && syncRange(f, offset, length, 0) != nil {
+	return awaitWith(func(flags int) error { return syncRange(f, offset, length, flags) })
+}
+
+// awaitWith waits with a call of sync_file_range, and returns nil if that is unavailable.
+func awaitWith(call func(flags int) error) error {
+	err := call(unix.SYNC_FILE_RANGE_WAIT_BEFORE)
+	if errors.Is(err, unix.ENOSYS) { // gVisor lacks only this flag
+		return nil
+	}
+	// A failed write can have the other errors too. An unavailable call also fails without flags.
+	if keepsPages(err) && call(0) != nil {
 		return nil
 	}
 	return err

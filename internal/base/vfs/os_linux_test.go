@@ -51,3 +51,23 @@ func TestKeepsPages(t *testing.T) {
 		}
 	}
 }
+
+func TestAwaitWriteBackReportsOnlyFailedWrites(t *testing.T) {
+	for name, c := range map[string]struct{ waiting, withoutFlags, want error }{
+		"success":                {},
+		"gVisor":                 {waiting: unix.ENOSYS},
+		"a filter of calls":      {waiting: unix.EPERM, withoutFlags: unix.EPERM},
+		"a failed write":         {waiting: unix.EIO, want: unix.EIO},
+		"a write without rights": {waiting: unix.EPERM, want: unix.EPERM},
+	} {
+		got := awaitWith(func(flags int) error {
+			if flags == 0 {
+				return c.withoutFlags
+			}
+			return c.waiting
+		})
+		if got != c.want {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}

@@ -14,7 +14,7 @@ import (
 //
 // The kernel's counts of the node's own disk tell these apart, so they limit its credit. They also
 // limit that of its followers, whose disks are usually of the same kind. They limit nothing that a
-// sample has proven. And on a disk that they show to be fast, a stall is recognized sooner.
+// sample has proven. And on a disk that they show to be fast and busy, a stall is noticed sooner.
 
 // bandwidthShare is the ratio of a disk's bandwidth to its largest credit. Most records are written
 // twice, and the rest is a margin.
@@ -25,6 +25,7 @@ type bandwidth struct {
 	counts         vfs.DiskCounts
 	countedAt      time.Time
 	bytes, seconds float64 // faded
+	busy, idle     float64 // faded seconds; flushes count as busy
 }
 
 // count takes the disk's current counts.
@@ -43,6 +44,9 @@ func (b *bandwidth) count(now time.Time, c vfs.DiskCounts) {
 	part := recentPart(passed)
 	b.bytes = b.bytes*faded(passed) + float64(max(bytes, 0))*part
 	b.seconds = b.seconds*faded(passed) + busy.Seconds()*part
+	occupied := min(max(c.Busy-old.Busy, 0), passed)
+	b.busy = b.busy*faded(passed) + occupied.Seconds()*part
+	b.idle = b.idle*faded(passed) + (passed-occupied).Seconds()*part
 }
 
 // creditMax returns the highest rate that the disk may be trusted with, in bytes per second.
@@ -58,6 +62,10 @@ func (b *bandwidth) low() bool { return b.creditMax() < creditRateMin }
 
 // high reports whether the disk is known not to be slow because of the bytes.
 func (b *bandwidth) high() bool { return b.seconds > 0 && !b.low() }
+
+// saturated reports whether the disk itself is what writes wait for. Behind a cgroup's limit, it is
+// fast and mostly idle, and its bandwidth says nothing about the node's.
+func (b *bandwidth) saturated() bool { return b.busy > b.idle }
 
 // countDisk reads the disk's counts, if that is due.
 func (g *Gate) countDisk(now time.Time) {

@@ -25,6 +25,24 @@ func TestSlowDiskGetsNoCreditForAStall(t *testing.T) {
 	}
 }
 
+// The counts show a fast disk, although each byte takes the node's time.
+func TestLimitOfACgroupIsNoStall(t *testing.T) {
+	for _, rate := range []float64{0.5e6, 1e6} {
+		for _, batchBytes := range []int{50e3, 1e6, 3e6} {
+			disk := medium{rate: rate, flush: 2 * time.Millisecond, limited: true}
+			c := cell{
+				disks: []medium{disk}, sync: syncCommit, library: modelLibrdkafka, connections: 8,
+				batchBytes: batchBytes,
+			}
+			got := c.simulate(true)
+			c.disks[0].uncounted = true
+			if want := c.simulate(true); got != want {
+				t.Errorf("%.0f bytes/s, batches of %d: %+v; without counts %+v", rate, batchBytes, got, want)
+			}
+		}
+	}
+}
+
 func TestBandwidth(t *testing.T) {
 	const ms = time.Millisecond
 	type step struct {

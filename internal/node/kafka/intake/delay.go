@@ -203,7 +203,7 @@ func (p *pace) measuredBusy(now time.Time, s sample) {
 	surprising := s.took > 2*max(p.target(), settleTime)
 	p.busy = s
 	p.credited = p.credited && s.took < p.creditTime()
-	stalled := s.stalled() || p.fast && s.stalledAt(p.creditMax)
+	stalled := s.stalled() || p.fast && p.saturated && s.stalledAt(p.creditMax)
 	if stalled && !p.watch.shared {
 		p.stalled(now, max(s.fixed(), s.took/2))
 		return

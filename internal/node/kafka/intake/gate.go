@@ -230,6 +230,7 @@ func (g *Gate) updateLocked(now time.Time) {
 	g.mu.appends = left
 	followed := g.newlyFollowedLocked(passed)
 	g.mu.paces[ownDisk].fast = g.mu.bandwidth.high()
+	g.mu.paces[ownDisk].saturated = g.mu.bandwidth.saturated()
 	for i := range members(g.mu.known) {
 		g.mu.paces[i].inSyncWithin = g.inSyncWithinLocked(i)
 		g.mu.paces[i].creditMax = g.mu.bandwidth.creditMax()

@@ -70,7 +70,7 @@ func (c cell) simulate(gated bool) outcome {
 		m.gate.LagMax = 10 * time.Second // the default, although the model's ISR never shrinks
 	}
 	if gated && !c.disks[0].uncounted {
-		m.gate.DiskCounts = func() vfs.DiskCounts { return m.disks[0].counts() }
+		m.gate.DiskCounts = func() vfs.DiskCounts { return m.disks[0].reported() }
 	}
 	for i, d := range c.disks {
 		m.disks = append(m.disks, &syncer{medium: d, node: m, random: rand.New(rand.NewPCG(1+c.seed, uint64(i)))})

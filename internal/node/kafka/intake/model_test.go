@@ -118,6 +118,7 @@ type medium struct {
 	stall      time.Duration // the first sync after changeAt takes that much longer
 	ahead      float64       // the first sync after changeAt has to write that many more bytes
 	uncounted  bool          // the node cannot read its counts
+	limited    bool          // the rates are a cgroup's limit, on a disk that is a hundred times as fast
 }
 
 const changeAt = 30 * time.Second
@@ -163,7 +164,16 @@ func (s *syncer) sync() {
 	})
 }
 
-// counts returns what the kernel would report. A sync writes its bytes evenly, and then flushes.
+// reported returns what the kernel would report.
+func (s *syncer) reported() vfs.DiskCounts {
+	c := s.counts()
+	if s.limited {
+		c.Busy = c.Flushing + (c.Busy-c.Flushing)/100
+	}
+	return c
+}
+
+// counts returns the work so far. A sync writes its bytes evenly, and then flushes.
 func (s *syncer) counts() vfs.DiskCounts {
 	c, passed := s.done, min(s.node.now-s.began, s.doing.Busy)
 	writing := max(s.doing.Busy-s.doing.Flushing, 1)

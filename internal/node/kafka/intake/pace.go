@@ -115,6 +115,7 @@ type pace struct {
 	credited  bool
 	creditMax float64 // see bandwidth.creditMax
 	fast      bool    // it is the node's own disk, and its counts show a high bandwidth
+	saturated bool    // it is the node's own disk, and was busy for most of the recent time
 	// overloaded says that producers have long waited for the replica although it did not stall,
 	// or longer than librdkafka can. They will not catch up, so patience only risks duplicates.
 	overloaded bool

@@ -38,7 +38,6 @@ type Pass struct {
 	Timeout time.Duration // the time in which the client expects an acknowledgement
 	Bytes   int64         // size of all batches
 	// Queued is set once a batch has waited, or was admitted behind many others or during a stall.
-	// It is always set for a patient client, whose batch may be the first of a stall.
 	Queued bool
 
 	expires time.Time // when the client really times out; zero if that is unknown. See Expect

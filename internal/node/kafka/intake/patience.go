@@ -48,7 +48,6 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 		p.expires = p.expires.Add(min(franzOverhead, c.Timeout))
 	case p.patient:
 		p.expires = received.Add(librdkafkaLimit - max(c.Delayed, c.DelayedMax))
-		p.Queued = true
 	}
 	patience := c.Timeout / 2
 	if c.Librdkafka {
@@ -61,6 +60,9 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 // [Pass.Queued]. A response that reports a timeout after an append causes a duplicate, and by
 // default, librdkafka and franz-go wait twice as long as they say.
 func AcknowledgeWithin(timeout time.Duration) time.Duration { return 2 * timeout }
+
+// Patient reports whether the client is believed to wait longer than it says, even without a queue.
+func (p *Pass) Patient() bool { return p.patient }
 
 // hasty reports whether a request's timeout is too short even for a settled window. Such a client
 // must not shorten the queue for all others.

@@ -45,20 +45,6 @@ func TestWhenABatchIsRefused(t *testing.T) {
 	}
 }
 
-// A timeout after the append would duplicate the batches that began a stall of 30 to 60 s.
-func TestOnlyPatientClientsAlwaysGetMoreTime(t *testing.T) {
-	for client, want := range map[Client]bool{
-		{Timeout: librdkafkaTimeout, Librdkafka: true}:     true,
-		{Timeout: librdkafkaTimeout / 2, Librdkafka: true}: false,
-		{Timeout: librdkafkaTimeout}:                       false,
-	} {
-		var pass Pass
-		if pass.Expect(client, time.Unix(1e9, 0)); pass.Queued != want {
-			t.Errorf("%+v: Queued is %v", client, pass.Queued)
-		}
-	}
-}
-
 // Users lower socket.timeout.ms, which the node cannot see.
 func TestOverloadWithLowerSocketTimeout(t *testing.T) {
 	hasty := modelHasty

@@ -63,8 +63,8 @@ func (b *bandwidth) low() bool { return b.creditMax() < creditRateMin }
 // high reports whether the disk is known not to be slow because of the bytes.
 func (b *bandwidth) high() bool { return b.seconds > 0 && !b.low() }
 
-// saturated reports whether the disk itself is what writes wait for. Behind a cgroup's limit, it is
-// fast and mostly idle, and its bandwidth says nothing about the node's.
+// saturated reports whether the disk was busy for most of the time. Behind a cgroup's limit, its
+// bandwidth says nothing about the node's. That shows as an idle disk, unless others keep it busy.
 func (b *bandwidth) saturated() bool { return b.busy > b.idle }
 
 // countDisk reads the disk's counts, if that is due.

@@ -313,8 +313,8 @@ func (l *link) begin(r *request) {
 
 func (l *link) admitted(admitted bool) {
 	r := l.current
-	if l.pass.Queued {
-		r.within = AcknowledgeWithin(statedTimeout)
+	if l.pass.Gate != nil {
+		r.within = l.pass.AcknowledgeWithin()
 	}
 	hungUp := l.closed && l.delayed+l.sender.node.now-r.received >= statedTimeout/3
 	if admitted && !hungUp {

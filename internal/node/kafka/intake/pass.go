@@ -37,9 +37,8 @@ type Pass struct {
 	Place   *Place
 	Timeout time.Duration // the time in which the client expects an acknowledgement
 	Bytes   int64         // size of all batches
-	// Queued is set once a batch has waited, or was admitted behind many others or during a stall.
-	Queued bool
 
+	queued  bool      // a batch has waited, or was admitted behind many others or during a stall
 	expires time.Time // when the client really times out; zero if that is unknown. See Expect
 	patient bool      // it has more time than it says
 	paid    int64     // the turns that begin below this part of Bytes count for nothing
@@ -114,7 +113,7 @@ func (p *Pass) Wait(ctx context.Context, b Batch, deadline time.Time) bool {
 
 func (p *Pass) join(b Batch, deadline time.Time) *waiter {
 	g, w := p.Gate, &waiter{pass: p, batch: b, deadline: deadline, admitted: make(chan bool, 1)}
-	p.Queued = true
+	p.queued = true
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if now := g.clock.Now(); g.overdueLocked(w, now) {

@@ -56,13 +56,23 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 	return received.Add(max(patience-c.Delayed, patienceMin))
 }
 
-// AcknowledgeWithin returns how long a request with a timeout may take in all, if it is
-// [Pass.Queued]. A response that reports a timeout after an append causes a duplicate, and by
-// default, librdkafka and franz-go wait twice as long as they say.
-func AcknowledgeWithin(timeout time.Duration) time.Duration { return 2 * timeout }
-
-// Patient reports whether the client is believed to wait longer than it says, even without a queue.
-func (p *Pass) Patient() bool { return p.patient }
+// AcknowledgeWithin returns how long the request may take in all. A response that reports a timeout
+// after an append causes a duplicate, and by default, librdkafka and franz-go wait twice as long as
+// they say. A patient client gets that time without a queue too, since its batch may begin a stall.
+//
+// But if a follower that hangs can stay in the ISR for that long, the response must come before the
+// client gives up. The connection's later responses wait behind it, so the client would also send
+// the batches of healthy partitions again.
+func (p *Pass) AcknowledgeWithin() time.Duration {
+	beforeClient := p.Timeout * 5 / 3
+	switch followerStays := p.Gate.LagMax > beforeClient; {
+	case !followerStays && (p.queued || p.patient):
+		return 2 * p.Timeout
+	case p.queued:
+		return beforeClient
+	}
+	return p.Timeout
+}
 
 // hasty reports whether a request's timeout is too short even for a settled window. Such a client
 // must not shorten the queue for all others.

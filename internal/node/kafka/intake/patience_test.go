@@ -45,6 +45,27 @@ func TestWhenABatchIsRefused(t *testing.T) {
 	}
 }
 
+func TestTimeForTheAcknowledgement(t *testing.T) {
+	const s = time.Second
+	for _, c := range []struct {
+		librdkafka, queued    bool
+		timeout, lagMax, want time.Duration
+	}{
+		{false, false, 30 * s, 10 * s, 30 * s},
+		{false, true, 30 * s, 10 * s, 60 * s},
+		{true, false, 30 * s, 30 * s, 60 * s},
+		{true, false, 15 * s, 10 * s, 15 * s},
+		{true, false, 30 * s, 60 * s, 30 * s},
+		{true, true, 30 * s, 60 * s, 50 * s},
+	} {
+		pass := Pass{Gate: &Gate{LagMax: c.lagMax}, Timeout: c.timeout, queued: c.queued}
+		pass.Expect(Client{Timeout: c.timeout, Librdkafka: c.librdkafka}, time.Unix(1e9, 0))
+		if got := pass.AcknowledgeWithin(); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
+
 // Users lower socket.timeout.ms, which the node cannot see.
 func TestOverloadWithLowerSocketTimeout(t *testing.T) {
 	hasty := modelHasty
@@ -64,7 +85,7 @@ func TestOverloadWithLowerSocketTimeout(t *testing.T) {
 func TestFranzWaitsLongerThanItSays(t *testing.T) {
 	received, pass := time.Unix(1e9, 0), &Pass{}
 	pass.Expect(Client{Timeout: 10 * time.Second, Franz: true}, received)
-	if left := pass.expires.Sub(received); left != AcknowledgeWithin(10*time.Second) {
+	if left := pass.expires.Sub(received); left != 20*time.Second {
 		t.Errorf("it times out after %v", left)
 	}
 }

@@ -334,9 +334,6 @@ func (p *produce) reply(ctx context.Context) Response {
 		err := w.err
 		if i >= p.wait.next {
 			err = w.partition.Wait(ctx, w.acks, w.appended, p.deadline)
-			if p.waitsLongerAfter(w, err) {
-				err = w.partition.Wait(ctx, w.acks, w.appended, p.deadline)
-			}
 		}
 		if err != nil {
 			if ctx.Err() != nil {

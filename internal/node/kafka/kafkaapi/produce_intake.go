@@ -2,7 +2,6 @@ package kafkaapi
 
 import (
 	"context"
-	"errors"
 	"math"
 	"strings"
 	"time"
@@ -104,27 +103,11 @@ func (p *produce) stalled() bool {
 	return now.After(t.giveUp) && now.Sub(t.began) >= minWait
 }
 
-// extendDeadline gives a request that has met a queue more time for its acknowledgement.
+// extendDeadline gives a request more time for its acknowledgement, if its client may wait longer.
 func (p *produce) extendDeadline() {
-	if t := &p.turn; t.Queued && p.req.Acks != 0 {
-		p.deadline = p.received.Add(intake.AcknowledgeWithin(t.Timeout))
+	if p.req.Acks != 0 {
+		p.deadline = p.received.Add(p.turn.AcknowledgeWithin())
 	}
-}
-
-// waitsLongerAfter gives a request more time if its wait has timed out because the node's disk
-// hangs, and reports whether it has. Its batch may be the first of a stall, and have met no queue.
-//
-// A wait for followers or a bucket does not count. The connection's later responses wait behind
-// this one, so if the client gave up first, it would send the batches of healthy partitions again.
-func (p *produce) waitsLongerAfter(w *produceWait, err error) bool {
-	if !errors.Is(err, kafka.ErrRequestTimedOut) || !p.turn.Patient() {
-		return false
-	}
-	if w.partition.Lacking(w.appended.LeaderEpoch, w.appended.EndOffset, false) == 0 {
-		return false
-	}
-	p.deadline = p.received.Add(intake.AcknowledgeWithin(p.turn.Timeout))
-	return p.h.Clock.Now().Before(p.deadline)
 }
 
 // IsLibrdkafka reports whether the client is built on librdkafka.

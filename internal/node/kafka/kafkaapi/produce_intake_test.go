@@ -98,7 +98,7 @@ func TestFirstProduceOfAStallGetsMoreTime(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		software string
-		hangs    time.Duration // the disk; 0 for a follower that never fetches
+		hangs    time.Duration // the disk; 0 for a follower that hangs, and stays in the ISR
 		want     string
 		after    time.Duration
 	}{
@@ -107,38 +107,30 @@ func TestFirstProduceOfAStallGetsMoreTime(t *testing.T) {
 		{"another client", "", 40 * time.Second, "REQUEST_TIMED_OUT", timeout},
 		{"only its partition is stuck", "librdkafka", 0, "REQUEST_TIMED_OUT", timeout},
 	} {
-		for way, blocks := range map[string]bool{"the reply waits": true, "the listener waits": false} {
-			t.Run(c.name+"/"+way, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					disk := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
-					node := startData(t, disk, "/data", 1, "replica.lag.time.max.ms=600000")
-					replicas := []kafka.BrokerID{1}
-					if c.hangs == 0 {
-						node.addBroker(2, "r2")
-						replicas = append(replicas, 2)
-					}
-					req := produceOf(node.assign("t", replicas), -1, batchOf(nil, "x"))
-					req.Version = 12
-					req.TimeoutMillis = int32(timeout.Milliseconds())
-					node.conn.SoftwareName = c.software
-					time.Sleep(time.Second)
-					time.AfterFunc(c.hangs, disk.Add(vfstest.Rule{Op: vfstest.OpSync, Hang: true}))
-					began := time.Now()
-					r := &Request{Version: req.Version, Conn: node.conn, Body: req}
-					reply := node.Dispatch(t.Context(), r)
-					woken := make(chan bool, 1)
-					for !blocks && r.Pending.Waits(func() { woken <- true }) {
-						<-woken
-					}
-					answer := reply(t.Context()).Message.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
-					took := time.Since(began).Round(time.Second)
-					if got := codeName(answer.ErrorCode); got != c.want || took != c.after {
-						t.Errorf("%s after %v, want %s after %v", got, took, c.want, c.after)
-					}
-					time.Sleep(c.hangs)
-				})
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+				node := startData(t, disk, "/data", 1, "replica.lag.time.max.ms=600000")
+				replicas := []kafka.BrokerID{1}
+				if c.hangs == 0 {
+					node.Intake.LagMax = node.Static.ReplicaLagMax
+					node.addBroker(2, "r2")
+					replicas = append(replicas, 2)
+				}
+				req := produceOf(node.assign("t", replicas), -1, batchOf(nil, "x"))
+				req.TimeoutMillis = int32(timeout.Milliseconds())
+				node.conn.SoftwareName = c.software
+				time.Sleep(time.Second)
+				time.AfterFunc(c.hangs, disk.Add(vfstest.Rule{Op: vfstest.OpSync, Hang: true}))
+				began := time.Now()
+				answer := node.dispatch(12, req)(t.Context()).Message.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+				took := time.Since(began).Round(time.Second)
+				if got := codeName(answer.ErrorCode); got != c.want || took != c.after {
+					t.Errorf("%s after %v, want %s after %v", got, took, c.want, c.after)
+				}
+				time.Sleep(c.hangs)
 			})
-		}
+		})
 	}
 }
 

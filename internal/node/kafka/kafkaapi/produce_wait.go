@@ -23,7 +23,7 @@ type produceProgress struct {
 // Waits implements Pending.
 func (p *produce) Waits(wake func()) bool {
 	at := &p.wait
-	for at.next < len(p.waits) {
+	for ; at.next < len(p.waits); at.next++ {
 		w := &p.waits[at.next]
 		if !at.awaited {
 			at.awaited, at.wake = true, wake
@@ -39,9 +39,6 @@ func (p *produce) Waits(wake func()) bool {
 			return true
 		}
 		at.awaited = false
-		if !p.waitsLongerAfter(w, w.err) {
-			at.next++
-		}
 	}
 	return false
 }

@@ -93,7 +93,9 @@ func TestFailedAppendWithOthersInFlight(t *testing.T) {
 		first := r.add("a")
 		synctest.Wait()
 		r.log.FailNext(kafka.ErrUnknownServerError)
+		resume := r.pause() // or the read could arrive while the state is loading
 		second, read := r.add("a"), r.get("a")
+		resume()
 		for _, p := range []*Promise[int]{first, second, read} {
 			r.wantError(p, kafka.ErrUnknownServerError)
 		}

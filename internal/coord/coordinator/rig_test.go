@@ -116,6 +116,16 @@ func (r *rig) keep() *Promise[int] {
 	return Do(r.Runtime, 0, func(c *counters, _ *Tx, p *Promise[int]) { c.promises = append(c.promises, p) })
 }
 
+// pause blocks the machine, so that the operations until resume share a batch.
+func (r *rig) pause() (resume func()) {
+	resumed := make(chan struct{})
+	Do(r.Runtime, 0, func(_ *counters, tx *Tx, p *Promise[int]) {
+		<-resumed
+		Answer(tx, p, 0)
+	})
+	return func() { close(resumed) }
+}
+
 func (r *rig) want(p *Promise[int], want int) {
 	r.t.Helper()
 	if v, err := p.Wait(r.t.Context()); err != nil || v != want {

@@ -65,11 +65,14 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 // the batches of healthy partitions again.
 func (p *Pass) AcknowledgeWithin() time.Duration {
 	beforeClient := p.Timeout * 5 / 3
+	if p.patient {
+		beforeClient = librdkafkaTimeout * 5 / 3 // a longer timeout does not make it wait longer
+	}
 	switch followerStays := p.Gate.LagMax > beforeClient; {
 	case !followerStays && (p.queued || p.patient):
 		return 2 * p.Timeout
 	case p.queued:
-		return beforeClient
+		return p.Timeout * 5 / 3
 	}
 	return p.Timeout
 }

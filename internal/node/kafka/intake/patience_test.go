@@ -57,6 +57,8 @@ func TestTimeForTheAcknowledgement(t *testing.T) {
 		{true, false, 15 * s, 10 * s, 15 * s},
 		{true, false, 30 * s, 60 * s, 30 * s},
 		{true, true, 30 * s, 60 * s, 50 * s},
+		{true, false, 40 * s, 60 * s, 40 * s},
+		{true, false, 40 * s, 30 * s, 80 * s},
 	} {
 		pass := Pass{Gate: &Gate{LagMax: c.lagMax}, Timeout: c.timeout, queued: c.queued}
 		pass.Expect(Client{Timeout: c.timeout, Librdkafka: c.librdkafka}, time.Unix(1e9, 0))

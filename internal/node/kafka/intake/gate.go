@@ -106,7 +106,8 @@ func (g *Gate) admitLocked(p *Pass, b *Batch, end int) bool {
 		if lane == mainLane {
 			p.room.bytes = p.turnSize(b)
 		}
-		p.queued = p.queued || g.mu.lanes[mainLane].deep(p.needs) || g.stallsLocked(p.needs)
+		p.queued = p.queued || g.mu.lanes[mainLane].deep(p.needs)
+		p.stalled = p.stalled || g.stallsLocked(p.needs)
 		g.mu.known |= p.needs
 		for i := range members(p.needs) {
 			g.mu.paces[i].admitted(g.mu.updated, g.loadLocked(i), p.room.bytes)

@@ -38,7 +38,8 @@ type Pass struct {
 	Timeout time.Duration // the time in which the client expects an acknowledgement
 	Bytes   int64         // size of all batches
 
-	queued  bool      // a batch has waited, or was admitted behind many others or during a stall
+	queued  bool      // a batch has waited, or was admitted behind many others
+	stalled bool      // a batch was admitted during a stall
 	expires time.Time // when the client really times out; zero if that is unknown. See Expect
 	patient bool      // it has more time than it says
 	paid    int64     // the turns that begin below this part of Bytes count for nothing

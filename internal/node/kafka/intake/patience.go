@@ -60,19 +60,22 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 // after an append causes a duplicate, and by default, librdkafka and franz-go wait twice as long as
 // they say. A patient client gets that time without a queue too, since its batch may begin a stall.
 //
-// But if a follower that hangs can stay in the ISR for that long, the response must come before the
-// client gives up. The connection's later responses wait behind it, so the client would also send
-// the batches of healthy partitions again.
+// But if a follower that hangs can stay in the ISR for that long, the response should come before
+// the client gives up. The connection's later responses wait behind it, so the client would also
+// send the batches of healthy partitions again. A queued request still gets more than it states,
+// since its user may have raised socket.timeout.ms along with the request's timeout.
 func (p *Pass) AcknowledgeWithin() time.Duration {
 	beforeClient := p.Timeout * 5 / 3
 	if p.patient {
-		beforeClient = librdkafkaTimeout * 5 / 3 // a longer timeout does not make it wait longer
+		beforeClient = librdkafkaTimeout * 5 / 3 // socket.timeout.ms counts, not what it states
 	}
 	switch followerStays := p.Gate.LagMax > beforeClient; {
-	case !followerStays && (p.queued || p.patient):
+	case !followerStays && (p.queued || p.stalled || p.patient):
 		return 2 * p.Timeout
 	case p.queued:
 		return p.Timeout * 5 / 3
+	case p.stalled:
+		return max(p.Timeout, beforeClient)
 	}
 	return p.Timeout
 }

@@ -59,9 +59,32 @@ func TestTimeForTheAcknowledgement(t *testing.T) {
 		{true, true, 30 * s, 60 * s, 50 * s},
 		{true, false, 40 * s, 60 * s, 40 * s},
 		{true, false, 40 * s, 30 * s, 80 * s},
+		{true, true, 45 * s, 60 * s, 75 * s},
 	} {
 		pass := Pass{Gate: &Gate{LagMax: c.lagMax}, Timeout: c.timeout, queued: c.queued}
 		pass.Expect(Client{Timeout: c.timeout, Librdkafka: c.librdkafka}, time.Unix(1e9, 0))
+		if got := pass.AcknowledgeWithin(); got != c.want {
+			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
+
+func TestTimeForTheAcknowledgementInAStall(t *testing.T) {
+	const s = time.Second
+	for _, c := range []struct{ timeout, lagMax, want time.Duration }{
+		{15 * s, 10 * s, 30 * s},
+		{30 * s, 60 * s, 50 * s},
+		{40 * s, 60 * s, 50 * s},
+		{55 * s, 60 * s, 55 * s},
+	} {
+		g := New(&events{})
+		g.LagMax = c.lagMax
+		g.mu.paces[0].running = overdueFrom
+		pass := &Pass{Gate: g, Place: new(Place), Timeout: c.timeout, needs: 1}
+		pass.Expect(Client{Timeout: c.timeout, Librdkafka: true}, g.mu.updated)
+		if !g.admitLocked(pass, &Batch{Partition: &partition{}, Bytes: 1}, laneCount) {
+			t.Fatalf("%+v: the batch is not admitted", c)
+		}
 		if got := pass.AcknowledgeWithin(); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}

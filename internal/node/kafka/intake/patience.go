@@ -62,8 +62,8 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 //
 // But if a follower that hangs can stay in the ISR for that long, the response should come before
 // the client gives up. The connection's later responses wait behind it, so the client would also
-// send the batches of healthy partitions again. A queued request still gets more than it states,
-// since its user may have raised socket.timeout.ms along with the request's timeout.
+// send the batches of healthy partitions again. Only a request that was queued, or that states so,
+// may outlast librdkafka's default limit, since its user may have raised socket.timeout.ms too.
 func (p *Pass) AcknowledgeWithin() time.Duration {
 	beforeClient := p.Timeout * 5 / 3
 	if p.patient {

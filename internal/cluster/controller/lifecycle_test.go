@@ -208,6 +208,7 @@ func TestClockDrift(t *testing.T) {
 		}
 	}, func(t *testing.T, l *agentFleet) {
 		l.topic("t", 3, 3)
+		l.converged() // a broker that is cut off before it knows of the topic never leads it
 		victim := l.machines[int(l.leader().id)%3]
 		var led *metadata.Partition
 		topic := l.image().Topic("t")

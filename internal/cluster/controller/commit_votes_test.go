@@ -9,6 +9,7 @@ import (
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -19,7 +20,7 @@ type halfKnown struct {
 
 	mu       sync.Mutex
 	complete uint64 // index of the change's last entry
-	longer   bool   // node 1 has a later entry
+	released bool   // the leader may learn that the new voters have that entry
 }
 
 func (h *halfKnown) alter(from, to kafka.BrokerID, m *raftpb.Message) bool {
@@ -33,8 +34,7 @@ func (h *halfKnown) alter(from, to kafka.BrokerID, m *raftpb.Message) bool {
 	switch {
 	case h.complete == 0:
 	case to == h.leader:
-		h.longer = h.longer || from == 1 && m.GetType() == raftpb.MsgAppResp && m.GetIndex() > h.complete
-		return h.longer || m.GetIndex() < h.complete
+		return h.released || from == 1 || m.GetIndex() < h.complete
 	case from == h.leader && to != 1:
 		m.Entries = slices.DeleteFunc(m.Entries, func(e *raftpb.Entry) bool { return e.GetIndex() > h.complete })
 		m.Commit = new(min(m.GetCommit(), h.complete-1))
@@ -46,6 +46,16 @@ func (h *halfKnown) begun() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.complete > 0
+}
+
+// releaseAt lets the change commit if the leader knows that node 1 has a later entry, and reports
+// whether it does. A commit before that could miss node 1: Raft sends nothing to a member while it
+// awaits the answer to a probe, and nothing after the member is removed.
+func (h *halfKnown) releaseAt(match uint64) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.released = match > h.complete
+	return h.released
 }
 
 // TestLeaderAfterHalfKnownVoters: node 4 gets the vote of node 1, and the leader dies when only
@@ -67,6 +77,12 @@ func TestLeaderAfterHalfKnownVoters(t *testing.T) {
 		}
 		l.eventually("the last entry of the change", time.Minute, h.begun)
 		_ = leader.create("after", 50*time.Millisecond)
+		first := transport.RaftID(l.machines[0].p.directory)
+		l.eventually("a later entry on node 1", time.Second, func() bool {
+			var match uint64
+			leader.inLoop(func(o *loop) { match = o.node.Status().Progress[first].Match })
+			return h.releaseAt(match)
+		})
 		l.eventually("a node that has lost its vote", 3*time.Second, func() bool {
 			outside := false
 			l.machines[0].inLoop(func(o *loop) { outside = o.outside() })

@@ -30,7 +30,8 @@ var topicKinds = map[string][]string{"copy": nil, "tier": {"remote.storage.enabl
 
 // newKeeping returns a node that keeps deletions for an hour.
 func newKeeping(t *testing.T) *copying {
-	c := newCopying(t, nil, "backup.enable=true", "backup.keep.ms=3600000", "http.admin.tokens="+nodetest.TokenFile(t))
+	c := newCopying(t, nil, "backup.enable=true", "backup.keep.ms=3600000", "http.admin.tokens="+nodetest.TokenFile(t),
+		"auto.create.topics.enable=false") // or a client that still runs could recreate a deleted topic
 	testkit.Eventually(t, "the cluster has the keys of the file", func() bool { return c.Image().Keep() == time.Hour })
 	return c
 }

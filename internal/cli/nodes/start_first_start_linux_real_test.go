@@ -37,6 +37,15 @@ func command(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// startWithSignals starts a command that ignores neither SIGHUP nor SIGINT. A child inherits that a
+// signal is ignored, as under nohup or in a script's background job, but it inherits no handler.
+func startWithSignals(cmd *exec.Cmd) error {
+	caught := make(chan os.Signal, 1)
+	signal.Notify(caught, syscall.SIGHUP, syscall.SIGINT)
+	defer signal.Stop(caught)
+	return cmd.Start()
+}
+
 // systemCall is struct ptrace_syscall_info of ptrace(2), at the entry of a call.
 type systemCall struct {
 	op     uint8
@@ -70,7 +79,7 @@ func signalAt(t *testing.T, cmd *exec.Cmd, step int, signal syscall.Signal) (lat
 	}
 	defer func() { _ = output.Close() }()
 	cmd.Stdout, cmd.Stderr = output, output
-	if err := cmd.Start(); errors.Is(err, syscall.EPERM) {
+	if err := startWithSignals(cmd); errors.Is(err, syscall.EPERM) {
 		t.Skip("cannot trace a process:", err)
 	} else if err != nil {
 		t.Fatal(err)
@@ -167,16 +176,12 @@ func stopFirstStart(t *testing.T, flags string, step int, signal syscall.Signal)
 }
 
 func TestClosedTerminalStopsTheNode(t *testing.T) {
-	// Under nohup, a child would inherit that SIGHUP is ignored. It does not inherit a handler.
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP)
-	defer signal.Stop(hangups)
 	program, person := clitest.Terminal(t)
 	dir := t.TempDir()
 	cmd := command(t, "--data", dir)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = program, program, program
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true, Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	if err := startWithSignals(cmd); err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = cmd.Process.Kill() }()

@@ -284,7 +284,8 @@ func TestDevRestartsAfterACrash(t *testing.T) {
 
 func TestDevWithoutRestart(t *testing.T) {
 	dir := t.TempDir()
-	d := startDev(t, "--data", dir, "--nodes", "1", "--no-restart")
+	// Once this process has ended, another `chronik dev` may take the registry's default port.
+	d := startDev(t, "--data", dir, "--nodes", "1", "--no-restart", "--schemas-port", "0")
 	d.await("1 node ready", 1)
 	if err := syscall.Kill(pidOf(t, dir, 1), syscall.SIGKILL); err != nil {
 		t.Fatal(err)

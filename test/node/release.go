@@ -20,14 +20,17 @@ const (
 	BeforeMarks    = "68b9e42e"  // level 13: 0.13.0, which does not notice lost metadata or segments
 	BeforeSuspects = "a382e562"  // level 14: 0.14.0, which records neither suspects nor missed deletions
 	BeforeIntake   = "c18035d44" // level 15: 0.15.0, which takes in all that producers send
-	Last           = "28d5d838d" // 0.16.0, the newest release
-	LastLevel      = 16
+	BeforeEpochs   = "28d5d838d" // level 16: 0.16.0, whose recreated topics begin at leader epoch 0
+	Last           = "124564054" // 0.17.0, the newest release
+	LastLevel      = 17
 )
 
 // Older are the releases with levels before [Last]. Each takes minutes to build, so a test that
 // runs them has OlderRelease in its name, which puts it in the scheduled stage of CI. So has a test
 // of a live upgrade from [Released].
-var Older = []string{BeforeRegistry, BeforeReaders, BeforeDemotion, BeforeMarks, BeforeSuspects, BeforeIntake}
+var Older = []string{
+	BeforeRegistry, BeforeReaders, BeforeDemotion, BeforeMarks, BeforeSuspects, BeforeIntake, BeforeEpochs,
+}
 
 // EachOlderRelease runs a subtest with the binary of each of [Older].
 func EachOlderRelease(t *testing.T, test func(t *testing.T, binary string)) {

@@ -129,6 +129,8 @@ var (
 	ResetTransactions = from(17, "ending transactions on other nodes after `log reset-wal`")
 
 	ContinuedEpochs = from(17, "leader epochs that continue when a topic is deleted and created again")
+
+	ExactColumns = from(18, "table columns that follow renamed, reordered and widened fields")
 )
 
 // What a node can do as soon as it runs a release that supports the level, whatever the cluster's

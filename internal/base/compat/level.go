@@ -10,7 +10,7 @@ const (
 	// Oldest is the lowest level that this release supports.
 	Oldest Level = 0
 	// Newest is the highest level that this release supports.
-	Newest Level = 17
+	Newest Level = 18
 )
 
 // Release is a release of chronik with the levels that it supports. The zero value is a release

@@ -21,7 +21,7 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 		t.Setenv(input.EnvNewPassword, "first")
 		t.Setenv(connect.EnvPassword, "first")
 		harness.RunSteps(t, addr, []harness.Step{
-			{Args: "acl allow alice describe orders" + admin, Want: "note: the cluster has no user alice; `chronik user add alice`"},
+			{Args: "acl allow alice describe orders" + admin, Want: "the cluster has no user alice; `chronik user add alice`", Advice: true},
 			{Args: "user add alice" + admin, Want: "=added user alice\n"},
 			{Args: "topic create orders hidden" + admin, Want: "created orders"},
 			{Stdin: "x\n", Args: "produce orders" + alice, Code: 1, Want: "needs the permission WRITE on topic orders\n`chronik acl why alice write orders`"},
@@ -32,7 +32,7 @@ func TestRefusalsNameTheirCause(t *testing.T) {
 			{Args: "group describe billing" + admin, Code: 1, Want: "unknown group billing"},
 			{Args: "cluster status" + alice, Code: 1, Want: "lacks the permission DESCRIBE on the cluster"}, // also on the node's host
 			{Args: "cluster status --check" + admin, Want: "1 of 1 brokers live"},
-			{Args: "acl super add ghost" + admin, Want: "note: the cluster has no user ghost"},
+			{Args: "acl super add ghost" + admin, Want: "the cluster has no user ghost", Advice: true},
 			{Args: "acl super" + alice, Code: 1, Want: "DESCRIBE_CONFIGS on the cluster"},
 			{Args: "quota list" + alice, Code: 1, Want: "DESCRIBE_CONFIGS on the cluster"},
 			{Args: "topic delete orders" + alice, Code: 1, Want: "lacks the permission DELETE on the topic\n`chronik acl why alice delete orders`"},

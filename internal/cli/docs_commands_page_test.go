@@ -67,6 +67,10 @@ chronik help configuration    # all settings
 If a command gets only a partial result, it prints what it has, reports what is missing, and exits
 with 1.
 
+Mere advice, such as a hint at a partition without a committed offset, appears only if standard error is
+a terminal, so that cron has nothing to mail. Notes on deleted, skipped or ignored input, on an
+incomplete result, and on what a command waits for always appear.
+
 If you pass a flag that has no effect, such as ´--key-separator´ with ´produce --format json´, the
 command prints a warning on standard error and continues. ´chronik bench´ exits with an error
 instead, so that you do not attribute a measurement to a flag that did nothing.

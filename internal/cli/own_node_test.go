@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/testkit"
@@ -80,7 +82,9 @@ func TestCommandsFindThePackageFile(t *testing.T) {
 			}
 		}
 		for command, uses := range map[string]bool{"recover --dry-run": true, "tier check": true, "recover --dry-run --data " + dir + "/typo": false} {
-			if _, _, stderr := harness.Run(t, strings.Fields(command)...); strings.Contains(stderr, "using "+sandbox.PackageFile) != uses {
+			var shown strings.Builder
+			harness.Execute(t.Context(), strings.Fields(command), strings.NewReader(""), io.Discard, output.Attended{Writer: &shown})
+			if stderr := shown.String(); strings.Contains(stderr, "using "+sandbox.PackageFile) != uses {
 				t.Errorf("%s: %s", command, stderr)
 			}
 		}

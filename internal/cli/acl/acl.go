@@ -169,9 +169,9 @@ func noteUnknownUser(ctx context.Context, cmd *cobra.Command, a admin.Client, us
 		output.Note(cmd, "this names the user %s, whom the cluster does not have; the role is %s", name, shell.Word(acl.RolePrefix+role))
 		return
 	}
-	_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "note: the cluster has no user %s; `chronik user add %s` adds it, and `chronik user list` shows all users. "+
-		"Users of certificates, tokens, Kerberos and sasl.jaas.config need not be added\n",
-		output.Printable(name), shell.Word(name))
+	output.Advise(cmd, "the cluster has no user %s; `chronik user add %s` adds it, and `chronik user list` shows "+
+		"all users. Users of certificates, tokens, Kerberos and sasl.jaas.config need not be added",
+		name, shell.Word(name))
 }
 
 // firstOfEach joins errors, and leaves out those that repeat an earlier message.

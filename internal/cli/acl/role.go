@@ -141,8 +141,8 @@ func noteEmptyRole(ctx context.Context, cmd *cobra.Command, a admin.Client, role
 	if err := acl.CheckRole(role); err != nil {
 		output.Note(cmd, "this applies to nobody, because %v", err)
 	} else if members, err := a.Members(ctx, role); err == nil && len(members) == 0 {
-		output.Note(cmd, "the role %s has no members; `chronik role add %s USER` adds one. Roles from OAuth tokens need none",
-			role, shell.Word(role))
+		output.Advise(cmd, "the role %s has no members; `chronik role add %s USER` adds one. "+
+			"Roles from OAuth tokens need none", role, shell.Word(role))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -148,7 +149,11 @@ func capture(cmd *cobra.Command, attempt func() error) *outcome {
 	defer cmd.SetErr(cmd.ErrOrStderr())
 	o := &outcome{}
 	cmd.SetOut(output.Clean{To: &o.stdout})
-	cmd.SetErr(output.Clean{To: &o.stderr})
+	var stderr io.Writer = &o.stderr
+	if output.IsAttended(cmd.ErrOrStderr()) {
+		stderr = output.Attended{Writer: stderr}
+	}
+	cmd.SetErr(output.Clean{To: stderr})
 	o.err = attempt()
 	return o
 }

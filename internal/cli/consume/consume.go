@@ -234,8 +234,8 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	if p.group == "" && !p.bounded() && len(p.partition) == 0 {
 		r.known = parts
 	}
-	if p.from == "" && p.group == "" && !p.bounded() && output.IsTerminal(cmd.ErrOrStderr()) {
-		say("waiting for new records; --from start also prints the earlier ones")
+	if p.from == "" && p.group == "" && !p.bounded() {
+		output.Advise(cmd, "waiting for new records; --from start also prints the earlier ones")
 	}
 	err = r.run(ctx)
 	if errors.Is(err, errUndecoded) { // the earlier records are valid

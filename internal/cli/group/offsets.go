@@ -65,7 +65,7 @@ func copyOffsets(ctx context.Context, cmd *cobra.Command, a admin.Client, source
 		return nil, err
 	}
 	if from.Busy {
-		output.Note(cmd, "group %s has members, so its offsets may move on; %s then gets those records too", source, target)
+		output.Advise(cmd, "group %s has members, so its offsets may move on; %s then gets those records too", source, target)
 	}
 	if a.DryRun {
 		return plan, admin.Needs(a.MayCommit(ctx, target, plan.Logs), "read", acl.Group, target)

@@ -61,10 +61,10 @@ func noteQuiet(cmd *cobra.Command, all []groupDescription) {
 			continue
 		}
 		if groups = append(groups, g.Group); len(groups) == 1 {
-			output.Note(cmd, "group %s: %s", g.Group, lag.WithoutOffsetText(names))
+			output.Advise(cmd, "group %s: %s", g.Group, lag.WithoutOffsetText(names))
 		}
 	}
 	if len(groups) > 1 {
-		output.Note(cmd, "other groups with such partitions: %s", human.List(groups[1:], quietNamedMax))
+		output.Advise(cmd, "other groups with such partitions: %s", human.List(groups[1:], quietNamedMax))
 	}
 }

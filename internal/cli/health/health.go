@@ -78,9 +78,8 @@ credentials and does not verify the node's certificate.`,
 				if err != nil {
 					return err
 				}
-				// People take "healthy" for a verdict on the cluster, but cron would mail the note.
-				if route == "/healthz" && output.IsTerminal(cmd.ErrOrStderr()) {
-					defer output.Note(cmd, "the node is alive; 'chronik cluster status' lists the cluster's problems")
+				if route == "/healthz" { // people take "healthy" for a verdict on the cluster
+					defer output.Advise(cmd, "the node is alive; 'chronik cluster status' lists the cluster's problems")
 				}
 				return output.Println(cmd, answer)
 			})

@@ -126,7 +126,7 @@ func LoadOrPackage(cmd *cobra.Command, src config.Sources, enough func(*config.C
 	if src, err = OrPackageFile(cmd.Context(), src); err != nil || src.FileName == "" {
 		return cfg, err
 	}
-	output.Note(cmd, "using %s", src.FileName)
+	output.Advise(cmd, "using %s", src.FileName)
 	return config.Load(src)
 }
 

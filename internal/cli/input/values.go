@@ -106,7 +106,7 @@ func parsePosition(cmd *cobra.Command, given, text string) (p api.Position, err 
 	case err != nil:
 		return p, exit.Usagef("%s: %w", given, err)
 	case zoned != text && !strings.HasSuffix(zoned, "Z"):
-		output.Note(cmd, "%s is read as local time, %s; add UTC to a time from the console", given, strings.TrimPrefix(zoned, "@"))
+		output.Advise(cmd, "%s is read as local time, %s; add UTC to a time from the console", given, strings.TrimPrefix(zoned, "@"))
 	case p.Kind == api.AtTime && p.N > 0 && text == fmt.Sprint("@", p.N) && time.UnixMilli(p.N).UTC().Year() == 1970:
 		output.Note(cmd, "%s is in January 1970; a duration needs a unit, such as 90s or 2h", given)
 	}

@@ -19,11 +19,14 @@ func TestLagShowsQuietPartitions(t *testing.T) {
 			{Args: "group lag g -p", Want: "g      t      1          -          0    -"},
 			{Stdin: "1\n2\n", Args: "produce t --partition 1", Want: "="},
 			{Args: "group lag g", Want: "g      Empty  0        1           0"},
-			{Args: "group lag g", Want: "group g: the group has no committed offset in t/1"},
-			{Args: "group lag g", Want: "reset-offsets GROUP --topic t/1 --to @TIME"},
+			{Args: "group lag g", Want: "group g: the group has no committed offset in t/1", Advice: true},
+			{Args: "group lag g", Want: "reset-offsets GROUP --topic t/1 --to @TIME", Advice: true},
 			{Args: "group copy-offsets g h", Want: "t"},
-			{Args: "group lag", Want: "other groups with such partitions: h"},
+			{Args: "group lag", Want: "other groups with such partitions: h", Advice: true},
 		})
+		if code, _, stderr := harness.Run(t, "group", "lag"); code != 0 || stderr != "" {
+			t.Errorf("cron would mail this: exit code %d, %q", code, stderr)
+		}
 		// A script that waits until each partition has no lag must not see them, nor the note.
 		text := harness.Eventually(t, "quiet_partitions", "group", "lag", "g", "--json")
 		var groups []struct {

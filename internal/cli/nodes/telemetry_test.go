@@ -27,7 +27,7 @@ func TestTelemetryCommands(t *testing.T) {
 			{Args: "telemetry subscribe x --match client_id=[z-a]", Code: 1, Want: "range"},
 			{Args: "telemetry subscribe x --match client_id=a.*+", Code: 1, Want: "repetition"},
 			{Args: "telemetry list --json", Want: "=[]\n"},
-			{Args: "telemetry subscribe x --metrics org_apache", Want: "may match nothing"},
+			{Args: "telemetry subscribe x --metrics org_apache", Want: "may match nothing", Advice: true},
 		})
 	})
 }

@@ -337,10 +337,10 @@ func summarize(cmd *cobra.Command, v *api.SearchView) error {
 	output.Note(cmd, "%s%s; searched %s in %v, read %s", human.Count(len(v.Records), "record"), more, human.Count(all, "offset"),
 		time.Duration(v.Milliseconds*float64(time.Millisecond)).Round(100*time.Microsecond), human.Count(read, "offset"))
 	if len(v.WithoutIndex) > 0 && time.Duration(v.Milliseconds)*time.Millisecond > time.Second {
-		output.Note(cmd, "without an index: %s; to make searches faster: chronik topic alter %s --config chronik.search=true",
+		output.Advise(cmd, "without an index: %s; to make searches faster: chronik topic alter %s --config chronik.search=true",
 			strings.Join(v.WithoutIndex, ", "), v.WithoutIndex[0])
 	} else if len(v.WithoutIndex) == 1 {
-		output.Note(cmd, "%s has no search index (chronik.search=false)", v.WithoutIndex[0])
+		output.Advise(cmd, "%s has no search index (chronik.search=false)", v.WithoutIndex[0])
 	}
 	noteCut(cmd, v.Records)
 	if len(v.Missing) == 0 {

@@ -95,7 +95,7 @@ func checkPrefixes(cmd *cobra.Command, prefixes []string) error {
 		case p != "*" && strings.Contains(p, "*"):
 			return exit.Usagef("--metrics %q: want a prefix without *, such as %s, or * alone", p, example)
 		case strings.Contains(p, "_") && !strings.Contains(p, "."):
-			output.Note(cmd, "--metrics %q may match nothing: unlike in /metrics, the names of clients have dots, as in %s", p, example)
+			output.Advise(cmd, "--metrics %q may match nothing: unlike in /metrics, the names of clients have dots, as in %s", p, example)
 		}
 	}
 	return nil

@@ -68,7 +68,7 @@ You need permission to change the topic's configuration.`,
 				if errors.Is(refused, kerr.KafkaStorageError) || errors.Is(refused, kerr.PolicyViolation) {
 					return refused
 				}
-				output.Note(cmd, "if uploads fail, `chronik topic describe %s` shows why", args[0])
+				output.Advise(cmd, "if uploads fail, `chronik topic describe %s` shows why", args[0])
 			}
 			if err != nil {
 				return err

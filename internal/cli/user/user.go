@@ -83,7 +83,7 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 			}
 			if settings := cmp.Or(c.CommandConfig, os.Getenv(connect.EnvCommandConfig)); !add &&
 				args[0] == c.User && settings != "" && !cmd.Flags().Changed("user") {
-				output.Note(cmd,
+				output.Advise(cmd,
 					"%s needs the new password, too; for a file of --secure, write it to %s.password and restart the node",
 					settings, secure.FirstUser)
 			}

@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
 	"chronik/internal/testing/testkit"
 )
 
@@ -54,6 +55,8 @@ type Step struct {
 	Args  string // separated by spaces
 	Code  int
 	Want  string // part of both outputs; "=TEXT" is the whole standard output
+	// Advice says that Want is printed only for a person. The command runs as if one were watching.
+	Advice bool
 }
 
 // RunSteps runs commands against the node at addr, and checks their exit codes and outputs.
@@ -62,7 +65,11 @@ func RunSteps(t testing.TB, addr string, steps []Step) {
 	t.Setenv(connect.EnvBootstrap, addr)
 	for _, s := range steps {
 		var out, errs bytes.Buffer
-		code := Execute(t.Context(), testkit.Words(s.Args), strings.NewReader(s.Stdin), &out, &errs)
+		var stderr io.Writer = &errs
+		if s.Advice {
+			stderr = output.Attended{Writer: stderr}
+		}
+		code := Execute(t.Context(), testkit.Words(s.Args), strings.NewReader(s.Stdin), &out, stderr)
 		exact, all := strings.CutPrefix(s.Want, "=")
 		if code != s.Code || all && out.String() != exact || !all && !strings.Contains(out.String()+errs.String(), s.Want) {
 			t.Errorf("chronik %s: exit code %d, want %d with %q:\n%s%s", s.Args, code, s.Code, s.Want, &out, &errs)

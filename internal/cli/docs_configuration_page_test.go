@@ -141,6 +141,9 @@ A default that conflicts with a value that you set gives way. For example, ´wal
   ´CHRONIK_NUMPARTITIONS´. A ´CHRONIK_´ variable that resembles no setting causes only a warning.
 - A value that requests an unsupported feature is rejected with the reason. For example, you cannot
   set ´unclean.leader.election.enable=true´ on a topic.
+- Where logins or ACLs are on, ´principal.builder.class´ and ´sasl.oauthbearer.jwt.validator.class´
+  accept only Kafka's own classes: there are no plug-ins, so your rules would apply to other people than
+  you meant. A value that the cluster has already stored has no effect, and stops no node.
 - If a client changes several settings at once and one is rejected, the error names that setting,
   and the others normally still apply. But if the rejected setting controls retention or compaction,
   none of the changes apply, to protect your data. For example, an invalid or misspelled

@@ -109,6 +109,9 @@ func (l *loading) config(host Host) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkLoginPlugins(l.settings); err != nil {
+		return nil, err
+	}
 	c.ignored = append(l.ignored, ignored...)
 	return c, nil
 }

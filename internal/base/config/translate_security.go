@@ -21,6 +21,14 @@ func isOfListener(name string) bool {
 	return ok
 }
 
+// listenerPrefixes returns what begins the names of each listener's own settings.
+func listenerPrefixes(list []Listener) (prefixes []string) {
+	for _, l := range list {
+		prefixes = append(prefixes, listenerPrefix+strings.ToLower(KafkaListener(l.Name))+".")
+	}
+	return prefixes
+}
+
 // security assigns the settings of single listeners, removes those that no listener uses, and maps
 // Kafka's keys for certificates.
 func (t *translator) security() {
@@ -28,10 +36,7 @@ func (t *translator) security() {
 	if err != nil { // the key's own check reports the error
 		list = nil
 	}
-	prefixes := []string{""}
-	for _, l := range list {
-		prefixes = append(prefixes, listenerPrefix+strings.ToLower(KafkaListener(l.Name))+".")
-	}
+	prefixes := append([]string{""}, listenerPrefixes(list)...)
 	var ofKerberos []string
 	for _, name := range slices.Sorted(maps.Keys(t.given)) {
 		lower := strings.ToLower(name)

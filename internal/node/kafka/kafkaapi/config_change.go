@@ -302,6 +302,11 @@ func (c *configChange) value(img *metadata.Image, current map[string]string, o c
 			return "", bad.With("%v", err)
 		}
 	}
+	if c.key.kind == kmsg.ConfigResourceTypeBroker && value != current[o.name] {
+		if err := c.h.Config.Load().CheckLoginPlugin(o.name, value); err != nil {
+			return "", bad.With("%v", err)
+		}
+	}
 	if c.key.kind == kmsg.ConfigResourceTypeTopic && value != current[o.name] {
 		if err := c.h.Config.Load().CheckTopicHere(o.name, value); err != nil {
 			return "", bad.With("%v", err)

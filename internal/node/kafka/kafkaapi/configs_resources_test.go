@@ -106,3 +106,13 @@ func TestClientMetricsConfigs(t *testing.T) {
 		})
 	})
 }
+
+func TestLoginPluginAtRunTime(t *testing.T) {
+	for settings, want := range map[string]*kafka.Error{"acl=true": kafka.ErrInvalidRequest, "acl=false": nil} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, settings)
+			code, _ := c.alter(1, false, brokerResource, "", "principal.builder.class=com.example.Mine")
+			c.wantCode(settings, code, want)
+		})
+	}
+}

@@ -126,6 +126,7 @@ func configOf(t *testing.T, all []object, id int) (*config.Config, error) {
 	}
 	voters := find(t, all, "ConfigMap", "chronik").text("data.voters")
 	env := []string{fmt.Sprint("CHRONIK_NODE_ID=", id), "CHRONIK_CLUSTER_VOTERS=" + voters, "CHRONIK_BROKER_RACK="} // a pod without the label
+	env = append(env, secretVariables(t, all, find(t, all, "StatefulSet", "chronik"))...)
 	dockerfile, err := os.ReadFile(filepath.Join(node.Root(t), "Dockerfile"))
 	must(t, err)
 	for line := range strings.Lines(string(dockerfile)) {

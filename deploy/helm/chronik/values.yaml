@@ -24,8 +24,8 @@ resources:
   requests: {cpu: 500m, memory: 2Gi}
   limits: {memory: 2Gi}
 
-# Configuration keys of the nodes, such as num.partitions: 6. Pass secrets through env.
-# `helm upgrade` refuses an unknown key.
+# Configuration keys of the nodes, such as num.partitions: 6. `helm upgrade` refuses an unknown key.
+# Passwords and other secrets reach the pods through a Secret. To use one of your own, see env.
 # To replace a lost cluster, set restore.await: true, so that clients wait for `chronik restore`.
 config: {}
 env: []  # further variables, as in a container
@@ -96,6 +96,10 @@ monitoring:
 shutdownSeconds: 60
 disruptionBudget: true  # evictions take one pod at a time
 
+# Closes the cluster port to all but the nodes, and opens the other ports to everyone. Leave it off
+# if a policy of your own covers these pods: what policies allow adds up.
+networkPolicy: false
+
 # The numbers of the pods that start no node, so that commands can use their volumes, such as [0].
 # See "Maintenance" in the manual.
 maintenance: []
@@ -116,6 +120,7 @@ serviceAccountAnnotations: {}
 volumes: []  # further volumes
 volumeMounts: []
 
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

@@ -6,6 +6,8 @@ config:
   auto.create.topics.enable: false
   log.cleaner.min.cleanable.ratio: 0.25
   ssl.principal.mapping.rules: 'RULE:^CN=(.*?),.*$/$1/L,DEFAULT'
+  delegation.token.secret.key: 0123456789abcdef
+networkPolicy: true
 env: [{name: TZ, value: UTC}]
 apply:
   topics:

@@ -40,6 +40,9 @@ containers:
       {{- range index . 1 }}
       - {{ toJson . }}
       {{- end }}
+    {{- if and (has "--check-settings" (index . 1)) (include "chronik.hasSecrets" $) }}
+    envFrom: [{secretRef: {name: {{ include "chronik.name" $ }}-settings-check}}]
+    {{- end }}
     env: {{ concat (last .) $own.env | default list | toJson }}
     resources:
       requests: {cpu: 10m, memory: 64Mi}

@@ -3,7 +3,11 @@
 {{- $ := first . -}}
 {{- $labels := set (include "chronik.selector" $ | fromYaml) "app.kubernetes.io/component" (last .) -}}
 labels: {{ merge $labels $.Values.podLabels | toJson }}
-{{- with $.Values.podAnnotations }}
+{{- $annotations := $.Values.podAnnotations | default dict -}}
+{{- if and (eq (last .) "node") (include "chronik.hasSecrets" $) -}}
+  {{- $annotations = merge (dict "checksum/secrets" (include "chronik.secretsDigest" $)) $annotations -}}
+{{- end -}}
+{{- with $annotations }}
 annotations: {{ toJson . }}
 {{- end }}
 {{- end -}}

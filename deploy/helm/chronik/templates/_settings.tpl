@@ -59,10 +59,10 @@
 {{- toJson $s -}}
 {{- end -}}
 
-{{/* The settings as a JSON array of arguments, in which Kubernetes expands no $(VARIABLE). */}}
+{{/* The settings without secrets as a JSON array of arguments, in which Kubernetes expands no $(VARIABLE). */}}
 {{- define "chronik.setFlags" -}}
 {{- $flags := list -}}
-{{- range $key, $value := include "chronik.settings" . | fromJson -}}
+{{- range $key, $value := include "chronik.publicSettings" . | fromJson -}}
   {{- $flags = append $flags (printf "--set=%s=%s" $key $value | replace "$" "$$") -}}
 {{- end -}}
 {{- toJson $flags -}}

@@ -11,9 +11,9 @@ data:
   maintenance-{{ int . }}: ""
   {{- end }}
   {{- if .Values.maintenance }}
-  # For `chronik recover`, which needs the settings of the node.
+  # For `chronik recover`, which needs the settings of the node. The secrets are in its environment.
   node.toml: |
-    {{- range $key, $value := include "chronik.settings" . | fromJson }}
+    {{- range $key, $value := include "chronik.publicSettings" . | fromJson }}
     {{ toJson $key }} = {{ toJson $value }}
     {{- end }}
   {{- end }}

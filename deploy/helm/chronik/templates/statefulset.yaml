@@ -58,6 +58,9 @@ spec:
             - --machine=$(POD_MACHINE)
             - --maintenance-file=/release/maintenance-$(CHRONIK_NODE_ID)
             {{- end }}
+          {{- if include "chronik.hasSecrets" . }}
+          envFrom: [{secretRef: {name: {{ $name }}-settings}}]
+          {{- end }}
           env:
             - name: POD_MACHINE
               valueFrom:

@@ -25,7 +25,8 @@ ENV PATH=/
 USER 65532:65532
 VOLUME /data
 EXPOSE 9092 6092
-# The first check runs after one interval, and --start-interval would need Docker Engine 25.
+# From version 27 on, Docker checks only every 5 s during the start period, unless the image has a start interval.
+# `make image` sets one. Here, --start-interval would keep engines before version 25 from building the image.
 HEALTHCHECK --interval=1s --retries=15 --timeout=5s --start-period=5m CMD ["/chronik", "health", "--ready"]
 ENTRYPOINT ["/chronik"]
 CMD ["start"]
@@ -36,6 +37,8 @@ ENV PATH=/:/bin:/usr/bin
 # Modules write files to the working directory, and pass a shell as the command.
 WORKDIR /tmp
 EXPOSE 8081
+# Without a start period, every engine checks after a second. The retries allow for a slow start instead.
+HEALTHCHECK --interval=1s --retries=300 --timeout=5s CMD ["/chronik", "health", "--ready"]
 ENTRYPOINT []
 CMD ["/etc/kafka/docker/run"]
 

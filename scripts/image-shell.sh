@@ -62,6 +62,7 @@ install -D -m 755 deploy/test-image/rpk.sh "$root/usr/bin/rpk"
 install -D -m 755 deploy/test-image/run.sh "$root/etc/kafka/docker/run"
 ln -s /bin/busybox "$root/usr/bin/env"
 mkdir "$root/usr/sbin" # Go's module puts its script here
+install -d -m 777 "$root/opt/kafka" # Rust's module writes its script here, as whichever user the container has
 
 # Modules rewrite these files, as whichever user the container has.
 hooks=$root/etc/confluent/docker

@@ -31,9 +31,10 @@ type config struct {
 }
 
 type healthcheck struct {
-	Test                           []string
-	Interval, Timeout, StartPeriod time.Duration
-	Retries                        int
+	Test                       []string
+	Interval, Timeout          time.Duration
+	StartPeriod, StartInterval time.Duration
+	Retries                    int
 }
 
 // parseStage parses the stage with a name, after those that it is based on, down to scratch. It
@@ -146,6 +147,7 @@ func (s *stage) addHealthcheck(text string) error {
 		}
 		*fields[name] = d
 	}
+	h.StartInterval = h.Interval // Docker 27 would wait 5 s; engines before version 25 ignore the field
 	s.config.Healthcheck = h
 	return nil
 }

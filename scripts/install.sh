@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# install.sh: installs bin/chronik, its documents, completions and systemd unit below $PREFIX (/usr/local), and a configuration file
-# if it is missing. $DESTDIR is prepended to every path, for packages.
+# install.sh: installs bin/chronik, its documents, completions and systemd unit below $PREFIX (/usr/local), and the configuration files
+# that are missing. $DESTDIR is prepended to every path, for packages.
 set -euo pipefail
 umask 022
 prefix=${PREFIX:-/usr/local} root=${DESTDIR:-}
@@ -35,4 +35,5 @@ scripts/documents.sh "$root$prefix"
 put 644 deploy/sysusers.conf "$prefix/lib/sysusers.d/chronik.conf"
 sed -e "s|/usr/local/bin/|$prefix/bin/|" -e "s|/etc/chronik/|$etc/chronik/|" deploy/chronik.service | made "$prefix/lib/systemd/system/chronik.service"
 [ -e "$root$etc/chronik/chronik.toml" ] || put 644 deploy/chronik.toml "$etc/chronik/chronik.toml"
+[ -e "$root$etc/chronik/secrets.env" ] || put 600 deploy/secrets.env "$etc/chronik/secrets.env"
 echo "installed $root$prefix/bin/chronik"

@@ -15,6 +15,7 @@ mkdir -p dist
 file=chronik-$VERSION-linux-$ARCH
 
 DESTDIR=$STAGE/tar PREFIX=/usr/local SYSCONFDIR=/usr/local/etc scripts/install.sh >/dev/null
+rm "$STAGE/tar/usr/local/etc/chronik/secrets.env" # the next archive would replace the secrets
 tar -C "$STAGE/tar/usr/local" --transform "s|^\.|$file|" --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner -cf - . |
   gzip -n >"dist/$file.tar.gz"
 echo "dist/$file.tar.gz"

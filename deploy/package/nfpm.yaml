@@ -14,6 +14,11 @@ contents:
     dst: /etc/chronik/chronik.toml
     type: config|noreplace
     expand: true
+  - src: ${STAGE}/etc/chronik/secrets.env
+    dst: /etc/chronik/secrets.env
+    type: config|noreplace
+    expand: true
+    file_info: {mode: 0600}
 scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh

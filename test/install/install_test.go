@@ -26,6 +26,7 @@ func TestInstall(t *testing.T) {
 		prefix := filepath.Join(t.TempDir(), "a prefix")
 		run(t, clone, "sh", "-c", `echo private >NOTES.md; umask 077; make install PREFIX="$0"`, prefix)
 		works(t, "", prefix, prefix+"/etc", commit)
+		keepsSecrets(t, prefix+"/etc")
 		config := filepath.Join(prefix, "etc/chronik/chronik.toml")
 		if err := os.WriteFile(config, []byte("rack = \"a\"\n"), 0o644); err != nil {
 			t.Fatal(err)
@@ -59,7 +60,9 @@ func TestInstall(t *testing.T) {
 		root := t.TempDir()
 		run(t, root, "dpkg-deb", "-x", packages["deb"], root)
 		works(t, root, "/usr", "/etc", commit)
-		if conf := run(t, root, "dpkg-deb", "-I", packages["deb"], "conffiles"); strings.TrimSpace(conf) != "/etc/chronik/chronik.toml" {
+		keepsSecrets(t, root+"/etc")
+		conf := run(t, root, "dpkg-deb", "-I", packages["deb"], "conffiles")
+		if strings.TrimSpace(conf) != "/etc/chronik/chronik.toml\n/etc/chronik/secrets.env" {
 			t.Errorf("configuration files: %s", conf)
 		}
 	})
@@ -140,6 +143,9 @@ func works(t *testing.T, root, prefix, etc, commit string) {
 	if start := "ExecStart=" + bin + " start --config " + config + "\n"; !strings.Contains(string(unit), start) {
 		t.Errorf("unit without %s%s", start, unit)
 	}
+	if secrets := "EnvironmentFile=-" + filepath.Join(etc, "chronik/secrets.env") + "\n"; !strings.Contains(string(unit), secrets) {
+		t.Errorf("unit without %s%s", secrets, unit)
+	}
 	for _, file := range []string{"share/man/man1/chronik.1", "share/man/man1/chronik-start.1", "share/bash-completion/completions/chronik",
 		"share/zsh/site-functions/_chronik", "share/fish/vendor_completions.d/chronik.fish", "lib/sysusers.d/chronik.conf"} {
 		if info, err := os.Stat(filepath.Join(root, prefix, file)); err != nil || info.Size() == 0 || info.Mode().Perm() != 0o644 {
@@ -164,5 +170,15 @@ func works(t *testing.T, root, prefix, etc, commit string) {
 	}
 	if err := n.Stop(); err != nil {
 		t.Error(err)
+	}
+}
+
+// keepsSecrets checks that everyone can read the settings, and only the owner the secrets.
+func keepsSecrets(t *testing.T, etc string) {
+	t.Helper()
+	for name, want := range map[string]os.FileMode{"chronik.toml": 0o644, "secrets.env": 0o600} {
+		if info, err := os.Stat(filepath.Join(etc, "chronik", name)); err != nil || info.Mode().Perm() != want {
+			t.Errorf("%s: %v, %v; want the mode %v", name, info, err, want)
+		}
 	}
 }

@@ -4,5 +4,6 @@
 //   - space: who may use the last of a disk's space
 //   - wal: a write-ahead log with group commit
 //   - log: the segments, indexes and producer state of one partition
-//   - store: the data directory, with recovery, checkpoints and retention
+//   - reclaim: when space is given back, by retention, compaction, erasure or a short disk
+//   - store: the data directory, with recovery and checkpoints
 package storage

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
 
@@ -133,7 +134,7 @@ func TestOnlyMissedDeletionsWaitForTheRecord(t *testing.T) {
 // expire applies a deletion that the leader's store proposes.
 func (c *deleting) expire(below kafka.Offset) {
 	c.t.Helper()
-	if err := (deleter{c.node(c.meta.Leader).p}).Delete(c.t.Context(), store.Expired(below)); err != nil {
+	if err := (deleter{c.node(c.meta.Leader).p}).Delete(c.t.Context(), reclaim.Expired(below)); err != nil {
 		c.t.Fatal(err)
 	}
 }

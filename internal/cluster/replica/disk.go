@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
 
@@ -100,8 +101,8 @@ type diskTier interface {
 	Seal() (kafka.Offset, error)
 	Mark(uploaded kafka.Offset) (kafka.Offset, error)
 	SetTier(start, end kafka.Offset)
-	SetDeleter(store.Deleter)
-	DeleteFor(follower kafka.BrokerID, r store.Request) (kafka.Offset, error)
+	SetDeleter(reclaim.Deleter)
+	DeleteFor(follower kafka.BrokerID, r reclaim.Request) (kafka.Offset, error)
 	RetainSoon()
 	SetCopyEnd(end kafka.Offset)
 	DeferCompaction(d time.Duration)

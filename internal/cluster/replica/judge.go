@@ -5,7 +5,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
-	"chronik/internal/storage/store"
+	"chronik/internal/storage/reclaim"
 )
 
 // This file decides whether records of a replica may be destroyed. It has no I/O, lock or clock.
@@ -17,7 +17,7 @@ type removal struct {
 	to     kafka.Offset   // the new start of the log, its new end, or both
 	state  log.ResetState // of a reset, without its offset
 	// proposal has what the store knows of a removal by retention or a full disk; nil for others.
-	proposal *store.Deletion
+	proposal *reclaim.Deletion
 }
 
 type removalKind int8

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
 
@@ -87,5 +88,5 @@ func (d *testDisk) MarkDamaged(kafka.Offset, kafka.Offset, string) error { retur
 func (d *testDisk) Keep(kafka.Offset) (store.Kept, error)                { return store.Kept{}, nil }
 func (d *testDisk) DropAside() error                                     { return nil }
 
-func (d *testDisk) SetDeleter(store.Deleter) {}
-func (d *testDisk) RetainSoon()              {}
+func (d *testDisk) SetDeleter(reclaim.Deleter) {}
+func (d *testDisk) RetainSoon()                {}

@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
 
@@ -421,5 +422,5 @@ func (d *memDisk) ReadLarge(kafka.Offset, int, kafka.Offset) (log.Summed, error)
 	return log.Summed{}, nil
 }
 
-func (d *memDisk) SetDeleter(store.Deleter) {}
-func (d *memDisk) RetainSoon()              {}
+func (d *memDisk) SetDeleter(reclaim.Deleter) {}
+func (d *memDisk) RetainSoon()                {}

@@ -10,7 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/storage/log"
-	"chronik/internal/storage/store"
+	"chronik/internal/storage/reclaim"
 )
 
 // applyRemoval is the only function that raises the start of a live replica, truncates it or resets
@@ -104,8 +104,8 @@ func (p *Partition) facts() (facts, *metadata.Partition) {
 		tiered:     !p.tier.Load().Empty(),
 		releasable: p.releasable(),
 		compared:   math.MaxInt64,
-		queued:     store.NoHold,
-		unsaved:    store.NoHold,
+		queued:     reclaim.NoHold,
+		unsaved:    reclaim.NoHold,
 	}
 	p.mu.Lock()
 	f.follows = p.mu.role == roleFollowing
@@ -199,24 +199,24 @@ func (p *Partition) moveWatermarkLocked(to kafka.Offset) {
 	p.signalLocked()
 }
 
-// deleter is the store.Deleter of a partition. Its other methods are in short_disks.go.
+// deleter is the reclaim.Deleter of a partition. Its other methods are in short_disks.go.
 type deleter struct{ p *Partition }
 
-func removalOf(d store.Deletion) removal {
+func removalOf(d reclaim.Deletion) removal {
 	if d.Early {
 		return removal{reason: byFullDisk, to: d.Below, proposal: &d}
 	}
 	return removal{reason: byRetention, to: d.Below, proposal: &d}
 }
 
-func (d deleter) Permit(proposed store.Deletion) kafka.Offset {
+func (d deleter) Permit(proposed reclaim.Deletion) kafka.Offset {
 	if v, err := d.p.weigh(removalOf(proposed)); err == nil && v.kind == raiseStart {
 		return v.to
 	}
 	return d.p.disk.LogStart()
 }
 
-func (d deleter) Delete(ctx context.Context, proposed store.Deletion) error {
+func (d deleter) Delete(ctx context.Context, proposed reclaim.Deletion) error {
 	_, err := d.p.applyRemoval(ctx, removalOf(proposed))
 	return err
 }

@@ -13,12 +13,12 @@ import (
 	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
-	"chronik/internal/storage/store"
+	"chronik/internal/storage/reclaim"
 )
 
 // An early deletion (disk.full.retention.ms) reaches all replicas, so one replica's trouble
 // justifies it only if producers would otherwise stop. This file says when that is so, and carries
-// a full follower's request to its leader. The store of the disk in question makes the plan.
+// a full follower's request to its leader. The node with the disk in question makes the plan.
 //
 // Suppose that a partition has the replicas 1, 2 and 3, and min.insync.replicas=2. Disk 3 fills up.
 // It leaves the ISR, and nothing is deleted. Then disk 2 fills up, or node 2 stops. Now the
@@ -146,7 +146,7 @@ const askTimeout = 3 * time.Second
 
 // Ask gets nothing from a leader whose release does not know the request. That one deletes by
 // itself once all replicas are short of space.
-func (d deleter) Ask(ctx context.Context, r store.Request) kafka.Offset {
+func (d deleter) Ask(ctx context.Context, r reclaim.Request) kafka.Offset {
 	p, n, m := d.p, d.p.node, d.p.applied()
 	if m == nil || m.Leader == n.broker || n.peers == nil {
 		return p.disk.LogStart()
@@ -187,7 +187,7 @@ var spaceRPC = peer.RPC[spaceRequest, kafka.Offset]{
 
 type spaceRequest struct {
 	leadership
-	store.Request
+	reclaim.Request
 }
 
 func (q spaceRequest) encode() []byte {

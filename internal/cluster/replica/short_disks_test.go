@@ -9,7 +9,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/storage/store"
+	"chronik/internal/storage/reclaim"
 )
 
 // roomOf describes the replicas 1, 2 and so on by a word each; 1 leads. The letters stand for a
@@ -96,7 +96,7 @@ func TestWhichDiskProducersDependOn(t *testing.T) {
 
 func TestSpaceRequestEncoding(t *testing.T) {
 	for _, dryRun := range []bool{false, true} {
-		q := spaceRequest{leadership{testID, 7}, store.Request{Below: 1 << 40, DryRun: dryRun}}
+		q := spaceRequest{leadership{testID, 7}, reclaim.Request{Below: 1 << 40, DryRun: dryRun}}
 		if got, err := decodeSpaceRequest(q.encode()); err != nil || got != q {
 			t.Errorf("%+v becomes %+v, %v", q, got, err)
 		}

@@ -23,7 +23,7 @@ import (
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
-	"chronik/internal/storage/store"
+	"chronik/internal/storage/reclaim"
 )
 
 // Change has a topic's retention settings before and after a change. After is nil if the topic, or
@@ -48,11 +48,11 @@ type partition struct {
 	local      int64 // size of the leader's files; 0 if unknown
 	err        error // why the offsets are unknown
 
-	replicas []int32      // those that are not offline
-	inBucket bool         // it has tiered records, or uploads them before it deletes any
-	notes    []string     // see api.Loss.Notes
-	clock    string       // why records are younger than they seem; "" if they are not
-	relief   store.Relief // of the replica that is worst off
+	replicas []int32          // those that are not offline
+	inBucket bool             // it has tiered records, or uploads them before it deletes any
+	notes    []string         // see api.Loss.Notes
+	clock    string           // why records are younger than they seem; "" if they are not
+	relief   reclaim.Forecast // of the replica that is worst off
 
 	// The fields below are set only if the change affects compaction.
 	overdue     bool  // a record is older than the new max.compaction.lag.ms

@@ -13,7 +13,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/kafka/kafkaapi"
-	"chronik/internal/storage/store"
+	"chronik/internal/storage/reclaim"
 )
 
 // measureFreed asks each replica what its own segments and disk make of the deletion.
@@ -61,7 +61,7 @@ func propose(starts kafkaapi.Starts, name admin.Partition, start int64) {
 // worstRelief promises nothing if a replica has not answered.
 func worstRelief(
 	name admin.Partition, replicas []int32, answers map[kafka.BrokerID]kafkaapi.Reliefs,
-) (worst store.Relief) {
+) (worst reclaim.Forecast) {
 	for i, node := range replicas {
 		r := answers[kafka.BrokerID(node)][name.Topic][name.Index]
 		if i == 0 || r.Freed < worst.Freed {

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/coverage"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
 
@@ -38,7 +39,7 @@ func packState(l store.Reader, logStart, from kafka.Offset, begins bool) coverag
 		return coverage.AwaitsFirstCopy
 	case l.HasMarkers():
 		return coverage.Current
-	case store.Compacted(l, logStart) > from:
+	case reclaim.Compacted(l, logStart) > from:
 		return coverage.AwaitsCopy
 	}
 	s, closed, _ := l.SealedFrom(max(from, logStart)) // after an error, publishing in packs is tried instead
@@ -83,7 +84,7 @@ type copiedLog struct {
 // ReadCopy returns errAwaitsCopy instead of compacted records that packs must not have.
 func (l copiedLog) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) ([]byte, kafka.Offset, error) {
 	b, next, err := l.Reader.ReadCopy(dst, from, maxBytes, limit, atLeastOne)
-	if err != nil || store.Compacted(l.Reader, l.x.logStart) <= from { // check after the read, because compaction runs concurrently
+	if err != nil || reclaim.Compacted(l.Reader, l.x.logStart) <= from { // check after the read, because compaction runs concurrently
 		return b, next, err
 	}
 	if state := packState(l.Reader, l.x.logStart, from, false); state != coverage.Current {

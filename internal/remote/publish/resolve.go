@@ -17,6 +17,7 @@ import (
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
 
@@ -339,7 +340,7 @@ func (x *progress) continuation(published []format.PackEnd) (position, error) {
 		if state := packState(l, bounds.LocalStart, end, end == tierEnd); state != coverage.Current {
 			return position{state, start, end, inherited}, nil
 		}
-		readable = max(readable, store.Compacted(l, bounds.LocalStart))
+		readable = max(readable, reclaim.Compacted(l, bounds.LocalStart))
 	}
 	if end == tierEnd && behind.End >= readable && l.SizeFrom(behind.End)-l.SizeFrom(tierEnd) < skipBytes {
 		start, end = min(behind.Start, behind.End), behind.End

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
 
@@ -47,8 +48,8 @@ type rewrite struct {
 }
 
 // compacted returns the offset up to which compaction has changed the partition's log; see
-// store.Compacted.
-func (r *pass) compacted() kafka.Offset { return store.Compacted(r.log, r.p.LocalStart()) }
+// reclaim.Compacted.
+func (r *pass) compacted() kafka.Offset { return reclaim.Compacted(r.log, r.p.LocalStart()) }
 
 // mayBeCompacted reports whether a log may lack records because of compaction: its own or that of
 // an earlier leader, under the present policy or an earlier one.

@@ -7,6 +7,7 @@ import (
 	"math"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"chronik/internal/base/vfs"
 )
@@ -214,7 +215,10 @@ func (d *Disk) WorthDeleting(shortfall int64) int64 {
 	return max(shortfall-(shortAt-1)*d.Least(), 0) + shortfall/16
 }
 
-// Check measures the free space, and updates Full and Short. Call it about once a second.
+// CheckInterval is the time between two calls of [Disk.Check].
+const CheckInterval = time.Second
+
+// Check measures the free space, and updates Full and Short. Call it at each CheckInterval.
 func (d *Disk) Check() (free int64, err error) {
 	free, lasting, err := d.measureLasting()
 	if err != nil {

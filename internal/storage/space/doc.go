@@ -23,6 +23,6 @@
 //	Exhausted  below 1/8 ×, or a write-ahead    no node writes records of its deletions to the
 //	           log has taken a reserve file     metadata
 //
-// Cramped is a method of store.Store, which knows that work. The others are methods of [Disk].
+// Cramped is a method of reclaim.Relief, which knows that work. The others are methods of [Disk].
 // Start reading at disk.go.
 package space

@@ -1,9 +1,6 @@
 package store
 
 import (
-	"errors"
-	"time"
-
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
@@ -37,7 +34,7 @@ func (s *Store) admit(rank space.Rank, n int64) error {
 func (s *Store) walSpent(rank space.Rank) bool { return s.walSpace.Spent(rank) && s.wal.InReserve() }
 
 func (s *Store) noSpace(onWALDisk bool) error {
-	first := s.pressure.refused.Add(1) == 1
+	first := s.refused.Add(1) == 1
 	if onWALDisk {
 		return kafka.ErrKafkaStorageError.With("no space left in the WAL directory %s: free space on its disk, or enlarge it", s.WALDir())
 	}
@@ -89,51 +86,3 @@ func onlyMarkers(batches []byte) bool {
 
 // roomFor returns an error unless this replica may write a copy of n bytes of its records.
 func (p *Partition) roomFor(n int64) error { return p.s.space.Ask(p.copyRank(nil), n) }
-
-// roomToRewrite is log.CleanOptions.Room.
-func (s *Store) roomToRewrite(n int64) error { return s.space.Ask(space.Compaction, n) }
-
-// lacksSpace reports whether a call has changed nothing that matters, for lack of space.
-func lacksSpace(err error) bool { return vfs.NoSpace(err) && vfs.Temporary(err) }
-
-// cramp says that a compaction had no room for that many bytes.
-type cramp struct {
-	bytes int64
-	at    time.Time
-}
-
-// setCramp returns the previous value. The zero value stands for none.
-func (c *cleaners) setCramp(p *Partition, now cramp) (before cramp) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mu.cramped == nil {
-		c.mu.cramped = map[*Partition]cramp{}
-	}
-	before = c.mu.cramped[p]
-	if c.mu.cramped[p] = now; now.bytes == 0 {
-		delete(c.mu.cramped, p)
-	}
-	return before
-}
-
-// lacksRoom defers a compaction that has found no space.
-func (p *Partition) lacksRoom(err error) {
-	s := p.s
-	needed := max(s.space.Room(space.Compaction), 0) + 1
-	if refusal := new(space.Refusal); errors.As(err, &refusal) {
-		needed = max(refusal.Bytes, 1)
-	}
-	if s.clean.setCramp(p, cramp{needed, s.o.Clock.Now()}).bytes == 0 {
-		s.o.Logger.Warn("compaction deferred: no space left", "partition", p.name(), "error", err)
-	}
-}
-
-// awaitsRoom reports whether the last compaction has found no space, and the next would too. After
-// a while it is tried anyway, because newer records may have replaced those that it would keep.
-func (p *Partition) awaitsRoom() bool {
-	s := p.s
-	s.clean.mu.Lock()
-	last := s.clean.mu.cramped[p]
-	s.clean.mu.Unlock()
-	return last.bytes > 0 && s.o.Clock.Now().Sub(last.at).Abs() < crampedRetry && s.roomToRewrite(last.bytes) != nil
-}

@@ -161,7 +161,7 @@ func (p *Partition) append(op operation, batches []byte, by appender, rank space
 		return r, nil
 	}
 	if at.Rolled {
-		p.rolled()
+		p.s.reclaim.Retention.Rolled(p.reclaimable())
 	}
 	p.segment.Store(at.Segment)
 	p.markDirty()

@@ -38,9 +38,7 @@ func (p *Partition) submitEpoch(epoch kafka.LeaderEpoch) (wal.LSN, error) {
 		return 0, fmt.Errorf("start leader epoch %d of %s, the current one is %d: %w", epoch, p.name(), max(last, p.fence), log.ErrNotAtEnd)
 	}
 	p.assume(roleLeading, epoch)
-	if p.lowered.Load() { // the last leader may not have got to it
-		p.retainSoon()
-	}
+	p.s.reclaim.Retention.Leads(p.reclaimable())
 	end := p.LogEnd()
 	if epoch > last {
 		if err := p.noteEpoch(epoch, end); err != nil {

@@ -97,10 +97,7 @@ func TestCleanerThreadsChangeAtRunTime(t *testing.T) {
 		fast.CleanerThreads, fast.CleanerBytesPerSecond = 2, 1<<40
 		live.Advance(9, &fast)
 		time.Sleep(2 * cleanRecheck)
-		s.clean.mu.Lock()
-		threads := s.clean.mu.threads
-		s.clean.mu.Unlock()
-		if threads != 2 {
+		if threads := s.Stats().Cleaner.Threads; threads != 2 {
 			t.Errorf("%d threads remain, want 2", threads)
 		}
 		if err := s.Close(); err != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -99,7 +100,14 @@ func foldKeys(t fataler, p *Partition) (map[string]string, int) {
 func TestCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfstest.NewMem(0)
-		s := openStore(t, fs, compacted)
+		planned := func() {}
+		s := openStore(t, fs, func(o *testOptions) {
+			compacted(o)
+			o.Held = func(_ kafka.TopicPartition, end kafka.Offset) kafka.Offset {
+				planned()
+				return end
+			}
+		})
 		p := create(t, s, 1)
 		for i := range 1000 {
 			put(t, p, fmt.Sprint("k", i%20), fmt.Sprint("v", i))
@@ -120,11 +128,16 @@ func TestCompaction(t *testing.T) {
 		if err := s.Checkpoint(); err != nil {
 			t.Fatal(err)
 		}
-		cleanable, err := p.cleanable()
 		deletes := c
 		deletes.CleanupPolicy.Compact, deletes.CleanupPolicy.Delete = false, true
-		if s.Reconfigure(id(1), deletes); err != nil || cleanable.DirtyBytes == 0 || p.clean(cleanable) {
-			t.Fatalf("compacted after the policy changed: %+v, %v", cleanable, err)
+		plans := 0
+		planned = func() {
+			if plans++; plans == 2 { // the first plan is that of the search for due logs
+				s.Reconfigure(id(1), deletes)
+			}
+		}
+		if s.Clean() || plans != 2 {
+			t.Fatalf("compacted after the policy changed, with %d plans", plans)
 		}
 		s.Reconfigure(id(1), c)
 		if n != 1000 || !s.Clean() {
@@ -250,6 +263,12 @@ func TestCompactionOfDamage(t *testing.T) {
 		if err := s.Checkpoint(); err != nil {
 			t.Fatal(err)
 		}
+		var batches [][]byte // each has one record
+		for offset := range p.LogEnd() {
+			b, _, err := readCopy(p, nil, offset, 1, p.LogEnd(), true)
+			must(t, err)
+			batches = append(batches, b)
+		}
 		reported := 0
 		p.OnDamaged(func() { reported++ })
 		if err := fs.Corrupt(s.partitionDir(id(1))+"/00000000000000000000.log", 700, 4); err != nil {
@@ -267,8 +286,10 @@ func TestCompactionOfDamage(t *testing.T) {
 		if _, err := p.Read(p.Damaged()[0].First, 100, p.LogEnd(), true); !errors.Is(err, kafka.ErrCorruptMessage) {
 			t.Errorf("damaged records are served: %v", err)
 		}
-		if p.uncleanable.Load() != 0 {
-			t.Error("the next compaction would wait although the damage is repaired")
+		d := p.Damaged()[0]
+		must(t, p.Mend(d, slices.Concat(batches[d.First:d.End]...)))
+		if !s.Clean() {
+			t.Error("the next compaction waits although the damage is repaired")
 		}
 		if err := s.Close(); err != nil {
 			t.Error(err)

@@ -34,12 +34,11 @@
 //   - The store does not record the topics' configuration. After a start, the store neither deletes
 //     nor compacts a partition's records until [Store.CreatePartition] or [Store.Reconfigure] has
 //     set the configuration.
-//   - Retention and a short disk only propose deletions, to a partition's [Deleter]. Without one,
-//     they delete nothing.
+//   - The store does not decide when space is given back. Package reclaim does (reclaim.go).
 //   - Records that a log has removed leave the WAL (erase_wal.go), the first segment
-//     (erase_head.go) and damaged/ (erase_aside.go), also on a quiet node.
+//     (reclaim.Eraser) and damaged/ (erase_aside.go), also on a quiet node.
 //   - Deleting a partition needs no free space. Everything that grows asks package space first
-//     (admit.go), and pressure.go and shorten.go make room.
+//     (admit.go), and reclaim.Relief makes room.
 //   - A failed sync is fatal (Options.Fatal). Only the replay of a partition goes on, with a new
 //     file (recover_pending.go). The loss of a directory is fatal too (vanished.go).
 //   - Damaged bytes are not served. Reads and the scrub (scrub.go) find them, and report them

@@ -110,12 +110,12 @@ func (t tombstones) deletes(b record.Batch, e *record.Entry) bool {
 
 // eraseKeptKeys applies the tombstones in [from, to) to the partition's kept files. It runs before
 // these offsets are compacted, so a crash only repeats it.
-func (p *Partition) eraseKeptKeys(l *log.Log, from, to kafka.Offset) error {
+func (p *Partition) eraseKeptKeys(l *log.Log, from, to kafka.Offset, pace func(int64) error) error {
 	all, err := p.s.Kept()
 	all = slices.DeleteFunc(all, func(k Kept) bool { return k.Partition != p.id })
 	for err == nil && len(all) > 0 && from < to {
 		var found tombstones
-		if found, from, err = p.readTombstones(l, from, to); len(found) == 0 {
+		if found, from, err = p.readTombstones(l, from, to, pace); len(found) == 0 {
 			continue
 		}
 		for _, k := range all {
@@ -126,7 +126,9 @@ func (p *Partition) eraseKeptKeys(l *log.Log, from, to kafka.Offset) error {
 }
 
 // readTombstones returns the committed tombstones from an offset on, and where it has stopped.
-func (p *Partition) readTombstones(l *log.Log, from, to kafka.Offset) (tombstones, kafka.Offset, error) {
+func (p *Partition) readTombstones(
+	l *log.Log, from, to kafka.Offset, pace func(int64) error,
+) (tombstones, kafka.Offset, error) {
 	found := tombstones{}
 	filter := record.Filter{Codecs: p.s.o.Codecs}
 	var batches []byte
@@ -140,7 +142,7 @@ func (p *Partition) readTombstones(l *log.Log, from, to kafka.Offset) (tombstone
 			return nil, from, log.ErrOvertaken
 		}
 		aborted, err := l.AbortedTransactions(from, next)
-		if err = errors.Join(err, p.cleanPace(int64(len(batches)))); err != nil {
+		if err = errors.Join(err, pace(int64(len(batches)))); err != nil {
 			return nil, from, err
 		}
 		aborts := record.NewAbortFilter(aborted)

@@ -428,7 +428,7 @@ func TestTombstonesAreReadInParts(t *testing.T) {
 		var sizes []int
 		for from := kafka.Offset(0); from < n; {
 			var found tombstones
-			found, from, err = p.readTombstones(l, from, n)
+			found, from, err = p.readTombstones(l, from, n, func(int64) error { return nil })
 			must(t, err)
 			sizes = append(sizes, len(found))
 		}

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/space"
 	"chronik/internal/storage/wal"
 )
@@ -21,9 +22,7 @@ import (
 const (
 	// eraseInterval is how often the store looks for copies of removed records.
 	eraseInterval = 15 * time.Second
-	// eraseDelay is how long removed records may wait for ordinary writes to displace them. A
-	// removal can just miss one such wait, so it takes up to twice as long.
-	eraseDelay = 30 * time.Minute
+	eraseDelay    = reclaim.EraseDelay
 	// quietBytes is the size of the appends in one eraseInterval below which a node is quiet.
 	quietBytes = 16 << 10
 	// quietSyncTime is the most that a quiet node's WAL spends in fsyncs in that time. A very slow

@@ -51,7 +51,7 @@ func TestAssertionsRefuseToDestroyRecords(t *testing.T) {
 			return p.assertTruncates(p.log.Load(), 2, log.Checkpoint{EndOffset: 1})
 		},
 		"an unknown configuration": func(p *Partition) error {
-			return p.s.newPartition(id(2), newState(1)).propose(Deletion{Below: 1})
+			return p.s.newPartition(id(2), newState(1)).reclaimable().AssertConfigured()
 		},
 	} {
 		withRecords(t, func(t *testing.T, p *Partition) {

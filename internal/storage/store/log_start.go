@@ -3,86 +3,10 @@ package store
 import (
 	"context"
 	"errors"
-	"math"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/storage/log"
 )
-
-// NoHold is the value of a Deletion's hold that keeps no record.
-const NoHold kafka.Offset = math.MaxInt64
-
-// A Deletion is the store's proposal to raise a log's start, with what the store knows about it.
-// The Deleter decides what each hold stops.
-type Deletion struct {
-	Below kafka.Offset
-	Early bool           // the records have not expired, but a disk is short of space
-	For   kafka.BrokerID // with Early, the node that has this disk
-
-	Queued  kafka.Offset // a queue holds the records from here on; see queuedFrom
-	Unsaved kafka.Offset // the backup is still expected to get those from here on; see unsavedFrom
-}
-
-// Expired returns the proposal to delete records that nothing holds.
-func Expired(below kafka.Offset) Deletion {
-	return Deletion{Below: below, Queued: NoHold, Unsaved: NoHold}
-}
-
-// early returns the proposal to delete records for the sake of this node's disk.
-func (p *Partition) early(below kafka.Offset) Deletion {
-	return Deletion{Below: below, Early: true, For: kafka.BrokerID(p.s.o.NodeID), Queued: NoHold, Unsaved: NoHold}
-}
-
-// A Request is a full follower's wish that its leader delete records early.
-type Request struct {
-	Below  kafka.Offset
-	DryRun bool
-}
-
-// A Deleter decides on the deletions that the store proposes, and carries them out.
-type Deleter interface {
-	// Permit returns how far the start may be raised now.
-	Permit(Deletion) kafka.Offset
-	// Delete calls SetLogStart, as far as the deletion is still permitted.
-	Delete(context.Context, Deletion) error
-	// Needed reports whether the partition's producers stop unless this disk, which is cramped,
-	// gets space.
-	Needed() bool
-	// Ask returns the result of the leader's [Partition.DeleteFor], or else the log's start.
-	Ask(context.Context, Request) kafka.Offset
-}
-
-// SetDeleter sets the Deleter. Without one, neither retention nor a short disk deletes anything.
-func (p *Partition) SetDeleter(d Deleter) { p.deleter.Store(&d) }
-
-func (p *Partition) permit(d Deletion) kafka.Offset {
-	if deleter := p.deleter.Load(); deleter != nil && d.Below > p.LogStart() {
-		return (*deleter).Permit(d)
-	}
-	return min(d.Below, p.LogStart())
-}
-
-func (p *Partition) propose(d Deletion) error {
-	if err := p.assertConfigured(); err != nil {
-		return err
-	}
-	if deleter := p.deleter.Load(); deleter != nil {
-		return (*deleter).Delete(context.Background(), d)
-	}
-	return nil
-}
-
-func (p *Partition) needed() bool {
-	deleter := p.deleter.Load()
-	return deleter != nil && (*deleter).Needed()
-}
-
-func (p *Partition) ask(r Request) kafka.Offset {
-	if deleter := p.deleter.Load(); deleter != nil {
-		return (*deleter).Ask(context.Background(), r)
-	}
-	return p.LogStart()
-}
 
 // SetLogStart raises the log start and removes the segments below it. It returns once the new start
 // is durable. An offset above the high watermark fails with OFFSET_OUT_OF_RANGE.
@@ -139,7 +63,7 @@ func (p *Partition) syncBelow(l *log.Log, offset kafka.Offset) (log.Checkpoint, 
 
 // startAt logs and applies a new log start.
 func (p *Partition) startAt(ctx context.Context, l *log.Log, base log.Checkpoint, offset kafka.Offset) error {
-	defer p.s.pressure.started.Store(true)
+	defer p.s.reclaim.Eraser.StartRaised()
 	p.assertStarts(offset, base)
 	base.LogStart = offset
 	op := operation{kind: opLogStart, id: p.id, base: base}

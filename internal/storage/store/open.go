@@ -24,7 +24,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	o.setDefaults()
 	s := &Store{
 		o: o, creating: make(chan struct{}, 1), syncSlot: make(chan struct{}, 1),
-		syncWanted: make(chan struct{}, 1), rolled: make(chan struct{}, 1), stop: make(chan struct{}),
+		syncWanted: make(chan struct{}, 1), stop: make(chan struct{}),
 		cacheDrops: make(chan *Partition, cacheQueue),
 	}
 	least := func() int64 { return o.Live.Load().FreeSpaceReserveBytes }
@@ -32,6 +32,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	s.space = space.New(space.Options{
 		FS: o.FS, Dir: o.Dir, Least: least, Freeing: freeing, Promised: s.carried.Load, Logger: o.Logger,
 	})
+	s.reclaim = s.newReclaim()
 	s.keptAdded = make(chan struct{}, 1)
 	s.scrub.wake = make(chan struct{}, 1)
 	s.producers.init(o.Config.Memory)
@@ -61,17 +62,17 @@ func (s *Store) Run(ctx context.Context) {
 			s.background.Go(s.writeBackLoop)
 		}
 		s.background.Go(s.vanishedLoop)
-		s.background.Go(s.reliefLoop)
+		s.background.Go(s.reclaim.Relief.Run)
 		s.background.Go(s.keptLoop)
 		s.background.Go(s.eraseLoop)
-		s.background.Go(s.eraseHeadsLoop)
+		s.background.Go(s.reclaim.Eraser.Run)
 		s.background.Go(s.bypassLoop)
 		s.background.Go(s.backgroundSyncLoop)
 		if s.separate {
 			s.background.Go(s.markLoop)
 		}
 		if s.o.Config.CleanerEnabled {
-			s.background.Go(s.keepCleaners)
+			s.background.Go(s.reclaim.Compactor.Run)
 		}
 	}
 	s.mu.Unlock()

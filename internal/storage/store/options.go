@@ -131,9 +131,6 @@ const (
 	// Segments are not made smaller than rollBytesMin, nor rolled more often than retention runs.
 	retentionParts = 8
 	rollBytesMin   = 1 << 20
-	// retentionPause delays a retention check that was requested by a new segment, because more
-	// requests may follow.
-	retentionPause = time.Second
 
 	// drainStep is the interval at which Close, while it waits for the WAL, checks whether the WAL
 	// can still make progress.

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/wal"
 )
 
@@ -53,25 +54,17 @@ type Partition struct {
 	sinceSnapshot  atomic.Int64                    // bytes appended since the last snapshot of the producers
 	sinceWriteBack atomic.Int64                    // bytes appended since the partition was last queued for writeBackLoop
 	sinceCacheDrop atomic.Int64                    // bytes replicated since the partition was last queued for dropCache
-	retentionDue   atomic.Bool                     // a segment was rolled since the last retention check
 	fetched        atomic.Bool                     // the partition was read since the last dropCache
-	tier           atomic.Pointer[tierRange]       // the offsets in the bucket; nil if there are none
+	aside          atomic.Bool                     // damaged files of the partition were moved to damaged/; see setAside
 	onDurable      atomic.Pointer[func(end kafka.Offset)]
 	onDamaged      atomic.Pointer[func()]
-	deleter        atomic.Pointer[Deleter]
 	onScrubbed     atomic.Pointer[func(pace func(bytes int64) error)]
 	scrubbed       atomic.Int64                   // time of the last complete scrub, nanoseconds since 1970; 0 if there was none
 	failure        atomic.Pointer[failure]        // nil unless the last scrub or opening has failed
 	rereadAt       atomic.Int64                   // when damaged ranges may be read again, nanoseconds since 1970
 	checkpointed   atomic.Pointer[log.Checkpoint] // the log's state in the last durable checkpoint
-	aside          atomic.Bool                    // damaged files of the partition were moved to damaged/; see setAside
-	lowered        atomic.Bool                    // a limit of retention has fallen, and is not applied yet
-	interim        atomic.Pointer[config.Topic]   // if set, retention applies it until the next regular check
-	retained       atomic.Pointer[retained]       // caches when retention next has work in a closed log; see mayExpire
-	copyEnd        atomic.Int64                   // where the log's copy in the bucket ends; see SetCopyEnd
-	copyAwaited    atomic.Pointer[copyAwaited]    // nil unless compaction or retention waits for the copy in the bucket
-	deferred       atomic.Pointer[time.Time]      // until when compaction is deferred; nil if DeferCompaction was never called
-	uncleanable    atomic.Int64                   // time of the next attempt after a failed compaction, nanoseconds since 1970; 0 if none failed
+
+	reclaim reclaim.State
 
 	late *plan // guarded by opening: WAL records that recovery postponed; nil if there are none
 	// closedBytes caches the size of the segments until the log is opened, because each scrape of
@@ -164,9 +157,6 @@ func (p *Partition) OnDurable(f func(end kafka.Offset)) { p.onDurable.Store(&f) 
 // unreadable. It must not block or call the store.
 func (p *Partition) OnDamaged(f func()) { p.onDamaged.Store(&f) }
 
-// RetainSoon requests retention before the next regular check.
-func (p *Partition) RetainSoon() { p.retainSoon() }
-
 // OnScrubbed sets the function that the background scrub calls after it has verified the partition.
 // The function must call pace before each read, and return if pace fails.
 func (p *Partition) OnScrubbed(f func(pace func(bytes int64) error)) { p.onScrubbed.Store(&f) }
@@ -246,7 +236,7 @@ func (p *Partition) reconfigure(c config.Topic) {
 	}
 	shared := p.s.configs.Of(c)
 	if old := p.topic(); old != shared && p.configured.Load() {
-		p.changeRetention(old, shared)
+		p.s.reclaim.Retention.Reconfigure(p.reclaimable(), old, shared, func() { p.config.Store(shared) })
 	} else {
 		p.config.Store(shared)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/testing/testkit"
@@ -69,7 +70,7 @@ func TestRetentionOfClosedLogs(t *testing.T) {
 					continue
 				}
 				keeps++
-				millis, bytes, limit := p.retentionLimits(&c, nil)
+				millis, bytes, limit := c.RetentionMillis, c.RetentionBytes, kafka.Offset(p.highWatermark.Load())
 				l, err := p.opened()
 				if err != nil {
 					t.Fatal(err)
@@ -102,7 +103,8 @@ func TestClosedLogExpires(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		s = openUnconfigured(t, mem, change)
+		faults := vfstest.NewFault(mem, clock.System{})
+		s = openUnconfigured(t, faults, change)
 		defer func() { _ = s.Close() }()
 		c := s.o.Config.Topic
 		c.CleanupPolicy.Delete, c.RetentionMillis, c.RetentionBytes = true, 10_000, -1
@@ -123,9 +125,12 @@ func TestClosedLogExpires(t *testing.T) {
 		forever := c
 		forever.RetentionMillis = math.MaxInt64
 		s.Reconfigure(id(0), forever)
-		if check("for ever", 0, 0); s.Partition(id(0)).retained.Load().until != math.MaxInt64 {
+		check("for ever", 0, 0)
+		remove := faults.Add(vfstest.Rule{Path: id(0).String(), Op: vfstest.OpRead, Hook: func(vfstest.Operation, string) {
 			t.Error("the files are read again at each check")
-		}
+		}})
+		check("for ever, again", 0, 0)
+		remove()
 		now = now.Add(5 * time.Second)
 		c.RetentionMillis = 1000
 		s.Reconfigure(id(0), c)

@@ -88,6 +88,7 @@ func TestLocalRetention(t *testing.T) {
 		}
 		waitDurable(t, p)
 		p.SetHighWatermark(p.LogEnd())
+		type tierRange struct{ Start, End kafka.Offset }
 		for _, step := range []struct {
 			tier                       tierRange
 			retention, atLeast, atMost kafka.Offset

@@ -18,6 +18,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+// The times and rates of package reclaim that the tests rely on.
+const (
+	spaceInterval   = time.Second
+	shortenInterval = 10 * time.Second
+	askAfter        = 15 * time.Second
+	reliefPatience  = time.Minute
+	cleanRecheck    = 15 * time.Second
+	cleanRetry      = 10 * time.Minute
+	eraseHeadsAfter = 5 * time.Minute
+	busyRate        = 16 << 10
+)
+
 var background = context.Background()
 
 func testConfig() *config.Config {

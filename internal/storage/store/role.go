@@ -15,11 +15,6 @@ const (
 
 func (p *Partition) is(r role) bool { return role(p.role.Load()) == r }
 
-func (p *Partition) leads() bool {
-	r := role(p.role.Load())
-	return r == roleLeading || r == roleMirroring
-}
-
 // copies reports whether the records, and the log start, come from another log.
 func (p *Partition) copies() bool {
 	r := role(p.role.Load())

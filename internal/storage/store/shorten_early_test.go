@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/storage/reclaim"
 )
 
 // testDeleter stands in for a replica without peers: it observes the holds, and nothing else.
@@ -16,19 +17,19 @@ type testDeleter struct{ p *Partition }
 // AllowDeletions is exported for the tests in package store_test.
 func (p *Partition) AllowDeletions() { p.SetDeleter(testDeleter{p}) }
 
-func (d testDeleter) Permit(proposed Deletion) kafka.Offset {
+func (d testDeleter) Permit(proposed reclaim.Deletion) kafka.Offset {
 	if proposed.Early && proposed.Unsaved < proposed.Below {
 		return d.p.LogStart()
 	}
 	return min(proposed.Below, proposed.Queued, proposed.Unsaved)
 }
 
-func (d testDeleter) Delete(ctx context.Context, proposed Deletion) error {
+func (d testDeleter) Delete(ctx context.Context, proposed reclaim.Deletion) error {
 	return d.p.SetLogStart(ctx, d.Permit(proposed))
 }
 
-func (d testDeleter) Needed() bool                              { return d.p.leads() }
-func (d testDeleter) Ask(context.Context, Request) kafka.Offset { return d.p.LogStart() }
+func (d testDeleter) Needed() bool                                      { return d.p.is(roleLeading) }
+func (d testDeleter) Ask(context.Context, reclaim.Request) kafka.Offset { return d.p.LogStart() }
 
 // neededFollower has a leader that deletes up to a limit.
 type neededFollower struct {
@@ -39,7 +40,7 @@ type neededFollower struct {
 
 func (f *neededFollower) Needed() bool { return true }
 
-func (f *neededFollower) Ask(ctx context.Context, r Request) kafka.Offset {
+func (f *neededFollower) Ask(ctx context.Context, r reclaim.Request) kafka.Offset {
 	below := min(r.Below, f.limit)
 	if !r.DryRun && f.p.SetLogStart(ctx, below) == nil {
 		f.deletions.Add(1)
@@ -56,8 +57,10 @@ func (d shortDisk) neededBy(p *Partition, leaderLimit kafka.Offset) *neededFollo
 
 func TestNothingIsDeletedWithoutADeleter(t *testing.T) {
 	onShortDisk(t, time.Minute, func(d shortDisk) {
-		p := d.led(1, 100, nil)
-		p.deleter.Store(nil)
+		p, err := d.CreatePartition(id(1), d.o.Config.Topic)
+		must(d.t, err)
+		must(d.t, p.StartEpoch(background, 0))
+		fillLog(d.t, p, 100, distinct)
 		c := *p.topic()
 		c.RetentionMillis = time.Hour.Milliseconds()
 		d.Reconfigure(p.id, c)
@@ -171,10 +174,10 @@ func TestLeaderChecksAFollowersRequest(t *testing.T) {
 				if c.follows {
 					p.Follow(1)
 				}
-				foreseen, err := p.DeleteFor(2, Request{Below: 60, DryRun: true})
+				foreseen, err := p.DeleteFor(2, reclaim.Request{Below: 60, DryRun: true})
 				must(d.t, err)
 				d.wantStart(p, 0, 0)
-				got, err := p.DeleteFor(2, Request{Below: 60})
+				got, err := p.DeleteFor(2, reclaim.Request{Below: 60})
 				must(d.t, err)
 				if d.wantStart(p, got, got); foreseen != c.foreseen || got != c.got {
 					d.t.Errorf("the dry run says %d, and the request %d", foreseen, got)

@@ -169,19 +169,6 @@ func TestShortDiskReleasesTieredRecords(t *testing.T) {
 	}
 }
 
-// If the records in the bucket expire while a log is shortened because of them, those that are only
-// on the disk stay.
-func TestShortenWhileTheTierExpires(t *testing.T) {
-	onShortDisk(t, -time.Second, func(d shortDisk) {
-		p := d.led(1, 40, tiered)
-		p.SetTier(20, 20)
-		plan, err := p.planRelease(&tierRange{End: 20}, 1<<20)
-		if err != nil || plan.bytes == 0 || plan.start > 20 || plan.carryOut(p.early(plan.start), true) {
-			d.t.Errorf("%+v, %v; the log starts at offset %d", plan, err, p.LogStart())
-		}
-	})
-}
-
 func TestEarlyDeletionWaitsForUploads(t *testing.T) {
 	for _, bucketWorks := range []bool{true, false} {
 		onShortDisk(t, time.Minute, func(d shortDisk) {
@@ -296,6 +283,7 @@ func TestOnlyALoweredLimitDeletesAtOnce(t *testing.T) {
 	onShortDisk(t, -time.Second, func(d shortDisk) {
 		p := d.led(1, 50, func(c *config.Topic) {
 			c.CleanupPolicy, c.RetentionMillis = config.CleanupPolicy{Compact: true}, 1000
+			c.Copied = true
 		})
 		_, err := p.Seal()
 		must(d.t, err)
@@ -304,7 +292,7 @@ func TestOnlyALoweredLimitDeletesAtOnce(t *testing.T) {
 		d.Reconfigure(id(1), c)
 		c.SegmentBytes /= 2
 		d.Reconfigure(id(1), c)
-		p.stuckAt(0) // compaction waits for the backup, which then grows
+		d.Clean() // compaction waits for the backup, which then grows
 		p.SetCopyEnd(50)
 		time.Sleep(time.Minute)
 		d.wantStart(p, 0, 0)

@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/space"
 	"chronik/internal/storage/wal"
 )
@@ -33,11 +34,10 @@ type Store struct {
 	files      *log.Files
 	space      *space.Disk
 	walSpace   *space.Disk // the same as space, unless separate
-	pressure   pressure
+	reclaim    reclaim.Jobs
 	producers  producerMemory
 	bypass     bypassList
 	scrub      scrubber
-	clean      cleaners
 	erasure    walErasure
 	configs    config.TopicSet
 	boot       string // the ID of the machine's current boot; see vfs.FS.Boot
@@ -89,10 +89,10 @@ type Store struct {
 	sinceCheckpoint atomic.Int64 // bytes logged since the last checkpoint, including those stored by reference
 	dirtyCount      atomic.Int64
 	checkpoints     atomic.Int64
+	refused         atomic.Int64  // appends that have found no space
 	creating        chan struct{} // one-slot semaphore, held while a partition is created
 	syncSlot        chan struct{} // one-slot semaphore, held during syncs of segments and checkpoints
 	syncWanted      chan struct{}
-	rolled          chan struct{}   // wakes retentionLoop
 	cacheDrops      chan *Partition // the partitions whose cached pages cacheLoop should drop
 	writeBack       writeBack
 	stop            chan struct{}
@@ -103,7 +103,6 @@ type Store struct {
 	checkpointDue   atomic.Bool // a checkpoint is wanted, however little was logged
 	closing         atomic.Bool // Close has begun to sync the logs
 	syncDeferred    atomic.Bool // the last background sync found no space
-	holdsTiered     atomic.Bool // keep records on the disk although the bucket has them; see HoldTiered
 }
 
 // Identity returns the identity of the data directory.
@@ -266,37 +265,7 @@ type Stats struct {
 	ScrubPasses     int64 // completed passes of the scrub
 	Damaged         int64 // damaged ranges found
 	ForcedSyncs     int64 // files synced only because too many were open
-	Cleaner         CleanerStats
-}
-
-// CleanerStats are the counters of log compaction since Open.
-type CleanerStats struct {
-	Runs           int64
-	Failures       int64
-	Running        int64
-	BytesRead      int64
-	BytesWritten   int64
-	BytesFreed     int64
-	RecordsRemoved int64
-	// As of the last search for due logs: the largest uncompacted share of a log, the
-	// longest time by which a record exceeds max.compaction.lag.ms, and the number of logs that
-	// cannot be compacted.
-	DirtyRatioMax float64
-	Overdue       time.Duration
-	Uncleanable   int
-	// Cramped is the number of logs that there is no room to compact, or to rewrite without their
-	// deleted records.
-	Cramped int
-}
-
-func (c *cleaners) stats() CleanerStats {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return CleanerStats{
-		Runs: c.runs.Load(), Failures: c.failures.Load(), Running: c.running.Load(), BytesRead: c.read.Load(), BytesWritten: c.written.Load(),
-		BytesFreed: c.dropped.Load(), RecordsRemoved: c.removed.Load(), DirtyRatioMax: c.mu.ratioMax, Overdue: clock.Millis(c.mu.overdue),
-		Uncleanable: c.mu.uncleanable, Cramped: len(c.mu.cramped),
-	}
+	Cleaner         reclaim.CleanerStats
 }
 
 // Stats returns the current counters.
@@ -304,12 +273,13 @@ func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	n := len(s.mu.partitions)
 	s.mu.Unlock()
-	cleaner := s.clean.stats()
-	cleaner.Cramped += int(s.pressure.stuck.Load())
+	cleaner := s.reclaim.Compactor.Stats()
+	cleaner.Cramped += s.reclaim.Eraser.Stuck()
 	return Stats{
 		WAL: s.wal.Stats(), Partitions: n, Dirty: int(s.dirtyCount.Load()), Checkpoints: s.checkpoints.Load(),
-		SinceCheckpoint: s.sinceCheckpoint.Load(), SpaceRefusals: s.pressure.refused.Load(), DiskFull: s.DiskFull(), Shortened: s.pressure.freed.Load(),
-		Scrubbed: s.scrub.bytes.Load(), ScrubPasses: s.scrub.passes.Load(), Damaged: s.scrub.damage.Load(),
+		SinceCheckpoint: s.sinceCheckpoint.Load(), SpaceRefusals: s.refused.Load(), DiskFull: s.DiskFull(),
+		Shortened: s.reclaim.Relief.Freed(),
+		Scrubbed:  s.scrub.bytes.Load(), ScrubPasses: s.scrub.passes.Load(), Damaged: s.scrub.damage.Load(),
 		Cleaner: cleaner, WALDiskFull: s.WALDiskFull(), ForcedSyncs: s.files.ForcedSyncs(),
 	}
 }

@@ -157,7 +157,7 @@ func (s *Store) syncLogs(spread int64) (wal.LSN, error) {
 }
 
 // inParallel runs do for all partitions in the list, several at a time.
-func inParallel(list []*Partition, do func(*Partition) error) error {
+func inParallel[P any](list []P, do func(P) error) error {
 	if len(list) == 1 {
 		return do(list[0])
 	}

@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
 
@@ -98,7 +99,7 @@ func (x *indexer) retireStale(id kafka.TopicPartition, files []indexFile, l Log)
 // newStamp returns the log's stamp and the offset below which it is compacted, or 0 if the folder
 // has that stamp already.
 func (f *folder) newStamp(disk store.Reader, logStart kafka.Offset) (stamp string, compacted kafka.Offset) {
-	if compacted = store.Compacted(disk, logStart); compacted == 0 {
+	if compacted = reclaim.Compacted(disk, logStart); compacted == 0 {
 		return "", 0
 	}
 	size, _ := disk.SplitSize(compacted)

@@ -12,7 +12,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/storage/store"
+	"chronik/internal/storage/reclaim"
 )
 
 // The preview of a deletion asks the nodes for what only they know (package retention). Questions
@@ -35,7 +35,7 @@ type Foresight struct {
 type Starts map[string]map[int32]kafka.Offset
 
 // Reliefs has the space that [Starts] would free.
-type Reliefs map[string]map[int32]store.Relief
+type Reliefs map[string]map[int32]reclaim.Forecast
 
 // AddTo adds the starts to a request.
 func (s Starts) AddTo(req *kmsg.DescribeLogDirsRequest) { req.UnknownTags.Set(foresightTag, jsonOf(s)) }
@@ -115,7 +115,7 @@ func (h *Handlers) addReliefs(req *kmsg.DescribeLogDirsRequest, resp *kmsg.Descr
 	for id, relief := range h.ForeseeRelief(starts) {
 		name := names[id.Topic]
 		if reliefs[name] == nil {
-			reliefs[name] = map[int32]store.Relief{}
+			reliefs[name] = map[int32]reclaim.Forecast{}
 		}
 		reliefs[name][id.Partition] = relief
 	}

@@ -26,7 +26,7 @@ import (
 	"chronik/internal/node/observe/traffic"
 	"chronik/internal/remote/tier"
 	"chronik/internal/remote/undo"
-	"chronik/internal/storage/store"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/wal"
 )
 
@@ -56,7 +56,7 @@ type Handlers struct {
 	// Volume returns the size of the data directory's file system and its free space, in bytes.
 	Volume func() (total, usable int64, err error)
 	// ForeseeRelief is store.Store.ForeseeRelief. It may be nil.
-	ForeseeRelief func(map[kafka.TopicPartition]kafka.Offset) map[kafka.TopicPartition]store.Relief
+	ForeseeRelief func(map[kafka.TopicPartition]kafka.Offset) map[kafka.TopicPartition]reclaim.Forecast
 	// Written returns the number of bytes appended to the node's logs so far. nil means none.
 	Written func() int64
 	Syncs   func() wal.Syncs // the durations of the WAL's syncs so far; required with Written

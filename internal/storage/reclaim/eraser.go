@@ -1,10 +1,12 @@
-package store
+package reclaim
 
 import (
 	"cmp"
 	"errors"
 	"math"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -14,9 +16,9 @@ import (
 )
 
 // DeleteRecords can leave the log's start inside a segment, whose deleted records would then stay
-// for as long as its last one. So the store rewrites that segment (log.Log.EraseHead).
+// for as long as its last one. So the Eraser rewrites that segment (log.Log.EraseHead).
 //
-// Two rules keep that rare. The rewrite waits for eraseDelay, in which a fast partition deletes the
+// Two rules keep that rare. The rewrite waits for EraseDelay, in which a fast partition deletes the
 // whole segment anyway. And a busy follower leaves records that are past retention in their
 // segment. It takes its start from the leader, whose segments seldom end where its own do, so it
 // would otherwise write most of its log twice. It cannot tell retention from DeleteRecords.
@@ -24,13 +26,35 @@ import (
 // Neither rule applies on a disk that is short of space (freeHeads).
 
 const (
+	// EraseDelay is how long removed records may wait for ordinary writes to displace them. A
+	// removal can just miss one such wait, so it takes up to twice as long.
+	EraseDelay = 30 * time.Minute
 	// eraseHeadsAfter is the delay of the first pass, so that it does not slow the node's start.
 	eraseHeadsAfter = 5 * time.Minute
 	// busyRate is the rate of appends, in bytes per second, from which a follower is busy.
 	busyRate = 16 << 10
+	// rewriteBytesMin is the least gain for which a segment is closed and rewritten early. It is
+	// small, because thousands of small partitions can fill a disk too.
+	rewriteBytesMin = 64 << 10
 	// A rewrite for the sake of space must free at least 1/headShareMin of what it copies.
 	headShareMin = 16
 )
+
+// Eraser rewrites first segments without their deleted records.
+type Eraser struct {
+	*node
+	compactor *Compactor // rewrites share its limits
+
+	started atomic.Bool  // a log's start has risen since the last call of freeHeads
+	stuck   atomic.Int64 // partly deleted segments that there is no room to rewrite
+	headers sync.Map     // their headHeaders, by Partition
+}
+
+// StartRaised is called when the start of any log has risen.
+func (e *Eraser) StartRaised() { e.started.Store(true) }
+
+// Stuck returns the number of partly deleted segments that there is no room to rewrite.
+func (e *Eraser) Stuck() int { return int(e.stuck.Load()) }
 
 // head is what the last pass knew about the start of a log.
 type head struct {
@@ -39,48 +63,49 @@ type head struct {
 	written int64 // Partition.written
 }
 
-func (s *Store) eraseHeadsLoop() {
-	heads := map[*Partition]head{}
-	for _, p := range s.Partitions() {
+// Run erases until the node stops.
+func (e *Eraser) Run() {
+	heads := map[Partition]head{}
+	for _, p := range e.host.Partitions() {
 		if start := p.LogStart(); start > 0 {
 			heads[p] = head{start: start}
 		}
 	}
 	waited := eraseHeadsAfter
-	for s.pause(waited); !s.stopping() && s.failed() == nil; s.pause(waited) {
-		heads = s.eraseHeads(heads, waited)
-		waited = eraseDelay
+	for e.pause(waited); !e.stopping() && e.host.Failed() == nil; e.pause(waited) {
+		heads = e.eraseHeads(heads, waited)
+		waited = EraseDelay
 	}
 }
 
 // eraseHeads erases the records that were already deleted at the last pass.
-func (s *Store) eraseHeads(last map[*Partition]head, waited time.Duration) map[*Partition]head {
-	heads := map[*Partition]head{}
-	var due []*Partition
-	for _, p := range s.Partitions() {
+func (e *Eraser) eraseHeads(last map[Partition]head, waited time.Duration) map[Partition]head {
+	heads := map[Partition]head{}
+	var due []Partition
+	for _, p := range e.host.Partitions() {
 		h := last[p]
-		start := p.deletedBelow()
-		if start == 0 || s.stopping() {
+		start := deletedBelow(p)
+		if start == 0 || e.stopping() {
 			continue
 		}
-		written := p.written.Load()
+		written := p.Written()
 		if h.start > 0 && !h.erased {
-			copies := p.copies()
+			copies := p.Role().Copies
 			busy := copies && written-h.written >= busyRate*int64(waited/time.Second)
-			rewrite, err := p.prepareHead(min(h.start, start), busy)
-			h.erased = p.headDone(err) && !rewrite && !busy
+			rewrite, err := e.prepareHead(p, min(h.start, start), busy)
+			h.erased = e.headDone(p, err) && !rewrite && !busy
 			if rewrite && err == nil {
 				due = append(due, p)
 			}
 		}
 		heads[p] = head{start: start, erased: h.erased && h.start == start, written: written}
 	}
-	if len(due) == 0 || s.checkpointPastRolls(due) != nil { // Checkpoint reports its errors
+	if len(due) == 0 || e.checkpointPastRolls(due) != nil { // Checkpoint reports its errors
 		return heads
 	}
 	for _, p := range due {
 		h := heads[p]
-		h.erased = p.headDone(p.rewriteHead())
+		h.erased = e.headDone(p, e.rewriteHead(p))
 		heads[p] = h
 	}
 	return heads
@@ -88,16 +113,16 @@ func (s *Store) eraseHeads(last map[*Partition]head, waited time.Duration) map[*
 
 // freeHeads rewrites the first segments that have enough deleted records. seen and the result have
 // the log starts that need no further look.
-func (s *Store) freeHeads(seen map[*Partition]kafka.Offset) map[*Partition]kafka.Offset {
-	done, kept := map[*Partition]kafka.Offset{}, map[*Partition]int64{}
-	var due []*Partition
-	for _, p := range s.Partitions() {
+func (e *Eraser) freeHeads(seen map[Partition]kafka.Offset) map[Partition]kafka.Offset {
+	done, kept := map[Partition]kafka.Offset{}, map[Partition]int64{}
+	var due []Partition
+	for _, p := range e.host.Partitions() {
 		start := p.LogStart()
-		if start == 0 || s.stopping() {
+		if start == 0 || e.stopping() {
 			continue
 		}
 		if seen[p] != start {
-			if head, worth := p.headWorthFreeing(); worth {
+			if head, worth := e.headWorthFreeing(p); worth {
 				kept[p] = head.Kept
 				due = append(due, p)
 				continue
@@ -106,15 +131,15 @@ func (s *Store) freeHeads(seen map[*Partition]kafka.Offset) map[*Partition]kafka
 		done[p] = start
 	}
 	// The smallest go first, because each rewrite makes room for the next.
-	slices.SortStableFunc(due, func(a, b *Partition) int { return cmp.Compare(kept[a], kept[b]) })
+	slices.SortStableFunc(due, func(a, b Partition) int { return cmp.Compare(kept[a], kept[b]) })
 	stuck := len(due)
 	if len(due) > 0 {
-		s.space.Yield()
+		e.space.Yield()
 	}
-	if len(due) > 0 && s.roomToRewrite(kept[due[0]]) == nil {
-		stuck = s.rewriteHeads(due, done)
+	if len(due) > 0 && e.roomToRewrite(kept[due[0]]) == nil {
+		stuck = e.rewriteHeads(due, done)
 	}
-	s.pressure.stuck.Store(int64(stuck))
+	e.stuck.Store(int64(stuck))
 	return done
 }
 
@@ -122,19 +147,19 @@ func (s *Store) freeHeads(seen map[*Partition]kafka.Offset) map[*Partition]kafka
 func worthRewriting(s log.Split) bool { return s.Deleted >= max(rewriteBytesMin, s.Kept/headShareMin) }
 
 // headWorthFreeing reports whether the first segment has enough deleted bytes for a rewrite.
-func (p *Partition) headWorthFreeing() (head log.Split, worth bool) {
-	if p.log.Load() == nil && !p.mayHaveHead(p.LogStart()) {
+func (e *Eraser) headWorthFreeing(p Partition) (head log.Split, worth bool) {
+	if p.IfOpen() == nil && !p.MayHaveBelow(p.LogStart()) {
 		return head, false
 	}
-	l, err := p.opened()
+	l, err := p.Open()
 	if err != nil { // it is reported already
 		return head, false
 	}
 	if head, err = l.SplitAt(l.LogStart()); err != nil || (head.Whole == 0 && !worthRewriting(head)) {
 		return head, false
 	}
-	worth, err = p.headDue(l, p.LogStart(), false) // an earlier rewrite has left only headers
-	head.Kept += p.headersOfHead(l)
+	worth, err = e.headDue(p, l, p.LogStart(), false) // an earlier rewrite has left only headers
+	head.Kept += e.headersOfHead(p, l)
 	return head, worth && err == nil
 }
 
@@ -146,9 +171,9 @@ type headHeaders struct {
 }
 
 // headersOfHead returns headHeaders.bytes if known, so that no retry reads the segment in vain.
-func (p *Partition) headersOfHead(l *log.Log) int64 {
+func (e *Eraser) headersOfHead(p Partition, l *log.Log) int64 {
 	end, _ := l.HeadEnd()
-	known, _ := p.s.pressure.headers.Load(p)
+	known, _ := e.headers.Load(p)
 	if h, ok := known.(headHeaders); ok && h.end == end {
 		return h.bytes
 	}
@@ -156,36 +181,36 @@ func (p *Partition) headersOfHead(l *log.Log) int64 {
 }
 
 // rewriteHeads notes the finished partitions in done, and returns how many had no room.
-func (s *Store) rewriteHeads(due []*Partition, done map[*Partition]kafka.Offset) (stuck int) {
-	finished := func(p *Partition, err error) bool {
+func (e *Eraser) rewriteHeads(due []Partition, done map[Partition]kafka.Offset) (stuck int) {
+	finished := func(p Partition, err error) bool {
 		if lacksSpace(err) {
 			stuck++
 			return false
 		}
-		return p.headDone(err)
+		return e.headDone(p, err)
 	}
-	due = slices.DeleteFunc(due, func(p *Partition) bool {
-		rewrite, err := p.prepareHead(p.LogStart(), false)
+	due = slices.DeleteFunc(due, func(p Partition) bool {
+		rewrite, err := e.prepareHead(p, p.LogStart(), false)
 		return !finished(p, err) || !rewrite
 	})
-	if len(due) == 0 || s.checkpointPastRolls(due) != nil { // Checkpoint reports its errors
+	if len(due) == 0 || e.checkpointPastRolls(due) != nil { // Checkpoint reports its errors
 		return stuck + len(due)
 	}
 	for _, p := range due {
 		start := p.LogStart()
-		if finished(p, p.rewriteHead()) {
+		if finished(p, e.rewriteHead(p)) {
 			done[p] = start
 		}
 	}
 	return stuck
 }
 
-func (s *Store) checkpointPastRolls(list []*Partition) error {
+func (e *Eraser) checkpointPastRolls(list []Partition) error {
 	for range checkpointsPastRoll {
 		for _, p := range list {
-			p.markDirty()
+			p.MarkDirty()
 		}
-		if err := s.Checkpoint(); err != nil {
+		if err := e.host.Checkpoint(); err != nil {
 			return err
 		}
 	}
@@ -193,8 +218,8 @@ func (s *Store) checkpointPastRolls(list []*Partition) error {
 }
 
 // deletedBelow returns the offset below which records are deleted, not just moved to the bucket.
-func (p *Partition) deletedBelow() kafka.Offset {
-	if tier := p.tier.Load(); !tier.Empty() {
+func deletedBelow(p Partition) kafka.Offset {
+	if tier := p.State().tier.Load(); !tier.Empty() {
 		return min(p.LogStart(), tier.Start)
 	}
 	return p.LogStart()
@@ -202,58 +227,49 @@ func (p *Partition) deletedBelow() kafka.Offset {
 
 // prepareHead reports whether the first segment has deleted records below an offset. If so, it
 // closes the segment.
-func (p *Partition) prepareHead(below kafka.Offset, busy bool) (rewrite bool, err error) {
-	if p.topic().KeepsAll || p.usable() != nil {
-		return false, errCleanStopped
+func (e *Eraser) prepareHead(p Partition, below kafka.Offset, busy bool) (rewrite bool, err error) {
+	if p.Config().KeepsAll || p.Usable() != nil {
+		return false, ErrStopped
 	}
-	if p.log.Load() == nil && !p.mayHaveHead(below) {
+	if p.IfOpen() == nil && !p.MayHaveBelow(below) {
 		return false, nil
 	}
-	l, err := p.opened()
+	l, err := p.Open()
 	if err != nil || len(l.Damaged()) > 0 { // both are reported already
-		return false, errCleanStopped
+		return false, ErrStopped
 	}
-	if rewrite, err = p.headDue(l, below, busy); err != nil || !rewrite {
+	if rewrite, err = e.headDue(p, l, below, busy); err != nil || !rewrite {
 		return false, err
 	}
 	if _, active := l.HeadEnd(); active {
-		return true, p.roll(l)
+		return true, p.Roll(l)
 	}
 	return true, nil
 }
 
-// mayHaveHead reports whether a log that is not open may have records below an offset. Most
-// partitions of a node are idle, and open logs need memory.
-func (p *Partition) mayHaveHead(below kafka.Offset) bool {
-	if p.LogEnd() == p.LogStart() {
-		return p.hasSegmentBytes()
-	}
-	return log.MayBeginBelow(p.s.o.FS, p.s.partitionDir(p.id), below)
-}
-
 // headDone handles the result of a step. It returns false if the next pass has to try again.
-func (p *Partition) headDone(err error) bool {
+func (e *Eraser) headDone(p Partition, err error) bool {
 	switch {
-	case err == nil, errors.Is(err, errCleanStopped), errors.Is(err, log.ErrClosed), errors.Is(err, log.ErrOvertaken), p.deleting.Load():
+	case err == nil, errors.Is(err, ErrStopped), errors.Is(err, log.ErrClosed), errors.Is(err, log.ErrOvertaken), gone(p):
 	case errors.Is(err, log.ErrFailed):
-		p.s.fail(err)
+		e.host.Fail(err)
 	default:
-		p.s.failIfSync(err)
-		p.s.o.Logger.Warn("cannot erase deleted records from a segment; retrying", "partition", p.name(), "retryAfter", eraseDelay, "error", err)
+		e.host.FailIfSync(err)
+		e.o.Logger.Warn("cannot erase deleted records from a segment; retrying", "partition", p.Name(), "retryAfter", EraseDelay, "error", err)
 	}
 	return err == nil
 }
 
 // headDue reports whether the log has records below an offset. For a busy follower, only those
 // count that retention would have kept.
-func (p *Partition) headDue(l *log.Log, below kafka.Offset, busy bool) (bool, error) {
+func (e *Eraser) headDue(p Partition, l *log.Log, below kafka.Offset, busy bool) (bool, error) {
 	since := int64(math.MinInt64)
 	if !busy {
 		return l.HeadHas(below, since)
 	}
-	c := p.topic()
+	c := p.Config()
 	if c.CleanupPolicy.Delete && c.RetentionMillis >= 0 {
-		since = wall.Confirmed(p.s.o.Clock).UnixMilli() - c.RetentionMillis
+		since = wall.Confirmed(e.o.Clock).UnixMilli() - c.RetentionMillis
 	}
 	if c.CleanupPolicy.Delete && c.RetentionBytes >= 0 {
 		if _, rest := l.SplitSize(below); rest >= c.RetentionBytes {
@@ -264,35 +280,36 @@ func (p *Partition) headDue(l *log.Log, below kafka.Offset, busy bool) (bool, er
 }
 
 // rewriteHead follows prepareHead, which has opened the log.
-func (p *Partition) rewriteHead() error {
-	l := p.log.Load()
+func (e *Eraser) rewriteHead(p Partition) error {
+	l := p.IfOpen()
 	if freed, err := l.DropBelowLogStart(); err != nil || freed > 0 { // a truncation may have left only deleted records
 		return cmp.Or(err, log.ErrOvertaken) // the next pass looks at the new head
 	}
-	if p.s.stopping() {
-		return errCleanStopped
+	if e.stopping() {
+		return ErrStopped
 	}
 	head, err := l.SplitAt(l.LogStart())
 	if err == nil {
-		err = p.s.roomToRewrite(head.Kept + p.headersOfHead(l))
+		err = e.roomToRewrite(head.Kept + e.headersOfHead(p, l))
 	}
 	if err != nil {
 		return err
 	}
-	loan := p.s.space.Loan()
+	throttle := func(bytes int64) error { return e.compactor.paceWhile(p, bytes, func() bool { return true }) }
+	loan := e.space.Loan()
 	defer loan(0)
 	r, err := l.EraseHead(&log.CleanOptions{
-		CleanLimits: p.cleanLimits(), IOBytes: p.s.o.Live.Load().CleanerIOBytes,
-		Pace: p.rewritePace, Room: p.s.roomToRewrite, Copied: loan, Found: p.damaged,
+		CleanLimits: e.compactor.cleanLimits(p), IOBytes: e.o.Live.Load().CleanerIOBytes,
+		Pace: throttle, Room: e.roomToRewrite, Copied: loan, Found: p.NoteDamage,
 	})
 	if refusal := new(space.Refusal); errors.As(err, &refusal) {
 		end, _ := l.HeadEnd()
-		p.s.pressure.headers.Store(p, headHeaders{end, max(refusal.Bytes-head.Kept, 0)})
+		e.headers.Store(p, headHeaders{end, max(refusal.Bytes-head.Kept, 0)})
 	} else if err == nil {
-		p.s.pressure.headers.Delete(p)
+		e.headers.Delete(p)
 	}
 	if err == nil && r.RecordsBefore > 0 {
-		p.s.o.Logger.Info("erased deleted records from a segment", "partition", p.name(), "below", int64(r.To),
+		e.o.Logger.Info("erased deleted records from a segment", "partition", p.Name(), "below", int64(r.To),
 			"records", r.RecordsBefore, "bytesBefore", r.BytesBefore, "bytesAfter", r.BytesAfter)
 	}
 	return err

@@ -1,9 +1,8 @@
-package store
+package reclaim
 
 import (
 	"time"
 
-	"chronik/internal/base/chans"
 	"chronik/internal/base/kafka"
 	"chronik/internal/storage/log"
 )
@@ -35,30 +34,27 @@ type copyAwaited struct {
 	since time.Time
 }
 
-// SetCopyEnd records where the log's copy in the bucket ends. It never blocks.
-func (p *Partition) SetCopyEnd(end kafka.Offset) {
-	if p.copyEnd.Swap(int64(end)) != int64(end) && p.copyAwaited.Swap(nil) != nil {
-		chans.Signal(p.s.rolled) // for a retention that waits; none is due if only compaction does
-	}
-}
-
 // DeferCompaction ends a running compaction, and prevents new ones for d. It replaces earlier
 // calls.
-func (p *Partition) DeferCompaction(d time.Duration) { p.deferred.Store(new(p.s.o.Clock.Now().Add(d))) }
+func (cp *Compactor) DeferCompaction(p Partition, d time.Duration) {
+	p.State().deferred.Store(new(cp.o.Clock.Now().Add(d)))
+}
 
-func (p *Partition) compactionDeferred() bool {
-	until := p.deferred.Load()
-	return until != nil && p.s.o.Clock.Now().Before(*until)
+func (cp *Compactor) compactionDeferred(p Partition) bool {
+	until := p.State().deferred.Load()
+	return until != nil && cp.o.Clock.Now().Before(*until)
 }
 
 // withinCopy limits a planned compaction to the records that are already copied to the bucket,
 // unless it has waited too long.
-func (p *Partition) withinCopy(l *log.Log, limits log.CleanLimits, all log.Cleanable) (log.Cleanable, error) {
-	end := kafka.Offset(p.copyEnd.Load())
+func (cp *Compactor) withinCopy(
+	p Partition, l *log.Log, limits log.CleanLimits, all log.Cleanable,
+) (log.Cleanable, error) {
+	end := kafka.Offset(p.State().copyEnd.Load())
 	if all.To <= max(end, all.From) {
 		return all, nil
 	}
-	if p.waitedFor(end) {
+	if cp.waitedFor(p, end) {
 		return all, nil
 	}
 	limits.Committed = min(limits.Committed, end)
@@ -68,32 +64,32 @@ func (p *Partition) withinCopy(l *log.Log, limits log.CleanLimits, all log.Clean
 // unsavedFrom returns Deletion.Unsaved for a new start: the end of the backup in the bucket, so
 // that deleted records can be restored (config.Topic.Undoable). The hold ends if the backup has
 // stopped growing, and sooner if the deletion is for a disk that is nearly full.
-func (p *Partition) unsavedFrom(start kafka.Offset, full bool) kafka.Offset {
-	end := kafka.Offset(p.copyEnd.Load())
+func (n *node) unsavedFrom(p Partition, start kafka.Offset, full bool) kafka.Offset {
+	end := kafka.Offset(p.State().copyEnd.Load())
 	switch {
 	case start <= end:
-	case p.waitedFor(end) || full && p.stuckAt(end) >= fullCopyWait:
-		p.s.o.Logger.Warn("retention deletes records that are not in the bucket, and cannot be restored",
-			"partition", p.name(), "from", int64(max(end, p.LogStart())), "to", int64(start))
+	case n.waitedFor(p, end) || full && n.stuckAt(p, end) >= fullCopyWait:
+		n.o.Logger.Warn("retention deletes records that are not in the bucket, and cannot be restored",
+			"partition", p.Name(), "from", int64(max(end, p.LogStart())), "to", int64(start))
 		return NoHold
 	default:
-		p.retentionDue.Store(true) // see SetCopyEnd and reliefLoop
+		p.State().retentionDue.Store(true) // see SetCopyEnd and Relief.Run
 	}
 	return end
 }
 
 // waitedFor reports whether the log's copy in the bucket has been stuck at end for so long that the
 // caller may go ahead without it.
-func (p *Partition) waitedFor(end kafka.Offset) bool {
-	return p.stuckAt(end) >= copyWait+3*p.s.o.Live.Load().RegionPublishInterval
+func (n *node) waitedFor(p Partition, end kafka.Offset) bool {
+	return n.stuckAt(p, end) >= copyWait+3*n.o.Live.Load().RegionPublishInterval
 }
 
 // stuckAt returns the time since the first call with the same end of the copy.
-func (p *Partition) stuckAt(end kafka.Offset) time.Duration {
-	now, waits := p.s.o.Clock.Now(), p.copyAwaited.Load()
+func (n *node) stuckAt(p Partition, end kafka.Offset) time.Duration {
+	now, waits := n.o.Clock.Now(), p.State().copyAwaited.Load()
 	if waits == nil || waits.end != end {
 		waits = &copyAwaited{end, now}
-		p.copyAwaited.Store(waits)
+		p.State().copyAwaited.Store(waits)
 	}
 	return now.Sub(waits.since).Abs()
 }
@@ -101,7 +97,7 @@ func (p *Partition) stuckAt(end kafka.Offset) time.Duration {
 // Compacted returns the offset up to which compaction has changed a log, or 0 if the log starts
 // there or later. A copy in the bucket that ends below this offset must be written anew: its old
 // records followed by compacted ones are not a state that the log ever had.
-func Compacted(l Reader, logStart kafka.Offset) kafka.Offset {
+func Compacted(l interface{ CompactedBelow() kafka.Offset }, logStart kafka.Offset) kafka.Offset {
 	if to := l.CompactedBelow(); to > logStart {
 		return to
 	}

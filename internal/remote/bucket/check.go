@@ -46,8 +46,8 @@ func overwrites(b Bucket) error {
 		Advice: "use a store with conditional writes, or accept this one with bucket.conditional.writes=false"}
 }
 
-// check tests, before the first write, that the store refuses to overwrite objects, both with a
-// single PUT and with a multipart upload.
+// check tests, before the first write, that the store refuses to overwrite objects, small and
+// large ones.
 func (s *s3Bucket) check(ctx context.Context) error {
 	if s.overwriting {
 		return nil
@@ -85,6 +85,7 @@ func conditionFails(err error) bool {
 // probe selects the conditions of Google Cloud Storage or those of S3, and tests them.
 func (s *s3Bucket) probe(ctx context.Context, google bool) error {
 	s.transport.google.Store(google)
+	s.unparted.Store(google)
 	key := checkPrefix + rand.Text()
 	try := func(run func(*write) error) error {
 		return run(&write{s: s, key: key, full: s.prefix + key, writer: rand.Text()})
@@ -100,15 +101,22 @@ func (s *s3Bucket) probe(ctx context.Context, google bool) error {
 	if err := try(once); err != nil {
 		return err
 	}
-	var err error
-	for _, run := range []func(*write) error{once, large} {
-		if err = try(run); err == nil {
-			err = overwrites(s)
+	refuses := func(run func(*write) error) error {
+		switch err := try(run); {
+		case err == nil:
+			return overwrites(s)
+		case !errors.Is(err, ErrExists):
+			return err
 		}
-		if !errors.Is(err, ErrExists) {
-			break
+		return nil
+	}
+	err := refuses(once)
+	if err == nil {
+		err = refuses(large)
+		if !google && conditionFails(err) { // older releases of Ceph honour the condition only on a PUT
+			s.unparted.Store(true)
+			err = refuses(large)
 		}
-		err = nil
 	}
 	return cmp.Or(err, s.delete(ctx, []minio.ObjectInfo{{Key: s.prefix + key}}))
 }

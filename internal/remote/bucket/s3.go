@@ -41,6 +41,8 @@ type s3Bucket struct {
 
 	checking clock.Slot // guards checked
 	checked  bool       // a check has shown that the store refuses to overwrite objects
+	// unparted is set if the store honours conditions only on a PUT, so that large objects need one.
+	unparted atomic.Bool
 }
 
 func openS3(c Config, name, prefix string) (*s3Bucket, error) {
@@ -173,6 +175,11 @@ func (s *s3Bucket) explain(e *Error, r minio.ErrorResponse) {
 	switch r.Code {
 	case "NoSuchBucket":
 		e.Kind, e.Advice = ErrMisconfigured, fmt.Sprintf("create the bucket %s, or correct the setting bucket", s.name)
+		return
+	case "InvalidObjectState":
+		e.Kind = ErrMisconfigured
+		e.Advice = "restore the archived object, and let no lifecycle rule move objects to Glacier " +
+			"or another storage class that cannot be read at once"
 		return
 	case "NoSuchUpload":
 		return // the upload was aborted, or completed by a request whose response was lost

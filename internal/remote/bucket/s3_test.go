@@ -75,6 +75,7 @@ func TestRefusalsAreExplained(t *testing.T) {
 		}{
 			{403, "AccessDenied", "", ErrNotPermitted, "allow s3:PutObject on s3://history/chronik"},
 			{403, "RequestTimeTooSkewed", "", ErrMisconfigured, "set the clock of this machine: it differs from the store's by 1h0m"},
+			{403, "InvalidObjectState", "", ErrMisconfigured, "restore the archived object"},
 			{403, "InvalidAccessKeyId", "", ErrNotPermitted, "check the credentials"},
 			{403, "SignatureDoesNotMatch", "", ErrNotPermitted, "check the credentials"},
 			{400, "AuthorizationHeaderMalformed", "<Region>eu-west-1</Region>", ErrMisconfigured, "set bucket.region=eu-west-1"},

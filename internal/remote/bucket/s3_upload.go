@@ -17,7 +17,7 @@ const abortMax = 5 * time.Second
 // large creates an object that does not fit into a part.
 func (w *write) large(ctx context.Context, content io.Reader, size int64) error {
 	send := w.upload
-	if w.s.transport.google.Load() {
+	if w.s.unparted.Load() {
 		send = w.stream
 	}
 	return w.s.restarting(ctx, w.key, content, size, send)

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"io"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -70,4 +71,23 @@ func TestPacedContent(t *testing.T) {
 			t.Errorf("content that took 2 s to read was sent after %v, want nearly 4 s", d)
 		}
 	})
+}
+
+// Older releases of Ceph honour If-None-Match on a PUT, but not at the end of an upload in parts.
+func TestStoreWithConditionsOnlyOnPut(t *testing.T) {
+	m := &mock{hook: func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Query().Has("uploadId") {
+			r.Header.Del("If-None-Match")
+		}
+		return false
+	}}
+	b := m.open(t, Config{Region: "us-east-1"})
+	first, second := strings.Repeat("1", PartSize+1), strings.Repeat("2", PartSize+1)
+	put(t.Context(), t, b, "large", first)
+	wantError(t, b.Create(t.Context(), "large", strings.NewReader(second), PartSize+1), ErrExists, b, "large")
+	for key, o := range m.objects {
+		if !strings.HasSuffix(key, "/large") || string(o.content) != first {
+			t.Errorf("%s begins with %.1q", key, o.content)
+		}
+	}
 }

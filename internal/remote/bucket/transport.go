@@ -274,8 +274,8 @@ func toGoogle(r *http.Request, keys credentials.Value, now time.Time) {
 	r.Header = header
 }
 
-// stream creates a large object with one request, because Google Cloud Storage ignores conditions
-// at the end of an upload in parts. The error is errRestart if another try may succeed.
+// stream creates a large object with one request, for a store that ignores conditions at the end of
+// an upload in parts. The error is errRestart if another try may succeed.
 func (w *write) stream(ctx context.Context, content io.Reader, size int64) error {
 	body := &streamed{content: content, left: size}
 	_, err := w.s.client.PutObject(ctx, w.s.name, w.full, body, size, "", "", w.options())

@@ -34,6 +34,7 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 	if err != nil {
 		return 0, err
 	}
+	failed := m.retryDamaged(id)
 	for p.LocalStart() < end { // otherwise the log is empty
 		img := m.o.Metadata.Image()
 		if meta := img.Partition(id); meta == nil || meta.Tier != nil && meta.Tier.End >= end && meta.Tier.Copy == p.Config().Copied && !img.Borrows(id) {
@@ -43,6 +44,12 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 			return 0, kafka.ErrPolicyViolation.With("%s-%d cannot be uploaded: %v", p.Topic(), id.Partition, err)
 		}
 		status := m.hurry(id)
+		alone := len(img.Partition(id).Replicas) == 1 // otherwise another replica takes over
+		if alone && status.failures > failed && errors.Is(status.Err, kafka.ErrCorruptMessage) {
+			return 0, kafka.ErrPolicyViolation.With("%s-%d cannot be uploaded, because its only replica is damaged: %v. "+
+				"The backup may have these records: see \"Save records from the backup\" in docs/reference/recovery.md",
+				p.Topic(), id.Partition, status.Err)
+		}
 		if _, now, led := p.Leader(); !led || now != epoch {
 			return 0, kafka.ErrNotLeaderOrFollower.With("the leader of %s-%d has changed", p.Topic(), id.Partition)
 		}
@@ -88,6 +95,22 @@ func (m *Manager) led(id kafka.TopicPartition) (Partition, kafka.LeaderEpoch) {
 	return nil, 0
 }
 
+// retryDamaged queues a pass at once if the last one has met damage, which an operator may have
+// removed since. It returns how many passes in a row had failed.
+func (m *Manager) retryDamaged(id kafka.TopicPartition) (failures int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t := m.mu.tasks[id]
+	if t == nil {
+		return 0
+	}
+	if errors.Is(t.status.Err, kafka.ErrCorruptMessage) && !t.queued {
+		t.flush = true
+		m.enqueueLocked(t)
+	}
+	return t.failures
+}
+
 // hurry queues the uploads of a partition (a pass) at once, unless its last pass failed.
 func (m *Manager) hurry(id kafka.TopicPartition) Status {
 	m.mu.Lock()
@@ -102,7 +125,9 @@ func (m *Manager) hurry(id kafka.TopicPartition) Status {
 			m.enqueueLocked(t)
 		}
 	}
-	return t.status
+	status := t.status
+	status.failures = t.failures
+	return status
 }
 
 const (

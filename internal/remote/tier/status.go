@@ -17,6 +17,8 @@ type Status struct {
 	Err     error     // why the last attempt failed; nil if it did not
 	Since   time.Time // when the current series of failures began
 	Uncut   bool      // the next segment waits until all nodes have published its transactions
+
+	failures int // passes that have failed in a row; only hurry sets it
 }
 
 const uncutReason = "the next segment has transactions, and waits until all nodes have published them; see `chronik region status`"

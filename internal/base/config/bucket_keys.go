@@ -330,9 +330,9 @@ var backupKeys = []Key{
 			"these backups.").
 		dynamic().needs(compat.TieredStorage).own(),
 	duration("backup.keep.ms", Long, 0, 0, func(c *Config) *time.Duration { return &c.BackupKeep },
-		"How long deleted records and topics [can be restored](../operate/recovery.md#undo-a-deletion), in milliseconds. `chronik backup "+
-			"on` sets it to one day for all brokers. A value in a node's configuration file applies unless one is already set for the whole "+
-			"cluster.").
+		"How long deleted records and topics [can be restored](../operate/recovery.md#undo-a-deletion), in milliseconds. "+
+			"Turning backups on sets it to one day for all brokers, unless you have stated a value. A value in a node's "+
+			"configuration file applies unless one is already set for the whole cluster.").
 		dynamic().needs(compat.RestorableDeletions, "0").own(),
 	boolean("restore.await", false, func(c *Config) *bool { return &c.AwaitRestore },
 		"Whether a new, empty cluster [keeps Kafka clients waiting](recovery.md#clients-during-a-restore) until `chronik restore` "+

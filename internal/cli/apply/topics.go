@@ -93,7 +93,7 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 		if err != nil {
 			return err
 		}
-		ofCluster, defaults = p.compareConfig(admin.Broker, "", config.BrokerKey, have, *p.want.Cluster)
+		ofCluster, defaults = p.compareConfig(admin.Broker, "", config.BrokerKey, have, withKeep(*p.want.Cluster, have))
 		values := map[string]*string{}
 		for _, op := range ofCluster.part.Configs {
 			values[op.Name] = op.Value
@@ -247,6 +247,17 @@ func deleteTopics(a admin.Client, ctx context.Context, parts ...deletedTopic) ([
 }
 
 type alteration = admin.ConfigChange
+
+// withKeep adds the default time for undo to a file that turns backups on without stating one, if
+// the cluster has that default. The cluster stores it, but it is no difference from the file.
+func withKeep(want state.Resource, have map[string]string) state.Resource {
+	_, stated := want.Config[metadata.KeepKey]
+	if !stated && have[metadata.KeepKey] == metadata.DefaultKeep && metadata.TurnsBackupOn(nil, want.Config) {
+		want.Config = maps.Clone(want.Config)
+		want.Config[metadata.KeepKey] = metadata.DefaultKeep
+	}
+	return want
+}
 
 // compareConfig returns the change of a resource's configuration, and the values after it. If
 // nothing differs, the result's field change is nil.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/output"
@@ -66,23 +67,17 @@ func barred(cmd *cobra.Command, c *connect.ClusterFlags) error {
 	return nil
 }
 
-// defaultKeep is how long deleted topics and records can be restored after `backup on`, by default;
-// see metadata.KeepKey.
-const defaultKeep = 24 * time.Hour
-
 func turnOn(ctx context.Context, cmd *cobra.Command, a admin.Client) error {
-	set := func(key, value string) error { return connect.SetDefault(ctx, a, key, value) }
-	defaults, err := a.Config(ctx, admin.Broker, "")
+	if err := connect.SetDefault(ctx, a, metadata.BackupKey, "true"); err != nil {
+		return err
+	}
+	keep, err := statedKeep(ctx, a)
 	if err != nil {
 		return err
 	}
-	keep := defaults.Value(metadata.KeepKey)
-	if err := set(metadata.BackupKey, "true"); err != nil {
-		return err
-	}
-	if keep == "" {
-		keep = strconv.FormatInt(defaultKeep.Milliseconds(), 10)
-		if err := set(metadata.KeepKey, keep); err != nil {
+	if keep == "" { // the backup was on already, or the node runs release 0.17.0
+		keep = metadata.DefaultKeep
+		if err := connect.SetDefault(ctx, a, metadata.KeepKey, keep); err != nil {
 			return err
 		}
 	}
@@ -91,14 +86,30 @@ func turnOn(ctx context.Context, cmd *cobra.Command, a admin.Client) error {
 		keepText(millis/1000), metadata.KeepKey, keep)
 }
 
+// statedKeep returns the value of metadata.KeepKey in the cluster, or else in a node's file; "" if
+// neither has one.
+func statedKeep(ctx context.Context, a admin.Client) (string, error) {
+	nodes, err := a.NodeConfigs(ctx, 1)
+	if err != nil {
+		return "", err
+	}
+	for _, node := range nodes {
+		if _, unset := node.From(config.FromDefault)[metadata.KeepKey]; !unset {
+			return node.Value(metadata.KeepKey), nil
+		}
+	}
+	return "", nil
+}
+
 func keepText(seconds float64) string {
+	const day = 24 * 60 * 60
 	switch {
 	case seconds == 0:
 		return "deletions cannot be undone"
-	case seconds == defaultKeep.Seconds():
+	case seconds == day:
 		return "deleted topics and records can be restored for a day"
-	case math.Mod(seconds, defaultKeep.Seconds()) == 0:
-		return fmt.Sprintf("deleted topics and records can be restored for %.0f days", seconds/defaultKeep.Seconds())
+	case math.Mod(seconds, day) == 0:
+		return fmt.Sprintf("deleted topics and records can be restored for %.0f days", seconds/day)
 	}
 	return "deleted topics and records can be restored for " + output.Age(&seconds)
 }
@@ -189,6 +200,9 @@ func printStatus(w io.Writer, v *api.ProtectionView) error {
 		head = "backup is off; 'chronik backup on' saves all topics within seconds"
 	}
 	keep := keepText(v.KeepSeconds)
+	if v.Enabled && v.KeepSeconds == 0 {
+		keep += ": there is no undo until you set " + metadata.KeepKey
+	}
 	if !v.Enabled && v.KeepSeconds > 0 {
 		keep = "with tiered storage, " + keep
 	}

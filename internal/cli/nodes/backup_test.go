@@ -85,7 +85,7 @@ func TestUndoCommands(t *testing.T) {
 		_, addr := harness.StartWithBucket(t, t.TempDir())
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "topic create orders -p 1"},
-			{Args: "topic restore orders --as other", Code: 1, Want: "`chronik backup on` sets it"},
+			{Args: "topic restore orders --as other", Code: 1, Want: "--config backup.keep.ms=1d"},
 			{Stdin: "a\n", Args: "produce emptied"},
 			{Args: "topic empty emptied --dry-run", Want: "emptied: this cannot be undone"},
 			{Args: "backup on", Want: "can be restored for a day"},

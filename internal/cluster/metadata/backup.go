@@ -69,6 +69,15 @@ func (t *Tier) Served() *Tier {
 // KeepKey is the cluster-wide setting for how long deleted records can be restored.
 const KeepKey = "backup.keep.ms"
 
+// DefaultKeep is the value that KeepKey gets when backups are turned on, unless one is stated. It is
+// stored, because backups that were turned on without it go on keeping nothing.
+const DefaultKeep = "86400000"
+
+// TurnsBackupOn reports whether a change of the cluster-wide settings turns backups on.
+func TurnsBackupOn(before, after map[string]string) bool {
+	return !isTrue(before[BackupKey]) && isTrue(after[BackupKey])
+}
+
 // keepMax caps KeepKey, so that adding it to a time cannot overflow.
 const keepMax = 100 * 365 * 24 * time.Hour
 

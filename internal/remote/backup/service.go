@@ -221,8 +221,12 @@ func (s *Service) enable(ctx context.Context) error {
 	if _, set := img.Config(all)[metadata.BackupKey]; !set && s.o.Static.Backup {
 		values[metadata.BackupKey] = new("true")
 	}
-	if _, set := img.Config(all)[metadata.KeepKey]; !set && s.o.Static.BackupKeep > 0 {
+	switch _, set := img.Config(all)[metadata.KeepKey]; {
+	case set:
+	case s.o.Static.BackupKeep > 0:
 		values[metadata.KeepKey] = new(strconv.FormatInt(s.o.Static.BackupKeep.Milliseconds(), 10))
+	case values[metadata.BackupKey] != nil && !s.o.Static.Stated(metadata.KeepKey):
+		values[metadata.KeepKey] = new(metadata.DefaultKeep)
 	}
 	if len(values) == 0 || s.Fenced() != nil {
 		return nil

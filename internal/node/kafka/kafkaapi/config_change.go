@@ -113,6 +113,9 @@ func (c *configChange) commit(ctx context.Context) error {
 	}
 	current := img.Config(resource)
 	next := c.apply(img, current)
+	if c.needsDefaultKeep(img, current, next) {
+		next[metadata.KeepKey] = metadata.DefaultKeep
+	}
 	values := difference(current, next)
 	if len(c.refused) > 0 && (len(values) == 0 || c.allOrNothing()) {
 		return c.refusal("nothing was changed")
@@ -133,6 +136,15 @@ func (c *configChange) commit(ctx context.Context) error {
 		cmd.SuperUserRemains = len(c.h.Static.Access.SuperUsers) > 0 || slices.Contains(acl.Principals(next[metadata.SuperUsersKey]), c.principal)
 	}
 	return c.h.Store.SetConfig(ctx, cmd, c.validateOnly)
+}
+
+// needsDefaultKeep reports whether the change turns backups on, although nobody has said how long
+// deletions are kept. A value in the node's file reaches the metadata through backup.Service.
+func (c *configChange) needsDefaultKeep(img *metadata.Image, current, next map[string]string) bool {
+	_, stored := next[metadata.KeepKey]
+	refused := slices.ContainsFunc(c.refused, func(r refusal) bool { return r.key == metadata.KeepKey })
+	return c.key.kind == kmsg.ConfigResourceTypeBroker && metadata.TurnsBackupOn(current, next) &&
+		img.Has(compat.RestorableDeletions) && !stored && !refused && !c.h.Static.Stated(metadata.KeepKey)
 }
 
 // allOrNothing reports whether applying only the valid keys could do harm: it could delete records

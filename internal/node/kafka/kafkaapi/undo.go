@@ -100,7 +100,8 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 	case img.Follows() != "":
 		return nil, kafka.ErrPolicyViolation.With("this cluster follows cluster %s: restore topics there", img.Follows())
 	case img.Keep() == 0:
-		return nil, kafka.ErrInvalidRequest.With("this cluster keeps nothing that was deleted, because %s is 0; `chronik backup on` sets it", metadata.KeepKey)
+		return nil, kafka.ErrInvalidRequest.With("this cluster keeps nothing that was deleted, because %s is 0; "+
+			"`chronik cluster config --config %[1]s=1d` keeps future deletions for a day", metadata.KeepKey)
 	case h.Bucket == nil:
 		return nil, errNoBucketHere(h.NodeID)
 	case !found:

@@ -52,7 +52,8 @@ backup.keep.ms. It never changes an existing topic. Records keep their offsets.
 
 A deleted topic comes back with its settings and consumer offsets. If the topic
 still exists, use --as to restore all its records into a new topic, including
-those deleted by retention or by a client. Use --at for a point-in-time restore.
+those deleted by retention or by a client. Use --at for a point-in-time restore,
+which goes by the records' timestamps, not by when they were written.
 In these two cases, the new topic has unlimited retention.
 
 NAME may be the ID of a topic. You need permission to read the old topic and to
@@ -65,7 +66,8 @@ create the new one.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.as, "as", "", "create the topic under this `NAME`")
-	flags.StringVar(&f.at, "at", "", "restore the topic as it was at this `TIME`: 2h or 7d ago, 2026-12-01T08:00Z, or ms since 1970")
+	flags.StringVar(&f.at, "at", "",
+		"stop before the first timestamp at or after this `TIME`: 2h or 7d ago, 2026-12-01T08:00Z, or ms since 1970")
 	flags.Int16VarP(&f.replicas, "replicas", "r", -1, "replication factor; -1 for that of the old topic")
 	flags.StringArrayVarP(&f.config, "config", "c", nil, "topic setting, as `KEY=VALUE` or KEY=@FILE; repeatable")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only check the request, and show which records would come back")

@@ -63,6 +63,7 @@ chronik help configuration    # all settings
 | 3 | a node stopped because it could not make data durable, or found an old copy of its data |
 | 4 | a clean shutdown was interrupted, by a second signal or by ´shutdown.max.ms´; or a node got SIGTERM or SIGINT before it was ready |
 | 5 | ´chronik apply --dry-run´ found a difference |
+| 6 | ´chronik restore´, or its dry run, found [objects of the backup missing or damaged](recovery.md#missing-and-damaged-objects) |
 
 If a command gets only a partial result, it prints what it has, reports what is missing, and exits
 with 1.

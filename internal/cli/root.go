@@ -116,7 +116,8 @@ Exit codes:
   2  invalid flags, arguments or configuration
   3  a node could not make data durable, or found an old copy of its data
   4  startup or a clean shutdown was interrupted
-  5  apply --dry-run found a difference`,
+  5  apply --dry-run found a difference
+  6  restore found objects of the backup missing or damaged`,
 		SilenceUsage:      true,
 		SilenceErrors:     true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},

@@ -130,6 +130,8 @@ var (
 
 	ContinuedEpochs = from(17, "leader epochs that continue when a topic is deleted and created again")
 
+	MissingObjects = from(18, "restores that tell lost packs from the last seconds")
+
 	ExactColumns = from(18, "table columns that follow renamed, reordered and widened fields")
 )
 

@@ -10,6 +10,7 @@ const (
 	Fatal   = 3 // a node stopped because it could not make data durable or found an old copy of its data
 	Cut     = 4 // a signal interrupted the start, or a second signal or shutdown.max.ms cut the stop short
 	Differs = 5 // apply --dry-run found a difference
+	Missing = 6 // restore found objects of the backup missing or damaged
 )
 
 // Error is an error with an exit code.

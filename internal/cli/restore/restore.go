@@ -48,7 +48,8 @@ Other backed-up topics are downloaded, so the nodes need disk space for them.
 If BUCKET is given, it must match the nodes' setting. Without CLUSTER, the
 command lists the clusters in the bucket if there is more than one. It prints
 what is lost, and returns once this cluster's backups and tiered storage contain
-the restored records.`,
+the restored records. If objects of the backup are missing or damaged, it
+restores the rest and exits with 6, unless --accept-loss names their topics.`,
 		Example: `  chronik restore --dry-run
   chronik restore s3://history/chronik
   chronik restore mdvjMtjSNFR77lPfMIsvjw -b new-1:9092`,
@@ -105,8 +106,11 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, consent *takeover.Cons
 		if !o.takeOver && !o.dryRun {
 			err = checkStopped(cmd, c, chosen.Directory)
 		}
-		if err != nil || o.dryRun {
+		if err != nil {
 			return err
+		}
+		if o.dryRun {
+			return consent.CheckMissing("a restore would bring back the rest", plan)
 		}
 	}
 	if chosen.Restored == nil {
@@ -127,7 +131,10 @@ func restore(cmd *cobra.Command, c *connect.ClusterFlags, consent *takeover.Cons
 	if err != nil {
 		return err
 	}
-	return failure(result)
+	if err := failure(result); err != nil {
+		return err
+	}
+	return consent.CheckMissing("the rest is restored, and this cluster serves clients", result)
 }
 
 // checkStopped returns an error if the cluster that uses a directory still runs.
@@ -151,8 +158,7 @@ func checkStopped(cmd *cobra.Command, c *connect.ClusterFlags, directory string)
 }
 
 // failure returns an error if a finished restore has left out something that the bucket has. A
-// damaged object is a loss like a missing one, as in the dry run: the report lists it, and consent
-// was needed if it can do harm.
+// damaged object is a loss like a missing one, which has an exit code of its own.
 func failure(result *api.RestoreView) error {
 	failed := lists.Filter(result.Failed, func(item string) bool { return !strings.HasSuffix(item, restoring.DamagedSuffix) })
 	if len(failed) == 0 {

@@ -18,11 +18,14 @@ import (
 // would never compute it again. So a node notes the offsets of its groups, waits until all nodes
 // have published what they had at that moment, and only then puts these offsets into its reports.
 
-// Records is the part of publish.Publisher that saving offsets needs.
+// Records is the part of publish.Publisher that reports need.
 type Records interface {
 	// AwaitAll returns once the bucket has all records and transactions that the cluster had
 	// acknowledged at a time. With hurry, the nodes do not wait for their next publish interval.
 	AwaitAll(ctx context.Context, at time.Time, hurry bool) error
+	// SavedEnd returns the offset below which the bucket has all records of a partition that this
+	// node leads; 0 if that is unknown.
+	SavedEnd(id kafka.TopicPartition) kafka.Offset
 }
 
 // settled has the newest offsets that may be saved.

@@ -74,6 +74,9 @@ type Log struct {
 	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
 	Start       kafka.Offset      `json:"start"`
 	End         kafka.Offset      `json:"end"` // the high watermark
+	// Saved is the offset below which the bucket had all records, as far as the leader knew. Only
+	// reports have it, with compat.MissingObjects.
+	Saved kafka.Offset `json:"saved,omitempty"`
 }
 
 // Group has the committed offsets of a group, or the states of a share group.
@@ -220,6 +223,7 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	if err := s.recall(ctx, directory); err != nil {
 		return err
 	}
+	s.addSaved(local.Logs)
 	r := &Report{Node: s.o.NodeID, Cluster: s.o.Store.Image().ClusterID(), Written: wall.Stamp(s.o.Clock, began), Logs: s.withFormer(local.Logs, began)}
 	r.GroupsAt = s.settleGroups(&local, began)
 	r.Shards = local.Shards
@@ -231,7 +235,8 @@ func (s *Service) report(ctx context.Context, directory string) error {
 	}
 	cuts := [2]bool{r.Cuts, r.Unpublished}
 	sameGroups := sameBlocks(groups, last.groups) && slices.Equal(r.Shards.Loaded, last.shards)
-	if passed < s.reportEvery(img) && sameGroups && len(r.Logs) <= len(last.logs) && cuts == last.cuts {
+	moreLogs := len(r.Logs) > len(last.logs) || withSaved(r.Logs) > withSaved(last.logs)
+	if passed < s.reportEvery(img) && sameGroups && !moreLogs && cuts == last.cuts {
 		return nil
 	}
 	if s.backupOnly() {

@@ -292,6 +292,9 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 	r.Failed, r.Finished = slices.Concat(r.Failed, done.Failed), done.Finished
 	r.Aborted = lists.Set(done.Aborted)
 	from.accountTransactions(r, done)
+	if !f.store.Image().Has(compat.MissingObjects) {
+		r.Missing = nil
+	}
 	if err := writeResult(ctx, f.chain, f.store.Image().ClusterID(), r); err != nil {
 		return err
 	}

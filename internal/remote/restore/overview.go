@@ -65,6 +65,14 @@ func (s *Service) Plan(ctx context.Context, directory string) (*Result, error) {
 }
 
 func (s *Service) plan(ctx context.Context, b bucket.Bucket, directory string) (*Result, error) {
+	r, err := s.planOnce(ctx, b, directory)
+	if err != nil {
+		return nil, err
+	}
+	return s.confirmMissing(ctx, b, r)
+}
+
+func (s *Service) planOnce(ctx context.Context, b bucket.Bucket, directory string) (*Result, error) {
 	c := ownership.NewChain(b, directory)
 	entry, err := c.Latest(ctx, nil)
 	if err != nil {

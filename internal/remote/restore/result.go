@@ -25,6 +25,8 @@ type Result struct {
 	Groups    int    `json:"groups"`  // the number of groups with restored offsets
 	Records   int64  `json:"records"` // the number of offsets that the bucket holds
 	Lost      []Lost `json:"lost"`
+	// Missing are the lost records that the bucket once had. The others were never uploaded.
+	Missing []Lost `json:"missing,omitempty"`
 	// Failed are the items that could not be restored.
 	Failed   []string `json:"failed"`
 	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while the restore runs
@@ -165,6 +167,9 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 			topic.Name, p.Index, max(start, tier.End)))
 	}
 	lost := Ranges(nil).With(max(end, l.Start), l.End)
+	for _, x := range s.uploadedPart(topic, p, lost) {
+		r.miss(topic.Name, p.Index, x, written)
+	}
 	if to.logs == nil && to.img.Has(compat.LossConsent) {
 		s.accountHazards(r, topic, p.Index, gaps.within(start, end), lost)
 	}
@@ -172,6 +177,7 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 		r.Gaps = true
 		r.Records -= int64(gap.End - gap.Start)
 		lost = lost.With(gap.Start, min(gap.End, l.End)) // beyond l.End are this cluster's abort markers
+		r.miss(topic.Name, p.Index, metadata.OffsetRange{Start: gap.Start, End: min(gap.End, l.End)}, written)
 		if gap.End < end || gap.Start < tier.End {
 			r.noteMissing(topic.Name, p.Index, gap, "the restored log has a gap there, and may have keys that these records deleted")
 		}
@@ -180,6 +186,7 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 		for _, hole := range missing.within(start, tier.End) {
 			r.Records -= int64(hole.End - hole.Start)
 			lost = lost.With(hole.Start, hole.End)
+			r.miss(topic.Name, p.Index, hole, written)
 			r.noteMissing(topic.Name, p.Index, hole, "consumers wait there until they arrive, or these records are deleted; see `chronik tier verify`")
 		}
 	}
@@ -234,6 +241,9 @@ func (s *source) accountObjects(r *Result, ends map[place]kafka.Offset) {
 		}
 		if r.Skipped = append(r.Skipped, o); !o.Stale {
 			r.lose(Lost{o.Name, o.Partition, o.From, o.To, s.saved.Written})
+		}
+		if o.Reason == skipGap || o.Reason == skipManifest {
+			r.miss(o.Name, o.Partition, metadata.OffsetRange{Start: o.From, End: o.To}, s.saved.Written)
 		}
 	}
 }

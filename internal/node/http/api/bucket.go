@@ -66,6 +66,9 @@ type RestoreView struct {
 	Records   int64      `json:"records"` // number of offsets in the bucket
 	Lost      []LostView `json:"lost"`    // records that the cluster had and the bucket lacks
 	Failed    []string   `json:"failed"`
+	// Missing are those records of the field lost whose objects are missing or damaged. The others
+	// were never uploaded.
+	Missing []LostView `json:"missing"`
 	// Reported is the time up to which the field lost lists all losses; null if unknown.
 	Reported *time.Time `json:"reported"`
 	// AbortedIn are the topics in which the restore aborts committed transactions, because the

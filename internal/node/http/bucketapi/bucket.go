@@ -194,12 +194,9 @@ func restoreView(r *restore.Result) *api.RestoreView {
 	}
 	v := &api.RestoreView{
 		Directory: r.Directory, Saved: time.UnixMilli(r.Saved).UTC(), Topics: r.Topics,
-		Groups: r.Groups, Records: r.Records, Lost: []api.LostView{}, Failed: []string{},
+		Groups: r.Groups, Records: r.Records, Lost: lostViews(r.Lost), Missing: lostViews(r.Missing), Failed: []string{},
 	}
 	v.Finished = api.MillisOrNull(r.Finished)
-	for _, l := range r.Lost {
-		v.Lost = append(v.Lost, api.LostView{Topic: l.Topic, Partition: l.Partition, From: l.From, To: l.To, Reported: time.UnixMilli(l.Reported).UTC()})
-	}
 	v.Failed = append(v.Failed, r.Failed...)
 	v.MissingSettings = r.MissingSettings
 	v.SettingNotes = r.SettingNotes
@@ -217,6 +214,15 @@ func restoreView(r *restore.Result) *api.RestoreView {
 		v.Skipped = append(v.Skipped, api.SkippedView{Topic: o.Name, Partition: o.Partition, From: o.From, To: o.To, Prefix: prefix, Reason: o.Reason})
 	}
 	return v
+}
+
+func lostViews(lost []restore.Lost) []api.LostView {
+	views := []api.LostView{}
+	for _, l := range lost {
+		reported := time.UnixMilli(l.Reported).UTC()
+		views = append(views, api.LostView{Topic: l.Topic, Partition: l.Partition, From: l.From, To: l.To, Reported: reported})
+	}
+	return views
 }
 
 func (a *API) getRegion(r *web.Request) (any, error) {

@@ -1,0 +1,70 @@
+package restore
+
+import (
+	"context"
+	"slices"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/ownership"
+)
+
+// Each failure loses the records of its last seconds. If the bucket lacks records that it once had,
+// the backup itself is at fault, and a restore says so with its exit code. A gap in a log proves
+// that. For a log that merely ends early, the proof is its leader's report.
+
+// miss adds lost offsets to r.Missing.
+func (r *Result) miss(topic string, partition int32, x metadata.OffsetRange, reported int64) {
+	if x.End > x.Start {
+		r.Missing = append(r.Missing, Lost{topic, partition, x.Start, x.End, reported})
+	}
+}
+
+// uploadedPart returns those offsets of tail, which follows the restored log, that the bucket once
+// had.
+func (s *source) uploadedPart(topic *metadata.Topic, p *metadata.Partition, tail Ranges) Ranges {
+	if !s.img.Uploads(topic) {
+		return nil
+	}
+	id := topic.TopicPartition(p.Index)
+	saved := max(s.img.TierOf(id).End, s.offline[id].End, s.known.logs[place{id.Topic.Hex(), id.Partition}].Saved)
+	for _, pack := range s.packs[id] {
+		saved = max(saved, pack.End)
+	}
+	// Older reports do not say how far the packs went. But a cluster that has lost only seconds
+	// nearly always has earlier packs.
+	if !s.img.Has(compat.MissingObjects) && s.img.BacksUp() && len(s.packs) == 0 {
+		return tail
+	}
+	return tail.within(0, saved)
+}
+
+// confirmMissing returns a plan whose Missing is no artefact of a cluster that still runs. Suppose
+// that a plan reads backup 7, and retention then deletes an object that backup 8 no longer needs.
+// The plan misses it. So if there is a newer backup, only what a second plan misses too counts.
+func (s *Service) confirmMissing(ctx context.Context, b bucket.Bucket, first *Result) (*Result, error) {
+	if len(first.Missing) == 0 {
+		return first, nil
+	}
+	latest, err := ownership.NewChain(b, first.Directory).Latest(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	if latest.Number == first.Backup || latest.Restoring != 0 {
+		return first, nil
+	}
+	second, err := s.planOnce(ctx, b, first.Directory)
+	if err != nil {
+		return nil, err
+	}
+	missed := map[place]Ranges{}
+	for _, l := range first.Missing {
+		at := place{l.Topic, l.Partition}
+		missed[at] = missed[at].With(l.From, l.To)
+	}
+	second.Missing = slices.DeleteFunc(second.Missing, func(l Lost) bool {
+		return len(missed[place{l.Topic, l.Partition}].within(l.From, l.To)) == 0
+	})
+	return second, nil
+}

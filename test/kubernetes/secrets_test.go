@@ -12,7 +12,7 @@ import (
 	"chronik/internal/base/config"
 )
 
-// secretVariables returns the variables that the pods of a StatefulSet or Job get from whole Secrets.
+// secretVariables returns what the pods of a StatefulSet or Job get from whole Secrets.
 func secretVariables(t *testing.T, all []object, owner object) (env []string) {
 	for _, from := range owner.list("spec.template.spec.containers.0.envFrom") {
 		for name, encoded := range find(t, all, "Secret", from.text("secretRef.name")).part("data") {

@@ -53,7 +53,7 @@ func TestBackupHasUndo(t *testing.T) {
 	}
 }
 
-// filesWith returns the files below dir that have a text in their path, and another in their content.
+// filesWith returns the files below dir with one text in their path, and another in their content.
 func filesWith(t testing.TB, dir, inPath, inContent string) (files []string) {
 	err := filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
 		if err != nil || e.IsDir() || !strings.Contains(path, inPath) {

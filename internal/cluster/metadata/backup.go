@@ -69,8 +69,8 @@ func (t *Tier) Served() *Tier {
 // KeepKey is the cluster-wide setting for how long deleted records can be restored.
 const KeepKey = "backup.keep.ms"
 
-// DefaultKeep is the value that KeepKey gets when backups are turned on, unless one is stated. It is
-// stored, because backups that were turned on without it go on keeping nothing.
+// DefaultKeep is the value that KeepKey gets when backups are turned on, unless one is stated. It
+// is stored, because backups that were turned on without it go on keeping nothing.
 const DefaultKeep = "86400000"
 
 // TurnsBackupOn reports whether a change of the cluster-wide settings turns backups on.

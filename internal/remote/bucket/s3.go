@@ -41,7 +41,7 @@ type s3Bucket struct {
 
 	checking clock.Slot // guards checked
 	checked  bool       // a check has shown that the store refuses to overwrite objects
-	// unparted is set if the store honours conditions only on a PUT, so that large objects need one.
+	// unparted is set if the store honours conditions only on a PUT, not on an upload in parts.
 	unparted atomic.Bool
 }
 

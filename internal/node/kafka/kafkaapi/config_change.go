@@ -314,20 +314,26 @@ func (c *configChange) value(img *metadata.Image, current map[string]string, o c
 			return "", bad.With("%v", err)
 		}
 	}
-	if c.key.kind == kmsg.ConfigResourceTypeBroker && value != current[o.name] {
-		if err := c.h.Config.Load().CheckLoginPlugin(o.name, value); err != nil {
-			return "", bad.With("%v", err)
-		}
-	}
-	if c.key.kind == kmsg.ConfigResourceTypeTopic && value != current[o.name] {
-		if err := c.h.Config.Load().CheckTopicHere(o.name, value); err != nil {
-			return "", bad.With("%v", err)
-		}
-		if err := c.h.checkValidation(img, c.key.name, o.name, value); err != nil {
+	if value != current[o.name] {
+		if err := c.checkNewValue(img, o.name, value); err != nil {
 			return "", bad.With("%v", err)
 		}
 	}
 	return value, nil
+}
+
+// checkNewValue makes the checks that a value which is stored already need not pass again.
+func (c *configChange) checkNewValue(img *metadata.Image, name, value string) error {
+	switch c.key.kind {
+	case kmsg.ConfigResourceTypeBroker:
+		return c.h.Config.Load().CheckLoginPlugin(name, value)
+	case kmsg.ConfigResourceTypeTopic:
+		if err := c.h.Config.Load().CheckTopicHere(name, value); err != nil {
+			return err
+		}
+		return c.h.checkValidation(img, c.key.name, name, value)
+	}
+	return nil
 }
 
 // checkResource validates the resource's type and name.

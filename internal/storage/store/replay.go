@@ -190,12 +190,12 @@ func (r *recovery) applyAppend(pl *plan, rec wal.Record, op *operation, batches 
 		}
 	}
 	switch {
-	case rec.ByReference && !r.confirmed(pl, rec.LSN) && !errors.Is(err, syscall.EIO):
-		// Neither this append nor anything after it was acknowledged. A read error would not show
-		// that, because the confirmation may have been lost.
+	case rec.ByReference && r.neverSynced(pl, rec.LSN, err):
+		// Neither this append nor anything after it was acknowledged.
 		pl.ended = true
 		r.diverged.Store(true)
-		r.s.o.Logger.Info("log ends before records that did not reach the disk", "partition", op.id, "offset", op.first)
+		r.s.o.Logger.Info("log ends before records that did not reach the disk",
+			"partition", op.id, "offset", op.first, "reason", err)
 		return nil
 	case rec.ByReference: // the bytes have changed since their sync, or cannot be read
 		_, err = l.ReplayDamaged(op.segment, op.position, int64(op.length), op.first, op.end, mismatch)
@@ -205,6 +205,12 @@ func (r *recovery) applyAppend(pl *plan, rec wal.Record, op *operation, batches 
 		_, err = l.Replay(batches, op.segment, op.position)
 	}
 	return r.applied(l, op, err)
+}
+
+// neverSynced reports whether a reference whose replay has failed with err is an unfinished write.
+// A read error alone does not show that, because the confirmation may have been lost.
+func (r *recovery) neverSynced(pl *plan, lsn wal.LSN, err error) bool {
+	return !r.confirmed(pl, lsn) && (!errors.Is(err, syscall.EIO) || r.s.wal.Unacknowledged(lsn))
 }
 
 // applied counts a replayed append, or describes its error.

@@ -1,11 +1,13 @@
 package wal
 
 import (
+	"context"
 	"encoding/binary"
 	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/pace"
 )
 
 // A group cannot say whether its own references were synced, because the two syncs run in parallel.
@@ -17,10 +19,17 @@ import (
 // everything is synced, in the header block of the current file. That needs no sync to survive a
 // kill or a failed write of the segment. Against a power loss, an empty record follows once the
 // log has been idle for confirmDelay.
+//
+// So a power loss can take the confirmation of an acknowledged batch, and recovery keeps an
+// unconfirmed batch that it cannot read. But after a failed write, ext4 also fails to read the
+// bytes that it has not written. Therefore a log that fails marks its confirmation as final, which
+// proves that no later reference was acknowledged.
 const (
 	confirmationAt   = 512 // in the header block; a sector of its own
 	confirmationSize = 8 + 4
+	finalAt          = confirmationAt + confirmationSize
 	confirmDelay     = 100 * time.Millisecond
+	finalWait        = time.Second // a disk that hangs must not keep a failed process alive
 )
 
 type confirmer struct {
@@ -54,11 +63,22 @@ func (h header) decodeConfirmation(block []byte) LSN {
 	return LSN(binary.LittleEndian.Uint64(b))
 }
 
+// finalCRC covers the confirmation, and differs from its CRC.
+func (h header) finalCRC(block []byte) uint32 {
+	return saltedCRC(block[confirmationAt:confirmationAt+8], ^h.salt)
+}
+
+func (h header) isFinal(block []byte) bool {
+	return h.decodeConfirmation(block) != 0 && len(block) >= finalAt+4 &&
+		binary.LittleEndian.Uint32(block[finalAt:]) == h.finalCRC(block)
+}
+
 // confirm writes the confirmation. It writes the whole block, so that the kernel need not read it.
 func (l *Log) confirm() {
 	c, fs := &l.confirmer, &l.files
 	c.writing.Take()
 	defer c.writing.Free()
+	final := l.Err() != nil // read first; see Log.finish
 	until := LSN(l.referencesUntil.Load())
 	var current file
 	fs.mu.Lock()
@@ -66,7 +86,7 @@ func (l *Log) confirm() {
 		current.header, current.f = fs.mu.live[n-1].header, fs.mu.live[n-1].f
 	}
 	fs.mu.Unlock()
-	if current.f == nil || until == c.written {
+	if current.f == nil || until == c.written && !final {
 		return
 	}
 	if c.block == nil {
@@ -74,11 +94,35 @@ func (l *Log) confirm() {
 	}
 	current.encode(c.block)
 	current.encodeConfirmation(c.block, until)
+	if final {
+		binary.LittleEndian.PutUint32(c.block[finalAt:], current.finalCRC(c.block))
+	}
 	// The writer may have closed the file to start another. The empty record makes up for any
 	// error.
 	if _, err := current.f.WriteAt(c.block, 0); err == nil {
 		c.written = until
 	}
+}
+
+// confirmFinally writes the final confirmation of a log that has failed.
+func (l *Log) confirmFinally() {
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		l.confirm()
+	}()
+	pace.SleepOrWake(context.Background(), l.o.Clock, finalWait, written)
+}
+
+// Unacknowledged reports whether the last process has left proof that the record with this LSN, if
+// it is stored by reference, never became durable. It is for the records of Replay.
+func (l *Log) Unacknowledged(lsn LSN) bool {
+	run := l.files.scanned
+	if len(run) == 0 {
+		return false
+	}
+	last := run[len(run)-1] // each process starts a new file, and uses the LSNs of lost records again
+	return last.final && lsn >= last.confirmed
 }
 
 // confirmLaterLocked is called for each durable group.

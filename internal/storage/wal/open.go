@@ -81,17 +81,23 @@ func (l *Log) Abort(err error) { l.fail(err) }
 // fail ends the log. The first error is kept.
 func (l *Log) fail(err error) {
 	l.mu.Lock()
-	if l.mu.err != nil {
-		l.mu.Unlock()
+	first := l.mu.err == nil
+	if first {
+		l.mu.err = err
+		close(l.stop)
+		l.wakeLocked()
+		l.work.Broadcast()
+		l.room.Broadcast()
+	}
+	unfinished := l.mu.durable < l.mu.next
+	l.mu.Unlock()
+	if err == ErrClosed {
 		return
 	}
-	l.mu.err = err
-	close(l.stop)
-	l.wakeLocked()
-	l.work.Broadcast()
-	l.room.Broadcast()
-	l.mu.Unlock()
-	if err != ErrClosed {
+	if unfinished && l.o.Empty != nil { // in each call, because any caller may end the process next
+		l.confirmFinally()
+	}
+	if first {
 		l.o.Logger.Error("write-ahead log failed", "dir", l.o.Dir, "error", err)
 		l.o.Fatal(err)
 	}

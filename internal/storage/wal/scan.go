@@ -33,6 +33,7 @@ type scannedFile struct {
 	end   int64 // position after the last complete group
 
 	confirmed  LSN  // see confirm.go
+	final      bool // the log has failed at confirmed
 	unreadable bool // the disk cannot read the header, which counts as damaged
 }
 
@@ -120,7 +121,9 @@ func (s *scan) scanHeader(name string) (scannedFile, error) {
 			state = headerDamaged
 		}
 	}
-	return scannedFile{header: h, path: name, size: size, state: state, confirmed: h.decodeConfirmation(b)}, nil
+	return scannedFile{
+		header: h, path: name, size: size, state: state, confirmed: h.decodeConfirmation(b), final: h.isFinal(b),
+	}, nil
 }
 
 func badSector(err error) bool { return errors.Is(err, syscall.EIO) }

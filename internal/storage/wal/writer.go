@@ -388,6 +388,9 @@ func (l *Log) finish(g *group) {
 	if len(g.refs) > 0 {
 		l.confirmer.referred.Store(uint64(g.end()))
 		l.confirm()
+		if l.Err() != nil { // a final confirmation may have left this group out
+			return
+		}
 	}
 	for i := range g.members {
 		if m := &g.members[i]; m.lastRef != nil {

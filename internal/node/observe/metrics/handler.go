@@ -68,7 +68,7 @@ func Handler(version string, logger *slog.Logger, codecs *record.Codecs, collect
 				w = compressed{w, z}
 			}
 		}
-		promhttp.HandlerFor(registry, options).ServeHTTP(w, r)
+		promhttp.HandlerFor(registry, options).ServeHTTP(abandonable{w}, r)
 		text := bufio.NewWriterSize(w, 32<<10)
 		for _, s := range streams {
 			s.writeTo(text)
@@ -93,6 +93,15 @@ type compressed struct {
 }
 
 func (c compressed) Write(b []byte) (int, error) { return c.body.Write(b) }
+
+// abandonable drops what a client no longer reads, as after its timeout. Prometheus's library would
+// log each remaining metric, and count it as invalid.
+type abandonable struct{ http.ResponseWriter }
+
+func (a abandonable) Write(b []byte) (int, error) {
+	_, _ = a.ResponseWriter.Write(b) // fails only if the client is gone
+	return len(b), nil
+}
 
 // Series yields the values of a metric with the values of their labels. No two may be alike. It
 // may reuse the slice.

@@ -4,6 +4,8 @@ import (
 	"compress/gzip"
 	"io"
 	"log/slog"
+	"net"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -77,5 +79,24 @@ func TestScrapeIsPlainWithoutMemory(t *testing.T) {
 		if w := scrape(); w.Header().Get("Content-Encoding") != "gzip" {
 			t.Errorf("with memory: %v", w.Header())
 		}
+	}
+}
+
+type goneClient struct{ http.ResponseWriter }
+
+func (goneClient) Write([]byte) (int, error) { return 0, net.ErrClosed }
+
+func TestAbandonedScrapeIsNoError(t *testing.T) {
+	var logged strings.Builder
+	h := Handler("test", slog.New(slog.NewTextHandler(&logged, nil)), record.NewCodecs(memory.Least), func(Samples) {})
+	for _, encoding := range []string{"identity", "gzip"} {
+		r := httptest.NewRequest("GET", "/metrics", nil)
+		r.Header.Set("Accept-Encoding", encoding)
+		h.ServeHTTP(goneClient{httptest.NewRecorder()}, r)
+	}
+	next := httptest.NewRecorder()
+	h.ServeHTTP(next, httptest.NewRequest("GET", "/metrics", nil))
+	if logged.Len() > 0 || !strings.Contains(next.Body.String(), `errors_total{cause="encoding"} 0`) {
+		t.Errorf("the scrapes count as errors, and have logged:\n%.500s", logged.String())
 	}
 }

@@ -11,10 +11,7 @@ import (
 	"chronik/internal/node/survivors"
 )
 
-const caveats = `If the lost nodes went on without the survivors, all records from END on and later
-changes of topics, users and ACLs are lost as well. Until new nodes have caught up,
-min.insync.replicas counts only the surviving replicas.
-`
+const caveats = "Until new nodes have caught up, min.insync.replicas counts only the surviving replicas.\n"
 
 // printPlan prints what a recovery keeps and loses.
 func printPlan(w io.Writer, r *survivors.Report) error {
@@ -31,13 +28,13 @@ func printPlan(w io.Writer, r *survivors.Report) error {
 			omitted++
 			continue
 		}
-		rows = append(rows, output.Row(p.Topic, p.Partition, p.Leader, p.Replica, p.End, loss(p)))
+		rows = append(rows, output.Row(p.Topic, p.Partition, p.Leader, replica(p), p.End, loss(p)))
 	}
 	if err := output.Table(&b, []string{"TOPIC", "PARTITION", "NODE", "REPLICA", "END", "MAY BE LOST"}, rows); err != nil {
 		return err
 	}
 	if omitted > 0 {
-		fmt.Fprintf(&b, "and %s of internal topics, in sync\n", human.Count(omitted, "partition"))
+		fmt.Fprintf(&b, "and %s of internal topics, last known to be in sync\n", human.Count(omitted, "partition"))
 	}
 	if err := printOffsets(&b, r.BackupOffsets); err != nil {
 		return err
@@ -59,14 +56,23 @@ func printOffsets(b *strings.Builder, offsets []survivors.GroupOffset) error {
 	return output.Table(b, []string{"GROUP", "TOPIC", "PARTITION", "OFFSET IN THE BACKUP"}, rows)
 }
 
-// loss says which acknowledged records of a partition may be lost.
+// replica uses the past tense, because the survivors may have missed their removal from the ISR.
+func replica(p survivors.Partition) string {
+	if p.Replica == survivors.InSync {
+		return "was in sync"
+	}
+	return string(p.Replica)
+}
+
+// loss says which acknowledged records of a partition may be lost. No survivor can prove that the
+// lost nodes have acknowledged nothing after its end, whatever the producers' acks.
 func loss(p survivors.Partition) string {
 	text := fmt.Sprintf("records from offset %d on", p.End)
-	switch {
-	case p.Replica == survivors.InSync:
-		text = "only acks=1 records"
-	case p.End == 0:
+	if p.End == 0 {
 		text = "all records"
+	}
+	if p.Replica == survivors.InSync {
+		text += ", if any"
 	}
 	if p.Reached > p.End {
 		text += fmt.Sprintf(", at least up to offset %d", p.Reached-1)

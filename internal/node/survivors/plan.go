@@ -123,6 +123,9 @@ func (r *recovery) notes(img *metadata.Image, d *decision) (notes []string) {
 			notes = append(notes, text)
 		}
 	}
+	notes = append(notes, "survivors cannot tell whether they were down or cut off before the other nodes failed; if so, "+
+		"everything since is lost: acks=all records, committed offsets, transactions, schemas, "+
+		"and changes of topics, users and ACLs")
 	note(img.Level() < report.Level, fmt.Sprintf("the cluster level rises from %d to %d, so all nodes need this release", img.Level(), report.Level))
 	note(r.WithoutBucket, "the lost nodes can write to the bucket until this cluster has claimed it; "+
 		"if `chronik cluster status` reports that it is fenced, run `chronik tier claim`")

@@ -116,6 +116,11 @@ func (r *resetRig) kill() *vfstest.Mem {
 // reset gives the first node a copy of a disk without its WAL and the ends of its logs.
 func (r *resetRig) reset(crashed *vfstest.Mem, keep stages) {
 	r.t.Helper()
+	r.Disks[0] = r.afterReset(crashed, keep)
+}
+
+func (r *resetRig) afterReset(crashed *vfstest.Mem, keep stages) *vfstest.Mem {
+	r.t.Helper()
 	disk := crashed.Clone()
 	err := disk.RemoveAll("/data/wal")
 	for i, id := range r.ids {
@@ -127,7 +132,7 @@ func (r *resetRig) reset(crashed *vfstest.Mem, keep stages) {
 	if err = errors.Join(err, failed); err != nil {
 		r.t.Fatal(err)
 	}
-	r.Disks[0] = disk
+	return disk
 }
 
 func segmentOf(id kafka.TopicPartition) string {
@@ -347,6 +352,25 @@ func TestResetWALOfAMember(t *testing.T) {
 			})
 		})
 	}
+}
+
+// All nodes lose their WAL, and each has another log that is the most complete.
+func TestResetWALOfAllMembers(t *testing.T) {
+	all := []int32{1, 2, 3}
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		r := newResetRig(t, 3, 0, "CACCO", all, all, all)
+		var crashed []*vfstest.Mem
+		for _, disk := range r.Disks {
+			crashed = append(crashed, disk.Kill())
+		}
+		r.writer.Close()
+		for i, keep := range []stages{{3, 1, 9}, {7, 3, 2}, {1, 5, 4}} {
+			_ = r.Nodes[i].Close(t.Context()) // its disk is gone
+			r.Nodes[i], r.Disks[i] = nil, r.afterReset(crashed[i], keep)
+		}
+		r.StartAll()
+		r.check(stages{7, 5, 9}, true)
+	})
 }
 
 func (r *resetRig) startFirst() {

@@ -51,7 +51,7 @@ const fromBackup = "In a cluster, " + refillAdvice + ". A single node needs its 
 
 // resetAdvice has the next steps after the loss of the WAL or the checkpoint.
 func resetAdvice(dir string) string {
-	return "run `chronik log reset-wal " + dir + "`. Or, in a cluster, " + refillAdvice
+	return "run `chronik log reset-wal " + dir + "`. Or, in a cluster whose other nodes are intact, " + refillAdvice
 }
 
 // ifLost is the last sentence of errors about an unusable WAL directory.

@@ -14,8 +14,8 @@ import (
 // ErrWALNeeded is returned by ResetWAL if records may be lost, and that was not accepted.
 var ErrWALNeeded = errors.New("the node is not known to have stopped cleanly, so its WAL may have had acknowledged records that its segments lack")
 
-// ErrWALGone is ErrWALNeeded for a member of a cluster that has lost its whole WAL disk. It copies
-// its partitions from the other nodes instead.
+// ErrWALGone is ErrWALNeeded for a member of a cluster that has lost its whole WAL disk. If the
+// other nodes are intact, it should copy its partitions from them instead.
 var ErrWALGone = fmt.Errorf("%w", ErrWALNeeded)
 
 // ResetWAL gives a stopped node whose WAL or checkpoint is lost or damaged an empty WAL in its data
@@ -58,7 +58,7 @@ func ResetWAL(ctx context.Context, fsys vfs.FS, dir string, acceptLoss, member b
 	var records []wal.Record
 	switch {
 	case clean:
-	case member && separate && remains == "":
+	case !acceptLoss && member && separate && remains == "":
 		return false, ErrWALGone
 	case !acceptLoss:
 		return false, ErrWALNeeded

@@ -95,14 +95,22 @@ func TestInterruptedResetOfMember(t *testing.T) {
 	})
 }
 
-func TestMemberWithoutWALDiskStartsEmpty(t *testing.T) {
+func TestMemberWithoutWALDisk(t *testing.T) {
 	withTwoDisks(t, "wal.dir", func(t *testing.T, n *twoDisks) {
 		n.startWith("/wal")
 		n.write(3)
+		written := n.s.Partition(id(1)).LogEnd()
 		n.kill()
 		n.must(n.fs.RemoveAll("/wal"))
-		if _, err := ResetWAL(background, n.fs, n.data, true, true); !errors.Is(err, ErrWALGone) {
+		if _, err := ResetWAL(background, n.fs, n.data, false, true); !errors.Is(err, ErrWALGone) {
 			t.Errorf("got %v, want ErrWALGone", err)
+		}
+		_, err := ResetWAL(background, n.fs, n.data, true, true)
+		n.must(err)
+		n.must(n.open(n.fs, "/wal"))
+		defer n.stop()
+		if end, unsynced := n.s.Partition(id(1)).LogEnd(), n.s.Unsynced(); end != written || len(unsynced) != 1 {
+			t.Errorf("the log ends at %d; unsynced: %v", end, unsynced)
 		}
 	})
 }

@@ -293,6 +293,7 @@ func (s *Streams) keepPace() {
 		case <-s.ctx.Done():
 			return
 		case <-tick.C():
+			s.checkSpace()
 			// Traffic is also measured while nothing is copied. Otherwise the next copy would take
 			// the records of the last hours for present traffic, and begin throttled.
 			s.traffic.rate(s.clock.Now(), s.hot.Load())

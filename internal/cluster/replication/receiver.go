@@ -200,7 +200,7 @@ func (in *inbound) received(id sessionID, epoch kafka.LeaderEpoch, r arrival, do
 	if in.kind.CatchesUp() {
 		in.receivedLate(f, r)
 	} else if isAwaited(r.base, r.highWatermark) {
-		in.s.hot.Add(r.bytes)
+		in.s.hot.Add(in.s.produced(f.id, r.bytes))
 		in.balance(f, r.bytes)
 	}
 }

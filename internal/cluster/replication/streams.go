@@ -31,6 +31,7 @@ type Streams struct {
 	stats   counters
 	hot     atomic.Int64 // bytes sent and received that producers wait for
 	traffic traffic      // measures the rate of the counter hot
+	space   diskSpace    // says which bytes count as hot
 
 	repairLog clock.LogLimit[int16] // by error code
 
@@ -396,6 +397,8 @@ type Options struct {
 	// Syncs returns the sync statistics of this node's write-ahead log, to which the automatic
 	// limits adapt. If Syncs is nil, the limits do not adapt.
 	Syncs func() wal.Syncs
+	// RefusesProducers reports whether this node's disk has no room for producers. It may be nil.
+	RefusesProducers func() bool
 	// Sent, unless it is nil, is told the bytes of batches that have gone to a follower, and
 	// whether a relay has kept them off the network. It must not block.
 	Sent   func(topic kafka.TopicID, follower kafka.BrokerID, bytes int64, relayed bool)

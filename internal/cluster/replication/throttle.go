@@ -3,6 +3,7 @@ package replication
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -263,16 +264,47 @@ func (f *flow) spend(bytes int64, logEnd kafka.Offset) (fresh int64) {
 
 // charge counts a frame against the replica's limits, and as producer traffic as far as it is that.
 func (o *outbound) charge(f *flow, bytes int64, logEnd kafka.Offset, awaited bool) {
-	fresh := f.spend(bytes, logEnd)
+	hot := f.spend(bytes, logEnd)
 	switch {
 	case len(f.limits) > 0:
-		o.hot += fresh
 		o.s.stats.limitedBytes.Add(bytes)
 	case awaited:
-		o.hot += bytes
-	default:
-		o.hot += fresh
+		hot = bytes
 	}
+	o.hot += o.s.produced(f.request.id, hot)
+}
+
+// diskSpace is what keepPace has last seen of the disks.
+type diskSpace struct {
+	anyFull atomic.Bool // the disk of some node is nearly full
+	refuses atomic.Bool // this node refuses producers
+}
+
+func (s *Streams) checkSpace() {
+	full := false
+	if img := s.image(); img != nil {
+		for b := range img.Brokers() {
+			full = full || b.DiskFull()
+		}
+	}
+	s.space.anyFull.Store(full)
+	s.space.refuses.Store(s.o.RefusesProducers != nil && s.o.RefusesProducers())
+}
+
+// produced returns how many of a partition's new bytes count as the traffic of producers.
+//
+// Full disks refuse producers, but still take committed offsets and transaction markers. Those must
+// not throttle the moves for which the producers wait, neither here nor on a node that has room.
+func (s *Streams) produced(id kafka.TopicPartition, bytes int64) int64 {
+	if s.space.refuses.Load() {
+		return 0
+	}
+	if s.space.anyFull.Load() {
+		if topic := s.image().TopicByID(id.Topic); topic != nil && topic.Internal {
+			return 0
+		}
+	}
+	return bytes
 }
 
 // hold stops sending to a replica until its limits allow more.

@@ -240,3 +240,42 @@ func TestHurry(t *testing.T) {
 		t.Error("the limit does not return")
 	}
 }
+
+// Full disks still take committed offsets and markers, which must not slow the moves off them.
+func TestFullDisksHaveNoProducers(t *testing.T) {
+	orders, offsets := partitionID(0), kafka.TopicPartition{Topic: kafka.TopicID{0xff}}
+	for name, c := range map[string]struct {
+		full, refuses bool
+		written       kafka.TopicPartition
+		limited       bool
+	}{
+		"commits":                      {written: offsets, limited: true},
+		"commits beside a full disk":   {full: true, written: offsets},
+		"producers beside a full disk": {full: true, written: orders, limited: true},
+		"markers on the full disk":     {full: true, refuses: true, written: orders},
+	} {
+		img := imageWithDisk(c.full, offsets.Topic)
+		s := newStreams(Options{
+			Image:            func() *metadata.Image { return img },
+			RefusesProducers: func() bool { return c.refuses },
+		}, nil)
+		s.checkSpace()
+		s.hot.Add(s.produced(c.written, 100))
+		_, normal := s.check(s.clock.Now(), &limit{&s.sent.moves, rebalance.Automatic, &s.added})
+		if normal > 0 != c.limited {
+			t.Errorf("%s: a move is limited to %.0f bytes per second", name, normal)
+		}
+	}
+}
+
+// imageWithDisk has broker 1, whose disk may be full, and the topic of committed offsets.
+func imageWithDisk(full bool, offsets kafka.TopicID) *metadata.Image {
+	state := &pb.BrokerFencing{Id: 1, Slow: full, Fault: int32(metadata.FaultDiskFull)}
+	topic := &pb.TopicCreated{Name: kafka.OffsetsTopic, Id: offsets[:], Internal: true}
+	img, _ := movingImage(1, nil, nil).Apply(2, &pb.Entry{Records: []*pb.Record{
+		{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: &pb.BrokerRegistered{Id: 1}}},
+		{Kind: &pb.Record_BrokerFencing{BrokerFencing: state}},
+		{Kind: &pb.Record_TopicCreated{TopicCreated: topic}},
+	}})
+	return img
+}

@@ -270,10 +270,11 @@ func TestFullDisksHaveNoProducers(t *testing.T) {
 
 // imageWithDisk has broker 1, whose disk may be full, and the topic of committed offsets.
 func imageWithDisk(full bool, offsets kafka.TopicID) *metadata.Image {
+	broker := &pb.BrokerRegistered{Id: 1, Incarnation: make([]byte, 16), Directory: make([]byte, 16)}
 	state := &pb.BrokerFencing{Id: 1, Slow: full, Fault: int32(metadata.FaultDiskFull)}
 	topic := &pb.TopicCreated{Name: kafka.OffsetsTopic, Id: offsets[:], Internal: true}
 	img, _ := movingImage(1, nil, nil).Apply(2, &pb.Entry{Records: []*pb.Record{
-		{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: &pb.BrokerRegistered{Id: 1}}},
+		{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: broker}},
 		{Kind: &pb.Record_BrokerFencing{BrokerFencing: state}},
 		{Kind: &pb.Record_TopicCreated{TopicCreated: topic}},
 	}})

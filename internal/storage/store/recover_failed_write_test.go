@@ -75,9 +75,10 @@ func TestFailureIsReportedOnHungDisk(t *testing.T) {
 		s := openStore(t, disk, func(o *testOptions) { o.Fatal = func(err error) { exited <- err } })
 		defer s.Close()
 		p := create(t, s, 1)
+		produce(t, p, 0, 20<<10, "acknowledged")
+		waitDurable(t, p)
 		defer disk.Add(vfstest.Rule{Path: "*.wal", Op: vfstest.OpWrite, Hang: true})()
-		disk.Add(vfstest.Rule{Path: firstSegment(1), Op: vfstest.OpSync, Err: syscall.EIO})
-		produce(t, p, 0, 20<<10, "failed")
+		produce(t, p, 0, 20<<10, "waiting")
 		go s.fail(syscall.EIO)
 		select {
 		case <-exited:

@@ -83,7 +83,11 @@ func (o *outgoing) run() {
 		if err == nil {
 			began := o.node.sinceBase()
 			o.up(c)
+			// stop misses a connection that comes up at the same moment. The outgoing for the next
+			// address would then wait for this one for ever.
+			unwatch := context.AfterFunc(o.ctx, func() { c.close(net.ErrClosed) })
 			err = c.serve()
+			unwatch()
 			o.down(err)
 			if o.node.sinceBase()-began >= limits.RedialMax {
 				redials = 0

@@ -99,7 +99,7 @@ func (n *Node) Mutual(id kafka.BrokerID) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.mu.controls {
-		if !c.dialled && c.identity().Broker == id {
+		if c.admitted && c.identity().Broker == id {
 			return true
 		}
 	}

@@ -33,7 +33,9 @@ func RaftID(directory [16]byte) uint64 {
 	return max(1, id&^(1<<63))
 }
 
-// routes map Raft IDs to brokers and brokers to addresses.
+// routes map Raft IDs to brokers and brokers to addresses. Peers learns each change under the same
+// lock. Otherwise two changes could reach it in the other order, and it would go on dialling an
+// address that the routes have given up, and so never correct.
 type routes struct {
 	broker    map[uint64]kafka.BrokerID // by Raft ID
 	member    map[kafka.BrokerID]route
@@ -166,7 +168,6 @@ func (t *Transport) route(
 		}
 	}
 	r.member, r.broker = next, broker
-	t.mu.Unlock()
 	slices.Sort(remove)
 	for _, id := range remove {
 		t.o.Peers.RemovePeer(id)
@@ -174,6 +175,7 @@ func (t *Transport) route(
 	for _, id := range slices.Sorted(maps.Keys(set)) {
 		t.o.Peers.SetPeer(id, set[id])
 	}
+	t.mu.Unlock()
 	t.compareAgain()
 }
 
@@ -212,11 +214,11 @@ func (t *Transport) heard(from peer.Identity, as Sender) {
 	}
 	if changed {
 		t.mu.routes.member[from.Broker] = route{address: from.Address, image: known.image}
+		t.o.Peers.SetPeer(from.Broker, from.Address)
 	}
 	t.mu.Unlock()
 	if changed {
 		t.o.Logger.Info("cluster address of a broker changed", "broker", from.Broker, "address", from.Address, "previous", known.address)
-		t.o.Peers.SetPeer(from.Broker, from.Address)
 	}
 }
 
@@ -244,14 +246,10 @@ func (t *Transport) isStrangeLocked(id kafka.BrokerID, address string) bool {
 func (t *Transport) Shun(process peer.Identity) {
 	t.o.Peers.Shun(process)
 	t.mu.Lock()
-	r := t.mu.routes.member[process.Broker]
-	followed := r.address == process.Address
-	if followed {
+	defer t.mu.Unlock()
+	if r := t.mu.routes.member[process.Broker]; r.address == process.Address {
 		r.address = cmp.Or(t.mu.routes.override[process.Broker], r.image)
 		t.mu.routes.member[process.Broker] = r
-	}
-	t.mu.Unlock()
-	if followed {
 		t.o.Peers.SetPeer(process.Broker, r.address)
 	}
 }

@@ -111,7 +111,17 @@ func (b *Broker) fitness() health.Fitness {
 	vitals := b.vitals()
 	return health.Fitness{
 		KeepsUp: b.standsBy(img), Unwritable: vitals.Unwritable(img, b.id), Stalled: vitals.Stalled(), Refuses: vitals.RefusesConnections(),
+		Apart: b.votersApart(img),
 	}
+}
+
+func (b *Broker) votersApart(img *metadata.Image) (ids []kafka.BrokerID) {
+	for _, v := range img.Voters() {
+		if v.ID != b.id && b.peers != nil && !b.peers.Mutual(v.ID) {
+			ids = append(ids, v.ID)
+		}
+	}
+	return ids
 }
 
 // fitnessOf asks a node for its fitness. The result is zero if the node does not respond, or runs

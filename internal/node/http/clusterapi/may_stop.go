@@ -39,6 +39,11 @@ func (a *API) getMayStop(r *web.Request) (any, error) {
 	if b := img.Broker(id); len(reasons) > 0 && b != nil && b.Demoted && a.askSymptoms(r, id) != "" {
 		reasons = quorumNeeds(img, voters, id)
 	}
+	if slices.Contains(voters, id) {
+		left := votersLeft(img, voters, id)
+		told := a.fitness(r.Context(), func(b *metadata.Broker) bool { return slices.Contains(left, b.ID) })
+		reasons = append(reasons, quorumApart(left, len(voters), told)...)
+	}
 	if len(reasons) > 0 {
 		reasons = append(reasons, otherSickNodes(img, id)...)
 	}
@@ -109,16 +114,40 @@ func (a *API) checkCurrent(ctx context.Context) error {
 
 // quorumNeeds returns a reason if there would be no majority without the broker.
 func quorumNeeds(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) (reasons []string) {
-	left := 0
-	for _, v := range voters {
-		if v != id && votes(img, img.Broker(v)) {
-			left++
-		}
-	}
+	left := len(votersLeft(img, voters, id))
 	if slices.Contains(voters, id) && left <= len(voters)/2 {
 		reasons = append(reasons, fmt.Sprintf("%d of %d voters would be left, which is no majority", left, len(voters)))
 	}
 	return reasons
+}
+
+// votersLeft returns the voters that the quorum can rely on without the broker.
+func votersLeft(img *metadata.Image, voters []kafka.BrokerID, id kafka.BrokerID) []kafka.BrokerID {
+	return lists.Filter(voters, func(v kafka.BrokerID) bool { return v != id && votes(img, img.Broker(v)) })
+}
+
+// quorumApart returns a reason if enough voters would be left, but none of them reaches a majority.
+// The metadata do not show that: two followers need no connection until they have to elect.
+func quorumApart(left []kafka.BrokerID, voters int, told map[kafka.BrokerID]health.Fitness) []string {
+	var pairs []string
+	for _, v := range left {
+		reached := 0 // including itself
+		for _, other := range left {
+			switch {
+			case !slices.Contains(told[v].Apart, other) && !slices.Contains(told[other].Apart, v):
+				reached++
+			case v < other:
+				pairs = append(pairs, fmt.Sprintf("nodes %d and %d do not reach each other", v, other))
+			}
+		}
+		if reached > voters/2 {
+			return nil
+		}
+	}
+	if len(left) <= voters/2 { // quorumNeeds says so
+		return nil
+	}
+	return []string{"the voters that would be left could elect no controller: " + strings.Join(pairs, ", ")}
 }
 
 // votes reports whether the quorum can rely on a voter. A node that is slow, or whose disk is

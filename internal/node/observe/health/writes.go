@@ -24,6 +24,8 @@ type Fitness struct {
 	Stalled string `json:"stalled,omitempty"`
 	// Refuses is the result of [Vitals.RefusesConnections].
 	Refuses string `json:"refuses,omitempty"`
+	// Apart are the other voters with which it lacks a connection in either direction.
+	Apart []kafka.BrokerID `json:"apart,omitempty"`
 }
 
 // starvedDelay is the wait for a processor that explains why a few calls of the disk take a second.

@@ -263,3 +263,14 @@ func (c *Config) MeansLocalhost(addr string) bool {
 	}
 	return addr == c.Kafka[0].Addr && unstated("kafka")
 }
+
+// Loopback reports whether only processes on this machine reach the address.
+func Loopback(addr string) bool {
+	host, _, err := SplitHostPort(addr)
+	return err == nil && loopbackHost(host)
+}
+
+func loopbackHost(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && ip.IsLoopback()
+}

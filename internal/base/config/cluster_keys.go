@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"chronik/internal/base/certs"
 	"chronik/internal/base/compat"
+	"chronik/internal/base/lists"
 )
 
 const defaultLeaseMillis = 2_000
@@ -21,7 +23,8 @@ var clusterKeys = []Key{
 		"A short name for broker.rack, which it overrides.").own(),
 	text("cluster.listen", "", func(c *Config) *string { return &c.ClusterListen }, hostPortOrNone,
 		"The inter-broker listener: host:port, or none. The default is the node's own address in cluster.voters; with cluster.join it is "+
-			"port 9291 on every interface. Without any of these settings, the node runs as a single-node cluster.").own().valid("host:port or none"),
+			"port 9291 on every interface, or only on the loopback if cluster.join, cluster.advertise and the Kafka listeners "+
+			"name nothing else. Without any of these settings, the node runs as a single-node cluster.").own().valid("host:port or none"),
 	text("cluster.advertise", "", func(c *Config) *string { return &c.ClusterAdvertise }, advertisedOne,
 		"The address at which other nodes reach cluster.listen: host or host:port. "+
 			"The default is this node's address in cluster.voters, else the host of cluster.listen, "+
@@ -239,9 +242,37 @@ func (c *Config) ClusterAddr() string {
 	case own != "":
 		return own
 	case c.ClusterJoin != "" || c.joinsThroughVoters():
-		return fmt.Sprintf(":%d", defaultClusterPort)
+		return net.JoinHostPort(c.defaultClusterHost(), strconv.Itoa(defaultClusterPort))
 	}
 	return ""
+}
+
+// defaultClusterHost returns the host on which a joining node listens for other nodes: "" for all
+// interfaces, unless all addresses of its cluster and of its clients are on the loopback.
+func (c *Config) defaultClusterHost() string {
+	addrs := lists.Map(c.ClusterVoters, func(v Voter) string { return v.Addr })
+	if c.ClusterJoin != "" {
+		addrs = append(addrs, c.ClusterJoin)
+	}
+	member := addrs[len(addrs)-1]
+	addrs = append(addrs, lists.Map(c.Kafka, func(l Listener) string { return l.Addr })...)
+	advertised, _ := c.ClusterAdvertised()
+	switch {
+	case slices.ContainsFunc(addrs, func(addr string) bool { return !Loopback(addr) }):
+		return ""
+	case advertised == "" && strings.HasPrefix(member, "["):
+		return "::1"
+	case advertised == "":
+		return "127.0.0.1"
+	case loopbackHost(advertised):
+		return advertised
+	}
+	return ""
+}
+
+// VotersFromKafkaKey reports whether cluster.voters was derived from controller.quorum.voters.
+func (c *Config) VotersFromKafkaKey() bool {
+	return strings.HasSuffix(c.set["cluster.voters"].Place, "("+quorumVoters+")")
 }
 
 // OmitsClusterTLS reports whether the node has a cluster port, but no setting says whether that

@@ -270,7 +270,7 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 	_, _ = fmt.Fprintf(stdout, "chronik %s serves Kafka on %s (HTTP %s, data %s)\n", version, strings.Join(addrs, ", "), http, cfg.DataDir)
 	if url := node.SchemasURL(); url != "" {
 		_, _ = fmt.Fprintf(stdout, "The schema registry is at %s\n", url)
-		if os.Getenv(config.EnvImageData) != "" && protection.Loopback(cfg.Schemas) {
+		if os.Getenv(config.EnvImageData) != "" && config.Loopback(cfg.Schemas) {
 			_, _ = fmt.Fprintf(stdout, "For a published port or other containers, set %s.\n", connect.SchemasInImage)
 		}
 	}

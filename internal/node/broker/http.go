@@ -21,7 +21,6 @@ import (
 	"chronik/internal/node/http/signon"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/listener"
-	"chronik/internal/node/protection"
 )
 
 // startHTTP opens the HTTP server, which reports the state of the node while it starts.
@@ -60,10 +59,10 @@ func (b *Broker) startHTTP(ctx context.Context, listeners []listener.ListenerOpt
 		if err := b.enableTLS(&o, b.cfg.HTTPClientCA, b.cfg.TLSPasswords.Trust); err != nil {
 			return fmt.Errorf("http: %w", err)
 		}
-	} else if (o.Tokens != "" || o.AuthorizeReads && len(o.Passwords) > 0) && !protection.Loopback(b.cfg.HTTP) {
+	} else if (o.Tokens != "" || o.AuthorizeReads && len(o.Passwords) > 0) && !config.Loopback(b.cfg.HTTP) {
 		o.Logger.Warn("clients send their tokens and passwords unencrypted; set http=https://host:port unless the network encrypts them", "address", b.cfg.HTTP)
 	}
-	if !given && o.AuthorizeReads && !protection.Loopback(b.cfg.HTTP) {
+	if !given && o.AuthorizeReads && !config.Loopback(b.cfg.HTTP) {
 		o.Logger.Warn("with access control, clients on other hosts, such as Prometheus, need a user with the permission to describe the cluster to read metrics; "+
 			"set http.reads.authorize=true to require it on this host, too (behind a proxy), "+
 			"or false to let everyone read metrics and the names of topics and groups (docs/operate/security.md)",

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -89,7 +88,7 @@ func (n Node) Check() error {
 			errs = append(errs, fmt.Errorf("the node of %s last ran with %s; %w", n.Config.DataDir, p.missing, ErrUnprotected))
 		}
 	}
-	if len(errs) > 0 || !n.Config.OmitsClusterTLS() || !n.restrictsClients() || Loopback(n.Config.ClusterAddr()) {
+	if len(errs) > 0 || !n.Config.OmitsClusterTLS() || !n.restrictsClients() || config.Loopback(n.Config.ClusterAddr()) {
 		return errors.Join(errs...)
 	}
 	// Only a new node is refused. An existing member must start, or its cluster could not be
@@ -149,21 +148,11 @@ func (n Node) CheckACLs(img *metadata.Image) error {
 	return fmt.Errorf("the cluster has %s, which this node would ignore: set acl=true, or acl=false to give every client full access; %w", has, ErrUnprotected)
 }
 
-// Loopback reports whether only processes on this machine reach the address.
-func Loopback(addr string) bool {
-	host, _, err := config.SplitHostPort(addr)
-	if err != nil {
-		return false
-	}
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
-}
-
 // WarnClusterPort warns if the cluster port lets clients bypass authentication and ACLs. The node
 // calls it once the metadata are loaded.
 func (n Node) WarnClusterPort(img *metadata.Image) {
 	restricted := n.restrictsClients() || img.ScramCredentialCount() > 0 || img.ACLs().Len() > 0
-	if restricted && n.Config.OmitsClusterTLS() && !Loopback(n.Config.ClusterAddr()) {
+	if restricted && n.Config.OmitsClusterTLS() && !config.Loopback(n.Config.ClusterAddr()) {
 		n.Logger.Error("the cluster has users or access control, but " + n.openClusterPort() + " (docs/operate/tls.md)")
 	}
 }
@@ -224,7 +213,7 @@ func (n Node) WarnOpen(img *metadata.Image) {
 // admits clients without a login only if the Kafka listeners do.
 func (n Node) warnSchemas() {
 	switch c := n.Config; {
-	case c.Schemas == "" || Loopback(c.Schemas):
+	case c.Schemas == "" || config.Loopback(c.Schemas):
 	case c.AuthenticatingListeners() > 0 && !c.SchemasTLS:
 		n.Logger.Warn("clients of the schema registry send their passwords and tokens unencrypted; "+
 			"set schemas=https://host:port unless the network encrypts them", "address", c.Schemas)

@@ -93,6 +93,7 @@ func (c *Controller) restore(j *journal, r *recovered) error {
 		lastIndex: r.last(), found: max(r.last(), refill.reach()), process: &c.process,
 		marked: found.exists(), refill: refill, deletions: openDeletions(&c.o, r.image),
 		roll:     rollCall{ticks: rollCallTicks},
+		moves:    map[kafka.BrokerID]move{},
 		barrier:  newBarrier(),
 		liveness: decide.NewLiveness(c.o.Liveness),
 		snapshot: snapshotting{grown: r.bytes, size: r.size, index: r.meta.GetIndex(), due: r.crowded, positions: r.positions},

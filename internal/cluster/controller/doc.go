@@ -45,7 +45,8 @@
 // elections possible during a change of the voters. mark.go notices that the WAL has lost entries,
 // and refill.go gets them back. For a loss that the mark cannot show, roll_call.go keeps the node
 // from winning an election, and old_copy.go and diverged.go stop a node afterwards.
-// diverged_copy.go recognizes the log of a copy of the cluster that has run by itself.
+// old_copy_proof.go keeps an old copy from starting again. diverged_copy.go recognizes the log of a
+// copy of the cluster that has run by itself.
 //
 // Start reading at controller.go, then loop.go and propose.go.
 // format-metadata-wal.md describes the format.

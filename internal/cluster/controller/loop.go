@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/controller/inbox"
 	"chronik/internal/cluster/metadata"
@@ -77,6 +78,7 @@ type loop struct {
 	roll     rollCall
 	refill   refill
 	diverged divergence
+	moves    map[kafka.BrokerID]move // see mayRegister
 
 	// Other goroutines may read these.
 	divergedMembers  sync.Map // has the Raft IDs of the members that have sent noticeDiverged
@@ -196,7 +198,8 @@ func (l *loop) fail(err error) {
 		return
 	}
 	l.err = err
-	if !errors.Is(err, ErrDiverged) {
+	l.keepProof(err)
+	if !errors.Is(err, ErrDiverged) && !errors.Is(err, ErrOldCopy) {
 		l.o.Logger.Error("metadata cannot be stored; the process must stop", "dir", l.o.Dir, "error", err)
 	}
 	l.loseProposals()

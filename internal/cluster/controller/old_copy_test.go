@@ -3,9 +3,13 @@ package controller
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	raftpb "go.etcd.io/raft/v3/raftpb"
 
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -13,8 +17,9 @@ import (
 )
 
 // TestRestoredFromBackup: a node whose disk was restored to an earlier state stops with ErrOldCopy,
-// whether the controller still knows what the node had acknowledged or another one was elected. The
-// other nodes continue.
+// whether the controller still knows what the node had acknowledged or another one was elected. It
+// takes none of the entries that it lacks, and the proof outlasts a power loss. The other nodes
+// continue.
 func TestRestoredFromBackup(t *testing.T) {
 	for _, elect := range []bool{false, true} {
 		for _, later := range []int{10, 200} { // the second one leads to a snapshot
@@ -42,6 +47,42 @@ func TestOldCopyAfterControlledShutdown(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Only the process whose registration the directory lacks can expose it.
+func TestServedIn(t *testing.T) {
+	const node = 3
+	own, other := [16]byte{1}, [16]byte{2}
+	registers := func(id int32, directory [16]byte) *pb.Record {
+		b := &pb.BrokerRegistered{Id: id, Directory: directory[:], Incarnation: other[:]}
+		return &pb.Record{Kind: &pb.Record_BrokerRegistered{BrokerRegistered: b}}
+	}
+	fences := func(id int32, fenced bool) *pb.Record {
+		return &pb.Record{Kind: &pb.Record_BrokerFencing{BrokerFencing: &pb.BrokerFencing{Id: id, Fenced: fenced}}}
+	}
+	for _, c := range []struct {
+		name    string
+		found   uint64
+		records []*pb.Record // from entry 11 on
+		want    error
+	}{
+		{"it has served", 10, []*pb.Record{registers(node, own), fences(node, false)}, ErrOldCopy},
+		{"the directory has its registration", 11, []*pb.Record{registers(node, own), fences(node, false)}, nil},
+		{"it died while it registered", 10, []*pb.Record{registers(node, own), fences(node, true)}, nil},
+		{"another broker has served", 10, []*pb.Record{registers(node, own), fences(1, false)}, nil},
+		{"another disk has served", 10, []*pb.Record{registers(node, own), registers(node, other), fences(node, false)}, nil},
+	} {
+		var entries []*raftpb.Entry
+		for i, record := range c.records {
+			data, err := metadata.EncodeEntry(&pb.Entry{Term: 2, Records: []*pb.Record{record}})
+			noError(t, err)
+			entries = append(entries, &raftpb.Entry{Term: new(uint64(2)), Index: new(uint64(11 + i)), Data: data})
+		}
+		l := &loop{o: &Options{NodeID: node, Directory: own}, found: c.found, process: new(atomic.Pointer[[16]byte])}
+		if err := l.servedIn(entries); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, want %v", c.name, err, c.want)
+		}
+	}
 }
 
 func restoreFromBackup(t *testing.T, elect bool, later int) {
@@ -84,6 +125,9 @@ func restoreFromBackup(t *testing.T, elect bool, later int) {
 		old.start()
 		f.eventually("a controller", time.Minute, func() bool { return f.leader() != nil })
 	}
+	before, err := Inspect(backup, walDir)
+	noError(t, err)
+	noError(t, CheckOldCopy(backup, walDir))
 	m.fs = backup
 	p := m.start()
 	f.eventually("ErrOldCopy", time.Minute, func() bool {
@@ -94,7 +138,15 @@ func restoreFromBackup(t *testing.T, elect bool, later int) {
 	if err := f.leader().create("after", time.Minute); err != nil {
 		t.Error(err)
 	}
-	m.kill(nil)
+	m.kill(rand.New(rand.NewPCG(23, 0)))
+	if err := CheckOldCopy(m.fs, walDir); !errors.Is(err, ErrOldCopy) {
+		t.Errorf("the next start finds %v, want ErrOldCopy", err)
+	}
+	after, err := Inspect(m.fs, walDir)
+	noError(t, err)
+	if had, has := before.Image.Broker(m.id).Epoch, after.Image.Broker(m.id).Epoch; has != had {
+		t.Errorf("the copy had the registration at entry %d, and has taken that at entry %d", had, has)
+	}
 	m.wipe()
 	m.start()
 	f.voting(1, 2, 3)

@@ -146,10 +146,6 @@ func (l *loop) installSnapshot(snap *raftpb.Snapshot) {
 		l.fail(fmt.Errorf("received metadata of cluster %s while joining cluster %s", id, l.o.Start.ClusterID))
 		return
 	}
-	if err := l.servedBefore(img); err != nil {
-		l.fail(err)
-		return
-	}
 	unapplied, err := l.unapplied()
 	if err != nil {
 		l.fail(err)

@@ -60,5 +60,5 @@ func (b *Broker) openSurvivor(ctx context.Context) error {
 	case b.cfg.ClusterAddr() == "":
 		return fmt.Errorf("none of cluster.voters, cluster.join and cluster.listen is set: %s", advice)
 	}
-	return nil
+	return b.checkOldCopy(ctx)
 }

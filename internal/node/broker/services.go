@@ -43,6 +43,7 @@ var services = []struct {
 	{openingListeners, (*Broker).openListeners}, // the audit log, all ports, HTTP
 	{openingStorage, (*Broker).recallClock},
 	{openingStorage, (*Broker).openStorage},
+	{openingStorage, (*Broker).checkOldCopy},
 	{joining, (*Broker).joinCluster},          // also sets up the connections to other nodes
 	{openingMetadata, (*Broker).openMetadata}, // the controller, membership
 	{openingMetadata, (*Broker).compareClocks},

@@ -1,14 +1,21 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/controller"
 	"chronik/internal/cluster/peer"
 )
+
+// checkOldCopy refuses a data directory that an earlier process has found to be an old copy.
+func (b *Broker) checkOldCopy(context.Context) error {
+	return controller.CheckOldCopy(b.deps.FS, b.metadataDir())
+}
 
 // hasController reports whether this node is registered, and a controller answers its heartbeats.
 func (b *Broker) hasController() bool {

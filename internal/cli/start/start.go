@@ -106,6 +106,7 @@ func Command(version, release string) *cobra.Command {
 				orphaned = watchParent(cmd)
 			}
 			deps := broker.Deps{Version: version, Release: release, Machine: pod.machine, FirstUser: firstUserOf(cmd, cfg)}
+			deps.NamesAllPeers = orphaned != nil
 			stdout := process.AtLevel(output.Unchecked(cmd.OutOrStdout()), slog.LevelInfo)
 			err = runNode(cmd.Context(), cfg, files, deps, orphaned, stdout, output.Raw(cmd.ErrOrStderr()))
 			return withOwner(err, os.Geteuid())
@@ -160,8 +161,11 @@ func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps b
 	for stop == nil {
 		select {
 		case err := <-started:
-			if vfs.IsAny(err, protection.ErrUnprotected, store.ErrOtherNode) {
+			if vfs.IsAny(err, protection.ErrUnprotected, store.ErrOtherNode, formation.ErrExpected) {
 				return exit.Usage(err)
+			}
+			if errors.Is(err, controller.ErrOldCopy) {
+				return fatalExit(err)
 			}
 			if err != nil {
 				return err

@@ -294,6 +294,7 @@ func (n *Node) welcomePeer(in incoming) (hello, Identity, error) {
 	if objection != "" { // do not reveal this node's identity to a refused peer
 		me = Identity{Broker: h.expected, Address: in.conn.LocalAddr().String()}
 	} else {
+		n.noteCaller(h)
 		objection = cmp.Or(h.objection(me, n.data.Load() != nil), n.laneObjection(h.kind))
 	}
 	twin := false

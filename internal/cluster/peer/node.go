@@ -80,6 +80,7 @@ type Node struct {
 		accepted         int // number of accepted connections, including those in their handshake
 		lastConn         uint64
 		leaving          map[kafka.BrokerID][16]byte // incarnations that announced their shutdown
+		callers          map[kafka.BrokerID]caller   // see ExpectedBy
 		watchers         []func(Event)
 	}
 }
@@ -104,6 +105,7 @@ func New(opts Options) (*Node, error) {
 	n.mu.removed = map[kafka.BrokerID]*outgoing{}
 	n.mu.received = map[kafka.BrokerID]*atomic.Int64{}
 	n.mu.leaving = map[kafka.BrokerID][16]byte{}
+	n.mu.callers = map[kafka.BrokerID]caller{}
 	n.mu.conns = map[uint64]*baseConn{}
 	n.mu.controls = map[uint64]*control{}
 	n.serveProbes()

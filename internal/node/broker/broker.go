@@ -96,6 +96,9 @@ type Deps struct {
 	// ResetFirstUser restores the password and all permissions of FirstUser. It works only on a
 	// single node.
 	ResetFirstUser bool
+	// NamesAllPeers means that a program has written the configuration, and would have named other
+	// nodes if there were any. An empty node then forms its cluster without waiting for their calls.
+	NamesAllPeers bool
 	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and
 	// returns the limit; nil means no limit.
 	OpenFiles func(wanted int) (limit int, err error)

@@ -50,7 +50,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 	}
 	start, err := formation.Bootstrap(ctx, formation.Options{
 		Transport: b.transport, Log: controller.FormationLog(b.controllerOptions()), ClusterID: b.store.Identity().ClusterID,
-		Voters: voters, Join: b.cfg.ClusterJoin, FirstUser: b.deps.FirstUser,
+		Voters: voters, Join: b.cfg.ClusterJoin, FirstUser: b.deps.FirstUser, ExpectedBy: b.expectedBy(),
 		SetClusterID: b.store.SetClusterID, Clock: b.deps.Clock, Logger: b.logger("controller"),
 	})
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"chronik/internal/base/clock"
@@ -16,6 +17,7 @@ import (
 	"chronik/internal/cluster/controller/transport"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/cluster/peer"
 )
 
 // VoterAddress is a configured voter of a new cluster.
@@ -48,6 +50,9 @@ type Options struct {
 	FirstUser *FirstUser
 	// Join is the address of any member.
 	Join string
+	// ExpectedBy is peer.Node.ExpectedBy. If it is nil, a node without configured peers forms its
+	// cluster at once.
+	ExpectedBy func() []peer.Identity
 	// SetClusterID stores the cluster ID durably in the data directory. It is called after the
 	// metadata are written and before this node votes. So a directory that has a cluster ID but no
 	// metadata is known to have lost them.
@@ -67,7 +72,8 @@ type Start struct {
 // waits for other nodes, Bootstrap logs their names; if ctx ends, the error names them, too.
 //
 //   - A node with metadata belongs to the cluster of these metadata.
-//   - A node without configured peers forms a cluster of one node (in controller.Open).
+//   - A node without configured peers forms a cluster of one node (in controller.Open), unless a
+//     running cluster expects it ([ErrExpected]).
 //   - An empty node that finds a member joins its cluster. If the cluster was formed with this data
 //     directory as a voter, the node becomes that voter; it has never voted.
 //   - An empty voter forms the cluster only if it has the lowest ID and all others answer that they
@@ -87,7 +93,8 @@ func Bootstrap(ctx context.Context, o Options) (Start, error) {
 		addresses[v.ID] = v.Address
 	}
 	o.Transport.Begin(b, o.Join, addresses)
-	defer b.end()
+	end := sync.OnceFunc(b.end)
+	defer end()
 	if o.ClusterID != "" {
 		o.Transport.SetClusterID(o.ClusterID)
 		return Start{}, nil
@@ -105,7 +112,8 @@ func Bootstrap(ctx context.Context, o Options) (Start, error) {
 			return Start{}, fmt.Errorf("this node stopped while joining a cluster and has no metadata: set cluster.join to the address of a member, " +
 				"or move its data directory aside")
 		}
-		return Start{}, nil
+		end() // nodes that want to join get their answer at once, and ask again
+		return Start{}, o.listen(ctx)
 	}
 	return b.run(ctx)
 }

@@ -228,6 +228,12 @@ var (
 	SplitCluster = Kind{"split_cluster", critical, "Node {node} has found another cluster with this cluster's ID",
 		"Clients may write to either, and the two cannot be merged. Stop the one that you give up, " +
 			"move its data directories aside, and start its nodes again.", ""}
+	// A node has formed a cluster by itself, and a member of another one dials it as its own. See
+	// nodes.md#an-empty-disk.
+	Expected = Kind{"expected_elsewhere", critical, "Another cluster expects node {node} at its address",
+		"If the node has lost its disk, it has formed a cluster of its own, and its clients' records miss the real one. " +
+			"Export them, move its data directory aside, and start it with cluster.join. " +
+			"If you have given up the other cluster, stop its nodes.", ""}
 	// A node has stopped because the others have lost committed metadata. See
 	// nodes.md#damaged-metadata.
 	Diverged = Kind{"metadata_diverged", critical, "Node {node} reports that the cluster has lost committed metadata",

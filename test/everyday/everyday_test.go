@@ -41,6 +41,11 @@ var situations = []struct {
 
 	{"a node moves", movedNode},
 	{"outdated voters", outdatedVoters},
+	{"a node moves too early", movedTooEarly},
+	{"the whole cluster rolls back", clusterRollsBack},
+	{"a node crashes while it starts", crashesDuringStart},
+	{"an old copy is emptied", oldCopyIsEmptied},
+	{"a new single node", newSingleNode},
 
 	{"a topic leaves the backup", topicLeavesBackup},
 	{"equal disks with uneven partitions", unevenDisks},

@@ -161,14 +161,8 @@ func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps b
 	for stop == nil {
 		select {
 		case err := <-started:
-			if vfs.IsAny(err, protection.ErrUnprotected, store.ErrOtherNode, formation.ErrExpected) {
-				return exit.Usage(err)
-			}
-			if errors.Is(err, controller.ErrOldCopy) {
-				return fatalExit(err)
-			}
 			if err != nil {
-				return err
+				return failedStart(err)
 			}
 			serving = true
 			writeSettings(files, logger)
@@ -299,6 +293,17 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node *broker
 	if files != nil {
 		files.Announce(stdout, addrs)
 	}
+}
+
+// failedStart gives the error of a start its exit code, if another start would not help.
+func failedStart(err error) error {
+	switch {
+	case vfs.IsAny(err, protection.ErrUnprotected, store.ErrOtherNode, formation.ErrExpected):
+		return exit.Usage(err)
+	case errors.Is(err, controller.ErrOldCopy):
+		return exit.With(exit.Fatal, err)
+	}
+	return err
 }
 
 // fatalExit returns the error of a node that had to stop.

@@ -97,7 +97,7 @@ type Deps struct {
 	// single node.
 	ResetFirstUser bool
 	// NamesAllPeers means that a program has written the configuration, and would have named other
-	// nodes if there were any. An empty node then forms its cluster without waiting for their calls.
+	// nodes if there were any. An empty node then forms its cluster at once.
 	NamesAllPeers bool
 	// OpenFiles raises the process's limit of open files to wanted, or as far as permitted, and
 	// returns the limit; nil means no limit.

@@ -55,7 +55,7 @@ func TestUsage(t *testing.T) {
 			{[]string{"start", "--config", bad + ".none"}, 2, "--config: open " + bad + ".none"},
 			{[]string{"start", "--kafka", "tls://127.0.0.1:0"}, 2, "needs tls.cert and tls.key"},
 			{[]string{"topic", "list", "--timeout", "0s"}, 2, "--timeout 0s: want at least 1s"},
-			{[]string{"topic", "list", "-b", "PLAINTEXT://127.0.0.1:9092"}, 2, "want HOST:PORT, such as 127.0.0.1:9092"},
+			{[]string{"topic", "list", "-b", "http://127.0.0.1:9092"}, 2, "want HOST:PORT, such as 127.0.0.1:9092"},
 			{[]string{"topic", "list", "-b", ""}, 2, "--bootstrap is empty"},
 			{[]string{"start", "--log-level", "loud"}, 2, "--log-level: log.level: \"loud\" is not one of"},
 		} {

@@ -150,8 +150,8 @@ func (c *Flags) open(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) 
 	if err != nil {
 		return nil, exit.Usage(err)
 	}
-	if trimmed := config.SplitList(strings.Join(c.Bootstrap, ",")); !slices.Equal(trimmed, c.Bootstrap) { // allow spaces, as in "a:9092, b:9092"
-		c.Bootstrap = trimmed
+	if plain := config.SplitBootstrap(strings.Join(c.Bootstrap, ",")); !slices.Equal(plain, c.Bootstrap) {
+		c.Bootstrap = plain
 	}
 	if len(c.Bootstrap) == 0 {
 		return nil, exit.Usagef("--bootstrap is empty: want HOST:PORT of at least one broker")

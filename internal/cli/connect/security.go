@@ -327,7 +327,7 @@ func (c *Flags) readCommandConfig(flags *pflag.FlagSet) error {
 	if err != nil {
 		return fmt.Errorf("--command-config %s: %w", file, err)
 	}
-	if servers := config.SplitList(settings["bootstrap.servers"]); len(servers) > 0 && !flags.Changed("bootstrap") && os.Getenv(EnvBootstrap) == "" {
+	if servers := config.SplitBootstrap(settings["bootstrap.servers"]); len(servers) > 0 && !flags.Changed("bootstrap") && os.Getenv(EnvBootstrap) == "" {
 		c.Bootstrap, c.fileNamesBrokers = servers, true
 	}
 	if err := errors.Join(c.takeFetchWait(settings), c.apply(settings)); err != nil {

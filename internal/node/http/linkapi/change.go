@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -52,6 +53,7 @@ func loginOf(l *metadata.Link, given *api.LinkLogin) (map[string]string, error) 
 }
 
 func (a *API) putLink(ctx context.Context, r *web.Request, l metadata.Link, given *api.LinkLogin, try bool) (v api.ResultView, err error) {
+	l.Bootstrap = lists.Map(l.Bootstrap, config.BootstrapAddress)
 	sent, err := loginOf(&l, given)
 	if err != nil {
 		return v, err

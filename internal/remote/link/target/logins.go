@@ -75,7 +75,7 @@ func (g *Logins) read(l *metadata.Link) (p login.Properties, err error) {
 			return nil, fmt.Errorf("%s: %w", g.file(l.Login), err)
 		}
 	}
-	allowed := config.SplitList(p[login.BootstrapKey])
+	allowed := config.SplitBootstrap(p[login.BootstrapKey])
 	if i := slices.IndexFunc(l.Bootstrap, func(address string) bool { return !slices.Contains(allowed, address) }); i >= 0 {
 		if l.Login != source.OwnLogin(l.Name) {
 			return nil, fmt.Errorf("the login is not for %s, but only for the addresses with which it was given; give --source-config again", l.Bootstrap[i])

@@ -17,6 +17,8 @@ func (n *node) describe(f *schema.Field, path []string) {
 		}
 	case len(path) == 0:
 		n.describeValue(f)
+	case n.kind == kindArray && path[0] == schema.Element:
+		n.element.describe(f, path[1:])
 	case n.kind == kindMap:
 		f.Optional = true
 		n.element.describe(f, path[1:])
@@ -38,11 +40,13 @@ func (n *node) describeValue(f *schema.Field) {
 		f.Nested = true
 	case kindInt, kindLong, kindFloat, kindDouble:
 		f.Number = true
+		f.Fraction = f.Fraction || n.kind == kindFloat || n.kind == kindDouble
 		if n.logical.layout != layoutTime {
 			f.TimeLayout = n.logical.layout
 		}
 	default:
 		f.Number = f.Number || n.logical.isDecimal()
+		f.Fraction = f.Fraction || n.logical.isDecimal() && n.logical.scale > 0
 		f.Text = f.Text || !n.logical.isDecimal()
 	}
 }

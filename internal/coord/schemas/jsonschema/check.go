@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"chronik/internal/base/contain"
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
@@ -44,7 +45,7 @@ func (s *Schema) CheckWithin(payload []byte, shared *schema.Budget) (err error) 
 }
 
 // AppendJSON implements schema.Schema. The payload need only be JSON, since Java's serializer does
-// not validate by default.
+// not validate by default, and it may be in a dialect that [decoder.StandardJSON] knows.
 func (s *Schema) AppendJSON(dst, payload []byte) ([]byte, error) {
 	if err := checkSize(payload); err != nil {
 		return dst, err
@@ -53,7 +54,7 @@ func (s *Schema) AppendJSON(dst, payload []byte) ([]byte, error) {
 		return dst, err
 	}
 	out := bytes.NewBuffer(dst)
-	if err := json.Compact(out, payload); err != nil {
+	if err := json.Compact(out, decoder.StandardJSON(payload)); err != nil {
 		return dst, fmt.Errorf("the text is not JSON: %v", err)
 	}
 	return out.Bytes(), nil

@@ -17,6 +17,7 @@ func (s *Schema) Field(path []string, _ string) schema.Field {
 	return schema.Field{
 		Text: allowed&typeString != 0, Number: allowed&typeNumber != 0, Boolean: allowed&typeBoolean != 0,
 		Null: allowed&typeNull != 0, Nested: allowed&(typeObject|typeArray) != 0, Optional: !w.required,
+		Fraction: allowed&typeFraction != 0,
 	}
 }
 

@@ -29,7 +29,8 @@ type fieldLayout struct {
 	wire      protowire.Type
 	packable  bool
 	text      bool
-	required  int // the field's index in layout.required, or -1
+	anyBytes  bool // libraries read the text even if it is not UTF-8, as in proto2
+	required  int  // the field's index in layout.required, or -1
 	message   *layout
 	jsonBytes int // for an enum field, the length of the longest value name
 }
@@ -66,6 +67,7 @@ func (l *layout) add(
 ) {
 	field := &fieldLayout{name: f.Name(), wire: wireType(f.Kind()), required: -1}
 	field.text = f.Kind() == protoreflect.StringKind
+	field.anyBytes = f.Syntax() == protoreflect.Proto2
 	field.packable = f.IsList() && field.wire != protowire.BytesType && field.wire != protowire.StartGroupType
 	if f.Cardinality() == protoreflect.Required {
 		field.required, l.required = len(l.required), append(l.required, f.Name())
@@ -123,12 +125,15 @@ func (f *File) check(encoded, message []byte, decide bool) (c checker, err error
 		if c.root != nil && !decide {
 			return false
 		}
-		next, err := f.checkAs(m, message)
+		next, err := f.checkAs(m, message, false)
 		if misfit = cmp.Or(misfit, err); err == nil {
 			c = next
 		}
 		return err == nil
 	})
+	if err != nil && decide {
+		return f.checkLeniently(encoded, message, cmp.Or(misfit, err))
+	}
 	if err != nil {
 		return c, cmp.Or(misfit, err)
 	}
@@ -138,8 +143,18 @@ func (f *File) check(encoded, message []byte, decide bool) (c checker, err error
 	return c, nil
 }
 
-func (f *File) checkAs(m protoreflect.MessageDescriptor, message []byte) (checker, error) {
-	c := checker{layouts: f.layouts(), root: m}
+// checkLeniently is for reading a message that has failed the check with misfit. If its type is
+// certain, it may have the strings that libraries accept for proto2.
+func (f *File) checkLeniently(encoded, message []byte, misfit error) (checker, error) {
+	all, err := f.named(nil, encoded, func(protoreflect.MessageDescriptor) bool { return true })
+	if err != nil || len(all) != 1 {
+		return checker{}, misfit
+	}
+	return f.checkAs(all[0], message, true)
+}
+
+func (f *File) checkAs(m protoreflect.MessageDescriptor, message []byte, lenient bool) (checker, error) {
+	c := checker{layouts: f.layouts(), root: m, lenient: lenient}
 	err := c.whole(c.layouts[m.FullName()], message, 1)
 	if err != nil && len(c.path) > 0 {
 		slices.Reverse(c.path)
@@ -151,6 +166,7 @@ func (f *File) checkAs(m protoreflect.MessageDescriptor, message []byte) (checke
 type checker struct {
 	layouts map[protoreflect.FullName]*layout
 	path    []string // the fields that enclose the error, the innermost first
+	lenient bool     // see checkLeniently
 
 	root      protoreflect.MessageDescriptor
 	jsonBytes int  // an estimate of the bytes that JSON adds to the message
@@ -224,7 +240,7 @@ func (c *checker) field(
 	switch {
 	case n < 0:
 		return nil, wireError(n)
-	case f.text && !utf8.Valid(content):
+	case f.text && !(c.lenient && f.anyBytes) && !utf8.Valid(content):
 		err = errors.New("the string is not UTF-8")
 	case f.message != nil:
 		err = c.whole(f.message, content, depth+1)

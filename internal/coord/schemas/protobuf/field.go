@@ -18,6 +18,7 @@ func (s *Schema) Field(path []string, message string) schema.Field {
 	var d protoreflect.FieldDescriptor
 	for _, name := range path {
 		switch {
+		case name == schema.Element && d != nil && d.IsList():
 		case d != nil && d.IsMap():
 			d = d.MapValue()
 		case m == nil:
@@ -33,19 +34,24 @@ func (s *Schema) Field(path []string, message string) schema.Field {
 	if d == nil {
 		return schema.Field{Nested: true}
 	}
-	return describeField(d)
+	if path[len(path)-1] != schema.Element && (d.IsList() || d.IsMap()) {
+		return schema.Field{Optional: true, Nested: true}
+	}
+	return describeValue(d)
 }
 
-func describeField(d protoreflect.FieldDescriptor) schema.Field {
+// describeValue describes one value of a field.
+func describeValue(d protoreflect.FieldDescriptor) schema.Field {
 	f := schema.Field{Optional: true}
 	m := d.Message()
 	switch {
-	case d.IsList(), d.IsMap():
-		f.Nested = true
+	case m != nil && m.FullName() == decimalName:
+		f.Nested, f.Number, f.Fraction, f.Decimal = true, true, true, true
+		_, f.Scale = DecimalOptions(d)
 	case m != nil && m.FullName() == "google.protobuf.Timestamp":
 		f.TimeLayout = time.RFC3339Nano
 	case m != nil && m.ParentFile().Path() == "google/protobuf/wrappers.proto" && m.Fields().Len() == 1 && m.Fields().Get(0).Message() == nil:
-		return describeField(m.Fields().Get(0))
+		return describeValue(m.Fields().Get(0))
 	case m != nil:
 		f.Nested = true
 	case d.Kind() == protoreflect.BoolKind:
@@ -54,6 +60,7 @@ func describeField(d protoreflect.FieldDescriptor) schema.Field {
 		f.Text = true
 	default: // also an enum, which has numbers as well as names
 		f.Number = true
+		f.Fraction = d.Kind() == protoreflect.FloatKind || d.Kind() == protoreflect.DoubleKind
 	}
 	return f
 }

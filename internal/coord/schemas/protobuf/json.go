@@ -21,7 +21,8 @@ import (
 
 // AppendJSON implements schema.Schema with Protobuf's JSON mapping. Fields have their names from
 // the schema, and those that cannot be absent are written even with their default value. Unknown
-// fields are left out. An Any whose type the schema lacks has its bytes in "value".
+// fields are left out. An Any whose type the schema lacks has its bytes in "value". A Timestamp or
+// Duration with invalid nanos is normalized, and one out of range is an object of its fields.
 //
 // As in an Any, the member "@type" names the message if the fields do not: if another message has
 // the same ones, or the first message, which AppendPayload takes by default, has them too.
@@ -35,40 +36,71 @@ func (s *Schema) AppendJSON(dst, payload []byte) ([]byte, error) {
 func (s *Schema) AppendMessageJSON(dst, indexes, message []byte, typed bool) (out []byte, err error) {
 	out = dst
 	defer contain.Recover(&err)
-	c, err := s.file.check(indexes, message, true)
+	m, foreign, err := s.read(indexes, message)
 	if err != nil {
 		return dst, err
 	}
-	if c.jsonBytes+len(message) > schema.JSONBytesMax {
-		return dst, schema.Limit("the value has more than %d bytes as JSON", schema.JSONBytesMax)
+	text, err := s.appendStandard(dst, m, foreign)
+	if err != nil { // the mapping cannot express one of the values
+		if m, _, err = s.read(indexes, message); err != nil { // appendStandard has changed m
+			return dst, err
+		}
+		w := fieldWriter{schema: s, out: dst}
+		w.message(m)
+		text = w.out
 	}
-	m := dynamicpb.NewMessage(c.root)
-	if err := (proto.UnmarshalOptions{AllowPartial: true, Resolver: s.types}).Unmarshal(message, m); err != nil {
+	if !typed || !s.needsType(m) {
+		return text, nil
+	}
+	member := fmt.Appendf(nil, "%q:%q", typeKey, typePrefix+m.Descriptor().FullName())
+	if len(text)-len(dst) > len("{}") {
+		member = append(member, ',')
+	}
+	return slices.Insert(text, len(dst)+1, member...), nil
+}
+
+// AppendFields is like AppendMessageJSON, for queries: it never names the message, and all numbers
+// are JSON numbers.
+func (s *Schema) AppendFields(dst, indexes, message []byte) (out []byte, err error) {
+	out = dst
+	defer contain.Recover(&err)
+	m, _, err := s.read(indexes, message)
+	if err != nil {
 		return dst, err
 	}
+	w := fieldWriter{schema: s, numbers: true, out: dst}
+	w.message(m)
+	return w.out, nil
+}
+
+// read parses a message. foreign says that it has an Any whose type the schema lacks.
+func (s *Schema) read(indexes, message []byte) (_ protoreflect.Message, foreign bool, _ error) {
+	c, err := s.file.check(indexes, message, true)
+	if err != nil {
+		return nil, false, err
+	}
+	if c.jsonBytes+len(message) > schema.JSONBytesMax {
+		return nil, false, schema.Limit("the value has more than %d bytes as JSON", schema.JSONBytesMax)
+	}
+	m := dynamicpb.NewMessage(c.root)
+	return m, c.foreign, s.unmarshal(message, m)
+}
+
+func (s *Schema) appendStandard(dst []byte, m protoreflect.Message, foreign bool) ([]byte, error) {
 	o := protojson.MarshalOptions{AllowPartial: true, UseProtoNames: true, EmitDefaultValues: true, Resolver: s.types}
-	if c.foreign {
+	if foreign {
 		if err := (protorange.Options{Resolver: s.types}).Range(m, s.wrapForeign, nil); err != nil {
-			return dst, err
+			return nil, err
 		}
 		o.Resolver = bytesIfForeign{s.types}
 	}
-	text, err := o.Marshal(m)
+	text, err := o.Marshal(m.Interface())
 	if err != nil {
-		return dst, err
+		return nil, err
 	}
 	compact := bytes.NewBuffer(dst) // protojson adds spaces at random
-	if err := json.Compact(compact, text); err != nil {
-		return dst, err
-	}
-	if !typed || !s.needsType(m) {
-		return compact.Bytes(), nil
-	}
-	member := fmt.Appendf(nil, "%q:%q", typeKey, typePrefix+c.root.FullName())
-	if compact.Len()-len(dst) > len("{}") {
-		member = append(member, ',')
-	}
-	return slices.Insert(compact.Bytes(), len(dst)+1, member...), nil
+	err = json.Compact(compact, text)
+	return compact.Bytes(), err
 }
 
 const typeKey, typePrefix = "@type", "type.googleapis.com/"

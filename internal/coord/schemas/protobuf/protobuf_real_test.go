@@ -22,7 +22,7 @@ func TestPayloads(t *testing.T) {
 		"\x00\x0a\x02<\n\x12\x04\x01\x00\x00\x00":    `{"my_text":"<\n","f":[1]}`,
 		"\x00\x23\x08\x01\x24":                       `"r":1`,
 		"\x00\x2a\x09\x0a\x02/M\x12\x03\x0a\x01x":    `"any":{"@type":"/M","my_text":"x"`,
-		"\x00\x2a\x09\x0a\x02/M\x12\x03\x0a\x01\xff": "field any.my_text: the string is not UTF-8",
+		"\x00\x2a\x09\x0a\x02/M\x12\x03\x0a\x02\xff": "field any.my_text: the payload is not Protobuf",
 		"":                             "message indexes",
 		"\xfe\xff\xff\xff\x0f":         "message indexes",
 		"\x02\x02":                     "no message with the indexes [1]",

@@ -107,7 +107,7 @@ func (s *Schema) AppendNames(dst []string, indexes, message []byte, fitting bool
 	all, err := s.file.named(room[:0], indexes, func(protoreflect.MessageDescriptor) bool { return true })
 	if fitting && len(all) > 1 {
 		fit, misfit := s.file.named(nil, indexes, func(m protoreflect.MessageDescriptor) bool {
-			_, err := s.file.checkAs(m, message)
+			_, err := s.file.checkAs(m, message, false)
 			return err == nil
 		})
 		if misfit == nil {

@@ -184,12 +184,13 @@ func (f Frame) AppendJSON(dst []byte, s schema.Schema) ([]byte, error) {
 	return s.AppendJSON(dst, f.Data)
 }
 
-// AppendFields is like AppendJSON, but never names a type, so that a field always has one path.
+// AppendFields is like AppendJSON, but never names a type, so that a field always has one path,
+// and has no numbers in quotes.
 func (f Frame) AppendFields(dst []byte, s schema.Schema) ([]byte, error) {
 	switch s := s.(type) {
 	case *protobuf.Schema:
 		indexes, message := f.Message()
-		return s.AppendMessageJSON(dst, indexes, message, false)
+		return s.AppendFields(dst, indexes, message)
 	case *avro.Schema:
 		return s.AppendFields(dst, f.Data)
 	}

@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"strconv"
 
 	"github.com/parquet-go/parquet-go"
 	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -183,55 +181,15 @@ func unknown(m protoreflect.Message) bool {
 	return found
 }
 
-// fieldMeta is the number of the option confluent.field_meta. Its field params is a map with the
-// number 2.
-const fieldMeta = 1088
-
-// submessages returns the contents of the length-delimited fields with that number. It is needed
-// because the options of a descriptor arrive undecoded.
-func submessages(b []byte, number protowire.Number) [][]byte {
-	var all [][]byte
-	for len(b) > 0 {
-		field, typ, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			break
-		}
-		size := protowire.ConsumeFieldValue(field, typ, b[n:])
-		if size < 0 {
-			break
-		}
-		if field == number && typ == protowire.BytesType {
-			content, _ := protowire.ConsumeBytes(b[n:])
-			all = append(all, content)
-		}
-		b = b[n+size:]
-	}
-	return all
-}
-
 // decimal returns the Part for a confluent.type.Decimal if the field's options state its precision
 // and scale. Without them, it is a struct.
 func (c *compiler) decimal(name string, f protoreflect.FieldDescriptor) (typed.Part[value], bool) {
 	m := f.Message()
-	if m.FullName() != "confluent.type.Decimal" || f.Options() == nil {
+	if m.FullName() != "confluent.type.Decimal" {
 		return typed.Part[value]{}, false
 	}
 	column := schema.Field{Kind: schema.Decimal}
-	options, _ := proto.Marshal(f.Options())
-	for _, meta := range submessages(options, fieldMeta) {
-		for _, entry := range submessages(meta, 2) {
-			key, value := submessages(entry, 1), submessages(entry, 2)
-			if len(key) != 1 || len(value) != 1 {
-				continue
-			}
-			switch n, _ := strconv.Atoi(string(value[0])); string(key[0]) {
-			case "precision":
-				column.Precision = n
-			case "scale":
-				column.Scale = n
-			}
-		}
-	}
+	column.Precision, column.Scale = protobuf.DecimalOptions(f)
 	unscaled, scale := m.Fields().ByName("value"), m.Fields().ByName("scale")
 	if column.Precision < 1 || column.Precision > schema.PrecisionMax || column.Scale < 0 || column.Scale > column.Precision ||
 		!hasOne(unscaled, protoreflect.BytesKind) || !hasOne(scale, protoreflect.Int32Kind) {

@@ -40,7 +40,7 @@ const queryHelp = `
   "connection refused"       consecutive words
   time*                      words that begin with time
   order.customer:42          a field of JSON values, or of values with a schema
-  amount:>100  amount:5..9   numbers
+  amount:5  amount:>100      numbers; also a range, amount:5..9
   key:4711  header.NAME:x    the key, a header; also value: and partition:
   key=4711                   exactly this text
 

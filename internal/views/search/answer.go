@@ -34,6 +34,7 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	a := &Answer{Parts: make([]PartAnswer, len(r.Parts)), Exact: r.Exact}
 	began := s.o.Clock.Now()
 	var size atomic.Int64
+	binaryKeys := r.binaryKeys()
 	scans := make([]scan, len(r.Parts))
 	queue := make(chan *scan, len(scans))
 	for i, p := range r.Parts {
@@ -41,7 +42,7 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 		scans[i] = scan{
 			s: s, q: q, ask: r, part: p, answer: &a.Parts[i], size: &size, soon: soon,
 			late: late, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst,
-			tally: tally, picks: r.Picks[p.Partition],
+			tally: tally, picks: r.Picks[p.Partition], binaryKeys: binaryKeys,
 		}
 		queue <- &scans[i]
 	}

@@ -23,6 +23,8 @@ type Counts struct {
 	Distinct int64 // the number of all groups
 	Hints    []string
 	Time     time.Duration
+
+	Undecodable int64 // the records that were read, but could not be decoded into fields
 }
 
 // Group counts the records that have one value in a field.
@@ -63,6 +65,10 @@ func (s *Service) Count(ctx context.Context, a *Search, groupBy string, interval
 		if ask.From == nil {
 			out.Totals = p.totals
 			out.Hints = slices.Concat(q.HintsAfter(p.totals.Records > 0), r.heldHints(), p.totals.hints(groupBy))
+			out.Undecodable = max(r.undecodable(), p.totals.Undecoded)
+			if out.Undecodable > p.totals.Undecoded { // otherwise the hint about groups has the number
+				out.Hints = append(out.Hints, undecodableHints(out.Undecodable)...)
+			}
 		}
 		if err := out.keepLargest(rows, a.Limit, interval > 0); err != nil {
 			return nil, err
@@ -89,8 +95,8 @@ func (t *Totals) hints(groupBy string) (hints []string) {
 		hints = append(hints, fmt.Sprintf("no matching record has a value in %q; for an object, name one of its fields, as in order.customer", groupBy))
 	}
 	if t.Undecoded > 0 {
-		hints = append(hints, fmt.Sprintf("the group (none) includes %s that could not be decoded into fields: "+
-			"the data is not a JSON document, or its schema is unknown or does not fit", human.Count(t.Undecoded, "record")))
+		hints = append(hints, fmt.Sprintf("the group (none) includes %s that could not be decoded into fields: %s",
+			human.Count(t.Undecoded, "record"), undecodableCauses))
 	}
 	if t.Guessed {
 		hints = append(hints, "the type of binary values is guessed")

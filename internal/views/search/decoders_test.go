@@ -20,7 +20,8 @@ func TestShownNumbersAreFound(t *testing.T) {
 			"0": display.Int32, "65": display.Int64, "-77": display.Int64, "12.5": display.Float64,
 			"123e4567-e89b-42d3-a456-426614174000": display.UUID,
 		}
-		for bits := 10; bits < 60; bits++ {
+		shown["700000000"], shown["-123456"] = display.Int32, display.Int32 // too large for a guess
+		for bits := 10; bits < 63; bits++ {
 			shown[fmt.Sprint(1<<bits+random.Int64N(1<<bits))] = display.Int64
 		}
 		for text, name := range shown {

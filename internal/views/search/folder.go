@@ -25,17 +25,23 @@ type indexFile struct {
 	epoch      kafka.LeaderEpoch // the leader epoch of the record before end
 	blocks     int
 	older      bool // written by an older release, or outdated; see renew.go
+	previous   bool // an older file whose name has previousSuffix
 }
 
 // indexSuffix puts the version of the indexing rules into file names, so that a release ignores
 // indexes that another release built differently.
 var indexSuffix = fmt.Sprintf("-v%d.index", index.Rules)
 
-const olderSuffix = ".index"
+const (
+	olderSuffix    = ".index"
+	previousSuffix = "-v2.index" // of releases up to level 17
+)
 
 func (f indexFile) name() string {
 	suffix := indexSuffix
-	if f.older {
+	if f.previous {
+		suffix = previousSuffix
+	} else if f.older {
 		suffix = olderSuffix
 	}
 	return fmt.Sprintf("%020d-%020d-%d-%d%s", f.start, f.end, f.epoch, f.blocks, suffix)
@@ -43,6 +49,7 @@ func (f indexFile) name() string {
 
 func parseIndexName(name string) (f indexFile, ok bool) {
 	f.older = !strings.HasSuffix(name, indexSuffix)
+	f.previous = strings.HasSuffix(name, previousSuffix)
 	n, err := fmt.Sscanf(name, "%d-%d-%d-%d", &f.start, &f.end, &f.epoch, &f.blocks)
 	return f, err == nil && n == 4 && f.name() == name && f.start < f.end
 }

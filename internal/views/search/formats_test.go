@@ -13,6 +13,7 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Answer](t, "answer")
 	golden.JSON[Request](t, "exact-request")
 	golden.JSON[Answer](t, "exact-answer")
+	golden.JSON[Answer](t, "undecodable-answer")
 	golden.JSON[Totals](t, "totals")
 	var rows table
 	rows.add(appendSlot([]byte("key"), 2), summary{3, 400, 5000, -1})

@@ -67,6 +67,14 @@ func (s *Service) queryFor(k *Key, with Decoders) string {
 	return q
 }
 
+// binaryKeys returns the bytes that the request's key can stand for if its type is guessed.
+func (r *Request) binaryKeys() [][]byte {
+	if r.Key == nil || cmp.Or(r.Decoders.Key, display.Auto) != display.Auto {
+		return nil
+	}
+	return display.Auto.Spellings(string(r.Key.Text))
+}
+
 // hasKey reports whether the record that was decoded last has the request's key, if there is one.
 // A query is not enough: key=a also matches the key ["a","b"].
 func (c *scan) hasKey(v *record.View) bool {
@@ -82,7 +90,8 @@ func (c *scan) hasKey(v *record.View) bool {
 		c.shown, err = c.decoder.frames[serde.Key].AppendJSON(c.shown[:0], c.decoder.schemas[serde.Key])
 		return err == nil && slices.ContainsFunc(k.JSON, func(form string) bool { return sameJSON(c.shown, form) })
 	}
-	return reading.Err == nil && bytes.Equal(c.shown, k.Text)
+	return reading.Err == nil && bytes.Equal(c.shown, k.Text) ||
+		slices.ContainsFunc(c.binaryKeys, func(data []byte) bool { return bytes.Equal(data, v.Key) })
 }
 
 // Get returns the last record of a key in each partition of one topic, the current one first. It

@@ -105,6 +105,9 @@ type PartAnswer struct {
 	Error    string       `json:"error"` // why the search did not start or continue
 	// Held means that an open transaction begins at To, and hides all later records.
 	Held bool `json:"held,omitempty"`
+	// Undecodable is the number of searched records whose fields could not be read. Releases before
+	// 0.18.0 leave it out.
+	Undecodable int64 `json:"undecodable,omitempty"`
 }
 
 // Missing is a range of offsets that could not be searched.

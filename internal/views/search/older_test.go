@@ -23,7 +23,7 @@ func (w *world) indexNames() (dir string, names []string) {
 
 // withOlderIndex returns a partition with 100 orders, of which 50 are only in the bucket. Its index
 // has the name that older releases give it, and lacks the word "order", as theirs lack others.
-func withOlderIndex(t *testing.T) *world {
+func withOlderIndex(t *testing.T, suffix string) *world {
 	other := newWorld(t, 1, 1)
 	b := record.NewBuilder()
 	for i := range int64(100) {
@@ -35,7 +35,7 @@ func withOlderIndex(t *testing.T) *world {
 	dir, names := other.indexNames()
 	w := tiered(t, 1)
 	w.fs[0] = other.fs[0]
-	if err := w.fs[0].Rename(path.Join(dir, names[0]), path.Join(dir, strings.Replace(names[0], "-v2", "", 1))); err != nil {
+	if err := w.fs[0].Rename(path.Join(dir, names[0]), path.Join(dir, strings.Replace(names[0], indexSuffix, suffix, 1))); err != nil {
 		t.Fatal(err)
 	}
 	w.start(0)
@@ -45,8 +45,14 @@ func withOlderIndex(t *testing.T) *world {
 
 // The index of an older release is not used. It is replaced, also for records in the bucket.
 func TestOlderIndex(t *testing.T) {
+	for _, suffix := range []string{olderSuffix, previousSuffix} {
+		t.Run(suffix, func(t *testing.T) { replacesOlderIndex(t, suffix) })
+	}
+}
+
+func replacesOlderIndex(t *testing.T, suffix string) {
 	synctest.Test(t, func(t *testing.T) {
-		w := withOlderIndex(t)
+		w := withOlderIndex(t, suffix)
 		if res := w.within(Search{Query: "order", Since: NoTime, Limit: 1000}); len(res.Records) != 100 {
 			t.Errorf("with the older index, %d of 100 records are found", len(res.Records))
 		}
@@ -73,7 +79,7 @@ func TestOlderIndex(t *testing.T) {
 			t.Errorf("with the new index, %d offsets are read", res.Covered[0].Read)
 		}
 		// Older releases ignore and delete files with other names than their own.
-		if _, names := w.indexNames(); strings.Count(strings.Join(names, " "), "-v2.index") != len(names) {
+		if _, names := w.indexNames(); strings.Count(strings.Join(names, " "), indexSuffix) != len(names) {
 			t.Errorf("the index has the files %v", names)
 		}
 	})

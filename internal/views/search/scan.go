@@ -47,6 +47,9 @@ type scan struct {
 	picks []kafka.Offset // of Request.Picks
 	shown []byte         // memory for hasKey
 
+	binaryKeys  [][]byte       // of Request.binaryKeys
+	undecodable []kafka.Offset // the undecodable records of the current read
+
 	readers chan *reader
 	r       *reader // nil while the scan waits
 
@@ -242,6 +245,7 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err error) {
 	found := matches{ask: c.ask, room: c.ask.Limit - len(c.answer.Records), wholeMax: c.s.wholeMax()}
 	large := false
+	c.undecodable = c.undecodable[:0]
 	var invalid error
 	err = c.batches(ctx, from, to, func(b record.Batch, data []byte) bool {
 		// the records are larger than earlier ones: try again with fewer
@@ -273,7 +277,7 @@ func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err 
 		if noted, err := c.unreadable(from, to, err); !noted {
 			return bytes, err
 		}
-		found.records, found.more = nil, false
+		found.records, found.more, c.undecodable = nil, false, nil
 	}
 	if !c.ask.Oldest {
 		found.keepLast()
@@ -288,6 +292,7 @@ func (c *scan) read(ctx context.Context, from, to kafka.Offset) (bytes int, err 
 		}
 	}
 	c.advance(from, to, more)
+	c.countUndecodable()
 	return bytes, nil
 }
 
@@ -313,10 +318,16 @@ func (c *scan) compare(b record.Batch, data []byte, from, to kafka.Offset, visit
 		if v.Offset < from || v.Offset >= to || !c.picked(v.Offset) {
 			return v.Offset < to
 		}
-		if decoded, err = c.decoder.decode(c.soon, v); err == nil && c.r.scan.Matches(&decoded) && c.hasKey(v) {
+		if decoded, err = c.decoder.decode(c.soon, v); err != nil {
+			return false
+		}
+		if c.decoder.misfit && c.ask.Query != "" {
+			c.noteUndecodable(v)
+		}
+		if c.r.scan.Matches(&decoded) && c.hasKey(v) {
 			visit(v, &decoded)
 		}
-		return err == nil
+		return true
 	})
 	return errors.Join(err, invalid)
 }
@@ -330,6 +341,7 @@ func (c *scan) batches(ctx context.Context, from, to kafka.Offset, visit func(re
 	wake := make(chan struct{}, 1)
 	for again := false; ; again = true {
 		c.r.scan.Query, c.r.scan.Partition, c.r.since = c.q, c.part.Partition, c.ask.Since
+		c.r.scan.Undecodable = c.noteUndecodable
 		next, err := c.r.read(ctx, c.log, from, to, int(c.bytes*float64(to-from)), wake, visit)
 		if !errors.Is(err, errBucket) {
 			return err

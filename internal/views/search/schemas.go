@@ -85,6 +85,7 @@ type decoder struct {
 	// frames and schemas are the inputs from which json was decoded.
 	frames  [2]serde.Frame
 	schemas [2]schema.Schema
+	misfit  bool // the last record has a known schema, but could not be decoded with it
 }
 
 func (s *Service) newDecoder(topic kafka.TopicID) *decoder {
@@ -198,7 +199,7 @@ func (d *decoder) concerns(ctx context.Context, b record.Batch, data []byte) (fo
 // their schemas. The result is valid until the next call.
 func (d *decoder) decode(ctx context.Context, v *record.View) (record.View, error) {
 	decoded := *v
-	if d.json = [2][]byte{}; d.state == RegistryUnsupported {
+	if d.json, d.misfit = [2][]byte{}, false; d.state == RegistryUnsupported {
 		return decoded, nil
 	}
 	for p := range serde.Part(len(d.json)) {
@@ -211,6 +212,7 @@ func (d *decoder) decode(ctx context.Context, v *record.View) (record.View, erro
 		}
 		s, err := d.s.codec.Get(ctx, guid)
 		if errors.Is(err, serde.ErrUnreadable) {
+			d.misfit = true
 			continue
 		}
 		if err != nil {
@@ -218,6 +220,8 @@ func (d *decoder) decode(ctx context.Context, v *record.View) (record.View, erro
 		}
 		if text, err := f.AppendFields(d.buffers[p][:0], s); err == nil && len(text) <= jsonMax {
 			d.buffers[p], d.json[p], d.frames[p], d.schemas[p] = text, text, f, s
+		} else {
+			d.misfit = true
 		}
 	}
 	if text := d.json[serde.Key]; text != nil {

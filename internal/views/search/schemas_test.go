@@ -183,7 +183,7 @@ func TestIndexFollowsTheRegistry(t *testing.T) {
 					o.index()
 					o.wantIndexed()
 					o.find("amount:7..7", 3)
-					if _, names := o.indexNames(); strings.Count(strings.Join(names, " "), "-v2.index") != len(names) {
+					if _, names := o.indexNames(); strings.Count(strings.Join(names, " "), indexSuffix) != len(names) {
 						t.Errorf("outdated files remain: %v", names)
 					}
 				})

@@ -55,6 +55,8 @@ type Result struct {
 	Missing []Missing // ranges that could not be searched
 	Hints   []string  // about the query (query.Query.HintsAfter), and about open transactions
 	Time    time.Duration
+
+	Undecodable int64 // the records that were read, but could not be decoded into fields
 }
 
 // Covered is a range of offsets that was searched.
@@ -93,6 +95,8 @@ type partition struct {
 	held     bool      // an open transaction begins at the offset in the field to
 	heard    time.Time // when the last answer without an error arrived
 	stalls   int       // calls in which this partition came first and nothing advanced
+
+	undecodable int64
 }
 
 // ErrBusy is returned if too many searches are in progress.
@@ -119,7 +123,8 @@ func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
 		return nil, err
 	}
 	result := r.result(s.o.Clock.Now().Sub(r.start))
-	result.Hints = slices.Concat(q.HintsAfter(len(result.Records) > 0), r.heldHints())
+	result.Undecodable = r.undecodable()
+	result.Hints = slices.Concat(q.HintsAfter(len(result.Records) > 0), r.heldHints(), undecodableHints(result.Undecodable))
 	return result, nil
 }
 
@@ -270,6 +275,7 @@ func (p *partition) take(a *PartAnswer) {
 	}
 	p.left.From, p.left.To, p.done = a.LeftFrom, a.LeftTo, a.Done
 	p.read += a.Read
+	p.undecodable += a.Undecodable
 	p.records = append(p.records, a.Records...)
 	for _, m := range a.Missing {
 		m.Failure = true

@@ -154,6 +154,7 @@ func (c *scan) count(ctx context.Context, from, to kafka.Offset) (size int, err 
 func (c *scan) countPart(b record.Batch, data []byte, end kafka.Offset) error {
 	s := &c.r.staged
 	s.reset(end)
+	c.undecodable = c.undecodable[:0]
 	var refused error
 	err := c.compare(b, data, c.part.From, end, func(v, decoded *record.View) {
 		if refused == nil {
@@ -169,6 +170,7 @@ func (c *scan) countPart(b record.Batch, data []byte, end kafka.Offset) error {
 	}
 	c.size.Add(int64(grown))
 	c.advance(c.part.From, s.end, false)
+	c.countUndecodable()
 	return nil
 }
 

@@ -43,7 +43,8 @@ func (n Name) Read(data []byte, size int, hasSchema bool) Reading {
 }
 
 // Spellings is the inverse of Read, for a search. It returns the binary data that the decoder n, or
-// else a guess, shows as text.
+// else a guess, shows as text. Without a decoder, that includes the signed integers that are too
+// large for a guess, but never data that is text itself.
 func (n Name) Spellings(text string) (all [][]byte) {
 	if n == Hex {
 		data, err := hex.DecodeString(strings.ReplaceAll(text, " ", ""))
@@ -57,7 +58,11 @@ func (n Name) Spellings(text string) (all [][]byte) {
 	}
 	for _, fixed := range Fixed {
 		data, err := fixed.Encode(text)
-		if err == nil && n.Read(data, len(data), false).As == fixed && strings.EqualFold(string(fixed.Append(nil, data)), text) {
+		if err != nil || !strings.EqualFold(string(fixed.Append(nil, data)), text) {
+			continue
+		}
+		anyInteger := n == Auto && (fixed == Int32 || fixed == Int64) && !IsText(data)
+		if anyInteger || n.Read(data, len(data), false).As == fixed {
 			all = append(all, data)
 		}
 	}

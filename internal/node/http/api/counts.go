@@ -13,6 +13,8 @@ type CountView struct {
 	Histogram    CountHistogram  `json:"histogram"`
 	Milliseconds float64         `json:"milliseconds"` // duration of the count
 	Hints        []string        `json:"hints,omitempty"`
+	// Undecodable is the number of records that were read, but could not be decoded into fields.
+	Undecodable int64 `json:"undecodable,omitempty"`
 }
 
 // CountGroup counts the records that have one value in a field.

@@ -124,7 +124,7 @@ func (q *exactRequest) count() (err error) {
 	}
 	v := api.CountView{
 		Count: counts.Records, Histogram: api.CountHistogram(counts.Histogram), Hints: counts.Hints,
-		Milliseconds: float64(counts.Time.Microseconds()) / 1000,
+		Milliseconds: float64(counts.Time.Microseconds()) / 1000, Undecodable: counts.Undecodable,
 	}
 	if groups := lists.Map(counts.Groups, groupView); groupBy != "" {
 		v.Groups = groups

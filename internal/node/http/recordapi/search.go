@@ -126,7 +126,7 @@ func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error
 
 func searchView(found *search.Result, without []string) *api.SearchView {
 	v := &api.SearchView{Records: []api.FoundRecord{}, More: found.More, Covered: []api.CoveredView{},
-		Missing: []api.MissingView{}, WithoutIndex: without, Hints: found.Hints,
+		Missing: []api.MissingView{}, WithoutIndex: without, Hints: found.Hints, Undecodable: found.Undecodable,
 		Milliseconds: math.Round(float64(found.Time)/float64(time.Microsecond)) / 1000}
 	for i := range found.Records {
 		r := &found.Records[i]

@@ -122,6 +122,19 @@ func PhraseIn(field text.FieldName, words []string, prefix string, test Test) Ex
 	return e
 }
 
+// NumberIn matches records whose field passes the test, and is either a JSON number with the value
+// of the decimal number, or a text that asText matches.
+func NumberIn(field text.FieldName, number string, asText Expression, test Test) Expression {
+	forms := []Expression{asText}
+	if n, ok := text.NumberOf([]byte(number)); ok {
+		forms = append(forms, Expression{kind: has, term: wordTerm(field.With(uint64(n)))})
+	}
+	if words := text.Words(text.Plain(number)); len(words) > 0 {
+		forms = append(forms, In(field, words, "", test).of[0])
+	}
+	return Expression{kind: fieldWords, field: field, test: test, of: []Expression{Or(forms...)}}
+}
+
 // Exists matches records with a field, whatever its value.
 func Exists(field text.FieldName) Expression {
 	scalar := Expression{kind: fieldExists, field: field, test: func(*text.Splitter) bool { return true }, of: inFilter(field)}
@@ -373,7 +386,7 @@ func (r *Range) field(e *Expression, all bool) (blocks []byte, err error) {
 		}
 	}
 	listed := r.fill(false)
-	t := tester{field: e.field, test: e.test, known: map[string]bool{}}
+	t := tester{field: e.field, test: e.test, surely: all, known: map[string]bool{}}
 	err = r.column(e.field, func(block int, content []byte) {
 		bit := byte(1) << (block % 8)
 		listed[block/8] |= bit
@@ -395,17 +408,22 @@ func (r *Range) field(e *Expression, all bool) (blocks []byte, err error) {
 
 // tester tests the texts of a field.
 type tester struct {
-	field text.FieldName
-	test  Test
-	known map[string]bool // cached results
-	one   text.Splitter
+	field  text.FieldName
+	test   Test
+	surely bool            // a text must pass both with and without quotes
+	known  map[string]bool // cached results
+	one    text.Splitter
 }
 
+// passes tests a text both as a string and as a number, because a block does not list the quotes.
 func (t *tester) passes(value []byte) bool {
 	passes, known := t.known[string(value)]
 	if !known {
 		t.one.One(t.field, value)
-		passes = t.test(&t.one)
+		if passes = t.test(&t.one); passes == t.surely {
+			t.one.Fields[0].Bare = true
+			passes = t.test(&t.one)
+		}
 		t.known[string(value)] = passes
 	}
 	return passes

@@ -108,6 +108,16 @@ func (f *Filter) addPairs(words []text.Word) {
 	}
 }
 
+// addNumber adds the value of a number such as 4.2e1, which the words of 42 would not find.
+func (f *Filter) addNumber(field text.FieldName, number []byte) {
+	if text.IsPlain(number) {
+		return
+	}
+	if n, ok := text.NumberOf(number); ok {
+		f.add(field.With(uint64(n)))
+	}
+}
+
 // Add adds the words and fields of a record.
 func (f *Filter) Add(s *text.Splitter) {
 	f.addPairs(s.Words)
@@ -126,6 +136,9 @@ func (f *Filter) Add(s *text.Splitter) {
 	for i := range s.Fields {
 		field := &s.Fields[i]
 		f.add(uint64(field.Name))
+		if field.Bare {
+			f.addNumber(field.Name, s.TextOf(field))
+		}
 		if field.Name == text.Value {
 			continue // the filter has these words only without their field; see rare
 		}

@@ -2,6 +2,7 @@ package query
 
 import (
 	"bytes"
+	"fmt"
 	"regexp"
 
 	"chronik/internal/base/record/decoder"
@@ -23,6 +24,7 @@ func (p *parser) orBinary(c condition, name *fieldOf, given string) condition {
 	}
 	if !name.known() || name.forms[0] == text.Key {
 		add(text.Key, p.decoders.Key)
+		p.doubtTextKey(given)
 	}
 	if !name.known() || name.forms[0] == text.Value {
 		add(text.Value, p.decoders.Value)
@@ -34,6 +36,17 @@ func (p *parser) orBinary(c condition, name *fieldOf, given string) condition {
 		return c
 	}
 	return all
+}
+
+// doubtTextKey adds a hint for an integer whose bytes happen to be text, as 1094861636 is ABCD.
+func (p *parser) doubtTextKey(given string) {
+	for _, with := range []decoder.Name{decoder.Int32, decoder.Int64} {
+		data, err := with.Encode(given)
+		if err == nil && decoder.IsText(data) && p.decoders.Key.UsesSchemas() && len(p.spaced) < hintsMax {
+			p.spaced = append(p.spaced, fmt.Sprintf("as %s, %s has the bytes of the text %q; "+
+				"to find such a key, choose the key decoder %[1]s", with, given, data))
+		}
+	}
 }
 
 // listedBytes matches what the console lists for binary data of no known type, such as ff 01 02. A

@@ -137,12 +137,14 @@ func (p *phrase) matches(s *text.Splitter, _ int32) bool {
 		return p.in(s, s.Words)
 	}
 	for i := range s.Fields {
-		if f := &s.Fields[i]; f.Name == p.field && p.in(s, s.Words[f.From:f.To]) {
+		if f := &s.Fields[i]; f.Name == p.field && p.holds(s, f) {
 			return true
 		}
 	}
 	return false
 }
+
+func (p *phrase) holds(s *text.Splitter, f *text.Field) bool { return p.in(s, s.Words[f.From:f.To]) }
 
 func (p *phrase) in(s *text.Splitter, words []text.Word) bool {
 	for i := range len(words) - len(p.words) + 1 {
@@ -219,12 +221,14 @@ type equal struct {
 
 func (e *equal) matches(s *text.Splitter, _ int32) bool {
 	for i := range s.Fields {
-		if f := &s.Fields[i]; f.Name == e.field && bytes.Equal(s.TextOf(f), e.text) {
+		if f := &s.Fields[i]; f.Name == e.field && e.holds(s, f) {
 			return true
 		}
 	}
 	return false
 }
+
+func (e *equal) holds(s *text.Splitter, f *text.Field) bool { return bytes.Equal(s.TextOf(f), e.text) }
 
 func (e *equal) expression(int32) index.Expression {
 	if e.words == nil {

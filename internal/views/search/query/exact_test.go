@@ -167,3 +167,28 @@ func TestMinusBeforeGroup(t *testing.T) {
 		}
 	}
 }
+
+func TestNumbersByValue(t *testing.T) {
+	var values []string
+	for _, n := range []string{`5`, `-5`, `5.25`, `12.5`, `5.00`, `0.5e1`, `"5 kg"`, `"-5"`, `"5"`, `[1,50e-1]`, `9007199254740993`} {
+		values = append(values, `{"n":`+n+`}`)
+	}
+	expect(t, values, map[string]string{
+		"n:5": "0 4 5 6 7 8 9", "n:5.0": "0 4 5 9", "n:-5": "1 6 7 8", "n:12.50": "3", "n:25": "", "NOT n:5": "1 2 3 10",
+		"n=5": "0 4 5 8 9", `n="5"`: "0 8", `n:"5"`: "0 1 2 3 4 6 7 8", "n:(12.5 OR 5.25)": "2 3",
+		"n:9007199254740992": "", "n:9007199254740993": "10",
+	})
+	// The block has too many texts to list them, and the number's words are in none of its records.
+	many := []string{`{"n":1}`, `{"n":2}`, `{"n":3}`, `{"n":4}`, `{"n":5}`, `{"n":6}`, `{"n":7}`, `{"n":8}`, `{"n":4.2e1}`, `{"n":100}`}
+	expect(t, many, map[string]string{"n:42": "8", "n=42": "8", "n:1e2": "9"})
+	// The index lists a text without saying whether it had quotes.
+	expect(t, []string{`{"n":"5.0"}`}, map[string]string{"NOT n=5": "0"})
+	expect(t, []string{`{"n":-5}`}, map[string]string{"NOT n:5": "0"})
+	expect(t, []string{`{"n":5.0}`}, map[string]string{"n=5": "0"})
+}
+
+func TestDialectsOfJSON(t *testing.T) {
+	values := []string{`{"s":"paid","n":NaN}`, "\ufeff" + `{"s":"paid"}`, "\x00\x00\x00\x00\x09\ufeff" + `{"s":"p\u0061id"}`,
+		`{"n":[Infinity,-Infinity],"s":"paid"}`, `{"s":"paid","n":Nanny}`}
+	expect(t, values, map[string]string{"s:paid": "0 1 2 3", "n:NaN": "0", "n:>5": "3"})
+}

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,9 +15,12 @@ type fieldOf struct {
 	header    bool
 	forms     []text.FieldName // the forms of the field's path; see formsOf
 	name      []byte           // the field's name as it appears in a JSON document; see endOfName
+	document  text.FieldName   // text.Key or text.Value for a field of a JSON document; otherwise 0
 }
 
 func (f *fieldOf) known() bool { return len(f.forms) > 0 }
+
+func (f *fieldOf) inDocument() bool { return f.document != 0 }
 
 // on calls the function in for each form of the field's path, and returns the OR of the results.
 func (f *fieldOf) on(in func(text.FieldName) condition) condition {
@@ -94,7 +98,7 @@ func (p *parser) nameOf(start int, path []string) (fieldOf, error) {
 	if n == 0 {
 		return fieldOf{forms: []text.FieldName{f}, header: f != text.Key && f != text.Value}, nil
 	}
-	return fieldOf{forms: formsOf(f, inner), name: endOfName(inner[n-1])}, nil
+	return fieldOf{forms: formsOf(f, inner), name: endOfName(inner[n-1]), document: cmp.Or(f, text.Value)}, nil
 }
 
 // fieldValue parses the operator and the value after a field's name. prefix is the name with the
@@ -109,6 +113,9 @@ func (p *parser) fieldValue(name fieldOf, prefix string) (condition, error) {
 			return nil, p.fail(start, "want the number of a partition, such as partition:0")
 		}
 		return inPartition(number), nil
+	}
+	if name.inDocument() && !slices.Contains(p.documents, name.document) {
+		p.documents = append(p.documents, name.document)
 	}
 	if operator == '=' {
 		return p.equalTo(&name)
@@ -132,6 +139,8 @@ func (p *parser) equalTo(name *fieldOf) (condition, error) {
 		}
 	} else if given = p.run(); given == "" {
 		return nil, p.fail(start, "a value is missing after the equals sign; for example key=4711, or key=\"\" for an empty key")
+	} else if c := name.number(given, func(field text.FieldName) textCondition { return newEqual(field, given) }); c != nil {
+		return c, nil
 	}
 	c := name.on(func(field text.FieldName) condition { return newEqual(field, given) })
 	return p.orBinary(c, name, given), nil

@@ -12,8 +12,7 @@ import (
 
 // Field is a field by which records are grouped.
 type Field struct {
-	of   fieldOf
-	part text.FieldName // text.Key or text.Value: where a JSON field is
+	of fieldOf
 }
 
 // ParseField parses the name of a field, as a query has it before a colon.
@@ -36,10 +35,7 @@ func ParseField(name string) (*Field, error) {
 	if err != nil {
 		return nil, errors.New("want a field such as status, order.customer, key, header.NAME or partition")
 	}
-	if strings.EqualFold(path[0], "key") {
-		return &Field{of: of, part: text.Key}, nil
-	}
-	return &Field{of: of, part: text.Value}, nil
+	return &Field{of: of}, nil
 }
 
 // IsPartition reports whether the field is the number of the record's partition.
@@ -67,7 +63,7 @@ func (s *Scanner) AppendValues(values [][]byte, f *Field, v *record.View) [][]by
 
 // Undecoded reports whether the key or value in which AppendValues has just looked for a field is
 // not a JSON document.
-func (s *Scanner) Undecoded(f *Field) bool { return slices.Contains(s.words.Opaque, f.part) }
+func (s *Scanner) Undecoded(f *Field) bool { return slices.Contains(s.words.Opaque, f.of.document) }
 
 // Quote returns a text in the quotes of the query language.
 func Quote(given string) string {

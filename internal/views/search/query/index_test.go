@@ -153,7 +153,7 @@ func (s *sample) question(depth int) string {
 	case 1:
 		return field + ":" + []string{"info", "error", "200", "7", "in*", "2*"}[s.r.IntN(6)]
 	case 2:
-		return field + "=" + []string{`""`, "-", "info", "200", "+5"}[s.r.IntN(5)]
+		return field + "=" + []string{`""`, "-", "info", "200", "+5", "2.0", "1e2", "0"}[s.r.IntN(8)]
 	case 3:
 		return []string{"level", "info", "200", "inf*", `"level info"`, `"status 200"`, "amount", "level*", "statu*", "status2*"}[s.r.IntN(10)]
 	case 4:

@@ -49,6 +49,7 @@ func Parse(query string, decoders decoder.Choice) (*Query, error) {
 	}
 	q := newQuery(root)
 	q.hints, q.spaced, q.leads = p.hints, p.spaced, hidingLeads(query)
+	q.documents = p.documents
 	return q, nil
 }
 
@@ -71,7 +72,8 @@ type parser struct {
 	hints  []string
 	spaced []string // see Query
 
-	decoders decoder.Choice
+	documents []text.FieldName // see Query
+	decoders  decoder.Choice
 }
 
 func (p *parser) fail(at int, format string, args ...any) error {
@@ -296,6 +298,10 @@ func (p *parser) value() (condition, error) {
 	}
 	if prefix {
 		p.doubtPartial(given)
+	}
+	asWords := func(field text.FieldName) textCondition { return newPhrase(field, text.Words(given), false) }
+	if c := p.name.number(given, asWords); c != nil {
+		return c, nil
 	}
 	return p.words(start, word, prefix)
 }

@@ -24,7 +24,9 @@ type Query struct {
 	// fieldsOnly is set if the words of records are not needed.
 	fieldsOnly bool
 	hints      []string
-	spaced     []string // hints about field names that may have a space
+	spaced     []string // hints for an empty result, such as about field names that may have a space
+	// documents has text.Key and text.Value if the query names fields in them.
+	documents []text.FieldName
 }
 
 func newQuery(root condition) *Query {
@@ -50,6 +52,9 @@ func (q *Query) Expression(partition int32) index.Expression {
 type Scanner struct {
 	Query     *Query
 	Partition int32
+	// Undecodable, unless nil, is called for each record in which the query's fields cannot be
+	// looked up, because its key or value is not JSON.
+	Undecodable func(*record.View)
 
 	words  text.Splitter
 	view   record.View
@@ -81,24 +86,42 @@ func (s *Scanner) Scan(b record.Batch, data []byte, from, to kafka.Offset, visit
 		at = s.seek(data[:last], first)
 	}
 	c := b.Cursor(data)
-	for at < last && c.Next() {
-		if c.End <= at {
-			continue
+	glances := s.Undecodable != nil && len(s.Query.documents) > 0
+	for (at < last || glances && c.End < last) && c.Next() {
+		possible := c.End > at
+		if at = max(at, c.End); possible && len(needles) > 0 {
+			possible = s.hidden < c.End || allIn(data[c.Begin:c.End], needles[1:])
+			at = s.seek(data[:last], c.End)
 		}
-		if at = c.End; len(needles) > 0 {
-			hides := s.hidden < c.End
-			if at = s.seek(data[:last], c.End); !hides && !allIn(data[c.Begin:c.End], needles[1:]) {
-				continue
-			}
+		if !possible && (!glances || c.End <= first) {
+			continue
 		}
 		if !c.View(&s.view) {
 			break
 		}
-		if s.Matches(&s.view) {
+		if !possible {
+			s.noteUndecodable(&s.view, false)
+		} else if s.Matches(&s.view) {
 			visit(&s.view)
 		}
 	}
 	return c.Err
+}
+
+// noteUndecodable calls s.Undecodable if that is due. A record that is not split gets only a
+// glance, because splitting it would undo what the needles save.
+func (s *Scanner) noteUndecodable(v *record.View, split bool) {
+	for _, part := range s.Query.documents {
+		data := v.Value
+		if part == text.Key {
+			data = v.Key
+		}
+		opaque := split && slices.Contains(s.words.Opaque, part) || !split && len(data) > 0 && !text.LooksLikeDocument(data)
+		if opaque && s.Undecodable != nil && !text.IsBare(data) {
+			s.Undecodable(v)
+			return
+		}
+	}
 }
 
 // Matches reports whether a single record matches.
@@ -108,6 +131,7 @@ func (s *Scanner) Matches(v *record.View) bool {
 		return true
 	}
 	s.words.Split(v)
+	s.noteUndecodable(v, true)
 	return s.Query.Matches(&s.words, s.Partition)
 }
 
@@ -185,7 +209,7 @@ func (p *parser) doubtValue(name, given string) {
 	case strings.HasPrefix(given, "["):
 		p.hint("brackets are ignored; a range of numbers is written amount:5..9")
 	case isNumber && given[0] == '-':
-		p.hint("%q also finds %s; for this number, write %s:%[1]s..%[1]s", given, rest, name)
+		p.hint("in text, %q also finds %s; for only this number, write %s:%[1]s..%[1]s", given, rest, name)
 	case isNegated || strings.HasPrefix(given, "!"):
 		p.hint("%q finds records with %s; to exclude them, write NOT %s:%[2]s", given, rest, name)
 	}

@@ -94,6 +94,7 @@ func (d *document) value(name FieldName) (entered bool) {
 			return false
 		}
 		d.scalar(name, start, d.p, nil)
+		d.s.Fields[len(d.s.Fields)-1].Bare = true
 	}
 	return false
 }
@@ -212,15 +213,15 @@ func (d *document) quoted() (start, end int, decoded []byte) {
 }
 
 func (d *document) space() int {
-	for d.p < len(d.text) && (d.text[d.p] == ' ' || d.text[d.p] == '\n' || d.text[d.p] == '\r' || d.text[d.p] == '\t') {
+	for d.p < len(d.text) && isSpace(d.text[d.p]) {
 		d.p++
 	}
 	return d.p
 }
 
-// inLiteral has the bytes of numbers, true, false and null.
+// inLiteral has the bytes of numbers, true, false and null, and of Python's NaN and Infinity.
 var inLiteral = func() (table [256]bool) {
-	for _, c := range "0123456789+-.eEtrufalsn" {
+	for _, c := range "0123456789+-.eEtrufalsnNIiy" {
 		table[c] = true
 	}
 	return table
@@ -233,7 +234,55 @@ func isLiteral(word []byte) bool {
 	if c := word[0]; c == '-' || '0' <= c && c <= '9' {
 		return true
 	}
-	return string(word) == "true" || string(word) == "false" || string(word) == "null"
+	return isKeyword(word)
+}
+
+func isKeyword(word []byte) bool {
+	switch string(word) {
+	case "true", "false", "null", "NaN", "Infinity":
+		return true
+	}
+	return false
+}
+
+// IsBare reports whether a whole text is a JSON number, true, false or null.
+func IsBare(text []byte) bool {
+	_, isNumber := NumberOf(text)
+	return isNumber || isKeyword(text)
+}
+
+// LooksLikeDocument reports whether a text begins and ends like a JSON document. It is much faster
+// than splitting, and so does not notice damage in the middle.
+func LooksLikeDocument(text []byte) bool {
+	body := trimEnd(documentOf(text))
+	if len(body) < 2 {
+		return false
+	}
+	switch last := body[len(body)-1]; body[0] {
+	case '{':
+		next := trimStart(body[1:])[0]
+		return last == '}' && (next == '"' || next == '}')
+	case '[':
+		return last == ']'
+	default:
+		return last == '"'
+	}
+}
+
+func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\r' || c == '\t' }
+
+func trimStart(text []byte) []byte {
+	for len(text) > 0 && isSpace(text[0]) {
+		text = text[1:]
+	}
+	return text
+}
+
+func trimEnd(text []byte) []byte {
+	for len(text) > 0 && isSpace(text[len(text)-1]) {
+		text = text[:len(text)-1]
+	}
+	return text
 }
 
 var unescaped = [256]byte{'"': '"', '\\': '\\', '/': '/', 'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t'}

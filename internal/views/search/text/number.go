@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+	"strings"
 )
 
 // Number is a float64 mapped to an integer with the same order, called its "place". Neighbouring
@@ -177,4 +178,40 @@ func decimalDigits(buf, number []byte) scientific {
 		return scientific{}
 	}
 	return s
+}
+
+// IsPlain reports whether a number is written as [Plain] writes it, apart from its sign.
+func IsPlain(number []byte) bool {
+	number = bytes.TrimPrefix(number, []byte("-"))
+	point := -1
+	for i, c := range number {
+		if c == '.' {
+			point = i
+		} else if c < '0' || c > '9' {
+			return false
+		}
+	}
+	last := len(number) - 1
+	if last < 0 || last > 0 && number[0] == '0' && point != 1 {
+		return false
+	}
+	return point < 0 || point > 0 && point < last && number[last] != '0'
+}
+
+// Plain returns a decimal number without its sign, an exponent and needless zeros, such as 12.5 for
+// -1.250e1. The result is empty if it would be longer than any number that is compared.
+func Plain(number string) string {
+	s := decimalDigits(nil, []byte(number))
+	digits, whole := string(s.digits), int(s.exponent)
+	switch {
+	case digits == "":
+		return "0"
+	case max(s.exponent, -s.exponent) > NumberMax:
+		return ""
+	case whole <= 0:
+		return "0." + strings.Repeat("0", -whole) + digits
+	case whole < len(digits):
+		return digits[:whole] + "." + digits[whole:]
+	}
+	return digits + strings.Repeat("0", whole-len(digits))
 }

@@ -22,6 +22,7 @@ type Field struct {
 	From, To int32 // its words: Splitter.Words[From:To]
 	start    int32 // where the field's text begins; see Splitter.text
 	end      int32
+	Bare     bool // a JSON scalar without quotes, such as a number
 }
 
 // Splitter holds the words and fields of one record. The zero value is ready to use. It reuses
@@ -180,12 +181,12 @@ func nameHash(name []byte) uint64 {
 }
 
 // documentOf returns text without its prefix if it looks like a JSON document, and otherwise nil.
-// Serializers of schema registries put five bytes before the document.
+// Serializers of schema registries put five bytes before the document, and .NET a byte-order mark.
 func documentOf(text []byte) []byte {
 	if len(text) > 5 && text[0] == 0 {
 		text = text[5:]
 	}
-	text = bytes.TrimLeft(text, " \t\r\n")
+	text = trimStart(bytes.TrimPrefix(text, []byte("\ufeff")))
 	if len(text) > 1 && (text[0] == '{' || text[0] == '[' || text[0] == '"') {
 		return text
 	}

@@ -1,0 +1,47 @@
+package search
+
+import (
+	"fmt"
+
+	"chronik/internal/base/human"
+	"chronik/internal/base/record"
+)
+
+// A record is undecodable if it does not fit its schema, or if the query names a field in a key or
+// value that is not JSON. Such a record may be one that the user wants, so answers count them.
+
+// noteUndecodable notes a record of the current read, once.
+func (c *scan) noteUndecodable(v *record.View) {
+	n := len(c.undecodable)
+	if v.Timestamp >= c.ask.Since && v.Timestamp < c.ask.Until && (n == 0 || c.undecodable[n-1] != v.Offset) {
+		c.undecodable = append(c.undecodable, v.Offset)
+	}
+}
+
+// countUndecodable ends a read. It leaves out the records that are still in the remaining range,
+// because they will be read again.
+func (c *scan) countUndecodable() {
+	for _, offset := range c.undecodable {
+		if offset < c.part.From || offset >= c.part.To {
+			c.answer.Undecodable++
+		}
+	}
+}
+
+// undecodable returns the number of undecodable records in all partitions.
+func (r *running) undecodable() (n int64) {
+	for _, p := range r.parts {
+		n += p.undecodable
+	}
+	return n
+}
+
+const undecodableCauses = "the data is not a JSON document, or its schema is unknown or does not fit"
+
+func undecodableHints(n int64) []string {
+	if n == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s that the search read could not be decoded into fields: %s",
+		human.Count(n, "record"), undecodableCauses)}
+}

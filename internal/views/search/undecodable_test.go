@@ -1,0 +1,52 @@
+package search
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"chronik/internal/base/record"
+)
+
+// Each undecodable record counts once, however many calls the search takes, and whether or not it
+// has the words of the query.
+func TestUndecodableRecordsAreCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOrdered(t, RegistryEmpty)
+		o.registry.register(1, orderSchema("amount"))
+		broken := []string{`{"status":"paid"`, `{"status":"paid",}`, `{'status': 'open'}`, "text", "\xff\xfe"}
+		readable := []string{`{"status":"paid"}`, `{"status":"open"}`, `{"status":"paid","n":NaN}`, "", "7", "null"}
+		for timestamp := range int64(30) {
+			b := record.NewBuilder()
+			for _, value := range slices.Concat(broken, readable) {
+				b.Add(timestamp, []byte("key"), []byte(value))
+			}
+			b.Add(timestamp, nil, nil)
+			if timestamp == 0 {
+				b.Add(timestamp, nil, append(framed(1, 5), " excess"...))
+			}
+			o.logs[0].append(b, &o.codecs)
+		}
+		o.nodes[0].callBytes = 300
+		for query, want := range map[string]int64{"status:paid": 151, "NOT status:paid": 151, "paid": 1, "key.id:1": 331, "": 0} {
+			for _, oldest := range []bool{false, true} {
+				a := o.whole(query, 1000)
+				a.Oldest = oldest
+				found := o.within(*a)
+				told := strings.Contains(strings.Join(found.Hints, " "), "could not be decoded")
+				if found.Undecodable != want || told != (want > 0) {
+					t.Errorf("a search for %q has %d, want %d; hints %q", query, found.Undecodable, want, found.Hints)
+				}
+			}
+			if got := o.count(o.whole(query, 1), "", 0).Undecodable; got != want {
+				t.Errorf("a count of %q has %d, want %d", query, got, want)
+			}
+		}
+		late := o.whole("status:paid", 1)
+		late.Since = 28
+		if got := o.count(late, "", 0); got.Undecodable != 10 || got.Records != 4 {
+			t.Errorf("in a range of times: %d undecodable, %d matches", got.Undecodable, got.Records)
+		}
+	})
+}

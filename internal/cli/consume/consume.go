@@ -5,22 +5,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os/signal"
-	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/human"
-	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/fetch"
@@ -28,6 +21,7 @@ import (
 	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/records/export"
 )
 
 type consumeFlags struct {
@@ -35,6 +29,8 @@ type consumeFlags struct {
 	position  input.Position // the parsed value of --from
 	until     string
 	end       input.Position // the parsed value of --until
+	toEnd     bool
+	times     export.Times // the timestamps to print
 	partition []int32
 	count     int64
 	follow    bool
@@ -55,8 +51,10 @@ If you start anywhere but the end, it exits at the current end of the topic,
 unless --follow is set. With --group, it starts at the group's committed
 offsets, commits the offsets of printed records, and waits for new records.
 
---until stops each partition before an offset, or before its first record with
-a given time or a later one. --from then defaults to start.
+--until stops each partition before an offset or a time; --from then defaults to
+start. If consume exits at the end, it prints only records with timestamps in
+the range. To find late records, it reads on until a partition's records are a
+day past --until, or with --read-to-end to the partition's end.
 
 With --share, the group is a share group, whose members read the topics as a
 queue. Consume accepts each record that it has printed, and releases the others.
@@ -114,6 +112,7 @@ func Command() *cobra.Command {
 	f.StringVar(&p.from, "from", "", "where to begin reading: start, end, an offset, "+
 		"-N for the last N records of each partition, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
 	f.StringVar(&p.until, "until", "", "where to stop reading: before an offset or @TIME, or at the current end")
+	f.BoolVar(&p.toEnd, "read-to-end", false, "with --until TIME, also find records that are more than a day late")
 	f.Int32SliceVarP(&p.partition, "partition", "p", nil, "read only these `PARTITIONS`")
 	f.Int64VarP(&p.count, "count", "n", 0, "exit after this number of records")
 	f.BoolVarP(&p.follow, "follow", "f", false, "wait for new records at the end")
@@ -228,7 +227,8 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	defer d.disconnect()
 	r := &reading{
 		flags: p, topics: topics, timeout: c.Timeout, client: client, ids: map[string]kadm.TopicID{},
-		out: bufio.NewWriterSize(output.Raw(cmd.OutOrStdout()), 64<<10), print: d.before(ctx, print),
+		past: map[fetch.TopicPartition]export.Run{},
+		out:  bufio.NewWriterSize(output.Raw(cmd.OutOrStdout()), 64<<10), print: d.before(ctx, print),
 		rest: rest, note: say,
 	}
 	if p.group == "" && !p.bounded() && len(p.partition) == 0 {
@@ -276,7 +276,7 @@ func (p *consumeFlags) starts(
 			return p.checkReach(ctx, admin.Over(client), parts)
 		}
 		rest, err = p.unread(ctx, admin.Over(client), parts, func(format string, args ...any) { output.Note(cmd, format, args...) })
-		if err == nil && p.stopsByTimestamp() && p.last() == 0 {
+		if _, stops := p.times.Horizon(); err == nil && stops && p.last() == 0 {
 			p.oldEndOffsets = p.oldEnds(cmd.Context(), client, rest)
 		}
 		if err != nil || p.last() == 0 {
@@ -288,7 +288,7 @@ func (p *consumeFlags) starts(
 			}
 		}
 		// --timeout limits how long this may go without progress, not how long it takes in all.
-		return rest.keepLast(cmd.Context(), client, p.last(), p.isolation == "uncommitted", c.Timeout)
+		return rest.keepLast(cmd.Context(), client, p, c.Timeout)
 	})
 	if err != nil || p.bounded() {
 		return parts, rest, err
@@ -339,156 +339,4 @@ func assign(ctx context.Context, adm *kadm.Client, topics []string, only []int32
 		}
 	}
 	return parts, nil
-}
-
-const (
-	// shareRecords limits the records that one fetch locks.
-	shareRecords = 500
-	// shareWait is the maximum wait of a ShareFetch. It is short, because the client asks one node
-	// at a time.
-	shareWait = 50 * time.Millisecond
-	// topicsInterval is the time between two checks of the topics' IDs.
-	topicsInterval = 2 * time.Second
-)
-
-// checkShare refuses flags for settings that a share group has for all its members together.
-func (p *consumeFlags) checkShare(cmd *cobra.Command) error {
-	switch group := shell.Word(p.group); {
-	case !p.share:
-	case p.group == "":
-		return exit.Usagef("--share needs the name of the group: chronik consume TOPIC --share --group GROUP")
-	case p.from != "":
-		return exit.Usagef("--from and --share exclude each other: a new group starts at the end, or at the start after "+
-			"`chronik group config %s -c share.auto.offset.reset=earliest`; `chronik group reset-offsets` moves an existing one", group)
-	case cmd.Flags().Changed("isolation"):
-		return exit.Usagef("--isolation and --share exclude each other: set share.isolation.level with `chronik group config %s`", group)
-	}
-	return nil
-}
-
-// checkGroupType refuses a group of another type, which the client would try to join forever.
-func (p *consumeFlags) checkGroupType(ctx context.Context, client *kgo.Client) error {
-	if !p.share {
-		return nil
-	}
-	coordinator := kadm.NewClient(client).FindGroupCoordinators(ctx, p.group)[p.group]
-	if coordinator.Err != nil {
-		return fmt.Errorf("group %s: %w", p.group, coordinator.Err)
-	}
-	resp, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, client.Broker(int(coordinator.NodeID)))
-	if err != nil {
-		return nil // skip the check: the consumer will wait for the next coordinator
-	}
-	for _, g := range resp.Groups {
-		if g.Group == p.group && !strings.EqualFold(g.GroupType, "share") {
-			return fmt.Errorf("%s is not a share group: choose another name, omit --share, "+
-				"or delete it and its offsets with `chronik group delete %s`", p.group, shell.Word(p.group))
-		}
-	}
-	return nil
-}
-
-// shareOptions returns the options of a member that fetches only when it can print: a record that
-// it locks and then releases unprinted has used up one of its deliveries.
-func (p *consumeFlags) shareOptions(topics []string) []kgo.Opt {
-	return []kgo.Opt{
-		kgo.ConsumeTopics(topics...), kgo.ShareGroup(p.group), kgo.MetadataMaxAge(2 * time.Second), kgo.FetchMaxWait(shareWait),
-		kgo.ShareMaxRecords(p.shareRecords()), kgo.ShareMaxRecordsStrict(), kgo.ShareAckCallback(p.acks.take),
-	}
-}
-
-func (p *consumeFlags) shareRecords() int32 {
-	if p.count > 0 {
-		return int32(min(p.count, shareRecords))
-	}
-	return shareRecords
-}
-
-// acknowledgements keeps the last failure that the client has reported.
-type acknowledgements struct {
-	mu struct {
-		sync.Mutex
-		failed error
-	}
-}
-
-func (a *acknowledgements) take(_ *kgo.Client, results kgo.ShareAckResults) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, r := range results {
-		switch {
-		case errors.Is(r.Err, kerr.InvalidRecordState):
-			a.mu.failed = fmt.Errorf("%s/%d: their locks have expired, or the leader has changed; "+
-				"for a slow reader, raise share.record.lock.duration.ms with `chronik group config`", r.Topic, r.Partition)
-		case r.Err != nil:
-			a.mu.failed = fmt.Errorf("%s/%d: %w", r.Topic, r.Partition, r.Err)
-		}
-	}
-}
-
-// flush waits for the results of all acknowledgements, and returns a failure since the last call.
-func (a *acknowledgements) flush(ctx context.Context, client *kgo.Client, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
-	defer cancel()
-	err := client.FlushAcks(ctx)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if err, a.mu.failed = errors.Join(err, a.mu.failed), nil; err != nil {
-		return fmt.Errorf("printed records were not accepted, and may be delivered again: %w", err)
-	}
-	return nil
-}
-
-// takeShared prints fetched records, accepts those that have reached the output, and releases the
-// others. It reports whether --count is reached.
-func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done bool, err error) {
-	for record := range fetches.RecordsAll() {
-		if err = r.print(r.out, record); err == nil {
-			// Flush each record at once, so that a slow reader of the output does not let the locks
-			// of printed records expire.
-			err = r.out.Flush()
-		}
-		if err != nil {
-			break
-		}
-		record.Ack(kgo.AckAccept)
-		r.printed++
-		if done = r.printed == r.flags.count; done {
-			break
-		}
-	}
-	r.client.MarkAcks(kgo.AckRelease)
-	if errors.Is(err, syscall.EPIPE) {
-		r.note("the output was closed after %s, which count as done even if nothing has read them; -n takes a number of records",
-			human.Count(r.printed, "record"))
-	}
-	if failed := r.flags.acks.flush(ctx, r.client, r.timeout); failed != nil {
-		if done || ctx.Err() != nil {
-			return done, failed
-		}
-		r.note("%v", failed) // this happens after a leader change, for example
-	}
-	return done, err
-}
-
-// checkTopicIDs fails if a topic was deleted and created again. The client keeps the old ID, and
-// fetches nothing once the group has assigned it the new one.
-func (r *reading) checkTopicIDs(ctx context.Context) error {
-	if !r.flags.share || time.Since(r.idsChecked) < topicsInterval {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, topicsInterval)
-	defer cancel()
-	topics, _ := kadm.NewClient(r.client).ListTopicsWithInternal(ctx, r.topics...) // reading.ask reports any failure
-	r.idsChecked = time.Now()
-	for _, t := range topics.Sorted() {
-		if t.Err != nil {
-			continue
-		}
-		if id, ok := r.ids[t.Topic]; ok && id != t.ID {
-			return fmt.Errorf("consume %s: the topic was deleted and created again; repeat the command to read the new one", t.Topic)
-		}
-		r.ids[t.Topic] = t.ID
-	}
-	return nil
 }

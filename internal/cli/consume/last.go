@@ -14,6 +14,7 @@ import (
 
 	"chronik/internal/cli/fetch"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/records/export"
 )
 
 // last returns N if the start is --from -N, and 0 otherwise.
@@ -32,6 +33,8 @@ type tail struct {
 	from    int64   // start of the range that the cursor reads; the result once done
 	wanted  int64   // records still wanted before the end of the cursor's range
 	offsets []int64 // the last record offsets found, at least as many as wanted
+
+	times export.Times // other records do not count
 }
 
 const tailBytes = 1 << 20
@@ -49,7 +52,7 @@ func (t *tail) add(got *kmsg.FetchResponseTopicPartition, passed int64) error {
 		return err
 	}
 	for _, r := range records {
-		if r.Offset < t.End {
+		if r.Offset < t.End && t.times.Has(r.Timestamp.UnixMilli()) {
 			t.offsets = append(t.offsets, r.Offset)
 		}
 	}
@@ -65,12 +68,13 @@ func (t *tail) add(got *kmsg.FetchResponseTopicPartition, passed int64) error {
 	return nil
 }
 
-// keepLast moves the start of each range to where its last n records begin.
-func (u unread) keepLast(ctx context.Context, client *kgo.Client, n int64, uncommitted bool, patience time.Duration) error {
+// keepLast moves the start of each range to where the last records of --from -N begin.
+func (u unread) keepLast(ctx context.Context, client *kgo.Client, flags *consumeFlags, patience time.Duration) error {
+	n, uncommitted := flags.last(), flags.isolation == "uncommitted"
 	var tails []*tail
 	var cursors []*fetch.Cursor
 	for _, p := range u.sorted() {
-		t := &tail{start: u[p].Next, from: u[p].End, wanted: n}
+		t := &tail{start: u[p].Next, from: u[p].End, wanted: n, times: flags.times}
 		t.Cursor = fetch.Cursor{TopicPartition: p, Uncommitted: uncommitted, Size: tailBytes, Take: t.add}
 		t.extend(n)
 		tails, cursors = append(tails, t), append(cursors, &t.Cursor)

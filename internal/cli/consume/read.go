@@ -23,6 +23,7 @@ import (
 	"chronik/internal/cli/input"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/records/export"
 )
 
 // unread has the unread ranges of all partitions that are not finished.
@@ -38,7 +39,7 @@ func (p *consumeFlags) unread(ctx context.Context, a admin.Client, parts map[str
 	if err != nil {
 		return nil, err
 	}
-	ends, err := p.ends(ctx, a, logs)
+	ends, err := p.ends(ctx, a, logs, p.reach())
 	if err != nil {
 		return nil, err
 	}
@@ -128,6 +129,7 @@ type reading struct {
 	printed int64
 	waits   bool // whether "waiting for the brokers" was printed
 
+	past       map[fetch.TopicPartition]export.Run
 	disordered bool // whether noteDisorder has warned
 
 	ids        map[string]kadm.TopicID // topic IDs by name; set with --share
@@ -239,6 +241,7 @@ func (r *reading) takePartition(f kgo.FetchTopicPartition) (last *kgo.Record, er
 	if left != nil && f.LogStartOffset > left.Next && f.Records[0].Offset >= f.LogStartOffset {
 		r.noteDeleted(at, left.Next, min(f.LogStartOffset, left.End))
 	}
+	past := r.past[at]
 	for i, record := range f.Records {
 		if left != nil {
 			if left.Next = record.Offset + 1; record.Offset >= left.End {
@@ -248,10 +251,13 @@ func (r *reading) takePartition(f kgo.FetchTopicPartition) (last *kgo.Record, er
 		if record.Attrs.IsControl() {
 			continue
 		}
-		if r.flags.reachesUntil(record) {
+		if past.Ends(r.flags.times, record.Timestamp.UnixMilli()) {
 			r.noteDisorder(f.Records[i:])
 			left.Next = left.End
 			break
+		}
+		if !r.flags.times.Has(record.Timestamp.UnixMilli()) {
+			continue
 		}
 		if err := r.print(r.out, record); err != nil {
 			return nil, err
@@ -261,6 +267,7 @@ func (r *reading) takePartition(f kgo.FetchTopicPartition) (last *kgo.Record, er
 			return last, nil
 		}
 	}
+	r.past[at] = past
 	r.finish(at)
 	return last, nil
 }

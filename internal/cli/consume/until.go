@@ -19,6 +19,7 @@ import (
 	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/records/export"
 )
 
 // parseRange parses --from and --until.
@@ -30,11 +31,25 @@ func (p *consumeFlags) parseRange(cmd *cobra.Command) (err error) {
 		return err
 	}
 	p.position.Reads = p.group == ""
-	if p.until == "" {
-		return nil
+	p.times = export.AllTimes
+	if p.bounded() && p.position.Kind == api.AtTime {
+		p.times.Since = p.position.N
 	}
+	if p.until != "" {
+		err = p.parseUntil(cmd)
+	}
+	if err == nil && !p.stopsByTimestamp() {
+		input.NoEffect(cmd, "without a time in --until", "read-to-end")
+	}
+	return err
+}
+
+func (p *consumeFlags) parseUntil(cmd *cobra.Command) (err error) {
 	if p.end, err = input.ParsePosition(cmd, "--until", p.until); err != nil {
 		return err
+	}
+	if p.stopsByTimestamp() {
+		p.times.Until, p.times.ToEnd = p.end.N, p.toEnd
 	}
 	switch {
 	case !p.bounded():
@@ -49,7 +64,7 @@ func (p *consumeFlags) parseRange(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-// stopsByTimestamp reports whether each partition is read until a record has the time of --until.
+// stopsByTimestamp reports whether the records' timestamps decide where each partition ends.
 // The offset that brokers list for a time can be too early: it may be a transaction marker, which
 // is newer than the records around it.
 func (p *consumeFlags) stopsByTimestamp() bool { return p.end.Kind == api.AtTime }
@@ -59,11 +74,23 @@ func (p *consumeFlags) reachesUntil(r *kgo.Record) bool {
 	return p.stopsByTimestamp() && r.Timestamp.UnixMilli() >= p.end.N
 }
 
-// ends returns the offset of --until in each log, at most its current end.
-func (p *consumeFlags) ends(ctx context.Context, a admin.Client, logs []*admin.Log) ([]int64, error) {
+// reach returns the position up to which each partition is read at least.
+func (p *consumeFlags) reach() api.Position {
+	if horizon, ok := p.times.Horizon(); ok {
+		return api.Position{Kind: api.AtTime, N: horizon}
+	}
+	if p.stopsByTimestamp() {
+		return api.Position{}
+	}
+	return p.end.Position
+}
+
+// ends returns the offset of a position in each log, at most its current end. It refuses an --until
+// that is far beyond all logs.
+func (p *consumeFlags) ends(ctx context.Context, a admin.Client, logs []*admin.Log, end api.Position) ([]int64, error) {
 	atTime := make([]admin.Listed, len(logs))
-	if p.end.Kind == api.AtTime {
-		atTime = a.List(ctx, logs, p.end.N, false)
+	if end.Kind == api.AtTime {
+		atTime = a.List(ctx, logs, end.N, false)
 	}
 	ends := make([]int64, len(logs))
 	var highest int64
@@ -71,7 +98,7 @@ func (p *consumeFlags) ends(ctx context.Context, a admin.Client, logs []*admin.L
 		if l.Err = atTime[i].Err; l.Err != nil {
 			return nil, l.Failure()
 		}
-		ends[i] = int64(p.end.Offset(kafka.Offset(l.Start), kafka.Offset(l.End), kafka.Offset(atTime[i].Offset)))
+		ends[i] = int64(end.Offset(kafka.Offset(l.Start), kafka.Offset(l.End), kafka.Offset(atTime[i].Offset)))
 		highest = max(highest, l.End)
 	}
 	if err := p.end.CheckReach(kafka.Offset(highest), true, time.Now()); err != nil {
@@ -80,8 +107,8 @@ func (p *consumeFlags) ends(ctx context.Context, a admin.Client, logs []*admin.L
 	return ends, nil
 }
 
-// cutAtUntil ends each range at its first record that reaches --until, so that --from -N can count
-// back from there. No such record comes before the offset that the brokers list for the time.
+// cutAtUntil ends each range after its last record before --until, so that --from -N can count
+// back from there. All records below the offset that the brokers list for the time are older.
 func (p *consumeFlags) cutAtUntil(ctx context.Context, client *kgo.Client, rest unread, patience time.Duration) error {
 	listing, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -89,7 +116,7 @@ func (p *consumeFlags) cutAtUntil(ctx context.Context, client *kgo.Client, rest 
 	if err != nil {
 		return err
 	}
-	listed, err := p.ends(listing, admin.Over(client), logs)
+	listed, err := p.ends(listing, admin.Over(client), logs, p.end.Position)
 	if err != nil {
 		return err
 	}
@@ -101,17 +128,23 @@ func (p *consumeFlags) cutAtUntil(ctx context.Context, client *kgo.Client, rest 
 			continue
 		}
 		c := &fetch.Cursor{TopicPartition: at, Stretch: *left, Uncommitted: p.isolation == "uncommitted", Size: tailBytes}
-		c.Next = listed[index]
+		c.Next, left.End = listed[index], listed[index]
+		var past export.Run
 		c.Take = func(got *kmsg.FetchResponseTopicPartition, passed int64) error {
 			records, next, err := c.Records(got)
 			if err != nil {
 				return err
 			}
-			if i := slices.IndexFunc(records, p.reachesUntil); i >= 0 {
-				left.End = min(left.End, records[i].Offset)
+			for _, r := range records {
+				if c.Done = r.Offset >= c.End || past.Ends(p.times, r.Timestamp.UnixMilli()); c.Done {
+					return nil
+				}
+				if !p.reachesUntil(r) {
+					left.End = r.Offset + 1
+				}
 			}
 			c.Next = max(c.Next, next, passed)
-			c.Done = c.Next >= left.End
+			c.Done = c.Next >= c.End
 			return nil
 		}
 		cursors = append(cursors, c)
@@ -170,6 +203,6 @@ func (r *reading) noteDisorder(unprinted []*kgo.Record) {
 		return
 	}
 	r.disordered = true
-	r.note("%s/%d: stopped at offset %d, but older records follow it; `chronik search --until` compares every record's timestamp",
+	r.note("%s/%d: stopped at offset %d, a day past --until, but older records follow it; --read-to-end finds them all",
 		stop.Topic, stop.Partition, stop.Offset)
 }

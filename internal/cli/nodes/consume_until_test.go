@@ -39,19 +39,28 @@ func TestUntilAndExports(t *testing.T) {
 			{Args: "consume t --until 1 --group g", Code: 2, Want: "excludes --follow, --group"},
 			{Args: "consume t --columns n --format value", Code: 2, Want: "needs --format csv or json"},
 			{Args: "produce t -p 2 --format csv --timestamp-field at", Stdin: "at\n1990-01-05\n1990-01-01\n"},
-			{Args: "consume t -p 2 --until 1990-01-03", Want: "t/2: stopped at offset 0, but older records follow"},
+			{Args: "consume t -p 2 --until 1990-01-03", Want: "={\"at\":\"1990-01-01\"}\n"},
 		})
 	})
 }
 
-func TestUntilWarnsOfOlderRecordsFarBehind(t *testing.T) {
+func TestExportsHaveLateRecords(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, _, _ := harness.PlainNode(t)
-		rows := "at,text\n" + strings.Repeat("1990-01-05,"+strings.Repeat("x", 500_000)+"\n", 40) + "1990-01-01,old\n"
+		rows := "at,text\n1990-01-02,first\n1990-01-01,earlier\n1999-01-01,wrong clock\n" +
+			strings.Repeat("1990-01-03,next day\n", 1500) + "1990-01-02,late\n" +
+			strings.Repeat("1990-01-04,"+strings.Repeat("x", 5000)+"\n", 1500) + "1990-01-02,very late\n"
+		const day = "consume t --until 1990-01-03 --columns text "
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "topic create t -c retention.ms=-1 -c compression.type=uncompressed"},
 			{Args: "produce t --format csv --timestamp-field at", Stdin: rows},
-			{Args: "consume t --until 1990-01-03", Want: "t/0: stopped at offset 0, but older records follow"},
+			{Args: day + "--from 1990-01-02", Want: "=text\nfirst\nlate\n"},
+			{Args: day, Want: "t/0: stopped at offset 2503, a day past --until, but older records follow"},
+			{Args: day + "--from 1990-01-02 --read-to-end", Want: "=text\nfirst\nlate\nvery late\n"},
+			{Args: day + "--from -2", Want: "=text\nearlier\nlate\n"},
+			{Args: day + "--from -2 --read-to-end", Want: "=text\nlate\nvery late\n"},
+			{Args: "consume t --from 1990-01-02 -n 2 --columns text", Want: "=text\nfirst\nwrong clock\n"},
+			{Args: "consume t --from 1990-01-02 -n 2 --columns text --follow", Want: "=text\nfirst\nearlier\n"},
 		})
 	})
 }

@@ -24,6 +24,8 @@ type Format struct {
 	file    export.File
 	line    []byte          // the latest line of an export; nil before the first
 	unseen  []export.Column // the columns that no record has had
+
+	undecodable int64 // the printed records whose fields could not be read
 }
 
 // Add adds the flags to a command, with the default and the help text of --format.
@@ -88,13 +90,17 @@ func isEmptyFile(w io.Writer) bool {
 	return err == nil && info.Mode().IsRegular() && info.Size() == 0
 }
 
-// End notes the columns that no printed record had, which are probably misspelled.
+// End notes the columns that no printed record had, which are probably misspelled, and the
+// records whose fields could not be read.
 func (f *Format) End() {
 	if f.line == nil {
 		return
 	}
 	for _, c := range f.unseen {
 		Note(f.cmd, "--columns: no record has the field %q", c.Name)
+	}
+	if f.undecodable > 0 {
+		Note(f.cmd, "--columns: %s", export.UndecodableRemark(f.undecodable))
 	}
 }
 
@@ -106,6 +112,9 @@ func (f *Format) print(w io.Writer, d Decoded) error {
 		Value: j.Value, ValueBase64: j.ValueBase64, ValueJSON: d.ValueJSON, ValueInfo: describe(d.Value, d.valueReading),
 	}
 	f.unseen = slices.DeleteFunc(f.unseen, func(c export.Column) bool { return c.In(&r) })
+	if f.file.Undecodable(&r) {
+		f.undecodable++
+	}
 	f.line = f.file.Append(f.line[:0], r)
 	_, err := w.Write(f.line)
 	return err

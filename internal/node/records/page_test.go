@@ -379,7 +379,7 @@ func TestEachStopsOnlyAtVisibleRecords(t *testing.T) {
 			got = append(got, v.Timestamp)
 			return true
 		})
-		if err != nil || !slices.Equal(got, []int64{10, 11}) {
+		if err != nil || !slices.Equal(got, []int64{10, 10, 11}) {
 			t.Errorf("got the timestamps %v, %v", got, err)
 		}
 	})

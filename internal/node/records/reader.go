@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/records/export"
 )
 
 // Options configure a Service.
@@ -67,7 +68,10 @@ type Reader struct {
 	Decoders decoder.Choice
 	// InPlace says that the caller copies no records, so that they may have any size.
 	InPlace bool
+	// ToEnd makes Each look for the records of a time range up to the end of each partition.
+	ToEnd bool
 
+	stopped []*part // the partitions that Each has left before their end, at part.from
 	*Service
 	topic    Topic
 	patience patience
@@ -156,7 +160,7 @@ func (r *Reader) isolation() int8 {
 
 // Each calls visit for the records that a range has now, one partition after the other, until visit
 // returns false. A record is valid during the call. Each fails if it cannot deliver all records; it
-// waits for elections first.
+// waits for elections first. A range of times is read as [export.Times] describes.
 func (r *Reader) Each(ctx context.Context, g *Range, visit func(partition int32, v *record.View) bool) error {
 	// Compare Until with the records. The offset that a leader lists for it can be too early: it
 	// may be a transaction marker, which is newer than the records around it.
@@ -174,13 +178,22 @@ func (r *Reader) Each(ctx context.Context, g *Range, visit func(partition int32,
 	r.patience = lasting
 	defer r.Release()
 	s, more := &scanner{Reader: r}, true
+	times := r.timesOf(g)
 	for _, p := range parts {
 		// Records that retention deletes before the first one is read are skipped. Later deletions
 		// would leave a hole, and are an error.
 		begun := false
+		var past export.Run
 		err := r.copying(ctx, func(mayCopy visitor) error {
 			return s.forward(ctx, p, func(v *record.View) bool {
-				if g.Until != NoTime && v.Timestamp >= g.Until || !mayCopy(v) {
+				if past.Ends(times, v.Timestamp) {
+					r.stopped = append(r.stopped, p)
+					return false
+				}
+				if !times.Has(v.Timestamp) {
+					return true
+				}
+				if !mayCopy(v) {
 					return false
 				}
 				if !begun {
@@ -202,6 +215,18 @@ func (r *Reader) Each(ctx context.Context, g *Range, visit func(partition int32,
 		}
 	}
 	return nil
+}
+
+func (r *Reader) timesOf(g *Range) export.Times {
+	times := export.AllTimes
+	times.ToEnd = r.ToEnd
+	if g.Since != NoTime {
+		times.Since = g.Since
+	}
+	if g.Until != NoTime {
+		times.Until = g.Until
+	}
+	return times
 }
 
 // Describe returns the JSON form of a record.

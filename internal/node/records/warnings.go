@@ -18,20 +18,58 @@ const (
 	probeBytes = 16 << 20
 )
 
-// Warnings says why a range has fewer records than its bounds suggest, as `chronik consume` does.
-// It leaves out the partitions that cannot be read, because the read itself reports them. It does
-// not change g or r.
-func (r *Reader) Warnings(ctx context.Context, g Range) (all []string) {
+// Warnings says why the pages of a range have fewer records than its bounds suggest. It leaves out
+// the partitions that cannot be read, because the read itself reports them. It does not change g or
+// r.
+func (r *Reader) Warnings(ctx context.Context, g Range) []string {
+	all, cut := r.heldBack(ctx, g)
+	if p := r.alike().findDisorder(ctx, cut, g.Until); p != nil {
+		all = append(all, fmt.Sprintf("%s/%d: the range ends at offset %d because of its end time, but older records follow it; "+
+			"a search compares every record's timestamp", r.topic.Name, p.Partition, p.to))
+	}
+	return all
+}
+
+// WarningsBefore is like Warnings, for a range that Each is about to read.
+func (r *Reader) WarningsBefore(ctx context.Context, g Range) []string {
+	horizon, ok := r.timesOf(&g).Horizon()
+	if g.Until = horizon; !ok {
+		g.Until = NoTime
+	}
+	all, _ := r.heldBack(ctx, g)
+	return all
+}
+
+// WarningsAfter says if Each has stopped before records that are older than the end of its range.
+func (r *Reader) WarningsAfter(ctx context.Context, g Range) []string {
+	for _, p := range r.stopped {
+		p.to = p.from
+	}
+	p := r.alike().findDisorder(ctx, r.stopped, g.Until)
+	if p == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s/%d: stopped at offset %d, a day past until, but older records follow it; "+
+		"read_to_end=true finds them all", r.topic.Name, p.Partition, p.to)}
+}
+
+// alike returns a new reader that sees the same records.
+func (r *Reader) alike() *Reader {
+	other := r.Reader(r.topic)
+	other.Uncommitted = r.Uncommitted
+	return other
+}
+
+// heldBack warns of open transactions in a range. It also returns the partitions in which the
+// range's end time leaves out records.
+func (r *Reader) heldBack(ctx context.Context, g Range) (all []string, cut []*part) {
 	// List the end offsets before the last stable offsets. A stable offset below the end then means
 	// an open transaction, not new records.
 	parts := r.survey(ctx, g)
-	visible := r.Reader(r.topic)
-	visible.Uncommitted = r.Uncommitted
 	known := slices.DeleteFunc(slices.Clone(parts), func(p *part) bool { return p.err != nil })
-	visible.list(ctx, known, latest, func(p *part, o kafka.Offset) { p.end = min(p.end, o) })
+	r.alike().list(ctx, known, latest, func(p *part, o kafka.Offset) { p.end = min(p.end, o) })
 
 	var held []string
-	var cut []*part
 	for i, p := range parts {
 		if p.err != nil {
 			continue
@@ -46,11 +84,7 @@ func (r *Reader) Warnings(ctx context.Context, g Range) (all []string) {
 	if len(held) > 0 {
 		all = append(all, "an open transaction holds back the records of "+human.List(held, namedMax)+"; to include them, read uncommitted records")
 	}
-	if p := visible.findDisorder(ctx, cut, g.Until); p != nil {
-		all = append(all, fmt.Sprintf("%s/%d: the range ends at offset %d because of its end time, but older records follow it; "+
-			"a search compares every record's timestamp", r.topic.Name, p.Partition, p.to))
-	}
-	return all
+	return all, cut
 }
 
 // survey resolves the spans of a range as if all transactions were committed. It returns nil if the

@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/record/decoder"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/records/export"
 )
 
 // Limits of the columns that a visitor adds.
@@ -187,6 +188,10 @@ type fieldValues struct {
 
 // findFields collects the values of several fields in one pass over the JSON of a key or value.
 func (s shown) findFields(fields []*fieldValues) {
+	if s.Type == api.TypeText && len(fields) > 0 { // it may be JSON with NaN or a byte-order mark
+		standard := decoder.StandardJSON([]byte(s.Text))
+		s.Text, s.Type = string(standard), api.TypeOf(standard)
+	}
 	if !s.isJSON() {
 		return
 	}
@@ -212,7 +217,7 @@ func (s shown) findFields(fields []*fieldValues) {
 func (f *fieldValues) take(l *jsonLine) bool {
 	switch {
 	case f.within == l.Depth+1:
-		f.texts, f.within = append(f.texts, readableJSON(l.whole)), 0
+		f.texts, f.within = append(f.texts, readableJSON(export.WithDecimals(l.whole))), 0
 	case f.within > 0 || l.Name == "" || !spells(l.path, f.name):
 		return false
 	case l.Opens:

@@ -315,3 +315,17 @@ func TestTimeFields(t *testing.T) {
 	}
 	s.get("records?topic=orders&before=1798099200").want(400, "far beyond the end")
 }
+
+func TestCellsOfOddRecords(t *testing.T) {
+	l := look{Columns: []string{"price"}}
+	text := "\ufeff" + `{"score":NaN,"price":5}`
+	null := &api.PartInfo{Type: api.TypeNull}
+	for want, r := range map[string]*api.Record{
+		"5":      {KeyInfo: null, Value: &text, ValueInfo: &api.PartInfo{Type: api.TypeText, Size: len(text)}},
+		"-12.50": {KeyInfo: null, ValueJSON: []byte(`{"price":{"value":"+x4=","precision":4,"scale":2}}`), ValueInfo: &api.PartInfo{Type: api.TypeSchema, Size: 9}},
+	} {
+		if got := l.cells(r, 1000)[0].Text; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

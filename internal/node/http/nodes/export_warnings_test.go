@@ -52,7 +52,7 @@ func TestExportsWarn(t *testing.T) {
 			write(5, 500_000)
 		}
 		write(2, 1)
-		want(until, before, "t/0: the range ends at offset 1 because of its end time, but older records follow it")
+		want(until, before, "")
 		want("columns=value,nope", "columns=nope", `no record has the field "nope"`)
 
 		open := n.Client(t, txntest.NewEpochs.Producer("open")...)
@@ -65,5 +65,37 @@ func TestExportsWarn(t *testing.T) {
 		want("isolation=read_uncommitted", "uncommitted=true", "")
 		want("end_offset=7", "before=7&partition=0", "")
 		nodetest.VisitTab(t, n).Want("records?topic=t", 200, held)
+	})
+}
+
+func TestExportHasLateRecords(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.Start(t, "log.retention.ms=-1")
+		client := n.Client(t, kgo.RecordDeliveryTimeout(0))
+		nodetest.CreateTopic(t, kadm.NewClient(client), "t", 1)
+		var all []*kgo.Record
+		add := func(count, day int, value string) {
+			for range count {
+				all = append(all, &kgo.Record{Topic: "t", Timestamp: time.Date(1990, 1, day, 0, 0, 0, 0, time.UTC), Value: []byte(value)})
+			}
+		}
+		add(1, 2, `{"n":1}`)
+		add(1, 1, `{"n":0}`)
+		add(1500, 3, "next day")
+		add(1, 2, `{"n":NaN}`)
+		add(1500, 4, "a day past")
+		add(1, 2, "very late")
+		nodetest.MustProduce(t, client, all...)
+		for query, want := range map[string]struct{ body, warning string }{
+			"":                  {"{\"n\":1}\n{\"n\":\"NaN\"}\n", "stopped at offset 2502, a day past until, but older records follow"},
+			"&read_to_end=true": {"{\"n\":1}\n{\"n\":\"NaN\"}\n{}\n", "1 record could not be decoded"},
+		} {
+			resp := n.Open(t, "/v1/topics/t/export?columns=n&since=1990-01-02&until=1990-01-03"+query)
+			body, err := io.ReadAll(resp.Body)
+			warnings := resp.Header[api.WarningHeader]
+			if err != nil || string(body) != want.body || len(warnings) != 1 || !strings.Contains(warnings[0], want.warning) {
+				t.Errorf("%q: %s (%v), with the warnings %q", query, body, err, warnings)
+			}
+		}
 	})
 }

@@ -95,7 +95,10 @@ func recordOperations() map[string]operation {
 				"format": "string sse by default, or jsonl for a record on each line."}), lastEventID)},
 		"GET " + topic + "export": {summary: "The records of a topic as a file; after a failure midway, the connection breaks",
 			response: object{}, complete: files("application/jsonl", "text/csv"), errors: failures, query: recordParameters(recordapi.ExportParameters, map[string]string{
-				"limit": "integer The maximum number of records; by default all.", "format": "string jsonl by default, or csv."})},
+				"limit": "integer The maximum number of records; by default all.", "format": "string jsonl by default, or csv.",
+				"since":       "string Only records with this timestamp or a later one: a duration before now (2h), RFC 3339, or milliseconds since 1970.",
+				"until":       "string Only records with an earlier timestamp. A partition is read until its records are a day past it.",
+				"read_to_end": "boolean With until, read each partition to its end, to find records that are more than a day late."})},
 		"GET " + topic + "count": {summary: "The exact number of matching records, also by a field and over time", response: api.CountView{},
 			errors: failures, query: recordParameters(recordapi.CountParameters, exactParameters)},
 		"GET " + topic + "latest": {summary: "The current value of a key, or a page of all keys", response: api.LatestView{},

@@ -28,7 +28,7 @@ const (
 	PageParameters   = "partition offset end_offset since until order cursor limit max_bytes timeout cut isolation key_decoder value_decoder"
 	RecordParameters = "cut isolation key_decoder value_decoder"
 	StreamParameters = "partition offset since cursor rate cut isolation format key_decoder value_decoder"
-	ExportParameters = "partition offset end_offset since until limit isolation format columns key_decoder value_decoder"
+	ExportParameters = "partition offset end_offset since until read_to_end limit isolation format columns key_decoder value_decoder"
 )
 
 const (
@@ -49,6 +49,7 @@ type recordsQuery struct {
 	maxBytes, cut     int
 	timeout           time.Duration
 	uncommitted       bool
+	toEnd             bool
 	decoders          decoder.Choice
 }
 
@@ -96,6 +97,8 @@ func (q *recordsQuery) set(name, value string, now time.Time) (err error) {
 		q.since, err = api.ParseTime(value, now)
 	case "until":
 		q.until, err = api.ParseTime(value, now)
+	case "read_to_end":
+		q.toEnd, err = value == "true", wantOneOf(value, "true", "false")
 	case "order":
 		q.order, err = value, wantOneOf(value, "newest", "oldest")
 	case "isolation":

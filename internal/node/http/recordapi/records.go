@@ -123,7 +123,7 @@ func (a *API) accept(r *web.Request, parameters string) (*recordsRequest, error)
 	r.While(func() bool { return r.Client.May(acl.Read, acl.Topic, t.Name) })
 	reader := a.ReaderOf(r.Client, t)
 	reader.Uncommitted, reader.Cut = query.uncommitted, query.cut
-	reader.Decoders = query.decoders
+	reader.Decoders, reader.ToEnd = query.decoders, query.toEnd
 	return &recordsRequest{API: a, Request: r, recordsQuery: query, topic: t, reader: reader}, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 
 	"chronik/internal/base/contain"
 	"chronik/internal/base/record"
@@ -146,7 +147,7 @@ func (q *recordsRequest) export(ctx context.Context) error {
 	defer context.AfterFunc(q.Closing(), cancel)()
 	file := &exportFile{File: export.File{CSV: format == "csv", Columns: q.columns}, q: q}
 	file.remarks = export.NewRemarks(file.File)
-	file.warnings = append(q.reader.Outside(ctx, *g), q.reader.Warnings(ctx, *g)...)
+	file.warnings = append(q.reader.Outside(ctx, *g), q.reader.WarningsBefore(ctx, *g)...)
 	if g.Until > q.Now().UnixMilli() {
 		file.warnings = append(file.warnings, "until is in the future; the export has only the records that exist now")
 	}
@@ -170,6 +171,9 @@ func (q *recordsRequest) export(ctx context.Context) error {
 		file.buffer = file.AppendFailure(file.buffer, err.Error())
 	}
 	file.remarks.End()
+	if err == nil {
+		file.warnings = append(file.warnings, q.reader.WarningsAfter(ctx, *g)...)
+	}
 	if err = cmp.Or(err, file.flush()); err != nil {
 		q.Logger().Info("export over HTTP ended early",
 			"topic", q.topic.Name, "remote", q.RemoteAddr, "error", err)
@@ -185,15 +189,17 @@ type exportFile struct {
 	buffer []byte
 	begun  bool // the response headers have been sent
 
-	warnings []string // those about the range
+	warnings []string // those about the range that are not sent yet
 	remarks  *export.Remarks
 }
 
 func (f *exportFile) flush() error {
+	warnings := slices.Concat(f.warnings, f.remarks.Take())
+	f.warnings = nil
 	if f.begun {
-		api.AddWarnings(f.q.W.Header(), http.TrailerPrefix, f.remarks.Take())
+		api.AddWarnings(f.q.W.Header(), http.TrailerPrefix, warnings)
 	} else {
-		api.AddWarnings(f.q.W.Header(), "", append(f.warnings, f.remarks.Take()...))
+		api.AddWarnings(f.q.W.Header(), "", warnings)
 		extension, contentType := f.Type()
 		f.q.attach(f.q.topic.Name + extension)
 		f.q.begin(contentType)

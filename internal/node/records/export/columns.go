@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/node/http/api"
 )
 
@@ -75,7 +77,7 @@ func (c Column) of(r *source) string {
 	case "offset":
 		return strconv.FormatInt(int64(r.Offset), 10)
 	case "timestamp":
-		if r.Timestamp < 0 {
+		if r.Timestamp == NoTimestamp {
 			return "null"
 		}
 		return quote(timeText(r.Timestamp))
@@ -88,9 +90,17 @@ func (c Column) of(r *source) string {
 	case "value_type":
 		return quote(r.value.typeName())
 	case "key":
-		return c.path.Find(r.key.json())
+		return r.key.find(c.path)
 	}
-	return c.path.Find(r.value.json())
+	return r.value.find(c.path)
+}
+
+// Undecodable reports whether a column is a field in a key or value of the record that is not JSON.
+func (f File) Undecodable(r *api.Record) bool {
+	from := newSource(r)
+	return slices.ContainsFunc(f.Columns, func(c Column) bool {
+		return len(c.path) > 0 && (c.root == "key" && from.key.undecodable() || c.root == "value" && from.value.undecodable())
+	})
 }
 
 // source is a record whose columns are being read.
@@ -131,6 +141,47 @@ type part struct {
 	decoded []byte
 	info    *api.PartInfo
 	compact string // the cached result of json
+}
+
+// find returns the JSON of a field, or of the whole part for an empty path; "" if there is none.
+func (p *part) find(path Path) string {
+	if len(path) == 0 {
+		return p.json()
+	}
+	document := p.document()
+	if document == "" {
+		return ""
+	}
+	found := path.Find(document)
+	if p.decoded != nil {
+		return WithDecimals(found)
+	}
+	return found
+}
+
+// document is like json, but also reads the dialects that a search reads. It returns "" if the part
+// is not JSON.
+func (p *part) document() string {
+	if p.decoded != nil || p.info.Type == api.TypeJSON {
+		return p.json()
+	}
+	data := api.Bytes(p.text, p.base64)
+	if len(data) > framePrefix && data[0] == 0 {
+		data = data[framePrefix:]
+	}
+	var compact bytes.Buffer
+	if !utf8.Valid(data) || json.Compact(&compact, decoder.StandardJSON(data)) != nil {
+		return ""
+	}
+	return compact.String()
+}
+
+// framePrefix is the size of the schema ID before the JSON of a schema that the registry lacks.
+const framePrefix = 5
+
+func (p *part) undecodable() bool {
+	isRaw := p.decoded == nil && (p.info.Type == api.TypeText || p.info.Type == api.TypeBinary)
+	return isRaw && p.document() == ""
 }
 
 // json returns the part as valid JSON without white space.

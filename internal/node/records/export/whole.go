@@ -33,8 +33,11 @@ func wholeRow(r *api.Record) []string {
 	}
 }
 
+// NoTimestamp is the timestamp of a record that has none. Other negative ones are before 1970.
+const NoTimestamp = -1
+
 func timeText(ms int64) string {
-	if ms < 0 {
+	if ms == NoTimestamp {
 		return ""
 	}
 	return time.UnixMilli(ms).UTC().Format("2006-01-02T15:04:05.000Z")

@@ -1,0 +1,52 @@
+package export
+
+import (
+	"math"
+	"time"
+)
+
+// Timestamps need not be in order: a till that was offline sends yesterday's last sales today. So
+// an export of yesterday cannot stop at a partition's first record of today. It reads on until the
+// records are a day past its range. One record from a wrong clock does not prove that; a long run
+// of them does.
+const (
+	lateMax = 24 * time.Hour
+	pastRun = 1000
+)
+
+// Times is the range of timestamps that an export has, in milliseconds: Since <= timestamp < Until.
+type Times struct {
+	Since, Until int64
+	ToEnd        bool // read each partition to its end, however far its records are past the range
+}
+
+// AllTimes has all records, even those without a timestamp.
+var AllTimes = Times{Since: math.MinInt64, Until: math.MaxInt64}
+
+// Has reports whether a timestamp is in the range.
+func (t Times) Has(timestamp int64) bool {
+	return timestamp >= t.Since && (timestamp < t.Until || t.Until == math.MaxInt64)
+}
+
+// Horizon returns the timestamp before which an export never stops reading; false if it reads to
+// the end.
+func (t Times) Horizon() (timestamp int64, ok bool) {
+	if t.ToEnd || t.Until > math.MaxInt64-lateMax.Milliseconds() {
+		return 0, false
+	}
+	return t.Until + lateMax.Milliseconds(), true
+}
+
+// Run counts a partition's latest consecutive records at or after the horizon.
+type Run int
+
+// Ends takes the timestamp of a partition's next record, and reports whether the export of that
+// partition ends with it.
+func (r *Run) Ends(t Times, timestamp int64) bool {
+	if horizon, ok := t.Horizon(); ok && timestamp >= horizon {
+		*r++
+	} else {
+		*r = 0
+	}
+	return *r >= pastRun
+}

@@ -35,6 +35,7 @@ type delivery struct {
 	recordLimit string   // the value of recordLimitKey, if it is set
 	topicBytes  int      // the topic's max.message.bytes; 0 if unknown
 	compacted   bool
+	missing     bool // the topic did not exist at the start
 	expiry      expiry
 	timestamps  timestampLimits
 
@@ -63,6 +64,7 @@ func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic s
 			return nil // ignore the error: a producer need not be allowed to read the configuration
 		}
 		resource, _ := configs.On(topic, nil) // a missing topic has no configuration
+		d.missing = errors.Is(resource.Err, kerr.UnknownTopicOrPartition)
 		d.expiry.learn(resource.Configs)
 		d.timestamps = timestampLimitsOf(resource.Configs)
 		for _, config := range resource.Configs {

@@ -26,8 +26,8 @@ type expiry struct {
 	warned          bool
 }
 
-// learn takes the retention from the settings of the topic, which are empty if it does not exist.
-func (e *expiry) learn(configs []kadm.Config) {
+// retentionOf returns the age at which a topic with these settings deletes records; -1 for none.
+func retentionOf(configs []kadm.Config) (millis int64, known bool) {
 	values := map[string]string{}
 	for _, c := range configs {
 		values[c.Key] = c.MaybeValue()
@@ -36,10 +36,14 @@ func (e *expiry) learn(configs []kadm.Config) {
 	if !strings.Contains(values["cleanup.policy"], "delete") || values["message.timestamp.type"] == "LogAppendTime" {
 		millis = -1
 	}
+	return millis, err == nil
+}
+
+// learn takes the retention from the settings of the topic, which are empty if it does not exist.
+func (e *expiry) learn(configs []kadm.Config) {
 	e.Lock()
 	defer e.Unlock()
-	e.known = err == nil
-	e.retentionMillis = millis
+	e.retentionMillis, e.known = retentionOf(configs)
 }
 
 // add notes the timestamp of a record.

@@ -24,12 +24,13 @@ type importFlags struct {
 	headerLine      int
 	columns         []string
 	keepApostrophes bool
+	allowExpired    bool
 	zone, unit      string
 	notation        rows.Notation
 }
 
 var (
-	fieldFlagNames = []string{"key-field", "value-field", "timestamp-field", "timestamp-unit", "date-order", "timezone"}
+	fieldFlagNames = []string{"key-field", "value-field", "timestamp-field", "timestamp-unit"}
 	tableFlagNames = []string{"delimiter", "header-line", "columns", "decimal", "keep-apostrophes"}
 	timeUnits      = map[string]time.Duration{"s": time.Second, "ms": time.Millisecond, "us": time.Microsecond, "ns": time.Nanosecond}
 )
@@ -40,13 +41,14 @@ func (p *importFlags) add(cmd *cobra.Command) {
 	f.StringVar(&p.valueField, "value-field", "", "take each record's value from this column or `FIELD`; by default the whole row")
 	f.StringVar(&p.timestampField, "timestamp-field", "", "take each record's timestamp from this column or `FIELD`")
 	f.StringVar(&p.unit, "timestamp-unit", "", "`UNIT` of timestamps that are numbers: s, ms, us or ns")
-	f.StringVar(&p.notation.DateOrder, "date-order", "", "`ORDER` of dates such as 01/02/2026: dmy or mdy")
+	f.StringVar(&p.notation.Dates.DateOrder, "date-order", "", "`ORDER` of dates such as 01/02/2026: dmy or mdy")
 	f.StringVar(&p.zone, "timezone", "", "`ZONE` of times without one: UTC, Local, Europe/Berlin or +01:00")
 	f.StringVar(&p.delimiter, "delimiter", "", "`CHARACTER` between CSV cells; detected by default")
 	f.IntVar(&p.headerLine, "header-line", 0, "`NUMBER` of the line with the CSV header; detected by default")
 	f.StringSliceVar(&p.columns, "columns", nil, "`NAMES` of the columns of a CSV file without a header: id,price,date")
 	f.StringVar(&p.notation.Decimal, "decimal", "", "decimal `SEPARATOR` of CSV numbers, with --schema: point or comma")
 	f.BoolVar(&p.keepApostrophes, "keep-apostrophes", false, "keep the ' that exports put before CSV cells such as =1+1")
+	f.BoolVar(&p.allowExpired, "allow-expired", false, "import a file although most of its rows are older than the topic's retention")
 }
 
 func (p *produceFlags) readsTables() bool { return p.format == "csv" || p.format == "tsv" }
@@ -83,6 +85,9 @@ func (p *produceFlags) checkImport(cmd *cobra.Command) error {
 	if p.schemas[serde.Value].name == "" {
 		input.NoEffect(cmd, "without --schema, because cells stay strings", "decimal")
 	}
+	if p.format == "line" && p.schemas[serde.Key].name+p.schemas[serde.Value].name == "" {
+		input.NoEffect(cmd, "on lines without --schema", "date-order", "timezone")
+	}
 	if p.timestampField == "" {
 		input.NoEffect(cmd, "without --timestamp-field", "timestamp-unit")
 	}
@@ -101,15 +106,15 @@ func (p *importFlags) checkColumns() error {
 }
 
 func (p *importFlags) parseNotation() (err error) {
-	n := &p.notation
+	n := &p.notation.Dates
 	n.Unit = timeUnits[p.unit]
 	switch {
 	case p.unit != "" && n.Unit == 0:
 		return exit.Usagef("--timestamp-unit %q: want s, ms, us or ns", p.unit)
 	case !slices.Contains([]string{"", "dmy", "mdy"}, n.DateOrder):
 		return exit.Usagef("--date-order %q: want dmy or mdy", n.DateOrder)
-	case !slices.Contains([]string{"", "point", "comma"}, n.Decimal):
-		return exit.Usagef("--decimal %q: want point or comma", n.Decimal)
+	case !slices.Contains([]string{"", "point", "comma"}, p.notation.Decimal):
+		return exit.Usagef("--decimal %q: want point or comma", p.notation.Decimal)
 	case p.zone == "":
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/record/dates"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/produce/rows"
@@ -57,7 +58,7 @@ func (f *objectField) in(object string) ([]byte, error) {
 // objectRecords makes records of JSON objects.
 type objectRecords struct {
 	key, value, timestamp objectField
-	notation              *rows.Notation
+	notation              *dates.Notation
 }
 
 func (o *objectRecords) fill(r *kgo.Record, object string) (err error) {
@@ -86,7 +87,7 @@ func (p *produceFlags) readObjects(cmd *cobra.Command, text io.Reader, name stri
 		key:       objectField{flag: "--key-field", name: p.keyField, encoded: p.schemas[serde.Key].name != ""},
 		value:     objectField{flag: "--value-field", name: p.valueField, encoded: p.schemas[serde.Value].name != ""},
 		timestamp: objectField{flag: "--timestamp-field", name: p.timestampField},
-		notation:  &p.notation,
+		notation:  &p.notation.Dates,
 	}
 	if err := cmp.Or(records.key.parse(), records.value.parse(), records.timestamp.parse()); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -181,19 +182,41 @@ func (t *tableRecords) next() (*kgo.Record, error) {
 	*r = kgo.Record{Partition: -1}
 	if t.keyColumn >= 0 {
 		r.Key = bytesOf(cells[t.keyColumn], &t.keyBuffer)
+		if err := t.checkInteger(serde.Key, cells[t.keyColumn].Text); err != nil {
+			return nil, err
+		}
 	}
 	if t.timestampColumn >= 0 {
-		if r.Timestamp, err = t.notation.Timestamp(cells[t.timestampColumn].Text); err != nil {
+		if r.Timestamp, err = t.timestamp(cells[t.timestampColumn].Text); err != nil {
 			return nil, fmt.Errorf("%s: %w", t.timestampField, err)
 		}
 	}
 	if t.valueColumn >= 0 {
 		r.Value = bytesOf(cells[t.valueColumn], &t.valueBuffer)
-		return r, nil
+		return r, t.checkInteger(serde.Value, cells[t.valueColumn].Text)
 	}
 	t.valueBuffer, err = t.layout.Append(t.valueBuffer[:0], cells)
 	r.Value = t.valueBuffer
 	return r, err
+}
+
+func (t *tableRecords) timestamp(cell string) (time.Time, error) {
+	if err := rows.CheckInteger(cell); err != nil {
+		return time.Time{}, err
+	}
+	return t.notation.Dates.Timestamp(cell)
+}
+
+// checkInteger is [rows.CheckInteger] for a cell that is a whole key or value with a schema.
+func (t *tableRecords) checkInteger(part serde.Part, cell string) error {
+	err := rows.CheckInteger(cell)
+	if err == nil {
+		return nil
+	}
+	if fieldAt := t.schemas[part].fields(); fieldAt == nil || !fieldAt(nil).Integer() {
+		return nil
+	}
+	return fmt.Errorf("%v: %w", part, err)
 }
 
 func bytesOf(cell rows.Cell, buffer *[]byte) []byte {
@@ -228,9 +251,9 @@ func (t *tableRecords) restore(cells []rows.Cell) (*kgo.Record, error) {
 		}
 		r.Partition = int32(partition)
 	}
-	r.Timestamp = time.UnixMilli(-1)
+	r.Timestamp = time.UnixMilli(export.NoTimestamp)
 	if text := cell("timestamp"); text != "" {
-		if r.Timestamp, err = t.notation.Timestamp(text); err != nil {
+		if r.Timestamp, err = t.timestamp(text); err != nil {
 			return nil, fmt.Errorf("timestamp: %w", err)
 		}
 	}
@@ -247,9 +270,9 @@ func (t *tableRecords) restorePart(part serde.Part, cell, typeName string) ([]by
 	}
 	data, err := export.Restore(cell, typeName)
 	if err != nil {
-		return nil, fmt.Errorf("%v: %w", part, err)
+		return nil, fmt.Errorf("%v: %w", part, cmp.Or(rows.CheckInteger(cell), err))
 	}
-	return data, nil
+	return data, t.checkInteger(part, cell)
 }
 
 // withHeaders returns a record with the headers in a cell.

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/record/dates"
 	"chronik/internal/base/record/recordjson"
 	"chronik/internal/base/textfile"
 	"chronik/internal/cli/output"
@@ -42,6 +43,9 @@ type sender func(*kgo.Record, place) error
 
 // stdinName stands for standard input among files.
 const stdinName = "-"
+
+// stdinLabel names standard input in a place.
+const stdinLabel = "standard input"
 
 // checkFiles returns an error if a file cannot be read, before the records of other files are sent.
 func checkFiles(files []string) error {
@@ -69,7 +73,7 @@ func (p *produceFlags) readAll(cmd *cobra.Command, files []string, send sender) 
 	}
 	for _, name := range files {
 		if name == stdinName {
-			if err := p.read(cmd, cmd.InOrStdin(), "standard input", send); err != nil {
+			if err := p.read(cmd, cmd.InOrStdin(), stdinLabel, send); err != nil {
 				return err
 			}
 			continue
@@ -227,6 +231,7 @@ func isBlank(line []byte) bool { return len(bytes.TrimSpace(line)) == 0 }
 func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name string, send sender) error {
 	records := newJSONRecords(text, p.maxRecord)
 	records.encodesKeys, records.encodesValues = p.schemas[serde.Key].name != "", p.schemas[serde.Value].name != ""
+	records.dates = &p.notation.Dates
 	doubted, hinted := false, false
 	noteIgnored := p.ignoredJSON(cmd)
 	for {
@@ -299,6 +304,7 @@ type jsonRecords struct {
 	text    *countedLines
 	inArray bool
 	order   exportOrder
+	dates   *dates.Notation
 	empty   bool // the last object has no key, value or headers
 
 	encodesKeys, encodesValues bool    // whether keys, and values, are encoded with a schema
@@ -325,7 +331,7 @@ func (j *jsonRecords) next() (*kgo.Record, int, error) {
 	if err != nil {
 		return nil, line, recordjson.Explain(err)
 	}
-	var input recordjson.Input
+	input := recordjson.Input{Dates: j.dates}
 	first, _ := j.peek()
 	if err := j.decoder.Decode(&input); j.inArray && errors.Is(err, io.EOF) { // the input ends after a comma
 		return nil, line, io.ErrUnexpectedEOF

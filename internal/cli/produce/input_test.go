@@ -211,7 +211,7 @@ func TestJSONRejected(t *testing.T) {
 		`{"value":"v","partition":"one"}`:                `line 2: partition: want a whole number, not "one"`,
 		`{"value":"v","partition":1.5}`:                  `line 2: partition: want a whole number, not 1.5`,
 		`{"value":"v","partition":2147483648}`:           `line 2: partition: 2147483648 is too large`,
-		`{"value":"v","timestamp":"2026-01-02"}`:         `line 2: timestamp: want a whole number, not "2026-01-02"`,
+		`{"value":"v","timestamp":"noon"}`:               `line 2: timestamp: "noon" is not a date`,
 		`{"value":"v","timestamp":1e99}`:                 `line 2: timestamp 9223372036854775807 is after the year`,
 		`{"value":"v","partition":-1}`:                   `line 2: partition -1: want 0 or more`,
 		`{"value":"v","timestamp":1764576000123456}`:     `line 2: timestamp 1764576000123456 is after the year`,

@@ -73,6 +73,7 @@ func isStream(name string) bool {
 
 // check reads all input, and passes the records that the topic would accept to keep.
 func (l *pipeline) check(cmd *cobra.Command, files []string, keep sender) error {
+	expired := l.newExpiredFiles(files)
 	err := l.flags.readAll(cmd, files, l.completing(func(r *kgo.Record, from place) error {
 		if err := l.delivery.check(r, from); err != nil {
 			return err
@@ -80,9 +81,13 @@ func (l *pipeline) check(cmd *cobra.Command, files []string, keep sender) error 
 		if err := l.delivery.checkSettings(r, l.flags.compression != "none"); err != nil {
 			return fmt.Errorf("%v: %w", from, err)
 		}
+		expired.add(r, from)
 		l.checked.Add(1)
 		return keep(r, from)
 	}))
+	if err == nil {
+		err = expired.check()
+	}
 	if err != nil && !errors.Is(err, errStopped) {
 		return fmt.Errorf("%w\nNo records were produced", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
+	"chronik/internal/base/record/dates"
 	"chronik/internal/base/textfile"
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
@@ -67,9 +68,9 @@ With --format json, each JSON object has the parts of a record:
    "timestamp": 1764576000000}
 
 All fields are optional. A missing or null key or value is null. The timestamp
-is in milliseconds since 1970. With --partition -1, the key determines the
-partition even if the input has one. The JSON output of chronik consume, rpk and
-kcat is accepted, and so are arrays of objects.
+is a date or milliseconds since 1970. With --partition -1, the key determines
+the partition even if the input has one. The JSON output of chronik consume, rpk
+and kcat is accepted, and so are arrays of objects.
 
 With --schema, each value is JSON, and is encoded as Confluent's serializers do;
 likewise keys with --key-schema. With --format json, the fields value_json and
@@ -116,6 +117,7 @@ func Command() *cobra.Command {
 	f.IntVar(&p.maxRecord, "max-line-bytes", 16<<20, "maximum length of a line")
 	input.WithUnit(f, units.Bytes, "max-line-bytes")
 	key, value := &p.schemas[serde.Key], &p.schemas[serde.Value]
+	key.dates, value.dates = &p.notation.Dates, &p.notation.Dates
 	f.StringVar(&value.name, "schema", "", "encode values, which are JSON, with this `SCHEMA`")
 	f.StringVar(&key.name, "key-schema", "", "encode keys with this `SCHEMA`")
 	f.StringVar(&value.message, "message", "", "`NAME` of the values' Protobuf message; by default the first")
@@ -259,6 +261,7 @@ type encoder struct {
 	file   subject.Version
 	id     serde.ID
 	schema schema.Schema
+	dates  *dates.Notation
 }
 
 // loadSchemas gets the schemas of the flags, and registers those in files.
@@ -409,7 +412,7 @@ func opensJSON(line []byte) bool {
 }
 
 func (e *encoder) encode(r *record.Record, part serde.Part, text []byte) error {
-	err := serde.Encode(r, part, e.id, e.schema, text, e.message)
+	err := serde.EncodeIn(e.dates, r, part, e.id, e.schema, text, e.message)
 	if err == nil {
 		return nil
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"chronik/internal/node/records/export"
 )
 
 const (
@@ -33,7 +35,7 @@ func timestampLimitsOf(configs []kadm.Config) timestampLimits {
 }
 
 func (l timestampLimits) check(t time.Time) error {
-	if t.UnixMilli() < 0 { // the record has no timestamp of its own
+	if t.IsZero() || t.UnixMilli() == export.NoTimestamp { // the record has no timestamp of its own
 		return nil
 	}
 	ahead := t.UnixMilli() - time.Now().UnixMilli()

@@ -2,6 +2,7 @@ package recordjson
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"chronik/internal/base/record"
+	"chronik/internal/base/record/dates"
 )
 
 // Input is a record as a JSON object. Decode it with DisallowUnknownFields, because the values of
@@ -45,6 +47,9 @@ type Input struct {
 	ValueInfo  json.RawMessage `json:"value_info"`
 	Cut        bool            `json:"cut"`
 	HeadersCut bool            `json:"headers_cut"`
+
+	// Dates reads a timestamp that is not a number; nil if the user cannot choose a notation.
+	Dates *dates.Notation `json:"-"`
 }
 
 // wholeNumber is a number that some programs write as text or with a fraction of zero: 3, "3" or
@@ -177,9 +182,9 @@ func (j *Input) Record(spacing Spacing) (r Record, err error) {
 			return r, fmt.Errorf("partition %d: want 0 or more", partition)
 		}
 	}
-	ms, given, err := j.Timestamp.value("timestamp", math.MaxInt64)
+	ms, given, err := j.millis("timestamp", j.Timestamp)
 	if err == nil && !given {
-		ms, given, err = j.TS.value("ts", math.MaxInt64)
+		ms, given, err = j.millis("ts", j.TS)
 	}
 	if given {
 		r.Timestamp, r.HasTimestamp = ms, true
@@ -188,6 +193,26 @@ func (j *Input) Record(spacing Spacing) (r Record, err error) {
 		}
 	}
 	return r, err
+}
+
+// millis returns a timestamp that is milliseconds since 1970, or a date.
+func (j *Input) millis(field string, w wholeNumber) (ms int64, given bool, err error) {
+	ms, given, err = w.value(field, math.MaxInt64)
+	var text string
+	if !errors.Is(err, ErrNotWhole) || json.Unmarshal(w.RawMessage, &text) != nil {
+		return ms, given, err
+	}
+	if _, notNumber := strconv.ParseFloat(text, 64); notNumber == nil {
+		return 0, false, err
+	}
+	t, unclear := cmp.Or(j.Dates, &dates.Notation{}).Timestamp(text)
+	switch {
+	case unclear == nil:
+		return t.UnixMilli(), true, nil
+	case j.Dates == nil:
+		return 0, false, fmt.Errorf("%w; a time with a zone, such as 2026-12-24T08:00:00Z, also works", err)
+	}
+	return 0, false, fmt.Errorf("%s: %w", field, unclear)
 }
 
 // jsonHeaders are the headers of a record in one of these forms:

@@ -2,6 +2,6 @@
 // bounded memory. It accepts files as spreadsheets and editors save them. Where a file could mean
 // two things, the error names the flag that decides.
 //
-// Start reading at [Table] and [Objects]. [Layout] turns a row into JSON, and [Notation] reads its
-// numbers and times.
+// Start reading at [Table] and [Objects]. [Layout] turns a row into JSON, and [Notation] says how
+// it writes numbers and times.
 package rows

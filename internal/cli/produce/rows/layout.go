@@ -123,9 +123,15 @@ var booleans = map[string]string{"true": "true", "t": "true", "yes": "true", "1"
 // appendTyped appends a cell of a field that is not text. A cell of no fitting type becomes a
 // string, which the schema accepts, as with NaN or a name of an enum, or else explains.
 func (l *Layout) appendTyped(dst []byte, f schema.Field, text string) ([]byte, error) {
+	if f.Integer() {
+		if err := CheckInteger(text); err != nil {
+			return nil, err
+		}
+	}
 	// A number is no date, because spreadsheets count days from 1900, and Avro from 1970.
 	if f.TimeLayout == time.DateOnly || f.TimeLayout != "" && !allDigits(strings.TrimPrefix(text, "-")) {
-		return l.appendTime(dst, f.TimeLayout, text)
+		formatted, err := l.notation.Dates.Field(f.TimeLayout, text)
+		return export.AppendString(dst, formatted), err
 	}
 	if f.Number {
 		if number, err := l.notation.number(text); number != "" || err != nil {
@@ -139,16 +145,4 @@ func (l *Layout) appendTyped(dst []byte, f schema.Field, text string) ([]byte, e
 		return append(dst, text...), nil
 	}
 	return export.AppendString(dst, text), nil
-}
-
-func (l *Layout) appendTime(dst []byte, layout, text string) ([]byte, error) {
-	zone := l.notation.Zone
-	if layout != time.RFC3339Nano { // a date or a local time, which is stored as it is written
-		zone = time.UTC
-	}
-	t, err := l.notation.date(text, zone)
-	if err == nil && layout == time.DateOnly && t.Format(time.TimeOnly) != "00:00:00" {
-		err = fmt.Errorf("%.40q has a time of day, but the schema stores only a date", text)
-	}
-	return export.AppendString(dst, t.Format(layout)), err
 }

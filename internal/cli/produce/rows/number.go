@@ -3,10 +3,14 @@ package rows
 import (
 	"cmp"
 	"fmt"
+	"regexp"
+	"strconv"
 	"strings"
-	"time"
+	"sync"
 
 	"github.com/parquet-go/jsonlite"
+
+	"chronik/internal/base/record/dates"
 )
 
 const digits = "0123456789"
@@ -14,10 +18,8 @@ const digits = "0123456789"
 // Notation says how a file writes numbers and times. With a zero field, text that depends on the
 // field is refused.
 type Notation struct {
-	Decimal   string // point or comma
-	DateOrder string // dmy or mdy
-	Zone      *time.Location
-	Unit      time.Duration // of timestamps that are numbers
+	Decimal string // point or comma
+	Dates   dates.Notation
 
 	// Semicolons says that the file's delimiter is that of countries with a decimal comma, where
 	// 1.234 can mean 1234.
@@ -56,6 +58,28 @@ func (n *Notation) number(cell string) (string, error) {
 		return "", nil
 	}
 	return sign + number + exponent, nil
+}
+
+// shortened matches how a spreadsheet saves a number of 12 digits or more, such as 1.23457E+15.
+var shortened = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^-?\d(?:[.,](\d+))?E\+(\d{2,3})$`) })
+
+// CheckInteger returns an error if a cell is a long integer of which a spreadsheet has dropped
+// digits. Its value would be a valid integer, but not the one that was meant.
+func CheckInteger(cell string) error {
+	const exponentMin = 11
+	if !strings.Contains(cell, "E+") {
+		return nil
+	}
+	parts := shortened().FindStringSubmatch(strings.TrimSpace(cell))
+	if parts == nil {
+		return nil
+	}
+	exponent, _ := strconv.Atoi(parts[2]) // the pattern has checked the digits
+	if exponent < exponentMin || len(parts[1]) >= exponent {
+		return nil
+	}
+	return fmt.Errorf("%.40q is an integer that Excel or another spreadsheet has rounded, so its last digits are lost: "+
+		"export the data again with this column formatted as text, or write all digits", cell)
 }
 
 // plainNumber removes leading zeros and the separators of thousands. It returns "" unless text is a

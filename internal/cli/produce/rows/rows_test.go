@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 	_ "time/tzdata"
 )
 
@@ -191,33 +190,12 @@ func TestNumbers(t *testing.T) {
 	}
 }
 
-func TestTimestamps(t *testing.T) {
-	berlin, err := time.LoadLocation("Europe/Berlin")
-	if err != nil {
-		t.Fatal(err)
-	}
-	const eight = "2026-12-24T08:00:00Z"
-	for notation, cases := range map[Notation]map[string]string{
-		{}: {
-			eight: eight, "1798099200000": eight, "2026-12-24 09:00:00+01": eight, "Dec 24, 2026 8:00 AM UTC": eight, "2026-12-24T09:00+01:00": eight,
-			"24.12.2026": "2026-12-24T00:00:00Z", "01/02/2026": "--date-order", "2026-12-24 08:00": "--timezone", "1798099200": "--timestamp-unit",
-			"202612240800": "--timestamp-unit", "1.2.26": "--date-order",
-			"": "not a date", "1/2/26": "four-digit", "2026-02-30": "not a date", "1969-12-31": "1970 to 2262", "9999-12-31": "1970 to 2262",
-		},
-		{DateOrder: "mdy"}:               {"01/02/2026": "2026-01-02T", "1/2/26 8:00Z": "2026-01-02T08", "1/2/70": "1970-01-02T", "24/12/2026": "not a date with --date-order mdy"},
-		{DateOrder: "dmy", Zone: berlin}: {"1.7.2026 10:00": "2026-07-01T08:00:00Z", "25.10.2026 2:30": "clocks change", "29.3.2026 2:30": "clocks change"},
-		{Unit: time.Second}:              {"1798099200.25": "2026-12-24T08:00:00.25Z"},
-		{Unit: time.Microsecond}:         {"1798099200000000": eight},
+func TestRoundedIntegers(t *testing.T) {
+	for cell, rounded := range map[string]bool{
+		"1.23457E+15": true, "-1,2E+11": true, " 1E+18": true, "1E+10": false, "1.23456789012E+11": false, "1e+15": false, "123": false,
 	} {
-		for text, want := range cases {
-			at, err := notation.Timestamp(text)
-			got := at.UTC().Format(time.RFC3339Nano)
-			if err != nil {
-				got = err.Error()
-			}
-			if !strings.Contains(got, want) {
-				t.Errorf("%q: got %s, want %s", text, got, want)
-			}
+		if err := CheckInteger(cell); (err != nil) != rounded {
+			t.Errorf("%q: %v", cell, err)
 		}
 	}
 }

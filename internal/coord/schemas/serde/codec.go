@@ -2,6 +2,7 @@ package serde
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/record"
+	"chronik/internal/base/record/dates"
 	"chronik/internal/coord/schemas/avro"
 	"chronik/internal/coord/schemas/protobuf"
 	"chronik/internal/coord/schemas/schema"
@@ -25,9 +27,23 @@ func NewCodec(r Registry, c clock.Clock, retryAfter time.Duration) *Codec {
 // Encode sets the key or value of a record to a JSON text in the encoding of the schema s. A
 // numeric ID goes before the payload, a GUID into a header. message names a Protobuf message; if it
 // is empty, the text may name one, or else the first one is used. After an error the record is
-// unchanged.
+// unchanged. Times may be in any form that package dates reads without a notation.
 func Encode(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string) error {
+	return EncodeIn(nil, r, p, id, s, text, message)
+}
+
+// EncodeIn is like Encode, for a text whose times are in a notation. With nil, the user cannot
+// choose one, so that errors about times come from the schema, and name no flags.
+func EncodeIn(n *dates.Notation, r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string) error {
 	encoded, err := s.AppendPayload(id.prefix(len(text)), text, message)
+	if err != nil {
+		respelled, unclear := respell(s, text, message, cmp.Or(n, &dates.Notation{}))
+		if respelled != nil {
+			encoded, err = s.AppendPayload(id.prefix(len(text)), respelled, message)
+		} else if unclear != nil && n != nil {
+			err = unclear
+		}
+	}
 	if err == nil {
 		p.set(r, id, s, encoded)
 	}

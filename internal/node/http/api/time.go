@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record/dates"
 	"chronik/internal/base/units"
 )
 
@@ -85,29 +86,12 @@ func WithZone(text string, zone *time.Location) (string, error) {
 	if err != nil {
 		return text, nil
 	}
-	t, ok := InZone(wall, zone)
+	t, ok := dates.InZone(wall, zone)
 	if !ok {
 		return "", errors.New("this local time is ambiguous or does not exist, because the clocks change; " +
 			"add an offset such as +01:00")
 	}
 	return strings.Replace(strings.TrimSpace(text), " ", "T", 1) + t.Format("Z07:00"), nil
-}
-
-// InZone returns the time at which the clocks of a zone show wall, which is in UTC. ok is false if
-// a change of the clocks skips or repeats it.
-func InZone(wall time.Time, zone *time.Location) (_ time.Time, ok bool) {
-	found := make([]time.Time, 0, 2)
-	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
-		_, offset := wall.Add(near).In(zone).Zone()
-		t := wall.Add(-time.Duration(offset) * time.Second).In(zone)
-		if _, then := t.Zone(); then == offset {
-			found = append(found, t)
-		}
-	}
-	if len(found) == 0 {
-		return wall, false
-	}
-	return found[0], found[0].Equal(found[len(found)-1])
 }
 
 // TimeOrNull returns nil for the zero time.

@@ -1,4 +1,4 @@
-package rows
+package dates
 
 import (
 	"fmt"
@@ -8,17 +8,24 @@ import (
 	"sync"
 	"time"
 	"unicode"
-
-	"chronik/internal/node/http/api"
 )
 
-// Without a unit, a number must be the milliseconds of a time from 1973 to 2286.
-const millisMin, millisEnd int64 = 1e11, 1e13
+// Notation says how a file writes times. With a zero field, text that depends on the field is
+// refused.
+type Notation struct {
+	DateOrder string // dmy or mdy
+	Zone      *time.Location
+	Unit      time.Duration // of timestamps that are numbers
+}
+
+// Without a unit, a number must be the milliseconds of a time from 1973 to 2286, or so far below
+// zero that as seconds it would be before any valid timestamp.
+const millisMin, millisEnd, secondsBefore int64 = 1e11, 1e13, 1e10
 
 // Timestamp returns the time of a record, from a date or from a number since 1970.
 func (n *Notation) Timestamp(text string) (t time.Time, err error) {
 	text = strings.TrimSpace(text)
-	if whole, fraction, _ := strings.Cut(text, "."); whole != "" && allDigits(whole) && allDigits(fraction) {
+	if whole, fraction, _ := strings.Cut(text, "."); IsInteger(whole) && allDigits(fraction) {
 		t, err = n.since1970(whole, fraction)
 	} else {
 		t, err = n.date(n.withCentury(text), n.Zone)
@@ -26,17 +33,38 @@ func (n *Notation) Timestamp(text string) (t time.Time, err error) {
 	if err != nil && n.DateOrder == "" && shortDate().MatchString(text) {
 		err = fmt.Errorf("%.40q has no four-digit year: if the year comes last, set --date-order dmy or --date-order mdy", text)
 	}
-	if err == nil && (t.Unix() < 0 || !time.Unix(0, t.UnixNano()).Equal(t)) { // clients count nanoseconds
-		err = fmt.Errorf("%.40q is not in the years 1970 to 2262, which a record's timestamp must be", text)
+	if err == nil && !time.Unix(0, t.UnixNano()).Equal(t) { // clients count nanoseconds
+		err = fmt.Errorf("%.40q is not in the years 1678 to 2262, which a record's timestamp must be", text)
 	}
 	return t, err
 }
+
+// Field returns a date or time in the layout of a schema's field.
+func (n *Notation) Field(layout, text string) (string, error) {
+	zone := n.Zone
+	if layout != time.RFC3339Nano { // a date or a local time, which is stored as it is written
+		zone = time.UTC
+	}
+	t, err := n.date(strings.TrimSpace(text), zone)
+	if err == nil && layout == time.DateOnly && t.Format(time.TimeOnly) != "00:00:00" {
+		err = fmt.Errorf("%.40q has a time of day, but the schema stores only a date", text)
+	}
+	return t.Format(layout), err
+}
+
+// IsInteger reports whether a text is digits, with or without a minus sign.
+func IsInteger(text string) bool {
+	text = strings.TrimPrefix(text, "-")
+	return text != "" && allDigits(text)
+}
+
+func allDigits(text string) bool { return strings.Trim(text, "0123456789") == "" }
 
 // shortDate matches a date such as 1/2/26, which spreadsheets save by default.
 var shortDate = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(\d\d?[./-]\d\d?[./-])(\d\d(?:[ ,].*)?)$`) })
 
 // withCentury completes a two-digit year, if the order of dates is known. That is safe only for a
-// record's timestamp, which cannot be before 1970; a date of birth can.
+// record's timestamp, which is hardly ever before 1970; a date of birth often is.
 func (n *Notation) withCentury(text string) string {
 	if n.DateOrder == "" {
 		return text
@@ -62,18 +90,25 @@ func isCompactTime(number string) bool {
 	return err == nil && t.Year() >= 1970 && t.Year() < 2100
 }
 
+func likeMillis(count int64) bool {
+	return count >= millisMin && count < millisEnd || count <= -secondsBefore
+}
+
 func (n *Notation) since1970(whole, fraction string) (time.Time, error) {
 	count, err := strconv.ParseInt(whole, 10, 64)
 	switch {
 	case err != nil:
 		return time.Time{}, fmt.Errorf("%.40s is too large for a timestamp", whole)
-	case n.Unit == 0 && (count < millisMin || count >= millisEnd || isCompactTime(whole)):
+	case n.Unit == 0 && (!likeMillis(count) || isCompactTime(whole)):
 		return time.Time{}, fmt.Errorf("%s does not look like milliseconds since 1970: "+
 			"set --timestamp-unit to s, ms, us or ns, or write dates as 2026-12-24", whole)
 	case n.Unit == 0:
 		return time.UnixMilli(count), nil
 	case n.Unit == time.Second:
 		millis, _ := strconv.Atoi((fraction + "000")[:3]) // the caller has checked the digits
+		if whole[0] == '-' {
+			millis = -millis
+		}
 		return time.Unix(count, int64(millis)*1e6), nil
 	}
 	return time.UnixMilli(count / int64(time.Millisecond/n.Unit)), nil
@@ -172,10 +207,27 @@ func (n *Notation) day(text string) (time.Time, error) {
 
 // inZone returns the time at which the clocks of a zone show wall, which is in UTC.
 func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
-	t, ok := api.InZone(wall, zone)
+	t, ok := InZone(wall, zone)
 	if !ok {
 		return wall, fmt.Errorf("%s is ambiguous or does not exist in %v, because the clocks change: add an offset such as +01:00",
 			wall.Format(time.DateTime), zone)
 	}
 	return t, nil
+}
+
+// InZone returns the time at which the clocks of a zone show wall, which is in UTC. ok is false if
+// a change of the clocks skips or repeats it.
+func InZone(wall time.Time, zone *time.Location) (_ time.Time, ok bool) {
+	found := make([]time.Time, 0, 2)
+	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
+		_, offset := wall.Add(near).In(zone).Zone()
+		t := wall.Add(-time.Duration(offset) * time.Second).In(zone)
+		if _, then := t.Zone(); then == offset {
+			found = append(found, t)
+		}
+	}
+	if len(found) == 0 {
+		return wall, false
+	}
+	return found[0], found[0].Equal(found[len(found)-1])
 }

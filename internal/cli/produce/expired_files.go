@@ -1,0 +1,107 @@
+package produce
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/human"
+)
+
+// expiredFiles finds a file whose import would succeed, only for retention to delete most of it at
+// its next check. A few expired rows get the warning of [expiry], and so do pipes: a copy of a topic
+// has the oldest records first.
+type expiredFiles struct {
+	delivery *delivery
+	inputs   map[string]*ages // only the inputs that are files
+	asked    bool             // retentionMillis is set
+
+	retentionMillis int64 // -1 if there is no limit, or if it is unknown
+}
+
+type ages struct{ rows, expired int }
+
+func (l *pipeline) newExpiredFiles(files []string) *expiredFiles {
+	e := &expiredFiles{delivery: l.delivery, inputs: map[string]*ages{}}
+	if l.flags.allowExpired {
+		return e
+	}
+	for _, name := range files {
+		if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
+			e.inputs[name] = &ages{}
+		}
+	}
+	if in, ok := l.cmd.InOrStdin().(*os.File); ok {
+		if info, err := in.Stat(); err == nil && info.Mode().IsRegular() {
+			e.inputs[stdinLabel] = &ages{}
+		}
+	}
+	return e
+}
+
+func (e *expiredFiles) add(r *kgo.Record, from place) {
+	file := e.inputs[from.input]
+	if file == nil {
+		return
+	}
+	file.rows++
+	timestamp := r.Timestamp.UnixMilli()
+	if timestamp < 0 { // retention then counts from the time of the import
+		return
+	}
+	if !e.asked {
+		e.retentionMillis, e.asked = e.delivery.retention(), true
+	}
+	if e.retentionMillis >= 0 && time.Now().UnixMilli()-timestamp > e.retentionMillis {
+		file.expired++
+	}
+}
+
+// check returns an error if most rows of a file have expired.
+func (e *expiredFiles) check() error {
+	for _, name := range slices.Sorted(maps.Keys(e.inputs)) {
+		file := e.inputs[name]
+		if 2*file.expired <= file.rows {
+			continue
+		}
+		verb := "alter"
+		if e.delivery.missing {
+			verb = "create"
+		}
+		return fmt.Errorf("%s: the retention of topic %s (retention.ms=%d) has already expired for %d of %s, "+
+			"so they may be deleted within minutes\n"+
+			"To keep them, run `chronik topic %s %[2]s --config retention.ms=-1`, or import them without their timestamps. "+
+			"--allow-expired imports them anyway",
+			name, e.delivery.topic, e.retentionMillis, file.expired, human.Count(file.rows, "row"), verb)
+	}
+	return nil
+}
+
+// retention returns the retention that the topic has, or would get from the cluster's defaults, in
+// milliseconds; -1 if there is no limit, or if it cannot be read.
+func (d *delivery) retention() int64 {
+	if d.missing {
+		d.expiry.learn(d.defaults())
+	}
+	d.expiry.Lock()
+	defer d.expiry.Unlock()
+	if !d.expiry.known {
+		return -1
+	}
+	return d.expiry.retentionMillis
+}
+
+// defaults returns the settings that the topic would be created with; none if they cannot be read.
+func (d *delivery) defaults() []kadm.Config {
+	ctx, cancel := context.WithTimeout(d.cmd.Context(), d.flags.Timeout)
+	defer cancel()
+	// A producer need not be allowed to ask, so an error only means that nothing is known.
+	checked, _ := kadm.NewClient(d.client).ValidateCreateTopics(ctx, -1, -1, nil, d.topic)
+	return slices.Collect(maps.Values(checked[d.topic].Configs))
+}

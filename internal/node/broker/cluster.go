@@ -24,6 +24,7 @@ import (
 	"chronik/internal/cluster/rebalance"
 	"chronik/internal/cluster/replication"
 	"chronik/internal/cluster/skew"
+	"chronik/internal/storage/space"
 )
 
 // joinCluster forms a cluster with the other voters or joins an existing one. A node without a
@@ -37,6 +38,7 @@ func (b *Broker) joinCluster(ctx context.Context) error {
 		Peers: b.peers, BrokerEpoch: b.brokerEpoch, Clock: b.deps.Clock, Logger: b.logger("stream"),
 		Image: func() *metadata.Image { return b.controller.Image() }, Config: b.live, Syncs: b.store.Syncs, Memory: b.cfg.Memory,
 		Sent: b.countBetweenRacks(), Limits: b.deps.Streams,
+		RefusesProducers: func() bool { return b.store.Refuses(space.Producers) },
 	})
 	skew.Serve(b.peers, b.wall, b.hasSteadyTime)
 	b.peers.Watch(func(peer.Event) { b.watchQuorum() })

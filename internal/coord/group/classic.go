@@ -66,8 +66,9 @@ type classic struct {
 
 	subscribed     map[string]struct{} // topics of all members; nil if unknown
 	grown          map[string]struct{} // topics with partitions that may be unassigned; see rejoinLater
+	rollout        *rollout            // nil unless a rebalance waits for static members; see resubscribe.go
 	implied        bool                // the group has offsets, but no record of its own
-	needsRebalance bool                // the group must rebalance after loading; see Machine.putDowngraded
+	needsRebalance bool                // the group must rebalance after loading; see Machine.resumeRebalance
 }
 
 func newClassic(id string, now int64) *classic {

@@ -27,7 +27,7 @@
 // static consumer that joins again with its own member ID does not get UNRELEASED_INSTANCE_ID;
 // regular expressions are resolved in the heartbeat that sets them, and again in the next heartbeat
 // after topics change, not up to ten seconds later; a static member of a classic group that
-// returns with other topics starts a rebalance (resubscribe.go); a group with librdkafka's
+// returns with other topics leads to a rebalance (resubscribe.go); a group with librdkafka's
 // cooperative-sticky assignor can be upgraded (migrate_owners.go).
 //
 // The consumer protocol relies on clients in one case: a consumer that has reported a partition as

@@ -261,7 +261,7 @@ func (m *Machine) answerJoin(tx *coordinator.Tx, g *classic, mb *member, resp *k
 }
 
 // replaceStatic replaces the process of a static member (KIP-345). A stable group that keeps its
-// protocol and its topics does not rebalance: only the member ID changes.
+// protocol does not rebalance: only the member ID changes. For other topics, see resubscribe.go.
 func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, mb *member, id string, p *JoinPromise) {
 	oldLeader, oldTopics := g.leader, g.topicsOf(mb)
 	m.answerJoin(tx, g, mb, joinError(mb.id, kafka.ErrFencedInstanceID))
@@ -282,10 +282,12 @@ func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, 
 			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which changes the protocol", kafka.OrEmpty(r.Reason)))
 			return
 		}
-		if g.resubscribed(mb, oldTopics) {
-			m.rebalanceOrComplete(tx, g, mb.causes("static member returned with other topics", kafka.OrEmpty(r.Reason)))
+		resubscribed := g.resubscribed(mb, oldTopics)
+		if resubscribed && !g.topicsDiffer() {
+			m.rebalanceOrComplete(tx, g, mb.causes(resubscribedCause, kafka.OrEmpty(r.Reason)))
 			return
 		}
+		m.noteReturn(tx, g, mb, resubscribed)
 		rec := groupRecord(g)
 		if rec.Size() > m.limits().RecordMaxBytes {
 			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which makes the group too large to store", kafka.OrEmpty(r.Reason)))

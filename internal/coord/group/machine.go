@@ -127,7 +127,7 @@ func (m *Machine) Loaded(tx *coordinator.Tx) {
 		case len(g.members) > m.limits().MaxSize:
 			m.prepareRebalance(tx, g, Rebalance{Cause: "group exceeds group.max.size"})
 		case g.needsRebalance && len(g.members) > 0:
-			m.prepareRebalance(tx, g, Rebalance{Cause: "group was a consumer group"})
+			m.resumeRebalance(tx, g)
 		}
 	}
 	m.loadStarts(tx)

@@ -43,6 +43,7 @@ func (m *Machine) prepareRebalance(tx *coordinator.Tx, g *classic, why Rebalance
 	}
 	clear(g.pendingSync)
 	tx.Cancel(syncKey(g.id))
+	g.endRollout(tx)
 	initial := g.state == Empty
 	g.transition(PreparingRebalance, tx.Millis())
 	m.debug(g, "rebalance started", "cause", why.Cause, "member", why.Member)

@@ -35,7 +35,7 @@ func groupRecord(g *classic) coordinator.Record {
 	v := kmsg.NewGroupMetadataValue()
 	v.Version = groupValueVersion
 	v.ProtocolType, v.Generation, v.Protocol = g.protocolType, g.generation, g.protocol
-	if g.leader != "" {
+	if g.leader != "" && g.rollout == nil { // without a leader, the next coordinator rebalances
 		v.Leader = &g.leader
 	}
 	v.CurrentStateTimestamp = g.stateSince

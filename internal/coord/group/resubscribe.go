@@ -1,9 +1,33 @@
 package group
 
-import "maps"
+import (
+	"maps"
+	"slices"
+
+	"chronik/internal/coord/coordinator"
+)
+
+// A static member that returns with other topics needs a rebalance. Otherwise nobody would read a
+// topic that a new release has added (KAFKA-12759). But in a rollout, the next member goes down as
+// soon as the last one is back. A rebalance would wait for it, and with an eager assignor all
+// members would stop reading meanwhile.
+//
+// So the member keeps its assignment, and the group rebalances once all members name the same
+// topics. A rollout may never get there, as with a canary, so the group also rebalances once no
+// member has returned for a session timeout. Until then its record has no leader, which tells the
+// next coordinator that a rebalance is due.
+//
+// Kafka Streams has only the first rule. Its leader assigns tasks by its own topology, and would
+// give members of the other release tasks that they do not know, which ends them.
 
 // StreamsAssignor is the name of Kafka Streams' assignor in a classic group.
 const StreamsAssignor = "stream"
+
+const resubscribedCause = "static member returned with other topics"
+
+func rolloutKey(group string) coordinator.TimerKey {
+	return coordinator.TimerKey{Kind: "rollout", A: group}
+}
 
 // topicsOf returns the topics that a member of a classic group subscribes to with the group's
 // protocol. The result is nil if they are unknown, as in a group that is not one of consumers.
@@ -15,26 +39,74 @@ func (g *classic) topicsOf(mb *member) map[string]struct{} {
 	return topics
 }
 
-// resubscribed reports whether a static member has returned with other topics than before, so that
-// the group must rebalance. Otherwise nobody would read a topic that a new release has added
-// (KAFKA-12759). The rest of a subscription does not count: its user data and its owned partitions
-// differ after any restart.
-//
-// The leader of a Kafka Streams application assigns tasks by its own topology. While a release with
-// another source topic is rolled out, it would give members tasks that they do not know, which
-// ends them. Such a group therefore waits until its last member has the new topics.
+// resubscribed reports whether a static member has returned with other topics than before. The rest
+// of a subscription does not count: its user data and its owned partitions differ after any
+// restart.
 func (g *classic) resubscribed(mb *member, before map[string]struct{}) bool {
 	now := g.topicsOf(mb)
-	if before == nil || now == nil || maps.Equal(before, now) {
-		return false
+	return before != nil && now != nil && !maps.Equal(before, now)
+}
+
+// topicsDiffer reports whether the members name different topics.
+func (g *classic) topicsDiffer() bool {
+	first := g.topicsOf(g.members[0])
+	return slices.ContainsFunc(g.members[1:], func(mb *member) bool { return !maps.Equal(g.topicsOf(mb), first) })
+}
+
+// noteReturn is called for a static member that has returned to a stable group without a rebalance.
+func (m *Machine) noteReturn(tx *coordinator.Tx, g *classic, mb *member, resubscribed bool) {
+	switch {
+	case *g.protocol == StreamsAssignor:
+		return
+	case resubscribed:
+		// From now on, the group reads the new topics, as it will for a coordinator that loads it.
+		m.subscribing(tx, g.joiningTopics())
+		g.subscribed = g.subscriptions()
+		m.awaitRollout(tx, g, mb.causes(resubscribedCause, ""))
+	case g.rollout == nil || g.rollout.returned[*mb.instance]:
+		return // a member in a crash loop must not put the rebalance off forever
+	default:
+		m.awaitRollout(tx, g, g.rollout.why)
 	}
-	if *g.protocol != StreamsAssignor {
-		return true
+	g.rollout.returned[*mb.instance] = true
+}
+
+// rollout is a rebalance that waits for further static members to return.
+type rollout struct {
+	why      Rebalance
+	returned map[string]bool // by group.instance.id
+}
+
+// awaitRollout lets a stable group rebalance after the longest session timeout of its members.
+func (m *Machine) awaitRollout(tx *coordinator.Tx, g *classic, why Rebalance) {
+	if g.rollout == nil {
+		g.rollout = &rollout{why: why, returned: map[string]bool{}}
 	}
-	for _, other := range g.members {
-		if !maps.Equal(g.topicsOf(other), now) {
-			return false
+	var longest int32
+	for _, mb := range g.members {
+		longest = max(longest, mb.sessionTimeout)
+	}
+	tx.After(rolloutKey(g.id), millis(longest), func(tx *coordinator.Tx) {
+		if m.classics[g.id] == g && g.rollout != nil {
+			m.prepareRebalance(tx, g, g.rollout.why)
 		}
+	})
+}
+
+// endRollout is called when any rebalance begins, since that assigns the new topics.
+func (g *classic) endRollout(tx *coordinator.Tx) {
+	if g.rollout != nil {
+		g.rollout = nil
+		tx.Cancel(rolloutKey(g.id))
 	}
-	return true
+}
+
+// resumeRebalance is called for a loaded group whose record has no leader: it was in a rollout, or
+// had just ceased to be a consumer group.
+func (m *Machine) resumeRebalance(tx *coordinator.Tx, g *classic) {
+	if len(g.static) > 0 && g.topicsDiffer() {
+		m.awaitRollout(tx, g, Rebalance{Cause: resubscribedCause})
+		return
+	}
+	m.prepareRebalance(tx, g, Rebalance{Cause: "group was a consumer group"})
 }

@@ -29,6 +29,7 @@ type library struct {
 	librdkafka bool
 	inFlight   int
 	limit      time.Duration // after which it closes the connection, and sends all again
+	known      time.Duration // Client.SocketTimeout
 }
 
 // cell is one situation.
@@ -301,6 +302,7 @@ func (l *link) begin(r *request) {
 	}
 	l.pass = Pass{Gate: m.gate, Place: &l.place, Timeout: statedTimeout, Bytes: int64(m.batchBytes)}
 	client := Client{Timeout: statedTimeout, Librdkafka: m.library.librdkafka, Delayed: l.delayed}
+	client.SocketTimeout = m.library.known
 	client.DelayedMax = min(l.busy, l.delayed*3/2)
 	deadline := l.pass.Expect(client, m.Now())
 	if l.pass.Enter(l.batch()) {

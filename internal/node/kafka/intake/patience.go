@@ -31,6 +31,8 @@ type Client struct {
 	Timeout    time.Duration // as stated in the request
 	Librdkafka bool
 	Franz      bool // franz-go
+	// SocketTimeout is set for a wrapper of librdkafka that lowers socket.timeout.ms by default.
+	SocketTimeout time.Duration
 	// Delayed estimates how long the request had waited before the node read it. With librdkafka,
 	// it may have been twice as long.
 	Delayed time.Duration
@@ -41,7 +43,12 @@ type Client struct {
 // Expect tells the pass when its client will time out. It returns the deadline for [Pass.Wait].
 func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 	// Who has lowered one of librdkafka's two timeouts may have lowered the other, too.
-	p.patient = c.Librdkafka && c.Timeout >= librdkafkaTimeout
+	p.mayOutwait = c.Librdkafka && c.Timeout >= librdkafkaTimeout
+	p.patient = p.mayOutwait && c.SocketTimeout == 0
+	if c.SocketTimeout > 0 { // it has no extra time, which Delayed counts on
+		c.Timeout = min(c.Timeout, c.SocketTimeout)
+		c.Delayed = max(c.Delayed, c.DelayedMax)
+	}
 	p.expires = received.Add(c.Timeout - c.Delayed)
 	switch {
 	case c.Franz:
@@ -58,7 +65,8 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 
 // AcknowledgeWithin returns how long the request may take in all. A response that reports a timeout
 // after an append causes a duplicate, and by default, librdkafka and franz-go wait twice as long as
-// they say. A patient client gets that time without a queue too, since its batch may begin a stall.
+// they say. librdkafka gets that time without a queue too, since its batch may begin a stall. If it
+// gives up sooner after all, an earlier response would not have prevented the duplicate.
 //
 // But if a follower that hangs can stay in the ISR for that long, the response should come before
 // the client gives up. The connection's later responses wait behind it, so the client would also
@@ -66,11 +74,11 @@ func (p *Pass) Expect(c Client, received time.Time) (deadline time.Time) {
 // may outlast librdkafka's default limit, since its user may have raised socket.timeout.ms too.
 func (p *Pass) AcknowledgeWithin() time.Duration {
 	beforeClient := p.Timeout * 5 / 3
-	if p.patient {
+	if p.mayOutwait {
 		beforeClient = librdkafkaTimeout * 5 / 3 // socket.timeout.ms counts, not what it states
 	}
 	switch followerStays := p.Gate.LagMax > beforeClient; {
-	case !followerStays && (p.queued || p.stalled || p.patient):
+	case !followerStays && (p.queued || p.stalled || p.mayOutwait):
 		return 2 * p.Timeout
 	case p.queued:
 		return p.Timeout * 5 / 3

@@ -146,3 +146,22 @@ func TestSlowDiskThatBeginsWithAStall(t *testing.T) {
 		}
 	}
 }
+
+// Confluent's client for JavaScript states 30 s, and waits no longer.
+func TestBackupWithKnownSocketTimeout(t *testing.T) {
+	busy := medium{rate: 20e6, flush: 2 * time.Millisecond, backup: true}
+	duplicates := func(known time.Duration) (sum int) {
+		for seed := range uint64(3) {
+			c := cell{
+				disks: []medium{busy, busy, busy}, sync: syncCommit, library: modelHasty, connections: 40,
+				batchBytes: 500e3, offered: 6e6, seed: seed,
+			}
+			c.library.known = known
+			sum += c.simulate(true).duplicates
+		}
+		return sum
+	}
+	if known, unknown := duplicates(modelHasty.limit), duplicates(0); 20*known >= unknown {
+		t.Errorf("%d duplicates, and %d if the node does not know the timeout", known, unknown)
+	}
+}

@@ -112,7 +112,7 @@ type Conn struct {
 	Remote          netip.Addr // the client's address
 	RemotePort      uint16
 	TLS             bool
-	SoftwareName    string // from ApiVersions (KIP-511)
+	SoftwareName    string // from ApiVersions (KIP-511); see Identify
 	SoftwareVersion string
 	Principal       string // "User:ANONYMOUS" without authentication
 	Login           Login  // nil for calls within the node, as for HTTP
@@ -128,6 +128,7 @@ type Conn struct {
 	// Delegated says that the last login used a delegation token. It changes together with Roles.
 	Delegated bool
 
+	software software
 	// deferredProduces counts the Produce requests that have postponed appends to their reply,
 	// where they may wait. Later Produce requests of the connection queue behind them.
 	deferredProduces atomic.Int32

@@ -54,8 +54,8 @@ func (h *Handlers) apiVersions(_ context.Context, r *Request) Reply {
 		resp.ErrorCode = kafka.ErrRebootstrapRequired.Code
 		return ready(resp)
 	}
-	if r.Version >= 3 && r.Conn != nil {
-		r.Conn.SoftwareName, r.Conn.SoftwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
+	if r.Conn != nil {
+		r.Conn.Identify(req.ClientSoftwareName, req.ClientSoftwareVersion)
 	}
 	for _, k := range h.APIs {
 		if !h.hidesTelemetry(img, kmsg.Key(k.Key)) {

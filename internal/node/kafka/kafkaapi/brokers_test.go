@@ -89,11 +89,11 @@ func TestClusterMetadata(t *testing.T) {
 		if got := ids(resp.Brokers); !slices.Equal(got, []int32{1, 3}) {
 			t.Errorf("brokers %v: includes a fenced broker", got)
 		}
-		c.conn.SoftwareVersion = "2.16.1-rdkafka-2.16.0"
+		c.conn.Identify("confluent-kafka-go", "2.16.0")
 		if got := ids(call[*kmsg.MetadataResponse](c, 12, all).Brokers); !slices.Equal(got, []int32{1, 2, 3}) {
 			t.Errorf("brokers %v: librdkafka needs a recently fenced broker, too", got)
 		}
-		c.conn.SoftwareVersion = ""
+		c.conn.Identify("apache-kafka-java", "4.3.1")
 		if b := resp.Brokers[1]; b.Host != "b3.example.org" || b.Port != 9092 || deref(b.Rack) != "r3" || resp.ControllerID != 1 {
 			t.Errorf("broker %+v, controller %d", b, resp.ControllerID)
 		}

@@ -3,7 +3,6 @@ package kafkaapi
 import (
 	"context"
 	"math"
-	"strings"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -45,7 +44,8 @@ func (p *produce) startIntake(ctx context.Context, timeout time.Duration) {
 	client := intake.Client{Timeout: timeout, Delayed: p.r.Delayed, DelayedMax: p.r.DelayedMax}
 	if conn := p.r.Conn; conn != nil {
 		client.Librdkafka = conn.IsLibrdkafka()
-		client.Franz = conn.SoftwareName == "kgo"
+		client.Franz = conn.software.library == franzGo
+		client.SocketTimeout = conn.software.socketTimeout
 	}
 	t.giveUp = t.Expect(client, p.received)
 }
@@ -108,11 +108,6 @@ func (p *produce) extendDeadline() {
 	if p.req.Acks != 0 {
 		p.deadline = p.received.Add(p.turn.AcknowledgeWithin())
 	}
-}
-
-// IsLibrdkafka reports whether the client is built on librdkafka.
-func (c *Conn) IsLibrdkafka() bool {
-	return strings.Contains(c.SoftwareName, "rdkafka") || strings.Contains(c.SoftwareVersion, "rdkafka")
 }
 
 func (c *Conn) hungUp() bool { return c != nil && c.HungUp != nil && c.HungUp() }

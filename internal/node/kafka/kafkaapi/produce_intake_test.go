@@ -30,6 +30,9 @@ func TestProduceThatWaitsForItsTurn(t *testing.T) {
 		{name: "too late", acks: -1, hangs: 16 * time.Second, refusal: "overloaded"},
 		{name: "librdkafka's turn comes", software: "librdkafka", acks: -1, hangs: 29 * time.Second},
 		{name: "too late for it", software: "librdkafka", acks: -1, hangs: 46 * time.Second, refusal: "overloaded"},
+		{name: "Go's turn comes", software: "confluent-kafka-go", acks: -1, hangs: 29 * time.Second},
+		{name: "too late for JavaScript", software: "confluent-kafka-javascript", acks: -1, hangs: 29 * time.Second,
+			refusal: "overloaded"},
 		{name: "its socket times out first", software: "librdkafka", acks: -1, hangs: 46 * time.Second,
 			timeout: 90 * time.Second, refusal: "overloaded"},
 		{name: "its timeout is short", software: "librdkafka", acks: -1, hangs: 7 * time.Second,
@@ -47,7 +50,7 @@ func TestProduceThatWaitsForItsTurn(t *testing.T) {
 				time.Sleep(time.Second)
 				time.AfterFunc(c.hangs, disk.Add(vfstest.Rule{Op: vfstest.OpSync, Hang: true}))
 				node.dispatch(12, produceOf(topic, 0, batchOf(nil, strings.Repeat("x", 900_000))))
-				node.conn.SoftwareName = c.software
+				node.conn.Identify(c.software, "")
 				node.conn.HungUp = func() bool { return c.hungUp }
 				req := produceOf(topic, c.acks, batchOf(nil, strings.Repeat("y", 100_000)))
 				req.TimeoutMillis = int32(cmp.Or(c.timeout, 30*time.Second).Milliseconds())
@@ -76,7 +79,7 @@ func TestQueuedProduceGetsMoreTime(t *testing.T) {
 		node := startData(t, disk, "/data", 1)
 		topic := node.create("t", 1)
 		node.mustProduce(topic, "first")
-		node.conn.SoftwareName = "librdkafka"
+		node.conn.Identify("librdkafka", "")
 		req := produceOf(topic, -1, batchOf(nil, strings.Repeat("x", 900_000)))
 		req.TimeoutMillis = 30_000
 		remove := disk.Add(vfstest.Rule{Op: vfstest.OpSync, Delay: 15 * time.Second})
@@ -103,6 +106,8 @@ func TestFirstProduceOfAStallGetsMoreTime(t *testing.T) {
 		after    time.Duration
 	}{
 		{"the disk returns", "librdkafka", 40 * time.Second, "NONE", 40 * time.Second},
+		{".NET", "confluent-kafka-dotnet", 40 * time.Second, "NONE", 40 * time.Second},
+		{"JavaScript, if it still waits", "confluent-kafka-javascript", 40 * time.Second, "NONE", 40 * time.Second},
 		{"it returns too late", "librdkafka", 70 * time.Second, "REQUEST_TIMED_OUT", 2 * timeout},
 		{"another client", "", 40 * time.Second, "REQUEST_TIMED_OUT", timeout},
 		{"only its partition is stuck", "librdkafka", 0, "REQUEST_TIMED_OUT", timeout},
@@ -119,7 +124,7 @@ func TestFirstProduceOfAStallGetsMoreTime(t *testing.T) {
 				}
 				req := produceOf(node.assign("t", replicas), -1, batchOf(nil, "x"))
 				req.TimeoutMillis = int32(timeout.Milliseconds())
-				node.conn.SoftwareName = c.software
+				node.conn.Identify(c.software, "")
 				time.Sleep(time.Second)
 				time.AfterFunc(c.hangs, disk.Add(vfstest.Rule{Op: vfstest.OpSync, Hang: true}))
 				began := time.Now()

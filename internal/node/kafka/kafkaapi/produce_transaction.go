@@ -134,7 +134,11 @@ func unanswered(err error) bool {
 // Java and librdkafka always send one if they know Produce version 8.
 func (p *produce) fromSarama() bool {
 	c := p.r.Conn
-	return c != nil && (c.SoftwareName == "sarama" || c.SoftwareName == "" && p.req.Version >= 8)
+	if c == nil {
+		return false
+	}
+	withheld := c.software.library == unnamed && p.req.Version >= 8
+	return withheld || c.software.library == sarama
 }
 
 // beginError maps the coordinator's error to an error that the request's version supports.

@@ -3,7 +3,6 @@ package kafkaapi
 import (
 	"hash/fnv"
 	"math"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -47,7 +46,6 @@ func (h *Handlers) AwaitsRestore() bool { return h.Static.AwaitRestore && h.Stor
 type staleness struct {
 	librdkafka atomic.Bool // and it has not started as a new producer on this connection
 	franz      atomic.Bool // and it has not asked for metadata on this connection
-	unnamed    atomic.Bool // its ApiVersions request had no software name
 	lastFound  string      // the transactional ID of the last FindCoordinator; only replies use it
 
 	watch atomic.Pointer[hangWatch] // set if its last request was a watched AddOffsetsToTxn
@@ -55,6 +53,12 @@ type staleness struct {
 
 // hangWatch awaits the TxnOffsetCommit that follows an AddOffsetsToTxn, on another connection.
 type hangWatch struct{ arrived atomic.Bool }
+
+// begin starts with the evidence that the client's name gives.
+func (s *staleness) begin(l library) {
+	s.librdkafka.Store(l == librdkafka)
+	s.franz.Store(l == franzGo || l == unnamed)
+}
 
 // noteRequest updates the evidence. c may be nil.
 func (c *Conn) noteRequest(body kmsg.Request) {
@@ -66,13 +70,8 @@ func (c *Conn) noteRequest(body kmsg.Request) {
 		s.watch.Store(nil)
 	}
 	switch req := body.(type) {
-	case *kmsg.ApiVersionsRequest:
-		name := req.ClientSoftwareName
-		s.librdkafka.Store(strings.Contains(name, "rdkafka") || strings.HasPrefix(name, "confluent-kafka"))
-		s.franz.Store(name == "kgo" || name == "")
-		s.unnamed.Store(name == "")
 	case *kmsg.FindCoordinatorRequest:
-		if s.unnamed.Load() && req.Version < 4 {
+		if c.software.library == unnamed && req.Version < 4 {
 			s.franz.Store(false)
 		}
 	case *kmsg.MetadataRequest:

@@ -25,7 +25,7 @@ func TestWhoIsMadeToRefreshItsMetadata(t *testing.T) {
 		{name: "Java", software: "apache-kafka-java", version: 6, want: never},
 	} {
 		var conn Conn
-		conn.noteRequest(&kmsg.ApiVersionsRequest{ClientSoftwareName: c.software})
+		conn.Identify(c.software, "")
 		if c.metadata {
 			conn.noteRequest(&kmsg.MetadataRequest{})
 		}

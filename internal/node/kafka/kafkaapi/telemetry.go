@@ -39,7 +39,7 @@ func (h *Handlers) getTelemetrySubscriptions(_ context.Context, r *Request,
 		return
 	}
 	resp.ClientInstanceID, resp.SubscriptionID, resp.RequestedMetrics = terms.Instance, terms.ID, terms.Prefixes
-	if r.Conn.SoftwareName == "kgo" && slices.Contains(terms.Prefixes, "*") {
+	if r.Conn.software.library == franzGo && slices.Contains(terms.Prefixes, "*") {
 		resp.RequestedMetrics = []string{""} // franz-go treats * as a literal prefix, and would send nothing
 	}
 	resp.AcceptedCompressionTypes = []int8{int8(record.Zstd), int8(record.LZ4), int8(record.Gzip), int8(record.Snappy)}

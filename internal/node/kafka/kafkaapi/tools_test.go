@@ -146,7 +146,8 @@ func TestEachClientCanAbortAfterARestore(t *testing.T) {
 		{"apache-kafka-java", 9, kafka.ErrInvalidProducerIDMapping},
 		{"apache-kafka-java", 11, kafka.ErrTransactionAbortable},
 	} {
-		p := produce{r: &Request{Conn: &Conn{SoftwareName: tc.software}}, req: &kmsg.ProduceRequest{Version: tc.version}}
+		p := produce{r: &Request{Conn: &Conn{}}, req: &kmsg.ProduceRequest{Version: tc.version}}
+		p.r.Conn.Identify(tc.software, "")
 		if err := p.beginError(kafka.ErrUnknownProducerID); kafka.CodeOf(err) != tc.want.Code {
 			t.Errorf("%q with version %d: %v, want %v", tc.software, tc.version, err, tc.want)
 		}

@@ -27,7 +27,7 @@ func TestRequestKnowsHowLongItHasWaited(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var got []time.Duration
 				client := dial(t, start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-					r.Conn.SoftwareName = c.software
+					r.Conn.Identify(c.software, "")
 					got = append(got, r.Delayed/time.Second)
 					time.Sleep(3 * time.Second)
 					return empty(ctx, r)
@@ -52,7 +52,7 @@ func TestRequestKnowsHowLongItHasWaited(t *testing.T) {
 // recordDelays returns a handler that holds the read loop once, for the first request.
 func recordDelays(got *[]time.Duration, hold time.Duration) fake {
 	return func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-		r.Conn.SoftwareName = "librdkafka"
+		r.Conn.Identify("librdkafka", "")
 		if *got = append(*got, r.Delayed); len(*got) == 1 {
 			time.Sleep(hold)
 		}
@@ -99,7 +99,8 @@ func TestFullQueueOfRepliesIsADelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var last time.Duration
 		client := dial(t, start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
-			r.Conn.SoftwareName, last = "librdkafka", r.Delayed
+			r.Conn.Identify("librdkafka", "")
+			last = r.Delayed
 			reply := empty(ctx, r)
 			return func(ctx context.Context) kafkaapi.Response {
 				time.Sleep(time.Second)

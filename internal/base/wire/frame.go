@@ -272,6 +272,9 @@ func (r *FrameReader) Partial() (size, arrived int64) {
 	return r.progress.size.Load(), r.progress.arrived.Load()
 }
 
+// Buffered reports whether bytes of the next frame have been received already.
+func (r *FrameReader) Buffered() bool { return r.chunk != nil }
+
 // Await waits until the next frame begins to arrive, without reserving memory for it. It returns
 // the errors of the connection as Next does.
 func (r *FrameReader) Await() error { return r.readHeader() }

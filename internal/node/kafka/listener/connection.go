@@ -40,14 +40,16 @@ type connection struct {
 	wakeFunc func()        // the method value c.wake
 	blocking chan struct{} // wakes the write loop to send responses that may block; see handOff
 
-	reader   *wire.FrameReader
-	frame    wire.Frame
-	delays   delays
-	clientID string
-	shownID  atomic.Pointer[string] // clientID, for other goroutines
-	quotas   *quota.Client
-	panicked bool          // a handler has panicked, so no more requests are read
-	session  *auth.Session // nil on a listener without SASL
+	reader       *wire.FrameReader
+	frame        wire.Frame
+	delays       delays
+	clientID     string
+	shownID      atomic.Pointer[string] // clientID, for other goroutines
+	quotas       *quota.Client
+	producePlace quota.Place
+	refusedBytes int           // of the requests that the quota has refused in a row, without a pause
+	panicked     bool          // a handler has panicked, so no more requests are read
+	session      *auth.Session // nil on a listener without SASL
 
 	current    *inflight    // taken from the queue; its reply has not run
 	out        *wire.Buffer // encoded responses that are not written yet; nil if there are none
@@ -55,6 +57,7 @@ type connection struct {
 	unsent     []timing     // the timing of each response in out
 	send       sender
 	work       stopwatch
+	fetchPlace quota.Place
 	last       bool        // the connection ends after the responses in out
 	smallFetch bool        // the last Fetch response held at most countedBytes in memory
 	linger     clock.Timer // closes the socket some time after the last response; nil until then
@@ -154,6 +157,7 @@ func (c *connection) serve() {
 	}
 	c.readLoop()
 	c.reader.Close()
+	c.producePlace.Leave()
 	c.startWriting()
 	close(c.queue)
 	c.wake()

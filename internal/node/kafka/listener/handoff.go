@@ -91,6 +91,7 @@ func (c *connection) writeLoop() {
 		}
 	}
 	c.api.End()
+	c.fetchPlace.Leave()
 	if !c.broken.Load() {
 		c.closeGracefully()
 	}

@@ -61,6 +61,7 @@ func TestBoundedPauses(t *testing.T) {
 		var served atomic.Int32
 		onPipes(t, serveHeavy(&served), quotasOf(map[string]float64{key: 3}, false), func(t *testing.T, _ *server, dial func() *client) {
 			c := dial()
+			turnAfter := int32(-1) // how many were served when the client was told that its turn is near
 			for began := time.Now(); time.Since(began) < 1000*time.Second; {
 				asked := time.Now()
 				c.send(1, r)
@@ -72,8 +73,12 @@ func TestBoundedPauses(t *testing.T) {
 					continue
 				}
 				resp := decode(t, r, body).(*kmsg.ProduceResponse)
-				if told := time.Duration(resp.ThrottleMillis) * time.Millisecond; told != throttleMax {
-					t.Fatalf("told to wait for %v", told)
+				told := time.Duration(resp.ThrottleMillis) * time.Millisecond
+				if told == 0 || told > throttleMax || turnAfter == served.Load() {
+					t.Fatalf("told to wait for %v, or refused at its turn", told)
+				}
+				if told < throttleMax {
+					turnAfter = served.Load()
 				}
 			}
 			if n := served.Load(); n != 4 {

@@ -37,7 +37,10 @@ const pausedFrame = 16 << 10
 // the bytes after an invalid request may not be a request.
 func (c *connection) readLoop() {
 	for !c.draining.Load() {
-		c.awaitQuota()
+		refusing := c.refusesMore()
+		if !refusing {
+			c.awaitQuota()
+		}
 		c.limitFrames()
 		if err := c.readFrame(); err != nil {
 			c.readEnded(err)
@@ -46,7 +49,7 @@ func (c *connection) readLoop() {
 		c.read.Add(1)
 		// A response sent during the read may have throttled the client. If so, wait before this
 		// request runs, unless it is large and would hold much memory meanwhile.
-		if len(c.frame.Bytes) <= pausedFrame {
+		if len(c.frame.Bytes) <= pausedFrame && !refusing {
 			c.awaitQuota()
 		}
 		c.endIfRevoked()
@@ -186,6 +189,7 @@ func (c *connection) accept() error {
 		return err
 	}
 	c.charge(it, size)
+	c.countRefused(it, size)
 	if contain.Run(func() { c.dispatch(it) }) != nil {
 		c.failDispatch(it)
 	}

@@ -28,13 +28,16 @@ const (
 	// A shorter pause alone would not enforce the quota. Suppose that a client with a quota of 1
 	// MB/s owes a pause of 100 s. It is paused for 30 s, and could then send another large request.
 	// So while a client owes more than pauseMax, requests that would use more of the quota are
-	// refused.
+	// refused, and its connections take turns.
 	pauseMax = 30 * time.Second
 	// throttleMax bounds the throttle time in a response, because removing a quota cannot shorten a
 	// time that the client has already received.
 	throttleMax = 15 * time.Second
 	// pauseCheck is the interval at which a paused connection looks for changed quotas.
 	pauseCheck = time.Second
+	// refusedBytesMax limits the requests that are refused between two pauses. It is about what the
+	// two sockets of a connection hold.
+	refusedBytesMax = 16 << 20
 )
 
 // clientQuotas returns the quotas in the metadata; nil while the node has none.
@@ -73,12 +76,51 @@ func (c *connection) charge(it *inflight, size int) {
 // REQUEST_TIMED_OUT because all producers retry it; librdkafka does not retry
 // THROTTLING_QUOTA_EXCEEDED.
 func (c *connection) chargeProduce(it *inflight, size int) error {
-	if d := c.server.quotas.Use(it.quotas, quota.Produce, 0, it.began); d > pauseMax && it.answered() {
-		c.wait(it, quota.Produce, d, it.began)
-		return kafka.ErrRequestTimedOut.With("the quota producer_byte_rate is exceeded; retry in %v", (d - pauseMax).Round(time.Second))
+	var turn time.Duration
+	if it.answered() && it.quotas.Limited(quota.Produce) {
+		ask := quota.Ask{Resource: quota.Produce, Amount: float64(size), Debt: pauseMax}
+		turn, _ = c.server.quotas.Turn(it.quotas, &c.producePlace, ask, it.began)
 	}
-	c.pause(it, quota.Produce, float64(size), it.began)
-	return nil
+	if turn == 0 {
+		c.pause(it, quota.Produce, float64(size), it.began)
+		return nil
+	}
+	turn = max(turn+time.Millisecond, time.Second)
+	// A client that times out loses its place with its connection. Most do not send while
+	// throttled.
+	patience := throttleMax + max(clock.Millis(int64(it.produce.TimeoutMillis)), 0)/2
+	c.wait(it, quota.Produce, min(turn, patience), it.began)
+	return kafka.ErrRequestTimedOut.With("the quota producer_byte_rate is exceeded; retry in %v",
+		turn.Round(time.Second))
+}
+
+// countRefused updates refusedBytes for a request that has been charged.
+func (c *connection) countRefused(it *inflight, size int) {
+	if it.request.OverQuota == nil {
+		c.refusedBytes = 0
+		return
+	}
+	c.refusedBytes += size
+}
+
+// refusesMore reports whether the next request is read without a pause, because it was sent behind
+// one that the quota has refused. With a pause after each, the third request in flight would time
+// out. And the turn would go to a later batch than the one that was refused first, which an
+// idempotent producer cannot store.
+func (c *connection) refusesMore() bool {
+	if c.refusedBytes > 0 && c.refusedBytes < refusedBytesMax && c.hasUnread() {
+		return true
+	}
+	c.refusedBytes = 0
+	return false
+}
+
+// hasUnread reports whether the next request has begun to arrive.
+func (c *connection) hasUnread() bool {
+	if c.reader.Buffered() {
+		return true
+	}
+	return c.delays.unread != nil && c.delays.unread() > 0
 }
 
 // limitFetch returns the function that limits the size of a Fetch response to the rest of the
@@ -87,11 +129,13 @@ func (c *connection) chargeProduce(it *inflight, size int) error {
 func (c *connection) limitFetch(it *inflight) func(maxBytes int) int {
 	return func(maxBytes int) int {
 		now := c.server.opts.Clock.Now()
-		if c.wait(it, quota.Fetch, c.server.quotas.Wait(it.quotas, quota.Fetch, float64(maxBytes), now), now) > 0 {
+		ask := quota.Ask{Resource: quota.Fetch, Amount: float64(maxBytes), Partial: true}
+		turn, left := c.server.quotas.Turn(it.quotas, &c.fetchPlace, ask, now)
+		if c.wait(it, quota.Fetch, turn, now) > 0 {
 			it.request.Fetchable = nil
 			return 0
 		}
-		return int(min(float64(maxBytes), max(1, c.server.quotas.Left(it.quotas, quota.Fetch, now))))
+		return int(min(float64(maxBytes), max(1, left)))
 	}
 }
 

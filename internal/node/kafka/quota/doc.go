@@ -6,6 +6,7 @@
 // for as long as the quota takes to cover the request (KIP-13). Clients with a quota for "each
 // user" or "each client ID" are measured separately. Package listener bounds the pauses; excess
 // usage that a shortened pause does not cover is carried over until the quota changes.
+// Connections that share a quota take turns (turns.go).
 //
 // A [Tracker] owns all measurements. A connection keeps a [Client] and renews it with
 // [Tracker.Client] for each request, which costs nothing while there are no quotas.

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"container/list"
 	"maps"
 	"net/netip"
 	"sync"
@@ -137,19 +138,6 @@ func (t *Tracker) Use(c *Client, r Resource, amount float64, now time.Time) time
 	return t.pause(&c.limits[r], amount, now)
 }
 
-// Left returns how much of a resource the client can use before it must pause. The client must have
-// a quota for the resource.
-func (t *Tracker) Left(c *Client, r Resource, now time.Time) float64 {
-	return t.left(&c.limits[r], now)
-}
-
-// Wait returns how long the client must wait before it can use amount at once. amount is capped at
-// one second's quota. The client must have a quota for the resource.
-func (t *Tracker) Wait(c *Client, r Resource, amount float64, now time.Time) time.Duration {
-	l := &c.limits[r]
-	return l.over(t.add(l, 0, now) + min(amount, l.rate))
-}
-
 func (t *Tracker) pause(l *limit, amount float64, now time.Time) time.Duration {
 	return l.over(t.add(l, amount, now))
 }
@@ -167,6 +155,12 @@ func (t *Tracker) left(l *limit, now time.Time) float64 {
 // add adds an amount to the client's usage and returns the new level: the usage that the quota's
 // rate has not covered yet.
 func (t *Tracker) add(l *limit, amount float64, now time.Time) float64 {
+	_, level := t.addTo(l, amount, now)
+	return level
+}
+
+// addTo is like add, and also returns the measurement.
+func (t *Tracker) addTo(l *limit, amount float64, now time.Time) (*usage, float64) {
 	for {
 		u := l.usage.Load()
 		if u == nil {
@@ -174,7 +168,7 @@ func (t *Tracker) add(l *limit, amount float64, now time.Time) float64 {
 			l.usage.Store(u)
 		}
 		if level, ok := u.add(amount, l.rate, now); ok {
-			return level
+			return u, level
 		}
 		l.usage.CompareAndSwap(u, nil) // the tracker has dropped this measurement meanwhile
 	}
@@ -214,6 +208,7 @@ type usage struct {
 	level   pace.Limiter
 	rate    float64 // the quota that was passed to the last call of add
 	removed bool
+	queue   list.List // of waiter; see turns.go
 }
 
 // add adds an amount and returns the new level of the leaky bucket. ok is false if the usage was

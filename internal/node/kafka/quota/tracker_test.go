@@ -50,7 +50,7 @@ func TestPauses(t *testing.T) {
 	tracker := New()
 	c := tracker.Client(nil, q, "alice", "app")
 	now := start
-	if p := tracker.Use(c, Fetch, 1000, now); p != 0 || tracker.Left(c, Fetch, now) != 0 {
+	if p := tracker.Use(c, Fetch, 1000, now); p != 0 || tracker.left(&c.limits[Fetch], now) != 0 {
 		t.Errorf("ten seconds' quota at once: pause of %v", p)
 	}
 	if p := tracker.Use(c, Fetch, 200, now); p != 2*time.Second {
@@ -60,7 +60,7 @@ func TestPauses(t *testing.T) {
 		t.Errorf("pause of %v without a quota", p)
 	}
 	now = now.Add(12 * time.Second)
-	if left := tracker.Left(c, Fetch, now); left != 1000 {
+	if left := tracker.left(&c.limits[Fetch], now); left != 1000 {
 		t.Errorf("%v bytes left after 11 s, want 1000", left)
 	}
 	if p := tracker.Use(c, Fetch, math.MaxFloat64, now); p != pauseMax {

@@ -60,6 +60,17 @@ func (b *Budget) Used() int64 {
 	return b.used.Load()
 }
 
+// Items returns the number of items.
+func (b *Budget) Items() int64 {
+	if b == nil {
+		return 0
+	}
+	return b.items.Load()
+}
+
+// Average returns the bytes in use for each item.
+func (b *Budget) Average() int64 { return b.Used() / max(b.Items(), 1) }
+
 // Limit returns the limit in bytes.
 func (b *Budget) Limit() int64 {
 	if b == nil {

@@ -87,6 +87,17 @@ func (b *Budget) Acquire(n int64, done <-chan struct{}) error {
 	return ErrCanceled
 }
 
+// AcquireLarge is like Acquire for work of any size, and returns how many bytes it has reserved.
+// That is at most just over half of the limit. So no two such pieces of work run at once, and yet
+// none has to wait until the budget is empty.
+func (b *Budget) AcquireLarge(n int64, done <-chan struct{}) (reserved int64, err error) {
+	n = min(n, b.limit/2+1)
+	if err := b.Acquire(n, done); err != nil {
+		return 0, err
+	}
+	return n, nil
+}
+
 // Release releases n reserved bytes.
 func (b *Budget) Release(n int64) {
 	b.used.Add(-n)

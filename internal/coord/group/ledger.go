@@ -30,6 +30,7 @@ type ledger struct {
 
 	overdraft   *overdraft    // shared by the machines of a node
 	memberBytes *atomic.Int64 // the size of all members; shared likewise
+	large       *largeGroups  // shared likewise
 	copying     bool          // the current operation stores offsets for a restore or a link
 
 	active         map[string]struct{} // the groups that are not idle
@@ -65,7 +66,7 @@ type account struct {
 
 func newLedger() ledger {
 	return ledger{
-		clock: new(atomic.Uint64), overdraft: new(overdraft), memberBytes: new(atomic.Int64),
+		clock: new(atomic.Uint64), overdraft: new(overdraft), memberBytes: new(atomic.Int64), large: new(largeGroups),
 		active: map[string]struct{}{}, transacted: map[string]struct{}{}, idle: map[string]int64{},
 	}
 }
@@ -154,6 +155,7 @@ func (l *ledger) unlink(a *account) {
 // resize sets the size of an account.
 func (l *ledger) resize(a *account, offsets int, bytes, memberBytes int64) {
 	l.offsets += int64(offsets) - int64(a.offsets)
+	l.large.resized(l, a.id, a.bytes, bytes)
 	l.bytes += bytes - a.bytes
 	l.budget.Add(0, bytes-a.bytes)
 	l.ownMemberBytes += memberBytes - a.memberBytes

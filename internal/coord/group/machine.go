@@ -142,6 +142,7 @@ func (m *Machine) Loaded(tx *coordinator.Tx) {
 func (m *Machine) Unloaded(err error) {
 	m.ledger.budget.Add(-m.ledger.groups, -m.ledger.bytes)
 	m.ledger.memberBytes.Add(-m.ledger.ownMemberBytes)
+	m.ledger.large.forget(&m.ledger)
 	for _, g := range m.classics {
 		for _, mb := range g.members {
 			if mb.join != nil {

@@ -52,6 +52,7 @@ type Service struct {
 	budget         *budget.Budget
 	overdraft      overdraft
 	memberBytes    atomic.Int64
+	large          largeGroups
 	versions       atomic.Uint64 // see ledger.clock
 	askLeaders     atomic.Pointer[func(context.Context, View) Demands]
 }
@@ -71,6 +72,7 @@ func NewService(o Options) *Service {
 			m.ledger.budget = s.budget
 			m.ledger.overdraft = &s.overdraft
 			m.ledger.memberBytes = &s.memberBytes
+			m.ledger.large = &s.large
 			m.ledger.clock = &s.versions
 			return m
 		},

@@ -56,6 +56,11 @@ type Request struct {
 	// the client has exceeded its quota, so that the response must be empty.
 	Fetchable func(maxBytes int) int
 
+	// Reserve may be set by the server, for an API with a [Lane]. It waits for the memory that a
+	// large answer needs, and returns false if the connection ends first. Only the reply may call
+	// it.
+	Reserve func(bytes int64) bool
+
 	// TellsPending may be set by the server. A Fetch then returns REQUEST_TIMED_OUT while records
 	// are being downloaded from the bucket, so that an empty response always means there are no
 	// records.

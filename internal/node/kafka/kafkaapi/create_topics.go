@@ -72,15 +72,14 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.Creat
 	if len(commands) == 0 {
 		return
 	}
-	created := false
+	created := map[int]*metadata.Topic{} // by index in resp.Topics
 	for i, result := range h.createForks(ctx, commands, forks, req.ValidateOnly) {
 		rt := &resp.Topics[slots[i]]
 		if err := h.clientError("create topic "+rt.Topic, result.Err); err != nil {
 			rt.ErrorCode, rt.ErrorMessage = kafka.CodeOf(err), adminMessage(err)
 			continue
 		}
-		created = true
-		h.fillCreated(&r.access, rt, result.Topic)
+		created[slots[i]] = result.Topic
 		if !req.ValidateOnly {
 			h.warnOfNoSpare(r, result.Topic)
 		}
@@ -88,9 +87,23 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.Creat
 			rt.UnknownTags.Set(resultTag, jsonOf(f.restored))
 		}
 	}
-	if created && !req.ValidateOnly {
+	if len(created) > 0 && !req.ValidateOnly {
 		if err := h.waitApplied(ctx); err != nil {
 			h.Logger.Warn("created topics not ready", "error", err)
+		}
+	}
+	h.describeCreated(r, resp, created)
+}
+
+// describeCreated adds the settings of new topics to the response, once there is memory for them.
+func (h *Handlers) describeCreated(r *Request, resp *kmsg.CreateTopicsResponse, created map[int]*metadata.Topic) {
+	settings := int64(len(created) * len(config.TopicKeys()))
+	if !r.reserve(settings * (rowBytes + synonymsBytes)) {
+		return
+	}
+	for i := range resp.Topics {
+		if topic := created[i]; topic != nil {
+			h.fillCreated(&r.access, &resp.Topics[i], topic)
 		}
 	}
 }

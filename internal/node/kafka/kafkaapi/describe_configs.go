@@ -42,9 +42,18 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.De
 			break
 		}
 	}
+	alike := map[string][]kmsg.DescribeConfigsResponseResourceConfig{} // by settingsKey
 	for i := range req.Resources {
 		resource := &req.Resources[i]
 		rr := kmsg.DescribeConfigsResponseResource{ResourceType: resource.ResourceType, ResourceName: resource.ResourceName}
+		key := ""
+		if refused[i] == nil {
+			key = settingsKey(img, resource)
+		}
+		if rr.Configs = alike[key]; rr.Configs != nil {
+			resp.Resources = append(resp.Resources, rr)
+			continue
+		}
 		entries, err := []config.Entry(nil), refused[i]
 		if err == nil {
 			entries, err = h.configEntries(img, r.Conn, resource)
@@ -68,8 +77,23 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.De
 				rr.Configs = append(rr.Configs, configEntry(resource.ResourceType, e, req))
 			}
 		}
+		if key != "" && err == nil {
+			alike[key] = rr.Configs
+		}
 		resp.Resources = append(resp.Resources, rr)
 	}
+}
+
+// settingsKey returns all that the whole configuration of a topic depends on, so that the many
+// topics with the same settings can share their part of a response. It returns "" for any other
+// resource.
+func settingsKey(img *metadata.Image, resource *kmsg.DescribeConfigsRequestResource) string {
+	topic := img.Topic(resource.ResourceName)
+	if topic == nil || resource.ResourceType != kmsg.ConfigResourceTypeTopic || len(resource.ConfigNames) > 0 {
+		return ""
+	}
+	replicas := fewestReplicas(topic)
+	return fmt.Sprintf("%d %d %q", replicas, img.InheritedMinInsyncReplicas(topic.Name, replicas), topic.Config)
 }
 
 // asksForHTTPAddress reports whether a client requests only the address of a broker's HTTP API or

@@ -42,6 +42,9 @@ func (h *Handlers) metadata(ctx context.Context, r *Request, req *kmsg.MetadataR
 	h.awaitElection(ctx, func(img *metadata.Image, unreachable map[kafka.BrokerID]bool) bool {
 		return anyLedBy(img, all, requested.names, unreachable)
 	})
+	if !r.reserve(h.metadataBytes(all, requested.names)) {
+		return
+	}
 	v := h.view(r.Conn)
 	if h.stale() {
 		v.vouched = h.vouched

@@ -25,10 +25,7 @@ import (
 //	10  topic IDs
 func (h *Handlers) offsetFetch(_ context.Context, r *Request) Reply {
 	req := r.Body.(*kmsg.OffsetFetchRequest)
-	groups := req.Groups
-	if req.Version < 8 {
-		groups = []kmsg.OffsetFetchRequestGroup{singleGroup(req)}
-	}
+	groups := requestedGroups(req)
 	img := h.Store.Image()
 	fetches := make([]*groupFetch, len(groups))
 	for i := range groups {
@@ -58,6 +55,13 @@ func (h *Handlers) offsetFetch(_ context.Context, r *Request) Reply {
 		}
 		return Response{Message: resp}
 	}
+}
+
+func requestedGroups(req *kmsg.OffsetFetchRequest) []kmsg.OffsetFetchRequestGroup {
+	if req.Version < 8 {
+		return []kmsg.OffsetFetchRequestGroup{singleGroup(req)}
+	}
+	return req.Groups
 }
 
 // singleGroup converts a request before version 8, which names one group.

@@ -8,6 +8,7 @@ type Key struct {
 	MinVersion int16 // as advertised by ApiVersions
 	MaxVersion int16
 	handle     handler
+	lane       Lane
 }
 
 // Name returns Kafka's name of the API.
@@ -15,7 +16,8 @@ func (k *Key) Name() string { return kmsg.NameForKey(k.Key) }
 
 // table declares each API, in the order of the keys: its versions and its handler. ApiVersions, the
 // version checks and docs/reference/kafka-api.md are derived from the table. The handlers check the
-// permissions, and TestAsks compares them with the list in package testing/rights.
+// permissions, and TestAsks compares them with the list in package testing/rights. An API whose
+// answer can be far larger than its request has a lane; see answers.go.
 //
 // Produce is advertised from version 0, because old librdkafka disables compression otherwise
 // (KAFKA-18659). The server responds to versions below 3 with UNSUPPORTED_VERSION.
@@ -23,19 +25,19 @@ var table = []Key{
 	api(kmsg.Produce, 0, 13, (*Handlers).produce),
 	api(kmsg.Fetch, 4, 18, (*Handlers).fetch),
 	api(kmsg.ListOffsets, 1, 11, inReply((*Handlers).listOffsets)),
-	api(kmsg.Metadata, 0, 13, locating(inReply((*Handlers).metadata))),
+	api(kmsg.Metadata, 0, 13, locating(inReply((*Handlers).metadata))).in(ClientLane),
 	api(kmsg.OffsetCommit, 2, 10, (*Handlers).offsetCommit),
-	api(kmsg.OffsetFetch, 1, 10, (*Handlers).offsetFetch),
+	api(kmsg.OffsetFetch, 1, 10, (*Handlers).offsetFetch).sized(ClientLane, offsetsBytes),
 	api(kmsg.FindCoordinator, 0, 6, locating(inReply((*Handlers).findCoordinator))),
 	api(kmsg.JoinGroup, 0, 9, (*Handlers).joinGroup),
 	api(kmsg.Heartbeat, 0, 4, (*Handlers).heartbeat),
 	api(kmsg.LeaveGroup, 0, 5, (*Handlers).leaveGroup),
 	api(kmsg.SyncGroup, 0, 5, (*Handlers).syncGroup),
-	api(kmsg.DescribeGroups, 0, 6, (*Handlers).describeGroups),
-	api(kmsg.ListGroups, 0, 5, (*Handlers).listGroups),
+	api(kmsg.DescribeGroups, 0, 6, (*Handlers).describeGroups).sized(ToolLane, groupsBytes),
+	api(kmsg.ListGroups, 0, 5, (*Handlers).listGroups).sized(ToolLane, groupListBytes),
 	api(kmsg.SASLHandshake, 0, 1, onRead((*Handlers).saslHandshake)),
 	api(kmsg.ApiVersions, 0, 5, (*Handlers).apiVersions),
-	api(kmsg.CreateTopics, 2, 7, inReply((*Handlers).createTopics)),
+	api(kmsg.CreateTopics, 2, 7, inReply((*Handlers).createTopics)).in(ToolLane),
 	api(kmsg.DeleteTopics, 1, 6, inReply((*Handlers).deleteTopics)),
 	api(kmsg.DeleteRecords, 0, 2, inReply((*Handlers).deleteRecords)),
 	api(kmsg.InitProducerID, 0, 5, inReply((*Handlers).initProducerID)),
@@ -45,13 +47,13 @@ var table = []Key{
 	api(kmsg.EndTxn, 0, 5, (*Handlers).endTxn),
 	api(kmsg.WriteTxnMarkers, 1, 2, (*Handlers).writeTxnMarkers),
 	api(kmsg.TxnOffsetCommit, 0, 6, inReply((*Handlers).txnOffsetCommit)),
-	api(kmsg.DescribeACLs, 1, 3, inReply((*Handlers).describeACLs)),
+	api(kmsg.DescribeACLs, 1, 3, inReply((*Handlers).describeACLs)).sized(ToolLane, aclsBytes),
 	api(kmsg.CreateACLs, 1, 3, inReply((*Handlers).createACLs)),
-	api(kmsg.DeleteACLs, 1, 3, inReply((*Handlers).deleteACLs)),
-	api(kmsg.DescribeConfigs, 1, 4, inReply((*Handlers).describeConfigs)),
+	api(kmsg.DeleteACLs, 1, 3, inReply((*Handlers).deleteACLs)).sized(ToolLane, aclsBytes),
+	api(kmsg.DescribeConfigs, 1, 4, inReply((*Handlers).describeConfigs)).sized(ToolLane, configsBytes),
 	api(kmsg.AlterConfigs, 0, 2, inReply((*Handlers).alterConfigs)),
 	api(kmsg.AlterReplicaLogDirs, 1, 2, inReply((*Handlers).alterReplicaLogDirs)),
-	api(kmsg.DescribeLogDirs, 1, 5, (*Handlers).describeLogDirs),
+	api(kmsg.DescribeLogDirs, 1, 5, (*Handlers).describeLogDirs).sized(ToolLane, logDirsBytes),
 	api(kmsg.SASLAuthenticate, 0, 2, onRead((*Handlers).saslAuthenticate)),
 	api(kmsg.CreatePartitions, 0, 3, inReply((*Handlers).createPartitions)),
 	api(kmsg.CreateDelegationToken, 1, 3, inReply((*Handlers).createDelegationToken)),
@@ -64,32 +66,34 @@ var table = []Key{
 	api(kmsg.AlterPartitionAssignments, 0, 1, inReply((*Handlers).alterPartitionReassignments)),
 	api(kmsg.ListPartitionReassignments, 0, 0, inReply((*Handlers).listPartitionReassignments)),
 	api(kmsg.OffsetDelete, 0, 0, inReply((*Handlers).offsetDelete)),
-	api(kmsg.DescribeClientQuotas, 0, 1, inReply((*Handlers).describeClientQuotas)),
+	api(kmsg.DescribeClientQuotas, 0, 1, inReply((*Handlers).describeClientQuotas)).sized(ToolLane, quotasBytes),
 	api(kmsg.AlterClientQuotas, 0, 1, inReply((*Handlers).alterClientQuotas)),
-	api(kmsg.DescribeUserSCRAMCredentials, 0, 0, inReply((*Handlers).describeUserScramCredentials)),
+	api(kmsg.DescribeUserSCRAMCredentials, 0, 0, inReply((*Handlers).describeUserScramCredentials)).
+		sized(ToolLane, usersBytes),
 	api(kmsg.AlterUserSCRAMCredentials, 0, 0, inReply((*Handlers).alterUserScramCredentials)),
 	api(kmsg.DescribeQuorum, 0, 2, inReply((*Handlers).describeQuorum)),
 	api(kmsg.UpdateFeatures, 0, 2, inReply((*Handlers).updateFeatures)),
 	api(kmsg.DescribeCluster, 0, 2, inReply((*Handlers).describeCluster)),
-	api(kmsg.DescribeProducers, 0, 0, inReply((*Handlers).describeProducers)),
+	api(kmsg.DescribeProducers, 0, 0, inReply((*Handlers).describeProducers)).sized(ToolLane, producersBytes),
 	api(kmsg.UnregisterBroker, 0, 0, inReply((*Handlers).unregisterBroker)),
-	api(kmsg.DescribeTransactions, 0, 0, (*Handlers).describeTransactions),
-	api(kmsg.ListTransactions, 0, 2, (*Handlers).listTransactions),
+	api(kmsg.DescribeTransactions, 0, 0, (*Handlers).describeTransactions).sized(ToolLane, transactionsBytes),
+	api(kmsg.ListTransactions, 0, 2, (*Handlers).listTransactions).sized(ToolLane, transactionListBytes),
 	api(kmsg.ConsumerGroupHeartbeat, 0, 1, (*Handlers).consumerGroupHeartbeat),
-	api(kmsg.ConsumerGroupDescribe, 0, 1, (*Handlers).consumerGroupDescribe),
+	api(kmsg.ConsumerGroupDescribe, 0, 1, (*Handlers).consumerGroupDescribe).sized(ToolLane, groupsBytes),
 	api(kmsg.GetTelemetrySubscriptions, 0, 0, onRead((*Handlers).getTelemetrySubscriptions)),
 	api(kmsg.PushTelemetry, 0, 0, onRead((*Handlers).pushTelemetry)),
-	api(kmsg.ListConfigResources, 0, 1, onRead((*Handlers).listConfigResources)),
+	api(kmsg.ListConfigResources, 0, 1, onRead((*Handlers).listConfigResources)).sized(ToolLane, configResourcesBytes),
 	api(kmsg.DescribeTopicPartitions, 0, 0, inReply((*Handlers).describeTopicPartitions)),
 	api(kmsg.ShareGroupHeartbeat, 1, 1, (*Handlers).shareGroupHeartbeat),
-	api(kmsg.ShareGroupDescribe, 1, 1, inReply((*Handlers).shareGroupDescribe)),
+	api(kmsg.ShareGroupDescribe, 1, 1, inReply((*Handlers).shareGroupDescribe)).sized(ToolLane, groupsBytes),
 	api(kmsg.ShareFetch, 1, 2, (*Handlers).shareFetch),
 	api(kmsg.ShareAcknowledge, 1, 2, inReply((*Handlers).shareAcknowledge)),
 	api(kmsg.AddRaftVoter, 0, 1, inReply((*Handlers).addRaftVoter)),
 	api(kmsg.RemoveRaftVoter, 0, 0, inReply((*Handlers).removeRaftVoter)),
 	api(kmsg.StreamsGroupHeartbeat, 0, 1, (*Handlers).streamsGroupHeartbeat),
-	api(kmsg.StreamsGroupDescribe, 0, 1, (*Handlers).streamsGroupDescribe),
-	api(kmsg.DescribeShareGroupOffsets, 0, 1, inReply((*Handlers).describeShareGroupOffsets)),
+	api(kmsg.StreamsGroupDescribe, 0, 1, (*Handlers).streamsGroupDescribe).sized(ToolLane, groupsBytes),
+	api(kmsg.DescribeShareGroupOffsets, 0, 1, inReply((*Handlers).describeShareGroupOffsets)).
+		sized(ToolLane, groupsBytes),
 	api(kmsg.AlterShareGroupOffsets, 0, 0, inReply((*Handlers).alterShareGroupOffsets)),
 	api(kmsg.DeleteShareGroupOffsets, 0, 0, inReply((*Handlers).deleteShareGroupOffsets)),
 	api(kmsg.StreamsGroupTopologyDescriptionUpdate, 0, 0, onRead((*Handlers).streamsGroupTopologyDescriptionUpdate)),

@@ -78,7 +78,8 @@ type connection struct {
 	done        atomic.Int64                 // number of requests completed
 	written     atomic.Int64                 // number of bytes written
 	writing     atomic.Bool
-	copied      atomic.Int64 // bytes reserved for responses
+	copied      atomic.Int64         // bytes reserved for responses
+	outLane     atomic.Pointer[lane] // where the bytes of out are reserved; nil for Server.responses
 	sweep       sweepState
 }
 
@@ -89,6 +90,7 @@ type inflight struct {
 	frame         wire.Frame
 	decoded       int64 // bytes reserved in the budget decodedFrom
 	decodedFrom   *wire.Budget
+	use           laneUse
 	key, version  int16 // API key and version of the response
 	correlationID int32
 	began         time.Time

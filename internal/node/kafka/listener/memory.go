@@ -2,6 +2,7 @@ package listener
 
 import (
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,7 +13,8 @@ import (
 
 // Encoded responses above countedBytes count against ResponsesInFlightBytes until they are written;
 // file sections do not. While that limit is exceeded, replies that may produce large responses
-// wait, and the sweeper disconnects clients that do not read theirs.
+// wait, and the sweeper disconnects clients that do not read theirs. Answers that are known to be
+// large wait before they are built, and have budgets of their own; see lanes.go.
 
 // responsesPoll is the interval at which waiting replies check the limit.
 const responsesPoll = 100 * time.Millisecond
@@ -58,19 +60,34 @@ func (c *connection) encodeSlot(it *inflight) (done func()) {
 // reserveOut counts the encoded responses in c.out against the memory limit for responses, if they
 // exceed countedBytes.
 func (c *connection) reserveOut() {
-	if n := int64(len(c.out.B)); n > countedBytes {
-		c.server.responses.Force(n - c.reserved)
-		c.copied.Add(n - c.reserved)
-		c.reserved = n
+	n := int64(len(c.out.B))
+	if n <= countedBytes {
+		return
 	}
+	budget, held := c.outMemory()
+	budget.Force(n - c.reserved)
+	held.Add(n - c.reserved)
+	c.reserved = n
 }
 
 func (c *connection) releaseOut() {
 	if c.reserved > 0 {
-		c.copied.Add(-c.reserved)
-		c.server.responses.Release(c.reserved)
+		budget, held := c.outMemory()
+		held.Add(-c.reserved)
+		budget.Release(c.reserved)
 		c.reserved = 0
 	}
+	if c.outLane.Load() != nil {
+		c.outLane.Store(nil)
+	}
+}
+
+// outMemory returns the budget for c.out, and the counter by which the sweeper finds slow readers.
+func (c *connection) outMemory() (*wire.Budget, *atomic.Int64) {
+	if l := c.outLane.Load(); l != nil {
+		return l.answers, &l.unsent
+	}
+	return c.server.responses, &c.copied
 }
 
 func (s *Server) responsesOver() bool {

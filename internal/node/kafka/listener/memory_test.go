@@ -2,6 +2,7 @@ package listener
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -94,7 +95,7 @@ func TestLargeDecodedRequests(t *testing.T) {
 		gate := make(chan struct{})
 		s := nw.start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
 			m := r.Body.ResponseKind()
-			if q, ok := r.Body.(*kmsg.MetadataRequest); !ok || len(q.Topics) < 1000 {
+			if r.Key == metadataKey {
 				return func(context.Context) kafkaapi.Response { return kafkaapi.Response{Message: m} }
 			}
 			return func(ctx context.Context) kafkaapi.Response {
@@ -108,7 +109,7 @@ func TestLargeDecodedRequests(t *testing.T) {
 		var clients []*client
 		for range 10 {
 			c := dial(t, s)
-			c.send(1, manyTopics(10_000))
+			c.send(1, &kmsg.DeleteTopicsRequest{Version: 4, TopicNames: slices.Repeat([]string{"a-topic"}, 30_000)})
 			clients = append(clients, c)
 		}
 		testkit.Eventually(t, "requests wait for memory", s.decoded.large.Waiting)

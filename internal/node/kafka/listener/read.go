@@ -227,8 +227,12 @@ func (c *connection) decode(it *inflight, h *wire.Header, cost wire.Cost) error 
 	it.began = c.server.opts.Clock.Now()
 	it.request.Received = it.began
 	it.key, it.version, it.correlationID = h.Key, h.Version, h.CorrelationID
+	if err := c.enterLane(it, cost.Decoded); err != nil {
+		return err
+	}
 	if cost.Decoded > 0 {
 		if err := c.reserveDecoded(it, cost.Decoded); err != nil {
+			it.releaseDecoded()
 			return err
 		}
 	}
@@ -266,6 +270,7 @@ func (c *connection) reserveDecoded(it *inflight, n int64) error {
 }
 
 func (it *inflight) releaseDecoded() {
+	it.use.release()
 	if it.decodedFrom != nil {
 		it.decodedFrom.Release(it.decoded)
 		it.decodedFrom, it.decoded = nil, 0

@@ -40,8 +40,9 @@ type Server struct {
 	frames     *wire.Frames
 	decoded    decodedMemory
 	responses  *wire.Budget
-	encoding   chans.Semaphore // slots for encoding responses that may be large
-	produces   sync.Pool       // reusable *inflight values for Produce requests
+	lanes      [kafkaapi.Lanes]*lane // nil for kafkaapi.NoLane
+	encoding   chans.Semaphore       // slots for encoding responses that may be large
+	produces   sync.Pool             // reusable *inflight values for Produce requests
 	responders responders
 	counters   counters
 	fullness   fullness
@@ -77,6 +78,7 @@ func New(opts Options) (*Server, error) {
 		quotas:    quota.New(),
 		draining:  make(chan struct{}),
 	}
+	s.lanes[kafkaapi.ClientLane], s.lanes[kafkaapi.ToolLane] = newLane(opts.Limits), newLane(opts.Limits)
 	s.guard.MaxDecoded = min(s.guard.MaxDecoded, largeDecoded(opts.Limits.DecodedInFlightBytes)) // a larger request would wait forever
 	if opts.Limits.Oversize {
 		s.frames.AdmitOversize(int64(opts.Limits.RequestBytes))
@@ -262,7 +264,7 @@ type Limits struct {
 	SocketBufferBytes    int
 	DecodedInFlightBytes int64 // memory allocated to decode the requests in progress
 	// ResponsesInFlightBytes limits encoded responses above 4 KiB. Beyond the limit, slow readers
-	// are disconnected.
+	// are disconnected. Each lane has as much again.
 	ResponsesInFlightBytes int64
 	QueuedReplies          int // per connection
 	// Idle is how long a connection may have no request in progress; negative for no limit.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"chronik/internal/base/wire"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // Stats is a snapshot of the counters.
@@ -21,7 +22,7 @@ type Stats struct {
 	BytesSendfile       int64      // the part of BytesOut sent with sendfile
 	RequestBytesHeld    int64      // reserved for frames in flight
 	DecodedBytesHeld    int64      // reserved for decoded requests
-	ResponseBytesHeld   int64      // reserved for encoded responses
+	ResponseBytesHeld   int64      // reserved for responses
 	Refused             int64      // invalid requests
 	TLSFailures         int64      // failed handshakes
 	Throttled           [4]int64   // requests after which the client had to pause, by quota.Resource
@@ -126,6 +127,9 @@ func (s *Server) Stats() Stats {
 	st.RequestBytesHeld = s.frames.Used()
 	st.DecodedBytesHeld = s.decoded.used()
 	st.ResponseBytesHeld = s.responses.Used()
+	for _, l := range s.lanes[kafkaapi.ClientLane:] {
+		st.ResponseBytesHeld += l.answers.Used()
+	}
 	st.Refused = c.refused.Load()
 	st.TLSFailures = c.tlsFailures.Load()
 	for i := range c.throttled {

@@ -209,7 +209,9 @@ func (c *connection) responseStalled(now time.Time) bool {
 // wait for memory that these responses, or the requests queued behind them, occupy.
 func (c *connection) responseBlocks(now time.Time, framesWaiting, responsesOver bool) bool {
 	st := &c.sweep
-	occupies := responsesOver && c.copied.Load() > 0 || framesWaiting && c.read.Load() > c.done.Load()+1
+	withResponses := responsesOver && c.copied.Load() > 0
+	withRequests := framesWaiting && c.read.Load() > c.done.Load()+1
+	occupies := withResponses || withRequests || c.outLane.Load().awaitsReaders()
 	written := c.written.Load()
 	if !occupies || !c.writing.Load() || st.blockedAt.IsZero() {
 		st.blocked, st.blockedAt = written, time.Time{}

@@ -26,6 +26,9 @@ func (c *connection) respond(it *inflight) (last bool) {
 	if it.reply != nil && contain.Run(func() { response = it.reply(c.ctx) }) != nil {
 		response = it.internalError()
 	}
+	if it.use.abandoned {
+		response = kafkaapi.Response{Close: true}
+	}
 	if it.key != alterCredentialsKey { // a user who removes their own credential still gets the response
 		c.endIfRevoked()
 	}
@@ -54,7 +57,9 @@ func (c *connection) respond(it *inflight) (last bool) {
 }
 
 func (c *connection) encode(it *inflight, m kmsg.Response) {
-	if c.responseGrows(it.key) {
+	if it.use.answer > 0 {
+		c.outLane.Store(it.use.lane)
+	} else if c.responseGrows(it.key) {
 		defer c.encodeSlot(it)()
 	}
 	defer c.work.end(c.work.begin())

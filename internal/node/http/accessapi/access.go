@@ -29,21 +29,31 @@ type API struct {
 // Feature returns the routes.
 func (a *API) Feature() web.Feature {
 	return web.Feature{Routes: []web.Route{
-		read("GET /v1/users", a.getUsers, acl.Describe),
+		read("GET /v1/users", a.getUsers, acl.Describe).Counting(a.countUsers),
 		web.Change("POST /v1/users", a.createUser).Needing(web.OnCluster(acl.Alter)),
 		web.Change("PATCH /v1/users/{user}", confirmed(a, a.changeUser)).Needing(web.OnCluster(acl.Alter)),
 		web.Change("DELETE /v1/users/{user}", confirmed(a, a.deleteUser)).Needing(web.OnCluster(acl.Alter)),
-		read("GET /v1/acls", a.getRules, acl.Describe),
+		read("GET /v1/acls", a.getRules, acl.Describe).Counting(a.countRules),
 		web.Change("POST /v1/acls", confirmed(a, a.createRules)).Needing(web.OnCluster(acl.Alter)),
 		web.Change("DELETE /v1/acls", confirmed(a, a.deleteRules)).Needing(web.OnCluster(acl.Alter)),
 		read("GET /v1/acls/why", a.getWhy, acl.Describe, acl.DescribeConfigs),
 		read("GET /v1/roles", a.getRoles, acl.Describe),
 		web.Change("POST /v1/roles", confirmed(a, a.addMembers)).Needing(web.OnCluster(acl.Alter)),
 		web.Change("DELETE /v1/roles", confirmed(a, a.removeMembers)).Needing(web.OnCluster(acl.Alter)),
-		read("GET /v1/quotas", a.getQuotas, acl.DescribeConfigs),
+		read("GET /v1/quotas", a.getQuotas, acl.DescribeConfigs).Counting(a.countQuotas),
 		web.Change("PATCH /v1/quotas", a.changeQuotas).Needing(web.OnCluster(acl.AlterConfigs)),
 	}}
 }
+
+func (a *API) countUsers(r *http.Request) int {
+	return web.LimitedTo(r, a.Metadata.Image().ScramCredentialCount())
+}
+
+func (a *API) countRules(r *http.Request) int {
+	return web.LimitedTo(r, a.Metadata.Image().ACLs().Len())
+}
+
+func (a *API) countQuotas(*http.Request) int { return a.Metadata.Image().Quotas().Len() }
 
 // read returns a route that needs a login, and permissions on the cluster.
 func read(pattern string, get web.Handler, permissions ...acl.Operation) web.Route {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/budget"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
@@ -56,10 +57,12 @@ func (a *API) Feature() web.Feature {
 		}).Early()
 	}
 	return web.Feature{Metrics: a.collect, Routes: append(append(a.deadLetterRoutes(), a.configRoutes()...),
-		web.Read("GET /v1/groups", a.getGroups).Early(),
-		web.Read("GET /v1/groups/{group...}", a.getGroup).Early().Needing(web.OnGroup(acl.Describe).Later()),
+		web.Read("GET /v1/groups", a.getGroups).Early().Counting(a.countGroups),
+		web.Read("GET /v1/groups/{group...}", a.getGroup).Early().Needing(web.OnGroup(acl.Describe).Later()).
+			Counting(a.countOffsets),
 		serving("GET /v1/consumer-groups", a.getConsumerGroups),
-		serving("GET /v1/consumer-groups/{group...}", a.getConsumerGroup).Needing(web.OnGroup(acl.Describe).Later()),
+		serving("GET /v1/consumer-groups/{group...}", a.getConsumerGroup).Needing(web.OnGroup(acl.Describe).Later()).
+			Counting(a.countOffsets),
 		web.Change("DELETE /v1/consumer-groups/{group...}", a.deleteGroup).Needing(web.OnGroup(acl.Delete)),
 		serving("GET /v1/lag/{group...}", a.getLagHistory).Needing(web.OnGroup(acl.Describe).Later()),
 		web.Change("PATCH /v1/offsets/{group...}", a.resetOffsets).Needing(web.OnGroup(acl.Read), web.OnAny(acl.Read, acl.Topic)),
@@ -79,6 +82,17 @@ type Groups interface {
 	ViewsOf(ctx context.Context, groups []string) []group.View
 	Census(ctx context.Context, offsetsMax int64) group.Census
 	Rebalances() group.Rebalances
+	Budget() *budget.Budget
+	SizeOf(group string) int64
+}
+
+func (a *API) countGroups(*http.Request) int { return int(a.Groups.Budget().Items()) }
+
+// offsetBytes is about what a committed offset adds to the size of a group.
+const offsetBytes = 100
+
+func (a *API) countOffsets(r *http.Request) int {
+	return int(a.Groups.SizeOf(strings.TrimSuffix(r.PathValue("group"), "/")) / offsetBytes)
 }
 
 // VisitViews calls visit for batches of the groups that this node coordinates, and returns a

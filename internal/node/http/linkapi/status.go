@@ -36,7 +36,7 @@ func (a *API) Feature() web.Feature {
 		web.Change("POST /v1/link-check", a.checkLink).Needing(alter),
 		web.Read("GET /v1/links", a.getLinks).Early(),
 		web.Change("POST /v1/links", a.createLink).Needing(alter),
-		web.Read("GET /v1/links/{link}", a.getLink),
+		web.Read("GET /v1/links/{link}", a.getLink).Counting(a.AllPartitions),
 		web.Change("PATCH /v1/links/{link}", a.changeLink).Needing(alter),
 		web.Change("DELETE /v1/links/{link}", a.deleteLink).Needing(alter),
 		web.Change("POST /v1/links/{link}/resume", a.resumeLink).Needing(alter),

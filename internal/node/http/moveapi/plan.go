@@ -32,7 +32,7 @@ type API struct {
 func (a *API) Feature() web.Feature {
 	a.progress.planning = make(chans.Semaphore, 1)
 	return web.Feature{Routes: []web.Route{
-		web.Read("GET /v1/rebalance", a.getRebalance).Early(),
+		web.Read("GET /v1/rebalance", a.getRebalance).Early().Counting(a.AllPartitions),
 		web.Change("PATCH /v1/rebalance", a.changeRebalance).Needing(
 			web.OnCluster(acl.AlterConfigs).For("enabled").Later(), web.OnCluster(acl.Alter).For("release")),
 		{Pattern: "GET /v1/rebalance/progress", Handle: a.getProgress},

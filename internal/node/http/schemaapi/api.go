@@ -14,7 +14,9 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"chronik/internal/base/budget"
 	"chronik/internal/base/memory"
+	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/observe/metrics"
@@ -34,6 +36,8 @@ const (
 	// leaves room for clients that escape more characters.
 	bodyMax = 4 << 20  // maximum size of a request body, in bytes
 	listMax = 64 << 20 // maximum size of a list of schemas, in bytes
+	// listCopies is the memory for building a list in a growing buffer, as a multiple of its size.
+	listCopies = 3
 	// A large request takes one of the bulkyMax slots per MiB of its body, and waits at most
 	// bulkyWait for them. A request is large if its body exceeds smallBody, or if it lists the
 	// whole registry.
@@ -63,6 +67,7 @@ type API struct {
 	opts        Options
 	routes      []route
 	bulky       *semaphore.Weighted
+	lists       *wire.Budget // memory for the lists that are being built
 	unsent      atomic.Int64 // bytes of large responses that clients have yet to read; at most unsentMax
 	calls       sync.Pool
 	contentType []string
@@ -72,6 +77,7 @@ type API struct {
 // New returns the API.
 func New(o Options) *API {
 	a := &API{opts: o, routes: routes(), bulky: semaphore.NewWeighted(bulkyMax), contentType: []string{contentType}}
+	a.lists = wire.NewBudget(budget.Share(o.Memory, 16))
 	a.calls.New = func() any { return new(call) }
 	return a
 }
@@ -108,6 +114,14 @@ func (a *API) dispatch(w http.ResponseWriter, c *call) error {
 	if err != nil {
 		return err
 	}
+	var reserved int64
+	defer func() { a.lists.Release(reserved) }()
+	if route.cost == bulky {
+		size := min(c.registry.Budget().Used(), a.opts.Memory.Scale(listMax))
+		if reserved, err = a.lists.AcquireLarge(listCopies*size, c.ctx.Done()); err != nil {
+			return err
+		}
+	}
 	if route.cost == bulky || c.r.ContentLength > smallBody || c.r.ContentLength < 0 {
 		slots := 1 + int64(min(uint64(c.r.ContentLength), bodyMax-1)>>20) // an unknown length counts as bodyMax
 		waiting, cancel := context.WithTimeout(c.ctx, bulkyWait)
@@ -126,6 +140,8 @@ func (a *API) dispatch(w http.ResponseWriter, c *call) error {
 	if err := route.handle(c); err != nil {
 		return err
 	}
+	a.lists.Release(reserved) // send counts the response, so that a slow reader holds up no list
+	reserved = 0
 	return a.send(w, c.status, c.out)
 }
 

@@ -40,9 +40,10 @@ type API struct {
 // Feature returns the routes and the metrics.
 func (a *API) Feature() web.Feature {
 	return web.Feature{Metrics: a.collect, Routes: []web.Route{
-		web.Filtered("GET /v1/topics", a.getTopics).Early(),
+		web.Filtered("GET /v1/topics", a.getTopics).Early().Counting(a.countTopics),
 		web.Change("POST /v1/topics", a.createTopic).Needing(web.OnAny(acl.Create, acl.Topic)),
-		web.Filtered("GET /v1/topics/{topic}", a.getTopic).Early().Needing(web.OnTopic(acl.Describe)),
+		web.Filtered("GET /v1/topics/{topic}", a.getTopic).Early().Needing(web.OnTopic(acl.Describe)).
+			Counting(a.countPartitions),
 		web.Change("PATCH /v1/topics/{topic}", a.changeTopic).Needing(web.OnTopic(acl.Alter).For("partitions"),
 			web.OnCluster(acl.Alter).For("replicas"), web.OnTopic(acl.AlterConfigs).For("config")),
 		web.Change("DELETE /v1/topics/{topic}", a.deleteTopic, "purge").Needing(web.OnTopic(acl.Delete).Later()),
@@ -50,8 +51,32 @@ func (a *API) Feature() web.Feature {
 		web.Filtered("GET /v1/topics/{topic}/config", a.getTopicConfig).Needing(web.OnTopic(acl.DescribeConfigs)),
 		web.Change("DELETE /v1/topics/{topic}/records", a.emptyTopic).Needing(web.OnTopic(acl.Delete)),
 		web.Filtered("GET /v1/topic-summaries", a.getTopicSummaries),
-		web.Filtered("GET /v1/replica-sizes", a.getReplicaSizes),
+		web.Filtered("GET /v1/replica-sizes", a.getReplicaSizes).Counting(a.countReplicas),
 	}}
+}
+
+func (a *API) countTopics(r *http.Request) int {
+	return web.LimitedTo(r, a.Metadata.Image().TopicCount())
+}
+
+func (a *API) countPartitions(r *http.Request) int { return a.partitionsOf(r.PathValue("topic")) }
+
+func (a *API) countReplicas(r *http.Request) int {
+	query := r.URL.Query()
+	if query.Get("all") == "true" {
+		return a.Metadata.Image().PartitionCount()
+	}
+	return a.partitionsOf(query["topic"]...)
+}
+
+func (a *API) partitionsOf(topics ...string) (n int) {
+	img := a.Metadata.Image()
+	for _, name := range topics {
+		if t := img.Topic(name); t != nil {
+			n += t.Partitions.Len()
+		}
+	}
+	return n
 }
 
 // The number of topics on a page of GET /v1/topics.

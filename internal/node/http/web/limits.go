@@ -72,8 +72,9 @@ func (s *Server) slotsOf(p Pool) chans.Semaphore {
 // several of them.
 func (s *Server) limited(p Pool, h http.HandlerFunc) http.HandlerFunc {
 	pools := [vias]Pool{p, p, p}
-	if p == Reads {
-		pools[viaConsole], pools[viaPeer] = Pool{"reads of the console", insideMax}, Pool{"reads of other nodes", insideMax}
+	if p == Reads || p == largeReads {
+		pools[viaConsole] = Pool{p.Name + " of the console", insideMax}
+		pools[viaPeer] = Pool{p.Name + " of other nodes", insideMax}
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
 		via := callerOf(r).via

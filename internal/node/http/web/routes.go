@@ -54,8 +54,9 @@ type Route struct {
 	Needs   []Need // the permissions that the route requires
 	Handle  Handler
 
-	logged bool // refusals go to the node's log
-	logsIn bool // the route is Public because its handler checks the login
+	count  func(*http.Request) int // see Counting
+	logged bool                    // refusals go to the node's log
+	logsIn bool                    // the route is Public because its handler checks the login
 }
 
 // Access says who may call a route.
@@ -159,7 +160,10 @@ func (n *Node) handlerOf(route Route) http.HandlerFunc {
 			n.respond(w, r, &route)
 		}
 	}
-	if route.Pool != (Pool{}) {
+	switch {
+	case route.count != nil && n.Kafka != nil:
+		h = s.counted(route.count, h)
+	case route.Pool != (Pool{}):
 		h = s.limited(route.Pool, h)
 	}
 	switch {

@@ -135,7 +135,8 @@ type Server struct {
 	closing  context.Context // set by Run; canceled by Shutdown, which ends the event streams
 	origins  *http.CrossOriginProtection
 
-	pools     sync.Map      // the slots of each Pool
+	pools     sync.Map // the slots of each Pool
+	answers   answerMemory
 	streams   atomic.Int32  // open event streams
 	answerMax time.Duration // time in which a client must have read its response
 

@@ -51,6 +51,11 @@ var situations = []struct {
 	{"equal disks with uneven partitions", unevenDisks},
 	{"a node is down while disks are short", shortDisksWithoutNode},
 	{"one small disk that no partition needs", oneSmallDisk},
+	{"a move beside a full disk", moveBesideFullDisk},
+
+	{"one node loses its WAL disk", oneLostWALDisk},
+	{"all nodes lose their WAL disks", allWALDisksLost},
+	{"the last batch is damaged after a kill", damagedLastBatch},
 }
 
 func TestEveryday(t *testing.T) {

@@ -94,6 +94,7 @@ func TestFieldsOfOddRecords(t *testing.T) {
 			{Args: "trace key=700000000 --format %t", Want: "=k"},
 			{Args: "delete-key k 700000000", Want: "wrote a tombstone"},
 			{Args: "delete-key k 1094861636", Code: 1, Want: "no committed record"},
+			{Args: "trace key=1094861636 --format %s", Want: "=b"},
 			{Args: "trace key=1094861636", Want: `has the bytes of the text "ABCD"`},
 			{Args: "delete-key k 1094861636 --key-decoder int32", Want: "wrote a tombstone"},
 		})

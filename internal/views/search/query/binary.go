@@ -2,7 +2,6 @@ package query
 
 import (
 	"bytes"
-	"fmt"
 	"regexp"
 
 	"chronik/internal/base/record/decoder"
@@ -16,21 +15,23 @@ import (
 // orBinary extends the condition for a text to the binary data that is shown as that text.
 func (p *parser) orBinary(c condition, name *fieldOf, given string) condition {
 	all := withBinary{or: or{c}}
-	add := func(field text.FieldName, with decoder.Name) {
-		for _, data := range spellings(with, given) {
+	add := func(field text.FieldName, forms [][]byte) {
+		for _, data := range forms {
 			all.or = append(all.or, newEqual(field, string(data)))
 			all.addNeedle(data)
 		}
 	}
 	if !name.known() || name.forms[0] == text.Key {
-		add(text.Key, p.decoders.Key)
-		p.doubtTextKey(given)
+		add(text.Key, spellings(p.decoders.Key, given))
+	}
+	if name.known() && name.forms[0] == text.Key && p.decoders.Key.UsesSchemas() {
+		add(text.Key, p.textualIntegers(given))
 	}
 	if !name.known() || name.forms[0] == text.Value {
-		add(text.Value, p.decoders.Value)
+		add(text.Value, spellings(p.decoders.Value, given))
 	}
 	if name.header {
-		add(name.forms[0], decoder.Auto)
+		add(name.forms[0], spellings(decoder.Auto, given))
 	}
 	if len(all.or) == 1 {
 		return c
@@ -38,15 +39,18 @@ func (p *parser) orBinary(c condition, name *fieldOf, given string) condition {
 	return all
 }
 
-// doubtTextKey adds a hint for an integer whose bytes happen to be text, as 1094861636 is ABCD.
-func (p *parser) doubtTextKey(given string) {
+// textualIntegers returns the encodings of an integer that happen to be text, as 1094861636 is
+// ABCD. Several percent of large 32-bit keys are, so a query for a key must not miss them. It
+// cannot tell them from text, and so says that it finds both.
+func (p *parser) textualIntegers(given string) (all [][]byte) {
 	for _, with := range []decoder.Name{decoder.Int32, decoder.Int64} {
 		data, err := with.Encode(given)
-		if err == nil && decoder.IsText(data) && p.decoders.Key.UsesSchemas() && len(p.spaced) < hintsMax {
-			p.spaced = append(p.spaced, fmt.Sprintf("as %s, %s has the bytes of the text %q; "+
-				"to find such a key, choose the key decoder %[1]s", with, given, data))
+		if err == nil && decoder.IsText(data) && string(with.Append(nil, data)) == given {
+			p.hint("as %s, %s has the bytes of the text %q, so that key matches too", with, given, data)
+			all = append(all, data)
 		}
 	}
+	return all
 }
 
 // listedBytes matches what the console lists for binary data of no known type, such as ff 01 02. A

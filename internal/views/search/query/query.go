@@ -24,7 +24,7 @@ type Query struct {
 	// fieldsOnly is set if the words of records are not needed.
 	fieldsOnly bool
 	hints      []string
-	spaced     []string // hints for an empty result, such as about field names that may have a space
+	spaced     []string // hints about field names that may have a space
 	// documents has text.Key and text.Value if the query names fields in them.
 	documents []text.FieldName
 }

@@ -227,9 +227,8 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	defer d.disconnect()
 	r := &reading{
 		flags: p, topics: topics, timeout: c.Timeout, client: client, ids: map[string]kadm.TopicID{},
-		past: map[fetch.TopicPartition]export.Run{},
-		out:  bufio.NewWriterSize(output.Raw(cmd.OutOrStdout()), 64<<10), print: d.before(ctx, print),
-		rest: rest, note: say,
+		out: bufio.NewWriterSize(output.Raw(cmd.OutOrStdout()), 64<<10), print: d.before(ctx, print),
+		rest: rest, note: say, past: map[fetch.TopicPartition]export.Run{},
 	}
 	if p.group == "" && !p.bounded() && len(p.partition) == 0 {
 		r.known = parts

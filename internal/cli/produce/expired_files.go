@@ -15,8 +15,8 @@ import (
 )
 
 // expiredFiles finds a file whose import would succeed, only for retention to delete most of it at
-// its next check. A few expired rows get the warning of [expiry], and so do pipes: a copy of a topic
-// has the oldest records first.
+// its next check. A few expired rows get the warning of [expiry], and so do pipes: a copy of a
+// topic has the oldest records first.
 type expiredFiles struct {
 	delivery *delivery
 	inputs   map[string]*ages // only the inputs that are files

@@ -59,12 +59,16 @@ type state struct {
 var topicID = kafka.TopicID{15: 7}
 
 func newCluster(t testing.TB, b bucket.Bucket, partitions int, settings map[string]string) *cluster {
+	return newClusterAt(t, b, partitions, settings, compat.Newest)
+}
+
+func newClusterAt(t testing.TB, b bucket.Bucket, partitions int, settings map[string]string, level compat.Level) *cluster {
 	c := &cluster{t: t, bucket: b, meta: clustertest.NewMetadata(metadata.Empty()), mu: new(state)}
 	c.mu.nodes = map[kafka.BrokerID]*process{}
 	c.mu.logs, c.mu.start, c.mu.wrote = make([][]record.Record, partitions), make([]kafka.Offset, partitions), make([][]kafka.LeaderEpoch, partitions)
 	keys := map[string]string{config.TableKey: config.TableIceberg}
 	maps.Copy(keys, settings)
-	c.meta.Apply(clustertest.Formed("cluster", compat.Newest),
+	c.meta.Apply(clustertest.Formed("cluster", level),
 		clustertest.Created("orders", topicID, keys, clustertest.InSync(partitions, 1)...))
 	return c
 }

@@ -14,13 +14,11 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
-	"chronik/internal/base/config"
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/cluster/peer"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/views/table/iceberg"
 	"chronik/internal/views/table/schema"
@@ -87,6 +85,8 @@ type coordinator struct {
 	awaited time.Time // since when files have been missing from a table in a replicated bucket; zero if none are
 	strayed bool      // a sweep has found a path outside of the table's location
 
+	widenings widenings
+
 	mu struct {
 		contain.Mutex
 		status Status
@@ -123,6 +123,7 @@ func (s *Status) Lag(now time.Time) time.Duration {
 func newCoordinator(ctx context.Context, s *Service, t *metadata.Topic, dir string) *coordinator {
 	c := &coordinator{s: s, topic: t.ID, first: t.FirstID(), name: t.Name, dir: dir,
 		log: s.o.Logger.With("topic", t.Name)}
+	c.widenings.inexact = map[int]bool{}
 	c.ctx, c.stop = context.WithCancel(ctx)
 	c.mu.status = Status{Topic: t.Name, LagRecords: -1, Complete: s.o.Clock.Now()}
 	// Schedule the first sweep an hour from now, so that a change of the leader does not cause a
@@ -228,15 +229,32 @@ func (c *coordinator) cycle() (more bool, err error) {
 	if err = cmp.Or(err, ctx.Err(), c.fenced()); err != nil { // check again: writing the files may have taken minutes
 		return false, err
 	}
-	var files []iceberg.DataFile
+	files, columns, err := c.widen(filesOf(answers), columns)
+	if err != nil {
+		return false, err
+	}
+	return c.finish(answers, files, columns, began)
+}
+
+func filesOf(answers []*answer) (files []iceberg.DataFile) {
+	for _, a := range answers {
+		if a.File != nil {
+			files = append(files, *a.File)
+		}
+	}
+	return files
+}
+
+// finish commits the files of a cycle with the offsets in the answers, and maintains the table.
+func (c *coordinator) finish(answers []*answer, files []iceberg.DataFile, columns *schema.Schema,
+	began time.Time) (more bool, err error) {
+	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)
+	defer cancel()
 	var lag int64
 	var seen counts
 	var problems []error
 	next, lost, current := map[int32]kafka.Offset{}, map[int32]kafka.Offset{}, epochs{}
 	for _, a := range answers {
-		if a.File != nil {
-			files = append(files, *a.File)
-		}
 		seen.whole += a.Whole
 		seen.unmatched += a.Unmatched
 		for _, p := range a.Partitions {
@@ -262,7 +280,8 @@ func (c *coordinator) cycle() (more bool, err error) {
 	for p := range lost {
 		c.epochs[p] = before[p]
 	}
-	if len(files) > 0 || seen.skipped > 0 || c.table.Version == 0 { // engines can also read a table without records
+	recalled := columns.HasOrigin() && !c.table.Meta.Schema().HasOrigin()       // must not wait until the records expire
+	if len(files) > 0 || seen.skipped > 0 || recalled || c.table.Version == 0 { // engines can also read a table without records
 		if err := c.commit(ctx, files, columns, next, seen); err != nil {
 			c.table = nil // the table's last version is unknown, so load it again
 			return false, err
@@ -344,76 +363,6 @@ func (c *coordinator) load(ctx context.Context) error {
 	return nil
 }
 
-// collect requests a file from the leaders of all partitions. If records need more columns, it adds
-// them and asks again.
-func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, error) {
-	ctx, cancel := context.WithTimeout(ctx, collectMax)
-	defer cancel()
-	img := c.s.o.Metadata.Image()
-	t := img.TopicByID(c.topic)
-	if t == nil {
-		return nil, nil, kafka.ErrUnknownTopicID
-	}
-	resolved, _ := c.s.o.Config.Load().ResolveTopic(t.Config)
-	open := map[kafka.BrokerID][]span{}
-	for i := range int32(t.Partitions.Len()) {
-		epoch := c.epochs[i]
-		if !img.Has(compat.TableLostRecords) {
-			epoch = nil
-		}
-		from, known := c.next[i]
-		if !known {
-			from = kafka.NoOffset
-		}
-		leader := t.Partitions.At(i).Leader
-		open[leader] = append(open[leader], span{Partition: i, From: from, Epoch: epoch})
-	}
-	v := valuesOf(&resolved)
-	columns := c.table.Meta.Schema()
-	if v.Kind == config.TableJSON && v.Schema != "" {
-		f, err := v.format(nil)
-		if err != nil {
-			return nil, nil, err
-		}
-		columns = columns.Evolve(&schema.Shape{Stated: f.Stated})
-	}
-	var complete []*answer
-	for round := 1; len(open) > 0; round++ {
-		q := request{Topic: c.topic.Hex(), Directory: c.dir, Schema: columns, Objects: v.Kind == config.TableJSON, Values: &v, Final: round == schemaRounds}
-		var misses schema.Shape
-		for leader, a := range c.askAll(ctx, open, q) {
-			if a.Misses != nil {
-				misses.Merge(a.Misses)
-				continue
-			}
-			complete = append(complete, a)
-			delete(open, leader)
-		}
-		columns = columns.Evolve(&misses)
-	}
-	return complete, columns, nil
-}
-
-// askAll sends the request to all leaders in parallel. The partitions of a leader that does not
-// answer keep their offsets.
-func (c *coordinator) askAll(ctx context.Context, partitions map[kafka.BrokerID][]span, q request) map[kafka.BrokerID]*answer {
-	return peer.AskAll(partitions, func(leader kafka.BrokerID, spans []span) *answer {
-		q := q
-		q.Partitions = spans
-		a, err := c.s.ask(ctx, leader, &q)
-		if err == nil && a.File != nil {
-			err = c.locate(ctx, a.File)
-		}
-		if err != nil {
-			a = &answer{Partitions: slices.Clone(spans)}
-			for i := range a.Partitions {
-				a.Partitions[i].Error = err.Error()
-			}
-		}
-		return a
-	})
-}
-
 // counts are increments of the counters in the table's properties.
 type counts struct{ skipped, whole, unmatched int64 }
 
@@ -429,6 +378,9 @@ func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, colu
 	t, err := c.table.Append(ctx, files, iceberg.Change{Schema: columns, Properties: properties, Now: c.commitTime()})
 	if err != nil {
 		return err
+	}
+	if times := schema.Times(columns.Fields); len(times) > len(schema.Times(c.table.Meta.Schema().Fields)) {
+		c.log.Warn("Spark cannot read the table, because it has columns of the type time", "columns", times)
 	}
 	return c.use(ctx, t)
 }

@@ -66,6 +66,15 @@ func (v values) format(decoders *registry.Decoders) (f datafile.Format, err erro
 	return f, nil
 }
 
+// declared returns the JSON fields whose types the user has declared.
+func (v values) declared() ([]*schema.Field, error) {
+	if v.Kind != config.TableJSON {
+		return nil, nil
+	}
+	f, err := v.format(nil)
+	return f.Stated, err
+}
+
 // format returns the format that a coordinator asks the leaders to write. Below cluster level 5 a
 // request has no Values, and only says whether the fields of JSON objects become columns.
 func (q *request) format(decoders *registry.Decoders) (datafile.Format, error) {

@@ -43,6 +43,7 @@ type history struct {
 	rng    *rand.Rand
 	bucket *buckettest.Mem
 	n      int
+	value  func(n int) record.Record // replaces the usual values; may be nil
 }
 
 func (h *history) run(t *testing.T) {
@@ -105,6 +106,9 @@ func (h *history) produceSome() {
 	for range 1 + h.rng.IntN(50) {
 		h.n++
 		r := json1(values[h.rng.IntN(len(values))], h.n)
+		if h.value != nil {
+			r = h.value(h.n)
+		}
 		r.Timestamp += int64(h.n)
 		if h.rng.IntN(10) == 0 {
 			r.Sequence = aborted

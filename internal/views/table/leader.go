@@ -101,7 +101,7 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	defer s.building.Free()
 	a := &answer{Partitions: make([]span, len(q.Partitions))}
 	missing := map[int]*registry.MissingError{}
-	format.Final = q.Final
+	format.Final, format.Exact = q.Final, q.Exact
 	format.Codecs = s.o.Codecs
 	w := datafile.NewWriter(q.Schema, format)
 	stuck := false // a partition's next record needs more columns, so it can add nothing
@@ -131,7 +131,10 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	misses := w.Misses()
 	if !stuck {
 		// Do not start over for a schema's new columns: the next file will begin with them.
-		misses.Stated = nil
+		misses.Schemas, misses.JSONSchemas = nil, nil
+		if !q.Exact { // otherwise it has only the columns for nanoseconds, which this file needs
+			misses.Stated = nil
+		}
 	}
 	if !q.Final && q.Schema.Evolve(misses) != q.Schema {
 		a.Misses = misses

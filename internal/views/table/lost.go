@@ -85,7 +85,7 @@ func (c *coordinator) remove(ctx context.Context, lost map[int32]kafka.Offset) e
 		return err
 	}
 	defer c.s.building.Free()
-	files, err := c.combine(ctx, m.Small, func(partition int32, offset int64) bool {
+	files, err := c.combine(ctx, m.Small, c.table.Meta.Schema(), nil, func(partition int32, offset int64) bool {
 		end, ok := lost[partition]
 		return ok && offset >= int64(end)
 	})

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/remote/bucket"
 	"chronik/internal/views/table/datafile"
 	"chronik/internal/views/table/iceberg"
+	"chronik/internal/views/table/schema"
 )
 
 // sweepInterval is the time between two searches for files that no snapshot names.
@@ -78,7 +79,7 @@ func (c *coordinator) merge(ctx context.Context) error {
 		return err
 	}
 	defer c.s.building.Free()
-	files, err := c.combine(ctx, m.Small, nil)
+	files, err := c.combine(ctx, m.Small, c.table.Meta.Schema(), nil, nil)
 	if lost := (*lostFile)(nil); errors.As(err, &lost) { // merge the manifests without the files, or their number would grow for ever
 		c.log.Error("a data file of the table is lost or damaged: queries that need it fail", "error", err)
 		m.Small, files, err = nil, nil, nil
@@ -94,8 +95,9 @@ func (c *coordinator) merge(ctx context.Context) error {
 }
 
 // combine writes the rows of files into larger files, except those for which drop returns true. A
-// nil drop keeps all rows.
-func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, drop func(partition int32, offset int64) bool) ([]iceberg.DataFile, error) {
+// nil drop keeps all rows. widenings lead from the files' columns to the given ones.
+func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, columns *schema.Schema,
+	widenings []schema.Widening, drop func(partition int32, offset int64) bool) ([]iceberg.DataFile, error) {
 	job := c.s.o.CPU.Begin(cpuShare)
 	defer job.End()
 	var files []iceberg.DataFile
@@ -103,7 +105,7 @@ func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, dro
 	for i, f := range small {
 		began := time.Now()
 		if w == nil {
-			w = datafile.NewWriter(c.table.Meta.Schema(), datafile.Format{Codecs: c.s.o.Codecs})
+			w = datafile.NewWriter(columns, datafile.Format{Codecs: c.s.o.Codecs, Widenings: widenings})
 		}
 		if err := c.copyFile(ctx, w, f.Path, drop); err != nil {
 			return nil, err

@@ -221,6 +221,9 @@ func (s *Service) ClientConfig() map[string]string {
 }
 
 func (s *Service) answer(ctx context.Context, q *request) (*answer, error) {
+	if q.Recall {
+		return contain.Get(func() (*answer, error) { return s.recall(ctx, q) })
+	}
 	if !q.Status {
 		return contain.Get(func() (*answer, error) { return s.build(ctx, q) })
 	}
@@ -299,6 +302,11 @@ type request struct {
 	// whole.
 	Final      bool   `json:"final,omitempty"`
 	Partitions []span `json:"partitions,omitempty"`
+	// Exact says that the cluster has compat.ExactColumns.
+	Exact bool `json:"exact,omitempty"`
+	// Recall asks for the schemas of the records before the partitions' offsets instead of a file.
+	// It needs compat.ExactColumns.
+	Recall bool `json:"recall,omitempty"`
 }
 
 // span is the part of a partition that a request or an answer concerns.

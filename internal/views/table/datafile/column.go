@@ -33,6 +33,7 @@ type column struct {
 
 	nanos      int64 // the next value, if this column holds the nanoseconds of a time column
 	lacksNanos bool  // a column for the nanoseconds of this time was requested
+	byValue    bool  // a long column also takes integers that are written as 4.0 or 1e3
 }
 
 // layout is a schema with the columns of its files.

@@ -12,8 +12,8 @@ import (
 )
 
 // Copy adds the rows of another file of the same table, except those for which drop returns true; a
-// nil drop keeps all rows. Columns that the file does not have are null. A Writer is used with
-// either Copy or Add, not both.
+// nil drop keeps all rows. Columns that the file does not have are null, and the values of columns
+// that were promoted since are converted. A Writer is used with either Copy or Add, not both.
 func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) bool) error {
 	f, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)),
 		parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true), parquet.FileCompressionCodecs(w.codec))
@@ -24,13 +24,19 @@ func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) b
 	for _, c := range leafColumns(f.Root(), nil) {
 		there[c.ID()] = c.Index()
 	}
+	doubles := w.redirect(there)
 	for _, group := range f.RowGroups() {
 		rows, err := choose(group, there, drop)
 		if err != nil {
 			return err
 		}
 		for i, c := range w.layout.byLeaf {
-			if err := w.copyColumn(i, c, group, there, rows); err != nil {
+			if double, ok := doubles[c.ID]; ok {
+				err = w.coalesce(i, c, group.ColumnChunks()[there[c.ID]], group.ColumnChunks()[double], rows)
+			} else {
+				err = w.copyColumn(i, c, group, there, rows)
+			}
+			if err != nil {
 				return fmt.Errorf("copy column %s: %w", c.Name, err)
 			}
 		}
@@ -91,11 +97,7 @@ func (w *Writer) copyColumn(leaf int, c *column, group parquet.RowGroup, there m
 	chunks := group.ColumnChunks()
 	if source, ok := there[c.ID]; ok {
 		return eachPage(chunks[source], rows, func(values []parquet.Value) error {
-			for i, v := range values {
-				values[i] = v.Level(v.RepetitionLevel(), v.DefinitionLevel(), leaf)
-			}
-			_, err := w.leaves[leaf].WriteRowValues(values)
-			return err
+			return w.copyValues(leaf, c, values)
 		})
 	}
 	// The file lacks this column. Take the levels of its nulls from a sibling column in the nearest

@@ -20,8 +20,13 @@ import (
 // write returns a file with the values, under a schema that holds them, beginning with s.
 func write(t testing.TB, s *schema.Schema, first int, values ...string) (*File, *schema.Schema) {
 	t.Helper()
+	return writeAs(t, s, Format{Objects: true}, first, values...)
+}
+
+func writeAs(t testing.TB, s *schema.Schema, format Format, first int, values ...string) (*File, *schema.Schema) {
+	t.Helper()
 	for range 10 {
-		w := NewWriter(s, Format{Objects: true})
+		w := NewWriter(s, format)
 		for i, v := range values {
 			if err := w.Add(1, &record.Record{Offset: kafka.Offset(first + i), Timestamp: 1, Value: []byte(v)}); err != nil {
 				t.Fatal(err)
@@ -149,6 +154,59 @@ func TestCopy(t *testing.T) {
 		for i := range want {
 			if got[i] != want[i] {
 				t.Fatalf("seed %d: row %d, %s:\n got %s\nwant %s", seed, i, values[i], got[i], want[i])
+			}
+		}
+	}
+}
+
+// TestWiden rewrites files in which the same numbers are split over two columns, at any depth and
+// over many pages. The result must be the file that a writer with the new columns writes.
+func TestWiden(t *testing.T) {
+	for seed := range testkit.Seeds(t, 12, 4) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		s := schema.First()
+		var files [][]byte
+		var values []string
+		for file := range 3 {
+			part := make([]string, 1+rng.IntN(20))
+			for i := range part {
+				part[i] = randomObject(rng, 2)
+				if file == 0 || rng.IntN(3) > 0 {
+					part[i] = strings.ReplaceAll(part[i], ".5", "")
+				} else {
+					part[i] = strings.Replace(part[i], ".5", "", rng.IntN(3))
+				}
+				part[i] = strings.ReplaceAll(part[i], `"id":7`, []string{`"l":[1,null,2]`, `"l":[3,0.5]`, `"id":7`}[rng.IntN(1+min(file, 1)*2)])
+			}
+			for i := 0; file == 2 && seed == 1 && i < 24; i++ {
+				part = append(part, `{"l":[`+strings.Repeat("1,", pendingValues/5)+[]string{"2", "2", "0.5"}[i%3]+"]}")
+			}
+			var f *File
+			f, s = writeAs(t, s, Format{Objects: true, Exact: true}, len(values), part...)
+			files, values = append(files, f.Content), append(values, part...)
+		}
+		wide, widenings := s.Widen(nil, nil)
+		if len(widenings) == 0 || len(wide.Splits()) > 0 {
+			t.Fatalf("seed %d: %d widenings, and still split: %v", seed, len(widenings), wide.Splits())
+		}
+		w := NewWriter(wide, Format{Widenings: widenings})
+		for _, f := range files {
+			if err := w.Copy(f, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		f, err := w.Close()
+		if err != nil {
+			t.Fatal(err)
+		}
+		direct, _ := writeAs(t, wide, Format{Objects: true, Exact: true}, 0, values...)
+		got, want := readRows(t, wide, f.Content), readRows(t, wide, direct.Content)
+		if len(got) != len(want) {
+			t.Fatalf("seed %d: %d rows, want %d", seed, len(got), len(want))
+		}
+		for i := range want {
+			if got, want := text(wide.Fields, got[i]), text(wide.Fields, want[i]); got != want {
+				t.Fatalf("seed %d: row %d, %s:\n got %s\nwant %s", seed, i, values[i], got, want)
 			}
 		}
 	}

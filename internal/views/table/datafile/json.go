@@ -74,6 +74,15 @@ func (w *Writer) object(parent *column, children []*column, sources map[string][
 				target = c
 			}
 		}
+		if target != nil && target.Kind == schema.String && w.format.Exact && widens(sources[name][0], value) {
+			// A number belongs with the field's other numbers, although its text column fits too.
+			numeric := func(c *column) bool { return c.Kind != schema.String && fits(c, value) }
+			if i := slices.IndexFunc(sources[name], numeric); i >= 0 {
+				target = sources[name][i]
+			} else {
+				parent.miss(&w.misses).Field(name).Observe(value, depthMax)
+			}
+		}
 		if target == nil {
 			complete = false
 			parent.miss(&w.misses).Field(name).Observe(value, depthMax)
@@ -94,6 +103,33 @@ func (w *Writer) object(parent *column, children []*column, sources map[string][
 	return complete
 }
 
+// widens reports whether a column of integers, or of lists of them, would hold the value if it had
+// doubles instead.
+func widens(c *column, v *jsonlite.Value) bool {
+	if c.Kind == schema.List && c.children[0].Kind == schema.Long && v.Kind() == jsonlite.Array {
+		for e := range v.Array {
+			if e.Kind() != jsonlite.Null && !widens(c.children[0], e) {
+				return false
+			}
+		}
+		return true
+	}
+	if c.Kind != schema.Long || v.Kind() != jsonlite.Number {
+		return false
+	}
+	_, ok := schema.AsDouble(string(v.Number()))
+	return ok
+}
+
+// long returns a JSON number as a value of a long column, and whether that holds it.
+func (c *column) long(v *jsonlite.Value) (int64, bool) {
+	n, ok := schema.AsLong(string(v.Number()))
+	if !ok && c.byValue {
+		return schema.AsWhole(string(v.Number()))
+	}
+	return n, ok
+}
+
 // fits reports whether a column holds the value without loss. Objects fit a struct: their fields
 // are examined one by one.
 func fits(c *column, v *jsonlite.Value) bool {
@@ -104,7 +140,7 @@ func fits(c *column, v *jsonlite.Value) bool {
 		if v.Kind() != jsonlite.Number {
 			return false
 		}
-		_, ok := schema.AsLong(string(v.Number()))
+		_, ok := c.long(v)
 		return ok
 	case schema.Double:
 		if v.Kind() != jsonlite.Number {
@@ -158,7 +194,7 @@ func (w *Writer) put(c *column, v *jsonlite.Value, rep, def int) bool {
 	case schema.Boolean:
 		w.leaf(c, parquet.BooleanValue(v.Kind() == jsonlite.True), rep, def)
 	case schema.Long:
-		n, _ := schema.AsLong(string(v.Number()))
+		n, _ := c.long(v)
 		w.leaf(c, parquet.Int64Value(n), rep, def)
 	case schema.Double:
 		f, _ := schema.AsDouble(string(v.Number()))

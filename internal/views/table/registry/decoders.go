@@ -47,8 +47,9 @@ type Decoders struct {
 	log   *slog.Logger
 }
 
-// loaded is a compiled schema. For a JSON Schema, both avro and file are nil.
+// loaded is a compiled schema. One of json, avro and file is set.
 type loaded struct {
+	json *typed.JSONSchema
 	avro typed.Decoder
 	file *protobuf.File
 
@@ -64,23 +65,23 @@ func NewDecoders(s Schemas, c clock.Clock, log *slog.Logger) *Decoders {
 }
 
 // Find implements typed.Source. It returns a MissingError for a schema that Load has to load first.
-func (d *Decoders) Find(r *record.Record) (typed.Decoder, []byte, error) {
+func (d *Decoders) Find(r *record.Record) (typed.Found, error) {
 	frame, ok := serde.Unframe(r, serde.Value)
 	if !ok {
-		return nil, nil, typed.ErrNoSchema
+		return typed.Found{}, typed.ErrNoSchema
 	}
 	s, err := d.cache.Peek(frame.ID)
 	switch {
 	case errors.Is(err, serde.ErrNotLoaded):
-		return nil, nil, &MissingError{frame.ID}
+		return typed.Found{}, &MissingError{frame.ID}
 	case err != nil:
-		return nil, nil, typed.ErrNoSchema
+		return typed.Found{}, typed.ErrNoSchema
 	case s.file != nil:
 		indexes, encoded := frame.Message()
 		decoder, err := s.message(indexes, encoded)
-		return decoder, encoded, err
+		return typed.Found{Decoder: decoder, Encoded: encoded, ID: frame.ID}, err
 	}
-	return s.avro, frame.Data, nil
+	return typed.Found{Decoder: s.avro, JSON: s.json, Encoded: frame.Data, ID: frame.ID}, nil
 }
 
 // message returns the decoder of the message that the indexes name.
@@ -134,6 +135,7 @@ func compile(s *Schema) (l *loaded, err error) {
 		l.mu.messages = map[string]typed.Decoder{}
 		l.file, err = protobuf.Compile(s.Text, texts)
 	case schema.JSON:
+		l.json = compileJSON(s)
 	default:
 		err = fmt.Errorf("the type %s is unknown", s.Type)
 	}

@@ -126,13 +126,14 @@ func TestFind(t *testing.T) {
 			{"no ID", record.Record{Value: []byte("text")}, "-", ""},
 			{"GUID in a header", record.Record{Value: []byte("\x02x"), Headers: []record.Header{{Key: "__value_schema_id", Value: append([]byte{1}, id...)}}}, "value string, ", "\x02x"},
 		} {
-			decoder, encoded, err := d.Find(&tc.record)
+			found, err := d.Find(&tc.record)
 			if m := (*MissingError)(nil); errors.As(err, &m) {
 				if err := d.Load(t.Context(), m.ID); err != nil {
 					t.Fatalf("%s: %v", tc.name, err)
 				}
-				decoder, encoded, err = d.Find(&tc.record)
+				found, err = d.Find(&tc.record)
 			}
+			decoder, encoded := found.Decoder, found.Encoded
 			columns := "JSON"
 			if decoder != nil {
 				columns = ""
@@ -182,7 +183,7 @@ func TestUnavailable(t *testing.T) {
 			if err == nil && tc.err != "" || err != nil && (tc.err == "" || !strings.Contains(err.Error(), tc.err)) {
 				t.Errorf("%s: %v, want %q", tc.name, err, tc.err)
 			}
-			if _, _, err := d.Find(&record.Record{Value: value(1, "")}); (err == nil) != (tc.err == "") || errors.Is(err, typed.ErrNoSchema) {
+			if _, err := d.Find(&record.Record{Value: value(1, "")}); (err == nil) != (tc.err == "") || errors.Is(err, typed.ErrNoSchema) {
 				t.Errorf("%s: Find after Load: %v", tc.name, err)
 			}
 		}
@@ -204,7 +205,7 @@ func TestCache(t *testing.T) {
 			if err := d.Load(t.Context(), ID{Number: i + 1}); err != nil {
 				t.Fatal(err)
 			}
-			if _, _, err := d.Find(&record.Record{Value: value(1, "")}); err != nil {
+			if _, err := d.Find(&record.Record{Value: value(1, "")}); err != nil {
 				t.Fatalf("the schema in use was dropped after %d others: %v", i, err)
 			}
 		}

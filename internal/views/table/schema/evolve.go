@@ -6,8 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
-
-	"github.com/parquet-go/jsonlite"
 )
 
 // Limits of the columns. Values beyond these limits stay in kafka.value.
@@ -18,11 +16,18 @@ const (
 )
 
 // Evolve returns the schema with columns for the values that misses describes, which fitted no
-// column, or s itself if no column has to be added.
+// column, or s itself if no column has to be added or changed.
 func (s *Schema) Evolve(misses *Shape) *Schema {
-	e := evolution{nextID: s.LastID() + 1, leaves: s.Leaves(), paths: map[string]bool{}}
-	e.index("", s.Fields)
-	columns := e.add("", e.state("", s.Columns(), misses.Stated), misses, 1)
+	e := newEvolution(s)
+	e.exact = misses.Exact
+	columns := e.state("", s.Columns(), misses.Stated, byName)
+	for _, fields := range misses.Schemas {
+		columns = e.state("", columns, fields, byIdentity)
+	}
+	for _, fields := range misses.JSONSchemas {
+		columns = e.state("", columns, fields, ifNew)
+	}
+	columns = e.add("", columns, misses, 1)
 	if !e.changed {
 		return s
 	}
@@ -30,10 +35,18 @@ func (s *Schema) Evolve(misses *Shape) *Schema {
 }
 
 type evolution struct {
+	exact   bool // see Shape.Exact
+	firstID int  // of the new columns
 	nextID  int
 	leaves  int
 	changed bool
 	paths   map[string]bool // all columns, by their lower-case dotted path: engines look for them that way
+}
+
+func newEvolution(s *Schema) *evolution {
+	e := &evolution{firstID: s.LastID() + 1, nextID: s.LastID() + 1, leaves: s.Leaves(), paths: map[string]bool{}}
+	e.index("", s.Fields)
+	return e
 }
 
 func (e *evolution) index(prefix string, fields []*Field) {
@@ -48,10 +61,14 @@ func (e *evolution) index(prefix string, fields []*Field) {
 func (e *evolution) add(prefix string, fields []*Field, s *Shape, depth int) []*Field {
 	fields = slices.Clone(fields)
 	for _, named := range s.Fields {
-		var known []Kind
+		var known []string
+		// The values may fit a column that a schema has just brought. If not, they miss again.
+		if slices.ContainsFunc(fields, func(f *Field) bool { return f.Source == named.Name && e.justStated(f) }) {
+			continue
+		}
 		for i, f := range fields {
 			if f.Source == named.Name {
-				known = append(known, f.Kind)
+				known = append(known, f.TypeName())
 				fields[i] = e.deepen(prefix, f, &named.Shape, depth)
 			}
 		}
@@ -61,8 +78,11 @@ func (e *evolution) add(prefix string, fields []*Field, s *Shape, depth int) []*
 		case kind == "" || len(named.Name) > nameMaxBytes:
 			continue
 		case known == nil:
-		case slices.Contains([]Kind{Boolean, Long, Double}, kind) && !slices.Contains(known, kind):
+		case slices.Contains([]Kind{Boolean, Long, Double}, kind) && !slices.Contains(known, string(kind)):
 			suffix = "_" + string(kind)
+		case e.exact && kind == List && named.Element.common(depth+1) == Double &&
+			known[0] == "list<long>" && !slices.Contains(known, "list<double>"):
+			suffix = "_" + string(Double)
 		default:
 			kind, suffix = String, "_text"
 		}
@@ -72,6 +92,8 @@ func (e *evolution) add(prefix string, fields []*Field, s *Shape, depth int) []*
 	}
 	return fields
 }
+
+func (e *evolution) justStated(f *Field) bool { return e.exact && f.Stated && f.ID >= e.firstID }
 
 // deepen returns f with new fields inside its struct or its list of structs.
 func (e *evolution) deepen(prefix string, f *Field, s *Shape, depth int) *Field {
@@ -93,7 +115,11 @@ func (e *evolution) deepen(prefix string, f *Field, s *Shape, depth int) *Field 
 func (e *evolution) column(prefix, source, suffix string, kind Kind, s *Shape, depth int) *Field {
 	before := *e
 	f := &Field{ID: e.nextID, Source: source, Kind: kind}
-	f.Name = e.name(prefix, source+suffix)
+	var inner []*Field
+	if kind == List {
+		inner = []*Field{{Name: "element"}}
+	}
+	f.Name = e.name(prefix, source+suffix, inner)
 	path := prefix + strings.ToLower(f.Name)
 	e.nextID++
 	switch kind {
@@ -117,7 +143,7 @@ func (e *evolution) column(prefix, source, suffix string, kind Kind, s *Shape, d
 		e.nextID, e.leaves, e.changed = before.nextID, before.leaves, before.changed
 		return nil
 	}
-	e.paths[path] = true
+	e.index(prefix, []*Field{f})
 	e.changed = true
 	return f
 }
@@ -127,8 +153,8 @@ var reserved = []string{"_file", "_pos", "_deleted", "_spec_id", "_partition", "
 	"_change_ordinal", "_commit_snapshot_id"}
 
 // name returns the name of a new column: the name of the JSON field, with a number appended if that
-// name is taken.
-func (e *evolution) name(prefix, wanted string) string {
+// name is taken. inner are the element of a list, or the key and value of a map.
+func (e *evolution) name(prefix, wanted string, inner []*Field) string {
 	wanted = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return '_'
@@ -137,10 +163,27 @@ func (e *evolution) name(prefix, wanted string) string {
 	}, wanted)
 	wanted = cmp.Or(wanted, "_")
 	name := wanted
-	for n := 2; e.paths[prefix+strings.ToLower(name)] || slices.Contains(reserved, strings.ToLower(name)); n++ {
+	for n := 2; e.taken(prefix+strings.ToLower(name), inner) || slices.Contains(reserved, strings.ToLower(name)); n++ {
 		name = wanted + "_" + strconv.Itoa(n)
 	}
 	return name
+}
+
+// taken reports whether a column has the path, or that of one of the inner fields. Their names are
+// fixed, so the list tags cannot stand beside a column named tags.element: Iceberg's libraries
+// refuse such a table.
+func (e *evolution) taken(path string, inner []*Field) bool {
+	return e.paths[path] || slices.ContainsFunc(inner, func(f *Field) bool {
+		return e.taken(path+"."+f.Name, f.contents())
+	})
+}
+
+// contents returns the element of a list, or the key and value of a map; nil for other types.
+func (f *Field) contents() []*Field {
+	if f.Kind == Struct {
+		return nil
+	}
+	return f.Fields
 }
 
 // kind returns the type of a new column: the most frequent type among the values. The other values
@@ -212,219 +255,4 @@ func (s *Shape) listKind(depth int) Kind {
 		return List
 	}
 	return ""
-}
-
-// Holds reports whether a column can store all values of a field with a stated type: a type that a
-// schema or the user has declared. A struct always can: its fields are checked one by one.
-func (f *Field) Holds(stated *Field) bool {
-	switch {
-	case f.Kind != stated.Kind:
-		return false
-	case f.Kind == Decimal:
-		return f.Scale == stated.Scale && f.Precision >= stated.Precision
-	case f.Kind == List:
-		return f.Fields[0].Holds(stated.Fields[0])
-	case f.Kind == Map:
-		return f.Fields[0].Holds(stated.Fields[0]) && f.Fields[1].Holds(stated.Fields[1])
-	}
-	return true
-}
-
-// Find returns the index of the first column for a field whose type a schema or the user has
-// declared, or -1.
-func Find(columns []*Field, stated *Field) int {
-	return slices.IndexFunc(columns, func(f *Field) bool { return f.Source == stated.Source && f.Holds(stated) })
-}
-
-// state returns fields, extended by the columns that the fields with declared types (stated) need.
-func (e *evolution) state(prefix string, fields, stated []*Field) []*Field {
-	fields = slices.Clone(fields)
-	for _, want := range stated {
-		if i := Find(fields, want); i >= 0 {
-			fields[i] = e.extend(prefix, fields[i], want)
-			continue
-		}
-		name := want.Name
-		if slices.ContainsFunc(fields, func(f *Field) bool { return f.Source == want.Source }) {
-			name += "_" + strings.Replace(string(want.Kind), string(String), "text", 1)
-		}
-		if len(name) > nameMaxBytes {
-			continue
-		}
-		name = e.name(prefix, name)
-		if f := e.create(prefix, name, want); f != nil {
-			e.paths[prefix+strings.ToLower(name)] = true
-			fields = append(fields, f)
-		}
-	}
-	return fields
-}
-
-// extend returns f plus the inner fields of stated that f lacks, at any depth.
-func (e *evolution) extend(prefix string, f, stated *Field) *Field {
-	if f.Fields == nil {
-		return f
-	}
-	prefix += strings.ToLower(f.Name) + "."
-	deeper := *f
-	if f.Kind == Struct {
-		deeper.Fields = e.state(prefix, f.Fields, stated.Fields)
-		return &deeper
-	}
-	deeper.Fields = slices.Clone(f.Fields)
-	for i := range deeper.Fields {
-		deeper.Fields[i] = e.extend(prefix, deeper.Fields[i], stated.Fields[i])
-	}
-	return &deeper
-}
-
-// create returns a new column with the declared type of stated, or nil if the limit of columns is
-// reached.
-func (e *evolution) create(prefix, name string, stated *Field) *Field {
-	before := *e
-	f := *stated
-	f.ID, f.Name, f.Stated = e.nextID, name, true
-	e.nextID++
-	prefix += strings.ToLower(name) + "."
-	complete := true
-	switch f.Kind {
-	case Struct:
-		f.Fields = e.state(prefix, nil, stated.Fields)
-		complete = len(f.Fields) > 0
-	case List, Map:
-		f.Fields = make([]*Field, len(stated.Fields))
-		for i, inner := range stated.Fields {
-			f.Fields[i] = e.create(prefix, inner.Name, inner)
-			complete = complete && f.Fields[i] != nil
-		}
-	default:
-		e.leaves++
-		complete = e.leaves <= LeavesMax
-	}
-	if !complete {
-		e.nextID, e.leaves, e.changed = before.nextID, before.leaves, before.changed
-		return nil
-	}
-	e.changed = true
-	return &f
-}
-
-// Type is the type of a JSON value.
-type Type int
-
-// The types. A wide integer is one that fits a long, but that a double cannot hold exactly. A
-// number that fits neither counts as text.
-const (
-	ObjectType Type = iota
-	ArrayType
-	LongType
-	WideType
-	DoubleType
-	BooleanType
-	TextType
-	types
-)
-
-// Shape counts the types of the values of a JSON field, including its inner fields and elements.
-// The zero value means that no value was seen.
-type Shape struct {
-	Seen    [types]int    `json:"seen,omitzero"`    // the number of values by type
-	Fields  []*NamedShape `json:"fields,omitempty"` // in the order in which they were seen
-	Element *Shape        `json:"element,omitempty"`
-	Stated  []*Field      `json:"stated,omitempty"` // fields with types that a schema or the user declares; set only in the shape of a whole value
-
-	byName map[string]*Shape
-}
-
-// NamedShape is the shape of an object's field.
-type NamedShape struct {
-	Name string `json:"name"`
-	Shape
-}
-
-// Field returns the shape of a field, which it adds if it is new.
-func (s *Shape) Field(name string) *Shape {
-	if s.byName == nil {
-		s.byName = map[string]*Shape{}
-		for _, f := range s.Fields {
-			s.byName[f.Name] = &f.Shape
-		}
-	}
-	if f := s.byName[name]; f != nil {
-		return f
-	}
-	f := &NamedShape{Name: name}
-	s.Fields = append(s.Fields, f)
-	s.byName[name] = &f.Shape
-	return &f.Shape
-}
-
-// Elements returns the shape of a list's elements.
-func (s *Shape) Elements() *Shape {
-	if s.Element == nil {
-		s.Element = new(Shape)
-	}
-	return s.Element
-}
-
-// shapeFieldsMax limits the fields of a shape. Values with further fields are not lost: they stay
-// whole in kafka.value.
-const shapeFieldsMax = 2 * LeavesMax
-
-// Observe adds a value, with its contents down to depth levels.
-func (s *Shape) Observe(v *jsonlite.Value, depth int) {
-	switch v.Kind() {
-	case jsonlite.True, jsonlite.False:
-		s.Seen[BooleanType]++
-	case jsonlite.Number:
-		s.Seen[numberType(string(v.Number()))]++
-	case jsonlite.String:
-		s.Seen[TextType]++
-	case jsonlite.Object:
-		s.Seen[ObjectType]++
-		if depth > 0 {
-			for name, value := range v.Object {
-				if len(s.Fields) < shapeFieldsMax || s.byName[name] != nil {
-					s.Field(name).Observe(value, depth-1)
-				}
-			}
-		}
-	case jsonlite.Array:
-		s.Seen[ArrayType]++
-		if depth > 0 {
-			for value := range v.Array {
-				s.Elements().Observe(value, depth-1)
-			}
-		}
-	}
-}
-
-// Merge adds the counts and fields of another shape.
-func (s *Shape) Merge(o *Shape) {
-	for t, n := range o.Seen {
-		s.Seen[t] += n
-	}
-	for _, f := range o.Fields {
-		if len(s.Fields) < shapeFieldsMax || s.byName[f.Name] != nil {
-			s.Field(f.Name).Merge(&f.Shape)
-		}
-	}
-	if o.Element != nil {
-		s.Elements().Merge(o.Element)
-	}
-	s.Stated = append(s.Stated, o.Stated...)
-}
-
-func numberType(text string) Type {
-	_, integer := AsLong(text)
-	_, exact := AsDouble(text)
-	switch {
-	case integer && exact:
-		return LongType
-	case integer:
-		return WideType
-	case exact:
-		return DoubleType
-	}
-	return TextType
 }

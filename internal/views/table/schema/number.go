@@ -18,6 +18,27 @@ func AsLong(text string) (int64, bool) {
 	return n, err == nil
 }
 
+// AsWhole is like AsLong, for an integer that is written with a fraction or an exponent: 4.0 or
+// 1e3.
+func AsWhole(text string) (int64, bool) {
+	const longDigits = 19
+	digits, exponent := decimal(text)
+	if exponent < len(digits) || exponent > longDigits {
+		return 0, false
+	}
+	sign := "0"
+	if strings.HasPrefix(text, "-") {
+		sign = "-0"
+	}
+	return AsLong(sign + digits + strings.Repeat("0", exponent-len(digits)))
+}
+
+// LongAsDouble converts an integer, and reports whether the double is equal to it.
+func LongAsDouble(n int64) (float64, bool) {
+	f := float64(n)
+	return f, f < 1<<63 && int64(f) == n
+}
+
 // AsDouble returns the value of a JSON number, and whether a double holds it without losing digits.
 func AsDouble(text string) (float64, bool) {
 	f, err := strconv.ParseFloat(text, 64)

@@ -49,6 +49,17 @@ type Field struct {
 	Precision int      `json:"precision,omitempty"` // set only for a decimal
 	Scale     int      `json:"scale,omitempty"`
 	Fields    []*Field `json:"fields,omitempty"` // a struct's fields; a list has one, its element, and a map has two
+
+	// The following say which fields of schemas a column holds; see [Match]. A field of a decoder
+	// has at most one key.
+	Keys    []string `json:"keys,omitempty"`    // made by [Key]
+	Aliases []string `json:"aliases,omitempty"` // the keys of the field's other names
+	Records []string `json:"records,omitempty"` // the full name of an Avro record, and then its aliases
+	Branch  bool     `json:"branch,omitempty"`  // a decoder's record is one of several types of a union
+
+	// [Schema.Widen] spares a column of integers that a schema declares.
+	Integer bool `json:"integer,omitempty"` // by a JSON Schema, whose next version can allow fractions
+	Long    bool `json:"long,omitempty"`    // by Avro or Protobuf, whose values need a long column
 }
 
 // Schema is a table's columns.
@@ -90,6 +101,32 @@ func First() *Schema {
 		// set only if the other columns do not hold the whole value
 		{ID: ValueID, Name: "value", Kind: Binary},
 	}}}}
+}
+
+// The sources of the fields of the struct kafka that say which schema a value has. Only tables of
+// values with schemas have them, so their IDs vary.
+const (
+	SchemaIDSource   = "schema_id"
+	SchemaGUIDSource = "schema_guid"
+	RecordTypeSource = "record_type"
+)
+
+// HasOrigin reports whether the schema has the columns that WithOrigin adds.
+func (s *Schema) HasOrigin() bool { return lastID(s.Fields[:1]) > lastOwnID }
+
+// WithOrigin returns the schema with columns for the ID and the type of each value's schema. They
+// may exceed LeavesMax.
+func (s *Schema) WithOrigin() *Schema {
+	e, own := newEvolution(s), *s.Fields[0]
+	own.Fields = slices.Clone(own.Fields)
+	for i, f := range []*Field{
+		{Source: SchemaIDSource, Kind: Long}, {Source: SchemaGUIDSource, Kind: String},
+		{Source: RecordTypeSource, Kind: String},
+	} {
+		f.ID, f.Name = e.nextID+i, e.name(own.Name+".", f.Source, nil)
+		own.Fields = append(own.Fields, f)
+	}
+	return &Schema{ID: s.ID + 1, Fields: append([]*Field{&own}, s.Columns()...)}
 }
 
 // Columns returns the columns for the fields of record values: all columns except the one named
@@ -167,13 +204,6 @@ type (
 	}
 )
 
-// If a column's name differs from its field's name, the column's doc string consists of one of
-// these prefixes and the field's name.
-const (
-	inferredDoc = "JSON field "
-	statedDoc   = "field "
-)
-
 // MarshalJSON encodes the schema as Iceberg does.
 func (s *Schema) MarshalJSON() ([]byte, error) {
 	return json.Marshal(schemaJSON[any]{Type: Struct, SchemaID: s.ID, Fields: encodeFields(s.Fields)})
@@ -183,12 +213,8 @@ func encodeFields(fields []*Field) []fieldJSON[any] {
 	out := make([]fieldJSON[any], len(fields))
 	for i, f := range fields {
 		out[i] = fieldJSON[any]{ID: f.ID, Name: f.Name, Required: f.Required, Type: f.encodeType()}
-		if f.Source != f.Name && f.ID > lastOwnID {
-			doc := inferredDoc
-			if f.Stated {
-				doc = statedDoc
-			}
-			out[i].Doc = doc + strconv.Quote(f.Source)
+		if f.ID > lastOwnID {
+			out[i].Doc = f.comment()
 		}
 	}
 	return out
@@ -233,14 +259,8 @@ func decodeFields(fields []fieldJSON[json.RawMessage]) ([]*Field, error) {
 		if f.ID > lastOwnID {
 			f.Source = f.Name
 		}
-		quoted, stated := strings.CutPrefix(j.Doc, statedDoc)
-		quoted, inferred := strings.CutPrefix(quoted, inferredDoc)
-		if stated || inferred {
-			source, err := strconv.Unquote(quoted)
-			if err != nil {
-				return nil, fmt.Errorf("comment %q of column %s: %w", j.Doc, j.Name, err)
-			}
-			f.Source, f.Stated = source, stated
+		if err := f.parseComment(j.Doc); err != nil {
+			return nil, fmt.Errorf("comment %q of column %s: %w", j.Doc, j.Name, err)
 		}
 		out[i] = f
 	}

@@ -55,6 +55,9 @@ func TestEvolve(t *testing.T) {
 		{`{"id":1,"ID":2,"Id":3}`, "id long, ID_2 long, Id_3 long"},
 		{`{"a.b":1,"a":{"b":2}}`, "a.b long, a struct<b_2: long>"},
 		{`{"a":{"b":2},"A.B":1}`, "a struct<b: long>, A.B_2 long"},
+		{`{"a.element":1,"a":[2]}`, "a.element long, a_2 list<long>"},
+		{`{"a":[2],"A.Element":1}`, "a list<long>, A.Element_2 long"},
+		{`{"a.b.element":1,"a":{"b":[2]}}`, "a.b.element long, a struct<b_2: list<long>>"},
 		{`{"kafka":1,"_file":2,"":3,"a\u0000b":4}`, "kafka_2 long, _file_2 long, _ long, a_b long"},
 		{`{"` + strings.Repeat("x", 201) + `":1}`, ""},
 	} {
@@ -101,6 +104,27 @@ func TestEvolveAgain(t *testing.T) {
 		}
 	}
 	check(s.Evolve(&nested).Fields)
+}
+
+// Iceberg names the parts of lists and maps, at any depth, like the fields of structs.
+func TestNamesOfElements(t *testing.T) {
+	for declared, want := range map[string]string{
+		"a.key long, a map<string, long>":                 "a.key long, a_2 map<string, long>",
+		"a.value.element long, a map<string, list<long>>": "a.value.element long, a_2 map<string, list<long>>",
+		"a list<list<long>>, a.element.element long":      "a list<list<long>>, a.element.element_2 long",
+	} {
+		fields, err := ParseTypes(declared)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := describe(First().Evolve(&Shape{Stated: fields})); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+	s := First().Evolve(observe(t, `{"kafka.schema_id":1}`)).WithOrigin()
+	if own := s.Fields[0].TypeName(); !strings.Contains(own, "schema_id_2: long") {
+		t.Errorf("beside a field named kafka.schema_id: %s", own)
+	}
 }
 
 func TestLimits(t *testing.T) {
@@ -157,6 +181,22 @@ func TestNumbers(t *testing.T) {
 	for text, fits := range map[string]bool{"9223372036854775807": true, "9223372036854775808": false, "1.0": false, "1e2": false, "-5": true} {
 		if _, ok := AsLong(text); ok != fits {
 			t.Errorf("AsLong(%s) fits: %v, want %v", text, ok, fits)
+		}
+	}
+}
+
+func TestWholeNumbers(t *testing.T) {
+	for text, want := range map[string]string{
+		"4.0": "4 true", "-1.20e2": "-120 true", "0.0": "0 true", "4.5": "0 false", "1e-1": "0 false", "1e99999": "0 false",
+		"9223372036854775807.0": "9223372036854775807 true", "1e19": "0 false",
+	} {
+		if got := fmt.Sprint(AsWhole(text)); got != want {
+			t.Errorf("AsWhole(%s) is %s, want %s", text, got, want)
+		}
+	}
+	for n, want := range map[int64]bool{1 << 53: true, 1<<53 + 1: false, 1 << 60: true, -1 << 63: true, 1<<63 - 1: false} {
+		if _, exact := LongAsDouble(n); exact != want {
+			t.Errorf("LongAsDouble(%d) is exact: %v", n, exact)
 		}
 	}
 }

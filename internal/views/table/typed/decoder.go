@@ -7,6 +7,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"chronik/internal/base/record"
+	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/views/table/schema"
 )
 
@@ -18,14 +19,30 @@ type Decoder interface {
 	// It reports whether the columns hold the whole value. An error means that the value does not
 	// match the schema.
 	Decode(a *Arena, encoded []byte) (values []Value, complete bool, err error)
+	// RecordType returns the full name of the record or message in a value that Decode has
+	// accepted; "" if it is of another type.
+	RecordType(encoded []byte) string
 }
 
 // Source finds the schema of a record's value.
 type Source interface {
-	// Find returns the decoder, and the bytes to decode; a nil decoder stands for JSON. The error
-	// is ErrNoSchema if the value has no schema. After any other error, the record cannot be
-	// written yet.
-	Find(r *record.Record) (d Decoder, encoded []byte, err error)
+	// Find returns ErrNoSchema if the value has no schema. After any other error, the record cannot
+	// be written yet.
+	Find(r *record.Record) (Found, error)
+}
+
+// Found is a value with its schema. Either Decoder or JSON is set.
+type Found struct {
+	Decoder Decoder
+	JSON    *JSONSchema
+	Encoded []byte   // the bytes to decode
+	ID      serde.ID // zero without a registry
+}
+
+// JSONSchema is what a table uses of a JSON Schema.
+type JSONSchema struct {
+	Title   string
+	Columns []*schema.Field // for the fields that have a single type
 }
 
 // ErrNoSchema is returned for a value that names no schema, or one that does not exist.
@@ -35,7 +52,9 @@ var ErrNoSchema = errors.New("the value has no schema")
 type One struct{ Decoder }
 
 // Find implements Source.
-func (o One) Find(r *record.Record) (Decoder, []byte, error) { return o.Decoder, r.Value, nil }
+func (o One) Find(r *record.Record) (Found, error) {
+	return Found{Decoder: o.Decoder, Encoded: r.Value}, nil
+}
 
 // Value is the content of one column for a record's value. The zero value is null.
 type Value struct {
@@ -77,6 +96,22 @@ type Part[V any] struct {
 	Columns []*schema.Field
 	// Put stores a value in the columns. It reports whether they hold the whole value.
 	Put func(a *Arena, v V, columns []Value) bool
+}
+
+// Identify notes in the columns of the field with that name which field they hold: its key and the
+// keys of its aliases, made by [schema.Key].
+func (p Part[V]) Identify(name, key string, aliases ...string) Part[V] {
+	for _, c := range p.Columns {
+		suffix := ""
+		if c.Kind == schema.Long && c.Source == name+NanosSuffix {
+			suffix = NanosSuffix
+		}
+		c.Keys = []string{key + suffix}
+		for _, alias := range aliases {
+			c.Aliases = append(c.Aliases, alias+suffix)
+		}
+	}
+	return p
 }
 
 // Limits of the types that a schema declares. Types beyond these limits become JSON text.
@@ -196,7 +231,7 @@ func inner[V any](p Part[V], name string) Part[V] {
 		}}
 	}
 	column := *p.Columns[0]
-	column.Name, column.Source = name, ""
+	column.Name, column.Source, column.Keys, column.Records = name, "", nil, nil
 	p.Columns = []*schema.Field{&column}
 	return p
 }

@@ -21,6 +21,8 @@ type Decoder struct {
 	fields  []typed.Part[any] // a record's fields; any other type has a single field, named "value"
 	names   []string          // the names of a record's fields
 	columns []*schema.Field
+	name    string   // the full name of a record
+	union   []string // the full names of the types of a union
 }
 
 // valueName is the name of the column of values that are not records.
@@ -61,7 +63,12 @@ func New(text string, references ...string) (*Decoder, error) {
 	if root.Type == "record" {
 		d.fields, d.names = c.record(root)
 	} else {
-		d.fields = []typed.Part[any]{c.part(valueName, root)}
+		d.fields = []typed.Part[any]{c.value(root)}
+	}
+	d.name = fullName(root)
+	for i := range root.Branches {
+		branch, _ := c.resolve(&root.Branches[i])
+		d.union = append(d.union, fullName(branch))
 	}
 	if c.err != nil {
 		return nil, c.err
@@ -77,6 +84,15 @@ func New(text string, references ...string) (*Decoder, error) {
 
 // Columns implements typed.Decoder.
 func (d *Decoder) Columns() []*schema.Field { return d.columns }
+
+// RecordType implements typed.Decoder.
+func (d *Decoder) RecordType(encoded []byte) string {
+	if d.union == nil {
+		return d.name
+	}
+	branch, _ := binary.Varint(encoded)
+	return d.union[branch]
+}
 
 var errTrailing = errors.New("extra bytes follow the Avro value")
 

@@ -12,6 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/twmb/avro"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/views/table/schema"
 	"chronik/internal/views/table/typed"
 )
@@ -61,13 +62,20 @@ func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
 		return typed.Map(name, key, c.element(n.Values), entries)
 	}
 	fields, names := c.record(n)
-	return typed.Struct(&c.budget, name, fields, fieldOf(names))
+	p := typed.Struct(&c.budget, name, fields, fieldOf(names))
+	p.Columns[0].Records = append([]string{full}, n.Aliases...)
+	return p
+}
+
+// value returns the Part for a type that is no field of a record.
+func (c *compiler) value(n *avro.SchemaNode) typed.Part[any] {
+	return c.part(valueName, n).Identify(valueName, schema.Key("", valueName))
 }
 
 // element returns the Part for the elements of an array or a map. It has a column even if all
 // values are null.
 func (c *compiler) element(n *avro.SchemaNode) typed.Part[any] {
-	p := c.part("value", n)
+	p := c.value(n)
 	if len(p.Columns) == 0 {
 		return typed.Scalar(&c.budget, "value", schema.Field{Kind: schema.Boolean}, func(any) (parquet.Value, bool) { return parquet.Value{}, true })
 	}
@@ -75,14 +83,16 @@ func (c *compiler) element(n *avro.SchemaNode) typed.Part[any] {
 }
 
 func (c *compiler) record(n *avro.SchemaNode) (fields []typed.Part[any], names []string) {
-	if full := fullName(n); !slices.Contains(c.open, full) {
+	full := fullName(n)
+	if !slices.Contains(c.open, full) {
 		c.open = append(c.open, full)
 		defer func() { c.open = c.open[:len(c.open)-1] }()
 	}
 	names = []string{}
 	for i := range n.Fields {
 		f := &n.Fields[i]
-		fields = append(fields, c.part(f.Name, &f.Type))
+		aliases := lists.Map(f.Aliases, func(alias string) string { return schema.Key(full, alias) })
+		fields = append(fields, c.part(f.Name, &f.Type).Identify(f.Name, schema.Key(full, f.Name), aliases...))
 		names = append(names, f.Name)
 	}
 	return fields, names
@@ -150,7 +160,8 @@ type branch struct {
 
 // union returns the Part for a union. Each type has its own column, except that types with equal
 // columns share one. If there are several records, the first gets the field's name. For the other
-// records, and for records without fields, the record's name is appended.
+// records, and for records without fields, the record's name is appended. These names apply to new
+// columns: a record that already has one keeps it; see [schema.Match].
 func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {
 	types := make([]*avro.SchemaNode, 0, len(n.Branches))
 	for i := range n.Branches {
@@ -177,6 +188,7 @@ func (c *compiler) union(name string, n *avro.SchemaNode) typed.Part[any] {
 		p := c.part(name, t)
 		b := branch{put: p.Put}
 		for _, f := range p.Columns {
+			f.Branch = f.Records != nil
 			another := slices.ContainsFunc(columns, func(o *schema.Field) bool { return o.Kind == schema.Struct && o.Source == f.Source })
 			if t.Type == "record" && (f.Kind == schema.Boolean || f.Kind == schema.Struct && another) {
 				record := t.Name

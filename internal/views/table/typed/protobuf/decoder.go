@@ -50,6 +50,9 @@ func (d *Decoder) Message() protoreflect.MessageDescriptor { return d.message }
 // Columns implements typed.Decoder.
 func (d *Decoder) Columns() []*schema.Field { return d.columns }
 
+// RecordType implements typed.Decoder.
+func (d *Decoder) RecordType([]byte) string { return string(d.message.FullName()) }
+
 // decoding ignores extensions that happen to be compiled into this program: they count as unknown
 // fields, like any that the schema lacks.
 var decoding = proto.UnmarshalOptions{AllowPartial: true, Resolver: new(protoregistry.Types)}

@@ -24,7 +24,8 @@ func (c *compiler) fields(m protoreflect.MessageDescriptor) (parts []typed.Part[
 	fields = []protoreflect.FieldDescriptor{}
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
-		parts, fields = append(parts, c.part(f)), append(fields, f)
+		key := schema.Key(string(m.FullName()), strconv.Itoa(int(f.Number())))
+		parts, fields = append(parts, c.part(f).Identify(string(f.Name()), key)), append(fields, f)
 	}
 	return parts, fields
 }

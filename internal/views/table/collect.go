@@ -1,0 +1,102 @@
+package table
+
+import (
+	"context"
+	"slices"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/peer"
+	"chronik/internal/views/table/schema"
+)
+
+// exact reports whether columns may follow their fields, and change their types.
+func (c *coordinator) exact() bool { return c.s.o.Metadata.Image().Has(compat.ExactColumns) }
+
+// collect requests a file from the leaders of all partitions. If records need more columns, it adds
+// them and asks again.
+func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, error) {
+	ctx, cancel := context.WithTimeout(ctx, collectMax)
+	defer cancel()
+	img := c.s.o.Metadata.Image()
+	t := img.TopicByID(c.topic)
+	if t == nil {
+		return nil, nil, kafka.ErrUnknownTopicID
+	}
+	resolved, _ := c.s.o.Config.Load().ResolveTopic(t.Config)
+	v := valuesOf(&resolved)
+	open := map[kafka.BrokerID][]span{}
+	for i := range int32(t.Partitions.Len()) {
+		epoch := c.epochs[i]
+		if !img.Has(compat.TableLostRecords) {
+			epoch = nil
+		}
+		from, known := c.next[i]
+		if !known {
+			from = kafka.NoOffset
+		}
+		leader := t.Partitions.At(i).Leader
+		open[leader] = append(open[leader], span{Partition: i, From: from, Epoch: epoch})
+	}
+	q := request{Topic: c.topic.Hex(), Directory: c.dir, Schema: c.table.Meta.Schema(),
+		Objects: v.Kind == config.TableJSON, Values: &v, Exact: c.exact()}
+	columns, err := c.prepare(ctx, open, q)
+	if err != nil {
+		return nil, nil, err
+	}
+	var complete []*answer
+	for round := 1; len(open) > 0; round++ {
+		q.Schema, q.Final = columns, round == schemaRounds
+		misses := schema.Shape{Exact: q.Exact}
+		for leader, a := range c.askAll(ctx, open, q) {
+			if a.Misses != nil {
+				misses.Merge(a.Misses)
+				continue
+			}
+			complete = append(complete, a)
+			delete(open, leader)
+		}
+		columns = columns.Evolve(&misses)
+	}
+	return complete, columns, nil
+}
+
+// prepare returns the table's columns with those that it needs whatever its records are.
+func (c *coordinator) prepare(ctx context.Context, open map[kafka.BrokerID][]span, q request) (*schema.Schema, error) {
+	columns := q.Schema
+	if q.Values.Kind == config.TableJSON && q.Values.Schema != "" {
+		declared, err := q.Values.declared()
+		return columns.Evolve(&schema.Shape{Stated: declared, Exact: q.Exact}), err
+	}
+	if !q.Exact || columns.HasOrigin() || q.Values.Kind == config.TableJSON || q.Values.Kind == config.TableBytes {
+		return columns, nil
+	}
+	if len(columns.Columns()) > 0 {
+		var err error
+		if columns, err = c.recall(ctx, open, q); err != nil {
+			return nil, err
+		}
+	}
+	return columns.WithOrigin(), nil
+}
+
+// askAll sends the request to all leaders in parallel. The partitions of a leader that does not
+// answer keep their offsets.
+func (c *coordinator) askAll(ctx context.Context, partitions map[kafka.BrokerID][]span, q request) map[kafka.BrokerID]*answer {
+	return peer.AskAll(partitions, func(leader kafka.BrokerID, spans []span) *answer {
+		q := q
+		q.Partitions = spans
+		a, err := c.s.ask(ctx, leader, &q)
+		if err == nil && a.File != nil {
+			err = c.locate(ctx, a.File)
+		}
+		if err != nil {
+			a = &answer{Partitions: slices.Clone(spans)}
+			for i := range a.Partitions {
+				a.Partitions[i].Error = err.Error()
+			}
+		}
+		return a
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -122,6 +123,12 @@ func printTableDetail(w io.Writer, v *api.TableDetail) error {
 	}
 	if v.Advice != "" {
 		p.Printf("  advice    %s", v.Advice)
+	}
+	if v.Warning != "" {
+		p.Printf("  warning   %s", v.Warning)
+	}
+	for _, split := range v.SplitFields {
+		p.Printf("  split     the field %q is in the columns %s", split.Field, strings.Join(split.Columns, ", "))
 	}
 	if v.Committed == nil {
 		p.Printf("  no records have been written yet")

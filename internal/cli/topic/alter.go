@@ -31,6 +31,7 @@ import (
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/retention"
+	"chronik/internal/views/table/schema"
 )
 
 const alterableText = "%s can be altered; nothing was changed\n"
@@ -197,7 +198,20 @@ func configValues(cmd *cobra.Command, args []string) (map[string]*string, error)
 			return nil, fmt.Errorf("--config %s: %w", key, err)
 		}
 	}
+	noteTimes(cmd, values["chronik.table.schema"])
 	return values, nil
+}
+
+// noteTimes warns of declared fields that would shut Spark out of the topic's table for good.
+func noteTimes(cmd *cobra.Command, declared *string) {
+	if declared == nil {
+		return
+	}
+	fields, _ := schema.ParseTypes(*declared) // an Avro or Protobuf schema declares none
+	if times := schema.Times(fields); times != nil {
+		output.Note(cmd, "Spark cannot read a table with a column of the type time (%s); for Spark, declare it as string",
+			strings.Join(times, ", "))
+	}
 }
 
 // configFile returns a file as the value of a key: base64 if it is not text, and a descriptor set

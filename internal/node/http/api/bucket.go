@@ -283,6 +283,16 @@ type TableDetail struct {
 	// ColumnsWithheld is why columns is empty for this client: seeing the names of columns requires
 	// the permission to read the topic.
 	ColumnsWithheld string `json:"columns_withheld,omitempty"`
+	// SplitFields are the fields whose values are in several columns.
+	SplitFields []SplitField `json:"split_fields,omitempty"`
+	// Warning says why some query engines cannot read the table.
+	Warning string `json:"warning,omitempty"`
+}
+
+// SplitField is a field of the record values with the columns that have its values.
+type SplitField struct {
+	Field   string   `json:"field"`
+	Columns []string `json:"columns"`
 }
 
 // ColumnView is a column of a table, or a field of a struct column. The name of a field begins with

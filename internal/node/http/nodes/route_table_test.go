@@ -89,8 +89,8 @@ var routeRows = []routeRow{
 	{"[inspect the bucket](#inspect-the-bucket)",
 		"GET /v1/tier/verify, GET /v1/backups, GET /v1/backups/topics, GET /v1/region, GET /v1/tables", "describe"},
 	{"", "GET /v1/tables/TOPIC", "describe topic"},
-	{"[query tables](tables.md#queries)", "GET /iceberg/v1/namespaces/NAMESPACE/tables/TABLE", "describe read"},
-	{"", "GET /iceberg/v1/*", "describe"},
+	{"[query tables](tables.md#queries)", "GET /iceberg/v1/namespaces/NAMESPACE/tables/TABLE", "view read"},
+	{"", "GET /iceberg/v1/*", "view"},
 	{"look up all parameters, fields and errors (OpenAPI 3.1)", "GET /v1/openapi.json", "describe"},
 	{"[profile a node](#profile-a-node)", "GET /debug/pprof/*", "describe"},
 }

@@ -95,6 +95,17 @@ func TestSmallUserOverHTTP(t *testing.T) {
 			n.WantShown(t, reader, "GET /v1/consumer-groups/g", 200, "member joined", "secret")
 		})
 
+		nodetest.Step(t, "the Iceberg catalog", func(t *testing.T) {
+			const tables = "GET /iceberg/v1/namespaces/topics/tables"
+			n.WantShown(t, reader, "GET /iceberg/v1/config", 200, "endpoints", "")
+			n.WantShown(t, reader, tables, 200, "payroll", "")
+			n.WantShown(t, reader, tables+"/secret", 403, "READ", "")
+			testkit.Eventually(t, "a reader of the topic loads its table", func() bool {
+				status, _ := n.Send(t, reader, "GET", "/iceberg/v1/namespaces/topics/tables/payroll", "")
+				return status == 200
+			})
+		})
+
 		nodetest.Step(t, "an unknown route", func(t *testing.T) {
 			for _, path := range []string{"/v1/topic", "/v1/topics/payroll/nothing", "/v3/nothing", "/iceberg/v1/nothing", "/v2/topics"} {
 				n.WantShown(t, reader, "GET "+path, 404, "", "DESCRIBE")

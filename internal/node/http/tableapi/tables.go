@@ -32,11 +32,12 @@ func (a *API) Feature() web.Feature {
 	return web.Feature{Metrics: a.collect, Dialect: catalog, Routes: []web.Route{
 		web.Read("GET /v1/tables", a.getTables).Early(),
 		web.Read("GET /v1/tables/{topic}", a.getTable).Early().Needing(web.OnTopic(acl.Describe)),
-		web.Read("GET /iceberg/v1/config", a.getCatalogConfig).Early(),
-		web.Read("GET /iceberg/v1/namespaces", a.getNamespaces).Early(),
-		web.Read("GET /iceberg/v1/namespaces/{namespace}", a.getNamespace).Early(),
-		web.Read("GET /iceberg/v1/namespaces/{namespace}/tables", a.getCatalogTables).Early(),
-		web.Read("GET /iceberg/v1/namespaces/{namespace}/tables/{table}", a.getCatalogTable).Early(),
+		// An early answer would lack the bucket's properties, and engines keep it.
+		web.Filtered("GET /iceberg/v1/config", a.getCatalogConfig),
+		web.Filtered("GET /iceberg/v1/namespaces", a.getNamespaces).Early(),
+		web.Filtered("GET /iceberg/v1/namespaces/{namespace}", a.getNamespace).Early(),
+		web.Filtered("GET /iceberg/v1/namespaces/{namespace}/tables", a.getCatalogTables).Early(),
+		web.Filtered("GET /iceberg/v1/namespaces/{namespace}/tables/{table}", a.getCatalogTable).Early(),
 		{Pattern: "/iceberg/", Stage: web.Listening, Handle: noCatalogRoute},
 	}}
 }
@@ -88,7 +89,15 @@ func (a *API) getTable(r *web.Request) (any, error) {
 		view.ColumnsWithheld = withheld.Error()
 		return view, nil
 	}
-	view.Columns = columnsOf(last.Meta.Schema().Fields, "", view.Columns)
+	columns := last.Meta.Schema()
+	view.Columns = columnsOf(columns.Fields, "", view.Columns)
+	for _, split := range columns.Splits() {
+		view.SplitFields = append(view.SplitFields, api.SplitField(split))
+	}
+	if times := schema.Times(columns.Fields); times != nil {
+		view.Warning = fmt.Sprintf("Spark cannot read this table, because of the type time of %q; "+
+			"in a new table, declare such a field as string, or not at all", strings.Join(times, ", "))
+	}
 	return view, nil
 }
 
@@ -203,7 +212,13 @@ func noCatalogRoute(r *web.Request) (any, error) {
 }
 
 func (a *API) getCatalogConfig(*web.Request) (any, error) {
-	return api.CatalogConfig{Defaults: map[string]string{}, Overrides: map[string]string{}, Endpoints: []string{
+	// The bucket's properties do not come with each table, because DuckDB would take them for
+	// credentials without keys, and prefer those to the user's own.
+	bucket := map[string]string{}
+	if a.Tables != nil {
+		bucket = a.Tables.ClientConfig()
+	}
+	return api.CatalogConfig{Defaults: map[string]string{}, Overrides: bucket, Endpoints: []string{
 		"GET /v1/{prefix}/namespaces", "GET /v1/{prefix}/namespaces/{namespace}",
 		"GET /v1/{prefix}/namespaces/{namespace}/tables", "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
 	}}, nil
@@ -262,7 +277,7 @@ func (a *API) getCatalogTable(r *web.Request) (any, error) {
 	case errors.Is(err, bucket.ErrNotFound):
 		return nil, web.Errorf(http.StatusNotFound, "the table of topic %s is being created", t.Name)
 	case err != nil:
-		return nil, web.Errorf(http.StatusServiceUnavailable, "%v", err)
+		return nil, web.Errorf(http.StatusServiceUnavailable, "cannot load the table: %s", r.ShownFailure(err.Error()))
 	}
-	return api.CatalogLoaded{MetadataLocation: last.MetadataLocation(), Metadata: last.Meta, Config: a.Tables.ClientConfig()}, nil
+	return api.CatalogLoaded{MetadataLocation: last.MetadataLocation(), Metadata: last.Meta, Config: map[string]string{}}, nil
 }

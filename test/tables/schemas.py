@@ -107,4 +107,9 @@ assert len(catalog.load_table("topics.avro").scan(row_filter="price < 0").to_arr
 assert len(catalog.load_table("topics.avro").scan(row_filter="day == '2026-01-02'").to_arrow()) == 1
 assert len(catalog.load_table("topics.avro").scan(row_filter="ratio >= 0.5").to_arrow()) == 2
 assert len(catalog.load_table("topics.protobuf").scan(row_filter="id > 5").to_arrow()) == 1
+# Rows name their type, and their schema in the form that the record has.
+origins = [r["kafka"] for r in catalog.load_table("topics.avro").scan().to_arrow().to_pylist()]
+origins.sort(key=lambda k: k["offset"])
+assert [(k["schema_id"] is None, k["schema_guid"] is None) for k in origins] == [(False, True), (True, False)], origins
+assert catalog.load_table("topics.protobuf").scan().to_arrow().to_pylist()[0]["kafka"]["record_type"] == "shop.Order"
 print("all tables are equal")

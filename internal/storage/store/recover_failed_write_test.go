@@ -11,8 +11,8 @@ import (
 	"chronik/internal/testing/vfstest"
 )
 
-// failLargeWrite acknowledges a batch in the pages 0 to 5 of a segment, and fails the sync of one in
-// the pages 5 to 10. It returns the disk as it is at the moment when a node would exit.
+// failLargeWrite acknowledges a batch in the pages 0 to 5 of a segment, and fails the sync of one
+// in the pages 5 to 10. It returns the disk as it is at the moment when a node would exit.
 func failLargeWrite(t *testing.T) *vfstest.Mem {
 	mem := vfstest.NewMem(0)
 	disk, exited := vfstest.NewFault(mem, clock.System{}), make(chan *vfstest.Mem)
@@ -44,7 +44,7 @@ func TestFailedWriteIsDropped(t *testing.T) {
 		mem = mem.PowerLoss(nil)
 		_ = s.Close()
 
-		// The next batch is unconfirmed too, but the failure of an earlier process says nothing about it.
+		// The next batch is unconfirmed too, but the earlier failure says nothing about it.
 		s = openStore(t, unreadablePage(mem.Clone(), 6), nil)
 		if p = s.Partition(id(1)); p.LogEnd() != 2 || len(p.Damaged()) != 1 {
 			t.Errorf("with a bad sector, the log ends at %d, damage %+v", p.LogEnd(), p.Damaged())

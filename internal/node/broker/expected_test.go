@@ -50,7 +50,7 @@ func TestFirstNodeWithANewDisk(t *testing.T) {
 		c.Stop(2)
 		c.Start(0)
 		ctx, cancel := context.WithCancel(t.Context())
-		late, ended := nodetest.NewNode(t, c.Configs[1], c.Disks[1]), make(chan error)
+		late, ended := nodetest.NewNode(t, c.Configs[1], c.Disks[1]), make(chan error, 1)
 		go func() { ended <- late.Start(ctx) }()
 		c.Nodes[0].AwaitProblems(t, "expected_elsewhere")
 		c.Stop(0)

@@ -117,6 +117,9 @@ func (r *Replacement) checkMarkers() error {
 // l.maintenance.
 func (r *Replacement) saveDerived() error {
 	l, d := r.l, &r.state
+	if err := l.removeRecent(); err != nil {
+		return err
+	}
 	for _, a := range d.aborted {
 		if err := l.replaceAborted(a.s, a.list); err != nil {
 			return err

@@ -88,6 +88,7 @@ type Log struct {
 		unsyncedDir  bool // the partition's directory was created and its parent is not synced
 		uncut        bool // this process has made the directory, and has not truncated or reset the log
 		transactions bool // there is a sign that the log has had transactions
+		staleRecent  bool // FinishRecovery removes the recent snapshot
 		unsaved      bool // holes or rebuilt files wait for the next sync; see writeDerived
 	}
 }
@@ -405,6 +406,9 @@ type Options struct {
 	// Rewrites says that replay will write everything after the checkpoint again, so these bytes
 	// are never read and need no sync first, even if Unclean is set.
 	Rewrites bool
+	// UsesRecentSnapshot says that Checkpoint is the owner's last one, and that it knows of all
+	// later truncations. Otherwise FinishRecovery removes the recent snapshot.
+	UsesRecentSnapshot bool
 	// ReadOnly is for tools: Open changes nothing, and does not complete an interrupted swap of
 	// compacted segments.
 	ReadOnly bool

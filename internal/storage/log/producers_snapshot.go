@@ -15,6 +15,7 @@ import (
 // offset.
 const (
 	snapshotHeaderSize = 32
+	snapshotOffsetAt   = 16
 	// snapshotsKept is the number of newest snapshots that are kept regardless of their offsets;
 	// see unneededSnapshotsLocked.
 	snapshotsKept = 2
@@ -238,6 +239,9 @@ func (l *Log) loadProducers(opening bool) error {
 	state, err := l.newestSnapshot(opening)
 	if err != nil {
 		return err
+	}
+	if opening {
+		state = l.openRecent(state)
 	}
 	from = max(from, state.end)
 	state.end = from

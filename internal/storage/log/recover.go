@@ -115,9 +115,15 @@ func (l *Log) FinishRecovery() error {
 		keep[s.data.path], keep[s.indexFile.path], keep[s.abortedPath()] = true, true, true
 	}
 	gone := append(l.mu.stale, slices.DeleteFunc(slices.Clone(l.mu.snapshots), func(o kafka.Offset) bool { return o <= end })...)
+	staleRecent := l.mu.staleRecent
 	l.mu.stale = nil
 	l.mu.snapshots = slices.DeleteFunc(l.mu.snapshots, func(o kafka.Offset) bool { return o > end })
 	l.mu.Unlock()
+	if staleRecent {
+		if err := l.removeRecent(); err != nil {
+			return err
+		}
+	}
 	if made {
 		if err := l.removeSnapshots(gone); err != nil {
 			return err

@@ -405,6 +405,7 @@ func (p *Partition) openFiles(st *partitionState, rewrites bool) (*log.Log, erro
 		ListsSegments: p.s.listsSegments, KeepsHistory: p.s.keepsHistory, SyncsSoon: p.inBacklog,
 		// Without synced bytes, the files may be left over from a failed append.
 		Unclean: p.s.unclean && !p.synced || st.synced.Position == 0, Rewrites: rewrites,
+		UsesRecentSnapshot: true,
 	}
 	if last := st.epoch.Epoch; last != kafka.NoLeaderEpoch && !st.rebased {
 		o.LastEpoch = &last

@@ -118,6 +118,7 @@ func (s *Store) checkpoint(spread int64) error {
 		return err
 	}
 	covered := s.sinceCheckpoint.Load()
+	recent := s.takeRecentSnapshots()
 	from, err := s.syncLogs(spread)
 	if err != nil {
 		return err
@@ -125,6 +126,7 @@ func (s *Store) checkpoint(spread int64) error {
 	if err := s.writeCheckpoint(from); err != nil {
 		return err
 	}
+	s.writeRecentSnapshots(recent)
 	s.sinceCheckpoint.Add(-covered)
 	if s.syncDeferred.Swap(false) {
 		s.o.Logger.Info("background sync recovered")

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/config"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -154,8 +156,7 @@ func stateKind(b *metadata.Broker) *kind {
 	return &nodeRecovered
 }
 
-// configChanged describes a change of configuration, unless all values are the same. Only topics
-// show their values: others may be passwords.
+// configChanged describes a change of configuration, unless all values are the same.
 func (e *event) configChanged(before, after *metadata.Image, r metadata.Resource) {
 	old, now := before.Config(r), after.Config(r)
 	keys := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(now))
@@ -163,15 +164,26 @@ func (e *event) configChanged(before, after *metadata.Image, r metadata.Resource
 	var changes []string
 	for _, key := range slices.Compact(keys) {
 		was, had := old[key]
-		switch value, has := now[key]; {
-		case had == has && was == value:
-		case !has:
-			changes = append(changes, key+" removed")
-		case r.Type == metadata.TopicResource:
-			changes = append(changes, key+"="+value)
-		default:
-			changes = append(changes, key)
+		value, has := now[key]
+		if had == has && was == value {
+			continue
 		}
+		secret := isSecret(r, key, was) || isSecret(r, key, value)
+		text := key
+		switch {
+		case !has:
+			text += " removed"
+		case !secret:
+			text += "=" + human.Abridged(value, valueMax)
+		}
+		switch {
+		case secret:
+		case had:
+			text += " (was " + cmp.Or(human.Abridged(was, valueMax), "empty") + ")"
+		default:
+			text += " (was not set)"
+		}
+		changes = append(changes, text)
 	}
 	if len(changes) == 0 {
 		return
@@ -188,6 +200,18 @@ func (e *event) configChanged(before, after *metadata.Image, r metadata.Resource
 			e.kind = &drainEnded
 		}
 	}
+}
+
+// isSecret reports whether a value must not be shown. A node's key that this release does not know
+// may be the password of a later one.
+func isSecret(r metadata.Resource, key, value string) bool {
+	switch r.Type {
+	case metadata.TopicResource, metadata.GroupResource, metadata.ClientMetricsResource:
+		return config.IsSecret(key, value)
+	case metadata.BrokerResource:
+		return config.BrokerKey(key) == nil || config.IsSecret(key, value)
+	}
+	return true
 }
 
 // ownerOf returns the name, for an event's text, of a configured resource other than a topic.

@@ -21,7 +21,9 @@ import (
 const (
 	entriesMax  = 2000
 	examplesMax = 5
-	textMax     = 300 // maximum bytes kept of a cause or a configuration change; clients control these texts
+	textMax     = 300  // maximum bytes kept of a cause or a name; clients control these texts
+	detailMax   = 1000 // the same for a configuration change
+	valueMax    = 100  // the same for one value in it
 
 	// configuredMax limits the topics in one entry about configuration. Such an entry keeps all
 	// their names, because a reader needs a permission on each.
@@ -136,7 +138,7 @@ func (t *Timeline) checkControllerLocked() {
 
 // addLocked merges an event into a recent entry of similar events, or adds an entry.
 func (t *Timeline) addLocked(e event) {
-	e.cause, e.detail = clip(e.cause), clip(e.detail)
+	e.cause, e.detail = clip(e.cause), human.Abridged(e.detail, detailMax)
 	if into := t.similarLocked(&e); into != nil {
 		into.last, into.count = e.time, into.count+1
 		if len(into.examples) < examplesMax || e.kind == &topicConfigured {

@@ -152,9 +152,18 @@ func TestMovesAndConfiguration(t *testing.T) {
 		}
 		set(metadata.TopicResource, "orders", "retention.ms", "5")
 		set(metadata.TopicResource, "orders", "retention.ms", "5")
+		set(metadata.TopicResource, "orders", "retention.ms", "6")
 		set(metadata.BrokerResource, "", "a.password", "secret")
+		set(metadata.BrokerResource, "", "ssl.key.password", "old secret")
+		set(metadata.BrokerResource, "", "ssl.key.password", "")
+		set(metadata.BrokerResource, "", "log.retention.ms", "7")
 		set(metadata.BrokerResource, "1", metadata.DrainKey, "true")
-		w.want("Configuration of topic orders changed: retention.ms=5 (r)", "Configuration of all nodes changed: a.password (r)",
+		w.want("Configuration of topic orders changed: retention.ms=5 (was not set) (r)",
+			"Configuration of topic orders changed: retention.ms=6 (was 5) (r)",
+			"Configuration of all nodes changed: a.password (r)",
+			"Configuration of all nodes changed: ssl.key.password (r)",
+			"Configuration of all nodes changed: ssl.key.password (r)",
+			"Configuration of all nodes changed: log.retention.ms=7 (was not set) (r)",
 			"Node 1 began to drain (r)")
 	})
 }

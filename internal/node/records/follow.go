@@ -169,12 +169,15 @@ func (f *follower) watch(p *part) {
 	}
 	switch now := f.o.Clock.Now(); {
 	case p.err == nil:
+		if h.warned {
+			warn("%s", api.StreamResumed)
+		}
 		h.failing, h.warned = time.Time{}, false
 	case h.failing.IsZero():
 		h.failing = now
 	case !h.warned && now.Sub(h.failing) >= warnAfter:
 		h.warned = true
-		warn("%v; the stream continues when the partition can be read again", p.err)
+		warn("%v; %s", p.err, api.StreamWaits)
 	}
 }
 

@@ -82,7 +82,7 @@ func TestFollow(t *testing.T) {
 			add(0, 1)
 			add(1, 1)
 		}, "0@3", "partition 1: down")
-		f.after(func() { c.before = nil }, "1@1", "")
+		f.after(func() { c.before = nil }, "1@1", "partition 1: it is back")
 		f.after(func() { c.logs = append(c.logs, &testLog{}); add(2, 1) }, "2@0", "")
 		f.after(func() { add(0, 3); c.logs[0].start = 6 }, "0@6", "partition 0: 2 offsets were deleted")
 		f.after(func() { *c.logs[2] = testLog{} }, "", "partition 2: the end has moved back")

@@ -22,6 +22,12 @@ func Bytes(text *string, encoded string) []byte {
 
 // Decode applies a user's decoders to a record whose schemas have been applied. The bytes stay.
 func (r *Record) Decode(c decoder.Choice) {
+	if !c.Key.UsesSchemas() && r.KeyFields == nil {
+		r.KeyFields = r.KeyJSON
+	}
+	if !c.Value.UsesSchemas() && r.ValueFields == nil {
+		r.ValueFields = r.ValueJSON
+	}
 	if c.Key != "" {
 		r.KeyJSON = r.KeyInfo.decode(c.Key, Bytes(r.Key, r.KeyBase64), r.KeyJSON)
 	}

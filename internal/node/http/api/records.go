@@ -34,6 +34,11 @@ type Record struct {
 	Cut bool `json:"cut,omitempty"`
 	// HeadersCut is true if headers, or the ends of their names or values, are left out.
 	HeadersCut bool `json:"headers_cut,omitempty"`
+
+	// KeyFields and ValueFields keep the JSON of a schema that [Record.Decode] has set aside for
+	// another decoder, because columns still name its fields.
+	KeyFields   json.RawMessage `json:"-"`
+	ValueFields json.RawMessage `json:"-"`
 }
 
 // The types of keys and values.
@@ -105,13 +110,19 @@ type PartitionRead struct {
 // continues after it.
 type RecordsEvent struct {
 	Records []Record `json:"records,omitempty"`
-	// Warnings say that a partition cannot be read at present, or that records were deleted before
-	// they were read. The stream continues.
+	// Warnings say that a partition cannot be read at present, that it can be read again, or that
+	// records were deleted before they were read. The stream continues.
 	Warnings []string `json:"warnings,omitempty"`
 	// Skipped is the number of offsets that were left out because of the parameter rate.
 	Skipped int64  `json:"skipped,omitempty"`
 	Error   string `json:"error,omitempty"` // why the stream ends
 }
+
+// The ends of a stream's warnings that a partition cannot be read, and that this is over.
+const (
+	StreamWaits   = "the stream continues when the partition can be read again"
+	StreamResumed = "it is back, and the stream has continued"
+)
 
 // Empty reports whether the event has no content.
 func (e *RecordsEvent) Empty() bool {

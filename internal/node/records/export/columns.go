@@ -112,8 +112,8 @@ type source struct {
 func newSource(r *api.Record) *source {
 	return &source{
 		Record: r,
-		key:    part{text: r.Key, base64: r.KeyBase64, decoded: r.KeyJSON, info: r.KeyInfo},
-		value:  part{text: r.Value, base64: r.ValueBase64, decoded: r.ValueJSON, info: r.ValueInfo},
+		key:    part{text: r.Key, base64: r.KeyBase64, decoded: r.KeyJSON, fields: r.KeyFields, info: r.KeyInfo},
+		value:  part{text: r.Value, base64: r.ValueBase64, decoded: r.ValueJSON, fields: r.ValueFields, info: r.ValueInfo},
 	}
 }
 
@@ -139,8 +139,22 @@ type part struct {
 	text    *string
 	base64  string
 	decoded []byte
+	fields  []byte // the JSON of its schema, if another decoder was chosen
 	info    *api.PartInfo
 	compact string // the cached result of json
+	plain   *part  // the cached result of withFields
+}
+
+// withFields returns the part as it is without a decoder. A decoder changes how the whole part is
+// shown, and not which fields it has.
+func (p *part) withFields() *part {
+	if p.fields == nil && p.info.Decoder == "" {
+		return p
+	}
+	if p.plain == nil {
+		p.plain = &part{text: p.text, base64: p.base64, decoded: p.fields, info: &api.PartInfo{Type: p.info.Type}}
+	}
+	return p.plain
 }
 
 // find returns the JSON of a field, or of the whole part for an empty path; "" if there is none.
@@ -148,6 +162,7 @@ func (p *part) find(path Path) string {
 	if len(path) == 0 {
 		return p.json()
 	}
+	p = p.withFields()
 	document := p.document()
 	if document == "" {
 		return ""
@@ -180,6 +195,7 @@ func (p *part) document() string {
 const framePrefix = 5
 
 func (p *part) undecodable() bool {
+	p = p.withFields()
 	isRaw := p.decoded == nil && (p.info.Type == api.TypeText || p.info.Type == api.TypeBinary)
 	return isRaw && p.document() == ""
 }

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/decide"
@@ -109,6 +110,15 @@ func (a *API) undrain(ctx context.Context, r *web.Request, _ *web.NoBody) (v api
 	if err != nil {
 		return v, err
 	}
+	img := a.Metadata.Image()
+	switch {
+	case img.Cordoned(id):
+		v.Notes = []string{fmt.Sprintf("node %d gets no replicas back%s", id, metadata.CordonAdvice(id))}
+	case img.Emptied(id):
+		v.Notes = []string{fmt.Sprintf("node %d gets no replicas back%s", id, metadata.EmptiedAdvice(id))}
+	case !a.Kafka.Config.Load().Rebalance:
+		v.Notes = []string{fmt.Sprintf("rebalancing is stopped, so node %d gets no replicas back until you start it", id)}
+	}
 	return v, a.setDrain(ctx, r, id, nil, nil)
 }
 
@@ -170,8 +180,45 @@ func (a *API) move(ctx context.Context, r *web.Request, to []kafka.BrokerID) (v 
 			return v, err
 		}
 	}
+	if p := topic.Partitions.At(int32(index)); to != nil {
+		v.Notes = shrinkNotes(p, to)
+	} else if p.Reassignment != nil {
+		v.Notes = a.restartNotes(ctx, img, p.Reassignment)
+	}
 	v.Cancelled, err = a.reassign(ctx, r, img, []metadata.Reassign{move})
 	return v, err
+}
+
+// shrinkNotes warns of a move that leaves a partition with fewer replicas.
+func shrinkNotes(p *metadata.Partition, to []kafka.BrokerID) []string {
+	before := len(p.Settled(p.Replicas))
+	if len(to) >= before {
+		return nil
+	}
+	risk := "it survives fewer failures"
+	if len(to) == 1 {
+		risk = fmt.Sprintf("it is offline whenever node %d is down, and its records are lost with that node's disk", to[0])
+	}
+	return []string{fmt.Sprintf("the partition gets %s instead of %d, and the other copies are deleted: %s. To keep %[2]d, name %[2]d nodes",
+		human.Count(len(to), "replica"), before, risk)}
+}
+
+// restartNotes warns of a move that the cluster would begin again after its cancellation.
+func (a *API) restartNotes(ctx context.Context, img *metadata.Image, move *metadata.Reassignment) []string {
+	for _, id := range move.Removing() {
+		switch b := img.Broker(id); {
+		case b == nil:
+			return []string{fmt.Sprintf("node %d was removed, so a cancelled move begins again", id)}
+		case img.Draining(id):
+			return []string{fmt.Sprintf("node %d drains, so a cancelled move begins again: undrain the node first", id)}
+		case b.Fenced && a.Kafka.Config.Load().Rebalance:
+			// An error must not prevent a cancellation.
+			if cluster, err := a.cluster(ctx); err == nil && cluster.Lost[id] {
+				return []string{fmt.Sprintf("node %d is lost, so a cancelled move begins again: stop rebalancing instead", id)}
+			}
+		}
+	}
+	return nil
 }
 
 // planMove returns the plan of a move, and refuses a move that would fill a disk. The controller

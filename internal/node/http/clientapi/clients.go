@@ -102,6 +102,7 @@ func (a *API) getClients(r *web.Request) (any, error) {
 func (a *API) writers(r *web.Request, wanted func(topic string) bool) (v api.ClientsView) {
 	img, now, own := a.Metadata.Image(), a.Now(), r.Client.Principal
 	all := r.DescribesCluster
+	v.WritersSince = a.Rates.CountsSince()
 	for w, last := range a.Kafka.Traffic.Writers(now) {
 		if t := img.TopicByID(w.Topic); t != nil && (all || w.Principal == own) && wanted(t.Name) {
 			view := api.WriterView{Client: w.Client, Principal: w.Principal, LastWrite: last}

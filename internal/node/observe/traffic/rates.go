@@ -31,6 +31,7 @@ type Rates struct {
 	latency func() []int64
 	exists  func(kafka.TopicID) bool
 	clock   clock.Clock
+	started time.Time
 	mu      struct {
 		contain.Mutex
 		samples *history.Ring[totals]
@@ -48,11 +49,19 @@ type totals struct {
 // NewRates takes the first sample; Run takes the others. latency returns the numbers of Produce
 // requests so far in the buckets of a histogram. exists looks for a topic in the current metadata.
 func NewRates(m *Meter, latency func() []int64, exists func(kafka.TopicID) bool, c clock.Clock) *Rates {
-	r := &Rates{meter: m, latency: latency, exists: exists, clock: c}
+	r := &Rates{meter: m, latency: latency, exists: exists, clock: c, started: c.Now()}
 	r.mu.samples = history.NewRing[totals](Step)
-	r.mu.sampled = c.Now()
+	r.mu.sampled = r.started
 	r.mu.samples.Add(r.mu.sampled, r.totalsLocked())
 	return r
+}
+
+// CountsSince returns when the node has begun to count; the zero time if it knows the whole last hour.
+func (r *Rates) CountsSince() time.Time {
+	if r.clock.Now().Sub(r.started) >= history.Span {
+		return time.Time{}
+	}
+	return r.started.UTC()
 }
 
 // Run samples at the start of each sampling period, so at the same times on all nodes, until ctx
@@ -217,6 +226,9 @@ func MergeClients(lists []api.ClientsView, topicsMax, clientsMax int) api.Client
 	topics, more := map[string]*api.TopicClients{}, false
 	for _, list := range lists {
 		v.Missing, more = append(v.Missing, list.Missing...), more || list.Next != ""
+		if list.WritersSince.After(v.WritersSince) {
+			v.WritersSince = list.WritersSince
+		}
 		for _, t := range list.Topics {
 			all := topics[t.Topic]
 			if all == nil {

@@ -5,6 +5,7 @@ package console
 import (
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -22,8 +23,11 @@ func TestUsersRulesAndQuotas(t *testing.T) {
 	b.fill("name", "User:carl")
 	setPassword("first password", "Add the user")
 	b.want(`without "User:"`)
-	b.fill("name", name)
+	b.fill("name", " "+name+" ")
 	setPassword("first password", "Add the user")
+	if users := b.site.v1(t, "GET /v1/users", ""); !strings.Contains(users, `"carl `) {
+		t.Errorf("the name is not trimmed: %s", users)
+	}
 	b.click("Show the user's ACLs")
 	b.want("No ACL names this user")
 

@@ -147,6 +147,42 @@ func TestDrain(t *testing.T) {
 	}
 }
 
+func TestMovesOfDrain(t *testing.T) {
+	emptyCluster(t)
+	b := asAdmin(t)
+	b.allow(http.StatusConflict)
+	b.site.v1(t, "PATCH /v1/rebalance", `{"enabled": false}`)
+	b.site.v1(t, "POST /v1/topics", `{"name": "heavy", "partitions": 1, "replicas": 3}`)
+	b.open("move-start", "topic", "heavy", "partition", "0", "to", "2")
+	b.submit("Preview")
+	b.want("gets 1 replica instead of 3", "lost with that node's disk")
+	b.submit("Move")
+	b.click("Follow the move")
+	b.await("Nothing is moving")
+	b.site.v1(t, "PATCH /v1/rebalance", `{"release": {"all": true}}`)
+
+	// The throttle keeps the move in progress.
+	b.site.v1(t, "PATCH /v1/cluster/config", `{"config": {"follower.replication.throttled.rate": "1"}}`)
+	b.site.v1(t, "PATCH /v1/topics/heavy", `{"config": {"follower.replication.throttled.replicas": "*"}}`)
+	for range 20 {
+		b.site.v1(t, "POST /v1/topics/heavy/records?format=raw", strings.Repeat("x", 900_000))
+	}
+	b.site.v1(t, "PUT /v1/nodes/2/drain", "{}")
+	b.await("Cancel")
+	b.want("Node 2 leaves 1 → 0 1 → 0")
+	b.click("Cancel")
+	b.want("was not cancelled: node 2 drains")
+
+	b.open("node-undrain", "node", "2")
+	b.want("Rebalancing is stopped, so node 2 gets no replicas back")
+	b.submit("Undrain")
+	b.open("moves")
+	b.click("Cancel")
+	b.submit("Cancel the move")
+	b.click("Continue")
+	b.await("Nothing is moving")
+}
+
 func TestDrainAndRemove(t *testing.T) {
 	emptyCluster(t)
 	b := asAdmin(t)

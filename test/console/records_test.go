@@ -119,9 +119,11 @@ func TestLiveRecords(t *testing.T) {
 	b.await(markup)
 	b.wantNot("Waiting for records")
 	b.click("Pause")
+	b.want("Paused since")
 	write("paused", 1)
 	b.wantNot("paused")
 	b.click("Resume")
+	b.wantNot("Paused since")
 	b.await("paused")
 	if got := strings.Count(b.text("main"), markup); got != 1 {
 		t.Errorf("the first record is shown %d times", got)

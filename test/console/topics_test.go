@@ -105,6 +105,7 @@ func TestRestoreDeletedTopic(t *testing.T) {
 	b.wantNot("with --as")
 	b.fill("name", "orders-old")
 	b.submit("Preview")
+	b.want("Records 1 including")
 	b.confirm("Restore", "--as=orders-old")
 }
 

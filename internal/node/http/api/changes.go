@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"chronik/internal/base/compat"
@@ -219,6 +220,30 @@ type LoadView struct {
 	// Vacated is how many more replicas operators have moved off the broker than onto it. While the
 	// number is positive, the cluster does not refill the broker.
 	Vacated int `json:"replicas_vacated"`
+}
+
+// Loads returns Brokers with the present replicas and leaders as those before the plan. Brokers has
+// the state from which the plan starts, in which the moves in progress have finished.
+func (v *BalanceView) Loads() []LoadView {
+	replicas, preferred := map[kafka.BrokerID]int{}, map[kafka.BrokerID]int{}
+	add := func(ids []kafka.BrokerID, n int) {
+		for rank, id := range ids {
+			replicas[id] += n
+			if rank == 0 {
+				preferred[id] += n
+			}
+		}
+	}
+	for _, m := range v.Moving {
+		add(m.From, 1)
+		add(m.To, -1)
+	}
+	loads := slices.Clone(v.Brokers)
+	for i, b := range loads {
+		loads[i].ReplicasBefore += replicas[b.ID]
+		loads[i].PreferredBefore += preferred[b.ID]
+	}
+	return loads
 }
 
 // PlacedView lists what automatic balancing leaves alone: partitions whose replicas operators have

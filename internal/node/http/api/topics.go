@@ -302,6 +302,14 @@ type RestoredTopicView struct {
 	Notes      []string            `json:"notes"`  // caveats about the restored topic
 }
 
+// Offsets returns the number of restored offsets.
+func (v *RestoredTopicView) Offsets() (n int64) {
+	for _, p := range v.Partitions {
+		n += p.End - p.Start
+	}
+	return n
+}
+
 // RestoredPartition has the offsets of a restored partition.
 type RestoredPartition struct {
 	Partition int32 `json:"partition"`

@@ -52,6 +52,7 @@ func clientsPage(r *request) (*page, error) {
 		Filter   filter
 		Pager    pager
 		Selected string
+		Period   string // the time for which the writers are known
 	}
 	view.Selected, view.Filter = r.param("topic"), r.filter("Filter topics")
 	path := href(v1("clients"), "topic", view.Selected, "q", r.param("q"), "after", r.param("after"), "limit", mapTopics)
@@ -59,9 +60,13 @@ func clientsPage(r *request) (*page, error) {
 		return nil, err
 	}
 	view.Map, view.Pager = drawClients(view.Topics), r.pagerAfter(view.Next, "")
+	view.Period = "in the last hour"
+	if !view.WritersSince.IsZero() {
+		view.Period = "since a node started at " + view.WritersSince.UTC().Format("15:04:05 UTC")
+	}
 	p := &page{
 		Title: "Clients", Template: "clients", Data: &view,
-		Subtitle: "Which clients have written each topic in the last hour, and which groups have committed offsets of it.",
+		Subtitle: "Which clients have written each topic " + view.Period + ", and which groups have committed offsets of it.",
 	}
 	if view.Selected != "" {
 		p.Title, p.Crumbs = "Clients of "+view.Selected, []anchor{{Label: "Clients", URL: "clients"}}

@@ -73,7 +73,10 @@ func TestOutdatedDryRun(t *testing.T) {
 }
 
 func TestFormSentTwice(t *testing.T) {
-	s := newSite(t, map[string]any{"POST /v1/topics/t/records": api.ProducedView{Records: []api.ProducedRecord{{}}}})
+	s := newSite(t, map[string]any{
+		"GET /v1/topics/t":          api.TopicView{},
+		"POST /v1/topics/t/records": api.ProducedView{Records: []api.ProducedRecord{{}}},
+	})
 	const produce, call = "produce?topic=t", `POST /v1/topics/t/records {"value":"a"}`
 	page := s.get(produce)
 	s.post(produce, page.confirmation("value", "a")...).want(200, "Done.")

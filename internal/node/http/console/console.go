@@ -183,6 +183,9 @@ func (c *console) serve(w http.ResponseWriter, r *request) error {
 	route, found := c.routes[r.path]
 	r.section = route.section
 	switch {
+	case r.Method == http.MethodGet && r.Header.Get(frameHeader) != "":
+		r.render(w, &page{})
+		return nil
 	case !found:
 		return r.notFound()
 	case route.action != nil && r.Method == http.MethodPost:

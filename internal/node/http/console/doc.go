@@ -83,11 +83,11 @@
 // # Live views
 //
 // static/console.js loads the page again for an element with an id and data-refresh="SECONDS", and
-// replaces the element's contents. For an element with data-stream="URL", the script prepends the
-// HTML of each server-sent event; request.relay renders such events from a stream of /v1. All else
-// works without JavaScript.
+// changes what differs in the element. For an element with data-stream="URL", the script prepends
+// the HTML of each server-sent event; request.relay renders such events from a stream of /v1. All
+// else works without JavaScript.
 //
-// The frame of every page says whether clients are affected, and holds hidden links to the other
-// nodes' consoles; see outlook.go. If a live element cannot be loaded, the script gives the page
-// the class "stale", and shows those links.
+// The frame of every page says whether clients are affected or nodes are down, and holds hidden
+// links to the other nodes' consoles; see outlook.go. A page without data-refresh loads only its
+// frame again. If that fails, the script gives the page the class "stale", and shows those links.
 package console

@@ -194,7 +194,8 @@ func undrainNode(r *request) (*form, error) {
 	f.Change = func() (change, error) {
 		return change{
 			Method: "DELETE", Path: v1("nodes", node, "drain"), Command: command("cluster", "undrain", node),
-			Will: "Node " + node + " will get its share of the replicas again.", Did: "Node " + node + " may have replicas again.",
+			Will: "Node " + node + " will no longer drain.", Did: "Node " + node + " no longer drains.",
+			Result: new(moveResult), Details: "move-result",
 		}, nil
 	}
 	return f, err
@@ -340,7 +341,20 @@ func cancelMove(r *request) (*form, error) {
 	f := moveForm("Cancel the move of "+name, "Cancel the move", "")
 	f.Change = func() (change, error) {
 		return change{
-			Method: "DELETE", Path: path, Command: commandOn("cluster move", name, "--cancel"),
+			Command: commandOn("cluster move", name, "--cancel"),
+			Run: func(dryRun bool) error {
+				var planned api.ResultView
+				if err := r.send("DELETE", href(path, "dry_run", true), nil, &planned); err != nil {
+					return err
+				}
+				if len(planned.Notes) > 0 { // the move would begin again, and lose what it has copied
+					return statusError(http.StatusConflict, "the move was not cancelled: %s", planned.Notes[0])
+				}
+				if dryRun {
+					return nil
+				}
+				return r.send("DELETE", path, nil, nil)
+			},
 			Will: name + " will return to its former replicas, and what was copied will be deleted.", Did: "The move was cancelled.",
 		}, nil
 	}

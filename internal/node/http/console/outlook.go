@@ -12,6 +12,7 @@ import (
 // outlook is what the frame of every page says about the cluster.
 type outlook struct {
 	Affected string // the problems that affect clients; "" for none
+	Down     string // the nodes that are down; "" for none
 	// Outdated is true if the node has no controller, so that it may not know which nodes and
 	// partitions have failed.
 	Outdated bool
@@ -19,6 +20,10 @@ type outlook struct {
 	// stopped responding, when it is too late to ask for them.
 	Consoles []anchor
 }
+
+// frameHeader asks for the frame of a page without its contents. The script sends it for pages that
+// do not refresh, whose contents may be costly, such as a search.
+const frameHeader = "Chronik-Frame"
 
 // problemsNamed is the number of problems that the frame names.
 const problemsNamed = 3
@@ -37,15 +42,19 @@ func (r *request) loadHealth() part[api.HealthView] {
 // outlook is empty if the health is unknown. The overview reports that.
 func (r *request) outlook() (o outlook) {
 	h := r.health().Value
-	var critical []string
+	var critical, down []string
 	for _, p := range health.Grouped(h.Problems) {
 		if p.Severity == api.HealthCritical {
 			critical = append(critical, p.Summary)
+		}
+		if p.Kind == "node_fenced" {
+			down = append(down, p.Summary)
 		}
 		o.Outdated = o.Outdated || p.Kind == "no_controller"
 	}
 	if r.path != "" { // the overview lists them in full
 		o.Affected = summarize(critical)
+		o.Down = summarize(down)
 	}
 	o.Consoles = otherConsoles(&h, r.with())
 	return o
@@ -56,7 +65,7 @@ func summarize(problems []string) (text string) {
 		text += sentence(summary) + " "
 	}
 	if more := len(problems) - problemsNamed; more > 0 {
-		text += "And " + human.Count(more, "more problem") + "."
+		text += "And " + human.Count(more, "more problem") + ". "
 	}
 	return text
 }

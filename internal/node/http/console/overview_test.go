@@ -97,7 +97,9 @@ func TestClientsPage(t *testing.T) {
 			t.Errorf("%+v overlaps another box or the border", a)
 		}
 	}
-	newSite(t, map[string]any{"GET /v1/clients": api.ClientsView{}}).get("clients").want(200, "No clients yet")
+	newSite(t, map[string]any{"GET /v1/clients": api.ClientsView{}}).get("clients").want(200, "No clients in the last hour")
+	silent := api.ClientsView{Missing: []string{"node 2 is not included"}}
+	newSite(t, map[string]any{"GET /v1/clients": silent}).get("clients").want(200, "Node 2").lacks("No clients")
 }
 
 func TestNodePages(t *testing.T) {
@@ -112,14 +114,14 @@ func TestNodePages(t *testing.T) {
 func TestMovesPage(t *testing.T) {
 	from, to := []kafka.BrokerID{1, 2}, []kafka.BrokerID{1, 3}
 	plan := api.BalanceView{
-		Disabled: true, Brokers: []api.LoadView{{ID: 1, ReplicasBefore: 4, Replicas: 2}},
+		Disabled: true, Brokers: []api.LoadView{{ID: 1, ReplicasBefore: 4, Replicas: 2}, {ID: 2}},
 		Moving:  slices.Repeat([]api.MovingView{{Topic: "orders", From: from, To: to, Bytes: 2048, Copied: 1024, Reasons: []string{markup}}}, 10_000),
 		Planned: slices.Repeat([]api.MoveView{{Topic: "payments", From: from, To: to}}, 10_000),
 		Unmet:   []api.UnmetView{{Topic: "big", Reason: "no space"}},
 		Placed:  &api.PlacedView{Topics: []api.PlacedTopicView{{Name: "pinned"}}},
 	}
 	page := newSite(t, map[string]any{"GET /v1/rebalance": plan}).get("moves").want(200,
-		"1, 2 → 1, 3", "1 KiB of 2 KiB", "move-cancel?partition=0&topic=orders", "and 9,980 more", "no space", "4 → 2",
+		"1, 2 → 1, 3", "1 KiB of 2 KiB", "move-cancel?partition=0&topic=orders", "and 9,980 more", "no space", "4 → 2", "10,000 → 0",
 		"moves-release?topic=pinned", "Start rebalancing")
 	if page.Body.Len() > 300_000 {
 		t.Errorf("the page has %d bytes", page.Body.Len())
@@ -144,7 +146,7 @@ func TestNodeAndMoveActions(t *testing.T) {
 	} {
 		s.post(c.page, append(strings.Fields(c.fields), "step", "preview")...).want(200, "Dry run", "<code>chronik cluster "+c.command+"</code>")
 		s.post(c.page, append(strings.Fields(c.fields), "step", "apply")...).want(200, "Done.")
-		if got := s.changes(); len(got) != 2 || !strings.Contains(got[0], "dry_run=true") || got[1] != c.call {
+		if got := slices.Compact(s.changes()); len(got) != 2 || !strings.Contains(got[0], "dry_run=true") || got[1] != c.call {
 			t.Errorf("%s: %q, want a dry run and %s", c.page, got, c.call)
 		}
 	}

@@ -108,16 +108,33 @@ func planProduce(r *request, topic string, originals map[string][]byte) (c chang
 	if body.Partition, err = number[int32](r, "partition"); err != nil {
 		return c, err
 	}
+	result := &produced{Topic: topic, Again: href("produce", "topic", topic)}
 	c = change{
-		Method: http.MethodPost, Path: path, Body: body, Details: "produce-details",
-		Result: &produced{Topic: topic, Again: href("produce", "topic", topic)},
-		Did:    "The record is durable on all in-sync replicas.",
-		Next:   anchor{Label: "Show the records", URL: href("records", "topic", topic)},
+		Result: result, Details: "produce-details", Did: "The record is durable on all in-sync replicas.",
+		Next: anchor{Label: "Show the records", URL: href("records", "topic", topic)},
+		Run: func(dryRun bool) error {
+			if err := checkTopicExists(r, topic); err != nil {
+				return err
+			}
+			return change{Method: http.MethodPost, Path: path, Body: body, Result: result}.run(r, dryRun)
+		},
 	}
 	if line := plainJSON(body); len(line) <= pageBytes && !slices.ContainsFunc(flags, isGUID) {
 		c.Command = `printf '%s\n' ` + shell.Word(string(line)) + " | " + commandOn("produce", topic, flags...)
 	}
 	return c, nil
+}
+
+// checkTopicExists refuses a topic that is mistyped or deleted, which /v1 would create.
+func checkTopicExists(r *request, topic string) error {
+	switch err := r.get(v1("topics", topic), nil); {
+	case api.Status(err) == http.StatusNotFound:
+		return &fieldError{"to", statusError(http.StatusNotFound,
+			"nothing was written, because there is no topic %s: check the name, or create the topic first", topic)}
+	case !refused(err): // the write has its own permission
+		return err
+	}
+	return nil
 }
 
 // isGUID reports whether a schema is named by its GUID, which chronik produce does not accept.

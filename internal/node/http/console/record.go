@@ -154,10 +154,8 @@ func loadRecord(r *request, at place, list string, room int) *openRecord {
 		{Label: "Produce again", URL: l.on(href("record-again"+here, "partition", "", "at", o.Row.Place()))},
 		{Label: "Who has read it", URL: href("readers"+here, "uncommitted", "", "offset", got.Offset)},
 	}
-	if key.Decoder != "" {
-		o.Links = append(o.Links, anchor{Label: "Trace the key", URL: href("trace", "key", key.Text, "key_decoder", l.Key)})
-	} else if text := got.Key; text != nil && *text != "" && !got.KeyInfo.Cut && got.KeyInfo.Size <= 1024 {
-		o.Links = append(o.Links, anchor{Label: "Trace the key", URL: href("trace", "key", *text)})
+	if url := traceOf(&got, key, l); url != "" {
+		o.Links = append(o.Links, anchor{Label: "Trace the key", URL: url})
 	}
 	o.Links = append(o.Links,
 		anchor{Label: "List from here", URL: l.on(href("records"+here, "from", offsetText(got.Offset)))},

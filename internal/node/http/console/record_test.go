@@ -84,6 +84,7 @@ func siteWith(t *testing.T, all ...stored) *site {
 		}),
 		"GET /v1/subjects/orders-value":   api.SubjectDetail{Versions: []api.SubjectVersion{{Version: 2, ID: 7, Type: "AVRO"}}},
 		"POST /v1/topics/{topic}/records": api.ProducedView{},
+		"GET /v1/topics/{topic}":          api.TopicView{},
 	})
 }
 

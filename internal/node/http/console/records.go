@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/base/shell"
 	"chronik/internal/node/http/api"
 )
@@ -111,6 +112,7 @@ type recordList struct {
 	Exports   []anchor
 	Copy      string // the URL of the action that copies records
 	Stream    string // the URL of the live rows
+	Awaited   string // an ID for the partitions that a live list lacks; "" if it lacks none
 	Err       error  // why the records cannot be listed
 	Rows      []recordRow
 	ShowTopic bool
@@ -191,6 +193,9 @@ func recordsPage(r *request) (*page, error) {
 	if view.Err != nil {
 		p.Status, p.Command = statusOf(view.Err), ""
 	}
+	if f.Live && p.Status >= http.StatusInternalServerError {
+		view.Awaited = "missing-all"
+	}
 	return p, nil
 }
 
@@ -211,6 +216,9 @@ func (l *recordList) read(r *request) error {
 	if f.Live {
 		l.Stream = l.Look.on(href("records-live", "topic", f.Topic, "uncommitted", r.param("uncommitted"), "cursor", got.Newer))
 		l.Covered = nil
+		if missing := lists.Filter(got.Partitions, func(p api.PartitionRead) bool { return p.Error != "" }); len(missing) > 0 {
+			l.Awaited = fmt.Sprint("missing-", len(missing))
+		}
 		return nil
 	}
 	for _, warning := range got.Warnings { // they also apply to the exports
@@ -285,8 +293,25 @@ func (l *recordList) note(format string, args ...any) {
 // liveRows is the data of the template "record-event".
 type liveRows struct {
 	Rows    []recordRow
-	Notices []string
+	Remarks []remark
 	Skipped int64
+}
+
+// remark is a row of a live list that is not a record.
+type remark struct {
+	Text, Tone string
+	About      string // the partition whose state the remark describes; "" if it stays true
+}
+
+func remarkOf(warning string) remark {
+	partition, text, _ := strings.Cut(warning, ": ")
+	switch {
+	case text == api.StreamResumed:
+		return remark{Text: warning, Tone: "ok", About: partition}
+	case strings.HasSuffix(text, api.StreamWaits):
+		return remark{Text: warning, Tone: "warn", About: partition}
+	}
+	return remark{Text: warning, Tone: "warn"}
 }
 
 func liveRecords(w http.ResponseWriter, r *request) error {
@@ -301,9 +326,9 @@ func liveRecords(w http.ResponseWriter, r *request) error {
 		if err := json.Unmarshal(data, &e); err != nil {
 			e.Error = err.Error()
 		}
-		view := liveRows{Notices: e.Warnings, Skipped: e.Skipped}
+		view := liveRows{Remarks: lists.Map(e.Warnings, remarkOf), Skipped: e.Skipped}
 		if e.Error != "" {
-			view.Notices = append(view.Notices, "The live list has ended: "+e.Error)
+			view.Remarks = append(view.Remarks, remark{Text: "The live list has ended: " + e.Error, Tone: "warn"})
 		}
 		for i := len(e.Records) - 1; i >= 0; i-- {
 			view.Rows = append(view.Rows, look.row(&e.Records[i], f.Uncommitted, rowRoom))

@@ -23,9 +23,15 @@ func (l *recordList) search(r *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := l.find(r, path, r.with("page", number+1, "open", "")); err != nil {
+	var got api.SearchView
+	if err := r.get(l.Look.decoding(path), &got); err != nil {
 		return "", err
 	}
+	next := ""
+	if got.More && len(got.Records) == number*pageRows && number < searchPagesMax {
+		next = r.with("page", number+1, "open", "")
+	}
+	l.show(&got, next)
 	if l.Rows = l.Rows[min((number-1)*pageRows, len(l.Rows)):]; number > 1 {
 		l.Pager.First, l.Pager.Previous = r.with("page", "", "open", ""), r.with("page", number-1, "open", "")
 	}
@@ -100,13 +106,9 @@ func searchCommand(name string, flags []string, args ...string) string {
 	return command(slices.Concat([]string{name}, args, flags)...)
 }
 
-// find fills the list with the result of a search or a trace. next is the URL of the next page; ""
-// if the list has no pages.
-func (l *recordList) find(r *request, path, next string) error {
-	var got api.SearchView
-	if err := r.get(l.Look.decoding(path), &got); err != nil {
-		return err
-	}
+// show fills the list with the result of a search or a trace. next is the URL of the next page; ""
+// if there is none.
+func (l *recordList) show(got *api.SearchView, next string) {
 	for i := range got.Records {
 		l.Rows = append(l.Rows, l.foundRow(&got.Records[i]))
 	}
@@ -122,9 +124,7 @@ func (l *recordList) find(r *request, path, next string) error {
 	}
 	l.Pager.Summary = fmt.Sprintf("%s found among %s in %s.",
 		counted(len(l.Rows), "record"), counted(offsets, "offset"), millis(got.Milliseconds))
-	if n := len(l.Rows); got.More && next != "" && n > 0 && n%pageRows == 0 && n < searchPagesMax*pageRows {
-		l.Pager.Next = next
-	} else if got.More {
+	if l.Pager.Next = next; got.More && next == "" {
 		l.Pager.Summary += " There may be more: narrow the query or the times."
 	}
 	if len(got.WithoutIndex) > 0 && got.Milliseconds > 1000 {
@@ -132,7 +132,6 @@ func (l *recordList) find(r *request, path, next string) error {
 	}
 	l.Empty = newEmpty("No record matches",
 		`Queries look like this: timeout AND customer:42, key=4711, amount:>100, "connection refused", header.trace-id:ab12.`)
-	return nil
 }
 
 func (l *recordList) foundRow(f *api.FoundRecord) recordRow {
@@ -143,41 +142,4 @@ func (l *recordList) foundRow(f *api.FoundRecord) recordRow {
 	row := l.Look.row(recordOf(f), false, room)
 	row.ShowTopic = l.ShowTopic
 	return row
-}
-
-// traceRows is the number of records of a trace.
-const traceRows = 100
-
-func tracePage(r *request) (*page, error) {
-	view := struct {
-		*recordList
-		Key, Query, Since, Until string
-		Asked                    bool
-	}{
-		recordList: newRecordList(r), Key: r.param("key"), Query: strings.TrimSpace(r.param("q")),
-		Since: r.when("since"), Until: r.when("until"),
-	}
-	view.ShowTopic = true
-	p := &page{
-		Title: "Trace", Template: "trace", Data: &view,
-		Subtitle: "Follow a key through all topics that you may read, the oldest record first.",
-	}
-	query := view.Query
-	if view.Key != "" {
-		query = "key=" + quoteQuery(view.Key)
-		if view.Query != "" {
-			query += " AND (" + view.Query + ")"
-		}
-	}
-	if view.Asked = query != ""; !view.Asked {
-		return p, nil
-	}
-	path := href(v1("trace"), "query", query, "since", view.Since, "until", view.Until, "limit", traceRows)
-	view.Err = view.find(r, path, "")
-	if view.open(r, inTraceRoom); view.Err != nil {
-		p.Status = statusOf(view.Err)
-	} else {
-		p.Command = searchCommand("trace", append(timeFlags(view.Since, view.Until), view.Look.flags(view.Rows...)...), query)
-	}
-	return p, nil
 }

@@ -136,7 +136,10 @@ func TestExportOfSearch(t *testing.T) {
 }
 
 func TestProduceForm(t *testing.T) {
-	s := newSite(t, map[string]any{"POST /v1/topics/orders/records": api.ProducedView{Records: []api.ProducedRecord{{Partition: 2, Offset: 7}}}})
+	s := newSite(t, map[string]any{
+		"GET /v1/topics/orders":          api.TopicView{},
+		"POST /v1/topics/orders/records": api.ProducedView{Records: []api.ProducedRecord{{Partition: 2, Offset: 7}}},
+	})
 	for want, fields := range map[string][]string{
 		` {"key":"k","value":"{\"id\": 73314510714175488}\n","headers":[{"name":"a","value":"1=2"},{"name":"a","value":""}],"partition":2}`: {
 			"key", "k", "value", "{\"id\": 73314510714175488}\r\n", "headers", "a=1=2\r\n\r\na=", "partition", "2"},

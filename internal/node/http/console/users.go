@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"strings"
 
 	"chronik/internal/node/http/api"
 )
@@ -46,7 +47,7 @@ func addUser(r *request) (*form, error) {
 		Intro:  "With access control, a new user may do nothing until an ACL allows it.",
 		Fields: append([]field{{Name: "name", Label: "Name", Required: true}}, passwordFields()...),
 		Change: func() (change, error) {
-			name := r.param("name")
+			name := strings.TrimSpace(r.param("name"))
 			password, err := newPassword(r)
 			return change{
 				Method: http.MethodPost, Path: v1("users"), Body: api.NewUser{Name: name, Password: password},

@@ -4,9 +4,6 @@
 
 const root = document.documentElement;
 
-/** @type {Map<string, () => void>} The function that stops each running live element, by its ID. */
-const running = new Map();
-
 /**
  * Returns the browser's storage, which its settings may forbid.
  * @returns {Storage | undefined}
@@ -47,17 +44,20 @@ async function copy(button) {
   setTimeout(() => (button.textContent = "Copy"), 1500);
 }
 
-/** When the page was last known to be current. */
+/** When the contents of the page were last known to be current. */
 let confirmed = new Date();
+
+/** @param {Date} date */
+function clock(date) {
+  return `${date.toISOString().slice(11, 19)} UTC`;
+}
 
 /** @param {string} why the page is out of date; "" if it is not */
 function showStale(why) {
   const notice = document.getElementById("stale");
   const reason = document.getElementById("stale-why");
   if (!notice || !reason) return;
-  if (!why) confirmed = new Date();
-  const time = confirmed.toISOString().slice(11, 19);
-  const text = why && `${why} This page shows the last known state, from ${time} UTC.`;
+  const text = why && `${why} This page shows the last known state, from ${clock(confirmed)}.`;
   if (reason.textContent !== text) reason.textContent = text; // a screen reader repeats each change
   notice.hidden = !why;
   root.classList.toggle("stale", Boolean(why));
@@ -66,19 +66,72 @@ function showStale(why) {
 }
 
 /**
+ * Returns what tells an element from its siblings in two versions of a page.
+ * @param {Node} node
+ */
+function identity(node) {
+  if (!(node instanceof Element)) return node.nodeName;
+  const named = node.matches("tr, li, article, section");
+  const name = named ? (node.querySelector("time, h2, h3, a") ?? node.firstElementChild)?.textContent : "";
+  return [node.nodeName, node.id, node.classList[0], name].join(" ");
+}
+
+/** The attributes that the visitor or this script sets, and that a newer page must leave alone. */
+const ownAttributes = ["open", "tabindex"];
+
+/**
+ * Makes a node equal to its version in a newer page. Nodes that are the same in both stay in place,
+ * and with them the selection, the focus and the scroll positions, so no update has to wait for the
+ * visitor. If a table gets a new first row, for example, only that row is inserted.
+ * @param {Node} shown
+ * @param {Node} fresh
+ */
+function update(shown, fresh) {
+  if (shown.isEqualNode(fresh)) return;
+  if (!(shown instanceof Element && fresh instanceof Element)) {
+    shown.nodeValue = fresh.nodeValue;
+    return;
+  }
+  for (const name of new Set([...shown.getAttributeNames(), ...fresh.getAttributeNames()])) {
+    const value = fresh.getAttribute(name);
+    if (ownAttributes.includes(name) || value === shown.getAttribute(name)) continue;
+    if (value === null) shown.removeAttribute(name);
+    else shown.setAttribute(name, value);
+  }
+  const left = Array.from(shown.childNodes, (node) => ({ node, identity: identity(node) }));
+  for (const child of fresh.childNodes) {
+    const wanted = identity(child);
+    // Text has no identity: a match further on would drop the elements before it.
+    const candidates = child instanceof Element ? left : left.slice(0, 1);
+    const passed = left.splice(0, 1 + candidates.findIndex((old) => old.identity === wanted));
+    const match = passed.pop();
+    passed.forEach((old) => old.node.remove());
+    if (match) update(match.node, child);
+    else shown.insertBefore(child.cloneNode(true), left[0]?.node ?? null);
+  }
+  left.forEach((old) => old.node.remove());
+}
+
+/**
+ * Updates an element from a newer page, and reports whether that page has it.
+ * @param {string} id
+ * @param {Document} page
+ */
+function updateFrom(id, page) {
+  const shown = document.getElementById(id);
+  const fresh = page.getElementById(id);
+  if (shown && fresh) update(shown, fresh);
+  return fresh !== null;
+}
+
+/**
  * Takes over what the frame of a newer page says about the cluster.
  * @param {Document} page
  */
 function updateFrame(page) {
-  const affected = page.getElementById("affected");
-  const consoles = page.getElementById("consoles");
+  updateFrom("affected", page);
   // Without any links, the earlier ones are still the best guess.
-  for (const fresh of consoles?.hasChildNodes() ? [affected, consoles] : [affected]) {
-    const shown = fresh && document.getElementById(fresh.id);
-    if (!fresh || !shown || shown.isEqualNode(fresh)) continue;
-    shown.hidden = fresh.hidden;
-    shown.replaceChildren(...fresh.cloneNode(true).childNodes);
-  }
+  if (page.getElementById("consoles")?.hasChildNodes()) updateFrom("consoles", page);
 }
 
 /** Lets the keyboard reach the boxes that scroll, and no others. */
@@ -89,37 +142,34 @@ function reachScrollers() {
   }
 }
 
-/**
- * Reports whether replacing the contents of an element would disturb the visitor.
- * @param {HTMLElement} element
- */
-function inUse(element) {
-  const selection = getSelection();
-  const selected = selection !== null && !selection.isCollapsed && selection.containsNode(element, true);
-  return selected || element.querySelector(":focus-visible, details[open]") !== null;
-}
-
-/** @type {Promise<Document | undefined> | undefined} Elements that refresh together share a request. */
-let reloading;
-
 const noResponse = "The node does not respond.";
+
+/** Why the live list has ended; "" if it has not. */
+let streamEnded = "";
 
 /**
  * Returns the page as it is now. If there is none, it says why, or shows the page that does.
+ * @param {boolean} frameOnly asks only for what the frame says about the cluster. The page is then
+ *   never replaced, because it may have a form with input, or the result of an action.
  * @returns {Promise<Document | undefined>}
  */
-async function reload() {
+async function load(frameOnly) {
   const late = setTimeout(showStale, 10_000, noResponse); // a frozen node refuses no connection
   try {
-    const response = await fetch(location.href, { signal: AbortSignal.timeout(30_000) });
+    const headers = new Headers(frameOnly ? { "Chronik-Frame": "only" } : {});
+    const response = await fetch(location.href, { headers, signal: AbortSignal.timeout(30_000) });
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     updateFrame(page);
     const reason = page.querySelector("#main [role=alert]")?.textContent; // a proxy's error has none
     const other = response.ok && page.querySelector(".who")?.textContent !== document.querySelector(".who")?.textContent;
-    if (response.redirected || other || (reason && [403, 404].includes(response.status))) {
-      location.reload(); // the session or a permission has ended, or the page's subject is gone
+    // The session or a permission has ended, or the page's subject is gone.
+    const ended = response.redirected || other || (reason && [403, 404].includes(response.status));
+    if (ended && frameOnly) {
+      showStale(reason ?? "Your session has changed or ended; reload to continue.");
+    } else if (ended) {
+      location.reload();
     } else if (response.ok) {
-      showStale("");
+      showStale(streamEnded);
       return page;
     } else {
       showStale(reason ?? noResponse);
@@ -128,80 +178,99 @@ async function reload() {
     showStale(noResponse);
   } finally {
     clearTimeout(late);
-    reloading = undefined;
   }
   return undefined;
 }
 
-/**
- * Replaces the contents of an element every data-refresh seconds, until the page comes without
- * that attribute.
- * @param {HTMLElement} element
- * @returns {() => void} stops it
- */
-function refresh(element) {
-  let shown = element.cloneNode(true); // as the server has sent it
-  const timer = setInterval(async () => {
-    if (document.hidden) return;
-    const page = await (reloading ??= reload());
-    const fresh = page?.getElementById(element.id);
-    if (page && !fresh) location.reload(); // another kind of page, as after the loss of a permission
-    if (!fresh || inUse(element)) return;
-    if (!fresh.dataset.refresh) clearInterval(timer);
-    if (fresh.isEqualNode(shown)) return;
-    shown = fresh;
-    const scrolled = Array.from(element.querySelectorAll(".table"), (table) => table.scrollLeft);
-    element.className = fresh.className;
-    element.replaceChildren(...fresh.cloneNode(true).childNodes);
-    element.querySelectorAll(".table").forEach((table, i) => (table.scrollLeft = scrolled[i] ?? 0));
-    reachScrollers();
-  }, 1000 * Number(element.dataset.refresh));
-  return () => clearInterval(timer);
+/** Returns the elements that a newer page updates. A paused list must not be loaded again. */
+function refreshing() {
+  return document.getElementById("paused")?.textContent ? [] : all("[data-refresh]");
+}
+
+/** Updates the frame, and the elements with data-refresh. */
+async function refresh() {
+  const elements = refreshing();
+  const page = await load(elements.length === 0);
+  if (!page || elements.length === 0) return;
+  confirmed = new Date();
+  const focused = document.activeElement?.getAttribute("href");
+  updateFrom("title", page);
+  for (const element of elements) {
+    if (!updateFrom(element.id, page)) location.reload(); // another kind of page, as after the loss of a permission
+  }
+  if (focused && document.activeElement?.getAttribute("href") !== focused) { // its row has moved
+    all("main a").find((link) => link.getAttribute("href") === focused)?.focus({ preventScroll: true });
+  }
+  reachScrollers();
+}
+
+/** How often a page without data-refresh asks for its frame, in seconds. */
+const frameSeconds = 5;
+
+/** Refreshes the page at its interval while it is visible, and at once when it becomes visible. */
+async function keepCurrent() {
+  for (;;) {
+    const seconds = Number(refreshing()[0]?.dataset.refresh ?? frameSeconds);
+    await new Promise((wake) => {
+      setTimeout(wake, 1000 * seconds);
+      document.onvisibilitychange = wake;
+    });
+    if (!document.hidden) await refresh();
+  }
 }
 
 /**
- * Prepends the HTML of each event of data-stream to an element, and keeps data-keep children.
+ * Prepends the HTML of each event of data-stream to an element, and keeps data-keep children. A
+ * child with data-about describes a passing state, and is replaced by the next one about the same.
  * @param {HTMLElement} element
- * @returns {() => void} stops it
  */
 function stream(element) {
   const url = new URL(element.dataset.stream ?? "", location.href);
   if (element.dataset.lastEvent) url.searchParams.set("last_event_id", element.dataset.lastEvent);
   const source = new EventSource(url);
-  source.onopen = () => showStale("");
+  source.onopen = () => {
+    all("[data-about]").forEach((row) => row.remove()); // the new stream repeats what is still so
+    confirmed = new Date();
+    streamEnded = "";
+    showStale("");
+  };
   source.onerror = async () => {
-    // The event has no cause. The page has one, if the node responds.
-    const page = await (reloading ??= reload());
-    if (page && source.readyState === EventSource.CLOSED) showStale("The live view has ended; reload to continue.");
+    if (source.readyState === EventSource.CLOSED) streamEnded = "The live view has ended; reload to continue.";
+    await load(false); // the event has no cause; the page has one, if the node responds
   };
   source.onmessage = (event) => {
     // Only a template element may contain any other, such as a row without its table.
     const parsed = new DOMParser().parseFromString(`<template>${event.data}</template>`, "text/html");
     element.prepend(parsed.querySelector("template")?.content ?? "");
+    const described = new Set();
+    for (const row of all("[data-about]")) {
+      if (described.has(row.dataset.about)) row.remove();
+      described.add(row.dataset.about);
+    }
     element.dataset.lastEvent = event.lastEventId;
     confirmed = new Date();
     while (element.childElementCount > Number(element.dataset.keep ?? 200)) element.lastElementChild?.remove();
   };
-  return () => source.close();
+  return source;
 }
 
-/** @param {HTMLElement} element */
-function start(element) {
-  running.set(element.id, element.dataset.stream ? stream(element) : refresh(element));
-}
+/** @type {EventSource | undefined} The stream of the page's live list, unless that is paused. */
+let live;
 
 /** @param {HTMLElement} button */
 function pause(button) {
   const element = document.getElementById(button.dataset.pause ?? "");
-  if (!element) return;
-  const stop = running.get(element.id);
-  if (stop) {
-    stop();
-    running.delete(element.id);
-  } else {
-    start(element);
-  }
-  button.textContent = stop ? "Resume" : "Pause";
+  const label = document.getElementById("paused");
+  if (!element || !label) return;
+  live?.close();
+  live = live ? undefined : stream(element);
+  button.textContent = live ? "Pause" : "Resume";
+  label.textContent = live ? "" : `Paused since ${clock(new Date())}`;
+}
+
+function start() {
+  live = all("[data-stream]").map(stream)[0];
+  if (document.querySelector(".who")) void keepCurrent(); // the login page has no frame
 }
 
 /**
@@ -270,7 +339,7 @@ if (chosenTheme) root.dataset.theme = chosenTheme;
 document.addEventListener("keydown", shortcut);
 document.addEventListener("click", click);
 document.addEventListener("submit", submit);
-document.addEventListener("DOMContentLoaded", () => all("[data-refresh], [data-stream]").forEach(start));
+document.addEventListener("DOMContentLoaded", start);
 document.addEventListener("DOMContentLoaded", reachScrollers);
 document.addEventListener("toggle", reachScrollers, true);
 addEventListener("resize", reachScrollers);

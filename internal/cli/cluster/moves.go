@@ -228,7 +228,7 @@ func printPlan(cmd *cobra.Command, c *connect.ClusterFlags, v *api.BalanceView) 
 		p.Table([]string{"PARTITION", "FROM", "TO", "BYTES", "STATE"}, rows)
 	}
 	p.Printf("")
-	printLoads(p, v.Brokers)
+	printLoads(p, v.Loads())
 	printUnmet(p, v.Unmet)
 	printPlaced(p, v)
 	if len(v.Planned) == 0 || p.Err != nil {

@@ -82,7 +82,7 @@ func TestPlanAndProgress(t *testing.T) {
 		},
 		Planned: []api.MoveView{{Topic: "orders", Partition: 2, From: []kafka.BrokerID{2}, To: []kafka.BrokerID{3}, Bytes: 5 << 20, Goal: "evacuate", Postponed: "a disk is slow"}},
 		Unmet:   []api.UnmetView{{Topic: "wide", Partition: 4, Reason: "too few nodes"}},
-		Brokers: []api.LoadView{{ID: 3, ReplicasBefore: 2, Replicas: 3, Preferred: 2, DiskBefore: 10, Disk: 40, DiskPeak: 50, DiskCapacity: 200}},
+		Brokers: []api.LoadView{{ID: 3, ReplicasBefore: 2, Replicas: 3, PreferredBefore: 1, Preferred: 2, DiskBefore: 10, Disk: 40, DiskPeak: 50, DiskCapacity: 200}},
 	}
 	const progress = "2 partitions are moving: 1.5 GiB of 4 GiB copied, 12 MiB/s, 3m33s left; 1 are planned (5 MiB); in all, end unknown\n  planned moves wait: a disk is slow\n"
 	if got := progressText(v); got != progress {
@@ -99,7 +99,7 @@ orders/1   2,1   3,1  1 GiB  512 MiB copied, 0 B/s, end unknown; node 3 is down
 orders/2   2     3    5 MiB  planned: evacuate; waits: a disk is slow
 
 NODE  REPLICAS  LEADERS  DISK
-3     2 -> 3    0 -> 2   5% -> 20% (peak 25%)
+3     0 -> 3    0 -> 2   5% -> 20% (peak 25%)
 not possible: wide/4: too few nodes
 planned at metadata offset 77; with the limits of the nodes, the planned moves take about 1m30s
 `

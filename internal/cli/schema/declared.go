@@ -66,7 +66,7 @@ type Step struct {
 // Difference lists the steps that make a registry match a file.
 type Difference struct {
 	Steps    []Step   // in the order in which they must run
-	Unlisted []string // what would be deleted with prune
+	Unlisted []string // what the file lacks, and the steps keep
 
 	client *serde.Client
 	dry    *serde.Client // nil if the registry has no dry run
@@ -74,6 +74,7 @@ type Difference struct {
 	have   *snapshot
 	after  *content           // the versions after the steps so far
 	lists  map[string][]int32 // the version numbers of each subject after the planned steps, ascending
+	newest map[string]int32   // for each subject, the last of its versions that the file has too
 	errs   []error
 	unsure bool // the settings shown for the default context may be inherited, and change
 }
@@ -86,6 +87,7 @@ func Compare(ctx context.Context, client *serde.Client, want map[string]state.Su
 		return nil, err
 	}
 	d := &Difference{client: client, want: want, have: have, after: contentOf(have), lists: map[string][]int32{}}
+	d.newest = map[string]int32{}
 	for _, v := range have.Versions {
 		d.lists[v.Subject] = append(d.lists[v.Subject], v.Version)
 	}
@@ -114,6 +116,7 @@ func Compare(ctx context.Context, client *serde.Client, want map[string]state.Su
 			return nil, err
 		}
 	}
+	d.noteNewer()
 	d.planDeletions(prune)
 	for _, scope := range slices.Backward(scopes) {
 		if want[scope].Mode != schemas.ReadWrite {
@@ -226,6 +229,7 @@ func (d *Difference) planImport(scopes []string, prune bool) {
 			if v.ID == 0 {
 				continue
 			}
+			d.newest[scope] = max(d.newest[scope], v.Version.Version)
 			if old, ok := d.after.versions[keyOf(v.Version)]; ok && v.Deleted && !old.Deleted && !prune {
 				v.Deleted, d.Unlisted = false, append(d.Unlisted, "schema "+v.String())
 			}
@@ -317,8 +321,9 @@ func (d *Difference) planRegistrations(ctx context.Context, scopes []string) err
 				v := waiting[scope][0]
 				waiting[scope] = waiting[scope][1:]
 				if present.missing(v.Version) == nil {
-					_, err := subject.LookUp(ctx, d.client, scope, v.Version, false)
+					found, err := subject.LookUp(ctx, d.client, scope, v.Version, false)
 					if err == nil {
+						d.newest[scope] = max(d.newest[scope], found.Version)
 						continue
 					}
 					if !subject.NotFound(err) && subject.Code(err) != schemas.InvalidSchema {
@@ -339,6 +344,16 @@ func (d *Difference) planRegistrations(ctx context.Context, scopes []string) err
 		}
 	}
 	return nil
+}
+
+// noteNewer lists the versions that were registered after those of the file. Older ones are left
+// out, because a file need not have a subject's history.
+func (d *Difference) noteNewer() {
+	for _, v := range d.have.Versions {
+		if !v.Deleted && len(d.want[v.Subject].Versions) > 0 && v.Version > d.newest[v.Subject] {
+			d.Unlisted = append(d.Unlisted, "schema "+v.String())
+		}
+	}
 }
 
 // missing returns a reference of v to a version that c lacks, or nil.

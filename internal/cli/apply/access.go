@@ -64,19 +64,15 @@ func (p *plan) planAccess(ctx context.Context, user *login) (planRemovals func()
 		added.superUsers, removed.superUsers = compare(have.superUsers, acl.Principals(list))
 	}
 	if !p.prune {
-		for _, rule := range removed.rules {
-			p.unlisted = append(p.unlisted, "acl "+rule.String())
-		}
-		for _, principal := range removed.superUsers {
-			p.unlisted = append(p.unlisted, "super user "+principal)
-		}
-		for _, m := range removed.members {
-			p.unlisted = append(p.unlisted, "member "+m.String())
-		}
-		removed = access{}
+		removed = p.keepUnlisted(removed)
 	}
+	if user == nil {
+		added.rules = p.keepMembers(added.rules, removed.members)
+		removed.members = nil
+	}
+	handover := handoverOf(have, added, removed)
 	if user != nil && controlled {
-		if err := p.checkLockout(ctx, user, have, added, removed); err != nil {
+		if err := p.checkLockout(ctx, user, have, added, removed, handover); err != nil {
 			return nil, err
 		}
 	}
@@ -84,13 +80,34 @@ func (p *plan) planAccess(ctx context.Context, user *login) (planRemovals func()
 	p.changesAccess = added.size()+removed.size() > 0
 	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, added.superUsers, false)
 	p.addMembers(create, added.members, admin.Client.AddMembers) // first, because an ACL for their role may end the user's access
-	p.addACLs(create, added.rules, admin.Client.CreateACLs)
+	p.addACLs(create, without(added.rules, handover.granted), admin.Client.CreateACLs)
+	p.addMembers(remove, handover.leaving, admin.Client.RemoveMembers)
+	p.addACLs(create, handover.granted, admin.Client.CreateACLs)
 	return func() {
 		slices.SortFunc(removed.rules, func(a, b acl.Rule) int { return aclOrder(b, a) })
 		p.addACLs(remove, removed.rules, deleteACLs)
-		p.addMembers(remove, removed.members, admin.Client.RemoveMembers)
+		p.addMembers(remove, without(removed.members, handover.leaving), admin.Client.RemoveMembers)
 		p.addSuperUsers(remove, kmsg.IncrementalAlterConfigOpSubtract, removed.superUsers, len(added.superUsers) > 0)
 	}, nil
+}
+
+// keepUnlisted reports what only --prune removes, and returns the rest: the members that the file
+// omits from the roles that it lists.
+func (p *plan) keepUnlisted(removed access) (rest access) {
+	for _, rule := range removed.rules {
+		p.unlisted = append(p.unlisted, "acl "+rule.String())
+	}
+	for _, principal := range removed.superUsers {
+		p.unlisted = append(p.unlisted, "super user "+principal)
+	}
+	for _, m := range removed.members {
+		if _, listed := p.want.Roles[m.Role]; listed {
+			rest.members = append(rest.members, m)
+		} else {
+			p.unlisted = append(p.unlisted, "member "+m.String())
+		}
+	}
+	return rest
 }
 
 // aclOrder puts the ACLs on the cluster first, so that one request has them all. Then comes DENY
@@ -107,14 +124,16 @@ func aclOrder(a, b acl.Rule) int {
 }
 
 func compare[T comparable](have, want []T) (added, removed []T) {
-	without := func(all, others []T) []T {
-		set := make(map[T]bool, len(others))
-		for _, other := range others {
-			set[other] = true
-		}
-		return slices.DeleteFunc(slices.Clone(all), func(x T) bool { return set[x] })
-	}
 	return without(want, have), without(have, want)
+}
+
+// without is lists.Without for long lists.
+func without[T comparable](all, others []T) []T {
+	set := make(map[T]bool, len(others))
+	for _, other := range others {
+		set[other] = true
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(x T) bool { return set[x] })
 }
 
 func (p *plan) addSuperUsers(action string, op kmsg.IncrementalAlterConfigOp, principals []string, afterAdditions bool) {
@@ -180,7 +199,7 @@ type login struct {
 }
 
 // checkLockout refuses a change after which the user would lack the permissions to undo it.
-func (p *plan) checkLockout(ctx context.Context, user *login, have, added, removed access) error {
+func (p *plan) checkLockout(ctx context.Context, user *login, have, added, removed access, h handover) error {
 	if len(added.rules)+len(removed.rules)+len(added.members)+len(removed.members)+len(removed.superUsers) == 0 {
 		return nil
 	}
@@ -189,7 +208,7 @@ func (p *plan) checkLockout(ctx context.Context, user *login, have, added, remov
 		return err
 	}
 	for _, node := range nodes {
-		principal, right := lockedOut(node, user.principal, have, added, removed)
+		principal, right := lockedOut(node, user.principal, have, added, removed, h)
 		if principal == "" {
 			continue
 		}
@@ -197,8 +216,12 @@ func (p *plan) checkLockout(ctx context.Context, user *login, have, added, remov
 		if user.principal == "" {
 			who = principal + ", which may be your certificate or token,"
 		}
+		remedy := "Grant that permission in the file"
+		if other, _ := lockedOut(node, user.principal, have, added, removed, handover{}); other == "" {
+			remedy = "A role gets new ACLs only after its unlisted members have left. Remove those in a run of their own"
+		}
 		return fmt.Errorf("the file would lock out %s who would lose %s on the cluster; nothing was changed. "+
-			"Grant that permission in the file, or apply the file as another user", who, right)
+			"%s, or apply the file as another user", who, right, remedy)
 	}
 	return nil
 }
@@ -219,12 +242,14 @@ func (p *plan) authorizers(ctx context.Context) (all []*acl.Authorizer, _ error)
 // lockedOut returns an administrator that would lose a permission on the cluster, or "". Only the
 // nodes know the user's address, and sometimes its name, so lockedOut tries every address and name
 // that occurs in an ACL or a role.
-func lockedOut(node *acl.Authorizer, principal string, have, added, removed access) (string, acl.Operation) {
+func lockedOut(node *acl.Authorizer, principal string, have, added, removed access, h handover) (string, acl.Operation) {
 	superUsers := slices.Concat(have.superUsers, added.superUsers)
 	_, remaining := compare(superUsers, removed.superUsers)
 	before := new(acl.Set).With(have.rules, nil).WithSuperUsers(have.superUsers).WithMembers(have.members, nil)
-	between := before.WithMembers(added.members, nil).With(added.rules, nil).WithSuperUsers(superUsers)
-	after := between.With(nil, removed.rules).WithMembers(nil, removed.members).WithSuperUsers(remaining)
+	joined := before.WithMembers(added.members, nil).With(without(added.rules, h.granted), nil).WithSuperUsers(superUsers)
+	left := joined.WithMembers(nil, h.leaving)
+	granted := left.With(h.granted, nil)
+	after := granted.With(nil, removed.rules).WithMembers(nil, without(removed.members, h.leaving)).WithSuperUsers(remaining)
 	principals, hosts := map[string]bool{acl.AnyPrincipal: true}, map[string]bool{acl.Any: true}
 	for _, rule := range slices.Concat(have.rules, added.rules) {
 		if rule.Resource == acl.Cluster {
@@ -247,7 +272,7 @@ func lockedOut(node *acl.Authorizer, principal string, have, added, removed acce
 				continue // not our user, who is known to be allowed to change ACLs
 			}
 			for _, o := range []acl.Operation{acl.Alter, acl.Describe, acl.AlterConfigs, acl.DescribeConfigs} {
-				if may(before, o) && !(may(between, o) && may(after, o)) {
+				if may(before, o) && !(may(joined, o) && may(left, o) && may(granted, o) && may(after, o)) {
 					return candidate, o
 				}
 			}

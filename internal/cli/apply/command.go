@@ -94,9 +94,9 @@ file:
     - {user: alice, allow: [read], topics: [orders], groups: [billing]}
 
 Topics and other objects that the file omits are kept. --prune deletes them, but
-only in the sections present in the file. Apply asks before it deletes anything,
-including records that a shorter retention removes. After a failure, run it
-again.
+only in the sections present in the file. A role in the file always loses the
+members that it does not list. Apply asks before it deletes anything, including
+records that a shorter retention removes. After a failure, run it again.
 
 With --dry-run, the exit code is 0 if nothing differs, 5 if something does, and
 1 if the cluster would refuse a change.`,

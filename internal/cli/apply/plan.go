@@ -84,7 +84,7 @@ type plan struct {
 	prune bool
 
 	steps    []step
-	unlisted []string // objects that only --prune would delete
+	unlisted []string // what the file lacks and the run keeps
 	notes    []string // warnings that do not stop the run
 	unmet    []error  // demands of the file that no step can meet
 	// unchecked means that the registry cannot check the changes of schemas.

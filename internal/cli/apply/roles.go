@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/human"
 	"chronik/internal/base/lists"
 	"chronik/internal/cli/state"
 	"chronik/internal/node/admin"
@@ -45,6 +46,63 @@ func compareMembers(have []acl.Member, want map[string]state.Role, rules []acl.R
 	slices.SortFunc(added, func(a, b acl.Member) int { return cmp.Or(byDenial(a, b), acl.CompareMembers(a, b)) })
 	slices.SortFunc(removed, func(a, b acl.Member) int { return cmp.Or(byDenial(b, a), acl.CompareMembers(a, b)) })
 	return added, removed
+}
+
+// handover is the part of a plan in which members leave roles that gain rights. They leave first,
+// or they would have those rights for a moment, and for good if the run fails. Other members leave
+// at the end, because the user of the command may be among them.
+type handover struct {
+	leaving []acl.Member
+	granted []acl.Rule // the new ALLOW entries of their roles
+}
+
+func handoverOf(have, added, removed access) (h handover) {
+	losing, gaining, denying := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	for _, m := range removed.members {
+		losing[acl.RolePrefix+m.Role] = true
+	}
+	for _, rule := range added.rules {
+		if rule.Permission == acl.Allow && losing[rule.Principal] {
+			h.granted = append(h.granted, rule)
+			gaining[rule.Principal] = true
+		}
+	}
+	for _, rule := range slices.Concat(have.rules, added.rules) {
+		denying[rule.Principal] = denying[rule.Principal] || rule.Permission == acl.Deny
+	}
+	// A user whom that frees of a DENY must have left the other roles, whose rights it held back.
+	freed := map[string]bool{}
+	for _, m := range removed.members {
+		if role := acl.RolePrefix + m.Role; gaining[role] && denying[role] {
+			freed[m.Principal] = true
+		}
+	}
+	h.leaving = lists.Filter(removed.members, func(m acl.Member) bool {
+		role := acl.RolePrefix + m.Role
+		return gaining[role] || freed[m.Principal] && !denying[role]
+	})
+	return h
+}
+
+// keepMembers is for a node, which removes no members. It returns the new ACLs without those that
+// would give such a member more rights, and reports them. The members alone only get a note: one
+// who was added by hand must not keep the node from being ready.
+func (p *plan) keepMembers(added []acl.Rule, unlisted []acl.Member) []acl.Rule {
+	members := map[string][]string{} // by the principal of their role
+	for _, m := range unlisted {
+		members[acl.RolePrefix+m.Role] = append(members[acl.RolePrefix+m.Role], m.Principal)
+		p.notes = append(p.notes, "member "+m.String()+" is not in the file; `chronik apply` removes it")
+	}
+	reported := map[state.Place]bool{}
+	return slices.DeleteFunc(added, func(rule acl.Rule) bool {
+		skipped := rule.Permission == acl.Allow && members[rule.Principal] != nil
+		if place := p.want.ACLs[rule]; skipped && !reported[place] {
+			reported[place] = true
+			p.cannot(place, "not applied, because a node removes no members: %s still has %s, whom the file does not list. "+
+				"Confirm the removal with `chronik apply`, or change the file", rule.Principal, human.List(members[rule.Principal], 5))
+		}
+		return skipped
+	})
 }
 
 // noteDenials warns about the denials that the plan adds or changes, if they may match nobody.

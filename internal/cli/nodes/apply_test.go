@@ -151,6 +151,23 @@ func TestApplyIsRepeatable(t *testing.T) {
 	})
 }
 
+func TestApplyListsNewerSchemaVersions(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		file := func(versions string) string {
+			return "schemas: {s: {compatibility: NONE, versions: [" + versions + "]}}"
+		}
+		const first, second, third = `{schema: '"int"'}`, `{schema: '"long"'}`, `{schema: '"double"'}`
+		const dry = "apply - --dry-run"
+		harness.RunSteps(t, openNode(t), []harness.Step{
+			{Stdin: file(first + "," + second + "," + third), Args: "apply -", Want: "applied"},
+			{Stdin: file(second), Args: dry + " --prune", Want: "=not in the file, and kept: schema s@3\nno changes\n"},
+			{Stdin: file(`{schema: '"long"', id: 2, version: 2}`), Args: dry, Want: "kept: schema s@3\n"},
+			{Stdin: file(third), Args: dry, Want: "=no changes\n"},
+			{Stdin: "schemas: {s: {compatibility: NONE}}", Args: dry, Want: "=no changes\n"},
+		})
+	})
+}
+
 func TestApplyKeepsItsUser(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		const admins = "acls:\n- {user: ANONYMOUS, allow: all, cluster: true}\n"

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -38,7 +37,8 @@ const (
 // watcher applies the file of apply.file.
 type watcher struct {
 	*broker.Inside
-	cluster *cluster
+	cluster  *cluster
+	declared map[string]admin.NewTopic // the topics of the file; nil until it could be read
 
 	files    []string // other files that the applied file refers to
 	stamp    string   // identifies the state of all files just before they were last read
@@ -64,7 +64,7 @@ func OnNode(ctx context.Context, node *broker.Inside) {
 		}
 		return node.Resize(ctx, topic, replicas)
 	}
-	w.Expect(w.declaredTopics())
+	w.declare()
 	for began := w.Clock.Now(); w.Clock.Now().Sub(began) < wholeWait; {
 		if whole, _ := w.formed(ctx); whole || !clock.Sleep(ctx, w.Clock, 50*time.Millisecond) {
 			break
@@ -80,16 +80,26 @@ func OnNode(ctx context.Context, node *broker.Inside) {
 	}
 }
 
-// declaredTopics returns the topics of the file; none if it is invalid, which apply reports.
-func (w *watcher) declaredTopics() (names []string) {
+// declare tells the node the topics of the file, for auto-creation. Mistakes elsewhere in the file
+// do not count; apply reports them. If it is not even YAML, the topics of its last version stay.
+func (w *watcher) declare() {
 	_ = contain.Do(func() error {
-		want, _, err := readFile(w.File, nil)
-		if err == nil {
-			names = slices.Collect(maps.Keys(want.Topics))
+		file, err := os.Open(w.File)
+		if err != nil {
+			return err
 		}
-		return err
+		defer func() { _ = file.Close() }()
+		topics, err := state.ReadTopics(w.File, file)
+		if err != nil {
+			return err
+		}
+		w.declared = map[string]admin.NewTopic{}
+		for name, t := range topics {
+			w.declared[name] = newTopic(name, t)
+		}
+		return nil
 	})
-	return names
+	w.Expect(w.declared)
 }
 
 func (w *watcher) formed(ctx context.Context) (whole bool, err error) {
@@ -111,6 +121,9 @@ func (w *watcher) apply(ctx context.Context) error {
 	}
 	if w.stamp != before {
 		w.failures, w.open = 0, nil
+	}
+	if w.stamp != before || w.declared == nil {
+		w.declare()
 	}
 	if err == nil {
 		err = w.identify(want)

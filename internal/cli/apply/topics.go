@@ -154,9 +154,6 @@ func (p *plan) planConfigs(ctx context.Context, topics map[string]topic) error {
 }
 
 func creation(c *change, name string, want state.Topic, brokers int) item[admin.NewTopic] {
-	t := admin.NewTopic{
-		Topic: name, NumPartitions: int32(cmp.Or(want.Partitions, -1)), ReplicationFactor: int16(cmp.Or(want.Replicas, -1)),
-	}
 	c.Action = create
 	if want.Partitions != 0 {
 		c.Details = append(c.Details, fmt.Sprint("partitions: ", want.Partitions))
@@ -168,9 +165,18 @@ func creation(c *change, name string, want state.Topic, brokers int) item[admin.
 	}
 	for _, key := range slices.Sorted(maps.Keys(want.Config)) {
 		c.Details = append(c.Details, key+": "+shown(want.Config[key], true))
+	}
+	return item[admin.NewTopic]{c, newTopic(name, want)}
+}
+
+func newTopic(name string, want state.Topic) admin.NewTopic {
+	t := admin.NewTopic{
+		Topic: name, NumPartitions: int32(cmp.Or(want.Partitions, -1)), ReplicationFactor: int16(cmp.Or(want.Replicas, -1)),
+	}
+	for _, key := range slices.Sorted(maps.Keys(want.Config)) {
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(want.Config[key])})
 	}
-	return item[admin.NewTopic]{c, t}
+	return t
 }
 
 func (p *plan) planReplicas(have map[string]topic, brokers int) {

@@ -145,21 +145,12 @@ func Decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 // Read reads and checks a file. name is for errors, and for the paths of schemas, which are
 // relative to its directory. files are those paths, and is returned even with an error.
 func Read(name string, in io.Reader) (s *State, files []string, err error) {
-	text, err := io.ReadAll(io.LimitReader(in, BytesMax+1))
-	if err != nil {
-		return nil, nil, err
-	}
-	if len(text) > BytesMax {
-		return nil, nil, fmt.Errorf("%s has more than %d MiB; split it", name, BytesMax>>20)
-	}
 	r := &reader{file: name}
-	root, err := r.parse(text)
+	sections, err := r.sections(in)
 	if err != nil {
 		return nil, nil, err
 	}
 	s = new(State)
-	sections := r.fields(value{root, Place{File: name, Line: root.Line}},
-		"cluster", "topics", "groups", "roles", "acls", "quotas", "schemas")
 	// A section without a value counts as absent: a file that is cut off after "topics:" must not
 	// ask for the deletion of all topics.
 	if v := sections["cluster"]; !isNull(v.Node) {
@@ -187,6 +178,33 @@ func Read(name string, in io.Reader) (s *State, files []string, err error) {
 		return nil, r.files, err
 	}
 	return s, r.files, nil
+}
+
+// ReadTopics returns the topics of a file, whatever mistakes it has. Their settings may be invalid.
+// It fails only if the file cannot be read as YAML.
+func ReadTopics(name string, in io.Reader) (map[string]Topic, error) {
+	r := &reader{file: name}
+	sections, err := r.sections(in)
+	if err != nil || isNull(sections["topics"].Node) {
+		return nil, err
+	}
+	return r.topics(sections["topics"]), nil
+}
+
+func (r *reader) sections(in io.Reader) (map[string]value, error) {
+	text, err := io.ReadAll(io.LimitReader(in, BytesMax+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > BytesMax {
+		return nil, fmt.Errorf("%s has more than %d MiB; split it", r.file, BytesMax>>20)
+	}
+	root, err := r.parse(text)
+	if err != nil {
+		return nil, err
+	}
+	return r.fields(value{root, Place{File: r.file, Line: root.Line}},
+		"cluster", "topics", "groups", "roles", "acls", "quotas", "schemas"), nil
 }
 
 func (r *reader) topics(v value) map[string]Topic {

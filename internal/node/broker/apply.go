@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -45,10 +44,13 @@ type applier interface {
 	Registry(context.Context) (*serde.Client, error)
 	Formed(context.Context) (whole bool, err error)
 	Resize(ctx context.Context, topic string, replicas int) error
-	Expect(topics []string)
+	Expect(topics declaredTopics)
 	Identify(digest string)
 	Report(since time.Time, err error)
 }
+
+// declaredTopics has the topics of the file by their names.
+type declaredTopics = map[string]kmsg.CreateTopicsRequestTopic
 
 // inside implements applier.
 type inside struct{ b *Broker }
@@ -56,10 +58,10 @@ type inside struct{ b *Broker }
 // applying is the node's progress in applying the file that apply.file names; see inside.Report.
 type applying struct {
 	problem atomic.Pointer[health.Finding]
-	topics  atomic.Pointer[[]string] // those that the file declared at the start; nil until it is read
-	digest  atomic.Value             // the digest of the file's content, as a string; see inside.Identify
-	failed  atomic.Bool              // applying has failed, and waiting for other nodes will not help
-	done    atomic.Bool              // the whole file has been applied at least once since the start
+	topics  atomic.Pointer[declaredTopics] // nil until the file is read
+	digest  atomic.Value                   // the digest of the file's content, as a string; see inside.Identify
+	failed  atomic.Bool                    // applying has failed, and waiting for other nodes will not help
+	done    atomic.Bool                    // the whole file has been applied at least once since the start
 }
 
 func (a *applying) status() (digest string, problem *health.Finding) {
@@ -74,8 +76,19 @@ func (b *Broker) awaitsFile(topic string) bool {
 	if b.cfg.ApplyFile == "" || a.done.Load() || a.failed.Load() {
 		return false
 	}
-	declared := a.topics.Load()
-	return declared == nil || slices.Contains(*declared, topic)
+	if a.topics.Load() == nil {
+		return true
+	}
+	_, declared := b.declaredTopic(topic)
+	return declared
+}
+
+// declaredTopic returns a topic as apply.file declares it.
+func (b *Broker) declaredTopic(name string) (t kmsg.CreateTopicsRequestTopic, declared bool) {
+	if topics := b.applying.topics.Load(); topics != nil {
+		t, declared = (*topics)[name]
+	}
+	return t, declared
 }
 
 // errUnformed marks the errors of inside.Formed.
@@ -173,8 +186,8 @@ func (in inside) Resize(ctx context.Context, name string, replicas int) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// Expect names the topics that the file declares; see awaitsFile.
-func (in inside) Expect(topics []string) { in.b.applying.topics.Store(&topics) }
+// Expect sets the topics that the file declares, for auto-creation. The map must not change.
+func (in inside) Expect(topics declaredTopics) { in.b.applying.topics.Store(&topics) }
 
 // Identify records the digest of the file's content, or "" if the file is invalid. Health checks
 // compare the digests to find nodes with different files.

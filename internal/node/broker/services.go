@@ -163,7 +163,7 @@ func (b *Broker) newHandlers(audit *auditlog.Log) {
 		NodeID: b.id, Static: b.cfg, Config: b.live, Clock: b.deps.Clock,
 		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, LeaseValid: b.leaseValid, Stale: b.stale,
 		Volume: func() (int64, int64, error) { return b.store.Volume() },
-		Intake: intake.New(b.deps.Clock), AwaitsFile: b.awaitsFile,
+		Intake: intake.New(b.deps.Clock), AwaitsFile: b.awaitsFile, DeclaredTopic: b.declaredTopic,
 	}
 	b.handlers.Intake.Followed = b.followedBytes
 	b.handlers.Intake.LagMax = b.cfg.ReplicaLagMax

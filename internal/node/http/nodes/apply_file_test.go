@@ -2,6 +2,8 @@ package nodes
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -53,7 +55,7 @@ func TestAutoCreationWaitsForApplyFile(t *testing.T) {
 		partitions int
 	}{
 		"applied": {"topics: {orders: {partitions: 7}}", 7},
-		"refused": {"topics: {orders: {partitions: 7, replicas: 9}}", 2},
+		"refused": {"topics: {orders: {partitions: 7, replicas: 9}}", 7},
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.Run(t, func(t *testing.T) {
@@ -89,6 +91,45 @@ func TestAutoCreationWaitsForApplyFile(t *testing.T) {
 				testkit.Eventually(t, "the topic exists", func() bool { return ask("orders").ErrorCode == 0 })
 				if got := len(ask("orders").Partitions); got != row.partitions {
 					t.Errorf("the topic has %d partitions, want %d", got, row.partitions)
+				}
+			})
+		})
+	}
+}
+
+func TestAutoCreationTakesSettingsOfApplyFile(t *testing.T) {
+	const compacted = "topics:\n  keys: {partitions: 3, config: {cleanup.policy: compact%s}}\n"
+	for name, file := range map[string]string{
+		"another topic is refused": fmt.Sprintf(compacted, "") + "  other: {replicas: 9}",
+		"another topic is invalid": fmt.Sprintf(compacted, "") + "  other: {config: {retention.msx: 1}}",
+		"unknown section":          fmt.Sprintf(compacted, "") + "quota: []",
+		"a setting is refused":     fmt.Sprintf(compacted, ", chronik.table: iceberg, remote.storage.enable: true"),
+		"a setting is invalid":     fmt.Sprintf(compacted, ", segment.ms: soon"),
+		"applied":                  fmt.Sprintf(compacted, ""),
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Run(t, func(t *testing.T) {
+				path := filepath.Join(t.TempDir(), "state.yaml")
+				write := func(text string) {
+					if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(10 * time.Second)
+				}
+				write("topics: {}")
+				c := nodetest.StoppedCluster(t, 1, "apply.file="+path)
+				c.Prepare = func(n *nodetest.Node) { n.Deps.Apply = apply.OnNode }
+				c.StartAll()
+				n := c.Nodes[0]
+				write(file)
+				for _, next := range []string{"topics: [", file} { // not YAML: the last version counts
+					n.Change(t, "POST /v1/topics/keys/records", `{"key": "a", "value": "b"}`)
+					topic := n.Image().Topic("keys")
+					if topic.Partitions.Len() != 3 || !maps.Equal(topic.Config, map[string]string{"cleanup.policy": "compact"}) {
+						t.Errorf("%d partitions, and the settings %v", topic.Partitions.Len(), topic.Config)
+					}
+					write(next)
+					n.Change(t, "DELETE /v1/topics/keys", "")
 				}
 			})
 		})

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/base/acl"
 	"chronik/internal/base/budget"
 	"chronik/internal/base/clock"
@@ -68,6 +70,8 @@ type Handlers struct {
 	Stale func() bool
 	// AwaitsFile reports whether apply.file may be about to create a topic. nil means never.
 	AwaitsFile func(topic string) bool
+	// DeclaredTopic returns a topic as apply.file declares it. It may be nil.
+	DeclaredTopic func(name string) (_ kmsg.CreateTopicsRequestTopic, declared bool)
 	// Bounds returns the log start and end offsets of the partitions whose leaders respond.
 	Bounds func(context.Context, []kafka.TopicPartition) map[kafka.TopicPartition]bounds.Bounds
 	// APIs is Table(). It is a field because the table itself refers to the handlers.

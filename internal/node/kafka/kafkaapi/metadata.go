@@ -273,6 +273,7 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 	img := h.Store.Image()
 	cfg := h.Config.Load()
 	var commands []metadata.CreateTopic
+	var total int64 // the partitions of all commands
 	for _, name := range names {
 		if img.Topic(name) != nil || kafka.CheckTopicName(name) != nil || name == kafka.ClusterMetadataTopic || !r.access.mayCreateTopic(name) {
 			continue
@@ -286,8 +287,16 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 		if name == kafka.OffsetsTopic {
 			cmd = group.OffsetsTopic(cfg, h.Store.Image().BrokerCount(), cmd.Reason)
 		}
+		cmd, err := h.asDeclared(ctx, r, cmd)
+		if err != nil {
+			h.Logger.Info("topic not created", "topic", name, "error", err)
+			if errors.Is(err, kafka.ErrRequestTimedOut) {
+				staleErr = err
+			}
+			continue
+		}
 		partitions := partitionsOf(&cmd, cfg)
-		if checkPartitionLimit(img, cfg, int64(partitions)*int64(len(commands)+1)) != nil {
+		if total += int64(partitions); checkPartitionLimit(img, cfg, total) != nil {
 			break
 		}
 		if err := r.mutate(partitions); err != nil {

@@ -40,8 +40,8 @@ type ClientsView struct {
 	Next   string         `json:"next,omitempty"` // pass as ?after= for the next page
 	// Missing names the nodes whose clients are not all included, each with the reason.
 	Missing []string `json:"missing"`
-	// WritersSince is the latest start of a node, if that was within the last hour. A node forgets its
-	// writers when it stops, so earlier ones may be left out.
+	// WritersSince is the latest start of a node, if that was within the last hour. A node forgets
+	// its writers when it stops, so earlier ones may be left out.
 	WritersSince time.Time `json:"writers_since,omitzero"`
 }
 

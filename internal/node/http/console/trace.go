@@ -13,8 +13,8 @@ import (
 const (
 	// traceRows is the number of records on a page of a trace.
 	traceRows = 100
-	// traceAhead is how many records a page asks for at first. Most traces have fewer, and then take
-	// one request.
+	// traceAhead is how many records a page asks for at first. Most traces have fewer, and then
+	// take one request.
 	traceAhead = 1000
 	// traceRequestsMax limits the requests of one page.
 	traceRequestsMax = 8
@@ -180,8 +180,8 @@ func traceOf(r *api.Record, key shown, l look) string {
 	return ""
 }
 
-// schemaKeyQuery returns the query for a key that a schema has decoded to JSON: a condition for each
-// of its fields. Other topics may have the same key with another schema ID, and so other bytes.
+// schemaKeyQuery returns the query for a key that a schema has decoded to JSON: a condition for
+// each of its fields. Other topics may have the same key with another schema ID, and so other bytes.
 func schemaKeyQuery(text string) string {
 	var conditions []string
 	for line := range jsonLines(text) {

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/clock"
@@ -123,13 +125,18 @@ func TestAutoCreationTakesSettingsOfApplyFile(t *testing.T) {
 				n := c.Nodes[0]
 				write(file)
 				for _, next := range []string{"topics: [", file} { // not YAML: the last version counts
-					n.Change(t, "POST /v1/topics/keys/records", `{"key": "a", "value": "b"}`)
+					client := n.Client(t, kgo.AllowAutoTopicCreation())
+					if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "keys", Key: []byte("a")}).FirstErr(); err != nil {
+						t.Fatal(err)
+					}
 					topic := n.Image().Topic("keys")
 					if topic.Partitions.Len() != 3 || !maps.Equal(topic.Config, map[string]string{"cleanup.policy": "compact"}) {
 						t.Errorf("%d partitions, and the settings %v", topic.Partitions.Len(), topic.Config)
 					}
 					write(next)
-					n.Change(t, "DELETE /v1/topics/keys", "")
+					if _, err := kadm.NewClient(client).DeleteTopic(t.Context(), "keys"); err != nil {
+						t.Fatal(err)
+					}
 				}
 			})
 		})

@@ -56,7 +56,7 @@ func NewRates(m *Meter, latency func() []int64, exists func(kafka.TopicID) bool,
 	return r
 }
 
-// CountsSince returns when the node has begun to count; the zero time if it knows the whole last hour.
+// CountsSince returns when the node has begun to count; the zero time if that was an hour ago.
 func (r *Rates) CountsSince() time.Time {
 	if r.clock.Now().Sub(r.started) >= history.Span {
 		return time.Time{}

@@ -346,6 +346,22 @@ func TestColumnsOfOlderRelease(t *testing.T) {
 	})
 }
 
+// Parquet stores decimals of these precisions in four different ways. The tenth commit merges them.
+func TestMergeConvertsPromotedColumns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		f := newFeed(t, compat.Newest, "value", "registry")
+		for i, precision := range []int{3, 9, 3, 10, 18, 19, 19, 30, 38, 5} {
+			decimal := fmt.Sprintf(`{"type": "bytes", "logicalType": "decimal", "precision": %d, "scale": 1}`, precision)
+			float := []string{`"float"`, `"double"`}[i/3%2]
+			f.send(avroRecord("R", "d", decimal, "x", `{"type": "array", "items": `+float+"}"), `{"d": "\u00f1", "x": [0.5]}`)
+		}
+		f.want("d decimal(38, 1), x list<double>", slices.Repeat([]string{"d=-1.5 x.element=0.5"}, 10)...)
+		if files := f.last().Meta.Total("total-data-files"); files > 2 {
+			t.Errorf("%d files were not merged", files)
+		}
+	})
+}
+
 func TestRowsTellTheirType(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newFeed(t, compat.Newest, "value", "registry")

@@ -131,6 +131,8 @@ var (
 	ContinuedEpochs = from(17, "leader epochs that continue when a topic is deleted and created again")
 
 	MissingObjects = from(18, "restores that tell lost packs from the last seconds")
+	CutOffs        = from(18, "restoring the records that an unclean election has cut off")
+	Refills        = from(18, "standbys that copy a topic again after its tiered storage ends, and `region erase`")
 
 	ExactColumns = from(18, "table columns that follow renamed, reordered and widened fields")
 )

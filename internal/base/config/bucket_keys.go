@@ -354,6 +354,9 @@ var backupKeys = []Key{
 		valid("topic names, or *").dynamic().needs(compat.LossConsent).own(),
 	text("region.discards", "", discard[string], onlyTrue,
 		"`true` while a standby cluster removes records that the primary has lost. `chronik region discard` sets it.").valid("true").dynamic().needs(compat.RegionDiscard).own(),
+	text("region.erases", "", discard[string], nil,
+		"The topics whose kept copies a standby cluster is erasing. `chronik region erase` sets it.").
+		valid("topic names").dynamic().needs(compat.Refills).own(),
 }
 
 func onlyTrue(value string) error {

@@ -167,4 +167,5 @@ type KeepTopic struct {
 	Epochs  int64
 	Release bool         // stop keeping the deleted topic, so that its objects are deleted
 	Deleted *DroppedTier // adds a deleted, restorable topic of the cluster that this one replaces or follows
+	CutOff  *CutOff      // adds to the entry ID what an election has cut off another topic
 }

@@ -24,6 +24,9 @@ const (
 	// DiscardsKey is "true" while this cluster removes the records that the followed cluster has
 	// lost.
 	DiscardsKey = "region.discards"
+	// ErasesKey lists the withdrawn topics whose records this cluster erases. Commas separate the
+	// names.
+	ErasesKey = "region.erases"
 	// AcceptLossKey lists the topics that a restore or promotion may bring back inconsistent,
 	// because the bucket has lost objects. Commas separate the names, and * stands for all.
 	AcceptLossKey = "region.accept.loss"
@@ -45,6 +48,14 @@ func (img *Image) Restores() bool {
 // Discards reports whether this cluster removes the records that the followed cluster has lost.
 func (img *Image) Discards() bool {
 	return img.Config(allBrokers)[DiscardsKey] != ""
+}
+
+// Erases returns the topics in ErasesKey.
+func (img *Image) Erases() []string { return TopicNames(img.Config(allBrokers)[ErasesKey]) }
+
+// TopicNames splits a setting that lists topics.
+func TopicNames(value string) []string {
+	return strings.FieldsFunc(value, func(r rune) bool { return r == ',' })
 }
 
 // AcceptsLoss reports whether AcceptLossKey covers a topic. Without compat.LossConsent, the key
@@ -91,6 +102,9 @@ type MirrorPartition struct {
 	// LeaderEpoch is the minimum leader epoch for the partition; the epochs of its records must be
 	// lower. When the epoch rises, replicas that end below Tier.End are reset to that offset.
 	LeaderEpoch kafka.LeaderEpoch
+	// Refills sets Tier.Refills. If it is nil, the controller sets that once the replicas can no
+	// longer read the older records from the bucket.
+	Refills *bool
 }
 
 // PromotedEpochs is the number by which leader epochs rise when a cluster replaces another one.

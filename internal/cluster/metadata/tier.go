@@ -36,7 +36,22 @@ type Tier struct {
 	Loading bool
 	Pin     Pin
 	Epochs  TierEpochs // empty in a copy, and without compat.TierEpochs
+	// Refills is true on a standby while its replicas may begin after LocalFrom, although the
+	// followed cluster has the records in between; see refill.go in package standby.
+	Refills bool
 }
+
+// LocalFrom returns the offset from which a replica must have the records on its disk.
+func (t Tier) LocalFrom() kafka.Offset {
+	if t.Copy {
+		return t.Start
+	}
+	return t.End
+}
+
+// Drops reports whether the change from t to next removes objects whose records the log may still
+// have, as the end of tiered storage does.
+func (t Tier) Drops(next Tier) bool { return next.End < t.End || next.Copy && !t.Served().Empty() }
 
 // Pin is an earlier state of a tier, which a restore or a standby uses instead of the current
 // state. It is set while the newer objects may contain transactions that no cut lists as completely
@@ -106,6 +121,9 @@ type DroppedTier struct {
 	Name       string
 	Since      time.Time // when the topic was deleted
 	Restorable *Topic    // the topic at its deletion; nil unless it can be restored
+	// CutOff is true if no such topic has existed, and Restorable has the records that elections
+	// have cut off the topic Restorable.ForkOf; see cut_off.go.
+	CutOff bool
 }
 
 // ChangeTier changes a partition's [Tier] after an upload, a rise of its start, or both. It is a

@@ -40,6 +40,7 @@ func TierMessage(t *Tier) *pb.Tier {
 	}
 	m := &pb.Tier{Start: int64(t.Start), End: int64(t.End), Objects: t.Objects, Bytes: t.Bytes, LeaderEpoch: int32(t.LeaderEpoch),
 		Generation: t.Generation, Copy: t.Copy, Kept: int64(t.Restorable), Loading: t.Loading, Epochs: epochMessages(t.Epochs.All())}
+	m.Refills = t.Refills
 	if t.Manifest != [16]byte{} {
 		m.Manifest = slices.Clone(t.Manifest[:])
 	}
@@ -64,6 +65,7 @@ func tierOf(m *pb.Tier) *Tier {
 	t := &Tier{Start: kafka.Offset(m.GetStart()), End: kafka.Offset(m.GetEnd()), Objects: m.GetObjects(), Bytes: m.GetBytes(),
 		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()), Generation: m.GetGeneration(), Copy: m.GetCopy(),
 		Restorable: kafka.Offset(m.GetKept()), Loading: m.GetLoading(), Epochs: packEpochs(epochsOf(m.GetEpochs()))}
+	t.Refills = m.GetRefills()
 	copy(t.Manifest[:], m.GetManifest())
 	if p := m.GetPin(); p != nil {
 		t.Pin = Pin{Set: true, End: kafka.Offset(p.GetEnd()), Objects: p.GetObjects(), Bytes: p.GetBytes()}
@@ -170,7 +172,7 @@ func forkOf(id []byte) kafka.TopicID {
 func DroppedMessage(d DroppedTier) *pb.DroppedTier {
 	m := &pb.DroppedTier{TopicId: slices.Clone(d.Topic[:]), Name: d.Name, SinceMs: d.Since.UnixMilli()}
 	if d.Restorable != nil {
-		m.Kept = topicMessage(d.Restorable)
+		m.Kept, m.CutOff = topicMessage(d.Restorable), d.CutOff
 		m.Kept.FirstLeaderEpoch = 0 // an undo does not need it, and a standby may have a lower level
 		for p := range d.Restorable.Partitions.All() {
 			m.Partitions = append(m.Partitions, &pb.Partition{
@@ -189,6 +191,7 @@ func DroppedOf(m *pb.DroppedTier) (d DroppedTier, err error) {
 	if m.GetKept() == nil {
 		return d, nil
 	}
+	d.CutOff = m.GetCutOff()
 	if d.Restorable, err = TopicOf(m.GetKept(), m.GetPartitions()); err == nil && (d.Restorable.ID != d.Topic || d.Restorable.Partitions.Len() == 0) {
 		err = fmt.Errorf("remote storage of deleted topic %q: the topic saved for a restore has another ID, or no partitions", m.GetName())
 	}

@@ -35,6 +35,7 @@ var sparing = []string{
 	"local.retention.bytes", "local.retention.ms", "remote.log.copy.disable",
 	// They only pace or permit what another setting or a command deletes.
 	"segment.bytes", "remote.log.delete.on.disable", "schemas.safe.delete", "region.accept.loss", "region.discards",
+	"region.erases",
 	"log.cleaner.threads", "log.cleaner.dedupe.buffer.size", "log.cleaner.io.buffer.size", "log.cleaner.io.buffer.load.factor",
 	"log.cleaner.io.max.bytes.per.second", "log.cleaner.backoff.ms",
 	// admin.Client.HoldLoss is its preview.

@@ -133,6 +133,14 @@ func (d *decoder) keepTopic(m *pb.KeepTopic) metadata.KeepTopic {
 	if m.GetDeleted() != nil {
 		keep.Deleted = new(validated(d, metadata.DroppedOf, m.GetDeleted()))
 	}
+	if c := m.GetCutOff(); c != nil {
+		keep.CutOff = &metadata.CutOff{
+			Partition:   kafka.TopicPartition{Topic: d.topicID(c.GetTopicId()), Partition: c.GetIndex()},
+			LeaderEpoch: kafka.LeaderEpoch(c.GetLeaderEpoch()),
+			Tier:        validated(d, metadata.TierOf, c.GetTier()),
+			SharedEnd:   kafka.Offset(c.GetSharedEnd()),
+		}
+	}
 	return keep
 }
 
@@ -249,7 +257,7 @@ func (d *decoder) heartbeat(m *pb.Heartbeat) metadata.Heartbeat {
 
 func (d *decoder) mirrorPartition(m *pb.MirrorPartition) metadata.MirrorPartition {
 	return metadata.MirrorPartition{Index: m.GetIndex(), Tier: validated(d, metadata.TierOf, m.GetTier()),
-		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch())}
+		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()), Refills: m.Refills}
 }
 
 func scramChangeOf(m *pb.ScramCredential) metadata.ScramChange {

@@ -61,6 +61,12 @@ func keepTopicMessage(k metadata.KeepTopic) *pb.KeepTopic {
 	if k.Deleted != nil {
 		m.Deleted = metadata.DroppedMessage(*k.Deleted)
 	}
+	if c := k.CutOff; c != nil {
+		m.CutOff = &pb.CutOff{
+			TopicId: c.Partition.Topic[:], Index: c.Partition.Partition, LeaderEpoch: int32(c.LeaderEpoch),
+			Tier: metadata.TierMessage(c.Tier), SharedEnd: int64(c.SharedEnd),
+		}
+	}
 	return m
 }
 
@@ -82,7 +88,7 @@ func mirrorMessage(k metadata.MirrorPartitions) *pb.MirrorPartitions {
 	mirror := &pb.MirrorPartitions{TopicId: k.Topic[:], Reason: utf8Text(k.Reason), Discards: k.Discards}
 	for _, p := range k.Partitions {
 		mirror.Partitions = append(mirror.Partitions, &pb.MirrorPartition{
-			Index: p.Index, Tier: metadata.TierMessage(p.Tier), LeaderEpoch: int32(p.LeaderEpoch),
+			Index: p.Index, Tier: metadata.TierMessage(p.Tier), LeaderEpoch: int32(p.LeaderEpoch), Refills: p.Refills,
 		})
 	}
 	return mirror

@@ -1,6 +1,8 @@
 package decide
 
 import (
+	"cmp"
+
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -41,6 +43,9 @@ func (s State) checkRegion(c metadata.SetConfig) error {
 	}
 	if follows == "" && after(metadata.DiscardsKey) != "" {
 		return kafka.ErrInvalidConfig.With("this cluster is not a standby, so it has nothing to discard")
+	}
+	if follows == "" && after(metadata.ErasesKey) != "" {
+		return kafka.ErrInvalidConfig.With("this cluster is not a standby, so it has no copy to erase")
 	}
 	restores := after(metadata.RestoresKey) != ""
 	if restores != s.Image.Restores() && (!restores || s.Image.Follows() != "" || after(metadata.PromoteKey) == "" || follows != s.Image.BucketDirectory()) {
@@ -85,10 +90,7 @@ func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 		if p == nil {
 			return Decision{}, kafka.ErrUnknownTopicOrPartition.With("topic %q has no partition %d", topic.Name, change.Index)
 		}
-		if change.Tier != nil && !s.Image.Has(compat.TierEpochs) { // the followed cluster may have a higher level
-			change.Tier = new(*change.Tier)
-			change.Tier.Epochs = metadata.TierEpochs{}
-		}
+		change.Tier = s.mirroredTier(p, change)
 		if change.Tier != nil && !change.Tier.Equal(p.Tier) {
 			if err := s.checkCopy(*change.Tier); err != nil {
 				return Decision{}, err
@@ -106,8 +108,30 @@ func (s State) mirrorPartitions(c metadata.MirrorPartitions) (Decision, error) {
 			d.Records = append(d.Records, s.epochRaised(topic.TopicPartition(p.Index),
 				change.LeaderEpoch, reason, c.Discards))
 		}
+		// The log is copied again, and no leader may repeat its erasure.
+		if c.Discards && p.Tier != nil && p.Tier.Refills && p.Deleted.Offset > 0 {
+			none := &pb.RecordsDeleted{TopicId: topic.ID[:], Index: p.Index}
+			d.Records = append(d.Records, &pb.Record{
+				Reason: "the records are copied again", Kind: &pb.Record_RecordsDeleted{RecordsDeleted: none},
+			})
+		}
 	}
 	return d, nil
+}
+
+// mirroredTier returns the tier of a standby's partition after a change; nil if it stays.
+func (s State) mirroredTier(p *metadata.Partition, change metadata.MirrorPartition) *metadata.Tier {
+	if change.Tier == nil && change.Refills == nil {
+		return nil
+	}
+	old := *cmp.Or(p.Tier, &metadata.Tier{Copy: true})
+	next := *cmp.Or(change.Tier, &old)
+	if !s.Image.Has(compat.TierEpochs) { // the followed cluster may have a higher level
+		next.Epochs = metadata.TierEpochs{}
+	}
+	refills := old.Refills || !old.Served().Empty() && old.Drops(next)
+	next.Refills = *cmp.Or(change.Refills, &refills) && s.Image.Has(compat.Refills)
+	return &next
 }
 
 // promote turns this standby into a primary. If the cluster no longer follows another, an earlier
@@ -122,7 +146,9 @@ func (s State) promote(c Promote) (Decision, error) {
 	}
 	config := &pb.ConfigChanged{ResourceType: int32(all.Type), Set: []*pb.ConfigEntry{{Key: metadata.BucketDirectoryKey, Value: c.Directory}},
 		Removed: []string{metadata.FollowsKey}}
-	for _, key := range []string{metadata.PromoteKey, metadata.RestoresKey, metadata.DiscardsKey, metadata.AcceptLossKey} {
+	for _, key := range []string{
+		metadata.PromoteKey, metadata.RestoresKey, metadata.DiscardsKey, metadata.ErasesKey, metadata.AcceptLossKey,
+	} {
 		if s.Image.Config(all)[key] != "" {
 			config.Removed = append(config.Removed, key)
 		}

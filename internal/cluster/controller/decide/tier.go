@@ -1,6 +1,8 @@
 package decide
 
 import (
+	"cmp"
+
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -31,7 +33,7 @@ func (s State) changeTier(c metadata.ChangeTier) (Decision, error) {
 		tier.Generation = old.Generation
 	}
 	tier.Restorable, tier.Loading = s.restorable(old, tier.Start, c.Release), tier.Loading && old.Loading
-	tier.Pin = pinAfter(old, c)
+	tier.Pin, tier.Refills = pinAfter(old, c), false
 	tier.Epochs = s.tierEpochs(tier)
 	if err := s.checkCopy(tier); err != nil {
 		return Decision{}, err
@@ -160,7 +162,7 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 	}
 	ends := make([]kafka.Offset, len(t.Tiers))
 	for i, tier := range t.Tiers {
-		if tier.Pin = (metadata.Pin{}); !validTier(tier) {
+		if tier.Pin, tier.Refills = (metadata.Pin{}), false; !validTier(tier) {
 			return kafka.ErrInvalidRequest.With("topic %q, partition %d: a tier cannot have %s", t.Name, i, tier)
 		}
 		if err := s.checkCopy(tier); err != nil {
@@ -168,7 +170,7 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 		}
 		if source != nil && tier.Start < tier.End {
 			var old metadata.Tier
-			if p := source.Partitions.At(int32(i)); p != nil && p.Tier != nil && (tier.Loading || !p.Tier.Copy) {
+			if p := s.Image.SourceOf(source, int32(i)).Partitions.At(int32(i)); p != nil && p.Tier != nil && (tier.Loading || !p.Tier.Copy) {
 				old = *p.Tier
 			}
 			if tier.Start < old.RestorableStart() || tier.Start < old.Start && !tier.Loading || tier.End > old.End || tier.Generation != old.Generation {
@@ -186,7 +188,7 @@ func (s State) startWithTiers(t metadata.CreateTopic, record *pb.TopicCreated) e
 		record.Partitions[i].LeaderEpoch = int32(tier.LeaderEpoch) + 1
 	}
 	if source != nil {
-		record.Shares = metadata.ShareMessages(source.InheritedShares(ends))
+		record.Shares = metadata.ShareMessages(s.Image.ForkShares(source, ends))
 	}
 	return nil
 }
@@ -239,29 +241,33 @@ func (s State) keepTopic(c metadata.KeepTopic) (Decision, error) {
 	if err := s.Image.Require(compat.RestorableDeletions); err != nil {
 		return Decision{}, err
 	}
-	record := func(reason string, m *pb.DroppedTier) []*pb.Record {
-		return []*pb.Record{{Reason: reason, Kind: &pb.Record_TierDropped{TierDropped: m}}}
-	}
 	topic, old := s.Image.TopicByID(c.ID), s.Image.Dropped(c.ID)
+	grows := c.Deleted != nil && c.Deleted.CutOff && !c.Deleted.Since.Equal(old.Since)
 	switch {
-	case topic != nil && (c.Release || c.Deleted != nil):
+	case topic != nil && (c.Release || c.Deleted != nil || c.CutOff != nil):
 		return Decision{}, kafka.ErrInvalidRequest.With("topic %q is not deleted", topic.Name)
-	case c.Release && old.Restorable == nil, !c.Release && old.Restorable != nil:
+	case c.CutOff != nil:
+		return s.keepCutOff(c.ID, *c.CutOff)
+	case c.Release && old.Restorable == nil, !c.Release && old.Restorable != nil && !grows:
 		return Decision{}, nil
 	case c.Release:
 		old.Restorable = nil
-		return Decision{Records: record("a deleted topic is not kept any more", metadata.DroppedMessage(old))}, nil
+		return Decision{Records: tierDropped("a deleted topic is not kept any more", metadata.DroppedMessage(old))}, nil
 	case c.Deleted != nil:
 		m := metadata.DroppedMessage(*c.Deleted)
 		for _, p := range m.Partitions {
 			if p.Tier != nil && !s.Image.Has(compat.TierEpochs) { // the other cluster may have a higher level
 				p.Tier.Epochs = nil
 			}
+			if p.Tier != nil {
+				p.Tier.Refills = false
+			}
 		}
 		if m.Kept != nil && !s.Image.Has(compat.WholeUndo) {
 			m.Kept.Continues = nil
 		}
-		return Decision{Records: record("kept by the other cluster", m)}, nil
+		m.CutOff = m.CutOff && s.Image.Has(compat.CutOffs)
+		return Decision{Records: tierDropped("kept by the other cluster", m)}, nil
 	case topic != nil && topic.Epochs() != c.Epochs:
 		return Decision{}, kafka.ErrInvalidUpdateVersion.With("the leaders of topic %q have changed while its records were uploaded", topic.Name)
 	}
@@ -269,7 +275,38 @@ func (s State) keepTopic(c metadata.KeepTopic) (Decision, error) {
 	if err == nil && s.Image.Keeps(topic) {
 		m := metadata.DroppedMessage(metadata.DroppedTier{Topic: c.ID, Name: topic.Name, Restorable: topic})
 		m.SinceMs = 0
-		d.Records = append(d.Records, record("the deleted topic can be restored", m)...)
+		d.Records = append(d.Records, tierDropped("the deleted topic can be restored", m)...)
 	}
 	return d, err
+}
+
+func tierDropped(reason string, m *pb.DroppedTier) []*pb.Record {
+	return []*pb.Record{{Reason: reason, Kind: &pb.Record_TierDropped{TierDropped: m}}}
+}
+
+// keepCutOff adds what an election has cut off a partition to the entry with an ID. An entry that
+// has expired or was purged stays so.
+func (s State) keepCutOff(id kafka.TopicID, c metadata.CutOff) (Decision, error) {
+	topic, p, err := s.find(c.Partition)
+	if err = cmp.Or(err, s.Image.Require(compat.CutOffs)); err != nil {
+		return Decision{}, err
+	}
+	kept := s.Image.Dropped(id).Restorable
+	switch {
+	case c.LeaderEpoch != p.LeaderEpoch:
+		return Decision{}, kafka.ErrFencedLeaderEpoch.With("partition %s-%d is in leader epoch %d, not %d",
+			topic.Name, p.Index, p.LeaderEpoch, c.LeaderEpoch)
+	case c.Tier != nil && !validTier(*c.Tier):
+		return Decision{}, kafka.ErrInvalidRequest.With("partition %s-%d: a tier cannot have %s",
+			topic.Name, p.Index, c.Tier)
+	case kept == nil && s.Image.HasDroppedTier(id):
+		return Decision{}, nil
+	case kept != nil && (!s.Image.Dropped(id).CutOff || kept.ForkOf != topic.ID):
+		return Decision{}, kafka.ErrInvalidRequest.With("the ID %s belongs to the deleted topic %q", id, kept.Name)
+	case kept != nil && (c.Tier == nil || kept.HasRecordsOf(p.Index)):
+		return Decision{}, nil
+	}
+	m := metadata.DroppedMessage(s.Image.WithCutOff(id, c))
+	m.SinceMs = 0
+	return Decision{Records: tierDropped("records that an election has cut off can be restored", m)}, nil
 }

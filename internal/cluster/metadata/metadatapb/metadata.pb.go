@@ -1145,6 +1145,7 @@ type Tier struct {
 	Loading       bool                   `protobuf:"varint,10,opt,name=loading,proto3" json:"loading,omitempty"` // from level 12 on: the partition of a restored topic is not ready yet
 	Pin           *Tier                  `protobuf:"bytes,11,opt,name=pin,proto3" json:"pin,omitempty"`          // from level 12 on: end, manifest, objects and bytes of the tier that a restore takes instead
 	Epochs        []*EpochStart          `protobuf:"bytes,12,rep,name=epochs,proto3" json:"epochs,omitempty"`    // from level 14 on: the newest leader epochs of the records, ascending
+	Refills       bool                   `protobuf:"varint,13,opt,name=refills,proto3" json:"refills,omitempty"` // from level 18 on: a standby's logs may begin later than the followed cluster's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1261,6 +1262,13 @@ func (x *Tier) GetEpochs() []*EpochStart {
 		return x.Epochs
 	}
 	return nil
+}
+
+func (x *Tier) GetRefills() bool {
+	if x != nil {
+		return x.Refills
+	}
+	return false
 }
 
 // TierChanged replaces the tier of a partition. It changes neither the partition epoch nor the history.
@@ -1891,6 +1899,7 @@ type DroppedTier struct {
 	// From level 12 on: the topic at its deletion, for as long as it can be restored.
 	Kept          *SnapshotTopic `protobuf:"bytes,4,opt,name=kept,proto3" json:"kept,omitempty"`
 	Partitions    []*Partition   `protobuf:"bytes,5,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	CutOff        bool           `protobuf:"varint,6,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"` // from level 18 on: kept has what elections have cut off the topic that it is a fork of
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1958,6 +1967,13 @@ func (x *DroppedTier) GetPartitions() []*Partition {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *DroppedTier) GetCutOff() bool {
+	if x != nil {
+		return x.CutOff
+	}
+	return false
 }
 
 // Partition is the complete state of a partition, in TopicCreated, in PartitionChanged for a new partition, and in snapshots.
@@ -5378,7 +5394,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x12first_leader_epoch\x18\t \x01(\x05R\x10firstLeaderEpoch\"6\n" +
 	"\x05Share\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
-	"\x04ends\x18\x02 \x03(\x03R\x04ends\"\xe5\x02\n" +
+	"\x04ends\x18\x02 \x03(\x03R\x04ends\"\xff\x02\n" +
 	"\x04Tier\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x03R\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x03R\x03end\x12\x1a\n" +
@@ -5394,7 +5410,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\aloading\x18\n" +
 	" \x01(\bR\aloading\x12+\n" +
 	"\x03pin\x18\v \x01(\v2\x19.chronik.metadata.v1.TierR\x03pin\x127\n" +
-	"\x06epochs\x18\f \x03(\v2\x1f.chronik.metadata.v1.EpochStartR\x06epochs\"m\n" +
+	"\x06epochs\x18\f \x03(\v2\x1f.chronik.metadata.v1.EpochStartR\x06epochs\x12\x18\n" +
+	"\arefills\x18\r \x01(\bR\arefills\"m\n" +
 	"\vTierChanged\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x05R\x05index\x12-\n" +
@@ -5438,7 +5455,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\vBucketClaim\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\xcf\x01\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\xe8\x01\n" +
 	"\vDroppedTier\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -5446,7 +5463,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x04kept\x18\x04 \x01(\v2\".chronik.metadata.v1.SnapshotTopicR\x04kept\x12>\n" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1e.chronik.metadata.v1.PartitionR\n" +
-	"partitions\"\xf6\x06\n" +
+	"partitions\x12\x17\n" +
+	"\acut_off\x18\x06 \x01(\bR\x06cutOff\"\xf6\x06\n" +
 	"\tPartition\x12\x1a\n" +
 	"\breplicas\x18\x01 \x03(\x05R\breplicas\x12\x10\n" +
 	"\x03isr\x18\x02 \x03(\x05R\x03isr\x12\x10\n" +

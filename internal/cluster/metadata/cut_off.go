@@ -1,0 +1,135 @@
+package metadata
+
+import (
+	"cmp"
+	"slices"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+)
+
+// An unclean election can cut records off a partition that the bucket has. That is a deletion, so
+// they stay restorable for Image.Keep. But new records get the same offsets, so the partition's
+// Tier cannot describe them. They become a fork that is deleted from its beginning: a DroppedTier
+// with CutOff set. Like any deleted topic, it expires, reaches a standby, and keeps the objects
+// that it shares alive.
+//
+// Suppose that orders has partitions 0 and 1, and partition 1 loses its only disk. The entry then
+// has partition 1 as it was before the election, and nothing of partition 0. A restore from it
+// takes partition 0 from orders itself.
+
+// CutOff is the part of a KeepTopic that keeps a partition as it was before an election.
+type CutOff struct {
+	Partition   kafka.TopicPartition
+	LeaderEpoch kafka.LeaderEpoch // of the sender
+	// Tier has the records, and the epoch of the election. Without it, the command only creates
+	// the entry, so that any object under its ID is deleted in the end.
+	Tier      *Tier
+	SharedEnd kafka.Offset // the records below it are in the partition's own objects
+}
+
+// LastLoss returns the last leader epoch whose election may have lost committed records; at most 0
+// if there is none.
+func (p *Partition) LastLoss() kafka.LeaderEpoch { return max(p.loss.Epoch, p.Past().Lossy) }
+
+// KeepsCutOffs reports whether the records that an election cuts off a topic's backup stay
+// restorable.
+func (img *Image) KeepsCutOffs() bool { return img.Keep() > 0 && img.Has(compat.CutOffs) }
+
+// ElectionAdvice says what an unclean election does to the backup, given Image.KeepsCutOffs.
+func ElectionAdvice(keeps bool) string {
+	if keeps {
+		return "what the election cuts off a backup stays restorable for " + KeepKey +
+			", with chronik topic restore TOPIC --as NEW"
+	}
+	return "a backup may have the missing records, but the election erases them there: first follow " +
+		`"Save records from the backup" in docs/reference/recovery.md`
+}
+
+// HasRecordsOf reports whether the bucket has records of a partition, deleted ones included.
+func (t *Topic) HasRecordsOf(index int32) bool {
+	p := t.Partitions.At(index)
+	return p != nil && p.Tier != nil && p.Tier.RestorableStart() < p.Tier.End
+}
+
+// CutOffsOf returns the entries with what elections have cut off a topic, the newest first.
+func (img *Image) CutOffsOf(id kafka.TopicID) (all []DroppedTier) {
+	for d := range img.DroppedTiers() {
+		if d.CutOff && d.Restorable.ForkOf == id {
+			all = append(all, d)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b DroppedTier) int { return b.Since.Compare(a.Since) })
+	return all
+}
+
+// WithCutOff returns the entry with an ID, which may not exist yet, after c was added to it.
+func (img *Image) WithCutOff(id kafka.TopicID, c CutOff) DroppedTier {
+	source := img.TopicByID(c.Partition.Topic)
+	old := cmp.Or(img.Dropped(id).Restorable, &Topic{})
+	var partitions []*Partition
+	for p := range source.Partitions.All() {
+		kept := cmp.Or(old.Partitions.At(p.Index), &Partition{Index: p.Index, Replicas: p.Settled(p.Replicas)})
+		if p.Index == c.Partition.Partition && c.Tier != nil {
+			kept = &Partition{Index: p.Index, Replicas: kept.Replicas, LeaderEpoch: c.Tier.LeaderEpoch, Tier: c.Tier}
+		}
+		partitions = append(partitions, kept)
+	}
+	ends := make([]kafka.Offset, len(partitions))
+	ends[c.Partition.Partition] = c.SharedEnd
+	return DroppedTier{Topic: id, Name: source.Name, CutOff: true, Restorable: &Topic{
+		Name: source.Name, ID: id, Config: source.Config, Partitions: PartitionsOf(partitions...),
+		ForkOf: source.ID, Shares: source.joinShares(old.Shares, source.InheritedShares(ends)),
+	}}
+}
+
+// SourceOf returns the topic from which a fork of t takes a partition. That is t itself, unless it
+// has what elections have cut off other partitions.
+func (img *Image) SourceOf(t *Topic, index int32) *Topic {
+	if !img.Dropped(t.ID).CutOff || t.HasRecordsOf(index) {
+		return t
+	}
+	return cmp.Or(img.TopicOrRestorable(t.ForkOf), t)
+}
+
+// ForkShares returns Topic.Shares for a new fork of t whose partitions end at these offsets.
+func (img *Image) ForkShares(t *Topic, ends []kafka.Offset) []Share {
+	own, others := slices.Clone(ends), make([]kafka.Offset, len(ends))
+	other := t
+	for i := range ends {
+		if source := img.SourceOf(t, int32(i)); source != t {
+			other, others[i], own[i] = source, ends[i], 0
+		}
+	}
+	if other == t {
+		return t.InheritedShares(ends)
+	}
+	return other.joinShares(t.InheritedShares(own), other.InheritedShares(others))
+}
+
+// joinShares merges the shares of two forks of t that have different partitions.
+func (t *Topic) joinShares(a, b []Share) (all []Share) {
+	for _, s := range slices.Concat(a, b) {
+		i := slices.IndexFunc(all, func(x Share) bool { return x.Topic == s.Topic })
+		if i < 0 {
+			i, all = len(all), append(all, Share{Topic: s.Topic})
+		}
+		joined := make([]kafka.Offset, max(len(all[i].Ends), len(s.Ends)))
+		copy(joined, all[i].Ends)
+		for index, end := range s.Ends {
+			joined[index] = max(joined[index], end)
+		}
+		all[i].Ends = joined
+	}
+	rank := func(s Share) int { // the order of the records: t's sources, t, a fork of t
+		if i := slices.IndexFunc(t.Shares, func(x Share) bool { return x.Topic == s.Topic }); i >= 0 {
+			return i
+		}
+		if s.Topic == t.ID {
+			return len(t.Shares)
+		}
+		return len(t.Shares) + 1
+	}
+	slices.SortStableFunc(all, func(a, b Share) int { return cmp.Compare(rank(a), rank(b)) })
+	return all
+}

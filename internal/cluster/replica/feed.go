@@ -258,6 +258,17 @@ func (f Feed) Discard(from kafka.Offset) error {
 	return nil
 }
 
+// followRefill empties a follower that lacks the oldest records of a log which a standby's leader
+// has copied again (metadata.Tier.Refills). Replication would not notice, because both logs end
+// with the same records. The caller holds p.ordered.
+func (p *Partition) followRefill(ctx context.Context, m *metadata.Partition) error {
+	if m.Tier == nil || m.Tier.LocalFrom() >= p.disk.LogStart() || !p.node.has(compat.Refills) {
+		return nil
+	}
+	_, err := p.applyRemoval(ctx, removal{reason: byRefill, to: m.Tier.LocalFrom()})
+	return err
+}
+
 // discard removes the records that Feed.Discard named. The caller holds p.ordered.
 func (p *Partition) discard(ctx context.Context) error {
 	p.mu.Lock()

@@ -45,6 +45,7 @@ const (
 	byFutureEpoch                         // see dropFutureEpochs
 	bySourceLoss                          // see Feed.Discard
 	byUnknownEpoch                        // see DropUnknownEpochs
+	byRefill                              // see followRefill
 	byEmptyEpoch                          // an epoch without records blocks the leader's
 	byLeaderReset                         // the log cannot continue from the leader's
 	byLostFraming                         // damage hides where to truncate
@@ -74,6 +75,7 @@ var rules = [removalReasons]rule{
 	byFutureEpoch:    {truncate, judgeFutureEpoch},
 	bySourceLoss:     {truncate, judgeSourceLoss},
 	byUnknownEpoch:   {truncate, judgeUnknownEpoch},
+	byRefill:         {truncate, judgeRefill},
 	byEmptyEpoch:     {truncate, judgeNothingAfter},
 	byLeaderReset:    {reset, judgeLeaderReset},
 	byLostFraming:    {reset, judgeDamage},
@@ -108,6 +110,7 @@ type facts struct {
 	compacted bool // they may have replaced older values of their keys, which are gone
 	withdrawn bool // see metadata.Image.Withdrawn
 	emptied   bool // a standby's leader has removed records, and has no segment objects to load
+	refilled  bool // a standby's leader may have copied its log again since this replica last matched it
 }
 
 // A verdict says what to do about a removal.
@@ -269,6 +272,16 @@ func judgeUnknownEpoch(v verdict, f *facts) verdict {
 	if f.compacted && v.to > f.start { // keys would be lost
 		v.kind = reset
 		v.to = f.start
+	}
+	return v
+}
+
+// judgeRefill empties a follower that begins too late. A standby has the records in its bucket.
+// After the promotion, no election may need the replica.
+func judgeRefill(v verdict, f *facts) verdict {
+	dispensable := !f.withdrawn && (f.mirrored || f.standing == metadata.Outside)
+	if !f.refilled || v.to >= f.start || !dispensable {
+		return verdict{}
 	}
 	return v
 }

@@ -26,7 +26,7 @@ func allFacts() iter.Seq[*facts] {
 				*flag = bits>>i&1 == 1
 			}
 			// No row reads both of a pair, and each flag of its own doubles the time.
-			f.withdrawn, f.emptied = f.tiered, f.repairable
+			f.withdrawn, f.emptied, f.refilled = f.tiered, f.repairable, f.cramped
 			for f.standing = metadata.Outside; f.standing <= metadata.InSync; f.standing++ {
 				for _, o := range offsets {
 					f.start, f.highWatermark, f.end, f.releasable, f.compared = o[0], o[1], o[2], o[3], o[4]
@@ -92,6 +92,9 @@ func wanted(rm removal, f *facts) string {
 		return when(needed, nothing, truncated+", kept")
 	case bySourceLoss:
 		return when(f.discards && rm.to < f.end, truncated, nothing)
+	case byRefill:
+		late := f.refilled && rm.to < f.start && !f.withdrawn
+		return when(late && (f.mirrored || f.standing == metadata.Outside), truncated, nothing)
 	case byLeaderReset:
 		overlaps := rm.to < f.end && f.start < f.end
 		refuses := f.standing == metadata.InSync || (needed && overlaps && !f.mirrored)

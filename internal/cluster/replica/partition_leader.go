@@ -63,6 +63,9 @@ func (p *Partition) apply(ctx context.Context, m *metadata.Partition) error {
 		p.disk.Follow(m.LeaderEpoch)
 		return nil
 	}
+	if err := p.followRefill(ctx, m); err != nil {
+		return err
+	}
 	p.startFollowing(m)
 	p.repairIfDamaged()
 	return nil

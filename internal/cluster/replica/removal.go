@@ -121,9 +121,13 @@ func (p *Partition) facts() (facts, *metadata.Partition) {
 	f.electedOutside = past.Outside == m.LeaderEpoch && m.Leader == p.node.broker
 	f.discards = past.Discard == m.LeaderEpoch
 	f.discarded = past.Discard > since
+	inSync := m.LastInSync(p.node.broker)
+	missed := past.Discard >= inSync || (f.discarded && since != kafka.NoLeaderEpoch)
+	f.refilled = missed && past.Discard != kafka.NoLeaderEpoch && inSync != kafka.NoLeaderEpoch
 	if f.mirrored {
 		img := p.node.metadata.Image()
 		f.withdrawn = img.Withdrawn(img.TopicByID(p.id.Topic))
+		f.refilled = f.refilled && img.Follows() != "" // a link's discards copy nothing again
 		f.emptied = img.Follows() != "" && past.Discard != kafka.NoLeaderEpoch && m.Tier.Empty()
 	}
 	// With sync=interval, a crash may have removed records from all in-sync replicas.

@@ -46,7 +46,8 @@ func (c *copier) reason() string {
 
 // ownKeys are the configuration keys that are never copied from a backup.
 var ownKeys = map[string]bool{metadata.BucketDirectoryKey: true, metadata.FollowsKey: true,
-	metadata.PromoteKey: true, metadata.RestoresKey: true, metadata.DiscardsKey: true, metadata.AcceptLossKey: true, metadata.SuperUsersKey: true}
+	metadata.PromoteKey: true, metadata.RestoresKey: true, metadata.DiscardsKey: true,
+	metadata.ErasesKey: true, metadata.AcceptLossKey: true, metadata.SuperUsersKey: true}
 
 // changes returns the changes to apply to a resource whose configuration is have here, and want in
 // the backup.

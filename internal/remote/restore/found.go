@@ -170,6 +170,27 @@ func (s *source) rewindToPins() {
 	}
 }
 
+// keepTiering undoes the end of tiered storage in backed-up topics whose leaders have not acted on
+// it yet. They keep the records on their disks. This cluster would delete the same objects, but
+// lacks these disks.
+func (s *source) keepTiering() {
+	for topic := range s.img.Topics() {
+		served := false
+		for p := range topic.Partitions.All() {
+			served = served || !p.Tier.Served().Empty()
+		}
+		if !served || !s.img.Copies(topic) {
+			continue
+		}
+		s.apply(&pb.Record{Kind: &pb.Record_ConfigChanged{ConfigChanged: &pb.ConfigChanged{
+			ResourceType: int32(metadata.TopicResource), ResourceName: topic.Name,
+			Set: metadata.ConfigEntries(map[string]string{"cleanup.policy": "delete", metadata.RemoteStorageKey: "true"}),
+		}}})
+		s.notes = append(s.notes, fmt.Sprintf("topic %s keeps remote.storage.enable=true and cleanup.policy=delete: "+
+			"tiered storage was being turned off, and its older records are only there", topic.Name))
+	}
+}
+
 // extend adds the found objects to the image, as if the backup had been written later.
 func (s *source) extend(found *Found) {
 	if found == nil || s.found != nil {

@@ -41,5 +41,6 @@ func keptNote(topic string, lastMillis int64) string {
 	}
 	return fmt.Sprintf("topic %s has left the backup, and this cluster has kept its copy, "+
 		"whose last record is from %s. It may have records that the old primary deleted later. "+
-		"To erase it after the promotion, run `chronik topic delete --purge %s`", topic, last, topic)
+		"Before the promotion, `chronik region erase %[1]s` erases this copy. Afterwards, "+
+		"`chronik topic delete --purge %[1]s` deletes the whole topic, with any new records", topic, last)
 }

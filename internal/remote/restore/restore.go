@@ -106,6 +106,7 @@ func readBackup(ctx context.Context, c *ownership.Chain, number int64) (*source,
 			"later changes of topics, configuration, users and ACLs are lost", s.damaged, entry.Number))
 	}
 	s.rewindToPins()
+	s.keepTiering()
 	if len(entry.Owners) == 1 {
 		return s, nil
 	}

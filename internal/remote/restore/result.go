@@ -161,7 +161,15 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 	} else if deleted := s.deletedBelow(id); to.logs == nil { // the restore repeats later deletions
 		start = max(start, min(deleted, end))
 	}
+	var unfilled metadata.OffsetRange // on the replaced cluster's disks, and neither here nor in the bucket
+	if tier.Refills && to.logs != nil {
+		unfilled = metadata.OffsetRange{Start: max(tier.LocalFrom(), l.Start), End: first}
+	}
+	if tier.Copy && to.logs != nil { // nobody reads the records that are only in the copy
+		start = max(start, first)
+	}
 	r.Records += int64(max(0, end-start))
+	r.Records -= int64(max(0, unfilled.End-max(unfilled.Start, start)))
 	if !s.img.Uploads(topic) && end > tier.End && to.kept[id] == nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster",
 			topic.Name, p.Index, max(start, tier.End)))
@@ -170,6 +178,7 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 	for _, x := range s.uploadedPart(topic, p, lost) {
 		r.miss(topic.Name, p.Index, x, written)
 	}
+	lost = lost.With(unfilled.Start, unfilled.End)
 	if to.logs == nil && to.img.Has(compat.LossConsent) {
 		s.accountHazards(r, topic, p.Index, gaps.within(start, end), lost)
 	}

@@ -22,8 +22,9 @@
 //     wrote is published. So a promotion can leave each transaction in all of its partitions or in
 //     none, together with its offsets (decisions.go).
 //   - Records go only if the followed cluster has deleted them or their topic, by the topic's
-//     retention and compaction, or by an operator's discard. A topic that leaves the backup stays
+//     retention and compaction, or at an operator's request. A topic that leaves the backup stays
 //     (kept.go). A deletion does not apply to later records with the same offsets (reused.go).
+//   - A log that begins too late is emptied only if the bucket has all its records (refill.go).
 //   - Retention and compaction wait until the queues that may hold a record are here (holds.go).
 //   - The packs of the replaced cluster stay until this cluster has uploaded their records
 //     (promote.go).

@@ -52,7 +52,7 @@ func keeps(s metadata.Store, static *config.Config) func(user string) bool {
 // ownKeys are the cluster-wide broker settings that a standby does not copy.
 var ownKeys = map[string]bool{
 	metadata.FollowsKey: true, metadata.PromoteKey: true, metadata.RestoresKey: true,
-	metadata.DiscardsKey: true, metadata.AcceptLossKey: true, metadata.SuperUsersKey: true,
+	metadata.DiscardsKey: true, metadata.ErasesKey: true, metadata.AcceptLossKey: true, metadata.SuperUsersKey: true,
 }
 
 // guard is a restore.Gate that lets changes to local settings, internal topics and super users

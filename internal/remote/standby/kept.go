@@ -1,7 +1,11 @@
 package standby
 
 import (
+	"context"
+	"slices"
+
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/restore"
 )
 
@@ -9,6 +13,56 @@ import (
 // is no deletion: it is what an operator does when a partition is offline, and this cluster may
 // then have the only copy. So its logs stay, and are reported as kept. They still take what the
 // bucket has of them, but do not count as behind, stuck or different, and no discard touches them.
+//
+// Only an operator erases them (metadata.ErasesKey). The log's start rises to its end, so the
+// followers and the erasure of files treat it like any deletion. But the followed cluster has
+// deleted nothing, so the log is copied again if the topic returns to the backup (refill.go).
+
+// erase deletes the records of the withdrawn topics that an operator has named.
+func (r *reader) erase(ctx context.Context, img *metadata.Image, all map[kafka.TopicPartition]*led) error {
+	names := img.Erases()
+	for id, p := range all {
+		if !p.withdrawn || p.LocalStart() == p.LogEnd() || !slices.Contains(names, p.Topic()) {
+			continue
+		}
+		err := r.s.o.Store.MirrorPartitions(ctx, metadata.MirrorPartitions{
+			Topic: id.Topic, Reason: "the kept copy is erased",
+			Partitions: []metadata.MirrorPartition{{Index: id.Partition, Refills: new(true)}},
+		})
+		if err == nil {
+			r.s.o.Logger.Warn("erasing the kept copy of a partition", "topic", p.Topic(), "partition", id.Partition)
+			err = p.feed().Delete(ctx, p.LogEnd())
+		}
+		if err != nil {
+			r.failed(p, err)
+		}
+	}
+	return ctx.Err()
+}
+
+// erased clears metadata.ErasesKey once the leaders of all partitions of its topics keep nothing.
+func (l *leader) erased(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
+	names := img.Erases()
+	if len(names) == 0 {
+		return nil
+	}
+	led := leaders(nodes)
+	for id, epoch := range mirrored(img) {
+		topic := img.TopicByID(id.Topic)
+		p, reported := led[id]
+		unerased := !reported || p.LeaderEpoch != epoch || p.Kept != nil
+		if unerased && img.Withdrawn(topic) && slices.Contains(names, topic.Name) {
+			return nil
+		}
+	}
+	if !slices.Equal(names, l.s.o.Store.Image().Erases()) { // an operator has named another topic
+		return errAgain
+	}
+	return l.s.o.Store.SetConfig(ctx, metadata.SetConfig{
+		Resource: metadata.Resource{Type: metadata.BrokerResource},
+		Values:   map[string]*string{metadata.ErasesKey: nil}, Reason: "the kept copies are erased",
+	}, false)
+}
 
 // keptLog returns what this node has of a withdrawn partition; nil if nothing. The result is
 // remembered, because finding the last timestamp reads the log.

@@ -86,6 +86,9 @@ func (l *leader) poll(ctx context.Context, img *metadata.Image) error {
 		return err
 	}
 	l.release(img, leaders(nodes), read)
+	if err := l.erased(ctx, img, nodes); err != nil {
+		return err
+	}
 	if err := l.discarded(ctx, img, status, problems); err != nil || img.Promotes() == "" {
 		return err
 	}
@@ -246,6 +249,7 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 			b := Behind{
 				Topic: topic.Name, Partition: p.Index, End: here.End, Known: here.Known,
 				Reported: status.Applied, Waits: here.Waits, Differs: here.Differs, Unaccepted: here.Unaccepted,
+				Unfilled: here.Unfilled,
 			}
 			if p.Leader == kafka.NoLeader {
 				b.Waits = "no node leads the partition here"

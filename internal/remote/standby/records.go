@@ -99,7 +99,7 @@ type led struct {
 	unreadable *recall.Unreadable // why the log's copy could not be loaded further; or nil
 	unaccepted bool               // see Partition.Unaccepted
 	withdrawn  bool               // see kept.go
-	unchecked  bool               // an append in this poll could hide reused offsets; see reused.go
+	unchecked  bool               // this poll must not append; see reused.go and refill.go
 }
 
 func (p *led) feed() replica.Feed { return p.Feed(p.epoch) }
@@ -153,6 +153,9 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	if err == nil && !r.final {
 		err = r.checkStarts(ctx, all)
 	}
+	if err == nil {
+		err = r.refill(ctx, img, all)
+	}
 	loaded := false
 	if err == nil {
 		loaded, err = r.load(ctx, img, all)
@@ -169,6 +172,9 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	}
 	if err == nil {
 		err = r.discard(ctx, img, all)
+	}
+	if err == nil {
+		err = r.erase(ctx, img, all)
 	}
 	if err == nil && r.final {
 		err = r.complete(ctx, objects, all)
@@ -319,6 +325,7 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 			End: p.LogEnd(), HighWatermark: p.HighWatermark(), Known: p.claim.HighWatermark,
 			Complete: p.done, Watched: r.final && r.losses.watched[id], Unaccepted: p.unaccepted}
 		row.Waits, row.Differs = r.waitOf(p)
+		row.Unfilled = r.unfilled(p)
 		if r.usable(p) {
 			row.Start, row.LocalStart = min(p.claim.LogStart, row.HighWatermark), p.LocalStart()
 		}

@@ -61,11 +61,7 @@ func (p *led) lastBelowStart() kafka.Offset { return min(p.LocalStart(), p.claim
 
 // sourceStart returns the offset from which a log must have the followed cluster's records on disk.
 func (r *reader) sourceStart(p *led) kafka.Offset {
-	tier := r.s.o.Store.Image().TierOf(p.ID())
-	if tier.Copy {
-		return max(p.claim.LogStart, tier.Start)
-	}
-	return max(p.claim.LogStart, tier.End)
+	return max(p.claim.LogStart, r.s.o.Store.Image().TierOf(p.ID()).LocalFrom())
 }
 
 // compareStart returns FENCED_LEADER_EPOCH if the followed cluster has a record below the log's

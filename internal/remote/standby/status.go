@@ -79,6 +79,8 @@ type Partition struct {
 	// records that this node has. LocalStart is the first offset in the local files.
 	Start      kafka.Offset `json:"start,omitempty"`
 	LocalStart kafka.Offset `json:"localStart,omitempty"`
+	// Unfilled is the number of offsets before LocalStart that the log still needs; see refill.go.
+	Unfilled kafka.Offset `json:"unfilled,omitempty"`
 	// Watched is true if this node has led the partition since before it could skip any records.
 	Watched bool `json:"watched,omitempty"`
 	// Unaccepted is true if the log waits for metadata.AcceptLossKey.
@@ -135,11 +137,13 @@ type Behind struct {
 	Differs  bool         `json:"differs,omitempty"` // see Partition.Differs
 
 	Unaccepted bool `json:"unaccepted,omitempty"` // see Partition.Unaccepted
+
+	Unfilled kafka.Offset `json:"unfilled,omitempty"` // see Partition.Unfilled
 }
 
 // Missing returns the number of offsets that the followed cluster is known to have and this cluster
 // lacks.
-func (b *Behind) Missing() int64 { return int64(max(0, b.Known-b.End)) }
+func (b *Behind) Missing() int64 { return int64(max(0, b.Known-b.End) + b.Unfilled) }
 
 // statusRPC returns the JSON of a NodeStatus or a Status, depending on the request.
 var statusRPC = peer.RPC[[]byte, []byte]{Method: peer.RegionStatus, Request: peer.Raw, Response: peer.Raw}
@@ -351,7 +355,8 @@ func (r *reader) noteApplied(img *metadata.Image, newest map[kafka.BrokerID]*for
 			if p == nil || p.withdrawn {
 				return false
 			}
-			return p.claim.LeaderEpoch == e.LeaderEpoch && (p.LogEnd() < e.End && !holds || !r.usable(p))
+			behind := p.LogEnd() < e.End && !holds || r.unfilled(p) > 0
+			return p.claim.LeaderEpoch == e.LeaderEpoch && (behind || !r.usable(p))
 		})
 		r.applied[node] = before[node] // 0 if nothing is known to be complete
 		if !lacks && found == "" {

@@ -28,9 +28,9 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 	}
 	var markers map[kafka.Producer]bool
 	for id, p := range all {
-		if p.ahead {
-			// The log will restart at the end of the uploaded segments, and markers in those may
-			// have ended its open transactions.
+		if p.ahead || p.unchecked {
+			// The log will restart at the end of the uploaded segments or be copied again, and
+			// markers in those records may have ended its open transactions.
 			continue
 		}
 		if since, waits := r.late[id]; p.behind() && r.usable(p) && !(waits && r.s.o.Clock.Now().Sub(since) > missingFor) {

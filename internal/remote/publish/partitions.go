@@ -44,6 +44,11 @@ type progress struct {
 	// stated is the last end that a pack of this node has given for the partition.
 	stated format.PackEnd
 
+	// dropped is the end of a tier whose objects were removed since this leader last chose where
+	// its packs begin. Earlier packs count for nothing below it: their deletion may be under way.
+	dropped kafka.Offset
+	lossy   kafka.LeaderEpoch // see metadata.Partition.LastLoss
+
 	tier metadata.Tier
 	seen struct { // an earlier end of the tier, and the metadata offset that had it
 		end kafka.Offset
@@ -114,10 +119,10 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		// Progress stays valid in the next epoch of the same leader. It is lost if the tier has
 		// shrunk: the tier was deleted then, and the packs' records with it. It is also lost if the
 		// next records to publish have left the disk, as after a short retention.
-		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || tier.End < x.tier.End || x.end < bounds.LocalStart {
+		if x.p == nil || epoch != x.epoch && epoch != x.epoch+1 || x.tier.Drops(tier) || x.end < bounds.LocalStart {
 			x.state = coverage.Unknown
 		}
-		if tier.End < x.tier.End || epoch-x.epoch >= metadata.PromotedEpochs {
+		if x.tier.Drops(tier) || epoch-x.epoch >= metadata.PromotedEpochs {
 			x.confirmed, x.stated = time.Time{}, format.PackEnd{}
 		}
 		x.p, x.epoch, x.logStart, x.high = p, epoch, bounds.LogStart, bounds.HighWatermark
@@ -144,7 +149,15 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 // setTier stores the partition's current uploaded range (tier), and advances x.saved once a
 // metadata backup includes an earlier end of that range.
 func (r *Publisher) setTier(x *progress, img *metadata.Image, tier metadata.Tier) {
+	if x.tier.Drops(tier) {
+		x.dropped = x.tier.End
+		x.start = max(x.start, min(x.dropped, x.end))
+		x.saved, x.seen.at = 0, 0
+	}
 	x.tier = tier
+	if p := img.Partition(x.id); p != nil {
+		x.lossy = p.LastLoss()
+	}
 	if x.seen.at > 0 && r.o.Backups.Deletable() >= x.seen.at {
 		x.saved, x.seen.at = x.seen.end, 0
 	}

@@ -63,13 +63,14 @@ func (r *Publisher) eachAge(f func(kafka.TopicPartition, time.Duration)) {
 // that is unknown. A transaction counts only once it is in a backup.Cut. led is false if this node
 // did not lead the partition when it last published.
 func (r *Publisher) savedUntil(id kafka.TopicPartition, cuts bool) (until time.Time, led bool) {
+	tier := r.o.Metadata.Image().PublishedTier(id)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	x, c := r.mu.partitions[id], &r.mu.cut
 	switch {
 	case x == nil || x.p == nil:
 		return until, false
-	case cuts && !c.any:
+	case x.tier.Drops(tier), cuts && !c.any:
 		return until, true
 	case cuts && c.until.Before(x.confirmed):
 		return c.until, true

@@ -76,6 +76,8 @@ type Uploads interface {
 	Pace(ctx context.Context, n int64) error
 	// Obstacle returns why the uploads of a topic keep failing; nil if they do not.
 	Obstacle(kafka.TopicID) error
+	// AwaitsCutOff reports whether the leader has yet to save what an election may have cut off.
+	AwaitsCutOff(kafka.TopicPartition) bool
 	// CheckCopy returns the key of an object that a log's copy has lost, and starts its repair.
 	CheckCopy(context.Context, kafka.TopicPartition, metadata.Tier) (missing string, err error)
 

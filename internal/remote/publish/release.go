@@ -119,7 +119,7 @@ func (r *Publisher) answerRelease(request []extent) *answer {
 	closed := 0
 	for _, e := range request {
 		p := partitions[e.id()]
-		if p == nil {
+		if p == nil || r.o.Uploads.AwaitsCutOff(e.id()) {
 			continue
 		}
 		bounds, err := p.Bounds(e.LeaderEpoch)

@@ -124,6 +124,9 @@ func (r *Publisher) resolve(ctx context.Context, img *metadata.Image) error {
 		x.next = from.end
 		x.since = img.Offset()
 		x.inherited = from.inherited
+		if x.known() {
+			x.dropped = 0
+		}
 		r.mu.Unlock()
 		if x.copied && x.end > x.tier.End && x.mayBeCompacted() { // an earlier leader may have published compacted records
 			r.noteCompacted(x)
@@ -318,6 +321,9 @@ func (x *progress) continuation(published []format.PackEnd) (position, error) {
 		tierEnd = max(tierEnd, bounds.LogStart)
 	}
 	start, end := tierEnd, tierEnd
+	if x.copyDiffers(l, bounds.LocalStart) {
+		return position{coverage.AwaitsFirstCopy, start, end, inherited}, nil
+	}
 	behind := format.PackEnd{End: kafka.NoOffset} // the largest published end that the tier has passed
 	slices.SortFunc(published, func(a, b format.PackEnd) int { return cmp.Compare(a.Start, b.Start) })
 	for _, e := range published {
@@ -331,7 +337,7 @@ func (x *progress) continuation(published []format.PackEnd) (position, error) {
 			if e.End > behind.End {
 				behind = e
 			}
-		case e.Start <= end && e.End > end:
+		case max(e.Start, x.dropped) <= end && e.End > end:
 			start, end = min(start, e.Start), e.End
 		}
 	}
@@ -349,6 +355,13 @@ func (x *progress) continuation(published []format.PackEnd) (position, error) {
 		start, end = bounds.LocalStart, bounds.LocalStart
 	}
 	return position{coverage.Current, start, end, inherited}, nil
+}
+
+// copyDiffers reports whether the log's copy in the bucket still has records that an election has
+// cut off. A restore would take them in place of the new ones.
+func (x *progress) copyDiffers(l store.Reader, localStart kafka.Offset) bool {
+	before := x.copied && x.tier.Copy && x.tier.LeaderEpoch < x.lossy
+	return before && x.tier.End > max(localStart, l.EndOffsetForEpoch(x.tier.LeaderEpoch).Offset)
 }
 
 // continueDecisions is like continuation, for __transaction_state. If no published pack has the

@@ -241,6 +241,7 @@ func (n *testNode) BeginCut() func() {
 	}
 }
 
+func (n *testNode) AwaitsCutOff(kafka.TopicPartition) bool            { return false }
 func (n *testNode) Obstacle(kafka.TopicID) error                      { return nil }
 func (n *testNode) Publishes(bool)                                    {}
 func (n *testNode) Published(map[kafka.TopicPartition]coverage.Packs) {}

@@ -338,7 +338,7 @@ func (s *sweeper) leftOver(ctx context.Context, o bucket.Object) (bool, error) {
 	case s.r.written != nil && s.r.written.Key == o.Key:
 		return false, nil
 	case name.Start >= s.tier.End:
-		return old, nil
+		return old || s.r.isCutOff(name), nil
 	case name.End <= s.tier.Start:
 		return true, nil
 	}

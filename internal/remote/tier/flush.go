@@ -35,9 +35,9 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 		return 0, err
 	}
 	failed := m.retryDamaged(id)
-	for p.LocalStart() < end { // otherwise the log is empty
+	for {
 		img := m.o.Metadata.Image()
-		if meta := img.Partition(id); meta == nil || meta.Tier != nil && meta.Tier.End >= end && meta.Tier.Copy == p.Config().Copied && !img.Borrows(id) {
+		if flushed(img, p, end) && !m.AwaitsCutOff(id) || img.Partition(id) == nil {
 			break
 		}
 		if err := m.o.Backups.Barred(); err != nil {
@@ -59,6 +59,16 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 		}
 	}
 	return end, m.mend(ctx, id)
+}
+
+// flushed reports whether the bucket has all of a log's records below end. A copy that ends after
+// the log has others, which an election has cut off.
+func flushed(img *metadata.Image, p Partition, end kafka.Offset) bool {
+	tier := img.TierOf(p.ID())
+	if tier.Copy && p.Config().Copied && tier.End > p.LogEnd() && !img.TopicByID(p.ID().Topic).Loading() {
+		return false
+	}
+	return p.LocalStart() >= end || tier.End >= end && tier.Copy == p.Config().Copied && !img.Borrows(p.ID())
 }
 
 // Upload starts the upload of all records of a partition that this node leads.

@@ -33,6 +33,16 @@ type Fork struct {
 	// Upload flushes a partition to the bucket. It is called if the partition's uploaded records
 	// all precede Before.
 	Upload func(context.Context, kafka.TopicPartition) error
+	// CutOff has some partitions of Source as they were before an election. It may be nil.
+	CutOff *metadata.Topic
+}
+
+// partition returns the partition that the fork takes its records from.
+func (f *Fork) partition(index int32) kafka.TopicPartition {
+	if f.CutOff != nil && f.CutOff.HasRecordsOf(index) {
+		return f.CutOff.TopicPartition(index)
+	}
+	return f.Source.TopicPartition(index)
 }
 
 // forksMax is the number of partitions that a fork prepares at the same time.
@@ -81,7 +91,7 @@ func eachPartition[T any](ctx context.Context, m *Manager, f *Fork, prepare func
 		slots <- struct{}{}
 		group.Go(func() {
 			defer func() { <-slots }()
-			fp := forkedPartition{m: m, f: f, from: f.Source.TopicPartition(int32(i)), to: kafka.TopicPartition{Topic: f.ID, Partition: int32(i)}}
+			fp := forkedPartition{m: m, f: f, from: f.partition(int32(i)), to: kafka.TopicPartition{Topic: f.ID, Partition: int32(i)}}
 			result, err := contain.Get(func() (T, error) { return prepare(&fp, ctx) })
 			mu.Lock()
 			defer mu.Unlock()
@@ -153,6 +163,9 @@ func (p *forkedPartition) fork(ctx context.Context) (*restoring, error) {
 
 // upload flushes the source partition, and waits until this node's metadata show the result.
 func (p *forkedPartition) upload(ctx context.Context) error {
+	if p.from.Topic != p.f.Source.ID { // what an election has cut off is complete
+		return nil
+	}
 	if err := p.f.Upload(ctx, p.from); err != nil {
 		return err
 	}

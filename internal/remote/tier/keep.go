@@ -35,6 +35,7 @@ func logStart(tier metadata.Tier, p Partition) kafka.Offset {
 // keep records new deletions in the bucket (format.Note), so that they can be undone, and gives up
 // the records that were deleted more than backup.keep.ms ago.
 func (r *pass) keep(ctx context.Context) error {
+	r.sweepUnshared()
 	tier := r.tier()
 	if err := r.note(ctx, tier, tier.Start); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/contain"
@@ -133,6 +134,9 @@ type Manager struct {
 	cutBegun, cutWritten atomic.Int64
 	published            atomic.Pointer[map[kafka.TopicPartition]coverage.Packs] // see Published
 
+	searching chans.Semaphore                   // its holder searches the packs, and owns searched
+	searched  map[kafka.TopicPartition]searched // see entriesBefore
+
 	mu struct {
 		contain.Mutex
 		tasks    map[kafka.TopicPartition]*task
@@ -164,6 +168,8 @@ type task struct {
 	waiting  time.Time // the result of waitingSince after the last pass
 	// The number of calls of Manager.erase, and how many of them are fulfilled.
 	erasuresAsked, erasuresDone atomic.Int64
+	// compared is the epoch of the last election that keepCutOff has dealt with.
+	compared atomic.Int32
 
 	retryAt  time.Time
 	failures int // consecutive failures
@@ -211,12 +217,13 @@ type progress struct {
 
 	notes  []format.Note // the deletions that can be undone, ascending by start; see keep.go
 	listed bool          // notes includes those that earlier leaders wrote
+	shares int           // the number of forks that shared the objects at the last look
 }
 
 // NewManager returns a manager that handles the calls of other nodes, and uploads nothing before
 // Run.
 func NewManager(o ManagerOptions) *Manager {
-	m := &Manager{o: o, log: o.Logger, manifests: newManifests(o.Bucket)}
+	m := &Manager{o: o, log: o.Logger, manifests: newManifests(o.Bucket), searching: make(chans.Semaphore, 1)}
 	m.mu.tasks = map[kafka.TopicPartition]*task{}
 	if o.Peers != nil {
 		flushRPC.Handle(o.Peers, m.answerFlush)

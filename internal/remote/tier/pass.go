@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
@@ -43,6 +44,9 @@ func (m *Manager) pass(ctx context.Context, t *task) (more bool, err error) {
 	end, img := t.p.LogEnd(), m.o.Metadata.Image()
 	r.checked = !t.doubted.Swap(false) && r.checked
 	topic := img.TopicByID(r.id.Topic)
+	if r.kind != kindOf(r.config) { // a standby waits until the end of tiered storage has taken effect
+		r.checkAt = time.Time{}
+	}
 	r.kind, r.copies, r.tiered = kindOf(r.config), img.Copies(topic), topic != nil && topic.Tiered()
 	if err := m.fenced(); err != nil {
 		return false, err
@@ -59,6 +63,9 @@ func (m *Manager) pass(ctx context.Context, t *task) (more bool, err error) {
 	}
 	if err := t.p.Intact(); err != nil {
 		return false, err
+	}
+	if err := r.keepCutOff(ctx, t); err != nil {
+		return false, r.ended(ctx, err)
 	}
 	more, err = r.run(ctx, t, end)
 	return more, r.ended(ctx, r.repaired(ctx, err))

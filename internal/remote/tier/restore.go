@@ -57,7 +57,7 @@ func (m *Manager) Restore(ctx context.Context, r Restore) ([]Restored, error) {
 	spares := m.newSpares(ctx, r.Source.ID)
 	all, err := eachPartition(ctx, m, &r.Fork, func(at *forkedPartition, ctx context.Context) (*restoring, error) {
 		p := &restoring{forkedPartition: at}
-		if r.Copy && m.o.Metadata.Image().Has(compat.Salvage) {
+		if r.Copy && m.o.Metadata.Image().Has(compat.Salvage) && at.from.Topic == r.Source.ID {
 			p.spares = spares
 			p.rebuilt = map[string][]format.Object{}
 			p.unwritten = map[string][]byte{}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 
@@ -58,12 +59,23 @@ func (m *Manager) newSpares(ctx context.Context, topic kafka.TopicID) *spares {
 
 // packEntries returns a topic's entries in all intact packs.
 func (m *Manager) packEntries(ctx context.Context, topic kafka.TopicID) (map[int32][]packEntry, error) {
+	all := map[int32][]packEntry{}
+	err := m.eachPackEntry(ctx, func(e packEntry) {
+		if e.Partition.Topic == topic {
+			e.Markers = nil
+			all[e.Partition.Partition] = append(all[e.Partition.Partition], e)
+		}
+	})
+	return all, err
+}
+
+// eachPackEntry calls f, one call at a time, for the entries of all intact packs.
+func (m *Manager) eachPackEntry(ctx context.Context, f func(packEntry)) error {
 	img := m.o.Metadata.Image()
 	packs, err := format.ListPacks(ctx, m.o.Bucket, img.BucketDirectory(), img.ClusterID())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	all := map[int32][]packEntry{}
 	var mu sync.Mutex
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(2 * forksMax)
@@ -76,15 +88,12 @@ func (m *Manager) packEntries(ctx context.Context, topic kafka.TopicID) (map[int
 			mu.Lock()
 			defer mu.Unlock()
 			for _, e := range pack.Entries {
-				if e.Partition.Topic == topic {
-					e.Markers = nil
-					all[e.Partition.Partition] = append(all[e.Partition.Partition], packEntry{key: o.Key, PackEntry: e})
-				}
+				f(packEntry{key: o.Key, PackEntry: e})
 			}
 			return nil
 		}))
 	}
-	return all, reads.Wait()
+	return reads.Wait()
 }
 
 // withRebuilt returns the objects of m that the bucket holds, and rebuilt ones for those that no
@@ -289,7 +298,7 @@ func (r *batchRun) findAborted() (decided int, err error) {
 }
 
 func (r *batchRun) ReadCopy(dst []byte, from kafka.Offset, _ int, _ kafka.Offset, _ bool) ([]byte, kafka.Offset, error) {
-	i, _ := slices.BinarySearchFunc(r.batches, from, func(b record.Batch, at kafka.Offset) int { return cmp.Compare(b.BaseOffset(), at) })
+	i := sort.Search(len(r.batches), func(i int) bool { return r.batches[i].NextOffset() > from })
 	return append(dst, r.batches[i]...), r.batches[i].NextOffset(), nil
 }
 

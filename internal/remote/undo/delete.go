@@ -187,13 +187,14 @@ func (s *Service) reopen(ctx context.Context, topic *metadata.Topic, attempt uin
 	_, _ = s.closeRound(ctx, topic, tier.Closing{Attempt: attempt}) // on failure, the topic reopens by itself; see reopenMax
 }
 
-// Restorable returns the deleted topics that can be restored, the latest deletion first.
+// Restorable returns the deleted topics that can be restored, and what elections have cut off, the
+// latest deletion first.
 func Restorable(img *metadata.Image) []metadata.DroppedTier { return restorableAs(img, "") }
 
 // restorableAs is Restorable for the topics with a name; "" stands for all.
 func restorableAs(img *metadata.Image, name string) (all []metadata.DroppedTier) {
 	for d := range img.DroppedTiers() {
-		if d.Restorable != nil && (name == "" || d.Name == name) {
+		if d.Restorable != nil && (name == "" || d.Name == name) && hasRecords(d) {
 			all = append(all, d)
 		}
 	}
@@ -208,13 +209,13 @@ func Named(img *metadata.Image, name string) (all []Origin) {
 		all = append(all, Origin{Topic: topic})
 	}
 	for _, d := range restorableAs(img, name) {
-		if d.Name == name {
+		if d.Name == name && belongsTo(img, d.Topic) == nil {
 			all = append(all, Origin{Topic: d.Restorable, Deleted: d.Since})
 		}
 	}
 	if id, err := base64.RawURLEncoding.DecodeString(name); all == nil && err == nil && len(id) == len(kafka.TopicID{}) {
 		if topic := img.TopicOrRestorable(kafka.TopicID(id)); topic != nil {
-			all = append(all, Origin{Topic: topic, Deleted: img.Dropped(topic.ID).Since})
+			all = append(all, Origin{Topic: topic, Deleted: img.Dropped(topic.ID).Since, byID: true})
 		}
 	}
 	return all

@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,9 @@ type Origin struct {
 	Others  []Origin  // the other topics with that name
 	// AcceptsLoss lets the restore go on although lost objects may make the topic inconsistent.
 	AcceptsLoss bool
+
+	byID   bool            // the topic was named by its ID
+	cutOff *metadata.Topic // has partitions of Topic from before an election; may be nil
 }
 
 // Find returns the topic that a restore of name refers to; ok is false if there is none. name may
@@ -45,10 +49,13 @@ func Find(img *metadata.Image, name string, at int64) (o Origin, ok bool) {
 	if len(all) == 0 {
 		return o, false
 	}
+	if topic := belongsTo(img, all[0].Topic.ID); topic != nil {
+		return Origin{Topic: topic, Deleted: img.Dropped(topic.ID).Since, At: at, cutOff: all[0].Topic}, true
+	}
 	if at == Latest {
 		all = newest(all)
 	}
-	i := slices.IndexFunc(all, Origin.hasLost)
+	i := slices.IndexFunc(all, func(o Origin) bool { return o.hasLost() || HasCutOffs(img, o.Topic) })
 	if all[0].Deleted.IsZero() && !slices.ContainsFunc(all[1:], func(o Origin) bool { return !descends(img, all[0].Topic, o.Topic.ID) }) {
 		i = 0
 	}
@@ -89,7 +96,7 @@ func (o Origin) omitsDeleted(img *metadata.Image) bool {
 
 // Whole reports whether the restore undoes a topic's deletion, so that the topic keeps its
 // retention settings. Other restores bring back records that this retention might delete again.
-func (o Origin) Whole() bool { return !o.Deleted.IsZero() && o.At == Latest }
+func (o Origin) Whole() bool { return !o.Deleted.IsZero() && o.At == Latest && o.cutOff == nil }
 
 // continuedBy reports whether a restored topic with this name takes the place of o, and so gets its
 // table, its dead letters and its link. Only one topic may, or two would write to the same table.
@@ -117,9 +124,12 @@ type Plan struct {
 // offsets are committed before the topic is created, so that a waiting consumer never finds the
 // topic without them.
 func (s *Service) prepare(ctx context.Context, o Origin, cmd *metadata.CreateTopic, dryRun bool) (*Plan, error) {
+	if err := s.chooseCutOff(ctx, &o); err != nil {
+		return nil, err
+	}
 	r := tier.Restore{
-		Fork:      tier.Fork{Source: o.Topic, Name: cmd.Name, ID: cmd.ID, Before: o.At},
-		Undeletes: o.Deleted.IsZero() && o.At == Latest, Copy: !(&metadata.Topic{Config: cmd.Config}).Tiered(), DryRun: dryRun,
+		Fork:      tier.Fork{Source: o.Topic, Name: cmd.Name, ID: cmd.ID, Before: o.At, CutOff: o.cutOff},
+		Undeletes: !o.Whole() && o.At == Latest, Copy: !(&metadata.Topic{Config: cmd.Config}).Tiered(), DryRun: dryRun,
 	}
 	uploads := o.Deleted.IsZero() && s.o.Store.Image().Uploads(o.Topic) && !o.Topic.Loading()
 	if uploads && !dryRun {
@@ -147,7 +157,7 @@ func (s *Service) prepare(ctx context.Context, o Origin, cmd *metadata.CreateTop
 	if err := s.checkConsent(o, plan.Partitions); err != nil {
 		return nil, err
 	}
-	cmd.ForkOf = o.Topic.ID
+	cmd.ForkOf = cmp.Or(o.cutOff, o.Topic).ID
 	cmd.Tiers = lists.Map(plan.Partitions, func(p tier.Restored) metadata.Tier { return p.Tier })
 	plan.Notes = s.notes(o, plan.Partitions)
 	if uploads && r.Upload == nil {
@@ -245,10 +255,11 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 		notes = append(notes, "uploads were turned off by remote.log.copy.disable=true, "+
 			"so the records after the last upload are not restored")
 	}
+	notes = append(notes, cutOffNotes(s.o.Store.Image(), o)...)
 	notes = append(notes, hazards(partitions)...)
 	notes = append(notes, transactionNotes(partitions)...)
 	notes = append(notes, compactionNotes(o, partitions)...)
-	if o.At == Latest && o.omitsDeleted(s.o.Store.Image()) {
+	if o.At == Latest && o.cutOff == nil && o.omitsDeleted(s.o.Store.Image()) {
 		notes = append(notes, "records that were deleted before the topic are left out; "+
 			"a restore at an earlier time has them")
 	}

@@ -30,9 +30,9 @@ func purgedWith(img *metadata.Image, topic *metadata.Topic, byName bool) []*meta
 	case topic == nil:
 		return nil
 	case byName:
-		return undo.Incarnations(img, topic)
+		return undo.WithCutOffs(img, undo.Incarnations(img, topic))
 	}
-	return []*metadata.Topic{topic}
+	return undo.WithCutOffs(img, []*metadata.Topic{topic})
 }
 
 // PurgeNotes says what a purge would do to the other copies of a topic's records. name may be an

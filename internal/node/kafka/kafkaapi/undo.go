@@ -106,7 +106,7 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 		return nil, errNoBucketHere(h.NodeID)
 	case !found:
 		return nil, kafka.ErrUnknownTopicOrPartition.With("no topic %s exists or is kept; `chronik backup status` lists the deleted topics", name)
-	case origin.Deleted.IsZero() && !img.Keeps(origin.Topic):
+	case origin.Deleted.IsZero() && !img.Keeps(origin.Topic) && !undo.HasCutOffs(img, origin.Topic):
 		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in the bucket; `chronik backup status` says why", name)
 	case img.Topic(t.Topic) != nil:
 		return nil, kafka.ErrTopicAlreadyExists.With("topic %s already exists, and a restore overwrites nothing; %s", t.Topic, ChooseName)
@@ -210,7 +210,7 @@ func (h *Handlers) purge(ctx context.Context, d *deletion) (notes []string, err 
 			return nil, err
 		}
 	}
-	for _, t := range topics {
+	for _, t := range undo.WithCutOffs(h.Store.Image(), topics) { // a leader may have added one meanwhile
 		if h.Store.Image().Dropped(t.ID).Restorable == nil {
 			continue
 		}

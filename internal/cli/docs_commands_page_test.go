@@ -103,7 +103,7 @@ becomes ´604800000´. Units do not work over the Kafka protocol, so with tools 
 
 If standard input and standard error are terminals, these commands ask for confirmation before they
 delete records: ´topic alter´, ´topic delete´, ´topic empty´, ´cluster config´, ´link resume´,
-´link delete´ and ´region discard´.
+´link delete´, ´region discard´ and ´region erase´, which needs ´--yes´ without a terminal.
 The commands ´group delete´ and ´group config´ also ask if the change would let retention delete
 records that a share group has not finished processing. Pass ´--yes´ to skip the prompt.
 ´chronik apply´ has [its own rules for confirming deletions](apply.md#deletions).

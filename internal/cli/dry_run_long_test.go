@@ -138,6 +138,23 @@ func (epoch oneRecord) ReadCopy(dst []byte, from kafka.Offset, _ int, _ kafka.Of
 	return append(dst, b.Build()...), from + 1, nil
 }
 
+// keepingRegion starts a standby that keeps the topic clicks, which has left the backup.
+func keepingRegion(t testing.TB) (addr, _ string) {
+	bucket := t.TempDir()
+	_, primary := permissiveNode(t, bucket)
+	harness.RunSteps(t, primary, []harness.Step{
+		{Args: "backup on"}, {Stdin: "a\n", Args: "produce clicks"}, {Stdin: "a\n", Args: "produce orders"},
+		{Args: "backup status --wait"},
+	})
+	_, addr = permissiveNode(t, bucket)
+	harness.RunSteps(t, addr, []harness.Step{{Args: "region follow"}})
+	time.Sleep(20 * time.Second)
+	harness.RunSteps(t, primary, []harness.Step{{Args: "topic alter clicks -c chronik.backup=false --yes"}})
+	time.Sleep(20 * time.Second)
+	harness.RunSteps(t, addr, []harness.Step{{Args: "region erase clicks", Code: 2, Want: "add --yes"}})
+	return addr, ""
+}
+
 // differingRegion starts a cluster that follows one which has lost the record at orders/0@1.
 func differingRegion(last ...harness.Step) func(testing.TB) (addr, _ string) {
 	return func(t testing.TB) (addr, _ string) {
@@ -251,6 +268,7 @@ var stages = []stage{
 		{args: "tier claim"},
 		{before: lookOnly, args: "tier claim", refused: lacksAlterConfigs},
 		{args: "region discard", refused: "follows no other"},
+		{args: "region erase orders --yes", refused: "follows no other"},
 	}},
 	{"dead letters", deadLetter(), []rehearsal{
 		{before: []harness.Step{{Args: "topic alter jobs -c max.message.bytes=70"}}, args: "queue retry workers", refused: "MESSAGE_TOO_LARGE"},
@@ -398,6 +416,10 @@ var stages = []stage{
 		{args: "tier claim", refused: "this cluster follows"},
 		{args: "topic restore orders --as whole", refused: "this cluster follows"},
 		{args: "region promote"},
+	}},
+	{"a region with a kept topic", keepingRegion, []rehearsal{
+		{args: "region erase orders --yes", refused: "no kept copy"},
+		{args: "region erase clicks --yes"},
 	}},
 	{"a region that differs", differingRegion(), []rehearsal{{args: "region discard"}}},
 	{"a region without permissions", differingRegion(lookOnly...), []rehearsal{{args: "region discard", refused: lacksAlterConfigs}}},

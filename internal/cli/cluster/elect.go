@@ -35,7 +35,8 @@ leader.imbalance.check.interval.seconds.
 
 With --unclean, an offline partition gets the live replica with the most
 complete log as its leader, even if it is missing acknowledged records. THESE
-RECORDS ARE LOST: the other replicas discard them when they return. Name a TOPIC
+RECORDS ARE LOST: the other replicas discard them when they return. Those in a
+backup stay there for backup.keep.ms; see 'chronik topic restore'. Name a TOPIC
 for all its offline partitions, or use --all for those of all topics. Both ask
 first, or need --yes. For _schemas/0, first stop all clients that register
 schemas, or the IDs of lost schemas may be reused.`,

@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -17,6 +20,9 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
+	"chronik/internal/remote/publish"
 )
 
 func namesTopic(arg string) bool { return !strings.Contains(arg, "/") }
@@ -36,7 +42,9 @@ func electOffline(cmd *cobra.Command, c *connect.ClusterFlags, args []string, dr
 		return err
 	case len(offline) == 0:
 		return output.Println(cmd, "no partition needs an election")
-	case dryRun:
+	}
+	noteBackups(cmd, c, offline)
+	if dryRun {
 		return printOffline(cmd, offline)
 	}
 	set := kadm.TopicsSet{}
@@ -53,6 +61,32 @@ func electOffline(cmd *cobra.Command, c *connect.ClusterFlags, args []string, dr
 		return err
 	}
 	return runElection(cmd, c, set, true)
+}
+
+// backupsWait limits how long an election waits for the note on backups.
+const backupsWait = 5 * time.Second
+
+// noteBackups says what the election does to the backups of the partitions. It says nothing if the
+// cluster has no bucket, or does not tell this user.
+func noteBackups(cmd *cobra.Command, c *connect.ClusterFlags, offline []kadm.PartitionDetail) {
+	ctx, cancel := context.WithTimeout(cmd.Context(), backupsWait)
+	defer cancel()
+	var backups api.ProtectionView
+	var cluster api.ClusterView
+	if c.Get(ctx, "/v1/backups/topics", &backups) != nil || c.Get(ctx, "/v1/cluster", &cluster) != nil {
+		return
+	}
+	var names []string
+	for _, t := range backups.Topics {
+		elects := slices.ContainsFunc(offline, func(p kadm.PartitionDetail) bool { return p.Topic == t.Topic })
+		if elects && (t.State == string(publish.Protected) || t.State == string(publish.Behind)) {
+			names = append(names, t.Topic)
+		}
+	}
+	if len(names) > 0 {
+		keeps := backups.KeepSeconds > 0 && cluster.Level.Has(compat.CutOffs)
+		output.Note(cmd, "the bucket has a backup of %s; %s", human.List(names, 5), metadata.ElectionAdvice(keeps))
+	}
 }
 
 // mayElect checks the user's permission and the node's contact with the controller. ElectLeaders

@@ -55,6 +55,48 @@ func TestUncleanElectionOfManyPartitions(t *testing.T) {
 	})
 }
 
+func TestElectionNamesTheBackup(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		const addr = "127.0.0.1:9101"
+		dir, bucket := t.TempDir(), t.TempDir()
+		start := func(id int, data string) *harness.Node {
+			return harness.StartNode(t, "--data", fmt.Sprint(dir, "/", data), "--set", fmt.Sprint("node.id=", id),
+				"--kafka", fmt.Sprint("127.0.0.1:", 9100+id), "--http", fmt.Sprint("127.0.0.1:", 6100+id),
+				"--set", "bucket=file://"+bucket,
+				"--set", "cluster.voters=1@127.0.0.1:7101,2@127.0.0.1:7102,3@127.0.0.1:7103")
+		}
+		nodes := []*harness.Node{start(1, "1"), start(2, "2"), start(3, "3")}
+		harness.AwaitOutput(t, "cluster status --check -b "+addr, "3 of 3 brokers live")
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "backup on"},
+			{Args: "topic create a -p 1 --replicas 1"},
+			{Args: "cluster move a/0 --to 2 --wait"},
+			{Stdin: "saved\n", Args: "produce a"},
+			{Args: "backup status --wait"},
+		})
+		nodes[1].Stop(t)
+		start(2, "new")
+		time.Sleep(20 * time.Second)
+		advise := func(want string) []harness.Step {
+			return []harness.Step{
+				{Args: "cluster status", Want: want},
+				{Args: "explain a/0", Want: want},
+				{Args: "cluster elect --unclean a/0 --dry-run", Want: want},
+			}
+		}
+		harness.RunSteps(t, addr, []harness.Step{{Args: "cluster config --config backup.keep.ms=0 --yes"}})
+		harness.RunSteps(t, addr, advise("erases them there"))
+		harness.RunSteps(t, addr, []harness.Step{{Args: "cluster config --config backup.keep.ms=1d"}})
+		harness.RunSteps(t, addr, advise("stays restorable"))
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "cluster elect --unclean a/0"},
+			{Args: "topic restore a --as b", Want: "a/0 from before the election"},
+			{Args: "consume b --from start --until end", Want: "saved"},
+			{Args: "backup status", Want: "can be restored until"},
+		})
+	})
+}
+
 const keptAdvice = "has records that may have been acknowledged, and that the other replicas lack"
 
 // loseRecord leaves node 4 stopped, with the only copy of a record of the topic "a". Node 2 leads.

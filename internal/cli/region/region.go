@@ -38,7 +38,7 @@ primary's region fails, 'chronik region promote' makes the standby the primary.`
   chronik region promote`,
 	}
 	c := connect.AddClusterFlags(cmd)
-	cmd.AddCommand(newPublish(c), newFollow(c), newStatus(c), newPromote(c), newDiscard(c))
+	cmd.AddCommand(newPublish(c), newFollow(c), newStatus(c), newPromote(c), newDiscard(c), newErase(c))
 	return cmd
 }
 
@@ -192,7 +192,7 @@ func describeKept(k api.KeptTopicView) string {
 		last = output.Time(*k.LastRecord)
 	}
 	return fmt.Sprintf("kept      %s has left the primary's backup; the last record of this copy is from %s. "+
-		"To erase it, run 'chronik topic delete --purge %s' on the primary", k.Topic, last, k.Topic)
+		"To erase only this copy, run 'chronik region erase %s' here", k.Topic, last, k.Topic)
 }
 
 // printMissing lists the partitions that lack records or wait.
@@ -203,7 +203,7 @@ func printMissing(w io.Writer, v *api.RegionView) error {
 			continue
 		}
 		offsets, reported := "-", "-"
-		if p.Missing > 0 {
+		if p.KnownEnd > p.End {
 			offsets = fmt.Sprintf("%d to %d", p.End, p.KnownEnd-1)
 		}
 		if p.Reported != nil {

@@ -21,7 +21,7 @@ func TestStatusNamesKeptTopics(t *testing.T) {
 	var out bytes.Buffer
 	kept := []api.KeptTopicView{{Topic: "clicks", LastRecord: &last}}
 	err := printRegion(&out, &api.RegionView{Follows: "a", Kept: kept})
-	for _, want := range []string{"kept      clicks ", "2026-03-04 05:06:07", "'chronik topic delete --purge clicks'"} {
+	for _, want := range []string{"kept      clicks ", "2026-03-04 05:06:07", "'chronik region erase clicks'"} {
 		if err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("%v, want %q in\n%s", err, want, &out)
 		}

@@ -143,6 +143,7 @@ var clusterOperations = []*operation{
 	onCluster("claim the bucket", step{command: "tier claim"}),
 	onCluster("follow a cluster", step{command: "region follow", changes: true}),
 	onCluster("discard", step{command: "region discard", changes: true}),
+	onCluster("erase a kept copy", step{command: "region erase orders --yes", changes: true}),
 	onCluster("promote", step{command: "region promote", removes: "region.follows"}),
 	onCluster("restore a cluster", step{command: "restore", changes: true}),
 }

@@ -60,6 +60,7 @@ var exemptions = map[string]string{
 	"GET /debug/pprof/trace":         profiles,
 	"node setting broker.audit":      "it is a request that the check after each step makes, and so overwrites",
 	"cluster setting region.promote": "it is a request that the nodes remove once they have acted; `chronik region promote` makes it",
+	"cluster setting region.erases":  "it is a request that the nodes remove once they have acted; `chronik region erase` makes it",
 	"SASLHandshake":                  partOfLogins,
 	"SASLAuthenticate":               partOfLogins,
 }
@@ -77,6 +78,7 @@ var alwaysRefused = map[string]string{
 	"POST /v1/links/{link}/resume":         needsStop,
 	"chronik link resume":                  needsStop,
 	"chronik region follow":                needsNewCluster + "; the recipe of the standby runs it",
+	"chronik region erase":                 "it needs a topic that has left the backup of a standby's primary",
 	"chronik restore":                      needsNewCluster,
 	"cluster setting bucket.directory":     needsNewCluster,
 	"cluster setting region.restores":      needsNewCluster,

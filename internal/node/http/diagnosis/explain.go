@@ -153,7 +153,7 @@ func (a *API) explain(img *metadata.Image, t *metadata.Topic, p *metadata.Partit
 	complete := p.Creation() != nil
 	e.LeaderSince = since(e.History, complete, func(a, b api.ChangeView) bool { return a.Leader == b.Leader && a.LeaderEpoch == b.LeaderEpoch })
 	e.ISRSince = since(e.History, complete, func(a, b api.ChangeView) bool { return slices.Equal(a.ISR, b.ISR) })
-	x := explainer{img: img, p: p, minInsync: e.MinInsync, stale: e.Stale}
+	x := explainer{img: img, p: p, minInsync: e.MinInsync, stale: e.Stale, uploads: img.Uploads(img.Topic(e.Topic))}
 	if local != nil {
 		e.Live = liveView(local)
 		e.Notes = append(e.Notes, notes(a.NodeID, t, local, transaction)...)
@@ -266,6 +266,7 @@ type explainer struct {
 	p         *metadata.Partition
 	minInsync int
 	stale     bool
+	uploads   bool            // the topic is tiered or backed up
 	leader    *replica.Status // nil unless the local replica leads
 }
 
@@ -377,7 +378,11 @@ func (x *explainer) waits() []string {
 	add := func(format string, args ...any) { w = append(w, fmt.Sprintf(format, args...)) }
 	p := x.p
 	if p.Leader == kafka.NoLeader {
-		return []string{"no leader: " + x.whyOffline()}
+		add("no leader: %s", x.whyOffline())
+		if x.uploads {
+			add("the topic is in the bucket; %s", metadata.ElectionAdvice(x.img.KeepsCutOffs()))
+		}
+		return w
 	}
 	outOfSync := lists.Without(p.Settled(p.Replicas), p.ISR)
 	if len(p.Settled(p.ISR)) < x.minInsync {

@@ -12,9 +12,22 @@ import (
 	"chronik/internal/node/http/api"
 )
 
+// offlineKind returns the kind offline, whose advice names the backup if an election may change it.
+func offlineKind(img *metadata.Image) *Kind {
+	for t, p := range img.Partitions() {
+		if p.Leader == kafka.NoLeader && img.Uploads(t) {
+			kind := offline
+			kind.next += " Their records may be in the bucket: " + metadata.ElectionAdvice(img.KeepsCutOffs()) + "."
+			return &kind
+		}
+	}
+	return &offline
+}
+
 // partitionProblems returns the problems that the metadata of partitions show. A partition counts
 // only for the first kind that applies.
 func partitionProblems(img *metadata.Image, b *Builder) []api.HealthProblem {
+	offline := offlineKind(img)
 	for t, p := range img.Partitions() {
 		if p.Leader != kafka.NoLeader && !img.UnderReplicated(p) {
 			continue
@@ -25,7 +38,7 @@ func partitionProblems(img *metadata.Image, b *Builder) []api.HealthProblem {
 		var first, before *metadata.Change
 		switch {
 		case p.Leader == kafka.NoLeader:
-			f.Kind = &offline
+			f.Kind = offline
 			first, before = streak(p, func(c *metadata.Change) bool { return c.Leader == kafka.NoLeader })
 			f.AtLeast = before == nil
 		case img.UnderMinInsync(t, p):

@@ -2,6 +2,7 @@ package buckettest
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 )
 
@@ -16,4 +17,13 @@ func (m *Mem) Holding(text string) (keys []string) {
 	}
 	slices.Sort(keys)
 	return keys
+}
+
+// Clone returns a bucket without faults that has the objects of this moment, with their times.
+func (m *Mem) Clone() *Mem {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	clone := NewMem(m.clock, 0)
+	clone.mu.objects = maps.Clone(m.mu.objects)
+	return clone
 }

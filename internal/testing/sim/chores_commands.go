@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/config"
@@ -278,23 +279,27 @@ func (o *operator) deleteOrPurge() {
 
 func (o *operator) deleteTopics(purge bool, names ...string) bool {
 	return o.command(fmt.Sprintf("delete %s, purge %v", names[0], purge), func(ctx context.Context, _ *kadm.Client) error {
-		req := kmsg.NewPtrDeleteTopicsRequest()
-		req.TimeoutMillis, req.TopicNames = commandMillis, names
-		req.Topics = lists.Map(names, func(name string) kmsg.DeleteTopicsRequestTopic { return kmsg.DeleteTopicsRequestTopic{Topic: &name} })
-		if purge {
-			kafkaapi.SetPurge(req)
-		}
-		resp, err := req.RequestWith(ctx, o.admin)
-		if err != nil {
-			return err
-		}
-		for _, t := range resp.Topics {
-			if t.ErrorCode != kerr.UnknownTopicOrPartition.Code { // otherwise the last response was lost
-				err = errors.Join(err, kerr.ErrorForCode(t.ErrorCode))
-			}
-		}
-		return err
+		return deleteTopics(ctx, o.admin, purge, names...)
 	})
+}
+
+func deleteTopics(ctx context.Context, client *kgo.Client, purge bool, names ...string) error {
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.TimeoutMillis, req.TopicNames = commandMillis, names
+	req.Topics = lists.Map(names, func(name string) kmsg.DeleteTopicsRequestTopic { return kmsg.DeleteTopicsRequestTopic{Topic: &name} })
+	if purge {
+		kafkaapi.SetPurge(req)
+	}
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		if t.ErrorCode != kerr.UnknownTopicOrPartition.Code { // otherwise the last response was lost
+			err = errors.Join(err, kerr.ErrorForCode(t.ErrorCode))
+		}
+	}
+	return err
 }
 
 // audit asks the running nodes for an audit, as `chronik audit --now` does. What it finds raises

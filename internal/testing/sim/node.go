@@ -70,7 +70,7 @@ type incarnation struct {
 }
 
 func (inc *incarnation) String() string {
-	return fmt.Sprintf("%c%d.%d", "nrstu"[inc.node.cluster.site], inc.node.id, inc.number)
+	return fmt.Sprintf("%c%d.%d", "nrstuvwxyz"[inc.node.cluster.site], inc.node.id, inc.number)
 }
 
 func (n *node) lock() (unlock func()) {

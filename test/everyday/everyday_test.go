@@ -27,6 +27,7 @@ var situations = []struct {
 	{"a busy disk", busyDisk},
 	{"a lowered socket timeout", loweredSocketTimeout},
 	{"a disk pauses", pausedDisk},
+	{"a disk pauses under Confluent's Go client", pausedDiskUnderGo},
 	{"slow flushes on three nodes", slowFlushes},
 	{"a large record beside busy producers", largeRecord},
 	{"a rolling restart", rollingRestart},
@@ -38,6 +39,10 @@ var situations = []struct {
 	{"monitoring scripts", monitoringScripts},
 
 	{"a static member restarts", staticMemberRestarts},
+	{"a canary with a new topic", canaryWithNewTopic},
+	{"producers share a quota", producersShareQuota},
+	{"consumers share a quota", consumersShareQuota},
+	{"tools describe all topics", toolsDescribeAllTopics},
 
 	{"a node moves", movedNode},
 	{"outdated voters", outdatedVoters},

@@ -5,7 +5,9 @@ package everyday
 import (
 	"context"
 	"fmt"
+	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"chronik/test/node"
@@ -77,6 +79,45 @@ func shortDisksWithoutNode(l *lab) {
 		time.Sleep(45 * time.Second)
 	}))
 	l.harm("deleted records of the small topic", 80-c.stored("small"))
+}
+
+// Two disks are short of space, but stable, and the node with room reboots.
+func rebootBesideShortDisks(l *lab) {
+	c := l.startOnSmallDisks(160, 160, 400)
+	c.write("events", 300, 100_000)
+	c.leaveFree(30<<20, 1, 2)
+	time.Sleep(10 * time.Second)
+	l.must(c.Member(3).Stop())
+	l.progress(c.produce(load{Topic: "events", Producers: 1, Partitions: []int{0, 1, 2}, Size: 100, PerSecond: 10},
+		lasting(30*time.Second)))
+	deleted, _ := c.offsets("events")
+	l.harm("deleted records", deleted)
+}
+
+// A large topic has few records that are old enough to go, so its disks stay full, but take records.
+func fullDisksBesideSmallTopic(l *lab) {
+	c := l.startOnSmallDisks(160, 160, 160)
+	c.run("cluster config --config disk.full.retention.ms=20000 --yes")
+	c.run("topic create small -p 1 --replicas 3")
+	c.write("small", 80, 100_000)
+	c.write("events", 3, 10)
+	time.Sleep(20 * time.Second)
+	c.write("events", 600, 100_000)
+	c.leaveFree(17<<20, 1, 2, 3)
+	l.progress(c.produce(load{Topic: "events", Producers: 1, Partitions: []int{0, 1, 2}, Size: 100, PerSecond: 10},
+		lasting(10*time.Second)))
+	l.harm("deleted records of the small topic", 80-c.stored("small"))
+}
+
+// leaveFree lets another program take all but some bytes of the nodes' disks.
+func (c cluster) leaveFree(bytes int64, nodes ...int) {
+	for _, n := range nodes {
+		var disk syscall.Statfs_t
+		dir := filepath.Join(c.Dir, fmt.Sprint("node-", n))
+		c.l.must(syscall.Statfs(dir, &disk))
+		taken := make([]byte, int64(disk.Bavail)*int64(disk.Bsize)-bytes)
+		c.l.must(os.WriteFile(filepath.Join(dir, "other"), taken, 0o600))
+	}
 }
 
 // The other two replicas are enough for acks=all, so they have no reason to delete.

@@ -55,6 +55,8 @@ var situations = []struct {
 	{"a topic leaves the backup", topicLeavesBackup},
 	{"equal disks with uneven partitions", unevenDisks},
 	{"a node is down while disks are short", shortDisksWithoutNode},
+	{"a reboot beside short disks", rebootBesideShortDisks},
+	{"full disks beside a small topic", fullDisksBesideSmallTopic},
 	{"one small disk that no partition needs", oneSmallDisk},
 	{"a move beside a full disk", moveBesideFullDisk},
 

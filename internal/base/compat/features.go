@@ -130,6 +130,8 @@ var (
 
 	ContinuedEpochs = from(17, "leader epochs that continue when a topic is deleted and created again")
 
+	UploadProgress = from(18, "followers that wait for a slow upload before they delete other records early")
+
 	MissingObjects = from(18, "restores that tell lost packs from the last seconds")
 	CutOffs        = from(18, "restoring the records that an unclean election has cut off")
 	Refills        = from(18, "standbys that copy a topic again after its tiered storage ends, and `region erase`")

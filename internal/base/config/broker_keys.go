@@ -264,10 +264,10 @@ var storageKeys = []Key{
 			"KAFKA_STORAGE_ERROR until space is freed. Below twice this value, leadership moves to other brokers.").own().dynamic().needs(compat.DiskSettings),
 	number("disk.full.retention.ms", Long, -1, -1, math.MaxInt64, func(c *Config) *int64 { return &c.DiskFullRetentionMillis },
 		"The minimum age of records that may be deleted early when the disk is nearly full, in milliseconds; "+
-			"-1 disables this. A partition with cleanup.policy=delete loses its oldest records when all its in-sync "+
+			"-1 disables this. A partition with cleanup.policy=delete loses its oldest records when all its "+
 			"replicas have less than four times disk.free.min.bytes free, or when a replica that must lead, or that "+
 			"min.insync.replicas needs, has less than twice that value. Topics with under a quarter of the bytes of "+
-			"the largest such topic on the disk are spared.").
+			"the largest such topic on the disk are spared, unless producers would stop without their old records.").
 		own().dynamic().needs(compat.DiskSettings),
 }
 

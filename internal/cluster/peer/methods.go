@@ -54,6 +54,7 @@ const (
 
 	DiskUsage Method = 48 // call: how the node's topics grow, if it is on the caller's disk; any level, like Fitness
 	ShortDisk Method = 49 // notification: the sender's disk is short of space; from level 16 on
+	Uploading Method = 58 // notification: to a short disk, the uploads that make progress; from level 18 on
 	FreeSpace Method = 57 // call: a full follower asks for an early deletion; to releases that support level 17
 
 	ClientCall Method = 50 // call: a Kafka request of an HTTP client; at any level, like PartitionBounds
@@ -128,6 +129,7 @@ var methods = map[Method]string{
 	Fitness:            "Fitness",
 	DiskUsage:          "DiskUsage",
 	ShortDisk:          "ShortDisk",
+	Uploading:          "Uploading",
 	FreeSpace:          "FreeSpace",
 	ReadSchemas:        "ReadSchemas",
 	WriteSchemas:       "WriteSchemas",

@@ -10,7 +10,6 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/cursor"
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/storage/reclaim"
@@ -39,12 +38,7 @@ type room struct {
 	demotes   bool // a leader with a full disk hands over
 	disk      func(kafka.BrokerID) Disk
 	broker    func(kafka.BrokerID) *metadata.Broker
-	now       time.Time
 }
-
-// rejoinWait is how long a replica outside the ISR counts as room after its node has stopped, and
-// again after it has returned. It covers the restart of a process.
-const rejoinWait = 15 * time.Second
 
 // dependsOn reports whether producers stop unless a replica gets space. Its disk is cramped, and
 // full says whether it is also nearly full.
@@ -53,18 +47,12 @@ func (r room) dependsOn(id kafka.BrokerID, full bool) bool {
 		return false
 	}
 	hasRoom := func(other kafka.BrokerID) bool { return other != id && !r.disk(other).Cramped }
-	if id == r.Leader && !slices.ContainsFunc(r.ISR, hasRoom) {
-		// Until the disk is full, producers lose nothing by waiting.
-		rejoins := func(other kafka.BrokerID) bool { return hasRoom(other) && r.restarts(other) }
-		return full || !slices.ContainsFunc(r.Settled(r.Replicas), rejoins)
+	// A replica with room may be away. It can return at any moment, and until a disk is full,
+	// producers lose nothing by waiting. A node that is down counts as having room.
+	if id == r.Leader && !slices.ContainsFunc(slices.Concat(r.ISR, r.Settled(r.Replicas)), hasRoom) {
+		return true
 	}
 	return full && (r.mustLead(id) || r.neededInSync(id))
-}
-
-// restarts reports whether a broker has stopped or returned a moment ago.
-func (r room) restarts(id kafka.BrokerID) bool {
-	b := r.broker(id)
-	return b != nil && r.now.Sub(b.Since).Abs() < rejoinWait
 }
 
 // writes reports whether an in-sync replica can go on taking records.
@@ -115,7 +103,7 @@ func (p *Partition) dependsOn(m *metadata.Partition, id kafka.BrokerID) bool {
 	n, img := p.node, p.node.metadata.Image()
 	r := room{
 		Partition: m, minInsync: int(p.Config().MinInsyncReplicas), demotes: img.MayDemote(n.broker, !n.demotionOff),
-		disk: n.disk, broker: img.Broker, now: wall.Now(n.clock),
+		disk: n.disk, broker: img.Broker,
 	}
 	return r.dependsOn(id, id != n.broker || n.disk(id).Full)
 }

@@ -14,7 +14,7 @@ import (
 
 // roomOf describes the replicas 1, 2 and so on by a word each; 1 leads. The letters stand for a
 // short or a full disk, a replica outside the ISR, a node that is down, one that is demoted as
-// slow, the target of a move, and a node that has just stopped or returned.
+// slow, and the target of a move.
 func roomOf(replicas string, minInsync int) room {
 	words := strings.Fields(replicas)
 	is := func(id kafka.BrokerID, letters string) bool { return strings.ContainsAny(words[id-1], letters) }
@@ -32,17 +32,35 @@ func roomOf(replicas string, minInsync int) room {
 		}
 	}
 	move.Target = m.Replicas
-	now := time.Unix(1_700_000_000, 0)
 	return room{
-		Partition: m, minInsync: minInsync, demotes: true, now: now,
+		Partition: m, minInsync: minInsync, demotes: true,
 		disk: func(id kafka.BrokerID) Disk { return Disk{Cramped: is(id, "sf"), Full: is(id, "f")} },
 		broker: func(id kafka.BrokerID) *metadata.Broker {
-			b := &metadata.Broker{Fenced: is(id, "d"), Demoted: is(id, "w"), Since: now.Add(-rejoinWait)}
-			if is(id, "j") {
-				b.Since = now.Add(-time.Second)
-			}
-			return b
+			return &metadata.Broker{Fenced: is(id, "d"), Demoted: is(id, "w")}
 		},
+	}
+}
+
+// While a replica with room is away, a disk is needed only if it is full, and then whenever
+// producers have no other.
+func TestAwayReplicaWithRoomDelaysDeletion(t *testing.T) {
+	states := []string{"-", "s", "f", "o", "os", "of", "d"}
+	for n := range 3 * len(states) * 2 * 3 {
+		words := []string{states[n%3], states[n/3%len(states)], []string{"o", "d"}[n/21%2]}
+		minInsync := 1 + n/42
+		r := roomOf(strings.Join(words, " "), minInsync)
+		writing := 0
+		for _, id := range r.ISR {
+			if !r.disk(id).Full {
+				writing++
+			}
+		}
+		for id := kafka.BrokerID(1); id <= 2; id++ {
+			disk := r.disk(id)
+			if want := disk.Full && writing < minInsync; disk.Cramped && r.dependsOn(id, disk.Full) != want {
+				t.Errorf("%v with min.insync.replicas=%d: disk %d is needed: %v", words, minInsync, id, !want)
+			}
+		}
 	}
 }
 
@@ -56,12 +74,15 @@ func TestWhichDiskProducersDependOn(t *testing.T) {
 		{"all are short", "s s s", 2, 1, true},
 		{"then only the leader deletes", "s s s", 2, 2, false},
 		{"one has room", "s s -", 2, 1, false},
-		{"one is down", "s s d", 2, 1, true},
-		{"the one with room restarts", "s dj", 1, 1, false},
-		{"it catches up after its restart", "s s oj", 2, 1, false},
-		{"it has returned without room", "s osj", 1, 1, true},
-		{"a full leader does not wait for it", "f dj", 1, 1, true},
-		{"a new node as the target", "s otj", 2, 1, true},
+		{"one is down", "s s d", 2, 1, false},
+		{"and the leader is full", "f s d", 2, 1, true},
+		{"or the follower", "s f d", 2, 2, true},
+		{"which is not needed", "s f d", 1, 2, false},
+		{"a full leader hands over to a short one", "f s d", 1, 1, false},
+		{"the one with room restarts", "s d", 1, 1, false},
+		{"it catches up after its restart", "s s o", 2, 1, false},
+		{"it has returned without room", "s os", 1, 1, true},
+		{"a full leader does not wait for it", "f d", 1, 1, true},
 		{"a single replica", "s", 2, 1, true},
 		{"it moves to an empty disk", "s ot", 2, 1, true},
 		{"a full leader hands over", "f - -", 2, 1, false},

@@ -227,6 +227,7 @@ type Broker struct {
 	recovery   recovery // tracks the replicas that have yet to catch up; see InSync
 	outlook    outlook  // the forecasts of the disks
 	shortages  sync.Map // the last shortage of each broker, by ID
+	uploading  sync.Map // the last uploads of each broker, by ID
 
 	stopping, servedInCluster bool // BeginStop was called; at that time, the node was a ready member of a cluster
 

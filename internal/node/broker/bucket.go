@@ -205,6 +205,7 @@ func (b *Broker) startUploads(context.Context) error {
 		Peers: b.endpoint(), Memory: b.cfg.Memory, Clock: b.deps.Clock, Logger: b.logger("tier"),
 	})
 	b.background.Go(func(ctx context.Context) { b.uploads.Run(ctx, b.undo) })
+	b.background.Go(b.shareUploads)
 	return nil
 }
 

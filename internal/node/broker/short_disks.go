@@ -62,6 +62,7 @@ func (b *Broker) shareShortage(ctx context.Context) {
 	note := func(id kafka.BrokerID, body []byte) { b.shortages.Store(id, decodeShortage(body, b.deps.Clock.Now())) }
 	if b.peers != nil {
 		b.peers.OnNotify(peer.ShortDisk, func(from peer.Identity, body []byte) { note(from.Broker, body) })
+		b.peers.OnNotify(peer.Uploading, b.noteUploads)
 	}
 	for clock.Sleep(ctx, b.deps.Clock, shortInterval) {
 		own := b.diskOf(b.id)

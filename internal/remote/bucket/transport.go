@@ -125,7 +125,7 @@ func (t *transport) send(r *http.Request) (*http.Response, error) {
 	w.timer = t.clock.AfterFunc(limit, func() { cancel(errStalled) })
 	r = r.WithContext(ctx)
 	if r.Body != nil {
-		r.Body = &watchedRequest{r.Body, w}
+		r.Body = &watchedRequest{r.Body, w, t.progressOf(ctx)}
 	}
 	response, err := t.under.RoundTrip(r)
 	if err != nil {
@@ -196,11 +196,15 @@ func (w *watch) stop() {
 type watchedRequest struct {
 	io.ReadCloser
 	watch *watch
+	sent  func()
 }
 
 func (b *watchedRequest) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.watch.moved(n)
+	if n > 0 {
+		b.sent()
+	}
 	return n, err
 }
 

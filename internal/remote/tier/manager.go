@@ -125,6 +125,7 @@ type Manager struct {
 	limiter   pace.Limiter
 	stats     counters
 	traffic   traffic
+	moved     movement // of any partition
 	quiet     clock.LogLimit[string]
 
 	uploading   atomic.Int32              // the number of segments being uploaded
@@ -185,6 +186,7 @@ type progress struct {
 	sealAt    time.Time // when sealForSpace may close a small segment next
 	sealPause time.Duration
 	sweepAt   time.Time // when to list the partition's objects next, to find leftovers
+	moved     movement  // anybody may read it
 	// epochsRead is true if the manifests have no more leader epochs than the tier (epochs.go).
 	epochsRead bool
 	// head caches the first unexpired object. Its MaxTimestamp is the result of pass.lastTime.

@@ -197,8 +197,9 @@ func (r *pass) write(ctx context.Context, s log.Sealed) (*written, error) {
 	}
 	key := format.NewSegmentKey(r.directory(), r.id, s.Start, s.End, r.epoch)
 	content := &source{ctx: ctx, r: r, w: w, segment: s, at: s.Position, dropped: s.Position, cold: began.Sub(r.log.LastWritten(s.Segment)) > coldAge}
+	content.began = began
 	r.m.uploading.Add(1)
-	err = r.m.o.Bucket.Create(ctx, key, content, w.Size())
+	err = r.m.o.Bucket.Create(bucket.WithProgress(ctx, r.noteMoved), key, content, w.Size())
 	r.m.uploading.Add(-1)
 	if err != nil {
 		r.discard(ctx, key) // the object may exist
@@ -207,6 +208,7 @@ func (r *pass) write(ctx context.Context, s log.Sealed) (*written, error) {
 		}
 		return nil, err
 	}
+	r.noteMoved()
 	return &written{Object: w.Object(key), began: began}, nil
 }
 
@@ -369,6 +371,7 @@ type source struct {
 	r           *pass
 	w           *format.Writer
 	segment     log.Sealed
+	began       time.Time
 	cold        bool
 	at, dropped int64 // how far the segment has been read, and how far dropped from the page cache
 	deferred    int64 // the position at which compaction is deferred again
@@ -384,6 +387,9 @@ func (s *source) Read(p []byte) (int, error) {
 	}
 	n, err := s.w.Read(p)
 	s.at += int64(n)
+	if n > 0 && s.r.since(s.began) >= bucket.BufferedWithin {
+		s.r.noteMoved()
+	}
 	if s.cold && (s.at-s.dropped >= dropBytes || err == io.EOF) {
 		s.r.log.DropCached(s.segment.Segment, s.dropped, s.at)
 		s.dropped = s.at

@@ -17,6 +17,6 @@
 //     high watermark.
 //   - Only segments below a durable checkpoint are rewritten, because replay must not need them.
 //
-// Start reading at reclaim.go, deletion.go and retention.go. The tests that need real logs on a
-// disk are in package store.
+// Start reading at reclaim.go, deletion.go and retention.go. What a short disk deletes is one pure
+// function, in choose.go. The tests that need real logs on a disk are in package store.
 package reclaim

@@ -64,7 +64,8 @@ func (rl *Relief) Run() {
 			chans.Signal(rl.retention.wake) // repeat the retention that has found no space
 			rl.releaseTiered()
 		}
-		if floor := settings.DiskFullRetentionMillis; pace.due(waited, rl.space.Full()) && floor >= 0 {
+		due := pace.due(waited, rl.space.Full(), rl.space.Tight())
+		if floor := settings.DiskFullRetentionMillis; due && floor >= 0 {
 			pace.tried(waited, rl.deleteEarly(floor, waited >= askAfter, awaited))
 		}
 		if rl.eraser.started.Swap(false) || retries {

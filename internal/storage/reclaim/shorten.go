@@ -46,32 +46,28 @@ type shortening struct {
 	bytes int64
 }
 
-// planShortening returns the lowest start up to limit that frees the wanted bytes, or as many of
-// them as possible.
-func (rl *Relief) planShortening(p Partition, l *log.Log, limit kafka.Offset, wanted, room int64) (shortening, error) {
-	start := p.LogStart()
-	if limit <= start {
-		return shortening{}, nil
-	}
-	if len(l.Damaged()) > 0 {
+// lowestStart returns the lowest start up to limit that frees the wanted bytes, or as many of them
+// as possible, and what it frees.
+func (y layout) lowestStart(start, limit kafka.Offset, wanted, room int64) (kafka.Offset, int64) {
+	if !y.rewritable {
 		room = noRewrite
 	}
-	var failed error
-	freedAt := func(offset kafka.Offset) int64 {
-		split, err := l.SplitAt(offset)
-		failed = cmp.Or(failed, err)
-		return frees(split, room)
-	}
+	freedAt := func(offset kafka.Offset) int64 { return frees(y.splitAt(offset), room) }
 	already := freedAt(start)
 	target := min(already+wanted, freedAt(limit))
-	start += kafka.Offset(sort.Search(int(limit-start), func(i int) bool {
+	lowest := start + kafka.Offset(sort.Search(int(limit-start), func(i int) bool {
 		return freedAt(start+kafka.Offset(i)) >= target
 	}))
-	plan := shortening{p, start, freedAt(start) - already}
-	if failed != nil {
-		return shortening{}, failed
-	}
-	return plan, nil
+	return lowest, freedAt(lowest) - already
+}
+
+// layoutOf returns a log's layout, which sets *failed if it cannot read the log.
+func layoutOf(l *log.Log, failed *error) layout {
+	return layout{rewritable: len(l.Damaged()) == 0, splitAt: func(offset kafka.Offset) log.Split {
+		split, err := l.SplitAt(offset)
+		*failed = cmp.Or(*failed, err)
+		return split
+	}}
 }
 
 // safeRoom is the room for a rewrite, less what producers may take until it is done.
@@ -107,7 +103,7 @@ func mayShorten(p Partition) bool {
 // releaseTiered deletes local copies of records that are in the bucket, until the disk has space.
 func (rl *Relief) releaseTiered() {
 	wanted := rl.space.Shortfall()
-	tiered, _ := rl.largestFirst(func(p Partition) bool { return wanted > 0 && p.Config().RemoteStorage })
+	tiered := rl.largestFirst(func(p Partition) bool { return wanted > 0 && p.Config().RemoteStorage })
 	for _, p := range tiered {
 		if wanted <= 0 || rl.stopping() {
 			return
@@ -135,11 +131,15 @@ func (rl *Relief) planRelease(p Partition, tier *tierRange, wanted int64) (short
 	if err != nil {
 		return shortening{}, err
 	}
-	plan, err := rl.planShortening(p, l, limit, wanted, noRewrite)
-	if err == nil && plan.bytes == 0 {
-		return rl.planShortening(p, l, limit, wanted, rl.safeRoom())
+	y, from := layoutOf(l, &err), p.LogStart()
+	start, bytes := y.lowestStart(from, limit, wanted, noRewrite)
+	if bytes == 0 {
+		start, bytes = y.lowestStart(from, limit, wanted, rl.safeRoom())
 	}
-	return plan, err
+	if err != nil {
+		return shortening{}, err
+	}
+	return shortening{p, start, bytes}, nil
 }
 
 // awaitedRelief says since when the harmless work on a log has been at an offset.
@@ -164,12 +164,30 @@ func (rl *Relief) comingRelief(awaited map[Partition]awaitedRelief) (coming int6
 		if !known || a.at != at || rl.compactor.compacting(p) {
 			a = awaitedRelief{at, now}
 		}
-		if awaited[p] = a; now.Sub(a.since).Abs() < reliefPatience {
+		awaited[p] = a
+		switch {
+		case now.Sub(a.since).Abs() < reliefPatience:
 			coming += size
+			busy[p] = true
+		case rl.uploading(p): // something else may keep the records that are uploaded already
+			coming += size - uploadedBytes(p)
 			busy[p] = true
 		}
 	}
 	return coming, busy
+}
+
+// uploading reports whether the upload of a tiered partition makes progress, however slowly.
+func (rl *Relief) uploading(p Partition) bool {
+	return rl.o.Uploading != nil && p.Config().RemoteStorage && rl.o.Uploading(p.ID())
+}
+
+// uploadedBytes returns the size of the local records that the bucket has too.
+func uploadedBytes(p Partition) (bytes int64) {
+	if l, tier := p.IfOpen(), p.State().tier.Load(); l != nil && !tier.Empty() {
+		bytes, _ = l.SplitSize(tier.End)
+	}
+	return bytes
 }
 
 // harmlessRelief returns the most bytes that the log can free without a loss, and an offset that
@@ -199,8 +217,8 @@ func (rl *Relief) harmlessRelief(p Partition, room int64) (size int64, at kafka.
 }
 
 // largestFirst returns the selected partitions that have records and may be shortened, ordered by
-// the size of their topic and then by their own size, descending. The map has the topics' sizes.
-func (rl *Relief) largestFirst(selects func(Partition) bool) ([]Partition, map[kafka.TopicID]int64) {
+// the size of their topic and then by their own size, descending.
+func (rl *Relief) largestFirst(selects func(Partition) bool) []Partition {
 	var list []Partition
 	sizes, topics := map[Partition]int64{}, map[kafka.TopicID]int64{}
 	for _, p := range rl.host.Partitions() {
@@ -218,5 +236,5 @@ func (rl *Relief) largestFirst(selects func(Partition) bool) ([]Partition, map[k
 		larger := cmp.Compare(topics[topicB], topics[topicA])
 		return cmp.Or(larger, bytes.Compare(topicA[:], topicB[:]), cmp.Compare(sizes[b], sizes[a]))
 	})
-	return list, topics
+	return list
 }

@@ -13,16 +13,9 @@ import (
 // disk.full.retention.ms go, on all replicas. The disk that lacks the space makes the plan, because
 // only it knows what it has, and which starts would free its segments. Each partition's Deleter
 // says whether producers depend on this disk. Only a leader deletes, so a follower asks it.
-//
-// Suppose that this disk lacks 300 MB, and has 900 MB of clicks, which it follows, and 100 MB of
-// orders, which it leads. The topic orders is spared. If clicks needs this replica, its leader is
-// asked how far it would go, and then to delete. If it does not, nothing is deleted.
+// choose.go says which topics pay.
 
 const (
-	// A topic is spared if the largest one that could be shortened is over sparedBelow times as
-	// large. Its records would buy little time, and probably it is not what fills the disk.
-	sparedBelow = 4
-
 	// shortenInterval is the pause between two early deletions, because readers may keep deleted
 	// files open for a while.
 	shortenInterval = 10 * time.Second
@@ -41,16 +34,17 @@ const (
 type earlyPace struct {
 	next        time.Duration
 	urgentUntil time.Duration
-	full        bool // at the last check
+	full, tight bool // at the last check
 }
 
-// due is called at each check. A disk that becomes full does not wait, because producers are about
-// to be refused. If it has deleted before, that space has evidently come back and is used up.
-func (e *earlyPace) due(now time.Duration, full bool) bool {
-	if full && !e.full {
+// due is called at each check. A disk that becomes full or tight does not wait, because producers
+// are about to be refused. If it has deleted before, that space has evidently come back and is used
+// up.
+func (e *earlyPace) due(now time.Duration, full, tight bool) bool {
+	if full && !e.full || tight && !e.tight {
 		e.urgentUntil = now + urgentFor
 	}
-	e.full = full
+	e.full, e.tight = full, tight
 	return now >= e.next || now < e.urgentUntil
 }
 
@@ -69,57 +63,87 @@ func (rl *Relief) deleteEarly(floor int64, asks bool, awaited map[Partition]awai
 	if rl.space.Shortfall() <= 0 {
 		return false
 	}
-	led, _ := rl.largestFirst(func(p Partition) bool { return p.Role().Leads })
+	led := rl.largestFirst(func(p Partition) bool { return p.Role().Leads })
 	rl.host.InParallel(led, rl.retention.retain) // expired records go first
 	coming, busy := rl.comingRelief(awaited)
-	wanted := rl.space.Shortfall() - coming
-	if wanted <= 0 {
+	s := shortage{
+		missing: rl.space.Shortfall() - coming, least: rl.space.Least(), room: rl.safeRoom(),
+		full: rl.space.Full(), tight: rl.space.Tight(),
+	}
+	if s.missing <= 0 {
 		return false
 	}
-	mayPay := func(p Partition) bool { return !busy[p] && (asks || p.Role().Leads) && needed(p) }
-	var plans []shortening
-	var gain int64
-	room := rl.safeRoom()
-	for _, p := range rl.payers(floor, mayPay) {
-		if gain >= wanted || rl.stopping() {
-			break
+	readers := map[kafka.TopicPartition]*oldReader{}
+	for _, p := range rl.host.Partitions() {
+		if p.LogEnd() == p.LogStart() {
+			continue
 		}
-		plan, err := rl.planEarly(p, floor, max(wanted-gain, rewriteBytesMin), room+gain)
-		if rl.warnShortening(p, err); plan.bytes >= rewriteBytesMin {
-			plans = append(plans, plan)
-			gain += plan.bytes
+		bytes, err := p.Bytes()
+		if err != nil { // an unreadable log frees nothing
+			continue
 		}
+		readers[p.ID()] = &oldReader{rl: rl, p: p, floor: floor}
+		leads := p.Role().Leads
+		s.logs = append(s.logs, logFacts{
+			id: p.ID(), start: p.LogStart(), bytes: bytes, records: readers[p.ID()],
+			deletable: mayShorten(p), tiered: p.Config().RemoteStorage, inBucket: !p.State().tier.Load().Empty(),
+			busy: busy[p], leads: leads, needed: (asks || leads) && needed(p),
+		})
 	}
-	if gain < rl.space.WorthDeleting(wanted) {
+	cuts := choose(&s)
+	for _, l := range s.logs {
+		rl.warnShortening(readers[l.id].p, readers[l.id].failed)
+	}
+	cuts = slices.DeleteFunc(cuts, func(c cut) bool { return readers[c.log.id].failed != nil })
+	if total(cuts) < s.enough() || rl.stopping() {
 		return false
 	}
-	for _, plan := range plans {
-		if rl.deleteOrAsk(plan) {
+	for _, c := range cuts {
+		if rl.deleteOrAsk(shortening{readers[c.log.id].p, c.start, c.bytes}) {
 			deleted = true
 		}
 	}
 	return deleted
 }
 
-// payers returns the partitions that may pay and whose topics are not spared, the largest first.
-// The topic that sets the measure need not be among them: a small topic does not pay in its place.
-func (rl *Relief) payers(floor int64, mayPay func(Partition) bool) []Partition {
-	all, topicBytes := rl.largestFirst(func(p Partition) bool { return p.State().tier.Load().Empty() })
-	if !slices.ContainsFunc(all, mayPay) { // no log is opened in vain
-		return nil
-	}
-	first := slices.IndexFunc(all, func(p Partition) bool {
-		old, err := rl.oldBelow(p, floor, p.LogEnd())
-		return err != nil || old > p.LogStart() // an error must not put smaller topics in its place
-	})
-	if first < 0 {
-		return nil
-	}
-	largest := topicBytes[all[first].ID().Topic]
-	return slices.DeleteFunc(all[first:], func(p Partition) bool {
-		return topicBytes[p.ID().Topic]*sparedBelow < largest || !mayPay(p)
-	})
+// oldReader reads the oldRecords of a partition. After a failure, its answers are void.
+type oldReader struct {
+	rl     *Relief
+	p      Partition
+	floor  int64
+	failed error
 }
+
+// exist is true after an error, which must not put smaller topics in this one's place.
+func (r *oldReader) exist() bool { return r.below(r.p.LogEnd()) > r.p.LogStart() || r.failed != nil }
+
+func (r *oldReader) end() kafka.Offset { return r.below(r.p.HighWatermark()) }
+
+func (r *oldReader) below(limit kafka.Offset) kafka.Offset {
+	if r.rl.stopping() {
+		return 0
+	}
+	old, err := r.rl.oldBelow(r.p, r.floor, limit)
+	if err != nil {
+		r.failed = err
+		return 0
+	}
+	return old
+}
+
+func (r *oldReader) permitted() kafka.Offset {
+	switch end := r.end(); {
+	case end <= r.p.LogStart():
+		return 0
+	case r.p.Role().Leads:
+		return permit(r.p, r.rl.early(end))
+	default:
+		return ask(r.p, Request{Below: end, DryRun: true})
+	}
+}
+
+// layout follows end, which has opened the log.
+func (r *oldReader) layout() layout { return layoutOf(r.p.IfOpen(), &r.failed) }
 
 // oldBelow returns the offset, at most limit, below which all records are older than floor
 // milliseconds.
@@ -129,23 +153,6 @@ func (rl *Relief) oldBelow(p Partition, floor int64, limit kafka.Offset) (kafka.
 		return 0, err
 	}
 	return l.ExactRetentionStart(wall.Confirmed(rl.o.Clock), floor, -1, limit)
-}
-
-func (rl *Relief) planEarly(p Partition, floor, wanted, room int64) (shortening, error) {
-	limit, err := rl.oldBelow(p, floor, p.HighWatermark())
-	if err != nil || limit <= p.LogStart() {
-		return shortening{}, err
-	}
-	if p.Role().Leads {
-		limit = permit(p, rl.early(limit))
-	} else {
-		limit = ask(p, Request{Below: limit, DryRun: true})
-	}
-	l, err := p.Open()
-	if err != nil {
-		return shortening{}, err
-	}
-	return rl.planShortening(p, l, limit, wanted, room)
 }
 
 // deleteOrAsk reports whether the leader has deleted the records of an early deletion's plan.
@@ -169,7 +176,8 @@ func (rl *Relief) deleteOrAsk(plan shortening) bool {
 // allow that too.
 func (rl *Relief) DeleteFor(p Partition, follower kafka.BrokerID, r Request) (kafka.Offset, error) {
 	start, floor := p.LogStart(), rl.o.Live.Load().DiskFullRetentionMillis
-	if r.Below <= start || floor < 0 || !p.Role().Leads || !mayShorten(p) || !p.State().tier.Load().Empty() {
+	stays := !mayShorten(p) || !p.State().tier.Load().Empty() || rl.uploading(p)
+	if r.Below <= start || floor < 0 || !p.Role().Leads || stays {
 		return min(r.Below, start), nil
 	}
 	old, err := rl.oldBelow(p, floor, min(r.Below, p.HighWatermark()))

@@ -48,6 +48,8 @@ const (
 	// shortChecks is the number of checks for which a disk stays short. The first files that a
 	// deletion frees must not end the hurry for the others, which followers delete a little later.
 	shortChecks = 30
+	// refusedChecks is the number of checks for which a refusal counts. Producers retry sooner.
+	refusedChecks = 3
 	// stepBytes is how much Take grants before it asks the file system again.
 	stepBytes = 16 << 20
 )
@@ -75,6 +77,7 @@ type Disk struct {
 	lent    atomic.Int64 // the size of the temporary copies of running rewrites
 	full    atomic.Bool
 	short   atomic.Int32 // the checks for which the disk still counts as short
+	refused atomic.Int32 // the checks for which a refusal of records still counts
 	reserve reserve
 }
 
@@ -171,6 +174,9 @@ func (d *Disk) Take(r Rank, n int64) error {
 		return nil
 	}
 	if err := d.Ask(r, n); err != nil {
+		if r <= Producers && vfs.NoSpace(err) {
+			d.refused.Store(refusedChecks)
+		}
 		return err
 	}
 	d.Used(n)
@@ -189,6 +195,9 @@ func (d *Disk) Room(r Rank) int64 { return d.free.Load() - d.floor(r) }
 
 // Full reports whether the disk is nearly full, so that other brokers should lead.
 func (d *Disk) Full() bool { return d.full.Load() }
+
+// Tight reports whether records are refused, or about to be. A large batch may be refused early.
+func (d *Disk) Tight() bool { return d.refused.Load() > 0 || d.Room(Producers) < d.Least()/4 }
 
 // Exhausted reports whether the disk lives on its reserve. It does not call the file system.
 func (d *Disk) Exhausted() bool { return d.free.Load() < d.Least()/reserveShare || d.Spent(Producers) }
@@ -211,8 +220,9 @@ func (d *Disk) Shortfall() int64 {
 
 // WorthDeleting returns the least gain that justifies a loss of records, for a shortfall: enough
 // for producers to write again, and not just for a moment.
-func (d *Disk) WorthDeleting(shortfall int64) int64 {
-	return max(shortfall-(shortAt-1)*d.Least(), 0) + shortfall/16
+// least is disk.free.min.bytes.
+func WorthDeleting(shortfall, least int64) int64 {
+	return max(shortfall-(shortAt-1)*least, 0) + shortfall/16
 }
 
 // CheckInterval is the time between two calls of [Disk.Check].
@@ -229,6 +239,9 @@ func (d *Disk) Check() (free int64, err error) {
 		d.short.Store(shortChecks)
 	} else if d.Short() {
 		d.short.Add(-1)
+	}
+	if d.refused.Load() > 0 {
+		d.refused.Add(-1)
 	}
 	full := lasting < fullAt*least || (d.Full() && lasting < relaxedAt*least)
 	switch was := d.full.Swap(full); {

@@ -16,10 +16,12 @@
 //	                                            partitions are uploaded early
 //	Short      Lacks, now or in the last 30 s   deleted records return their space at once, and
 //	                                            copies of tiered records are released
-//	Cramped    below 4 ×, even once uploads,    a leader deletes early if all in-sync replicas
-//	           compaction and rewrites are done are cramped
+//	Cramped    below 4 ×, even once uploads,    a leader deletes early if all replicas are
+//	           compaction and rewrites are done cramped
 //	Full       below 2 ×, until it is 3 × again the node is demoted. If it is also cramped, the
 //	                                            partitions that need it delete early
+//	Tight      below 1 1/4 ×, or records were   small topics may delete early too
+//	           refused in the last 3 s
 //	Exhausted  below 1/8 ×, or a write-ahead    no node writes records of its deletions to the
 //	           log has taken a reserve file     metadata
 //

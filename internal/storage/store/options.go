@@ -47,6 +47,8 @@ type Options struct {
 	// end. It returns the first offset that must be kept, or end if all may go. It may block
 	// briefly, and may be nil.
 	Held func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
+	// Uploading is reclaim.Options.Uploading. It may be nil.
+	Uploading func(kafka.TopicPartition) bool
 	// Erased reports whether a topic is known to be deleted, and cannot be restored. Its files in
 	// damaged/ are then deleted. It may be nil.
 	Erased func(kafka.TopicID) bool

@@ -14,7 +14,8 @@ import (
 func (s *Store) newReclaim() reclaim.Jobs {
 	return reclaim.New((*reclaimHost)(s), s.space, reclaim.Options{
 		NodeID: s.o.NodeID, FS: s.o.FS, Dir: s.o.Dir, KeptDir: s.keptPath(), Live: s.o.Live, Configs: &s.configs,
-		Clock: s.o.Clock, Logger: s.o.Logger, Held: s.o.Held, Stop: s.stop, Background: &s.background,
+		Clock: s.o.Clock, Logger: s.o.Logger, Held: s.o.Held, Uploading: s.o.Uploading,
+		Stop: s.stop, Background: &s.background,
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/storage/reclaim"
 )
 
@@ -102,6 +103,50 @@ func TestSmallTopicIsSpared(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A batch may be refused long before the disk is down to disk.free.min.bytes.
+func TestSmallTopicPaysOnceProducersAreRefused(t *testing.T) {
+	onShortDisk(t, 4*time.Hour, func(d shortDisk) {
+		small, large := d.led(1, 60, nil), d.led(2, 1, nil)
+		time.Sleep(5 * time.Hour)
+		now := record.NewBuilder()
+		now.Add(time.Now().UnixMilli(), nil, make([]byte, 500_000))
+		produce := func() error {
+			_, err := large.Append(now.Build(), 0, record.FromClient)
+			return err
+		}
+		for range 12 {
+			must(d.t, produce())
+		}
+		waitDurable(d.t, large)
+		d.leave(3*leastFree/2, time.Minute)
+		d.wantStart(small, 0, 0)
+		if produce() == nil {
+			d.t.Fatal("the disk has room for the batch")
+		}
+		time.Sleep(3 * spaceInterval)
+		d.wantStart(small, 30, 60)
+		must(d.t, produce())
+	})
+}
+
+func TestEarlyDeletionWaitsForAnUploadThatMakesProgress(t *testing.T) {
+	var moves atomic.Bool
+	moves.Store(true)
+	onShortDisk(t, time.Minute, func(d shortDisk) {
+		p := d.led(1, 150, tiered)
+		d.leave(3*leastFree/2, time.Hour)
+		below, err := p.DeleteFor(2, reclaim.Request{Below: 60})
+		must(d.t, err)
+		d.wantStart(p, below, 0)
+		d.leave(7*leastFree/2, 5*time.Second)
+		moves.Store(false)
+		time.Sleep(time.Hour)
+		d.wantStart(p, 0, 0)
+		d.leave(3*leastFree/2, 10*time.Second)
+		d.wantStart(p, 100, 150)
+	}, func(o *testOptions) { o.Uploading = func(kafka.TopicPartition) bool { return moves.Load() } })
 }
 
 // No single topic could let producers write again, and none has a quarter of the disk.

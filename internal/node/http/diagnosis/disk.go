@@ -61,7 +61,7 @@ func (a *API) checkDisk(b *health.Builder, vitals health.Vitals) (total, free in
 	case stats.DiskFull:
 		why += "; appends are refused below disk.free.min.bytes, which is " + human.Size(a.Store.Space().Least())
 		if a.Kafka.Config.Load().DiskFullRetentionMillis >= 0 {
-			why += "; disk.full.retention.ms deletes only in the large topics that need this disk, " +
+			why += "; disk.full.retention.ms deletes only in the topics that need this disk, " +
 				"and only if their old records free enough"
 		}
 		b.Add(health.Finding{Kind: &health.DiskFull, Why: why})

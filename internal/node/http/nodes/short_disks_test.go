@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -87,7 +88,7 @@ func (c *shortCluster) wantDeleted(when string, deleted bool) {
 
 const earlyAfterAnHour = "disk.full.retention.ms=3600000"
 
-func TestEarlyDeletionWhenAllInSyncReplicasAreShort(t *testing.T) {
+func TestEarlyDeletionWaitsForAReplicaWithRoom(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newShortCluster(t, nil, earlyAfterAnHour)
 		const short = 7 * mebibyte / 2
@@ -99,7 +100,48 @@ func TestEarlyDeletionWhenAllInSyncReplicasAreShort(t *testing.T) {
 		c.leave(short, c.follower)
 		c.wantDeleted("with two short replicas", false)
 		c.Stop(c.other)
-		c.wantDeleted("while the replica with room is down", true)
+		time.Sleep(10 * time.Minute)
+		c.wantDeleted("while the replica with room is down", false)
+		c.leave(3*mebibyte/2, c.leader)
+		c.wantDeleted("once a disk that producers need is full", true)
+		nodetest.ProduceAll(t, c.Client(), "clicks", 0, 10)
+	})
+}
+
+func TestEarlyDeletionWhenAllReplicasAreShort(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newShortCluster(t, nil, earlyAfterAnHour)
+		c.leave(7*mebibyte/2, 0, 1, 2)
+		c.wantDeleted("with three short replicas", true)
+	})
+}
+
+// The upload takes almost four minutes. The follower alone has another topic that could pay.
+func TestEarlyDeletionWaitsForASlowUpload(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newShortCluster(t, map[string]*string{"remote.storage.enable": new("true")}, earlyAfterAnHour,
+			"bucket=file:///bucket", "remote.log.manager.copy.max.bytes.per.second=10000")
+		create := kmsg.NewCreateTopicsRequestTopic()
+		create.Topic, create.NumPartitions, create.ReplicationFactor = "plain", -1, -1
+		create.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(c.follower + 1)}}}
+		client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+		request := kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{create}, TimeoutMillis: 10_000}
+		if _, err := request.RequestWith(t.Context(), client); err != nil {
+			t.Fatal(err)
+		}
+		for range 64 {
+			old := time.Now().Add(-2 * time.Hour)
+			nodetest.MustProduce(t, client, &kgo.Record{Topic: "plain", Value: make([]byte, clickBytes), Timestamp: old})
+		}
+		c.leave(7*mebibyte/2, 0, 1, 2)
+		clicks, began := c.Nodes[c.leader].Partition(t, "clicks"), time.Now()
+		for clicks.Tier().Empty() && time.Since(began) < 10*time.Minute {
+			time.Sleep(time.Second)
+		}
+		plain := c.Nodes[c.follower].Partition(t, "plain")
+		if took := time.Since(began); took < 2*time.Minute || clicks.Tier().Empty() || clicks.LogStart()+plain.LogStart() > 0 {
+			t.Errorf("after %v, the topics start at the offsets %d and %d", took, clicks.LogStart(), plain.LogStart())
+		}
 	})
 }
 

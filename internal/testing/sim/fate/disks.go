@@ -89,15 +89,15 @@ func (g *Log) SeenAway(node int) {
 
 func recent(t time.Time) bool { return !t.IsZero() && time.Since(t) <= reaction }
 
-// stopsProducers reports whether the disks justify an early deletion: all in-sync replicas are
-// short of space, or one is full, and too few of the others can take records.
+// stopsProducers reports whether the disks justify an early deletion: all replicas are short of
+// space, or one is full, and too few of the others can take records.
 func (g *Log) stopsProducers() bool {
 	var short, full, roomy, writing int
 	for _, node := range g.Replicas {
 		d, inSync := cmp.Or(g.ledger.disks[node], &disk{}), !recent(g.lastAway[node])
 		if recent(d.lastShort) {
 			short++
-		} else if inSync {
+		} else {
 			roomy++
 		}
 		if recent(d.lastFull) {

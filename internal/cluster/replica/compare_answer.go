@@ -302,6 +302,8 @@ type Audit struct {
 	// Missing describes records that are missing from this log without known damage, or from the
 	// bucket; "" if there are none.
 	Missing string
+	// ObjectLost says that this replica still has them, and the bucket has lost their object.
+	ObjectLost bool
 	// Compared has the results of the last comparison with the other replicas, sorted by broker. It
 	// is empty unless this node led the partition at its last scrub.
 	Compared []Comparison
@@ -312,7 +314,7 @@ func (p *Partition) Audit() Audit {
 	a := Audit{Verified: p.disk.Scrubbed(), Damaged: p.disk.Damaged(), Repairing: p.damaged.Load(), SetAside: p.disk.Aside()}
 	_, _, a.Leads = p.Leader()
 	a.Unreadable, a.Failure = p.disk.Failure()
-	a.Missing = p.bucketLacks()
+	a.Missing, a.ObjectLost = p.bucketLacks(), p.lostObject() != ""
 	p.mu.Lock()
 	a.Alone = p.mu.meta != nil && len(p.mu.meta.Replicas) == 1
 	p.mu.Unlock()

@@ -50,6 +50,7 @@ type Partition struct {
 	loading atomic.Pointer[emptyStart]   // set by Feed.Load; nil if that was never called
 	expired atomic.Pointer[Expired]      // records that were already past retention when produced; nil for none
 	release atomic.Pointer[release]      // nil unless records were compared with the bucket
+	hold    atomic.Pointer[objectHold]   // nil unless a deletion waits for an object
 	audit   atomic.Pointer[audit]        // nil until first needed; see audited
 
 	mu guarded

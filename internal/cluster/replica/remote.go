@@ -34,6 +34,10 @@ type Remote interface {
 	// Object describes the object that has an offset of the tier, with its aborted transactions if
 	// aborted is set. It does not wait: the error is ErrPending during a download.
 	Object(l RemoteLog, offset kafka.Offset, aborted bool) (RemoteObject, error)
+	// Stored asks the store for the objects with the offsets in [from, to), and returns the offset
+	// below which none is lost. If that is less than to, the error is a *LostObject, or ErrPending:
+	// it does not wait. A request that fails proves no loss, but with sure it stays pending.
+	Stored(l RemoteLog, from, to kafka.Offset, sure bool) (kafka.Offset, error)
 	// Producers returns a function that reads the producer state at the end of the tier; nil if the
 	// log continues there without producer state. It does not wait.
 	Producers(img *metadata.Image, l RemoteLog) ReadProducers

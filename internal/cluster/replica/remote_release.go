@@ -144,6 +144,7 @@ func (p *Partition) compareObject(l store.Reader, remote RemoteLog, from kafka.O
 
 // checkRelease repeats a deletion that has waited for the comparison with the bucket.
 func (p *Partition) checkRelease(now time.Time) {
+	p.checkHold(now)
 	r := p.release.Load()
 	if r == nil || r.retry.IsZero() || now.Before(r.retry) {
 		return
@@ -166,14 +167,21 @@ func (p *Partition) releasable() kafka.Offset {
 	if p.node.tierRetention != nil && p.node.tierRetention.Holds() {
 		return t.Start
 	}
+	below := kafka.Offset(math.MaxInt64)
 	if r := p.release.Load(); r != nil && !r.retry.IsZero() {
-		return max(r.below, t.Start)
+		below = max(r.below, t.Start)
 	}
-	return math.MaxInt64
+	if h := p.currentHold(); h != nil {
+		below = min(below, h.at)
+	}
+	return below
 }
 
 // bucketLacks returns what the bucket lacks of records that this replica keeps for that reason.
 func (p *Partition) bucketLacks() string {
+	if lost := p.lostObject(); lost != "" {
+		return lost
+	}
 	r := p.release.Load()
 	if r == nil || p.tier.Load().Empty() || p.disk.LogStart() > r.below {
 		return ""

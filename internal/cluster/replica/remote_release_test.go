@@ -32,6 +32,10 @@ func (r *oneObject) Object(RemoteLog, kafka.Offset, bool) (RemoteObject, error) 
 	return r.object, r.err
 }
 
+func (r *oneObject) Stored(_ RemoteLog, _, to kafka.Offset, _ bool) (kafka.Offset, error) {
+	return to, nil
+}
+
 // TestSegmentsStayUnlessBucketHasThem: neither a leader nor a follower deletes records of which the
 // bucket lacks a batch, an aborted transaction or the manifest.
 func TestSegmentsStayUnlessBucketHasThem(t *testing.T) {

@@ -82,6 +82,9 @@ func (p *Partition) weigh(rm removal) (verdict, error) {
 	v := judge(rm, &f)
 	if v.bounded { // the comparison may download, so it goes only as far as all else allows
 		f.compared = p.inBucket(v.to)
+		if rm.reason != byFullDisk {
+			f.compared = p.stored(f.compared)
+		}
 		v = judge(rm, &f)
 	}
 	if v.refusal == nil {

@@ -54,7 +54,8 @@ type Reader struct {
 	cache     *cache
 	downloads *downloads
 	streams   streams
-	searches  chans.Semaphore // has a slot for each search by time
+	lookups   lru[string, lookup] // by key of the object; see Stored
+	searches  chans.Semaphore     // has a slot for each search by time
 }
 
 const (
@@ -77,6 +78,7 @@ func NewReader(o Options) (*Reader, error) {
 	r.loader = loader{o: &r.o, downloads: r.downloads, streams: &r.streams, cache: c}
 	limit := o.Config.Load().Memory
 	r.catalog.heads.limit, r.catalog.older.limit = limit.Scale(manifestBytes/2), limit.Scale(manifestBytes/2)
+	r.lookups.limit = lookupBytes
 	r.loader.segments.limit = limit.Scale(segmentBytes)
 	return r, nil
 }

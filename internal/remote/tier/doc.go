@@ -6,6 +6,7 @@
 //     replaces the last small objects of a copy (small.go). One metadata record commits an upload,
 //     if neither the leader epoch nor the manifest has changed.
 //   - Merging the small objects of a tiered topic changes no record (merge.go).
+//   - An object that the bucket has lost is replaced by one with the same records (reupload.go).
 //   - An object is deleted only if no committed manifest can name it, now or later, and no fork
 //     uses it. If the outcome of a commit is unknown, everything stays until a listing can tell.
 //   - The tier's start moves before objects are deleted.

@@ -58,6 +58,7 @@ func (m *Manager) Flush(ctx context.Context, id kafka.TopicPartition) (kafka.Off
 				p.Topic(), id.Partition, end, status.reason())
 		}
 	}
+	m.retryLost(p)
 	return end, m.mend(ctx, id)
 }
 

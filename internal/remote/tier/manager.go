@@ -55,6 +55,8 @@ type Partition interface {
 	Log() (store.Reader, error)
 	// Intact returns an error while the replica is damaged, so that its log may be wrong.
 	Intact() error
+	// AwaitsReplacement reports whether the replica keeps records because their object is lost.
+	AwaitsReplacement() bool
 	// Seal closes the active segment, and returns the offset at which the next one begins.
 	Seal() (kafka.Offset, error)
 	// Mark is like Seal for uploads, but keeps the segment open; see log.Log.Mark.
@@ -162,7 +164,7 @@ type task struct {
 	queued   bool         // in the queue or running
 	seen     bool         // this node led the partition at the last call of schedule
 	flush    bool         // somebody waits for an upload
-	doubted  atomic.Bool  // mend has found that the log's copy in the bucket lacks an object
+	doubted  atomic.Bool  // a flush has found that the bucket lacks an object
 	flushing bool         // the running pass began because of a flush
 	start    kafka.Offset // last seen log start; tracked only while deleted records stay restorable
 	status   Status
@@ -187,6 +189,7 @@ type progress struct {
 	sealPause time.Duration
 	sweepAt   time.Time // when to list the partition's objects next, to find leftovers
 	moved     movement  // anybody may read it
+	reuploads reuploads
 	// epochsRead is true if the manifests have no more leader epochs than the tier (epochs.go).
 	epochsRead bool
 	// head caches the first unexpired object. Its MaxTimestamp is the result of pass.lastTime.
@@ -336,7 +339,7 @@ func (m *Manager) due(t *task, now time.Time) bool {
 	if now.Before(t.retryAt) && !t.flush {
 		return false
 	}
-	if !now.Before(t.sealAt) && m.lacksSpace(t.p) {
+	if !now.Before(t.sealAt) && m.lacksSpace(t.p) || t.reuploads.due(t.p, now) {
 		return true
 	}
 	return t.flush || t.idleEnd != t.p.LogEnd() || !now.Before(t.checkAt) || !now.Before(t.sweepAt) || t.kind != kindOf(t.p.Config()) ||

@@ -42,7 +42,9 @@ var errNotLeader = errors.New("this node does not lead the partition any more")
 func (m *Manager) pass(ctx context.Context, t *task) (more bool, err error) {
 	r := &pass{progress: &t.progress, m: m, p: t.p, id: t.p.ID(), epoch: t.epoch, config: t.p.Config()}
 	end, img := t.p.LogEnd(), m.o.Metadata.Image()
-	r.checked = !t.doubted.Swap(false) && r.checked
+	if t.doubted.Swap(false) {
+		r.checked, r.reuploads = false, reuploads{}
+	}
 	topic := img.TopicByID(r.id.Topic)
 	if r.kind != kindOf(r.config) { // a standby waits until the end of tiered storage has taken effect
 		r.checkAt = time.Time{}
@@ -84,8 +86,9 @@ func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 		}
 	}
 	failed = errors.Join(failed, r.sealForSpace(), r.unpin(ctx), r.recordEpochs(ctx))
-	waits := false
-	more, waits, err = r.upload(ctx)
+	replaced := r.reupload(ctx)
+	more, waits, err := r.upload(ctx)
+	more = more || replaced && err == nil
 	if !r.tier().Copy {
 		r.stale = staleness{}
 		r.erased = r.asked

@@ -249,6 +249,7 @@ func (n *testNode) Log() (store.Reader, error) {
 
 func (n *testNode) DeferCompaction(time.Duration)                      {}
 func (n *testNode) CloseFor(uint64, time.Duration, []kafka.ProducerID) {}
+func (n *testNode) AwaitsReplacement() bool                            { return false }
 func (n *testNode) Appending() bool                                    { return false }
 func (n *testNode) Closed() bool                                       { return false }
 

@@ -186,7 +186,9 @@ func (a *API) checkReplica(b *health.Builder, p *replica.Partition) {
 		}
 		add(f)
 	}
-	if audit.Missing != "" {
+	if audit.ObjectLost {
+		add(health.Finding{Kind: &health.ObjectLost, Why: audit.Missing})
+	} else if audit.Missing != "" {
 		add(health.Finding{Kind: &health.Missing, Why: audit.Missing})
 	}
 	for _, other := range audit.Compared {

@@ -223,6 +223,9 @@ var (
 	// A topic that is not compacted has a hole, or the bucket lacks records that a replica has.
 	Missing = Kind{"records_missing", warning, "Node {node} has found that records of {partitions} are missing",
 		"Produce the records again if you can. Deleting the records up to the end of the range ends this warning.", "chronik audit"}
+	ObjectLost = Kind{Missing.name, warning, "Node {node} keeps records of {partitions} that the bucket has lost",
+		"Remove what deletes objects, such as a lifecycle rule. Then run `chronik tier flush TOPIC` to upload them again.",
+		"chronik tier verify"}
 	// After `chronik recover`, another cluster runs with the same cluster ID. See
 	// lost-majority.md#nodes-recovered-separately.
 	SplitCluster = Kind{"split_cluster", critical, "Node {node} has found another cluster with this cluster's ID",

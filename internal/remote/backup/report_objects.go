@@ -96,7 +96,11 @@ func WriteReport(ctx context.Context, codecs *record.Codecs, b bucket.Bucket, di
 		}
 	}
 	if len(old) > 0 {
-		err = b.Delete(ctx, old...)
+		needed := []string{ownership.ReportKey(directory, r.Node, r.Written)}
+		if r.Base != 0 {
+			needed = append(needed, ownership.ReportKey(directory, r.Node, r.Base))
+		}
+		err = bucket.DeleteSuperseded(ctx, b, old, needed...)
 	}
 	return append(stored, StoredReport{Written: r.Written, Base: r.Base}), err
 }

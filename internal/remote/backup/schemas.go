@@ -130,7 +130,7 @@ func (s *Schemas) Save(ctx context.Context, topic kafka.TopicID, epoch kafka.Lea
 	}
 	copies = slices.DeleteFunc(copies, func(c schemaCopy) bool { return c.topic != next.topic || c == next })
 	old := lists.Map(copies[:max(0, len(copies)+1-schemaCopiesKept)], func(c schemaCopy) string { return prefix + c.String() })
-	return s.bucket.Delete(ctx, old...)
+	return bucket.DeleteSuperseded(ctx, s.bucket, old, prefix+next.String())
 }
 
 // isCurrent reports whether the registry's topic is still in a leader epoch.

@@ -247,7 +247,7 @@ func (c *Chain) Prune(ctx context.Context, newest, keep int64) error {
 	if len(old) == 0 {
 		return nil
 	}
-	return c.Bucket.Delete(ctx, old...)
+	return bucket.DeleteSuperseded(ctx, c.Bucket, old, c.Key(newest), c.Key(keep))
 }
 
 func sum(b []byte) string {

@@ -186,7 +186,7 @@ func (c claims) prune(ctx context.Context, newest int64) error {
 	if len(old) == 0 {
 		return nil
 	}
-	return c.bucket.Delete(ctx, old...)
+	return bucket.DeleteSuperseded(ctx, c.bucket, old, c.key(newest))
 }
 
 // commit adds a claim on the bucket directory with a new ID to the metadata, and returns the ID.

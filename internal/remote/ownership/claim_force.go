@@ -157,7 +157,7 @@ func (c *Chain) dropSchemas(ctx context.Context, last *Entry, own *metadata.Imag
 			keys = append(keys, o.Key)
 		}
 	}
-	return c.Bucket.Delete(ctx, keys...)
+	return bucket.DeleteBelow(ctx, c.Bucket, c.Directory+SchemasElement, keys)
 }
 
 // abandoned returns an error if the directory's owner seems to be running: it has written a backup

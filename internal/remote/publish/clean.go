@@ -113,8 +113,14 @@ func (r *Publisher) deleteSettled(ctx context.Context, publish bool) error {
 	if len(over) == 0 {
 		return nil
 	}
+	prefix := format.PackPrefix(r.place.directory, r.place.cluster, r.o.Broker)
+	for _, g := range over {
+		if err := assertNeedless(prefix, g.since, g.settled); err != nil {
+			return err
+		}
+	}
 	r.groups[0].after = 0 // include leftovers, such as a write that arrived after its timeout
-	packs, err := r.list(ctx, format.PackPrefix(r.place.directory, r.place.cluster, r.o.Broker))
+	packs, err := r.list(ctx, prefix)
 	if err != nil {
 		return err
 	}

@@ -300,6 +300,9 @@ func (c *cutter) deleteOld(ctx context.Context) error {
 			keys = append(keys, backup.CutKey(img.BucketDirectory(), img.ClusterID(), number))
 		}
 	}
+	if err := assertOlderCuts(keys, backup.CutKey(img.BucketDirectory(), img.ClusterID(), c.last.Number)); err != nil {
+		return err
+	}
 	return c.r.delete(ctx, keys)
 }
 

@@ -102,6 +102,9 @@ func (r *Publisher) sweep(ctx context.Context, now time.Time, prefix string, pac
 		o.unneeded = now
 		o.metadata = r.o.Metadata.Image().Offset()
 	case now.Sub(o.unneeded) >= settledMin && r.o.Backups.Deletable() >= o.metadata:
+		if err := assertNeedless(prefix, o.metadata, o.unneeded); err != nil {
+			return err
+		}
 		if err := r.delete(ctx, keysOf(packs)); err != nil {
 			return err
 		}

@@ -214,7 +214,11 @@ func (r *Publisher) deleteOver(ctx context.Context) {
 	if len(r.over) == 0 {
 		return
 	}
-	if err := r.o.Bucket.Delete(ctx, r.over...); err != nil && !errors.Is(err, bucket.ErrNotFound) {
+	err := assertSuperseded(r.over, r.last)
+	if err == nil {
+		err = r.o.Bucket.Delete(ctx, r.over...)
+	}
+	if err != nil && !errors.Is(err, bucket.ErrNotFound) {
 		r.log.Debug("cannot delete packs without records; a later deletion removes them", "error", err)
 	}
 	r.over = nil

@@ -39,7 +39,7 @@ func EmptyFirstDirectory(ctx context.Context, b bucket.Bucket, img *metadata.Ima
 			}
 			keys = append(keys, o.Key)
 		}
-		if err := b.Delete(ctx, keys...); err != nil {
+		if err := bucket.DeleteBelow(ctx, b, img.ClusterID()+element, keys); err != nil {
 			return err
 		}
 	}

@@ -224,6 +224,9 @@ func (m *Manager) drop(ctx context.Context, img *metadata.Image, d metadata.Drop
 	if err := m.fenced(); err != nil {
 		return err
 	}
+	if err := assertGone(img, d.Topic); err != nil {
+		return err
+	}
 	left := 0
 	var keys []string
 	remove := func() error {

@@ -200,7 +200,7 @@ func (r *pass) removeAfter(age time.Duration, objects []format.Object) {
 }
 
 func (r *pass) delete(ctx context.Context, keys []string) error {
-	for part := range slices.Chunk(keys, deleteMax) {
+	for part := range slices.Chunk(r.assertUnlisted(keys), deleteMax) {
 		if err := r.m.fenced(); err != nil {
 			return err
 		}

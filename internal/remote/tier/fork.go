@@ -113,6 +113,9 @@ func ended(err error) bool {
 
 // Unfork deletes the manifests of a fork that was not created.
 func (m *Manager) Unfork(ctx context.Context, id kafka.TopicID) error {
+	if err := assertGone(m.o.Metadata.Image(), id); err != nil {
+		return err
+	}
 	var keys []string
 	for _, prefix := range prefixesOf(m.o.Metadata.Image(), id) {
 		for o, err := range m.o.Bucket.List(ctx, prefix, "") {

@@ -37,10 +37,7 @@ func newManifests(b bucket.Bucket) *manifests {
 
 // get returns the manifest with a key. The caller must not change it.
 func (c *manifests) get(ctx context.Context, key string) (*format.Manifest, error) {
-	c.mu.Lock()
-	m := c.byKey[key]
-	c.mu.Unlock()
-	if m != nil {
+	if m := c.cached(key); m != nil {
 		return m, nil
 	}
 	m, err := c.read(ctx, key)
@@ -48,6 +45,13 @@ func (c *manifests) get(ctx context.Context, key string) (*format.Manifest, erro
 		c.keep(key, m)
 	}
 	return m, err
+}
+
+// cached is like get, but returns nil if the manifest is not in memory.
+func (c *manifests) cached(key string) *format.Manifest {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byKey[key]
 }
 
 // read reads a manifest from the bucket even if it is in memory. The error is a *lostManifest if it

@@ -345,7 +345,7 @@ func (r *pass) abandon(ctx context.Context, key string) {
 func (r *pass) discard(ctx context.Context, key string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardMax)
 	defer cancel()
-	if err := r.m.o.Bucket.Delete(ctx, key); err != nil {
+	if err := r.m.o.Bucket.Delete(ctx, r.assertUnlisted([]string{key})...); err != nil {
 		r.m.log.Debug("cannot delete an object that is not used; a listing finds it later", "object", key, "error", err)
 	}
 }

@@ -82,7 +82,7 @@ func (r *Relay) clean(ctx context.Context) error {
 		}
 	}
 	if len(keys) > 0 && clock.Sleep(ctx, r.o.Clock, keepFor) {
-		if err := r.o.Bucket.Delete(ctx, keys...); err != nil {
+		if err := bucket.DeleteBelow(ctx, r.o.Bucket, r.prefix(), keys); err != nil {
 			return err
 		}
 	}
@@ -113,7 +113,8 @@ func (r *Relay) deleteAtStop() {
 	if len(keys) == 0 {
 		return
 	}
-	if err := r.within(r.ctx, requestMax, func(ctx context.Context) error { return r.o.Bucket.Delete(ctx, keys...) }); err != nil {
+	remove := func(ctx context.Context) error { return bucket.DeleteBelow(ctx, r.o.Bucket, r.prefix(), keys) }
+	if err := r.within(r.ctx, requestMax, remove); err != nil {
 		r.o.Logger.Info("cannot delete uploaded records; another node or the next start will", "error", err)
 	}
 }

@@ -69,7 +69,7 @@ func TestRemoveStaticMember(t *testing.T) {
 			}
 			harness.RunSteps(t, addr, []harness.Step{
 				{Args: "group delete-offsets g -t a --dry-run", Code: 1, Want: "subscribes to a"},
-				{Args: "group copy-offsets g h", Want: "group g has members"},
+				{Args: "group copy-offsets g h", Want: "group g has members", Advice: true},
 				{Args: "group copy-offsets h g --dry-run", Code: 1, Want: "must have no members"},
 				{Args: "group delete-offsets g -t b", Want: "DELETED"},
 				{Args: "group remove-member g pod-1 pod-2", Code: 1, Want: "has no member pod-2"},

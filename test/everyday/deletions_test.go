@@ -94,7 +94,7 @@ func rebootBesideShortDisks(l *lab) {
 	l.harm("deleted records", deleted)
 }
 
-// A large topic has few records that are old enough to go, so its disks stay full, but take records.
+// A large topic has few records old enough to go, so its disks stay full, but take records.
 func fullDisksBesideSmallTopic(l *lab) {
 	c := l.startOnSmallDisks(160, 160, 160)
 	c.run("cluster config --config disk.full.retention.ms=20000 --yes")

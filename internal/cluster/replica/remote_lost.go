@@ -9,8 +9,8 @@ import (
 )
 
 // A manifest may list an object that the bucket has lost, for example to a lifecycle rule. So just
-// before a replica deletes tiered records, it asks the store for their objects. If one is not found,
-// the replica keeps the records from there on, and the leader uploads them again (package tier).
+// before a replica deletes tiered records, it asks the store for their objects. If one is not
+// found, it keeps the records from there on, and the leader uploads them again (package tier).
 //
 // Suppose that the object with the offsets 500 to 699 is lost. Local retention then stops at 500.
 // Once the manifest lists a new object, the replica waits for a probation and asks again, because

@@ -13,8 +13,8 @@
 //
 //   - Retention and a short disk only propose deletions, to a partition's [Deleter]. Without one,
 //     they delete nothing.
-//   - Nothing is deleted or compacted before the topic's configuration is known, nor at or above the
-//     high watermark.
+//   - Nothing is deleted or compacted before the topic's configuration is known, nor at or above
+//     the high watermark.
 //   - Only segments below a durable checkpoint are rewritten, because replay must not need them.
 //
 // Start reading at reclaim.go, deletion.go and retention.go. What a short disk deletes is one pure

@@ -45,8 +45,8 @@ type Partition interface {
 	Open() (*log.Log, error)
 	// IfOpen returns the log, or nil if it is not open.
 	IfOpen() *log.Log
-	// Closed calls inspect while the log cannot be opened, unless it is open or still awaits a replay
-	// of the WAL. It reports whether the log is open.
+	// Closed calls inspect while the log cannot be opened, unless it is open or still awaits a
+	// replay of the WAL. It reports whether the log is open.
 	Closed(inspect func(dir string, synced *log.Checkpoint)) (open bool)
 	// MayHaveBelow reports whether the files of a closed log may have records below an offset.
 	MayHaveBelow(kafka.Offset) bool
@@ -55,7 +55,7 @@ type Partition interface {
 	Roll(*log.Log) error
 	// MarkDirty makes the next checkpoint sync the log.
 	MarkDirty()
-	// EraseKeptKeys erases the keys of the tombstones in [from, to) from records that were kept aside.
+	// EraseKeptKeys erases the keys of the tombstones in [from, to) from records kept aside.
 	EraseKeptKeys(l *log.Log, from, to kafka.Offset, pace func(bytes int64) error) error
 
 	Damaged() []log.Damage
@@ -72,7 +72,7 @@ type Host interface {
 	Checkpoint() error
 	// RecordsRemoved says that the WAL may have copies of records that compaction has removed.
 	RecordsRemoved()
-	// Fail stops the node. FailIfSync does so for a failed sync, and Failed tells whether either has.
+	// Fail stops the node. FailIfSync does so for a failed sync. Failed tells whether either has.
 	Fail(error)
 	FailIfSync(error)
 	Failed() error

@@ -130,6 +130,8 @@ var (
 
 	ContinuedEpochs = from(17, "leader epochs that continue when a topic is deleted and created again")
 
+	RecentSnapshots = from(18, "starts after a crash that read only the records since the last checkpoint")
+
 	UploadProgress = from(18, "followers that wait for a slow upload before they delete other records early")
 
 	MissingObjects = from(18, "restores that tell lost packs from the last seconds")

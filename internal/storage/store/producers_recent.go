@@ -10,11 +10,9 @@ import (
 // checkpoints renew its recent one, which needs no sync; see log.RecentSnapshot.
 const recentSnapshotBytes = 1 << 20
 
-const recentSnapshotLevel compat.Level = 18
-
 // takeRecentSnapshots is called before a checkpoint syncs the dirty logs.
 func (s *Store) takeRecentSnapshots() (all []*log.RecentSnapshot) {
-	if level := s.level.Load(); level == nil || (*level)() < recentSnapshotLevel {
+	if !s.has(compat.RecentSnapshots) {
 		return nil
 	}
 	for _, p := range s.Partitions() {

@@ -88,7 +88,7 @@ func (d *diskLoss) wantRestored(source, name string, at time.Time, want map[stri
 func TestElectionCanBeUndone(t *testing.T) {
 	for _, tiered := range []bool{false, true} {
 		t.Run(fmt.Sprint("tiered=", tiered), func(t *testing.T) {
-			nodetest.Run(t, func(t *testing.T) {
+			nodetest.RunWithBothProducers(t, func(t *testing.T) {
 				d, want := startDiskLoss(t, tiered)
 				before := time.Now()
 				d.replaceDiskAndElect()
@@ -135,7 +135,7 @@ func (d *diskLoss) wantNoSegmentWith(text string) {
 func TestPurgeErasesWhatWasCutOff(t *testing.T) {
 	for _, whole := range []bool{false, true} {
 		t.Run(fmt.Sprint("whole=", whole), func(t *testing.T) {
-			nodetest.Run(t, func(t *testing.T) {
+			nodetest.RunWithBothProducers(t, func(t *testing.T) {
 				d, _ := startDiskLoss(t, false)
 				d.replaceDiskAndElect()
 				time.Sleep(20 * time.Second)

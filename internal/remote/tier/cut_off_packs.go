@@ -79,8 +79,8 @@ type packedPart struct {
 	from, to kafka.Offset
 }
 
-// continuation returns the parts that continue a log from an offset on without a gap. As in a restore,
-// a leader's entries end where a later leader's begin.
+// continuation returns the parts that continue a log from an offset on without a gap. As in a
+// restore, a leader's entries end where a later leader's begin.
 func continuation(entries []packEntry, from kafka.Offset) (parts []packedPart) {
 	starts := map[kafka.LeaderEpoch]kafka.Offset{}
 	slices.SortFunc(entries, func(a, b packEntry) int {

@@ -282,12 +282,11 @@ func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, 
 			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which changes the protocol", kafka.OrEmpty(r.Reason)))
 			return
 		}
-		resubscribed := g.resubscribed(mb, oldTopics)
-		if resubscribed && !g.topicsDiffer() {
+		if g.resubscribed(mb, oldTopics) && !g.topicsDiffer() {
 			m.rebalanceOrComplete(tx, g, mb.causes(resubscribedCause, kafka.OrEmpty(r.Reason)))
 			return
 		}
-		m.noteReturn(tx, g, mb, resubscribed)
+		m.noteReturn(tx, g, mb, oldTopics)
 		rec := groupRecord(g)
 		if rec.Size() > m.limits().RecordMaxBytes {
 			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which makes the group too large to store", kafka.OrEmpty(r.Reason)))

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"chronik/internal/coord/coordinator"
 )
 
@@ -16,6 +18,10 @@ import (
 // topics. A rollout may never get there, as with a canary, so the group also rebalances once no
 // member has returned for a session timeout. Until then its record has no leader, which tells the
 // next coordinator that a rebalance is due.
+//
+// The member does lose the partitions of a topic that it has dropped, which then wait for the
+// rebalance. librdkafka would deliver their records to a program that no longer knows them, and
+// commit their offsets. The Java client would ask for a rebalance at once.
 //
 // Kafka Streams has only the first rule. Its leader assigns tasks by its own topology, and would
 // give members of the other release tasks that they do not know, which ends them.
@@ -54,11 +60,13 @@ func (g *classic) topicsDiffer() bool {
 }
 
 // noteReturn is called for a static member that has returned to a stable group without a rebalance.
-func (m *Machine) noteReturn(tx *coordinator.Tx, g *classic, mb *member, resubscribed bool) {
+// before has the topics of its previous process.
+func (m *Machine) noteReturn(tx *coordinator.Tx, g *classic, mb *member, before map[string]struct{}) {
 	switch {
 	case *g.protocol == StreamsAssignor:
 		return
-	case resubscribed:
+	case g.resubscribed(mb, before):
+		mb.revokeDropped(before, g.topicsOf(mb))
 		// From now on, the group reads the new topics, as it will for a coordinator that loads it.
 		m.subscribing(tx, g.joiningTopics())
 		g.subscribed = g.subscriptions()
@@ -69,6 +77,23 @@ func (m *Machine) noteReturn(tx *coordinator.Tx, g *classic, mb *member, resubsc
 		m.awaitRollout(tx, g, g.rollout.why)
 	}
 	g.rollout.returned[*mb.instance] = true
+}
+
+// revokeDropped takes the topics that a member no longer subscribes to out of its assignment.
+func (mb *member) revokeDropped(before, now map[string]struct{}) {
+	a := kmsg.NewConsumerMemberAssignment()
+	if a.ReadFrom(mb.assignment) != nil {
+		return
+	}
+	assigned := len(a.Topics)
+	a.Topics = slices.DeleteFunc(a.Topics, func(t kmsg.ConsumerMemberAssignmentTopic) bool {
+		_, had := before[t.Topic]
+		_, has := now[t.Topic]
+		return had && !has
+	})
+	if len(a.Topics) < assigned {
+		mb.assignment = a.AppendTo(nil)
+	}
 }
 
 // rollout is a rebalance that waits for further static members to return.

@@ -51,3 +51,38 @@ func ofElection(m *raftpb.Message) bool {
 	}
 	return false
 }
+
+// overlookEmptyTerms lets Raft grant a vote that it would refuse only because of empty entries at
+// the end of this node's log, in places where the candidate has applied others.
+//
+// Suppose that nodes 2 and 3 have committed entries 25 to 30 in term 2 while node 1 was down. An
+// old copy of node 3 then elects node 1, and stops when it learns what it is. Node 1 is left with
+// the empty entry 25 that begins its term 3. Node 2 does not vote for it (foreignCandidate), and
+// Raft takes the log of node 2 for the older one, so nobody would ever be elected.
+//
+// The vote is safe. This log ends at or before an entry that the candidate has applied, so the
+// candidate has each committed entry that this node has.
+func (l *loop) overlookEmptyTerms(m *raftpb.Message) {
+	if m.GetType() != raftpb.MsgPreVote && m.GetType() != raftpb.MsgVote {
+		return
+	}
+	last := l.stored
+	if last.term <= m.GetLogTerm() || last.index > m.GetCommit() {
+		return
+	}
+	committed := l.node.BasicStatus().GetCommit()
+	for index := last.index; ; index-- {
+		term, err := l.storage.Term(index)
+		if err == nil && term <= m.GetLogTerm() {
+			break
+		}
+		if err != nil || index <= committed {
+			return
+		}
+		if e := l.storedEntry(entryID{term, index}); e == nil || len(e.GetData()) > 0 {
+			return
+		}
+	}
+	// Raft still refuses if it has further entries, which are not stored yet.
+	m.LogTerm, m.Index = &last.term, &last.index
+}

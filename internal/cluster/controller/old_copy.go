@@ -38,6 +38,7 @@ func (l *loop) mayStep(m *raftpb.Message) bool {
 	if l.abstains(m) || l.foreignCandidate(m) {
 		return false
 	}
+	l.overlookEmptyTerms(m)
 	l.askForRefill(m)
 	if err := l.exposedBy(m); err != nil {
 		l.fail(err)

@@ -11,6 +11,7 @@ import (
 
 	raftpb "go.etcd.io/raft/v3/raftpb"
 
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/testing/vfstest"
@@ -27,6 +28,50 @@ func TestRestoredFromBackup(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { restoreFromBackup(t, elect, later) })
 			})
 		}
+	}
+}
+
+// An old copy elects a voter that lags, and stops. The intact voter comes late. Whether it has one
+// entry more or many, it must win against the empty entry of that election.
+func TestOldCopyHasElectedAVoterThatLags(t *testing.T) {
+	for _, topics := range []int{1, 20} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFleet(t, 39, 3)
+			defer f.close()
+			f.startAll()
+			f.formed()
+			f.converged()
+			intact := f.leader() // throughout, so that its log ends in an earlier term
+			others := lists.Without(f.machines, []*machine{intact})
+			behind, restored := others[0], others[1]
+			noError(t, restored.stop())
+			earlier := restored.fs.Clone()
+			restored.start()
+			f.eventually("a registration", time.Minute, restored.registered)
+			time.Sleep(5 * time.Second) // until it has served
+			f.converged()
+			behind.kill(nil)
+			time.Sleep(5 * time.Second)
+			for i := range topics {
+				noError(t, f.leader().create(fmt.Sprint("precious", i), time.Minute))
+			}
+			time.Sleep(time.Second)
+			restored.kill(nil)
+			noError(t, intact.stop())
+
+			restored.fs = earlier
+			restored.start()
+			behind.start()
+			f.eventually("the proof", time.Minute, func() bool {
+				return errors.Is(CheckOldCopy(earlier, walDir), ErrOldCopy)
+			})
+			restored.kill(nil)
+			time.Sleep(10 * time.Second)
+			intact.start()
+			f.eventually("the topics", time.Minute, func() bool {
+				return behind.controller().Image().TopicCount() == topics
+			})
+		})
 	}
 }
 

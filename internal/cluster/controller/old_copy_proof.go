@@ -36,7 +36,8 @@ func (e *oldCopy) Error() string {
 		"node again, with another node in cluster.voters or cluster.join: it copies every partition that has "+
 		"another replica, and any other needs `chronik cluster elect --unclean`. "+
 		"If you have since rolled back all nodes, delete %s. "+
-		"To serve from this copy, and lose the newer records that no other node has, also delete %s",
+		"To serve from this copy, first start all other nodes, and let them elect a controller if they can. "+
+		"Then also delete %s: newer records that no running node has are lost",
 		ErrOldCopy, e.proof, path.Dir(e.dir), proofName(e.dir), markName(e.dir))
 }
 

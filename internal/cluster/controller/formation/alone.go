@@ -37,7 +37,8 @@ func (o *Options) listen(ctx context.Context) error {
 			m := members[0]
 			return fmt.Errorf("%w: broker %d of cluster %s expects broker %d at this address. "+
 				"If this node's disk is only not mounted, mount it. To fill a new disk from the other nodes, set "+
-				"cluster.join=%s and start the node again. To form a new cluster, first stop the nodes of that one",
+				"cluster.join=%s and start the node again. If it was the only voter, as in a cluster of two, first "+
+				"see `chronik recover --help`. To form a new cluster, first stop the nodes of that one",
 				ErrExpected, m.Broker, m.ClusterID, o.Transport.Self().Broker, m.Address)
 		}
 	}

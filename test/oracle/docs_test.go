@@ -59,7 +59,7 @@ var notCompared = []string{
 		"either.",
 	"**DescribeTransactions** accepts an empty tagged field, 10000, with which `chronik txn describe` " +
 		"asks whether a timeout or a newer producer has fenced a producer. Apache Kafka ignores the field.",
-	"**Static members** of a classic group [start a rebalance if they return with other " +
+	"**Static members** of a classic group [cause a rebalance if they return with other " +
 		"topics](clients.md#static-members-with-other-topics). Apache Kafka does not rebalance (KAFKA-12759).",
 	"**A topic that is deleted and created again** [continues the old topic's leader " +
 		"epochs](clients.md#a-topic-that-is-deleted-and-created-again). In Apache Kafka, it begins at 0.",
@@ -195,7 +195,8 @@ var notCompared = []string{
 		"a batch until it is stored, even after its delivery timeout, its retry limit or the end of its context.",
 	"**Quotas** throttle a client for at most 30 seconds at a time; in Apache Kafka, throttle time has no limit. If " +
 		"a producer is so far over its quota that it would have to wait longer, chronik rejects its request with " +
-		"REQUEST_TIMED_OUT, which producers retry. Removing a quota ends any throttling that is in progress.",
+		"REQUEST_TIMED_OUT, which producers retry, and connections that share the quota take turns. " +
+		"Removing a quota ends any throttling that is in progress.",
 	"**Quotas** on the connection rate must name an IP address; Apache Kafka also accepts a host name, and " +
 		"resolves it.",
 	"**A connection that exceeds the connection rate quota** is closed immediately. Apache Kafka waits until " +

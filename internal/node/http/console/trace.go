@@ -181,7 +181,8 @@ func traceOf(r *api.Record, key shown, l look) string {
 }
 
 // schemaKeyQuery returns the query for a key that a schema has decoded to JSON: a condition for
-// each of its fields. Other topics may have the same key with another schema ID, and so other bytes.
+// each of its fields. Other topics may have the same key with another schema ID, and so other
+// bytes.
 func schemaKeyQuery(text string) string {
 	var conditions []string
 	for line := range jsonLines(text) {

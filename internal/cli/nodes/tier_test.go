@@ -85,6 +85,7 @@ func TestTierVerify(t *testing.T) {
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "tier verify", Code: 1, Want: "\norders/0   missing  " + key + "  offsets 0 to 1\n"},
 			{Args: "tier verify", Code: 1, Want: "chronik: 1 object missing, 0 damaged\n"},
+			{Args: "tier verify", Code: 1, Want: "only if no node has their records"},
 			{Args: "tier verify --json", Code: 1, Want: `"kind": "missing"`},
 		})
 	})

@@ -188,8 +188,9 @@ func tierProblems(v api.TierVerification) error {
 		return nil
 	}
 	return fmt.Errorf("%s missing, %d damaged\nWithout tiered storage, `chronik tier flush TOPIC` uploads missing ones again. "+
-		"Otherwise put them back from a copy of the bucket; if they are lost, delete the records up to "+
-		"their end (DeleteRecords, as with kafka-delete-records.sh)", human.Count(missing, "object"), damaged)
+		"With it, the leader does so before local retention deletes their records. "+
+		"Otherwise put them back from a copy of the bucket; only if no node has their records, delete the records "+
+		"up to their end (DeleteRecords, as with kafka-delete-records.sh)", human.Count(missing, "object"), damaged)
 }
 
 // replicaProblems returns an error if a replica is damaged, or differs from another one or from the

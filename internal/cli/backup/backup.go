@@ -218,7 +218,11 @@ func printStatus(w io.Writer, v *api.ProtectionView) error {
 		rows = append(rows, output.Row(t.Topic, t.State, age, t.Why))
 	}
 	for _, d := range v.Deleted {
-		rows = append(rows, output.Row(d.Topic, "deleted", "-", "can be restored until "+d.RestorableUntil.Format(time.RFC3339)+"; ID "+d.ID))
+		state, why := "deleted", "can be restored until "+d.RestorableUntil.Format(time.RFC3339)+"; ID "+d.ID
+		if d.CutOff { // "deleted" would invite a purge of the name, which erases the existing topic
+			state, why = "cut_off", "the records from before an election "+why
+		}
+		rows = append(rows, output.Row(d.Topic, state, "-", why))
 	}
 	if rows == nil {
 		return nil

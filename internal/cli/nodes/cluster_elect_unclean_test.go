@@ -92,7 +92,7 @@ func TestElectionNamesTheBackup(t *testing.T) {
 			{Args: "cluster elect --unclean a/0"},
 			{Args: "topic restore a --as b", Want: "a/0 from before the election"},
 			{Args: "consume b --from start --until end", Want: "saved"},
-			{Args: "backup status", Want: "can be restored until"},
+			{Args: "backup status", Want: "the records from before an election can be restored until"},
 		})
 	})
 }

@@ -281,6 +281,8 @@ type DeletedTopicView struct {
 	ID              string    `json:"id"`
 	Deleted         time.Time `json:"deleted"`
 	RestorableUntil time.Time `json:"kept_until"`
+	// CutOff is true if these are the records that an election has cut off. The topic may exist.
+	CutOff bool `json:"cut_off,omitempty"`
 }
 
 // TopicDeletionView is the result of the deletion of a topic, or of all its records.

@@ -176,7 +176,10 @@ func (a *API) getProtection(r *web.Request) (any, error) {
 		v.Barred = err.Error()
 	}
 	for _, d := range undo.Restorable(img) {
-		v.Deleted = append(v.Deleted, api.DeletedTopicView{Topic: d.Name, ID: d.Topic.String(), Deleted: d.Since.UTC(), RestorableUntil: d.Since.Add(img.Keep()).UTC()})
+		v.Deleted = append(v.Deleted, api.DeletedTopicView{
+			Topic: d.Name, ID: d.Topic.String(), CutOff: d.CutOff,
+			Deleted: d.Since.UTC(), RestorableUntil: d.Since.Add(img.Keep()).UTC(),
+		})
 	}
 	for _, p := range a.Publisher.Protection(r.Context()) {
 		t := api.TopicProtectionView{Topic: p.Topic, State: string(p.State), Why: p.Why}

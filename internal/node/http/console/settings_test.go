@@ -114,7 +114,8 @@ func TestRetentionAndEmptying(t *testing.T) {
 func TestDeletedTopics(t *testing.T) {
 	newSite(t, nil).get("topics-deleted").want(200, "Deletions are final")
 	s := newSite(t, map[string]any{"GET /v1/backups/topics": api.ProtectionView{KeepSeconds: 86400, Deleted: []api.DeletedTopicView{
-		{Topic: markup, ID: "id", RestorableUntil: time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)}, {Topic: "other"}}}})
+		{Topic: markup, ID: "id", RestorableUntil: time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)}, {Topic: "other", CutOff: true}}}})
+	s.get("topics-deleted?q=other").want(200, "an election has cut off")
 	s.get("topics-deleted?q=B").want(200, "2026-12-24 08:00 UTC", href("topic-restore", "topic", "id", "as", markup)).lacks("other")
 	s.get("topic-restore?topic=id&as=orders").want(200, "Restore orders", `href="topics-deleted">Cancel`)
 }

@@ -111,7 +111,7 @@ var listing = []string{
 // acting are the other commands that a problem may name. They do not print the list, so a problem
 // may name one only as a step: to repair, to test the cause, or to see the objects concerned.
 var acting = []string{
-	"cluster may-stop", "topic alter", "topic empty", "restore", "log dump", "tier check",
+	"cluster may-stop", "topic alter", "topic empty", "restore", "log dump", "tier check", "tier verify",
 	"table list", "region status", "link status", "group lag", "txn list",
 }
 

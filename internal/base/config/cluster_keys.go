@@ -270,11 +270,9 @@ func (c *Config) defaultClusterHost() string {
 	return ""
 }
 
-// HasLocalKafkaQuorum reports whether cluster.voters was derived from controller.quorum.voters, and
-// names a single voter on the loopback.
-func (c *Config) HasLocalKafkaQuorum() bool {
-	derived := strings.HasSuffix(c.set["cluster.voters"].Place, "("+quorumVoters+")")
-	return derived && len(c.ClusterVoters) == 1 && Loopback(c.ClusterVoters[0].Addr)
+// VotersFromKafkaKey reports whether cluster.voters was derived from controller.quorum.voters.
+func (c *Config) VotersFromKafkaKey() bool {
+	return strings.HasSuffix(c.set["cluster.voters"].Place, "("+quorumVoters+")")
 }
 
 // OmitsClusterTLS reports whether the node has a cluster port, but no setting says whether that

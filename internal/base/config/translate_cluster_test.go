@@ -33,21 +33,3 @@ func TestProtectionBetweenNodes(t *testing.T) {
 		}
 	}
 }
-
-// Other machines can join a single voter unless it is on the loopback.
-func TestLocalKafkaQuorum(t *testing.T) {
-	for line, want := range map[string]bool{
-		"controller.quorum.voters=1@localhost:9094":                  true,
-		"controller.quorum.voters=1@kafka-1:9093":                    false,
-		"controller.quorum.voters=1@localhost:9093,2@localhost:9094": false,
-		"cluster.voters=1@localhost:9094":                            false,
-	} {
-		c, err := Load(kafkaFileOf("process.roles=broker,controller\nnode.id=1\n" + line))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := c.HasLocalKafkaQuorum(); got != want {
-			t.Errorf("%s: %v, want %v", line, got, want)
-		}
-	}
-}

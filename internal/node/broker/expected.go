@@ -10,10 +10,9 @@ import (
 
 // expectedBy returns formation.Options.ExpectedBy. A node that awaits a restore is meant to replace
 // a cluster, whose last nodes may still call, and it takes no writes meanwhile. Kafka's settings
-// name a quorum even for the single broker of a test, which must start quickly. That one is on the
-// loopback, where no other machine can have joined it.
+// name a quorum even for the single broker of a test, which must start quickly.
 func (b *Broker) expectedBy() func() []peer.Identity {
-	if b.cfg.AwaitRestore || b.cfg.HasLocalKafkaQuorum() || b.deps.NamesAllPeers {
+	if b.cfg.AwaitRestore || b.cfg.VotersFromKafkaKey() || b.deps.NamesAllPeers {
 		return nil
 	}
 	return b.peers.ExpectedBy

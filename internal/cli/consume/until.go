@@ -33,7 +33,8 @@ func (p *consumeFlags) parseRange(cmd *cobra.Command) (err error) {
 	p.position.Reads = p.group == ""
 	p.times = export.AllTimes
 	if p.bounded() && p.position.Kind == api.AtTime {
-		p.times.Since = p.position.N
+		p.times.Since = input.Timestamp(p.from, p.position.N)
+		p.position.Position = listable(p.times.Since)
 	}
 	if p.until != "" {
 		err = p.parseUntil(cmd)
@@ -49,19 +50,28 @@ func (p *consumeFlags) parseUntil(cmd *cobra.Command) (err error) {
 		return err
 	}
 	if p.stopsByTimestamp() {
-		p.times.Until, p.times.ToEnd = p.end.N, p.toEnd
+		p.times.Until, p.times.ToEnd = input.Timestamp(p.until, p.end.N), p.toEnd
 	}
 	switch {
 	case !p.bounded():
 		return exit.Usagef("--until reads only existing records, so it excludes --follow, --group and --from end")
 	case p.end.Kind == api.AtStart || p.end.N < 0:
 		return exit.Usagef("%s: want an offset, @TIME or end", p.end.Given)
-	case p.end.Kind == p.position.Kind && p.end.N < p.position.N:
+	case p.end.Kind == p.position.Kind && p.end.N < p.position.N, p.times.Until < p.times.Since:
 		return exit.Usagef("%s is before %s", p.end.Given, p.position.Given)
 	case p.end.Kind == api.AtTime && p.end.N > time.Now().UnixMilli():
 		output.Note(cmd, "%s is in the future; reading only the records that exist now", p.end.Given)
 	}
 	return nil
+}
+
+// listable returns a position below which all records are older than the timestamp. Brokers list no
+// offsets for times before 1970.
+func listable(timestamp int64) api.Position {
+	if timestamp < 0 {
+		return api.Position{Kind: api.AtStart}
+	}
+	return api.Position{Kind: api.AtTime, N: timestamp}
 }
 
 // stopsByTimestamp reports whether the records' timestamps decide where each partition ends.
@@ -71,13 +81,13 @@ func (p *consumeFlags) stopsByTimestamp() bool { return p.end.Kind == api.AtTime
 
 // reachesUntil reports whether a record has the time of --until, or a later one.
 func (p *consumeFlags) reachesUntil(r *kgo.Record) bool {
-	return p.stopsByTimestamp() && r.Timestamp.UnixMilli() >= p.end.N
+	return p.stopsByTimestamp() && r.Timestamp.UnixMilli() >= p.times.Until
 }
 
 // reach returns the position up to which each partition is read at least.
 func (p *consumeFlags) reach() api.Position {
 	if horizon, ok := p.times.Horizon(); ok {
-		return api.Position{Kind: api.AtTime, N: horizon}
+		return api.Position{Kind: api.AtTime, N: max(horizon, 0)}
 	}
 	if p.stopsByTimestamp() {
 		return api.Position{}
@@ -116,7 +126,7 @@ func (p *consumeFlags) cutAtUntil(ctx context.Context, client *kgo.Client, rest 
 	if err != nil {
 		return err
 	}
-	listed, err := p.ends(listing, admin.Over(client), logs, p.end.Position)
+	listed, err := p.ends(listing, admin.Over(client), logs, listable(p.times.Until))
 	if err != nil {
 		return err
 	}

@@ -96,6 +96,17 @@ func ParseTime(cmd *cobra.Command, flag, text string) (int64, error) {
 	return p.N, err
 }
 
+// Timestamp returns the time in a flag that ParseTime or ParsePosition has read as ms. Unlike ms,
+// it can be before 1970; see [api.ParseTimestamp].
+func Timestamp(text string, ms int64) int64 {
+	if ms > 0 {
+		return ms
+	}
+	zoned, _ := api.WithZone(text, time.Local)
+	ms, _ = api.ParseTimestamp(zoned, time.Now())
+	return ms
+}
+
 // parsePosition reads a time without a zone as commands print it, in the local zone.
 func parsePosition(cmd *cobra.Command, given, text string) (p api.Position, err error) {
 	zoned, err := api.WithZone(text, time.Local)

@@ -65,6 +65,25 @@ func TestExportsHaveLateRecords(t *testing.T) {
 	})
 }
 
+func TestTimeRangesBefore1970(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		const rows = "at,n\n1940-01-01,1\n1950-01-01,2\n1965-01-01,3\n1971-01-01,4\n"
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create t -c retention.ms=-1"},
+			{Args: "produce t --format csv --timestamp-field at", Stdin: rows},
+			{Args: "consume t --columns n --until 1960-01-01", Want: "=n\n1\n2\n"},
+			{Args: "consume t --columns n --from 1949-01-01 --until 1960-01-01", Want: "=n\n2\n"},
+			{Args: "consume t --columns n --from 1949-01-01", Want: "=n\n2\n3\n4\n"},
+			{Args: "consume t --columns n --from -1 --until 1960-01-01", Want: "=n\n2\n"},
+			{Args: "consume t --from 1960-01-01 --until 1949-01-01", Code: 2, Want: "is before --from"},
+			{Args: "search t --count --until 1960-01-01", Want: "=2\n"},
+			{Args: "search t --count --since 1949-01-01 --until 1960-01-01", Want: "=1\n"},
+			{Args: "search t --count --since 1949-01-01", Want: "=3\n"},
+		})
+	})
+}
+
 func TestUntilIgnoresTheTimeOfMarkers(t *testing.T) {
 	for _, kind := range txntest.Kinds {
 		t.Run(string(kind), func(t *testing.T) { untilIgnoresMarkers(t, kind) })

@@ -178,7 +178,7 @@ func (s *searchFlags) complete(cmd *cobra.Command, query url.Values) error {
 		if err != nil {
 			return err
 		}
-		query.Set(name, api.TimeText(ms))
+		query.Set(name, api.TimeText(input.Timestamp(value, ms)))
 	}
 	query.Set("limit", strconv.Itoa(s.limit))
 	query.Set("timeout", s.nodeTimeout())

@@ -47,13 +47,14 @@ func (r *Reader) resolve(ctx context.Context, g *Range, starts bool) ([]*part, e
 			p.From = o
 		}
 	})
-	r.list(ctx, those(func(p *part) bool { return p.From == Open && g.Since != NoTime }), g.Since,
+	since, until := g.listedTimes()
+	r.list(ctx, those(func(p *part) bool { return p.From == Open && since != NoTime }), since,
 		func(p *part, o kafka.Offset) {
 			if p.From = o; o < 0 {
 				p.From = p.end
 			}
 		})
-	r.list(ctx, those(func(p *part) bool { return p.To == Open && g.Until != NoTime }), g.Until,
+	r.list(ctx, those(func(p *part) bool { return p.To == Open && until != NoTime }), until,
 		func(p *part, o kafka.Offset) { p.To = max(o, Open) })
 	r.list(ctx, those(func(p *part) bool { return starts || p.From == Open }), earliest,
 		func(p *part, o kafka.Offset) { p.start = o })

@@ -51,6 +51,16 @@ func (g *Range) open() bool {
 	return g.Until == NoTime && !slices.ContainsFunc(g.Spans, func(s Span) bool { return s.To != Open })
 }
 
+// listedTimes returns the times whose offsets enclose the range. Leaders list no offsets for times
+// before 1970, so those widen it.
+func (g *Range) listedTimes() (since, until int64) {
+	since = max(g.Since, NoTime)
+	if g.Until < NoTime {
+		return since, 0
+	}
+	return since, g.Until
+}
+
 // The flags in the encoded form of a [Range], which a client sends back to get the next page.
 const (
 	flagNewest = 1 << iota
@@ -69,7 +79,8 @@ func (g *Range) Cursor(topic kafka.TopicID) string {
 	}
 	b := make([]byte, 4, 32+8*len(g.Spans))
 	add := func(x, y, z int64) { b = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(b, x), y), z) }
-	add(flags, g.Since, g.Until)
+	since, until := g.listedTimes()
+	add(flags, since, until)
 	previous := int32(-1)
 	for _, s := range g.Spans {
 		add(int64(s.Partition-previous), int64(s.From), int64(s.To))

@@ -216,6 +216,11 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 	}
 	slices.SortStableFunc(parts, func(a, b *partition) int { return cmp.Compare(a.stalls, b.stalls) })
 	q.Parts = lists.Map(parts, func(p *partition) Part { return p.left })
+	if r.Since < 0 && r.Since != NoTime { // a leader cannot look up the offset of a time before 1970
+		for i := range q.Parts {
+			q.Parts[i].From = max(q.Parts[i].From, 0)
+		}
+	}
 	answer, err := r.s.call(ctx, leader, q)
 	now := r.s.o.Clock.Now()
 	if err == nil && len(answer.Parts) != len(parts) {

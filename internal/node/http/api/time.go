@@ -22,17 +22,25 @@ import (
 //   - a duration before now, such as 2h or "5 min ago"
 //   - milliseconds since 1970
 //
-// The @ of a position may precede each of them.
+// The @ of a position may precede each of them. A time before 1970 becomes 0, because negative
+// times have other meanings in ListOffsets.
 func ParseTime(text string, now time.Time) (ms int64, err error) {
+	ms, err = ParseTimestamp(text, now)
+	return max(0, ms), err
+}
+
+// ParseTimestamp is like [ParseTime], but keeps a time before 1970. Its result is for comparing
+// with the timestamps of records, not for looking up an offset.
+func ParseTimestamp(text string, now time.Time) (ms int64, err error) {
 	text = strings.TrimPrefix(strings.TrimSpace(text), "@")
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n >= 0 {
 		return n, checkMillis(n)
 	}
 	if d, err := units.ParseDuration(strings.TrimSuffix(text, " ago")); err == nil && d >= 0 && text[0] != '+' {
-		return max(0, now.Add(-d).UnixMilli()), nil
+		return now.Add(-d).UnixMilli(), nil
 	}
 	if t, ok := parseDate(text); ok {
-		return max(0, t.UnixMilli()), nil // negative times have other meanings in ListOffsets
+		return t.UnixMilli(), nil
 	}
 	if t, ok := parseDate(text + "Z"); ok {
 		return 0, fmt.Errorf("no time zone: want %s for UTC, or an offset such as +01:00 instead of Z", t.Format(time.RFC3339))
@@ -40,9 +48,9 @@ func ParseTime(text string, now time.Time) (ms int64, err error) {
 	return 0, errors.New("want a time such as 2026-12-24T08:00:00Z, a duration before now (90s, 2h, 7d), or milliseconds since 1970")
 }
 
-// TimeText formats a result of ParseTime so that nodes of every release can parse it.
+// TimeText formats a result of ParseTimestamp so that nodes of every release can parse it.
 func TimeText(ms int64) string {
-	if checkMillis(ms) != nil {
+	if ms < 0 || checkMillis(ms) != nil {
 		return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano)
 	}
 	return strconv.FormatInt(ms, 10)

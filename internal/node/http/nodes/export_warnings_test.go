@@ -14,6 +14,30 @@ import (
 	"chronik/internal/testing/txntest"
 )
 
+func TestExportBefore1970(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.Start(t, "log.retention.ms=-1")
+		client := n.Client(t, kgo.RecordDeliveryTimeout(0))
+		nodetest.CreateTopic(t, kadm.NewClient(client), "t", 1)
+		for i, year := range []int{1940, 1950, 1965, 1971} {
+			at := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
+			nodetest.MustProduce(t, client, &kgo.Record{Topic: "t", Timestamp: at, Value: []byte{'a' + byte(i)}})
+		}
+		for query, want := range map[string]string{
+			"until=1960-01-01":                  "value a b",
+			"since=1949-01-01&until=1960-01-01": "value b",
+			"since=1949-01-01":                  "value b c d",
+			"until=1969-12-31T23:59:59.999Z":    "value a b c",
+		} {
+			body, err := io.ReadAll(n.Open(t, "/v1/topics/t/export?format=csv&columns=value&"+query).Body)
+			rows := strings.Fields(strings.TrimPrefix(string(body), "\ufeff"))
+			if got := strings.Join(rows, " "); err != nil || got != want {
+				t.Errorf("%s: %q, %v; want %q", query, got, err, want)
+			}
+		}
+	})
+}
+
 func TestExportsWarn(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		n := nodetest.Start(t, "log.retention.ms=-1")

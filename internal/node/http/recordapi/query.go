@@ -94,9 +94,9 @@ func (q *recordsQuery) set(name, value string, now time.Time) (err error) {
 	case "end_offset":
 		q.endOffset, err = parseOffset(value)
 	case "since":
-		q.since, err = api.ParseTime(value, now)
+		q.since, err = parseLimit(value, now)
 	case "until":
-		q.until, err = api.ParseTime(value, now)
+		q.until, err = parseLimit(value, now)
 	case "read_to_end":
 		q.toEnd, err = value == "true", wantOneOf(value, "true", "false")
 	case "order":
@@ -139,7 +139,7 @@ func (q *recordsQuery) check() error {
 		return web.RefuseField("until", "end_offset and until exclude each other")
 	case q.endOffset != records.Open && q.endOffset < q.offset:
 		return web.RefuseField("end_offset", "it is below offset")
-	case q.until != records.NoTime && q.until < q.since:
+	case q.since != records.NoTime && q.until != records.NoTime && q.until < q.since:
 		return web.RefuseField("until", "want a time after since")
 	}
 	return nil
@@ -183,6 +183,15 @@ func partitionIn(t *metadata.Topic, text string) (int32, error) {
 			"topic %s has no partition %d, only 0 to %d", t.Name, p, t.Partitions.Len()-1))
 	}
 	return int32(p), nil
+}
+
+// parseLimit parses since or until. The last millisecond of 1969 must not pass for no limit.
+func parseLimit(text string, now time.Time) (int64, error) {
+	ms, err := api.ParseTimestamp(text, now)
+	if ms == records.NoTime {
+		ms = 0
+	}
+	return ms, err
 }
 
 func parseOffset(text string) (kafka.Offset, error) {

@@ -89,9 +89,9 @@ func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error
 		switch name {
 		case "query", "topic":
 		case "since":
-			a.Since, err = api.ParseTime(value, now)
+			a.Since, err = api.ParseTimestamp(value, now)
 		case "until":
-			a.Until, err = api.ParseTime(value, now)
+			a.Until, err = api.ParseTimestamp(value, now)
 		case "key_decoder":
 			a.Decoders.Key, err = decoder.Parse(value)
 		case "value_decoder":

@@ -8,6 +8,15 @@ var nonFinite = []string{"NaN", "Infinity", "-Infinity"}
 // byte-order mark, and puts NaN, Infinity and -Infinity in quotes, as the JSON of Avro and Protobuf
 // has them. It does not check the syntax, and the result may share the memory of text.
 func StandardJSON(text []byte) []byte {
+	return standardize(text, func(word string) string { return `"` + word + `"` })
+}
+
+// FiniteJSON is like StandardJSON, but has null for NaN and the infinities, as JavaScript does.
+func FiniteJSON(text []byte) []byte {
+	return standardize(text, func(string) string { return "null" })
+}
+
+func standardize(text []byte, replacement func(word string) string) []byte {
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	if !bytes.Contains(text, []byte("NaN")) && !bytes.Contains(text, []byte("Infinity")) {
 		return text
@@ -24,7 +33,7 @@ func StandardJSON(text []byte) []byte {
 		case !quoted:
 			if word := nonFiniteAt(text[i:]); word != "" {
 				standard = append(standard, text[copied:i]...)
-				standard = append(standard, `"`+word+`"`...)
+				standard = append(standard, replacement(word)...)
 				copied = i + len(word)
 				i = copied - 1
 			}

@@ -83,3 +83,30 @@ func TestNanosecondsWithoutColumn(t *testing.T) {
 		t.Error(row)
 	}
 }
+
+// TestDialectsOfJSON: the fields beside a NaN or after a byte-order mark fill their columns, and
+// kafka.value keeps the value.
+func TestDialectsOfJSON(t *testing.T) {
+	s, f := statedFormat(t, "price double, note string")
+	for value, want := range map[string]string{
+		`{"price": 9.5, "weight": NaN}`:       "price=9.5",
+		`{"price": -Infinity, "note": "NaN"}`: "note=NaN",
+		"\ufeff" + `{"price": 9.5}`:           "price=9.5",
+	} {
+		w := NewWriter(s, f)
+		if err := w.Add(0, &record.Record{Timestamp: 1, Value: []byte(value)}); err != nil {
+			t.Fatal(err)
+		}
+		if s.Evolve(w.Misses()) != s {
+			t.Errorf("%s asks for another column", value)
+		}
+		file, err := w.Close()
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := text(s.Columns(), readRows(t, s, file.Content)[0])
+		if got != want || file.Whole != 1 || file.Unmatched != 0 {
+			t.Errorf("%s: %s, %d whole, %d unmatched; want %s, 1, 0", value, got, file.Whole, file.Unmatched, want)
+		}
+	}
+}

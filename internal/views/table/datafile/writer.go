@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/contain"
 	"chronik/internal/base/record"
+	"chronik/internal/base/record/decoder"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/views/table/schema"
 	"chronik/internal/views/table/typed"
@@ -123,13 +124,19 @@ func SizeOf(r *record.Record) int {
 // and otherwise value, which the caller then stores whole in the column kafka.value.
 func (w *Writer) json(value, encoded []byte) []byte {
 	v := parseObject(encoded)
+	standard := v != nil
+	if !standard {
+		// A NaN or a byte-order mark must not take the record's other fields out of every sum. The
+		// NaN itself becomes null: as text, it could decide the type of its column.
+		v = parseObject(decoder.FiniteJSON(encoded))
+	}
 	if v == nil {
 		w.unmatched++
 		w.empty()
 		return value
 	}
 	columns := w.layout.top[1:]
-	if w.object(nil, columns, w.layout.fields, v, 0, 0) && w.filled(columns) {
+	if w.object(nil, columns, w.layout.fields, v, 0, 0) && w.filled(columns) && standard {
 		return nil
 	}
 	w.whole++

@@ -67,7 +67,7 @@ func (p *plan) planAccess(ctx context.Context, user *login) (planRemovals func()
 		removed = p.keepUnlisted(removed)
 	}
 	if user == nil {
-		added.rules = p.keepMembers(added.rules, removed.members)
+		added = p.keepMembers(added, removed.members)
 		removed.members = nil
 	}
 	handover := handoverOf(have, added, removed)
@@ -78,10 +78,11 @@ func (p *plan) planAccess(ctx context.Context, user *login) (planRemovals func()
 	}
 	p.noteDenials(ctx, have, added, removed)
 	p.changesAccess = added.size()+removed.size() > 0
-	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, added.superUsers, false)
+	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, without(added.superUsers, handover.promoted), false)
 	p.addMembers(create, added.members, admin.Client.AddMembers) // first, because an ACL for their role may end the user's access
 	p.addACLs(create, without(added.rules, handover.granted), admin.Client.CreateACLs)
 	p.addMembers(remove, handover.leaving, admin.Client.RemoveMembers)
+	p.addSuperUsers(create, kmsg.IncrementalAlterConfigOpAppend, handover.promoted, false)
 	p.addACLs(create, handover.granted, admin.Client.CreateACLs)
 	return func() {
 		slices.SortFunc(removed.rules, func(a, b acl.Rule) int { return aclOrder(b, a) })
@@ -218,7 +219,7 @@ func (p *plan) checkLockout(ctx context.Context, user *login, have, added, remov
 		}
 		remedy := "Grant that permission in the file"
 		if other, _ := lockedOut(node, user.principal, have, added, removed, handover{}); other == "" {
-			remedy = "A role gets new ACLs only after its unlisted members have left. Remove those in a run of their own"
+			remedy = "A role gets new rights only after its unlisted members have left. Remove those in a run of their own"
 		}
 		return fmt.Errorf("the file would lock out %s who would lose %s on the cluster; nothing was changed. "+
 			"%s, or apply the file as another user", who, right, remedy)
@@ -246,9 +247,10 @@ func lockedOut(node *acl.Authorizer, principal string, have, added, removed acce
 	superUsers := slices.Concat(have.superUsers, added.superUsers)
 	_, remaining := compare(superUsers, removed.superUsers)
 	before := new(acl.Set).With(have.rules, nil).WithSuperUsers(have.superUsers).WithMembers(have.members, nil)
-	joined := before.WithMembers(added.members, nil).With(without(added.rules, h.granted), nil).WithSuperUsers(superUsers)
+	joined := before.WithMembers(added.members, nil).With(without(added.rules, h.granted), nil)
+	joined = joined.WithSuperUsers(without(superUsers, h.promoted))
 	left := joined.WithMembers(nil, h.leaving)
-	granted := left.With(h.granted, nil)
+	granted := left.WithSuperUsers(superUsers).With(h.granted, nil)
 	after := granted.With(nil, removed.rules).WithMembers(nil, without(removed.members, h.leaving)).WithSuperUsers(remaining)
 	principals, hosts := map[string]bool{acl.AnyPrincipal: true}, map[string]bool{acl.Any: true}
 	for _, rule := range slices.Concat(have.rules, added.rules) {

@@ -52,8 +52,9 @@ func compareMembers(have []acl.Member, want map[string]state.Role, rules []acl.R
 // or they would have those rights for a moment, and for good if the run fails. Other members leave
 // at the end, because the user of the command may be among them.
 type handover struct {
-	leaving []acl.Member
-	granted []acl.Rule // the new ALLOW entries of their roles
+	leaving  []acl.Member
+	granted  []acl.Rule // the new ALLOW entries of their roles
+	promoted []string   // those of their roles that become super users
 }
 
 func handoverOf(have, added, removed access) (h handover) {
@@ -65,6 +66,12 @@ func handoverOf(have, added, removed access) (h handover) {
 		if rule.Permission == acl.Allow && losing[rule.Principal] {
 			h.granted = append(h.granted, rule)
 			gaining[rule.Principal] = true
+		}
+	}
+	for _, principal := range added.superUsers {
+		if losing[principal] {
+			h.promoted = append(h.promoted, principal)
+			gaining[principal] = true
 		}
 	}
 	for _, rule := range slices.Concat(have.rules, added.rules) {
@@ -84,25 +91,32 @@ func handoverOf(have, added, removed access) (h handover) {
 	return h
 }
 
-// keepMembers is for a node, which removes no members. It returns the new ACLs without those that
-// would give such a member more rights, and reports them. The members alone only get a note: one
-// who was added by hand must not keep the node from being ready.
-func (p *plan) keepMembers(added []acl.Rule, unlisted []acl.Member) []acl.Rule {
+// keepMembers is for a node, which removes no members. It returns the additions without the ACLs
+// and super users that would give such a member more rights, and reports them. The members alone
+// only get a note: one who was added by hand must not keep the node from being ready.
+func (p *plan) keepMembers(added access, unlisted []acl.Member) access {
 	members := map[string][]string{} // by the principal of their role
 	for _, m := range unlisted {
 		members[acl.RolePrefix+m.Role] = append(members[acl.RolePrefix+m.Role], m.Principal)
 		p.notes = append(p.notes, "member "+m.String()+" is not in the file; `chronik apply` removes it")
 	}
 	reported := map[state.Place]bool{}
-	return slices.DeleteFunc(added, func(rule acl.Rule) bool {
-		skipped := rule.Permission == acl.Allow && members[rule.Principal] != nil
-		if place := p.want.ACLs[rule]; skipped && !reported[place] {
+	skips := func(principal string, place state.Place) bool {
+		skipped := members[principal] != nil
+		if skipped && !reported[place] {
 			reported[place] = true
 			p.cannot(place, "not applied, because a node removes no members: %s still has %s, whom the file does not list. "+
-				"Confirm the removal with `chronik apply`, or change the file", rule.Principal, human.List(members[rule.Principal], 5))
+				"Confirm the removal with `chronik apply`, or change the file", principal, human.List(members[principal], 5))
 		}
 		return skipped
+	}
+	added.rules = slices.DeleteFunc(added.rules, func(rule acl.Rule) bool {
+		return rule.Permission == acl.Allow && skips(rule.Principal, p.want.ACLs[rule])
 	})
+	added.superUsers = slices.DeleteFunc(added.superUsers, func(principal string) bool {
+		return skips(principal, p.want.Cluster.Place)
+	})
+	return added
 }
 
 // noteDenials warns about the denials that the plan adds or changes, if they may match nobody.

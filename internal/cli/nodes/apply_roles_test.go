@@ -109,6 +109,28 @@ func TestApplyFileRemovesNoMembers(t *testing.T) {
 	})
 }
 
+// TestApplyPromotesNoLeavingMember: one edit replaces a role's member, and makes the role a super
+// user.
+func TestApplyPromotesNoLeavingMember(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		const promoted = "cluster: {config: {super.users: ['Role:ops']}}\nroles: {ops: {members: bob}}"
+		file := filepath.Join(t.TempDir(), "state.yaml")
+		harness.WriteState(t, file, "roles: {ops: {members: alice}}")
+		_, addr, line := harness.StartUntilHints(t, "--data", filepath.Join(t.TempDir(), "data"),
+			"--set", "apply.file="+file, "--set", "acl=true", "--set", "super.users=User:ANONYMOUS")
+		web := regexp.MustCompile(`HTTP ([\d.:]+)`).FindStringSubmatch(line)[1]
+		harness.Eventually(t, "ready", "health", "--applied", web)
+
+		harness.WriteState(t, file, promoted)
+		harness.AwaitHealth(t, web, "Role:ops still has User:alice", true)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Stdin: promoted, Args: "apply - --yes", Want: "- member User:alice in Role:ops\n+ super user Role:ops"},
+			{Stdin: promoted, Args: "apply - --dry-run", Want: "no changes"},
+		})
+		harness.AwaitHealth(t, web, "apply_file", false)
+	})
+}
+
 func TestApplyNotesDenialsOfNobody(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		file := func(who string) string {

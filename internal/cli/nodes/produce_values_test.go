@@ -68,6 +68,19 @@ func TestTimesAndIntegersOfImports(t *testing.T) {
 	})
 }
 
+// TestColumnsKeepWhatOnlyLooksLikeADecimal: 1250 is valid base64.
+func TestColumnsKeepWhatOnlyLooksLikeADecimal(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _ := harness.RegistryNode(t)
+		proto := fileWith(t, "o.proto", `syntax = "proto3"; message O { Money price = 1; }
+			message Money { int64 value = 1; int32 precision = 2; int32 scale = 3; }`)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "produce p --schema " + proto, Stdin: `{"price":{"value":1250,"precision":4,"scale":2}}`},
+			{Args: "consume p --from start --format csv --columns price", Want: `""value"":""1250""`},
+		})
+	})
+}
+
 func TestFieldsOfOddRecords(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, _ := harness.RegistryNode(t)

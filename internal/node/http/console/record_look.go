@@ -203,7 +203,7 @@ func (s shown) findFields(fields []*fieldValues) {
 			arrays--
 		}
 		// Outside of arrays, the first value completes a field.
-		if fields = slices.DeleteFunc(fields, func(f *fieldValues) bool { return f.take(&l) && arrays == 0 }); len(fields) == 0 {
+		if fields = slices.DeleteFunc(fields, func(f *fieldValues) bool { return f.take(&l, s.data) && arrays == 0 }); len(fields) == 0 {
 			return
 		}
 	}
@@ -213,11 +213,11 @@ func (s shown) findFields(fields []*fieldValues) {
 }
 
 // take adds a line of JSON to the field's values if it belongs to the field, and reports whether
-// the line completes a value.
-func (f *fieldValues) take(l *jsonLine) bool {
+// the line completes a value. data has the bytes of the key or value.
+func (f *fieldValues) take(l *jsonLine, data []byte) bool {
 	switch {
 	case f.within == l.Depth+1:
-		f.texts, f.within = append(f.texts, readableJSON(export.WithDecimals(l.whole))), 0
+		f.texts, f.within = append(f.texts, readableJSON(export.WithDecimals(l.whole, data))), 0
 	case f.within > 0 || l.Name == "" || !spells(l.path, f.name):
 		return false
 	case l.Opens:

@@ -322,8 +322,11 @@ func TestCellsOfOddRecords(t *testing.T) {
 	text := "\ufeff" + `{"score":NaN,"price":5}`
 	null := &api.PartInfo{Type: api.TypeNull}
 	for want, r := range map[string]*api.Record{
-		"5":      {KeyInfo: null, Value: &text, ValueInfo: &api.PartInfo{Type: api.TypeText, Size: len(text)}},
-		"-12.50": {KeyInfo: null, ValueJSON: []byte(`{"price":{"value":"+x4=","precision":4,"scale":2}}`), ValueInfo: &api.PartInfo{Type: api.TypeSchema, Size: 9}},
+		"5": {KeyInfo: null, Value: &text, ValueInfo: &api.PartInfo{Type: api.TypeText, Size: len(text)}},
+		"-12.50": {
+			KeyInfo: null, ValueBase64: "AAAAAAEACggKAvseEAQYAg==", ValueInfo: &api.PartInfo{Type: api.TypeSchema, Size: 16},
+			ValueJSON: []byte(`{"price":{"value":"+x4=","precision":4,"scale":2}}`),
+		},
 	} {
 		if got := l.cells(r, 1000)[0].Text; got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -168,8 +168,8 @@ func (p *part) find(path Path) string {
 		return ""
 	}
 	found := path.Find(document)
-	if p.decoded != nil {
-		return WithDecimals(found)
+	if p.decoded != nil && mayHaveDecimal(found) {
+		return WithDecimals(found, api.Bytes(p.text, p.base64))
 	}
 	return found
 }

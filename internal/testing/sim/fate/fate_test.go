@@ -99,7 +99,8 @@ func TestStarts(t *testing.T) {
 		{"all disks short", forever, func(g *Log) { shortBy(g, mib, 1, 2) }, leader, 0, 3},
 		{"all disks very short", forever, func(g *Log) { shortBy(g, 50*mib, 1, 2) }, leader, 0, 9},
 		{"its own short disk", forever, func(g *Log) { shortBy(g, mib, 2) }, follower, 0, 0},
-		{"the only in-sync disk", forever, func(g *Log) { g.SeenAway(2); shortBy(g, mib, 1) }, leader, 0, 3},
+		{"the only in-sync disk", forever, func(g *Log) { g.SeenAway(2); shortBy(g, mib, 1) }, leader, 0, 0},
+		{"the only in-sync disk, full", forever, func(g *Log) { g.SeenAway(2); shortBy(g, 3*least, 1) }, leader, 0, 9},
 		{"a full disk that is not needed", forever, func(g *Log) { shortBy(g, 3*least, 2) }, leader, 0, 0},
 		{"a full disk that is needed", forever, func(g *Log) {
 			g.MinInsync = 2

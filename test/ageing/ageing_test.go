@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 
 func settings() []string {
 	set := []string{
-		"bucket=file:///unused", "backup.enable=true",
+		"bucket=file:///unused", "backup.enable=true", "backup.keep.ms=0",
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "metadata.wal.file.bytes=1048576",
 		fmt.Sprint("offsets.retention.minutes=", retention.Minutes()),
 	}

@@ -151,7 +151,7 @@ func TestAcceptLoss(t *testing.T) {
 
 // With a damaged pack, a restore has the exit code of its dry run.
 func TestDamagedPack(t *testing.T) {
-	for policy, code := range map[string]int{"delete": 0, "compact": 1} {
+	for policy, code := range map[string]int{"delete": 6, "compact": 1} {
 		t.Run(policy, func(t *testing.T) {
 			clitest.Bubble(t, func(t testing.TB) {
 				bucket := t.TempDir()

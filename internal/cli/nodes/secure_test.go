@@ -181,7 +181,7 @@ func TestSecureNodeStartedOtherwise(t *testing.T) {
 		admin := " --command-config " + filepath.Join(dir, secure.Dir, "admin.properties")
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "acl allow admin read orders" + admin},
-			{Stdin: "new\n", Args: "user password admin --end-connections" + admin, Want: "write it to admin.password"},
+			{Stdin: "new\n", Args: "user password admin --end-connections" + admin, Want: "write it to admin.password", Advice: true},
 		})
 		p.Stop(t)
 		p, _, _ = harness.StartUntilHints(t, "--data", dir, "--kafka", "tcp://127.0.0.1:0")

@@ -40,6 +40,9 @@ type copying struct {
 	bytes  int64             // of all values that were written
 }
 
+// withoutUndo makes deletions final at once.
+const withoutUndo = "backup.keep.ms=0"
+
 var copyingKeys = []string{"bucket=file:///bucket", "log.cleaner.backoff.ms=1000", "log.retention.check.interval.ms=1000",
 	"remote.log.manager.task.interval.ms=2000", "log.scrub.interval.ms=3600000"}
 

@@ -41,7 +41,7 @@ func TestFlushErasesTombstonedValue(t *testing.T) {
 }
 
 func flushErasesTombstonedValue(t *testing.T, laterPolicy string) {
-	c := newCopying(t, nil, "backup.enable=true")
+	c := newCopying(t, nil, "backup.enable=true", withoutUndo)
 	c.create("state", "max.compaction.lag.ms=3000")
 	nodetest.MustProduce(t, c.client, &kgo.Record{Topic: "state", Key: []byte("alice"), Value: []byte(secret)},
 		&kgo.Record{Topic: "state", Key: []byte("large"), Value: make([]byte, 100_000)})
@@ -68,7 +68,7 @@ func flushErasesTombstonedValue(t *testing.T, laterPolicy string) {
 // A deletion in the first object of a copy replaces only that object.
 func TestFlushErasesPartOfObject(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		c := newCopying(t, nil, "backup.enable=true")
+		c := newCopying(t, nil, "backup.enable=true", withoutUndo)
 		c.create("plain")
 		nodetest.MustProduce(t, c.client, &kgo.Record{Topic: "plain", Value: []byte(secret)})
 		for i := range 3 {
@@ -172,7 +172,7 @@ func (b *undeletable) Delete(ctx context.Context, keys ...string) error {
 func TestLateErasureIsReported(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		b := &undeletable{Mem: buckettest.NewMem(clock.System{}, 0)}
-		n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), "bucket=file:///bucket", "backup.enable=true"), nodetest.Disk(t))
+		n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), "bucket=file:///bucket", "backup.enable=true", withoutUndo), nodetest.Disk(t))
 		n.Deps.Bucket = b
 		c := copyingOn(t, b.Mem, n)
 		c.create("plain")
@@ -210,7 +210,7 @@ func TestLateErasureIsReported(t *testing.T) {
 // with its tombstone is gone. Here that value follows the 16 objects that a restore loads at once.
 func TestOldPackRevivesNoDeletedKey(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		c := newCopying(t, nil, "backup.enable=true")
+		c := newCopying(t, nil, "backup.enable=true", withoutUndo)
 		c.create("orders", "segment.ms=86400000")
 		c.create("state", "max.compaction.lag.ms=3000", "segment.bytes=1048576")
 		large := func(key int) *kgo.Record {

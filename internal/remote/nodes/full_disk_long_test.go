@@ -22,6 +22,7 @@ func newStarving(t *testing.T) *counting {
 	c := newCounting(t)
 	c.alter("events", metadata.RemoteStorageKey, "true")
 	c.alter("events", "local.retention.ms", "1000")
+	c.must(alterCluster(c.ctx, c.adm, metadata.KeepKey, "0")) // with undo, a deletion would wait for the bucket
 	c.turn(true)
 	c.count(10)
 	c.awaitProtected()

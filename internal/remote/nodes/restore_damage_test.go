@@ -326,6 +326,7 @@ func TestRestoreAfterPurge(t *testing.T) {
 	r := smallBackup(t)
 	nodetest.Run(t, func(t *testing.T) {
 		c := r.start(t)
+		c.must(alterCluster(c.ctx, c.adm, metadata.KeepKey, "0")) // so that the deletion purges
 		c.turn(true)
 		c.create("orders")
 		c.order(100)

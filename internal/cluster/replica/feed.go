@@ -277,11 +277,12 @@ func (p *Partition) discard(ctx context.Context) error {
 	if from == kafka.NoOffset {
 		return nil
 	}
+	refills := from < p.disk.LogStart() && p.node.metadata.Image().TierOf(p.id).Refills // nothing is lost
 	done, err := p.applyRemoval(ctx, removal{reason: bySourceLoss, to: from})
 	if err != nil {
 		return err // the offset stays for the next attempt to lead in this epoch
 	}
-	if done != noRemoval {
+	if done != noRemoval && !refills {
 		p.node.log.Warn("removing records that the primary cluster has lost", "topic", p.topic,
 			"partition", p.id.Partition, "from", int64(from), "to", int64(end))
 	}

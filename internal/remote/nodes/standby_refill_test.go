@@ -15,6 +15,12 @@ import (
 // endTiering turns tiered storage off in a topic with 20 records, of which a standby has the first
 // ten only in the bucket.
 func endTiering(t *testing.T) (c, standby *copying) {
+	c, standby = startTiering(t)
+	c.endTiering()
+	return c, standby
+}
+
+func startTiering(t *testing.T) (c, standby *copying) {
 	c = startAt(t, compat.Newest)
 	c.create("orders", "segment.ms=3600000", metadata.RemoteStorageKey+"=true")
 	c.writeTen("orders")
@@ -23,9 +29,43 @@ func endTiering(t *testing.T) (c, standby *copying) {
 	c.writeTen("orders")
 	time.Sleep(15 * time.Second)
 	standby.wantStored("with tiered storage", "orders", 10)
+	return c, standby
+}
+
+func (c *copying) endTiering() {
 	c.alter("orders", "remote.log.delete.on.disable", "true")
 	c.alter("orders", metadata.RemoteStorageKey, "false")
-	return c, standby
+}
+
+func (c *copying) wantMissing(when string, want int64) {
+	c.t.Helper()
+	status, err := c.Region(c.ctx)
+	c.must(err)
+	var got int64
+	for _, b := range status.Behinds {
+		got += b.Missing()
+	}
+	if got != want {
+		c.t.Errorf("%s: %d records are missing, want %d: %+v", when, got, want, status.Behinds)
+	}
+}
+
+// The newest pack is from before the end of tiered storage, and the next one is slow. That one
+// withdraws the earlier packs, so the standby must not give up its records for them.
+func TestStandbyRefillsFromNoWithdrawnPacks(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c, standby := startTiering(t)
+		const rateKey = "remote.log.manager.copy.max.bytes.per.second"
+		c.must(alterCluster(c.ctx, c.adm, rateKey, "10"))
+		c.endTiering()
+		time.Sleep(15 * time.Second)
+		standby.wantStored("during the upload", "orders", 10)
+		standby.wantMissing("during the upload", 10)
+		c.must(alterCluster(c.ctx, c.adm, rateKey, "1000000"))
+		time.Sleep(5 * time.Minute)
+		standby.wantStored("after the upload", "orders", 20)
+		standby.wantMissing("after the upload", 0)
+	})
 }
 
 func TestStandbyCopiesLogAfterTieringEnds(t *testing.T) {
@@ -91,6 +131,7 @@ func TestStandbyErasesKeptCopy(t *testing.T) {
 		standby.wantKept("after the erasure", "kept")
 		standby.wantStored("after the erasure", "erased", 0)
 		standby.wantStored("after the erasure", "live", 10)
+		standby.wantMissing("after the erasure", 10)
 		c.wantStored("on the primary", "erased", 10)
 		if names := standby.Image().Erases(); len(names) > 0 {
 			t.Errorf("%q are still being erased", names)

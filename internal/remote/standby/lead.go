@@ -260,8 +260,12 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 			if there != nil {
 				id.Topic = there.ID
 			}
-			if log, written, ok := l.from.Log(id); ok && log.End > b.Known {
+			log, written, reported := l.from.Log(id)
+			if reported && log.End > b.Known {
 				b.Known, b.Reported = log.End, written
+			}
+			if reported && img.Withdrawn(topic) && p.Tier != nil && p.Tier.Refills { // as after an erasure
+				b.Unfilled = max(0, min(here.LocalStart, log.End)-log.Start)
 			}
 			if there != nil && !there.Tiered() && !l.from.Image().Copies(there) && b.Missing() > 0 {
 				b.Waits = "the topic has no remote storage and no backup: its records are not copied"

@@ -54,7 +54,7 @@ func (r *reader) claims(
 	current := map[kafka.BrokerID]*format.Pack{}
 	for id, e := range leaders {
 		if p := all[id]; p != nil {
-			p.claim = e
+			p.claim, p.claimed = e, packs[by[id]].Written
 		}
 		// A node's last pack may name a partition that was since deleted, or is no longer
 		// published. Nothing more will come for it. Without a cut, transactions are decided by

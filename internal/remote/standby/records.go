@@ -68,6 +68,8 @@ type reader struct {
 	kept  restore.KeptLogs              // as of the last poll; see kept.go
 	halts map[kafka.TopicPartition]halt // the logs that wait; see stuck.go
 
+	marked map[kafka.TopicPartition]sighting // the logs that must be copied again; see refill.go
+
 	startsChecked map[kafka.TopicPartition]kafka.EpochOffset // what checkStarts has already verified
 
 	stored *backup.Cut // the one in the data directory; see cut_file.go
@@ -96,6 +98,7 @@ type led struct {
 	waits string
 
 	ends       []format.PackEnd   // what each node's newest pack says about the partition
+	claimed    int64              // when the pack with claim was written, in milliseconds since 1970
 	unreadable *recall.Unreadable // why the log's copy could not be loaded further; or nil
 	unaccepted bool               // see Partition.Unaccepted
 	withdrawn  bool               // see kept.go
@@ -115,7 +118,7 @@ func (r *reader) reset() {
 	r.waiting, r.late = map[kafka.TopicPartition]time.Time{}, map[kafka.TopicPartition]time.Time{}
 	r.decided, r.held = newDecisions(), map[kafka.TopicPartition]record.Marker{}
 	r.partial, r.loads = map[string]bool{}, nil
-	r.startsChecked = nil
+	r.startsChecked, r.marked = nil, nil
 	r.losses = newLosses()
 	r.cached = 0
 	r.s.setCut(nil, false)

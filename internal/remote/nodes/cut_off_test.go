@@ -121,6 +121,20 @@ func TestElectionCanBeUndone(t *testing.T) {
 	}
 }
 
+// The nodes' reports have the earlier log for some minutes more, but no object is missing.
+func TestWhatAnElectionCutsOffIsNotMissing(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		d, _ := startDiskLoss(t, false)
+		time.Sleep(2 * time.Minute) // until the reports have all records
+		d.replaceDiskAndElect()
+		d.awaitProtected()
+		plan, err := newCopying(t, d.bucket.Clone()).Restores.Plan(d.ctx, d.Image().BucketDirectory())
+		if err != nil || len(plan.Missing) > 0 {
+			t.Errorf("%+v, %v", plan, err)
+		}
+	})
+}
+
 // Packs have lifetimes of their own.
 func (d *diskLoss) wantNoSegmentWith(text string) {
 	d.t.Helper()

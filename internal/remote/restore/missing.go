@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/ownership"
@@ -28,9 +29,17 @@ func (s *source) uploadedPart(topic *metadata.Topic, p *metadata.Partition, tail
 		return nil
 	}
 	id := topic.TopicPartition(p.Index)
-	saved := max(s.img.TierOf(id).End, s.offline[id].End, s.known.logs[place{id.Topic.Hex(), id.Partition}].Saved)
+	saved := s.img.TierOf(id).End
+	stated := func(epoch kafka.LeaderEpoch, end kafka.Offset) {
+		if epoch >= p.LastLoss() { // otherwise an election may have cut the records off since
+			saved = max(saved, end)
+		}
+	}
+	offline, reported := s.offline[id], s.known.logs[place{id.Topic.Hex(), id.Partition}]
+	stated(offline.LeaderEpoch, offline.End)
+	stated(reported.LeaderEpoch, reported.Saved)
 	for _, pack := range s.packs[id] {
-		saved = max(saved, pack.End)
+		stated(pack.Log.LeaderEpoch, pack.End)
 	}
 	// Older reports do not say how far the packs went. But a cluster that has lost only seconds
 	// nearly always has earlier packs.

@@ -187,8 +187,8 @@ func tierProblems(v api.TierVerification) error {
 	if missing+damaged == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s missing, %d damaged\nWithout tiered storage, `chronik tier flush TOPIC` uploads missing ones again. "+
-		"With it, the leader does so before local retention deletes their records. "+
+	return fmt.Errorf("%s missing, %d damaged\n"+
+		"`chronik tier flush TOPIC` uploads missing ones again if the leader still has their records. "+
 		"Otherwise put them back from a copy of the bucket; only if no node has their records, delete the records "+
 		"up to their end (DeleteRecords, as with kafka-delete-records.sh)", human.Count(missing, "object"), damaged)
 }

@@ -15,8 +15,10 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/publish"
 	"chronik/internal/remote/tier"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
@@ -139,6 +141,43 @@ func TestLostObjectsAreUploadedAgain(t *testing.T) {
 		if n := c.bucket.creates.Load(); n != 2 {
 			t.Errorf("%d uploads", n)
 		}
+	})
+}
+
+// An operator need not wait for local retention, and learns if the upload fails.
+func TestFlushUploadsLostObjects(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newLosing(t)
+		n := c.Nodes[0]
+		c.lose(150, 450)
+		c.bucket.deniesCreate.Store(true)
+		if err := n.Uploads.FlushTopic(t.Context(), n.Image().Topic("orders")); !errors.Is(err, kafka.ErrKafkaStorageError) {
+			t.Errorf("the flush returns %v", err)
+		}
+		c.bucket.deniesCreate.Store(false)
+		c.must(n.Uploads.FlushTopic(t.Context(), n.Image().Topic("orders")))
+		c.wantWhole()
+	})
+}
+
+func TestTopicWithLostObjectIsNotProtected(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newLosing(t)
+		c.must(alterCluster(t.Context(), kadm.NewClient(c.client), metadata.BackupKey, "true"))
+		want := func(state publish.State) {
+			t.Helper()
+			if got := c.Nodes[0].Publisher.Protection(t.Context()); got[0].State != state {
+				t.Errorf("%+v, want %s", got, state)
+			}
+		}
+		c.lose(150)
+		c.bucket.deniesCreate.Store(true)
+		c.alter("local.retention.ms", "1000")
+		c.want(time.Minute, 150, true)
+		want(publish.Behind)
+		c.bucket.deniesCreate.Store(false)
+		c.want(5*time.Minute, 600, false)
+		want(publish.Protected)
 	})
 }
 

@@ -122,6 +122,12 @@ func (r *Publisher) answerStatus() *answer {
 			a.Partitions[topic], a.Ages[topic] = append(a.Partitions[topic], id.Partition), max(a.Ages[topic], age.Milliseconds())
 		}
 	})
+	for p := range r.o.Partitions {
+		if _, _, leads := p.Leader(); leads && p.AwaitsReplacement() {
+			why := fmt.Sprintf("the bucket has lost an object of partition %d; see `chronik cluster status`", p.ID().Partition)
+			a.Obstacles[p.ID().Topic.Hex()] = why
+		}
+	}
 	for topic := range r.o.Metadata.Image().Topics() {
 		if topic.Loading() {
 			if err := r.o.Uploads.Obstacle(topic.ID); err != nil {

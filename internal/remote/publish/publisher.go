@@ -44,6 +44,8 @@ type Partition interface {
 	Log() (store.Reader, error)
 	// Intact returns an error while the replica is damaged, so that its log may be wrong.
 	Intact() error
+	// AwaitsReplacement reports whether the replica keeps records because their object is lost.
+	AwaitsReplacement() bool
 }
 
 // Backups is the part of backup.Service that a Publisher uses.

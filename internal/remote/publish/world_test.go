@@ -262,6 +262,8 @@ type testReplica struct {
 
 func (r *testReplica) Config() *config.Topic { return r.n.w.topic.Load() }
 
+func (r *testReplica) AwaitsReplacement() bool { return false }
+
 func (r *testReplica) Bounds(epoch kafka.LeaderEpoch) (replica.Snapshot, error) {
 	if _, current, led := r.Leader(); !led || current != epoch {
 		return replica.Snapshot{}, kafka.ErrNotLeaderOrFollower

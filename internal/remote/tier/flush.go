@@ -239,7 +239,7 @@ func (m *Manager) flushAt(id kafka.TopicPartition, flush func(kafka.BrokerID) er
 
 type flushRequest struct {
 	id    kafka.TopicPartition
-	erase bool // also rewrite a stale copy
+	erase bool // also rewrite a stale copy, and replace lost objects
 }
 
 // flushRPC asks a leader to flush a partition. It returns the offset up to which the partition's
@@ -272,6 +272,9 @@ func (m *Manager) answerFlush(ctx context.Context, _ peer.Identity, r flushReque
 	end, err := m.Flush(ctx, r.id)
 	if err == nil && r.erase {
 		err = m.erase(ctx, r.id)
+	}
+	if err == nil && r.erase {
+		err = m.replaceAllLost(ctx, r.id)
 	}
 	return end, err
 }

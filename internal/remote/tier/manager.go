@@ -173,6 +173,7 @@ type task struct {
 	erasuresAsked, erasuresDone atomic.Int64
 	// compared is the epoch of the last election that keepCutOff has dealt with.
 	compared atomic.Int32
+	search   atomic.Pointer[lossSearch] // the one that a flush waits for; or nil
 
 	retryAt  time.Time
 	failures int // consecutive failures

@@ -86,7 +86,7 @@ func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 		}
 	}
 	failed = errors.Join(failed, r.sealForSpace(), r.unpin(ctx), r.recordEpochs(ctx))
-	replaced := r.reupload(ctx)
+	replaced := r.reupload(ctx, t)
 	more, waits, err := r.upload(ctx)
 	more = more || replaced && err == nil
 	if !r.tier().Copy {

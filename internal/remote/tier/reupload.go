@@ -1,13 +1,14 @@
 package tier
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/cluster/metadata"
@@ -22,7 +23,8 @@ import (
 // a manifest: a fork may still need its source's other objects, and readers reload after a loss.
 //
 // A replacement that vanishes too is not replaced, or a rule that deletes objects would cause
-// uploads without end. A flush, or a new leader, tries once more.
+// uploads without end. A flush, or a new leader, tries once more. An operator's flush also searches
+// for lost objects, so that their upload need not wait for local retention.
 
 // reuploadRetryMin and reuploadRetryMax limit the pause after an attempt that has replaced nothing.
 const reuploadRetryMin, reuploadRetryMax = 5 * time.Second, 5 * time.Minute
@@ -39,6 +41,54 @@ func (u *reuploads) due(p Partition, now time.Time) bool {
 	return u.going || p.AwaitsReplacement() && !now.Before(u.next)
 }
 
+// lossSearch is a flush's request to find and replace a partition's lost objects.
+type lossSearch struct {
+	begun bool        // used only by the pass
+	err   error       // set before done
+	done  atomic.Bool // nothing more can be replaced
+}
+
+// errStillLost marks the failure to replace an object that is proven to be lost.
+var errStillLost = errors.New("the bucket has lost an object")
+
+// replaceAllLost replaces the lost objects of a tiered partition that this node leads, as far as
+// its disk has their records, and waits for that.
+func (m *Manager) replaceAllLost(ctx context.Context, id kafka.TopicPartition) error {
+	if tier := m.o.Metadata.Image().TierOf(id); tier.Served().Empty() {
+		return nil
+	}
+	p, epoch := m.led(id)
+	m.mu.Lock()
+	t := m.mu.tasks[id]
+	m.mu.Unlock()
+	moved := kafka.ErrNotLeaderOrFollower.With("the leader of %s has changed", id)
+	if p == nil || t == nil || t.epoch != epoch {
+		return moved
+	}
+	search, placed := &lossSearch{}, false
+	for !search.done.Load() {
+		if _, now, led := p.Leader(); !led || now != epoch {
+			return moved
+		}
+		placed = placed || t.search.CompareAndSwap(nil, search) // another flush's may have to end first
+		// If passes fail, the search may never begin, and no loss is proven.
+		if m.hurry(id).failures > 0 {
+			return nil
+		}
+		if !clock.Sleep(ctx, m.o.Clock, flushPoll) {
+			return kafka.ErrRequestTimedOut.With("%s-%d is uploaded, but the search for its lost objects "+
+				"and their upload have not ended yet", p.Topic(), id.Partition)
+		}
+	}
+	switch {
+	case errors.Is(search.err, errNotLeader), errors.Is(search.err, errRefused):
+		return moved // the caller tries again
+	case errors.Is(search.err, errStillLost):
+		return kafka.ErrKafkaStorageError.With("%s-%d: %v", p.Topic(), id.Partition, search.err)
+	}
+	return nil
+}
+
 // retryLost lets the next pass replace objects again, if this node leads and waits for that.
 func (m *Manager) retryLost(p Partition) {
 	if p.AwaitsReplacement() {
@@ -48,15 +98,23 @@ func (m *Manager) retryLost(p Partition) {
 
 // reupload replaces at most one lost object, and reports whether it has. A failure does not count
 // as a failed upload, so that it delays no new records. The replica reports the loss.
-func (r *pass) reupload(ctx context.Context) (replaced bool) {
-	u := &r.reuploads
-	if !u.due(r.p, r.m.now()) {
+func (r *pass) reupload(ctx context.Context, t *task) (replaced bool) {
+	u, search := &r.reuploads, t.search.Load()
+	if search == nil && !u.due(r.p, r.m.now()) {
 		return false
+	}
+	if search != nil && !search.begun {
+		search.begun, *u = true, reuploads{}
 	}
 	replaced, err := r.replaceLost(ctx)
 	if u.going = replaced; replaced {
 		u.failures = 0
 		return true
+	}
+	if search != nil {
+		search.err = err
+		search.done.Store(true)
+		t.search.Store(nil)
 	}
 	u.next = r.m.now().Add(pace.Backoff(reuploadRetryMin, reuploadRetryMax, u.failures))
 	u.failures++
@@ -81,13 +139,22 @@ func (r *pass) replaceLost(ctx context.Context) (replaced bool, obstacle error) 
 		return false, err
 	}
 	for _, o := range lost {
+		// A listing is no proof: the object may be another topic's, or the store may list it late.
+		switch _, err := r.m.o.Bucket.Stat(ctx, o.Key); {
+		case err == nil:
+			continue
+		case !errors.Is(err, bucket.ErrNotFound):
+			return false, err
+		}
 		s, err := r.recordsOf(o, tier)
 		if err == nil {
-			err = r.replaceObject(ctx, o, s)
-			return err == nil, err
+			if err = r.replaceObject(ctx, o, s); err == nil {
+				return true, nil
+			}
+			return false, fmt.Errorf("%w, %s: %w", errStillLost, o.Key, err)
 		}
-		if obstacle == nil {
-			obstacle = fmt.Errorf("%s: %w", o.Key, err)
+		if obstacle == nil && r.tier().Start < o.End { // otherwise its records were deleted meanwhile
+			obstacle = fmt.Errorf("%w, %s: %w", errStillLost, o.Key, err)
 		}
 	}
 	return false, obstacle
@@ -147,10 +214,6 @@ func (r *pass) recordsOf(o format.Object, tier metadata.Tier) (log.Sealed, error
 
 // replaceObject uploads the records s, and commits them in place of the object lost.
 func (r *pass) replaceObject(ctx context.Context, lost format.Object, s log.Sealed) error {
-	// A listing is no proof: the object may be another topic's, or in a store that lists it late.
-	if _, err := r.m.o.Bucket.Stat(ctx, lost.Key); !errors.Is(err, bucket.ErrNotFound) {
-		return cmp.Or(err, fmt.Errorf("%s exists, but is not listed", lost.Key))
-	}
 	o, err := r.write(ctx, s)
 	if err != nil {
 		return err

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/clitest/harness"
@@ -133,6 +135,33 @@ func TestLastSecondsAreNoMissingObject(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		_, next := harness.StartWithBucket(t, bucket)
 		harness.RunSteps(t, next, []harness.Step{{Args: "restore --dry-run", Want: "lost with the original cluster:"}})
+	})
+}
+
+// The marker that aborts an open transaction takes the offset of a record that was never uploaded.
+func TestAbortMarkerIsNoMissingObject(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		bucket, left := t.TempDir(), t.TempDir()
+		node, addr := harness.StartWithBucket(t, bucket, "--set", "region.publish.interval.ms=5m")
+		harness.RunSteps(t, addr, []harness.Step{{Args: "backup on"}, {Args: "topic create orders -p 1"}})
+		client := harness.Connect(t, addr, kgo.TransactionalID("t"), kgo.TransactionTimeout(15*time.Minute))
+		err := client.BeginTransaction()
+		if err == nil {
+			err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(6 * time.Minute)
+		harness.RunSteps(t, addr, []harness.Step{{Stdin: "late", Args: "produce orders"}})
+		time.Sleep(2 * time.Minute)
+		if err := os.CopyFS(left, os.DirFS(bucket)); err != nil {
+			t.Fatal(err)
+		}
+		client.Close()
+		node.Stop(t)
+		_, addr = harness.StartWithBucket(t, left)
+		harness.RunSteps(t, addr, []harness.Step{{Args: "restore --take-over", Want: "1 to 1"}})
 	})
 }
 

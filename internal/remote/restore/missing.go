@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"slices"
+	"time"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
@@ -14,6 +15,10 @@ import (
 // Each failure loses the records of its last seconds. If the bucket lacks records that it once had,
 // the backup itself is at fault, and a restore says so with its exit code. A gap in a log proves
 // that. For a log that merely ends early, the proof is its leader's report.
+
+// packInFlight is how long before a takeover a running cluster may have begun a pack that arrived
+// too late to be used. Such a pack has only the last seconds.
+const packInFlight = 5 * time.Second
 
 // miss adds lost offsets to r.Missing.
 func (r *Result) miss(topic string, partition int32, x metadata.OffsetRange, reported int64) {
@@ -39,7 +44,9 @@ func (s *source) uploadedPart(topic *metadata.Topic, p *metadata.Partition, tail
 	stated(offline.LeaderEpoch, offline.End)
 	stated(reported.LeaderEpoch, reported.Saved)
 	for _, pack := range s.packs[id] {
-		stated(pack.Log.LeaderEpoch, pack.End)
+		if s.takenOver == 0 || pack.Written < s.takenOver-packInFlight.Milliseconds() {
+			stated(pack.Log.LeaderEpoch, pack.End)
+		}
 	}
 	// Older reports do not say how far the packs went. But a cluster that has lost only seconds
 	// nearly always has earlier packs.

@@ -43,6 +43,7 @@ type source struct {
 
 	damaged        string      // the key of a newer backup than saved, which is damaged; or empty
 	damagedReports []string    // see backup.ReportReader
+	takenOver      int64       // when this cluster took the directory, in milliseconds since 1970; 0 for a plan
 	inPacks        *packSurvey // nil unless surveyPacks was called
 	heldOffsets    []string    // see heldOffsetNotes
 	gapped         bool        // the saved cluster was itself restored, with Result.Gaps

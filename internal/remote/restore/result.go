@@ -186,9 +186,14 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 		r.Gaps = true
 		r.Records -= int64(gap.End - gap.Start)
 		lost = lost.With(gap.Start, min(gap.End, l.End)) // beyond l.End are this cluster's abort markers
-		r.miss(topic.Name, p.Index, metadata.OffsetRange{Start: gap.Start, End: min(gap.End, l.End)}, written)
+		missed := Ranges(nil).With(gap.Start, min(gap.End, l.End))
 		if gap.End < end || gap.Start < tier.End {
 			r.noteMissing(topic.Name, p.Index, gap, "the restored log has a gap there, and may have keys that these records deleted")
+		} else { // those markers may have taken the offsets of the last seconds
+			missed = s.uploadedPart(topic, p, missed)
+		}
+		for _, x := range missed {
+			r.miss(topic.Name, p.Index, x, written)
 		}
 	}
 	if !tier.Copy {

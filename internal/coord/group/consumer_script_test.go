@@ -263,6 +263,7 @@ func assignmentBytes(what string) []byte {
 		t.Topic, t.Partitions = string(topic), partitions
 		a.Topics = append(a.Topics, t)
 	}
+	slices.SortFunc(a.Topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int { return strings.Compare(x.Topic, y.Topic) })
 	if strings.Contains(list, "!") { // what a custom assignor may add
 		a.UserData = []byte("user")
 	}

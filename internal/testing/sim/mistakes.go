@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/cluster/replica"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/remote/format"
 	"chronik/internal/testing/buckettest"
@@ -176,6 +177,10 @@ func (m *mistakes) produce(s *site) error {
 // settleTime is longer than a node takes to notice a change in the bucket and to act on it.
 const settleTime = 12 * time.Second
 
+// heldTime is how much longer a node keeps records whose object it has missed in a wrong bucket: it
+// asks again, and then wants to see the object last.
+const heldTime = settleTime + 2*replica.StoredFor
+
 // finish checks that the owner works, and has all its records although the disks have dropped them.
 func (m *mistakes) finish(s *site) {
 	if !m.write(s) {
@@ -185,7 +190,10 @@ func (m *mistakes) finish(s *site) {
 	s.wantProblem("")
 	s.wantRecords()
 	for _, n := range s.nodes {
-		if start := n.localStart(); start == 0 {
+		if n.localStart() == 0 {
+			time.Sleep(heldTime)
+		}
+		if n.localStart() == 0 {
 			s.fail("node %d still has the first records on its disk", n.id)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/clitest/harness"
+	"chronik/internal/testing/txntest"
 )
 
 // However a backup is turned on, it keeps deletions for a day, unless a value is stated.
@@ -144,7 +145,7 @@ func TestAbortMarkerIsNoMissingObject(t *testing.T) {
 		bucket, left := t.TempDir(), t.TempDir()
 		node, addr := harness.StartWithBucket(t, bucket, "--set", "region.publish.interval.ms=5m")
 		harness.RunSteps(t, addr, []harness.Step{{Args: "backup on"}, {Args: "topic create orders -p 1"}})
-		client := harness.Connect(t, addr, kgo.TransactionalID("t"), kgo.TransactionTimeout(15*time.Minute))
+		client := harness.Connect(t, addr, txntest.OneEpoch.Producer("t", kgo.TransactionTimeout(15*time.Minute))...)
 		err := client.BeginTransaction()
 		if err == nil {
 			err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr()

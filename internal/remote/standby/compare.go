@@ -30,10 +30,18 @@ func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, befor
 	return difference(end-1, before, here)
 }
 
+// comparedEnd is a published end that agrees with the log here. That holds only for one manifest:
+// until the metadata from after an unclean election are copied, the tier has the earlier records.
+type comparedEnd struct {
+	epoch    kafka.LeaderEpoch
+	end      kafka.Offset
+	manifest [16]byte
+}
+
 // compareEnds detects diverged logs that compare misses: if the followed cluster has lost records
 // and written fewer new ones, its log is the shorter one, and there is nothing to append.
 func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*led) error {
-	compared := map[kafka.TopicPartition]kafka.EpochOffset{}
+	compared := map[kafka.TopicPartition]comparedEnd{}
 	defer func() { r.compared = compared }()
 	for id, p := range all {
 		c := &p.claim
@@ -42,7 +50,7 @@ func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*
 		if idle || c.End <= p.LocalStart() || c.End > p.LogEnd() || c.LeaderEpoch <= p.LastEpoch() || !r.usable(p) {
 			continue
 		}
-		end := kafka.EpochOffset{Epoch: c.LeaderEpoch, Offset: c.End}
+		end := comparedEnd{c.LeaderEpoch, c.End, r.s.o.Store.Image().TierOf(id).Manifest}
 		if r.compared[id] != end {
 			l, err := p.Log()
 			if err != nil { // the partition has another leader by now

@@ -53,7 +53,7 @@ type reader struct {
 	waiting  map[kafka.TopicPartition]time.Time           // for each log, since when its next records have been missing
 	late     map[kafka.TopicPartition]time.Time           // for each log, since when a promotion has waited for the missing records
 	broken   map[kafka.TopicPartition]*brokenLog          // logs that cannot continue
-	compared map[kafka.TopicPartition]kafka.EpochOffset   // log ends that compareEnds has already verified
+	compared map[kafka.TopicPartition]comparedEnd         // log ends that compareEnds has already verified
 	decided  *decisions                                   // decides which transactions may commit
 	held     map[kafka.TopicPartition]record.Marker       // logs that wait for the other partitions of a transaction
 	loads    map[kafka.TopicPartition]*load               // the progress of each log that ends before its copy in the bucket

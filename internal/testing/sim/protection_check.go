@@ -121,12 +121,14 @@ func (t *guardedTopic) compare(logs []served, starts [guardedPartitions]int64) e
 // awaitProtected returns as soon as the primary says that the bucket has the topics' records.
 func (p *protection) awaitProtected(topics []*guardedTopic) bool {
 	var all []publish.Protection
+	var asked time.Time // a leader states an age in whole milliseconds, at some time after this
 	lacks := func(t *guardedTopic) bool {
 		return !slices.ContainsFunc(all, func(s publish.Protection) bool {
-			return s.Topic == t.name && s.State == publish.Protected && s.Age < time.Since(p.written)
+			return s.Topic == t.name && s.State == publish.Protected && s.Age+time.Millisecond < asked.Sub(p.written)
 		})
 	}
 	if !within(statusLimit, 300*time.Millisecond, func() bool {
+		asked = time.Now()
 		all = servingNode(p.cluster).running().broker.Parts().Publisher.Protection(context.Background())
 		return !slices.ContainsFunc(topics, lacks)
 	}) {

@@ -30,7 +30,7 @@ func (s *source) completeFound(ctx context.Context, c *ownership.Chain, found *F
 	for _, id := range slices.SortedFunc(maps.Keys(packs), kafka.TopicPartition.Compare) {
 		var latest Packed
 		for _, p := range packs[id] {
-			if p.End > latest.End && !s.cutOff(id, p, packs[id]) {
+			if p.End > latest.End && !s.cutOff(id, p) {
 				latest = p
 			}
 		}
@@ -53,12 +53,9 @@ func (s *source) completeFound(ctx context.Context, c *ownership.Chain, found *F
 
 // cutOff reports whether a former leader's claim is about a log that an unclean election has
 // replaced since. Its offsets, and the manifests that end there, belong to other records.
-func (s *source) cutOff(id kafka.TopicPartition, claim Packed, all []Packed) bool {
+func (s *source) cutOff(id kafka.TopicPartition, claim Packed) bool {
 	p := s.img.Partition(id)
-	if p == nil || claim.Log.LeaderEpoch >= p.LastLoss() {
-		return false
-	}
-	return slices.ContainsFunc(all, func(later Packed) bool { return later.Log.LeaderEpoch >= p.LastLoss() })
+	return p != nil && claim.Log.LeaderEpoch < p.LastLoss()
 }
 
 // mayAdd reports whether a partition that only packs have belongs to a user's topic that exists.

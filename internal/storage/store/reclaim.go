@@ -110,7 +110,7 @@ func (h *reclaimHost) Partitions() []reclaim.Partition {
 }
 
 func (h *reclaimHost) InParallel(list []reclaim.Partition, do func(reclaim.Partition)) {
-	_ = inParallel(list, func(p reclaim.Partition) error {
+	_ = inParallel(list, func(p reclaim.Partition) error { // do cannot fail
 		do(p)
 		return nil
 	})

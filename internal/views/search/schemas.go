@@ -199,7 +199,9 @@ func (d *decoder) concerns(ctx context.Context, b record.Batch, data []byte) (fo
 // their schemas. The result is valid until the next call.
 func (d *decoder) decode(ctx context.Context, v *record.View) (record.View, error) {
 	decoded := *v
-	if d.json, d.misfit = [2][]byte{}, false; d.state == RegistryUnsupported {
+	d.json = [2][]byte{}
+	d.misfit = false
+	if d.state == RegistryUnsupported {
 		return decoded, nil
 	}
 	for p := range serde.Part(len(d.json)) {

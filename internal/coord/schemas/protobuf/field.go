@@ -46,7 +46,10 @@ func describeValue(d protoreflect.FieldDescriptor) schema.Field {
 	m := d.Message()
 	switch {
 	case m != nil && m.FullName() == decimalName:
-		f.Nested, f.Number, f.Fraction, f.Decimal = true, true, true, true
+		f.Nested = true
+		f.Number = true
+		f.Fraction = true
+		f.Decimal = true
 		_, f.Scale = DecimalOptions(d)
 	case m != nil && m.FullName() == "google.protobuf.Timestamp":
 		f.TimeLayout = time.RFC3339Nano

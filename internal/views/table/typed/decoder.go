@@ -231,7 +231,10 @@ func inner[V any](p Part[V], name string) Part[V] {
 		}}
 	}
 	column := *p.Columns[0]
-	column.Name, column.Source, column.Keys, column.Records = name, "", nil, nil
+	column.Name = name
+	column.Source = ""
+	column.Keys = nil
+	column.Records = nil
 	p.Columns = []*schema.Field{&column}
 	return p
 }

@@ -7,7 +7,7 @@ import (
 	"chronik/internal/base/lists"
 )
 
-// This file says which replicas are taken at their word; see docs/internals/elections.md.
+// This file says which replicas are taken at their word; see controller/decide/README.md.
 
 // Standing says how far the cluster relies on a replica; a higher one is relied on more.
 type Standing int8

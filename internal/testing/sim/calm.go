@@ -217,7 +217,7 @@ func (k calmCheck) unsettled() string {
 // undecidable reports whether a kept file has only what a marked election has cut off, and some of
 // that is not in the log again. Its node cannot tell a write that was never acknowledged from one
 // that a damaged winner has lost, which TestDamage demands to find: both leave the same bytes on
-// all disks (docs/internals/elections.md).
+// all disks (cluster/controller/decide/README.md).
 func (k calmCheck) undecidable(n *node, file store.Kept) bool {
 	p := k.newest().Partition(file.Partition)
 	if p == nil || p.Leader == kafka.NoLeader || k.nodes[p.Leader-1].image() == nil {

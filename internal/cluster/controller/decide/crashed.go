@@ -15,7 +15,7 @@ import (
 )
 
 // This file decides what a crash costs a replica, and finds a leader when no replica is left that
-// can be taken at its word (docs/internals/elections.md).
+// can be taken at its word (README.md).
 //
 // Suppose that offset 99 is acknowledged, and all three brokers crash. Broker 1 keeps its log, but
 // broker 2 loses records that it had not fsynced, and broker 3 the end of its WAL. Each leaves the

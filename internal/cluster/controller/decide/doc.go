@@ -8,7 +8,7 @@
 //   - [Liveness] follows the brokers' heartbeats. It returns the commands that fence, unfence and
 //     move the leaderships of brokers, and commands that balance leaders and replicas.
 //
-// docs/internals/elections.md lists who is elected, and when. All changes of a partition go through
+// README.md lists who is elected, and when. All changes of a partition go through
 // partitionChange, which derives the eligible leader replicas (KIP-966) and the leader epoch.
 // invariants.go asserts what holds after each such change.
 //

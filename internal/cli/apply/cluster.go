@@ -64,14 +64,11 @@ type topic struct {
 	partitions int
 	// The lowest and the highest number of replicas of its partitions, once their moves have ended.
 	fewest, most int
-	permitted    int32 // the operations that the user may run, as a bit field
 }
 
 // topics returns the topics that are not internal, and the brokers.
 func (c *cluster) topics(ctx context.Context) (map[string]topic, []kmsg.MetadataResponseBroker, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.IncludeTopicAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, c)
+	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -95,7 +92,7 @@ func (c *cluster) topics(ctx context.Context) (map[string]topic, []kmsg.Metadata
 		if len(counts) == 0 {
 			return nil, nil, fmt.Errorf("describe topic %s: %v", *t.Topic, kerr.ErrorForCode(t.ErrorCode))
 		}
-		topics[*t.Topic] = topic{t.TopicID, len(counts), slices.Min(counts), slices.Max(counts), t.AuthorizedOperations}
+		topics[*t.Topic] = topic{t.TopicID, len(counts), slices.Min(counts), slices.Max(counts)}
 	}
 	return topics, resp.Brokers, nil
 }

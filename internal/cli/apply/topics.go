@@ -10,10 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
@@ -41,7 +39,7 @@ func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error)
 	}
 	var created []item[admin.NewTopic]
 	var grown []item[admin.Growth]
-	var deleted []item[deletedTopic]
+	var deleted []item[kafka.TopicID]
 	letters := sync.OnceValue(func() map[string]string { return connect.LetterNotes(ctx, p.Client) })
 	for _, name := range keys(have, p.want.Topics) {
 		old, exists := have[name]
@@ -58,7 +56,7 @@ func (p *plan) planTopics(ctx context.Context) (planDeletions func(), err error)
 			if note := letters()[name]; note != "" {
 				c.Details = append(c.Details, note)
 			}
-			deleted = append(deleted, item[deletedTopic]{c, deletedTopic{name, old}})
+			deleted = append(deleted, item[kafka.TopicID]{c, old.id})
 		case !wanted && p.want.Topics != nil:
 			p.unlisted = append(p.unlisted, c.Name)
 		case want.Partitions > old.partitions:
@@ -218,23 +216,14 @@ func (p *plan) createTopics(a admin.Client, ctx context.Context, topics ...admin
 	return errs, err
 }
 
-type deletedTopic struct {
-	name string
-	topic
-}
-
 // deleteTopics deletes topics by ID, so that it spares a topic that was recreated since the plan
 // was made.
-func deleteTopics(a admin.Client, ctx context.Context, parts ...deletedTopic) ([]error, error) {
-	req, errs := kmsg.NewPtrDeleteTopicsRequest(), make([]error, len(parts))
-	var ids []kafka.TopicID
-	for i, t := range parts {
-		req.Topics, ids = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: t.id}), append(ids, t.id)
-		if !a.DryRun {
+func deleteTopics(a admin.Client, ctx context.Context, ids ...kafka.TopicID) ([]error, error) {
+	req, errs := kmsg.NewPtrDeleteTopicsRequest(), make([]error, len(ids))
+	for i, id := range ids {
+		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{TopicID: id})
+		if !a.DryRun { // Apache Kafka has no such dry run, and returns no results
 			errs[i] = errors.New("the broker's response has no result for this topic")
-		} else if t.permitted&(1<<acl.Delete) == 0 {
-			// An earlier release has no dry run and returns no results, so foresee its refusal.
-			errs[i] = admin.Err(kerr.TopicAuthorizationFailed.Code, new("the user lacks the permission DELETE on topic "+t.name))
 		}
 	}
 	if a.DryRun {

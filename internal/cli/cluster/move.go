@@ -268,9 +268,7 @@ func startPlanned(ctx context.Context, client *kgo.Client, topic string, planned
 		for _, id := range m.To {
 			p.Replicas = append(p.Replicas, int32(id))
 		}
-		if m.PartitionEpoch != nil {
-			kafkaapi.SetBase(&p, *m.PartitionEpoch)
-		}
+		kafkaapi.SetBase(&p, m.PartitionEpoch)
 		moves.Partitions = append(moves.Partitions, p)
 	}
 	var changed []string

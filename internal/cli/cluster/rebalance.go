@@ -338,10 +338,7 @@ func placedText(v *api.PlacedView) string {
 
 // printPlaced prints the manual placements that the plan leaves alone.
 func printPlaced(p *output.Lines, v *api.BalanceView) {
-	if v.Placed == nil { // the node runs an older release
-		return
-	}
-	if what := placedText(v.Placed); what != "" {
+	if what := placedText(&v.Placed); what != "" {
 		p.Printf("kept as an operator has placed them, until 'chronik cluster release': %s", what)
 	}
 	for _, b := range v.Brokers {

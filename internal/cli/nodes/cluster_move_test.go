@@ -52,7 +52,6 @@ func TestResizeRestsOnItsPlan(t *testing.T) {
 		for _, step := range [][2]string{
 			{`, "partition_epoch": 0`, ""},
 			{`, "partition_epoch": 7`, "orders/1 changed after the moves were planned, and did not move: run the command again"},
-			{``, ""}, // the plan of an older release; last, because it places the partition and raises its epoch
 		} {
 			epoch, want := step[0], step[1]
 			plan := `{"planned": [{"topic": "orders", "partition": 0, "to": [1], "partition_epoch": 0}, {"topic": "orders", "partition": 1, "to": [1]` + epoch + `}]}`

@@ -163,8 +163,8 @@ type BalanceView struct {
 	Disabled bool `json:"disabled,omitempty"`
 	// Placed lists the partitions and nodes that the plan leaves alone because an operator has
 	// chosen their replicas or moved all replicas off them. Released lists those that the request's
-	// parameters return to automatic balancing. Older releases send neither.
-	Placed   *PlacedView `json:"placed,omitempty"`
+	// parameters return to automatic balancing.
+	Placed   PlacedView  `json:"placed"`
 	Released *PlacedView `json:"released,omitempty"`
 }
 
@@ -191,8 +191,8 @@ type MoveView struct {
 	Bytes     int64            `json:"bytes"`
 	Goal      string           `json:"goal"`
 	Postponed string           `json:"postponed"` // why the move cannot start now; empty if it can
-	// PartitionEpoch is the partition epoch that the move is based on; absent in older releases.
-	PartitionEpoch *kafka.PartitionEpoch `json:"partition_epoch,omitempty"`
+	// PartitionEpoch is the partition epoch that the move is based on.
+	PartitionEpoch kafka.PartitionEpoch `json:"partition_epoch"`
 }
 
 // UnmetView is a goal of rebalancing that cannot be met. Topic is empty if the goal concerns a

@@ -39,7 +39,6 @@ const (
 	ReaderDelayed    = "delayed"
 	ReaderArchiving  = "archiving"
 	ReaderUnfinished = "unfinished"
-	ReaderUnknown    = "unknown"
 )
 
 // The outcomes of a record that a share group has finished.
@@ -59,7 +58,7 @@ type RecordReader struct {
 	Members     int    `json:"members"`
 	// State is passed, unread, no_position or missed (deleted before the group passed it). A share
 	// group has finished instead of passed, and instead of unread one of waiting, locked, delayed,
-	// archiving, unfinished (waiting or locked) and unknown.
+	// archiving and unfinished (waiting or locked).
 	State string `json:"state"`
 	// Committed is the committed offset, or the first unfinished one of a share group; -1 for none.
 	Committed   kafka.Offset `json:"committed"`
@@ -96,7 +95,7 @@ func (r RecordReader) HasPassed() bool { return r.State == ReaderPassed || r.Sta
 // Stands reports whether the group's position is at this record: it is the next one for the group
 // to finish.
 func (r RecordReader) Stands() bool {
-	return !r.HasPassed() && r.Ahead == 0 && r.State != ReaderNoPosition && r.State != ReaderMissed && r.State != ReaderUnknown
+	return !r.HasPassed() && r.Ahead == 0 && r.State != ReaderNoPosition && r.State != ReaderMissed
 }
 
 // MaySkip reports whether the group can skip this record alone. A share group can skip any record
@@ -129,8 +128,6 @@ func (r RecordReader) Meaning() string {
 		return "the group has no offset in this partition, and its reset policy decides where it begins"
 	case ReaderMissed:
 		return "deleted before the group had passed it"
-	case ReaderUnknown:
-		return "the coordinator runs an earlier release, which reports only the first unfinished offset"
 	case ReaderLocked:
 		return fmt.Sprintf("delivery %d is held by %s until %s", r.Deliveries, r.Lock.Who(), utcText(r.Lock.Until))
 	case ReaderDelayed:

@@ -265,9 +265,7 @@ func movesPage(r *request) (*page, error) {
 	plan := &v.Value
 	v.Moving, v.Pager = paginate(r, plan.Moving)
 	v.Planned, v.Unmet = headOf(plan.Planned), headOf(plan.Unmet)
-	if plan.Placed != nil {
-		v.Placed = headOf(plan.Placed.Topics)
-	}
+	v.Placed = headOf(plan.Placed.Topics)
 	for _, m := range plan.Moving {
 		v.Bytes, v.Copied, v.Rate = v.Bytes+m.Bytes, v.Copied+m.Copied, v.Rate+m.Rate
 	}

@@ -118,7 +118,7 @@ func TestMovesPage(t *testing.T) {
 		Moving:  slices.Repeat([]api.MovingView{{Topic: "orders", From: from, To: to, Bytes: 2048, Copied: 1024, Reasons: []string{markup}}}, 10_000),
 		Planned: slices.Repeat([]api.MoveView{{Topic: "payments", From: from, To: to}}, 10_000),
 		Unmet:   []api.UnmetView{{Topic: "big", Reason: "no space"}},
-		Placed:  &api.PlacedView{Topics: []api.PlacedTopicView{{Name: "pinned"}}},
+		Placed:  api.PlacedView{Topics: []api.PlacedTopicView{{Name: "pinned"}}},
 	}
 	page := newSite(t, map[string]any{"GET /v1/rebalance": plan}).get("moves").want(200,
 		"1, 2 → 1, 3", "1 KiB of 2 KiB", "move-cancel?partition=0&topic=orders", "and 9,980 more", "no space", "4 → 2", "10,000 → 0",

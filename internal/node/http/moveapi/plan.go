@@ -46,7 +46,7 @@ func (a *API) Feature() web.Feature {
 func moveView(img *metadata.Image, m rebalance.Move, postponed string) api.MoveView {
 	return api.MoveView{
 		Topic: m.Topic, Partition: m.Partition.Partition, From: m.From, To: m.To, Bytes: m.Bytes,
-		Goal: m.Goal.String(), Postponed: postponed, PartitionEpoch: new(img.Partition(m.Partition).PartitionEpoch),
+		Goal: m.Goal.String(), Postponed: postponed, PartitionEpoch: img.Partition(m.Partition).PartitionEpoch,
 	}
 }
 
@@ -83,7 +83,7 @@ func plannedView(b *rebalance.Balancer, c rebalance.Cluster, q url.Values) (v ap
 	}
 	v = balanceView(b, c, plan)
 	placed, err := placedIn(c.Image, &api.Release{All: true})
-	v.Offset, v.Placed, v.Released = int64(offset), &placed, released
+	v.Offset, v.Placed, v.Released = int64(offset), placed, released
 	return v, err
 }
 

@@ -90,11 +90,7 @@ func (b *backlog) addQueue(q *queue) {
 	if s := q.untouched(); s.From < s.To {
 		b.spans = append(b.spans, s)
 	}
-	ready := q.Ready
-	if ready == nil && q.Oldest != nil {
-		ready = []share.Ready{{Offset: q.Oldest.Offset}}
-	}
-	for _, r := range ready {
+	for _, r := range q.Ready {
 		b.oldest = append(b.oldest, readySpan{bounds.Span{ID: q.id, From: r.Offset, To: q.led.End}, r.Due})
 	}
 }
@@ -248,9 +244,9 @@ type Window struct {
 	Oldest     *Oldest      `json:"oldest,omitempty"`
 	Blocker    *Blocker     `json:"blocker,omitempty"`
 	Distant    *Blocker     `json:"distant,omitempty"` // the first record that is due after share.MaxDelay
-	Locks      []Lock       `json:"locks,omitempty"`   // as in [share.Status]; earlier releases send none
+	Locks      []Lock       `json:"locks,omitempty"`   // as in [share.Status]
 
-	Ready []share.Ready `json:"ready,omitempty"` // as in [share.Status]; earlier releases send none
+	Ready []share.Ready `json:"ready,omitempty"` // as in [share.Status]
 
 	Full            share.Limit `json:"full,omitempty"`
 	Unreadable      bool        `json:"unreadable,omitempty"`

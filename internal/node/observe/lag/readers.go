@@ -30,26 +30,21 @@ func Reads(v *group.View, topic string) bool {
 		slices.ContainsFunc(v.Members, func(m group.MemberView) bool { return len(m.Partitions[topic]) > 0 })
 }
 
-// Committed returns a group's progress relative to the record, based only on its committed offset,
+// byOffset returns a group's progress relative to the record, based only on its committed offset,
 // which is negative if the group has none. The result's field Ahead still counts markers and
 // aborted records.
-func (p Place) Committed(name, kind string, members int, committed kafka.Offset) api.RecordReader {
+func (p Place) byOffset(name, kind string, members int, committed kafka.Offset) api.RecordReader {
 	r := api.RecordReader{Group: name, Type: kind, Members: members, State: api.ReaderUnread, Committed: committed}
 	_, r.GroupBase64 = api.Text([]byte(name))
-	switch queue := kind == group.ShareType; {
+	switch {
 	case committed < 0:
 		r.State, r.Committed = api.ReaderNoPosition, kafka.NoOffset
-	case committed > p.Offset && queue:
-		r.State = api.ReaderFinished
+	case kind == group.ShareType: // it finishes records in any order, so only its stored state tells more
+		r.State = api.ReaderUnfinished
 	case committed > p.Offset:
 		r.State = api.ReaderPassed
-	// A share group finishes records in any order, so its offset says nothing about later ones.
-	case queue && committed < p.Offset:
-		r.State = api.ReaderUnknown
 	case p.Offset < p.Start:
 		r.State = api.ReaderMissed
-	case queue:
-		r.State = api.ReaderUnfinished
 	default:
 		r.Ahead = int64(p.Offset - max(committed, p.Start))
 	}
@@ -62,7 +57,7 @@ func (p Place) Reader(v *group.View, now time.Time) api.RecordReader {
 	if i := slices.IndexFunc(v.Offsets, func(o group.OffsetView) bool { return o.Topic == p.Topic && o.Partition == p.ID.Partition }); i >= 0 {
 		o = v.Offsets[i]
 	}
-	r := p.Committed(v.Group, v.Type, len(v.Members), o.Offset)
+	r := p.byOffset(v.Group, v.Type, len(v.Members), o.Offset)
 	r.CommittedAt = api.TimeOrNull(o.Committed)
 	if s := p.stateOf(v); s != nil {
 		p.stored(&r, s, now)
@@ -144,7 +139,7 @@ func (p Place) Refine(ctx context.Context, finder Finder, rows []api.RecordReade
 
 // live uses the share group's state at the partition's leader, w, to find out whether the record is
 // locked or waiting. Its state stays "unfinished" if w does not list all of its locks: the list has
-// a limit, and a leader of an earlier release sends none.
+// a limit.
 func (p Place) live(r *api.RecordReader, w *Window, v *group.View) {
 	if w == nil {
 		r.State = api.ReaderWaiting

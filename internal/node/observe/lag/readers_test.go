@@ -16,13 +16,12 @@ func TestLocksThatAreNotListed(t *testing.T) {
 		offset kafka.Offset
 		want   string
 	}{
-		"listed":             {Window{End: 50, Locked: 9, Locks: listed}, 24, api.ReaderLocked},
-		"all are listed":     {Window{End: 50, Locked: 5, Locks: listed}, 25, api.ReaderWaiting},
-		"before the list":    {Window{End: 50, Locked: 9, Locks: listed}, 19, api.ReaderWaiting},
-		"after a cut list":   {Window{End: 50, Locked: 9, Locks: listed}, 25, api.ReaderUnfinished},
-		"an earlier release": {Window{End: 50, Locked: 9}, 3, api.ReaderUnfinished},
-		"after the window":   {Window{End: 50, Locked: 9}, 50, api.ReaderWaiting},
-		"not stored yet":     {Window{Start: 10, End: 50}, 9, api.ReaderUnfinished},
+		"listed":           {Window{End: 50, Locked: 9, Locks: listed}, 24, api.ReaderLocked},
+		"all are listed":   {Window{End: 50, Locked: 5, Locks: listed}, 25, api.ReaderWaiting},
+		"before the list":  {Window{End: 50, Locked: 9, Locks: listed}, 19, api.ReaderWaiting},
+		"after a cut list": {Window{End: 50, Locked: 9, Locks: listed}, 25, api.ReaderUnfinished},
+		"after the window": {Window{End: 50, Locked: 9}, 50, api.ReaderWaiting},
+		"not stored yet":   {Window{Start: 10, End: 50}, 9, api.ReaderUnfinished},
 	} {
 		r := api.RecordReader{State: api.ReaderUnfinished}
 		if (Place{Offset: c.offset}).live(&r, &c.window, &group.View{}); r.State != c.want {

@@ -84,9 +84,8 @@ func needsOf(cmd *cobra.Command) needs {
 	return needs{}
 }
 
-// lackedPermission matches the missing permission in a node's error message. Nodes of earlier
-// releases say "right" for permission.
-var lackedPermission = regexp.MustCompile(`lacks the (?:permission|right) ([A-Z_]+) on (?:topic ([\w.-]*\w))?`)
+// lackedPermission matches the missing permission in a node's error message.
+var lackedPermission = regexp.MustCompile(`lacks the permission ([A-Z_]+) on (?:topic ([\w.-]*\w))?`)
 
 // explainDenial completes an authorization error with the missing permissions and the next step.
 func explainDenial(cmd *cobra.Command, err error) error {

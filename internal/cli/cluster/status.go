@@ -130,7 +130,7 @@ func clusterStatus(ctx context.Context, found []connect.Node) (*api.ClusterView,
 		best.Level = max(best.Level, v.Level)
 		best.BucketProblems = lists.Set(best.BucketProblems, v.BucketProblems)
 		best.ReplicaProblems = lists.Set(best.ReplicaProblems, v.ReplicaProblems)
-		for _, b := range v.Brokers { // nodes of older releases do not report this
+		for _, b := range v.Brokers { // at level 0, a node knows only the releases of its connected peers
 			if b.Release != nil {
 				releases[b.ID] = b.Release
 			}
@@ -262,15 +262,13 @@ func endpointsOf(b api.BrokerView) string {
 }
 
 // differences asks the nodes in turn for the keys in which they differ, and returns the first
-// answer. Nodes of earlier releases neither compare nor are compared.
+// answer.
 func differences(ctx context.Context, found []connect.Node, view *api.ClusterView) (texts []string) {
 	var failed error
 	for _, n := range answering(view, found) {
 		var v api.DifferencesView
 		if err := n.Get(ctx, "/v1/differences", &v); err != nil {
-			if api.Status(err) != http.StatusNotFound {
-				failed = err
-			}
+			failed = err
 			continue
 		}
 		texts = lists.Map(v.Differences, health.DifferenceText)

@@ -17,7 +17,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -115,10 +114,6 @@ func (c *ClusterFlags) Find(ctx context.Context) ([]Node, error) {
 		}
 	}
 	if len(found) == 0 {
-		// Nodes of older releases may refuse to tell their HTTP address.
-		if err := addressDenial(ctx, kadm.NewClient(client)); err != nil && slices.Contains(addrs, "") {
-			return nil, err
-		}
 		if line := c.FailingConnection(); line != "" && slices.Contains(addrs, "") {
 			return nil, errors.New("cannot ask the brokers for their HTTP addresses; give one with --http HOST:PORT" + line)
 		}
@@ -284,18 +279,6 @@ type WrongNodeError struct {
 func (e *WrongNodeError) Error() string {
 	return fmt.Sprintf("%s is node %d, not node %d: the address in its configuration is not valid on this machine; give the correct addresses with --http",
 		e.Asked.URL(), e.answered, e.Asked.ID)
-}
-
-// addressDenial returns an error if the user may not read the nodes' configuration, which has their
-// HTTP addresses.
-func addressDenial(ctx context.Context, adm *kadm.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, NodeTimeout)
-	defer cancel()
-	if _, err := adm.DescribeBrokerConfigs(ctx); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		return nil
-	}
-	return fmt.Errorf("find the nodes' HTTP addresses: %w", WithMessage(kerr.ClusterAuthorizationFailed,
-		"the user lacks the permission DESCRIBE_CONFIGS on the cluster; without it, give an address with --http HOST:PORT"))
 }
 
 // envHTTPToken has the token for nodes that require one (http.reads.authorize). It takes precedence

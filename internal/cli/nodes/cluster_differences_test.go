@@ -16,7 +16,7 @@ import (
 
 func TestStatusCheckNamesDifferences(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
-		// node serves a healthy cluster of one broker. An earlier release has no differences.
+		// node serves a healthy cluster of one broker.
 		node := func(status int, differences string) string {
 			mux := http.NewServeMux()
 			mux.HandleFunc("/v1/cluster", func(w http.ResponseWriter, _ *http.Request) {
@@ -28,11 +28,15 @@ func TestStatusCheckNamesDifferences(t *testing.T) {
 			})
 			return clitest.Serve(t, mux).Listener.Addr().String()
 		}
-		earlier, equal, differing := node(404, ""), node(200, ""), node(200, `{"key": "apply.file", "nodes": [[1, 3], [2]]}`)
+		failing, equal := node(503, ""), node(200, "")
+		differing := node(200, `{"key": "apply.file", "nodes": [[1, 3], [2]]}`)
 		for _, row := range []struct{ flags, want string }{
-			{earlier, ""}, {equal, ""}, {differing + " --ignore-differences", ""},
-			{earlier + "," + differing, "apply.file differs between nodes 1, 3 and node 2; give all nodes the same values"},
-			{node(503, ""), "cannot compare"},
+			{equal, ""}, {differing + " --ignore-differences", ""},
+			{
+				failing + "," + differing,
+				"apply.file differs between nodes 1, 3 and node 2; give all nodes the same values",
+			},
+			{failing, "cannot compare"},
 		} {
 			code, _, stderr := harness.Run(t, strings.Fields("cluster status --check --http "+row.flags)...)
 			if (code == exit.OK) != (row.want == "") || !strings.Contains(stderr, row.want) {

@@ -131,15 +131,15 @@ func (f *importFlags) copy(cmd *cobra.Command, client *serde.Client, from, to *s
 	if err != nil {
 		return err
 	}
-	builtIn := dry != nil || !f.Named()
+	builtIn := dry != nil // only chronik's registry has dry runs
 	var leftOut, invalidRules []string
 	if builtIn && !f.schemasOnly {
 		leftOut, invalidRules = from.adaptSettings()
 	}
 	from.pinReferences()
-	p := newPlan(from, to, !f.schemasOnly, dry != nil)
+	p := newPlan(from, to, !f.schemasOnly, builtIn)
 	if builtIn {
-		p.findUnparsed(dry != nil)
+		p.findUnparsed(true)
 	}
 	switch {
 	case len(p.conflicts) > 0:

@@ -21,7 +21,7 @@ import (
 
 // SettingsPath is where nodes ask each other for [API.Settings]. It is not a public route. So the
 // digests never reach a client, and the answer does not depend on the access control settings that
-// are being compared. Earlier releases respond with 404.
+// are being compared.
 const SettingsPath = "/node/settings"
 
 // sharedPrefixes are the prefixes of the keys that must be equal on all nodes. Each node applies

@@ -385,9 +385,6 @@ func (a *API) gatherSizes(r *web.Request, img *metadata.Image, topics []*metadat
 	}
 	asking.Wait()
 	for i, id := range nodes {
-		if errs[i] == nil && query.Has("all") && len(responses[i].Topics) == 0 {
-			errs[i] = errors.New("its release cannot report all topics at once")
-		}
 		if errs[i] != nil {
 			found.missing = append(found.missing, fmt.Sprintf("sizes and offsets do not include node %d: %v", id, errs[i]))
 		}

@@ -43,7 +43,7 @@ func (r *Request) ClientRefusals() (all []api.ClientRefusal, missing string) {
 	topics, groups := r.Describable(acl.Topic), r.Describable(acl.Group)
 	for i, b := range brokers {
 		if errs[i] != nil {
-			missing = fmt.Sprintf("node %d has not reported its refusals: it is slow, or runs an older release", b.ID)
+			missing = fmt.Sprintf("node %d has not reported its refusals: it is slow or unreachable", b.ID)
 		}
 		for _, e := range answers[i] {
 			if e.Node = b.ID; e.Error == api.Forgotten {

@@ -148,7 +148,7 @@ func (p *plan) addMembers(action string, members []acl.Member, send func(admin.C
 	}
 }
 
-// readRoles leaves the section out if there are no roles, so that older releases read the file.
+// readRoles leaves the section out if there are no roles.
 func (e *export) readRoles(ctx context.Context) error {
 	rules, err := e.Client.ACLs(ctx)
 	if errors.Is(err, kerr.SecurityDisabled) {

@@ -157,8 +157,8 @@ func (c *Flags) guardHTTP(nodes []Node) (guarded []Node) {
 	return guarded
 }
 
-// verifyNode checks the cluster of an HTTP address. A node does not tell its ID while it starts,
-// and one of an older release may refuse to. Such an address is accepted unless it is doubtful.
+// verifyNode checks the cluster of an HTTP address. A node does not tell its ID while it starts.
+// Such an address is accepted unless it is doubtful.
 func (c *Flags) verifyNode(ctx context.Context, n Node) error {
 	return c.cluster.verify(n.at, func() (string, error) {
 		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout) // net/http gives a dial no deadline

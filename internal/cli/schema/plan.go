@@ -123,8 +123,8 @@ func (p *plan) conflict(format string, args ...any) {
 }
 
 // findUnparsed records in p.unparsed the schema versions of the source that chronik cannot parse.
-// taken says whether the target registry accepts such schemas; earlier releases do not. If it does
-// not, each such version that it lacks is a conflict.
+// taken says whether the target registry accepts such schemas; only the built-in one is known to.
+// If it does not, each such version that it lacks is a conflict.
 func (p *plan) findUnparsed(taken bool) {
 	p.unparsed = map[versionKey]error{}
 	byID := map[idKey]error{}

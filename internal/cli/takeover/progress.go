@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// planPatience is the minimum timeout for a plan. Nodes of older releases report no progress.
+	// planPatience is the minimum timeout for a plan or an owner. A node works on the bucket before
+	// it responds, which can take longer than --timeout.
 	planPatience = 5 * time.Minute
 	// progressEvery is the time between two messages about a running restore or promotion.
 	progressEvery = 10 * time.Second

@@ -223,7 +223,7 @@ func addPlaced(ctx context.Context, a admin.Client, topics []topicDescription) e
 const storagePatience = 5 * time.Second
 
 // addStorage requests the state of tiered storage from the leaders of each topic that has it.
-// Leaders of older releases know nothing about it.
+// Other Kafka brokers do not report it.
 func addStorage(ctx context.Context, a admin.Client, topics []topicDescription) {
 	for i := range topics {
 		t := &topics[i]

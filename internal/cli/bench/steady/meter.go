@@ -23,7 +23,7 @@ type Usage struct {
 	Foreign   time.Duration `json:"foreign_cpu_ns"`  // of all other processes
 	Steal     time.Duration `json:"steal_ns"`        // withheld by the hypervisor
 	Capacity  time.Duration `json:"capacity_cpu_ns"` // the elapsed time of all cores
-	// IdleShare is the idle share of the machine's CPU time. Results of older releases lack it.
+	// IdleShare is the idle share of the machine's CPU time; nil if unknown.
 	IdleShare *float64 `json:"idle_cpu_share,omitempty"`
 
 	Device       Written `json:"device"`              // by all programs; zero if unknown

@@ -128,7 +128,8 @@ func Newest(views []*ClusterView) *ClusterView {
 	return best
 }
 
-// Outdated is like Stale, but also covers the views of releases that lack that field.
+// Outdated is like Stale, but also covers a view without a controller. The node reads the two
+// fields at different moments, so they can disagree.
 func (v *ClusterView) Outdated() bool { return v.Stale || v.Controller < 0 }
 
 // Unconfirmed reports whether only an outdated view says that a broker is live.

@@ -48,7 +48,7 @@ func ParseTimestamp(text string, now time.Time) (ms int64, err error) {
 	return 0, errors.New("want a time such as 2026-12-24T08:00:00Z, a duration before now (90s, 2h, 7d), or milliseconds since 1970")
 }
 
-// TimeText formats a result of ParseTimestamp so that nodes of every release can parse it.
+// TimeText formats a result of ParseTimestamp so that it parses to the same time.
 func TimeText(ms int64) string {
 	if ms < 0 || checkMillis(ms) != nil {
 		return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano)

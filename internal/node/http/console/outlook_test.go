@@ -37,7 +37,7 @@ func TestLinksToOtherConsoles(t *testing.T) {
 	s := newSite(t, map[string]any{"GET /v1/health": api.HealthView{Node: 1, Nodes: []api.NodeHealth{
 		{ID: 1, Console: "http://one/console/"},
 		{ID: 2, Console: "http://two/console/"},
-		{ID: 3}, // an earlier release
+		{ID: 3}, // has no console to link to
 		{ID: 4, Console: "http://balancer/console/"},
 		{ID: 5, Console: "http://balancer/console/"},
 	}}})

@@ -99,10 +99,11 @@ func TestOlderReleaseLosesNodeForGood(t *testing.T) {
 	}
 	for _, m := range survivors {
 		awaitLogged(c, m, "node 3 is down, and last ran release 0.12", "--set cluster.upgrade.without=3")
+		awaitLogged(c, m, "chronik cluster upgrade --without 3 --http "+m.HTTP)
 	}
-	survivors[0].Kill()
-	survivors[0].Env = []string{"CHRONIK_CLUSTER_UPGRADE_WITHOUT=3"}
-	survivors[0].Launch()
+	if out, err := clusterCommand(t, c, "upgrade", "--without", "3", "--http", survivors[0].HTTP); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 	for _, m := range survivors {
 		if err := m.AwaitServing(); err != nil {
 			t.Fatal(err)

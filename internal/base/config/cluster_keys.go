@@ -81,6 +81,7 @@ var clusterKeys = []Key{
 	text(UpgradeWithoutKey, "", func(c *Config) *string { return &c.UpgradeWithout }, checkNodeIDs,
 		"Nodes that are down and cannot be started with this release. A node that waits for them raises an older "+
 			"cluster to level 17 without them. They keep their replicas, and can return with this release. "+
+			"If the node accepts changes over HTTP, `chronik cluster upgrade --without` does this without a restart. "+
 			"See docs/operate/upgrade.md.").own().valid("node IDs, separated by commas"),
 	duration("broker.lease.ms", Int, defaultLeaseMillis, 100, func(c *Config) *time.Duration { return &c.BrokerLease },
 		"How long an unresponsive node stays the leader of its partitions, in milliseconds. A crash is detected immediately, because the "+

@@ -112,6 +112,7 @@ func advertisedValue(args []string) (string, error) {
 
 func newUpgrade(c *connect.ClusterFlags) *cobra.Command {
 	var dryRun bool
+	var without []string
 	cmd := &cobra.Command{
 		Use:   "upgrade",
 		Short: "Raise the cluster level after all nodes are upgraded",
@@ -121,11 +122,20 @@ writing new formats, so you can no longer downgrade. All registered nodes must
 run a release that supports the new level.
 
 If the level cannot be raised, the command prints the reason and exits with 1.
---dry-run does the same.`,
+--dry-run does the same.
+
+Below level 17, upgraded nodes wait at their start for nodes that are down and
+last ran a release before 0.17.0. --without ends that wait, and raises the level
+only to 17. The nodes that it names keep their replicas. Waiting nodes serve no
+Kafka clients, so give the address of one with --http.`,
 		Example: `  chronik cluster upgrade --dry-run
-  chronik cluster upgrade`,
+  chronik cluster upgrade
+  chronik cluster upgrade --without 3 --http 127.0.0.1:6092`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("without") {
+				return raiseWithout(cmd, c, without, dryRun)
+			}
 			v, err := getStatus(cmd.Context(), c)
 			if err != nil { // HTTP may be off
 				output.Note(cmd, "the releases of the nodes are unknown: %v", err)
@@ -143,6 +153,7 @@ If the level cannot be raised, the command prints the reason and exits with 1.
 		},
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check whether the level can be raised, without changing it")
+	cmd.Flags().StringSliceVar(&without, "without", nil, "IDs of nodes that are down: stop waiting for them")
 	return cmd
 }
 

@@ -36,11 +36,14 @@ const (
 // reachFloor returns once the cluster has the lowest level at which this node serves.
 func (b *Broker) reachFloor(ctx context.Context) error {
 	floor := b.deps.release().Floor()
+	if b.controller.Image().Level() < floor {
+		b.attachWaiting()
+	}
 	began := b.deps.Clock.Now()
 	var logged string
 	var loggedAt time.Time
 	for b.controller.Image().Level() < floor {
-		err := b.raiseToFloor(ctx)
+		err := b.raiseToFloor(ctx, b.cfg.NodesLeftBehind(), false)
 		img := b.controller.Image()
 		if img.Level() >= floor {
 			break
@@ -61,12 +64,12 @@ func (b *Broker) reachFloor(ctx context.Context) error {
 	return nil
 }
 
-// raiseToFloor makes one attempt. It changes nothing while the controller refuses the raise.
-func (b *Broker) raiseToFloor(ctx context.Context) error {
+// raiseToFloor makes one attempt. It changes nothing while the controller refuses the raise. An
+// operator's request calls it too, at the same time as reachFloor.
+func (b *Broker) raiseToFloor(ctx context.Context, without []kafka.BrokerID, dryRun bool) error {
 	ctx, cancel := context.WithTimeout(ctx, quietWait)
 	defer cancel()
-	without := b.cfg.NodesLeftBehind()
-	if err := b.controller.RaiseToFloor(ctx, without, true); err != nil {
+	if err := b.controller.RaiseToFloor(ctx, without, true); err != nil || dryRun {
 		return err
 	}
 	if err := b.keepMinInsync(ctx); err != nil {
@@ -107,19 +110,35 @@ func (b *Broker) floorObstacles(img *metadata.Image) string {
 	return ""
 }
 
-// floorOverride says how to go on without nodes that are down. A controller of 0.17.0 does not know
-// config.UpgradeWithoutKey, but its node serves commands.
+// floorOverride says how to go on without nodes that are down. A controller of 0.17.0 ignores the
+// override, but its node serves commands.
 func (b *Broker) floorOverride(down []kafka.BrokerID) string {
 	leader := b.controller.Controller()
 	release, connected := b.releaseNow(leader)
-	return overrideAdvice(down, leader, connected && release.Highest < b.deps.release().Highest)
+	leaderIsOlder := connected && release.Highest < b.deps.release().Highest
+	return overrideAdvice(down, b.commandsHTTP(), leader, leaderIsOlder)
+}
+
+// commandsHTTP returns --http for a command on this node's host; "" without a listener.
+func (b *Broker) commandsHTTP() string {
+	if b.admin == nil {
+		return ""
+	}
+	if b.cfg.HTTPS { // the certificate has the advertised name
+		return "https://" + b.httpAddress(cmp.Or(b.endpoints()[0].Host, "localhost"))
+	}
+	return b.httpAddress("127.0.0.1")
 }
 
 // overrideAdvice always names the override, because a node that has the only copy of a partition
-// cannot be removed.
-func overrideAdvice(down []kafka.BrokerID, leader kafka.BrokerID, leaderIsOlder bool) string {
+// cannot be removed. It names the setting too, because many nodes accept no changes over HTTP.
+func overrideAdvice(down []kafka.BrokerID, http string, leader kafka.BrokerID, leaderIsOlder bool) string {
 	ids := strings.Join(lists.Map(down, func(id kafka.BrokerID) string { return fmt.Sprint(id) }), ",")
 	override := fmt.Sprintf("restart one waiting node with `--set %s=%s`", config.UpgradeWithoutKey, ids)
+	if http != "" {
+		command := fmt.Sprintf("chronik cluster upgrade --without %s --http %s", ids, http)
+		override = fmt.Sprintf("run `%s` on this host; if this node accepts no changes over HTTP, %s", command, override)
+	}
 	if !leaderIsOlder {
 		return override
 	}

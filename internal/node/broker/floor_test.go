@@ -35,7 +35,8 @@ type aged struct {
 	without [3]string       // its cluster.upgrade.without
 }
 
-func newAged(t *testing.T, set ...string) *aged {
+// stoppedAged is like newAged, but leaves the start to the caller, and has no topic.
+func stoppedAged(t *testing.T, set ...string) *aged {
 	c := &aged{Cluster: nodetest.StoppedCluster(t, 3, set...), highest: [3]compat.Level{oldLevel, oldLevel, oldLevel}}
 	c.Prepare = func(n *nodetest.Node) {
 		n.Deps.Highest = c.highest[n.ID-1]
@@ -43,6 +44,11 @@ func newAged(t *testing.T, set ...string) *aged {
 		config.UpgradeWithout = c.without[n.ID-1]
 		n.Config = &config
 	}
+	return c
+}
+
+func newAged(t *testing.T, set ...string) *aged {
+	c := stoppedAged(t, set...)
 	c.StartAll()
 	client := c.Client()
 	defer client.Close()

@@ -198,14 +198,20 @@ func (b *Broker) consoleURL(host string) string {
 	case b.cfg.HTTPPublicURL != "":
 		return strings.TrimSuffix(b.cfg.HTTPPublicURL, "/") + "/console/"
 	}
-	scheme, addr := "http://", b.admin.Addr().String()
+	scheme := "http://"
 	if b.cfg.HTTPS {
 		scheme = "https://"
 	}
+	return scheme + b.httpAddress(host) + "/console/"
+}
+
+// httpAddress returns the address of the HTTP listener, with host if that binds all interfaces.
+func (b *Broker) httpAddress(host string) string {
+	addr := b.admin.Addr().String()
 	if bound, err := netip.ParseAddrPort(addr); err == nil && bound.Addr().IsUnspecified() {
-		addr = net.JoinHostPort(host, fmt.Sprint(bound.Port()))
+		return net.JoinHostPort(host, fmt.Sprint(bound.Port()))
 	}
-	return scheme + addr + "/console/"
+	return addr
 }
 
 // passwords returns the authenticators that check passwords over HTTP: one for each distinct set of

@@ -138,6 +138,16 @@ func (b *Broker) attachEarly(m web.Metadata) {
 	}
 }
 
+// attachWaiting lets an operator end the wait in reachFloor. The metadata must have been replayed.
+func (b *Broker) attachWaiting() {
+	if b.admin == nil {
+		return
+	}
+	n := &web.Node{NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Access: b.handlers.Facade()}
+	cluster := &clusterapi.API{Node: n, RaiseToFloor: b.raiseToFloor}
+	b.admin.Attach(n, new(Broker).features(cluster, nil, nil, nil)...)
+}
+
 // attachComplete connects the HTTP API to all services. A node without an HTTP listener does this
 // too, because other nodes forward HTTP requests to it.
 func (b *Broker) attachComplete(ctx context.Context) {
@@ -151,7 +161,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 	cluster := &clusterapi.API{
 		Node: n, Store: b.store, Replicas: b.replicas, Timeline: b.timeline, ReadVitals: b.vitals, FitnessOf: b.fitnessOf,
 		LeaseValid: b.leaseValid, BucketProblems: b.bucketAndRegionProblems, ApplyFile: b.applying.status, Rivals: b.rivals.Found,
-		Machine: b.deps.Machine,
+		Machine: b.deps.Machine, RaiseToFloor: b.raiseToFloor,
 	}
 	n.PeerOnly = map[string]func() any{
 		clusterapi.SettingsPath: func() any { return cluster.Settings() },

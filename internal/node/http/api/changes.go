@@ -105,6 +105,9 @@ type TopicChange struct {
 // ClusterChange is the body of PATCH /v1/cluster.
 type ClusterChange struct {
 	Level *compat.Level `json:"level"` // all registered nodes must support the level; it cannot be lowered
+	// Without names nodes that are down. A node whose start waits for them raises the cluster to
+	// level 17 without them. They keep their replicas.
+	Without []kafka.BrokerID `json:"without,omitempty"`
 }
 
 // RebalanceChange is the body of PATCH /v1/rebalance.

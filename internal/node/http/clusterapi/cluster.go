@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -47,6 +48,9 @@ type API struct {
 	ApplyFile func() (digest string, unapplied *health.Finding)
 	// Rivals describes the nodes of other clusters that have this cluster's ID; may be nil.
 	Rivals func() []string
+	// RaiseToFloor raises the cluster to compat.Floor without some nodes that are down. It is nil
+	// before the stage [web.AccessKnown].
+	RaiseToFloor func(ctx context.Context, without []kafka.BrokerID, dryRun bool) error
 
 	events eventCounts
 }
@@ -55,7 +59,7 @@ type API struct {
 func (a *API) Feature() web.Feature {
 	return web.Feature{Metrics: a.collect, Routes: append([]web.Route{
 		web.Read("GET /v1/cluster", a.getCluster).Early(),
-		web.Change("PATCH /v1/cluster", a.changeCluster).Needing(web.OnCluster(acl.Alter).Later()),
+		web.Change("PATCH /v1/cluster", a.changeCluster).Needing(web.OnCluster(acl.Alter).Later()).WhileWaiting(),
 		web.Read("GET /v1/differences", func(r *web.Request) (any, error) { return a.Differences(r), nil }),
 		web.Read("GET /v1/timeline", a.getTimeline),
 		{Pattern: "GET /v1/events", Stage: web.MetadataOpen, Handle: a.getEvents},
@@ -228,12 +232,39 @@ func (a *API) changeCluster(ctx context.Context, r *web.Request, body *api.Clust
 	if *body.Level != compat.Level(int16(*body.Level)) {
 		return v, web.RefuseField("level", "there is no level %d", *body.Level)
 	}
+	if len(body.Without) > 0 {
+		return v, a.raiseWithout(ctx, r, *body.Level, body.Without)
+	}
+	if a.Kafka == nil {
+		return v, web.Errorf(http.StatusServiceUnavailable, "%v", a.Starting())
+	}
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	update := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
 	update.Feature, update.MaxVersionLevel, update.UpgradeType = kafkaapi.LevelFeature, int16(*body.Level), 1
 	req.FeatureUpdates, req.ValidateOnly, req.TimeoutMillis = append(req.FeatureUpdates, update), r.DryRun, int32(web.ChangeMax.Milliseconds())
 	resp := r.CallHere(ctx, req).(*kmsg.UpdateFeaturesResponse)
 	return v, admin.Err(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// raiseWithout ends the wait of a start for nodes that are down. Kafka's API does not run yet, so
+// the permission is checked here, and the change is audited here.
+func (a *API) raiseWithout(ctx context.Context, r *web.Request, to compat.Level, without []kafka.BrokerID) error {
+	if err := r.Needs(acl.Alter); err != nil {
+		return err
+	}
+	if to != compat.Floor {
+		return web.RefuseField("without", "only level %d can be reached without some nodes", compat.Floor)
+	}
+	for _, id := range without {
+		if _, err := web.FindNode(a.Metadata.Image(), fmt.Sprint(id)); err != nil {
+			return err
+		}
+	}
+	err := a.RaiseToFloor(ctx, without, r.DryRun)
+	if !r.DryRun {
+		r.Client.Audit(fmt.Sprintf("feature %s: %d, without nodes %v", kafkaapi.LevelFeature, to, without), err)
+	}
+	return err
 }
 
 // unregister removes a stopped node. Unless the node is declared lost, it must have no replicas.

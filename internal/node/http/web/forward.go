@@ -52,17 +52,17 @@ func (n *Node) clientOf(r *http.Request, who *login) Client {
 
 // allRoles returns the roles of the client's principal and of its token.
 func (c Client) allRoles() []string {
-	return c.node.Kafka.Store.Image().ACLs().RolesOf(c.Principal, c.Roles)
+	return c.node.access().Store.Image().ACLs().RolesOf(c.Principal, c.Roles)
 }
 
 // May reports whether the client has a permission.
 func (c Client) May(o acl.Operation, resource acl.Resource, name string) bool {
-	return c.node.Kafka.CheckAccess(c.Conn, o, resource, name) == nil
+	return c.node.access().CheckAccess(c.Conn, o, resource, name) == nil
 }
 
 // Require returns a refusal if the client lacks a permission.
 func (c Client) Require(o acl.Operation, resource acl.Resource, name string) error {
-	err := c.node.Kafka.CheckAccess(c.Conn, o, resource, name)
+	err := c.node.access().CheckAccess(c.Conn, o, resource, name)
 	if err == nil {
 		return nil
 	}

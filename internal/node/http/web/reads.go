@@ -32,7 +32,11 @@ func (n *Node) guarded(mux *http.ServeMux, own map[string]bool) http.Handler {
 			mux.ServeHTTP(w, r)
 			return
 		}
-		if !n.reached(w, Complete) {
+		stage := AccessKnown // enough to check a login
+		if describes {
+			stage = Complete
+		}
+		if !n.reached(w, stage) {
 			return
 		}
 		identify := s.metadataReader
@@ -214,7 +218,7 @@ func (s *Server) reader(r *http.Request) (*login, error) {
 // [Server.reader] keeps the result.
 func (s *Server) loginFirst(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if c := s.opened(); c != nil && c.Kafka != nil && hasCredentials(r) && !hasCertificate(r) {
+		if c := s.opened(); c != nil && c.access() != nil && hasCredentials(r) && !hasCertificate(r) {
 			_, _ = s.reader(r)
 		}
 		next(w, r)

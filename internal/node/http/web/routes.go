@@ -84,6 +84,7 @@ type Stage int
 
 const (
 	Complete     Stage = iota // all fields of the Node and of the features are set
+	AccessKnown               // besides what MetadataOpen has, logins and permissions can be checked
 	MetadataOpen              // only Node.NodeID and Node.Metadata can be relied on
 	Listening                 // no field of the Node can be relied on yet
 )
@@ -99,6 +100,13 @@ func Filtered(pattern string, h Handler) Route {
 // Early returns a copy of the route that already works during startup, once the metadata are open.
 func (r Route) Early() Route {
 	r.Stage = MetadataOpen
+	return r
+}
+
+// WhileWaiting returns a copy of the route that already works while the start waits for the
+// cluster's level.
+func (r Route) WhileWaiting() Route {
+	r.Stage = AccessKnown
 	return r
 }
 
@@ -224,6 +232,8 @@ func (n *Node) reached(w http.ResponseWriter, stage Stage) bool {
 	why := ErrStarting
 	switch {
 	case stage == Listening || n.Metadata != nil && (stage == MetadataOpen || n.Kafka != nil):
+		return true
+	case stage == AccessKnown && n.Access != nil:
 		return true
 	case n.Metadata != nil:
 		why = n.Starting()

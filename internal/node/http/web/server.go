@@ -240,13 +240,17 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.http.Hand
 // Node has the parts of a node that all features use.
 //
 // The HTTP port opens first, so that it can say why a start takes long. The broker therefore
-// attaches up to three Nodes, each with the features as they are at that time: an empty one, one
-// with the metadata, and a complete one just before Kafka clients are served. An attached Node
-// never changes, so handlers read it without a lock. [Route.Stage] says which one a route needs.
+// attaches up to four Nodes, each with the features as they are at that time: an empty one, one
+// with the metadata, one that also checks permissions if the start must wait for the cluster's
+// level, and a complete one just before Kafka clients are served. An attached Node never changes,
+// so handlers read it without a lock. [Route.Stage] says which one a route needs.
 type Node struct {
 	NodeID   kafka.BrokerID
 	Memory   memory.Limit // lowers the memory limits for reading and writing records
 	Metadata Metadata     // nil until the metadata are open
+	// Access is nil until the metadata are replayed, because older ones may have permissions that
+	// were revoked. Once Kafka is set, that checks them instead.
+	Access *kafkaapi.Facade
 
 	// The following are nil until the node has started all its services.
 	Kafka    *kafkaapi.Facade
@@ -283,6 +287,9 @@ func (s *Server) Attach(n *Node, features ...Feature) {
 		close(s.attached)
 	}
 }
+
+// access returns what checks the permissions of clients; nil before the stage [AccessKnown].
+func (n *Node) access() *kafkaapi.Facade { return cmp.Or(n.Kafka, n.Access) }
 
 // opened returns the node, or nil until its metadata are open.
 func (s *Server) opened() *Node {

@@ -1,0 +1,48 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"chronik/internal/base/compat"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
+	"chronik/internal/node/http/api"
+)
+
+// raiseWithout asks a node whose start waits to raise the cluster to the floor without some nodes.
+func raiseWithout(cmd *cobra.Command, c *connect.ClusterFlags, without []string, dryRun bool) error {
+	change := api.ClusterChange{Level: new(compat.Floor)}
+	for _, text := range without {
+		id, err := nodeID(text)
+		if err != nil {
+			return err
+		}
+		change.Without = append(change.Without, kafka.BrokerID(id))
+	}
+	if len(change.Without) == 0 {
+		return exit.Usagef("--without needs the ID of a node")
+	}
+	if !cmd.Flags().Changed("http") {
+		return exit.Usagef("--without needs --http with the address of a waiting node, which its log names")
+	}
+	err := c.WithNodes(cmd, func(ctx context.Context, nodes []connect.Node) error {
+		return connect.AskAny(nodes, func(n connect.Node) error {
+			n.Patience = c.Timeout
+			_, err := n.Change(ctx, http.MethodPatch, fmt.Sprintf("/v1/cluster?dry_run=%t", dryRun), change)
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	if dryRun {
+		return output.Printf(cmd, "the cluster can be raised to level %d; nothing was changed\n", compat.Floor)
+	}
+	return output.Printf(cmd, "the cluster is at level %d\n", compat.Floor)
+}

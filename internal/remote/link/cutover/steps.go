@@ -151,9 +151,10 @@ func (c *steps) leftBehind() (said string) {
 	switch {
 	case c.Cancel, c.Step == StepVerify:
 	case len(target.InState(topics, metadata.LinkDraining, metadata.LinkSealed)) > 0:
-		said += ". The cutover has begun: repeat it, or lift its fence with `chronik link cutover --cancel`"
+		said += ". The cutover has begun: repeat it, or lift its fence with `chronik link cutover TOPIC... --cancel`"
 	case len(target.InState(topics, metadata.LinkReturning)) > 0:
-		said += ". The topics refuse writes here: repeat the command, or open them with `chronik link back --cancel`"
+		said += ". The topics refuse writes here: repeat the command, " +
+			"or open them with `chronik link back TOPIC... --cancel`"
 	}
 	return said
 }

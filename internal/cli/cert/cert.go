@@ -117,7 +117,8 @@ contains both the new and the old CA:
 
   1. chronik cert authority --renew, and copy ca.crt to all nodes and clients
   2. chronik cert cluster --renew, and copy each certificate and key
-  3. at any later time, delete the old certificate, the second one in ca.crt
+  3. chronik cert client NAME --renew, for each client with a certificate
+  4. at any later time, delete the old certificate, the second one in ca.crt
 
 Nodes reload changed files without a restart.`,
 		Example: `  chronik cert authority

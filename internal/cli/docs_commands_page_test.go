@@ -60,7 +60,7 @@ chronik help configuration    # all settings
 | 0 | success |
 | 1 | failure |
 | 2 | invalid flags, arguments or configuration |
-| 3 | a node stopped because it could not make data durable, or found an old copy of its data |
+| 3 | a node stopped to protect its data, for example after a failed fsync; [its message names the cause](troubleshooting.md#disks-copies-and-buckets) |
 | 4 | a clean shutdown was interrupted, by a second signal or by ´shutdown.max.ms´; or a node got SIGTERM or SIGINT before it was ready |
 | 5 | ´chronik apply --dry-run´ found a difference |
 | 6 | ´chronik restore´, or its dry run, found [objects of the backup missing or damaged](recovery.md#missing-and-damaged-objects) |

@@ -7,7 +7,7 @@ const (
 	OK      = 0
 	Failure = 1 // the command failed
 	Invalid = 2 // invalid flags, arguments or configuration: nothing was done
-	Fatal   = 3 // a node stopped because it could not make data durable or found an old copy of its data
+	Fatal   = 3 // a node stopped to protect its data, for example after a failed fsync
 	Cut     = 4 // a signal interrupted the start, or a second signal or shutdown.max.ms cut the stop short
 	Differs = 5 // apply --dry-run found a difference
 	Missing = 6 // restore found objects of the backup missing or damaged

@@ -7,10 +7,10 @@ mkdir -p "$1/share/doc/chronik"
 dir=$(cd "$1/share/doc/chronik" && pwd)
 cd "$(dirname "$0")/.."
 
-documents=(LICENSE THIRD_PARTY_NOTICES ./*.md docs deploy internal/testing/sim/README.md test/README.md)
+documents=(LICENSE THIRD_PARTY_NOTICES ./*.md docs deploy test/README.md)
 while IFS= read -r page; do
   documents+=("$page")
-done < <(find internal -name 'format-*.md' -o -name 'decision-*.md')
+done < <(find internal -name 'format-*.md' -o -name 'decision-*.md' -o -name README.md)
 list() {
   if git ls-files --error-unmatch LICENSE >/dev/null 2>&1; then
     git ls-files -z "${documents[@]}" # without the builder's own notes

@@ -2,7 +2,6 @@ package broker_test
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -117,8 +116,7 @@ func (c *aged) wantKeptOnDisks(write int64) (last keptStep) {
 	return last
 }
 
-// wantKeptAfterRestart starts all nodes. They must end with the value stored for all, or it would
-// be lost with the removal of a node.
+// wantKeptAfterRestart starts all nodes, which then report the 1 in their files.
 func (c *aged) wantKeptAfterRestart(write int64) {
 	c.StartAll()
 	time.Sleep(time.Second) // the nodes store their settings
@@ -126,33 +124,50 @@ func (c *aged) wantKeptAfterRestart(write int64) {
 	if got := img.ClusterMinInsyncReplicas(); got != 2 {
 		c.T.Fatalf("write %d: min.insync.replicas is %d after the restart", write, got)
 	}
-	if step := stepOf(img); step != moved {
-		c.T.Fatalf("write %d: node 1 stays at step %d after the restart", write, step)
-	}
 	c.stopAll(compat.Newest)
 }
 
-// A value that an operator has given to one node of a new cluster is not taken for a kept one.
+// The cluster was formed at an old level, and is at the floor when its operator sets the value.
 func TestOwnMinInsyncStaysWithItsNode(t *testing.T) {
-	for _, nodes := range []int{1, 3} {
-		nodetest.Sub(t, fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			c := nodetest.StoppedCluster(t, nodes, "min.insync.replicas=1")
-			if nodes == 1 {
-				c.Configs[0] = smallNode(t, "min.insync.replicas=1") // without cluster.voters
-			}
-			c.StartAll()
-			own := metadata.SetConfig{
-				Resource: metadata.BrokerConfig(1), Values: map[string]*string{metadata.MinInsyncReplicasKey: new("2")},
-			}
-			if err := c.Nodes[0].Controller.SetConfig(t.Context(), own, false); err != nil {
-				t.Fatal(err)
-			}
-			c.Stop(0)
-			c.Start(0)
-			time.Sleep(time.Second) // the node stores its settings
-			if got := c.Nodes[0].Image().Config(own.Resource); got[metadata.MinInsyncReplicasKey] != "2" {
-				t.Errorf("node 1 has the settings %v", got)
-			}
-		})
+	nodetest.Run(t, func(t *testing.T) {
+		c := newAged(t, "min.insync.replicas=1")
+		c.restartAll(compat.Newest)
+		time.Sleep(10 * time.Second) // the kept value moves to all nodes
+		c.setMinInsync(metadata.Resource{Type: metadata.BrokerResource}, nil)
+		c.setMinInsync(metadata.BrokerConfig(1), new("2"))
+		c.restartAll(compat.Newest)
+		time.Sleep(10 * time.Second)
+		if step := stepOf(c.Nodes[0].Image()); step != raised {
+			t.Errorf("the operator's value has been taken to step %d", step)
+		}
+	})
+}
+
+func (c *aged) setMinInsync(of metadata.Resource, value *string) {
+	change := metadata.SetConfig{Resource: of, Values: map[string]*string{metadata.MinInsyncReplicasKey: value}}
+	if err := c.Nodes[0].Controller.SetConfig(c.T.Context(), change, false); err != nil {
+		c.T.Fatal(err)
 	}
+}
+
+// A standby would replace a value for all nodes with its primary's, which may be none.
+func TestStandbyKeepsMinInsyncWithANode(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := stoppedAged(t, "min.insync.replicas=1")
+		c.StartAll()
+		all := metadata.Resource{Type: metadata.BrokerResource}
+		follow := metadata.SetConfig{Resource: all, Values: map[string]*string{metadata.FollowsKey: new("primary")}}
+		if err := c.Nodes[0].Controller.SetConfig(t.Context(), follow, false); err != nil {
+			t.Fatal(err)
+		}
+		c.restartAll(compat.Newest)
+		time.Sleep(10 * time.Second) // the nodes store their settings
+		img := c.Nodes[0].Image()
+		if value, stored := img.Config(all)[metadata.MinInsyncReplicasKey]; stored {
+			t.Errorf("%s is stored for all nodes", value)
+		}
+		if got := img.ClusterMinInsyncReplicas(); got != 2 {
+			t.Errorf("min.insync.replicas is %d, want 2", got)
+		}
+	})
 }

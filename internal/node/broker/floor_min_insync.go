@@ -20,14 +20,12 @@ import (
 // The node that asks for the raise does not know the others' files. It stores the 2 for itself,
 // because a value for all nodes would hide the 3. Once all nodes have reported their settings, and
 // none is higher, it stores the value for all instead. The nodes then do not differ, and the value
-// outlasts this node's removal. A crash or a restart can come between these steps, so the node
-// finds in the metadata what remains to be done.
+// outlasts this node's removal.
+//
+// Only the process that has stored the value moves it. After a crash in between, it stays with the
+// node and in force, because the metadata do not tell it from a value that an operator has set.
 
-const (
-	// keptMinInsync is the default of three or more nodes, which a lower setting did not change.
-	keptMinInsync       = 2
-	keptMinInsyncReason = "the value in force before the cluster's level was raised"
-)
+const keptMinInsyncReason = "the value in force before the cluster's level was raised"
 
 // keepMinInsync stores the cluster's min.insync.replicas for this node, if its own is lower.
 func (b *Broker) keepMinInsync(ctx context.Context) error {
@@ -43,6 +41,7 @@ func (b *Broker) keepMinInsync(ctx context.Context) error {
 	if n, err := strconv.Atoi(own); err != nil || n >= inForce {
 		return nil
 	}
+	b.keptMinInsync = inForce // before the call, which may take effect although it fails
 	if err := b.setMinInsync(ctx, img, self, new(strconv.Itoa(inForce))); err != nil {
 		return fmt.Errorf("keep %s at %d: %w", key, inForce, err)
 	}
@@ -51,43 +50,33 @@ func (b *Broker) keepMinInsync(ctx context.Context) error {
 	return nil
 }
 
-// holdsKeptMinInsync reports whether this node has a value that keepMinInsync may have stored. An
-// operator's value can look the same, but moving it does not change the value in force.
-func (b *Broker) holdsKeptMinInsync(img *metadata.Image) bool {
-	const key = metadata.MinInsyncReplicasKey
-	if img.FormationLevel().Has(compat.SharedMinInsync) {
-		return false
-	}
-	given, err := strconv.Atoi(strings.TrimSpace(b.cfg.Given()[key].Value))
-	if err != nil || given >= keptMinInsync {
-		return false
-	}
-	kept := strconv.Itoa(keptMinInsync)
-	own := img.Config(metadata.BrokerConfig(b.id))[key]
-	shared := img.Config(metadata.Resource{Type: metadata.BrokerResource})[key]
-	return own == kept && cmp.Or(shared, kept) == kept
-}
-
 // shareKeptMinInsync moves the value of keepMinInsync to all nodes, once that hides no higher one.
 func (b *Broker) shareKeptMinInsync(ctx context.Context) error {
 	const key = metadata.MinInsyncReplicasKey
+	if b.keptMinInsync == 0 {
+		return nil
+	}
 	img := b.controller.Image()
-	// Once the value has moved or changed, whatever an operator sets for this node stays there.
-	b.minInsyncToShare = b.minInsyncToShare && b.holdsKeptMinInsync(img)
-	if !b.minInsyncToShare {
+	self := metadata.BrokerConfig(b.id)
+	all := metadata.Resource{Type: metadata.BrokerResource}
+	kept := strconv.Itoa(b.keptMinInsync)
+	if img.Config(self)[key] != kept || cmp.Or(img.Config(all)[key], kept) != kept {
+		b.keptMinInsync = 0 // it has moved, or an operator has chosen another value
+		return nil
+	}
+	if img.Follows() != "" { // a standby replaces the values for all nodes with its primary's
 		return nil
 	}
 	for other := range img.Brokers() {
 		reported, err := strconv.Atoi(strings.TrimSpace(img.Config(metadata.StaticConfig(other.ID))[key]))
-		if err != nil || reported > keptMinInsync {
+		if err != nil || reported > b.keptMinInsync {
 			return nil
 		}
 	}
-	all := metadata.Resource{Type: metadata.BrokerResource}
-	if err := b.setMinInsync(ctx, img, all, new(strconv.Itoa(keptMinInsync))); err != nil {
+	if err := b.setMinInsync(ctx, img, all, &kept); err != nil {
 		return err
 	}
-	return b.setMinInsync(ctx, img, metadata.BrokerConfig(b.id), nil)
+	return b.setMinInsync(ctx, img, self, nil)
 }
 
 // setMinInsync fails if the resource has changed since img. A nil value removes the setting.

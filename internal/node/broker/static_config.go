@@ -17,7 +17,6 @@ const staticRetry = 250 * time.Millisecond
 // other nodes depend on them. They cannot be part of the registration, which may precede the raise
 // to the floor.
 func (b *Broker) shareStaticConfig(ctx context.Context) error {
-	b.minInsyncToShare = b.holdsKeptMinInsync(b.controller.Image())
 	cursor := b.controller.Subscribe(b.controller.Image().Offset())
 	b.run(ctx, func(ctx context.Context) {
 		defer cursor.Close()

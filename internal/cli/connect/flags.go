@@ -250,7 +250,7 @@ func (c *Flags) ExplainIn(partition string, err error) error {
 	case unreachable(err):
 		return fmt.Errorf("no broker responds at %s: %w%s\n"+
 			"Is a node running? Start one with `chronik start`, or set --bootstrap. "+
-			"A node that is starting responds only once a majority of its cluster runs; see its log",
+			"A node that is starting may wait for other nodes of its cluster; see its log",
 			strings.Join(c.Bootstrap, ", "), err, c.silence(err))
 	case errors.Is(err, kerr.SaslAuthenticationFailed) && c.usesKerberos():
 		return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -76,6 +77,25 @@ func (b *Broker) raiseToFloor(ctx context.Context, without []kafka.BrokerID, dry
 		return err
 	}
 	return b.controller.RaiseToFloor(ctx, without, false)
+}
+
+// raiseWithout is raiseToFloor for an operator's request. The controller exempts only nodes that it
+// has fenced, and after its own start, that takes a lease. So a request that comes early waits.
+func (b *Broker) raiseWithout(ctx context.Context, without []kafka.BrokerID, dryRun bool) error {
+	deadline := b.deps.Clock.Now().Add(2 * b.cfg.BrokerLease)
+	for slices.ContainsFunc(without, b.awaitsFence) && b.deps.Clock.Now().Before(deadline) {
+		if !clock.Sleep(ctx, b.deps.Clock, floorRetry) {
+			return ctx.Err()
+		}
+	}
+	return b.raiseToFloor(ctx, without, dryRun)
+}
+
+// awaitsFence reports whether another node is down, but not fenced yet.
+func (b *Broker) awaitsFence(id kafka.BrokerID) bool {
+	other := b.controller.Image().Broker(id)
+	_, connected := b.releaseNow(id)
+	return id != b.id && other != nil && !other.Fenced && !connected
 }
 
 // floorObstacles names the nodes that prevent the raise, with the next step; "" if it knows none.

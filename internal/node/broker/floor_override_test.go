@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -66,6 +67,7 @@ func TestOverrideWhileNodesWait(t *testing.T) {
 			`PATCH /v1/cluster {"level": 17, "without": [3, 4]}`:           "404 there is no node 4",
 			`PATCH /v1/cluster {"level": 18, "without": [3]}`:              "400 only level 17",
 			`PATCH /v1/cluster {"level": 17}`:                              "503 the node is starting",
+			`GET /v1/health`:                                               "503 node 3 is down",
 			`DELETE /v1/nodes/3?lost=true`:                                 "503 the node is starting",
 		} {
 			n.WantJSON(t, request, want, anonymous...)
@@ -83,6 +85,26 @@ func TestOverrideWhileNodesWait(t *testing.T) {
 		if got := n.Image().ClusterMinInsyncReplicas(); got != 2 {
 			t.Errorf("min.insync.replicas is %d, want 2", got)
 		}
+	})
+}
+
+// Node 3 was never fenced, because it was the last to stop.
+func TestOverrideBeforeTheFence(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newAged(t, "broker.lease.ms=8000")
+		c.stopAll(0)
+		first, endFirst := c.launch(0)
+		_, endSecond := c.launch(1)
+		wantLogged(t, first, waitsForNode3)
+		if first.Image().Broker(3).Fenced {
+			t.Fatal("node 3 is fenced already")
+		}
+		first.WantJSON(t, override, "200", anonymous...)
+		time.Sleep(10 * time.Second)
+		if err := errors.Join(endFirst(), endSecond()); err != nil {
+			t.Fatal(err)
+		}
+		wantLevel(t, first, compat.Floor)
 	})
 }
 

@@ -144,7 +144,7 @@ func (b *Broker) attachWaiting() {
 		return
 	}
 	n := &web.Node{NodeID: b.id, Memory: b.cfg.Memory, Metadata: b.controller, Access: b.handlers.Facade()}
-	cluster := &clusterapi.API{Node: n, RaiseToFloor: b.raiseToFloor}
+	cluster := &clusterapi.API{Node: n, RaiseToFloor: b.raiseWithout}
 	b.admin.Attach(n, new(Broker).features(cluster, nil, nil, nil)...)
 }
 
@@ -161,7 +161,7 @@ func (b *Broker) attachComplete(ctx context.Context) {
 	cluster := &clusterapi.API{
 		Node: n, Store: b.store, Replicas: b.replicas, Timeline: b.timeline, ReadVitals: b.vitals, FitnessOf: b.fitnessOf,
 		LeaseValid: b.leaseValid, BucketProblems: b.bucketAndRegionProblems, ApplyFile: b.applying.status, Rivals: b.rivals.Found,
-		Machine: b.deps.Machine, RaiseToFloor: b.raiseToFloor,
+		Machine: b.deps.Machine, RaiseToFloor: b.raiseWithout,
 	}
 	n.PeerOnly = map[string]func() any{
 		clusterapi.SettingsPath: func() any { return cluster.Settings() },

@@ -213,6 +213,11 @@ func (n *Node) Starting() error {
 	if cause := n.NoController(); cause != "" {
 		return fmt.Errorf("%w; %s", ErrStarting, cause)
 	}
+	if n.Access != nil && n.server.opts.Ready != nil { // the start waits for other nodes, and names them
+		if cause := n.server.opts.Ready(); cause != nil {
+			return fmt.Errorf("%w, and %w", ErrStarting, cause)
+		}
+	}
 	return fmt.Errorf("%w; if that lasts, its log says why", ErrStarting)
 }
 

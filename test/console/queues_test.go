@@ -59,7 +59,6 @@ func TestSkipARecordOfAQueue(t *testing.T) {
 	b.site.v1(t, "PATCH /v1/queues/"+group, `{"skip": "skipping.jobs/0@0"}`)
 	b.open("dead-letters", "group", group)
 	b.reloadUntil("skipped by an operator")
-	b.site.v1(t, "PATCH /v1/dead-letters/"+group, `{}`)
 	b.open("group", "group", group)
 	b.reloadUntil("Offset 1")
 	b.click("css:a[href^='group-skip?']")
@@ -67,6 +66,9 @@ func TestSkipARecordOfAQueue(t *testing.T) {
 	b.submit("Skip the record")
 	b.open("readers", "topic", "skipping.jobs", "partition", "0", "offset", "1")
 	b.reloadUntil("its dead letter 0@1")
+	b.site.v1(t, "PATCH /v1/dead-letters/"+group, `{"only": ["0@0"]}`)
+	b.open("group", "group", group)
+	b.reloadUntil("Offset 0") // the retried record is the oldest again
 	b.open("dead-letters", "group", group, "all", "true")
 	b.want("Of 2 letters: 1 pending, 1 retried or skipped")
 }

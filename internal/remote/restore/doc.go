@@ -3,7 +3,8 @@
 // A restore begins with the last metadata backup and the nodes' reports (restore.go, reports.go).
 // It adds the uploads that are newer than the backup (listing.go, find.go, found.go), chooses the
 // packs and the cut (packs.go), and accounts for everything else in its result (result.go).
-// groups.go decides which groups were deleted.
+// groups.go decides which groups were deleted. earlier.go finds the records that a restored cluster
+// had not saved when it was lost in turn.
 //
 // A [Service] plans a restore (overview.go), and begins it by taking the directory over
 // (service.go). Package standby does the rest: it appends the records, and uses a [Follower] to

@@ -100,6 +100,7 @@ func (f *Follower) Read(ctx context.Context) error {
 	}
 	next := *from
 	next.limited, next.cut = true, f.Cut
+	next.takesEarlier = f.store.Image().Has(compat.EarlierPacks)
 	next.damagedReports = f.reports.Damaged
 	next.report(all)
 	if err := f.find(ctx, &next); err != nil {

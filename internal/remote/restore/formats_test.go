@@ -17,4 +17,5 @@ func TestFormats(t *testing.T) {
 	golden.JSON[FinalPacks](t, "inherited packs")
 	golden.JSON[FinalPacks](t, "final packs with a cut")
 	golden.JSON[FinalPacks](t, "final packs with commits beyond the cut")
+	golden.JSON[FinalPacks](t, "final packs with earlier owners")
 }

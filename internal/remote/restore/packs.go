@@ -114,7 +114,7 @@ func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool
 }
 
 // Published returns the offset ranges that a cluster has published, according to each node's newest
-// pack (format.Pack). A restore uses them for its plan and its result.
+// pack (format.Pack). It looks for no earlier owners that have more (earlier.go).
 func Published(
 	ctx context.Context, b bucket.Bucket, directory, cluster string,
 ) (map[kafka.TopicPartition][]Packed, error) {
@@ -122,10 +122,23 @@ func Published(
 	if err != nil {
 		return nil, err
 	}
-	read := map[kafka.BrokerID]bool{}
+	return final.published(ctx, b)
+}
+
+// Writer is a node of a certain cluster.
+type Writer struct {
+	Cluster string
+	Node    kafka.BrokerID
+}
+
+// WriterOf returns the node that has written a pack.
+func WriterOf(o format.PackObject) Writer { return Writer{o.Cluster, o.Node} }
+
+func (f *FinalPacks) published(ctx context.Context, b bucket.Bucket) (map[kafka.TopicPartition][]Packed, error) {
+	read := map[Writer]bool{}
 	published := map[kafka.TopicPartition][]Packed{}
-	for _, o := range slices.Backward(final.Objects()) {
-		if read[o.Node] {
+	for _, o := range slices.Backward(f.AllObjects()) {
+		if read[WriterOf(o)] {
 			continue
 		}
 		pack, err := format.OpenPack(bucket.NewReader(ctx, b, o.Key), o.Size)
@@ -135,8 +148,8 @@ func Published(
 		case err != nil:
 			return nil, err
 		}
-		read[o.Node] = true
-		final.Inherited.Limit(pack)
+		read[WriterOf(o)] = true
+		f.Limit(pack)
 		for _, e := range pack.Ends {
 			// A node that does not know the log's end, such as a former leader, says "there may be
 			// more" with one more offset. If that record exists, the leader's next report has it.
@@ -162,6 +175,8 @@ type FinalPacks struct {
 	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier
 	// owner.
 	Inherited *inherited `json:"inherited,omitempty"`
+	// Earlier has the partitions that are not read from Packs (earlier.go).
+	Earlier []*Earlier `json:"earlier,omitempty"`
 	// Cut selects which transactions to commit, among those whose markers carry a record.Decision;
 	// nil selects none. Damaged lists the keys of newer cuts that could not be read.
 	Cut     *backup.Cut `json:"cut,omitempty"`
@@ -210,7 +225,7 @@ func (f *Follower) ChoosePacks(ctx context.Context, img *metadata.Image) error {
 	if err != nil {
 		return err
 	}
-	final, err := packsOf(ctx, b, directory, own.Source)
+	final, err := f.from.finalPacks(ctx, f.chain)
 	if err != nil {
 		return err
 	}
@@ -274,21 +289,25 @@ func packsOf(ctx context.Context, b bucket.Bucket, directory, cluster string) (*
 	if err != nil {
 		return nil, err
 	}
-	packs, final := all.Packs, &FinalPacks{Version: finalVersion, Packs: []finalPack{}, listing: all}
-	if len(packs) == 0 && cluster != directory {
-		if packs, err = final.inherit(ctx, b, directory, cluster); err != nil {
+	final := &FinalPacks{Version: finalVersion, Packs: []finalPack{}, listing: all}
+	final.add(all.Packs)
+	if len(all.Packs) == 0 && cluster != directory {
+		if _, err := final.inherit(ctx, b, directory, cluster); err != nil {
 			return nil, err
 		}
-	}
-	for _, o := range packs {
-		final.Packs = append(final.Packs, finalPack{o.Key, o.Size})
 	}
 	return final, nil
 }
 
-// inherit returns the predecessor's packs that a cluster took over and still needs. If there are
-// any, it sets f.Inherited, and f.Cut to the cut of that promotion.
-func (f *FinalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cluster string) ([]format.PackObject, error) {
+func (f *FinalPacks) add(packs []format.PackObject) {
+	for _, o := range packs {
+		f.Packs = append(f.Packs, finalPack{o.Key, o.Size})
+	}
+}
+
+// inherit adds the predecessor's packs that a cluster took over and still needs. If there are any,
+// it sets f.Inherited, gives f the Cut and Earlier of that promotion, and returns its result.
+func (f *FinalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cluster string) (*Result, error) {
 	result, unsaved, err := Takeover(ctx, b, directory, cluster)
 	// Without Ends, a result that lists lost records does not show which records the cluster took
 	// over.
@@ -319,7 +338,9 @@ func (f *FinalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cl
 		}
 	}
 	from.Ends, f.Inherited, f.Cut = result.Ends, from, final.Cut
-	return slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }), nil
+	f.Earlier = narrow(final.Earlier, takenLogs(result.Ends))
+	f.add(slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }))
+	return result, nil
 }
 
 // Limit removes from a pack the records that the replaced cluster did not take: that cluster may
@@ -363,10 +384,12 @@ func ReadFinal(ctx context.Context, b bucket.Bucket, directory, cluster string) 
 	return final, nil
 }
 
-// Objects returns the packs in the order of their times.
-func (f *FinalPacks) Objects() []format.PackObject {
-	packs := make([]format.PackObject, 0, len(f.Packs))
-	for _, p := range f.Packs {
+// Objects returns f.Packs in the order of their times.
+func (f *FinalPacks) Objects() []format.PackObject { return objectsOf(f.Packs) }
+
+func objectsOf(listed []finalPack) []format.PackObject {
+	packs := make([]format.PackObject, 0, len(listed))
+	for _, p := range listed {
 		if o, ok := format.ParsePackKey(p.Key); ok {
 			o.Size = p.Size
 			packs = append(packs, o)
@@ -379,7 +402,7 @@ func (f *FinalPacks) Objects() []format.PackObject {
 func LogEnds(logs []backup.Log) map[kafka.TopicPartition]kafka.Offset {
 	ends := make(map[kafka.TopicPartition]kafka.Offset, len(logs))
 	for _, l := range logs {
-		ends[kafka.TopicPartition{Topic: ownership.ParseTopicID(l.Topic), Partition: l.Partition}] = l.End
+		ends[partitionOf(l)] = l.End
 	}
 	return ends
 }

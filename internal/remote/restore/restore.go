@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -48,6 +49,8 @@ type source struct {
 	gapped         bool        // the saved cluster was itself restored, with Result.Gaps
 
 	quick bool // see Service.AwaitPlan
+
+	takesEarlier bool // all nodes of the restoring cluster know FinalPacks.Earlier
 
 	offline map[kafka.TopicPartition]backup.Log // see backup.Cut.Offline
 
@@ -181,6 +184,7 @@ func (s *Service) inspect(ctx context.Context, c *ownership.Chain, number int64,
 		return nil, err
 	}
 	from.quick = quick
+	from.takesEarlier = s.o.Store.Image().Has(compat.EarlierPacks)
 	found, err := from.search(ctx, c, true, false)
 	if err != nil {
 		return nil, err
@@ -192,7 +196,7 @@ func (s *Service) inspect(ctx context.Context, c *ownership.Chain, number int64,
 		return nil, err
 	}
 	from.extend(found)
-	from.packs, err = Published(ctx, c.Bucket, c.Directory, from.saved.Owner())
+	from.packs, err = from.published(ctx, c)
 	return from, err
 }
 

@@ -155,7 +155,7 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 	start := tier.Start
 	if tier.Empty() {
 		start = max(start, first)
-	} else if deleted := s.deletedBelow(id); to.logs == nil { // the restore repeats later deletions
+	} else if deleted := logStartIn(s.packs[id]); to.logs == nil { // the restore repeats later deletions
 		start = max(start, min(deleted, end))
 	}
 	var unfilled metadata.OffsetRange // on the replaced cluster's disks, and neither here nor in the bucket
@@ -230,14 +230,6 @@ func (s *source) gaps(id kafka.TopicPartition, missing Ranges, packed, end kafka
 		gaps = gaps.With(x.Start, x.End)
 	}
 	return gaps
-}
-
-// deletedBelow returns a partition's log start according to the packs.
-func (s *source) deletedBelow(id kafka.TopicPartition) (start kafka.Offset) {
-	for _, p := range s.packs[id] {
-		start = max(start, p.Log.Start)
-	}
-	return start
 }
 
 // accountObjects adds the skipped objects to r.

@@ -84,7 +84,7 @@ func (s *source) surveyUnwatched(ctx context.Context, f *Follower, done Outcome)
 
 // surveyPacks sets s.inPacks. It needs memory for partitions and gaps, not for packs.
 func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Copied, now time.Time, atOnce int) error {
-	final, err := packsOf(ctx, c.Bucket, c.Directory, s.saved.Owner())
+	final, err := s.finalPacks(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -92,7 +92,8 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 		return err
 	}
 	var size int64
-	for _, o := range final.Packs {
+	objects := final.AllObjects()
+	for _, o := range objects {
 		size += o.Size
 	}
 	survey := &packSurvey{intact: map[kafka.TopicPartition]Ranges{}, cut: final.Cut, damaged: final.Damaged, shallow: size > surveyBytesMax}
@@ -110,9 +111,15 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 	var mu sync.Mutex
 	reads, ctx := errgroup.WithContext(ctx)
 	reads.SetLimit(atOnce)
-	objects := final.Objects()
-	for i, o := range objects {
+	for _, o := range final.Objects() {
 		survey.newest[o.Node] = o.Time
+	}
+	var decided map[kafka.TopicPartition]kafka.Offset // an earlier restore has settled the markers below these
+	if s.taken != nil && final.Inherited == nil {
+		decided = LogEnds(s.taken.Logs)
+	}
+	recent := FirstRecent(objects)
+	for i, o := range objects {
 		reads.Go(contain.Func(func() error {
 			pack, damaged, err := readIntact(ctx, c.Bucket, o, checks)
 			if errors.Is(err, bucket.ErrNotFound) {
@@ -125,14 +132,14 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 			if damaged {
 				survey.damaged = append(survey.damaged, o.Key)
 			}
-			final.Inherited.Limit(pack)
+			final.Limit(pack)
 			for _, e := range pack.Entries {
 				if !slices.ContainsFunc(s.packs[e.Partition], func(p Packed) bool { return OtherHistory(e.LeaderEpoch, p.Log.LeaderEpoch) }) {
 					survey.intact[e.Partition] = survey.intact[e.Partition].With(e.Start, e.End)
-					survey.noteCommits(o, &e, copied.Ends[e.Partition])
+					survey.noteCommits(o, &e, max(copied.Ends[e.Partition], decided[e.Partition]))
 				}
 				replaced := func(p Packed) bool { return p.Log.LeaderEpoch > e.LeaderEpoch }
-				if i >= len(objects)-RecentPacks && !slices.ContainsFunc(s.packs[e.Partition], replaced) {
+				if i >= recent && !slices.ContainsFunc(s.packs[e.Partition], replaced) {
 					survey.recent[e.Partition] = survey.recent[e.Partition].With(e.Start, e.End)
 				}
 			}

@@ -91,9 +91,7 @@ func (r *reader) noteRead(ctx context.Context, o *opened) {
 		o.err = fmt.Errorf("read %s: %w", o.Key, o.err)
 		return
 	}
-	if r.chosen != nil {
-		r.chosen.Inherited.Limit(o.index)
-	}
+	r.chosen.Limit(o.index)
 	if !r.cacheFull() {
 		r.packs[o.Key] = o.index
 		r.cached += indexBytes(o.index)

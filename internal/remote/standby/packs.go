@@ -20,16 +20,16 @@ import (
 func (r *reader) claims(
 	ctx context.Context, img *metadata.Image, objects []format.PackObject, all map[kafka.TopicPartition]*led,
 ) (map[kafka.BrokerID]*format.Pack, error) {
-	newest := map[kafka.BrokerID]format.PackObject{}
+	newest := map[restore.Writer]format.PackObject{}
 	for _, o := range objects {
-		if before, ok := newest[o.Node]; ok {
+		if before, ok := newest[restore.WriterOf(o)]; ok {
 			r.s.every.Store(int64(time.Duration(o.Time-before.Time) * time.Millisecond))
 		}
-		newest[o.Node] = o
+		newest[restore.WriterOf(o)] = o
 	}
 	leaders := map[kafka.TopicPartition]format.PackEnd{}
-	by := map[kafka.TopicPartition]kafka.BrokerID{}
-	packs := map[kafka.BrokerID]*format.Pack{}
+	by := map[kafka.TopicPartition]restore.Writer{}
+	packs := map[restore.Writer]*format.Pack{}
 	for node, o := range newest {
 		pack, err := r.open(ctx, o)
 		// the pack was deleted meanwhile, because there is a newer one
@@ -61,7 +61,9 @@ func (r *reader) claims(
 		// published. Nothing more will come for it. Without a cut, transactions are decided by
 		// times, and img may just not have the topic yet.
 		if pack := packs[by[id]]; pack.Written >= r.own.Saved || r.published(img, id) {
-			current[by[id]] = pack
+			if !r.chosen.IsEarlier(by[id].Cluster) {
+				current[by[id].Node] = pack
+			}
 		} else if r.decided.cut != nil {
 			delete(leaders, id)
 		}
@@ -97,6 +99,7 @@ func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map
 // restore.RecentPacks if these may have records that no pack states.
 func (r *reader) findFirst(ctx context.Context, objects []format.PackObject, b *backlog) (first int, err error) {
 	first = len(objects)
+	recent := restore.FirstRecent(objects)
 	oldest := first // the position down to which packs are read in any case
 	r.starts = map[kafka.TopicPartition][]kafka.EpochOffset{}
 	missing := map[kafka.TopicPartition]bool{}
@@ -106,7 +109,7 @@ func (r *reader) findFirst(ctx context.Context, objects []format.PackObject, b *
 			missing[id] = true
 		}
 		if r.final && r.mayFindUnstated(p) {
-			oldest = len(objects) - restore.RecentPacks
+			oldest = recent
 		}
 	}
 	if len(missing) == 0 && first <= oldest {

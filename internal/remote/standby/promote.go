@@ -133,7 +133,7 @@ func damagedPacks(nodes []*NodeStatus) (failed []string) {
 
 // finish saves the result, and the first complete backup of this cluster.
 func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
-	packs, err := restore.Published(ctx, l.s.o.Bucket, img.Follows(), l.from.Saved().Owner())
+	packs, err := l.from.Published(ctx)
 	if err != nil {
 		return err
 	}

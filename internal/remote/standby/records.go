@@ -140,8 +140,10 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 		r.publish(nil, 0, err)
 		return err
 	}
-	if r.objects, r.noPacks = objects, len(objects) == 0; !r.noPacks {
-		r.decided.cluster = record.ClusterSum(objects[0].Cluster)
+	r.objects = objects
+	r.noPacks = len(objects) == 0
+	if i := slices.IndexFunc(objects, func(o format.PackObject) bool { return !r.chosen.IsEarlier(o.Cluster) }); i >= 0 {
+		r.decided.cluster = record.ClusterSum(objects[i].Cluster)
 	}
 	r.s.setCut(r.decided.cut, r.final)
 	r.storeCut()
@@ -260,6 +262,9 @@ func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.P
 			return nil, nil, err
 		}
 		r.chosen, r.lost = chosen, append(r.lost, chosen.Damaged...)
+		if len(chosen.Earlier) > 0 { // the cached indexes still have the partitions that these replace
+			r.cacheOnly(nil)
+		}
 		r.losses.offline = chosen.Cut.OfflineLogs()
 		for _, topic := range chosen.Beyond {
 			r.noteBeyondCut(topic)
@@ -270,7 +275,7 @@ func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.P
 		r.own.Transactions = ownership.ParseTopicID(in.Transactions)
 		r.decided.log = r.own.Transactions
 	}
-	return r.chosen.Objects(), r.chosen.Cut, nil
+	return r.chosen.AllObjects(), r.chosen.Cut, nil
 }
 
 // owner reads who owns the directory, and whether the packs include __transaction_state.

@@ -94,6 +94,9 @@ func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[
 		return decided, nil
 	}
 	appended := func(o format.PackObject) bool {
+		if r.chosen.IsEarlier(o.Cluster) { // a transaction that is open in its packs was aborted
+			return false
+		}
 		return !r.decided.states || o.Time-clocksMax.Milliseconds() <= r.decided.least
 	}
 	for o, err := range r.indexes(ctx, slices.All(lists.Filter(objects, appended))) {
@@ -140,6 +143,14 @@ func (r *reader) holds(p *led) bool {
 	return ok
 }
 
+// commits reports whether a commit marker from the packs of a partition may be appended.
+func (r *reader) commits(id kafka.TopicPartition, m record.Marker) bool {
+	if earlier := r.chosen.EarlierOf(id); earlier != nil {
+		return earlier.Commits(m)
+	}
+	return r.decided.commits(m)
+}
+
 // settle returns the batches before the first commit marker whose transaction is not fully
 // published, and their end. During a promotion it replaces such markers with abort markers instead.
 func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka.Offset, error) {
@@ -154,7 +165,7 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 		if err != nil {
 			return nil, 0, err
 		}
-		if !m.Commits() || r.decided.commits(m) {
+		if !m.Commits() || r.commits(p.ID(), m) {
 			continue
 		}
 		if !r.final {
@@ -261,7 +272,7 @@ func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format
 		if err != nil {
 			return fmt.Errorf("read %s: %w", o.Key, err)
 		}
-		if m.Offset < p.Tier.End && m.Commits() && !r.decided.commits(m) {
+		if m.Offset < p.Tier.End && m.Commits() && !r.commits(e.Partition, m) {
 			topic := img.TopicByID(e.Partition.Topic).Name
 			r.partial[topic] = true
 			if m.Decision.IsZero() {

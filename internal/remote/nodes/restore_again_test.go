@@ -1,0 +1,372 @@
+package nodes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+	"chronik/internal/remote/restore"
+	"chronik/internal/testing/buckettest"
+	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/vfstest"
+)
+
+// takenRecords is the number of bulk records that a restore takes from packs. They fill four.
+const takenRecords = 40
+
+// rationed is a bucket that takes no segments, and only as many packs as it is told to.
+type rationed struct {
+	bucket.Bucket
+	mu    sync.Mutex
+	packs int
+}
+
+func (b *rationed) allow(packs int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.packs = packs
+}
+
+func (b *rationed) takes(key string) bool {
+	o, isPack := format.ParsePackKey(key)
+	if !isPack {
+		return !strings.HasSuffix(key, ".segment")
+	}
+	time.Sleep(time.Duration(o.Time%1000) * time.Microsecond) // the keys give the order
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.packs--
+	return b.packs >= 0
+}
+
+func (b *rationed) Create(ctx context.Context, key string, content io.Reader, size int64) error {
+	if !b.takes(key) {
+		return &bucket.Error{Op: "create", Key: key, Kind: bucket.ErrUnavailable, Err: io.ErrUnexpectedEOF}
+	}
+	return b.Bucket.Create(ctx, key, content, size)
+}
+
+// unsaved is a restored cluster that cannot save what it has taken over.
+type unsaved struct {
+	*copying
+	rations *rationed
+}
+
+// packedCluster returns a cluster whose topics "orders" and "news" are only in packs.
+func packedCluster(t *testing.T, keys ...string) *copying {
+	c := newCopying(t, nil)
+	c.turn(true)
+	time.Sleep(10 * time.Second)
+	c.create("orders", append(keys, "segment.ms=86400000")...)
+	c.create("news", "segment.ms=86400000")
+	c.bulk(takenRecords)
+	c.writeTen("news")
+	return c
+}
+
+// restoreUnsaved restores a copy of the bucket. The new cluster has stored no pack yet.
+func (c *copying) restoreUnsaved() unsaved {
+	objects := c.bucket.Clone()
+	rations := &rationed{Bucket: objects}
+	n := nodetest.NewNode(c.t, nodetest.Load(c.t, nodetest.Dir(c.t), copyingKeys...), nodetest.Disk(c.t))
+	n.Deps.Bucket = rations
+	n.Deps.MirrorPoll = time.Second
+	next := copyingOn(c.t, objects, n)
+	next.must(alterCluster(next.ctx, next.adm, metadata.BucketDirectoryKey, c.Image().BucketDirectory()))
+	next.awaitResult()
+	time.Sleep(5 * time.Second)
+	return unsaved{next, rations}
+}
+
+// store lets the cluster store some more packs.
+func (c unsaved) store(packs int) {
+	c.rations.allow(packs)
+	time.Sleep(30 * time.Second)
+}
+
+// restoreFully restores a copy of the bucket, and fails if that needs consent.
+func (c *copying) restoreFully() (*copying, *restore.Result) {
+	c.t.Helper()
+	next := newCopying(c.t, c.bucket.Clone())
+	plan, err := next.Restores.Plan(next.ctx, c.Image().BucketDirectory())
+	next.must(err)
+	if len(plan.Hazards) > 0 {
+		c.t.Errorf("hazards %+v", plan.Hazards)
+	}
+	return next, next.restoreExactly(c.Image().BucketDirectory())
+}
+
+func (c *copying) wantOffsets(topic string, first int64, count int) {
+	c.t.Helper()
+	got := read(c.ctx, c.t, c.Node, topic)
+	if len(got) != count || got[0].Offset != first {
+		c.t.Errorf("%s has %d records from offset %d, want %d from %d", topic, len(got), got[0].Offset, count, first)
+	}
+}
+
+// A restored cluster is lost when its own packs have a part of the records that it took over, and
+// new ones of another topic. The next restore has both.
+func TestLostAgainAmidBacklog(t *testing.T) {
+	for name, keys := range map[string][]string{"copied": nil, "tiered": {"remote.storage.enable=true"}} {
+		for _, packs := range []int{1, 2} {
+			t.Run(fmt.Sprint(name, " after pack ", packs), func(t *testing.T) {
+				nodetest.Run(t, func(t *testing.T) {
+					first := packedCluster(t, keys...)
+					commitAt(first.ctx, t, first.adm, "readers", "orders", 30)
+					time.Sleep(time.Minute)
+					second := first.restoreUnsaved()
+					second.writeTen("news")
+					second.store(packs)
+					third, result := second.restoreFully()
+					third.wantOffsets("orders", 0, takenRecords)
+					third.wantOffsets("news", 0, 20)
+					if len(result.Lost)+len(result.Failed) > 0 {
+						t.Errorf("result %+v", result)
+					}
+					third.wantOffset("readers", "orders", 30)
+				})
+			})
+		}
+	}
+}
+
+// Three clusters in a row are lost early. The fourth has everything, and deletes their packs.
+func TestLostAgainAndAgain(t *testing.T) {
+	for _, packs := range []int{0, 2} {
+		t.Run(fmt.Sprint(packs, " packs"), func(t *testing.T) {
+			nodetest.Run(t, func(t *testing.T) {
+				first := packedCluster(t)
+				time.Sleep(time.Minute)
+				second := first.restoreUnsaved()
+				second.writeTen("news")
+				second.store(2)
+				third := second.restoreUnsaved()
+				third.store(packs)
+				fourth, _ := third.restoreFully()
+				fourth.wantOffsets("orders", 0, takenRecords)
+				fourth.wantOffsets("news", 0, 20)
+				for _, lost := range []*copying{first, second.copying, third.copying} {
+					lost.Stop(t)
+				}
+				time.Sleep(35 * time.Minute)
+				own := format.PacksPrefix(fourth.Image().BucketDirectory(), fourth.Image().ClusterID())
+				for o, err := range fourth.bucket.List(fourth.ctx, fourth.Image().BucketDirectory()+"/packs/", "") {
+					fourth.must(err)
+					if !strings.HasPrefix(o.Key, own) {
+						t.Errorf("%s is left", o.Key)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The first cluster's packs do not bring back what the second one has deleted.
+func TestLostAgainKeepsDeletions(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		first := packedCluster(t)
+		first.create("purged", "segment.ms=86400000")
+		first.writeTen("purged")
+		first.must(alterCluster(first.ctx, first.adm, metadata.KeepKey, "0"))
+		time.Sleep(time.Minute)
+		second := first.restoreUnsaved()
+		offsets := kadm.Offsets{}
+		offsets.AddOffset("orders", 0, 5, -1)
+		deleted, err := second.adm.DeleteRecords(second.ctx, offsets)
+		second.must(err)
+		second.must(deleted.Error())
+		_, err = second.adm.DeleteTopic(second.ctx, "purged")
+		second.must(err)
+		second.store(2)
+		third, _ := second.restoreFully()
+		third.wantOffsets("orders", 5, takenRecords-5)
+		if third.Image().Topic("purged") != nil {
+			t.Error("the deleted topic is back")
+		}
+	})
+}
+
+// The second restore leaves each transaction as the first one has, and aborts a new one that is
+// published in only one topic.
+func TestLostAgainKeepsTransactions(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		write := func(c *copying, value string, offset int64) {
+			producer := c.transactional("writer", "orders")
+			c.must(producer.BeginTransaction())
+			for _, topic := range []string{"orders", "news"} {
+				c.must(producer.ProduceSync(c.ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
+			}
+			id, epoch, err := producer.ProducerID(c.ctx)
+			c.must(err)
+			commit := &kmsg.TxnOffsetCommitRequest{
+				TransactionalID: "writer", Group: "app", ProducerID: id, ProducerEpoch: epoch, Generation: -1,
+				Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "orders", TopicID: c.Image().Topic("orders").ID,
+					Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}},
+			}
+			nodetest.AddOffsets(t, producer, commit)
+			_, err = commit.RequestWith(c.ctx, producer)
+			c.must(err)
+			c.must(producer.EndTransaction(c.ctx, kgo.TryCommit))
+			producer.Close()
+		}
+		first := packedCluster(t)
+		write(first, "in the cut", 30)
+		time.Sleep(time.Minute)
+		cuts := first.remains()
+		write(first, "after the cut", 31)
+		time.Sleep(10 * time.Second)
+		for key := range first.remains().byKey {
+			if strings.Contains(key, "/cuts/") && cuts.byKey[key] == nil {
+				first.must(first.bucket.Delete(first.ctx, key))
+			}
+		}
+		second := first.restoreUnsaved()
+		write(second.copying, "after the restore", 32)
+		second.store(2)
+		third := newCopying(t, second.bucket.Clone())
+		third.restoreExactly(first.Image().BucketDirectory())
+		for _, topic := range []string{"orders", "news"} {
+			got := slices.Collect(maps.Keys(third.committed(topic)))
+			got = slices.DeleteFunc(got, func(v string) bool { return !strings.Contains(v, " the ") })
+			if !slices.Equal(got, []string{"in the cut"}) {
+				t.Errorf("committed in %s: %q", topic, got)
+			}
+		}
+		third.wantOffset("app", "orders", 30)
+	})
+}
+
+// A standby of the restored cluster has copied the part of the records that was published again.
+func TestPromotionAmidBacklog(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		first := packedCluster(t)
+		time.Sleep(time.Minute)
+		second := first.restoreUnsaved()
+		second.writeTen("news")
+		second.store(2)
+		standby := second.follower()
+		standby.must(alterCluster(standby.ctx, standby.adm, metadata.PromoteKey, second.Image().ClusterID()))
+		standby.awaitResult()
+		standby.wantOffsets("orders", 0, takenRecords)
+		standby.wantOffsets("news", 0, 20)
+	})
+}
+
+// restoreOnThree restores a copy of the bucket into three nodes. The third gets the only replica of
+// "orders", and stores no packs. No node stores segments.
+func (c *copying) restoreOnThree() (*copying, *nodetest.Cluster, *refusing) {
+	objects := c.bucket.Clone()
+	refuser := &refusing{Bucket: objects}
+	refuser.part.Store(".segment")
+	refuser.also.Store(new(func(key string) bool { return strings.Contains(key, "/packs/") }))
+	cluster := nodetest.StoppedCluster(c.t, 3, "bucket=file:///bucket", fewShards)
+	cluster.Bucket = refuser
+	cluster.StartAll()
+	next := &copying{Node: cluster.Nodes[0], t: c.t, ctx: c.ctx, bucket: objects, client: cluster.Client()}
+	next.adm = kadm.NewClient(next.client)
+	next.must(alterCluster(next.ctx, next.adm, metadata.BucketDirectoryKey, c.Image().BucketDirectory()))
+	time.Sleep(30 * time.Second)
+	next.awaitResult()
+	places := kadm.AlterPartitionAssignmentsReq{"orders": {0: {3}}, "news": {0: {1}}}
+	moved, err := next.adm.AlterPartitionAssignments(next.ctx, places)
+	next.must(errors.Join(err, moved.Error()))
+	time.Sleep(30 * time.Second)
+	refuser.also.Store(new(func(key string) bool {
+		o, isPack := format.ParsePackKey(key)
+		return isPack && o.Node == 3
+	}))
+	return next, cluster, refuser
+}
+
+// One node of the restored cluster has not written its first pack, while the others have.
+func TestLostAgainBeforeFirstPackOfNode(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		first := packedCluster(t)
+		time.Sleep(time.Minute)
+		second, _, _ := first.restoreOnThree()
+		second.writeTen("news")
+		time.Sleep(30 * time.Second)
+		third, result := second.restoreFully()
+		if result.Records != takenRecords+20 {
+			t.Fatalf("result %+v", result)
+		}
+		third.wantOffsets("orders", 0, takenRecords)
+		third.wantOffsets("news", 0, 20)
+	})
+}
+
+// The restored cluster's log is shorter than what it took over, because of an unclean election. The
+// first cluster's packs must not replace its new records.
+func TestLostAgainAfterElection(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		first := packedCluster(t)
+		first.must(alterCluster(first.ctx, first.adm, metadata.KeepKey, "0"))
+		time.Sleep(time.Minute)
+		second, cluster, refuser := first.restoreOnThree()
+		cluster.Stop(2)
+		cluster.Disks[2] = vfstest.NewMem(0)
+		cluster.Start(2)
+		time.Sleep(15 * time.Second)
+		elected, err := second.adm.ElectLeaders(second.ctx, kadm.ElectLiveReplica, kadm.TopicsSet{"orders": {0: {}}})
+		second.must(errors.Join(err, elected["orders"][0].Err))
+		refuser.also.Store(nil)
+		nodetest.MustProduce(t, cluster.Client(), &kgo.Record{Topic: "orders", Value: []byte("new")})
+		time.Sleep(30 * time.Second)
+		third := newCopying(t, second.bucket.Clone())
+		third.restoreExactly(first.Image().BucketDirectory())
+		if got := third.served(); !slices.Equal(got, []string{"new"}) {
+			t.Errorf("%d records are served, want only the new one", len(got))
+		}
+	})
+}
+
+// Below the level, nodes of an older release may read the list of packs, so it has no earlier ones.
+func TestLostAgainAtOlderLevel(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		start := func(b bucket.Bucket) *nodetest.Node {
+			n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), copyingKeys...), nodetest.Disk(t))
+			n.Deps.Bucket = b
+			n.Deps.MirrorPoll = time.Second
+			n.Deps.Highest = compat.EarlierPacks.Level - 1
+			return n
+		}
+		objects := buckettest.NewMem(clock.System{}, 0)
+		first := copyingOn(t, objects, start(objects))
+		first.turn(true)
+		time.Sleep(10 * time.Second)
+		first.create("orders", "segment.ms=86400000")
+		first.bulk(takenRecords)
+		time.Sleep(time.Minute)
+		directory := first.Image().BucketDirectory()
+		objects = objects.Clone()
+		second := copyingOn(t, objects, start(&rationed{Bucket: objects, packs: 1}))
+		second.must(alterCluster(second.ctx, second.adm, metadata.BucketDirectoryKey, directory))
+		time.Sleep(time.Minute)
+
+		objects = objects.Clone()
+		older := copyingOn(t, objects, start(objects))
+		older.restoreExactly(directory)
+		final, err := restore.ReadFinal(older.ctx, objects, directory, older.Image().ClusterID())
+		if err != nil || len(final.Earlier) > 0 {
+			t.Errorf("the packs are %+v, %v", final, err)
+		}
+		newer, _ := second.restoreFully()
+		newer.wantOffsets("orders", 0, takenRecords)
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -30,9 +31,11 @@ import (
 // takenRecords is the number of bulk records that a restore takes from packs. They fill four.
 const takenRecords = 40
 
-// rationed is a bucket that takes no segments, and only as many packs as it is told to.
+// rationed is a bucket that takes only as many packs and bulk segments as it is told to.
 type rationed struct {
 	bucket.Bucket
+	segments atomic.Int32
+
 	mu    sync.Mutex
 	packs int
 }
@@ -43,10 +46,10 @@ func (b *rationed) allow(packs int) {
 	b.packs = packs
 }
 
-func (b *rationed) takes(key string) bool {
+func (b *rationed) takes(key string, size int64) bool {
 	o, isPack := format.ParsePackKey(key)
 	if !isPack {
-		return !strings.HasSuffix(key, ".segment")
+		return !strings.HasSuffix(key, ".segment") || size > bulkRecord && b.segments.Add(-1) >= 0
 	}
 	time.Sleep(time.Duration(o.Time%1000) * time.Microsecond) // the keys give the order
 	b.mu.Lock()
@@ -56,7 +59,7 @@ func (b *rationed) takes(key string) bool {
 }
 
 func (b *rationed) Create(ctx context.Context, key string, content io.Reader, size int64) error {
-	if !b.takes(key) {
+	if !b.takes(key, size) {
 		return &bucket.Error{Op: "create", Key: key, Kind: bucket.ErrUnavailable, Err: io.ErrUnexpectedEOF}
 	}
 	return b.Bucket.Create(ctx, key, content, size)
@@ -368,5 +371,130 @@ func TestLostAgainAtOlderLevel(t *testing.T) {
 		}
 		newer, _ := second.restoreFully()
 		newer.wantOffsets("orders", 0, takenRecords)
+	})
+}
+
+// The topic was restored to a point in time. The first cluster's packs still have its later
+// records, at the offsets of new ones.
+func TestLostAgainAfterPointInTime(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		first := newKeeping(t)
+		first.create("orders", "segment.ms=86400000")
+		first.write("orders", 0, 5)
+		time.Sleep(10 * time.Second)
+		at := time.Now()
+		time.Sleep(10 * time.Second)
+		first.write("orders", 5, 100)
+		time.Sleep(10 * time.Second)
+		first.drop("orders")
+		first.undo("orders", "orders", at)
+		// The topic has a new ID.
+		first.client = first.Client(t, kgo.ProducerBatchCompression(kgo.NoCompression()))
+		first.bulk(takenRecords)
+		time.Sleep(time.Minute)
+		second := first.restoreUnsaved()
+		second.store(2)
+		third, _ := second.restoreFully()
+		third.wantOffsets("orders", 0, 5+takenRecords)
+		for _, r := range read(third.ctx, t, third.Node, "orders")[5:] {
+			if len(r.Value) != bulkRecord {
+				t.Fatalf("%q is back at offset %d", r.Value, r.Offset)
+			}
+		}
+	})
+}
+
+// A transaction was open when the first cluster was lost. Its producer's next commit, in the second
+// cluster, does not include it.
+func TestLostAgainAbortsOpenTransaction(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		first := packedCluster(t)
+		open := first.transactional("writer", "orders")
+		first.must(open.BeginTransaction())
+		first.must(open.ProduceSync(first.ctx, &kgo.Record{Value: []byte("open")}).FirstErr())
+		time.Sleep(15 * time.Second)
+		second := first.restoreUnsaved()
+		next := second.transactional("writer", "news")
+		second.must(next.BeginTransaction())
+		second.must(next.ProduceSync(second.ctx, &kgo.Record{Value: []byte("next")}).FirstErr())
+		second.must(next.EndTransaction(second.ctx, kgo.TryCommit))
+		second.store(2)
+		third := newCopying(t, second.bucket.Clone())
+		third.restoreExactly(first.Image().BucketDirectory())
+		third.write("orders", 0, 1)
+		if got := third.committed("orders"); got["open"] > 0 || got["0"] != 1 {
+			t.Errorf("%d records of the transaction and %d later ones are committed", got["open"], got["0"])
+		}
+	})
+}
+
+// The first cluster's packs are gone. The second one's are restored, and the rest counts as lost.
+func TestLostAgainWithoutEarlierPacks(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		first := packedCluster(t)
+		time.Sleep(time.Minute)
+		second := first.restoreUnsaved()
+		second.store(2)
+		directory := first.Image().BucketDirectory()
+		packs, err := format.ListPacks(first.ctx, first.bucket, directory, first.Image().ClusterID())
+		first.must(err)
+		for _, o := range packs {
+			second.must(second.bucket.Delete(second.ctx, o.Key))
+		}
+		third, result := second.restoreFully()
+		if len(result.Lost) != 1 || len(result.Missing)+len(result.Failed) > 0 {
+			t.Fatalf("result %+v", result)
+		}
+		third.wantOffsets("orders", 0, int(result.Lost[0].From))
+	})
+}
+
+// The second cluster has uploaded a segment, which the first cluster's packs must continue.
+func TestLostAgainAfterSegment(t *testing.T) {
+	for kind, keys := range topicKinds {
+		nodetest.Sub(t, kind, func(t *testing.T) {
+			first := packedCluster(t, keys...)
+			first.alter("orders", "segment.bytes", fmt.Sprint(8*bulkRecord))
+			time.Sleep(time.Minute)
+			second := first.restoreUnsaved()
+			second.rations.segments.Store(1)
+			second.store(2)
+			time.Sleep(3 * time.Minute)
+			if end := second.tier("orders").End; end == 0 || end >= takenRecords {
+				t.Fatalf("the segment objects end at offset %d", end)
+			}
+			third, _ := second.restoreFully()
+			third.wantOffsets("orders", 0, takenRecords)
+		})
+	}
+}
+
+// The third cluster restarts amid its restore.
+func TestLostAgainAndInterrupted(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		first := packedCluster(t)
+		time.Sleep(time.Minute)
+		second := first.restoreUnsaved()
+		second.writeTen("news")
+		second.store(2)
+		objects := second.bucket.Clone()
+		refuser := &refusing{Bucket: objects}
+		n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), copyingKeys...), nodetest.Disk(t))
+		n.Deps.Bucket = refuser
+		n.Deps.MirrorPoll = time.Second
+		third := copyingOn(t, objects, n)
+		refuser.part.Store("/restores/" + third.Image().ClusterID() + ".json")
+		third.must(alterCluster(third.ctx, third.adm, metadata.BucketDirectoryKey, first.Image().BucketDirectory()))
+		time.Sleep(30 * time.Second)
+		if third.Image().Follows() == "" {
+			t.Fatal("the restore has ended")
+		}
+		third = third.restarted()
+		time.Sleep(30 * time.Second)
+		if result := third.awaitResult(); len(result.Lost)+len(result.Failed) > 0 {
+			t.Errorf("result %+v", result)
+		}
+		third.wantOffsets("orders", 0, takenRecords)
+		third.wantOffsets("news", 0, 20)
 	})
 }

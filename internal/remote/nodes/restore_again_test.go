@@ -22,6 +22,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/remote/restore"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
@@ -402,6 +403,29 @@ func TestLostAgainAfterPointInTime(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The second cluster's own packs do not depend on the objects that describe the first one's.
+func TestLostAgainWithDamagedTakeover(t *testing.T) {
+	for name, key := range map[string]func(c *copying) string{
+		"list of packs": func(c *copying) string {
+			return restore.FinalPacksKey(c.Image().BucketDirectory(), c.Image().ClusterID())
+		},
+		"backup": func(c *copying) string {
+			return ownership.NewChain(c.bucket, c.Image().BucketDirectory()).Key(c.awaitResult().Backup)
+		},
+	} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			first := packedCluster(t)
+			time.Sleep(time.Minute)
+			second := first.restoreUnsaved()
+			second.writeTen("news")
+			second.store(2)
+			second.overwrite(key(second.copying), []byte("damaged"))
+			third, _ := second.restoreFully()
+			third.wantOffsets("news", 0, 20)
+		})
+	}
 }
 
 // A transaction was open when the first cluster was lost. Its producer's next commit, in the second

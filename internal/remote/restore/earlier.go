@@ -165,6 +165,10 @@ func (s *source) finalPacks(ctx context.Context, c *ownership.Chain) (*FinalPack
 func (s *source) findEarlier(ctx context.Context, c *ownership.Chain, own *FinalPacks) ([]*Earlier, error) {
 	before := &FinalPacks{}
 	result, err := before.inherit(ctx, c.Bucket, c.Directory, s.saved.Owner())
+	// The list of these packs, or a backup, is damaged. The cluster's own packs need neither.
+	if err != nil && !bucket.IsError(err) {
+		return nil, ctx.Err()
+	}
 	// Without a cut, the times of the transactions have decided which to abort, and Earlier.Commits
 	// cannot repeat that.
 	if err != nil || len(before.Packs) == 0 || before.Cut == nil && len(result.Aborted) > 0 {

@@ -405,6 +405,27 @@ func TestLostAgainAfterPointInTime(t *testing.T) {
 	})
 }
 
+// Only its node's report says that the second cluster has deleted records.
+func TestLostAgainKeepsReportedDeletions(t *testing.T) {
+	for name, keys := range map[string][]string{"copied": nil, "tiered": {"remote.storage.enable=true"}} {
+		for _, start := range []int64{30, takenRecords} {
+			nodetest.Sub(t, fmt.Sprint(name, " before ", start), func(t *testing.T) {
+				first := packedCluster(t, keys...)
+				first.must(alterCluster(first.ctx, first.adm, metadata.KeepKey, "0"))
+				time.Sleep(time.Minute)
+				second := first.restoreUnsaved()
+				second.store(1)
+				second.deleteBefore("orders", start)
+				time.Sleep(2 * time.Minute)
+				third, _ := second.restoreFully()
+				if p := third.Partition(t, "orders"); int64(p.LogStart()) != start || p.LogEnd() != takenRecords {
+					t.Errorf("the log has the offsets %d to %d", p.LogStart(), p.LogEnd())
+				}
+			})
+		}
+	}
+}
+
 // The second cluster's own packs do not depend on the objects that describe the first one's.
 func TestLostAgainWithDamagedTakeover(t *testing.T) {
 	for name, key := range map[string]func(c *copying) string{

@@ -197,12 +197,23 @@ func (s *source) findEarlier(ctx context.Context, c *ownership.Chain, own *Final
 		if !s.lacksTaken(l, has[id], had[id], recent[id]) {
 			continue
 		}
+		l.Start = max(l.Start, s.reportedStart(l))
 		lacking[id] = l
 		if before.EarlierOf(id) == nil {
 			last.Logs = append(last.Logs, l)
 		}
 	}
 	return narrow(append(before.Earlier, last), lacking), nil
+}
+
+// reportedStart returns the start of a log that the saved cluster took over, according to its
+// reports. Only these show a deletion if the leader has stored no pack since.
+func (s *source) reportedStart(taken backup.Log) kafka.Offset {
+	reported := s.known.logs[place{taken.Topic, taken.Partition}]
+	if reported.LeaderEpoch <= taken.LeaderEpoch { // it is from the takeover; see takenLogs
+		return 0
+	}
+	return min(reported.Start, taken.End)
 }
 
 // lacksTaken reports whether the saved cluster has records of a log that it took over only in an

@@ -426,6 +426,46 @@ func TestLostAgainKeepsReportedDeletions(t *testing.T) {
 	}
 }
 
+// bulkPacks returns the keys of the cluster's packs with bulk records, in the order of their times.
+func (c *copying) bulkPacks() (keys []string) {
+	packs, err := format.ListPacks(c.ctx, c.bucket, c.Image().BucketDirectory(), c.Image().ClusterID())
+	c.must(err)
+	for _, o := range packs {
+		if o.Size > bulkRecord {
+			keys = append(keys, o.Key)
+		}
+	}
+	return keys
+}
+
+// The first cluster's packs have lost records that the second one has published again.
+func TestLostAgainWithEarlierPackLost(t *testing.T) {
+	for name, lose := range map[string]func(c *copying, key string){
+		"missing": func(c *copying, key string) { c.must(c.bucket.Delete(c.ctx, key)) },
+		"damaged": func(c *copying, key string) {
+			content, err := bucket.ReadAll(c.ctx, c.bucket, key, 1<<30)
+			c.must(err)
+			content[bulkRecord/2]++
+			c.overwrite(key, content)
+		},
+	} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			first := packedCluster(t)
+			time.Sleep(time.Minute)
+			second := first.restoreUnsaved()
+			second.store(2)
+			lose(second.copying, first.bulkPacks()[0])
+			third, result := second.restoreFully()
+			if len(result.Missing)+len(result.Failed) > 0 {
+				t.Errorf("result %+v", result)
+			}
+			if got := read(third.ctx, t, third.Node, "orders"); got[0].Offset != 0 {
+				t.Errorf("the records begin at offset %d", got[0].Offset)
+			}
+		})
+	}
+}
+
 // The second cluster's own packs do not depend on the objects that describe the first one's.
 func TestLostAgainWithDamagedTakeover(t *testing.T) {
 	for name, key := range map[string]func(c *copying) string{

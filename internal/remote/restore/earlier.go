@@ -5,7 +5,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
+	"golang.org/x/sync/errgroup"
+
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/remote/backup"
@@ -191,20 +195,92 @@ func (s *source) findEarlier(ctx context.Context, c *ownership.Chain, own *Final
 		last.Decided = before.Cut.Decided
 	}
 	lacking := map[kafka.TopicPartition]backup.Log{}
+	repeated := map[kafka.TopicPartition]Ranges{} // what the restore would no longer take from own
 	for _, l := range result.Ends {
 		id := partitionOf(l)
 		l.Start = logStartIn(has[id])
-		if !s.lacksTaken(l, has[id], had[id], recent[id]) {
+		end, lacks := s.lacksTaken(l, has[id], had[id], recent[id])
+		if !lacks {
 			continue
 		}
 		l.Start = max(l.Start, s.reportedStart(l))
 		lacking[id] = l
+		if from := max(s.img.TierOf(id).End, l.Start); from < end {
+			repeated[id] = Ranges{{Start: from, End: end}}
+		}
 		if before.EarlierOf(id) == nil {
 			last.Logs = append(last.Logs, l)
 		}
 	}
+	if err := before.subtractIntact(ctx, c.Bucket, repeated); err != nil {
+		return nil, err
+	}
+	for id := range repeated { // only the cluster's own packs still have some of these records
+		delete(lacking, id)
+	}
 	return narrow(append(before.Earlier, last), lacking), nil
 }
+
+// subtractIntact removes from wanted the offsets that the packs have, and the partitions that are
+// left without any. Like a survey, it reads the records themselves only up to surveyBytesMax.
+func (f *FinalPacks) subtractIntact(
+	ctx context.Context, b bucket.Bucket, wanted map[kafka.TopicPartition]Ranges,
+) error {
+	objects := f.AllObjects()
+	var size int64
+	for _, o := range objects {
+		size += o.Size
+	}
+	var mu sync.Mutex
+	checks := func(id kafka.TopicPartition) bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return size <= surveyBytesMax && wanted[id] != nil
+	}
+	done := func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return len(wanted) == 0
+	}
+	reads, ctx := errgroup.WithContext(ctx)
+	if size <= surveyBytesMax {
+		reads.SetLimit(recordReadsAtOnce)
+	} else {
+		reads.SetLimit(findsAtOnce)
+	}
+	for _, o := range objects {
+		if done() {
+			break
+		}
+		reads.Go(contain.Func(func() error {
+			pack, damaged, err := readIntact(ctx, b, o, checks)
+			for try := 1; try < WrongMax && damaged && err == nil; try++ {
+				pack, damaged, err = readIntact(ctx, b, o, checks)
+			}
+			if errors.Is(err, bucket.ErrNotFound) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			f.Limit(pack)
+			for _, e := range pack.Entries {
+				if rest := wanted[e.Partition].without(Ranges{{Start: e.Start, End: e.End}}); len(rest) > 0 {
+					wanted[e.Partition] = rest
+				} else {
+					delete(wanted, e.Partition)
+				}
+			}
+			return nil
+		}))
+	}
+	return reads.Wait()
+}
+
+// recordReadsAtOnce is the least result of surveysAtOnce, and so fits into any node's memory.
+const recordReadsAtOnce = 2
 
 // reportedStart returns the start of a log that the saved cluster took over, according to its
 // reports. Only these show a deletion if the leader has stored no pack since.
@@ -218,18 +294,18 @@ func (s *source) reportedStart(taken backup.Log) kafka.Offset {
 
 // lacksTaken reports whether the saved cluster has records of a log that it took over only in an
 // earlier owner's packs. has is what its own packs state, had what the earlier ones state, and
-// recent is from recentRanges.
-func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesByEpoch) bool {
+// recent is from recentRanges. If so, end is how far its own objects reach.
+func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesByEpoch) (end kafka.Offset, lacks bool) {
 	id := partitionOf(taken)
 	p := s.img.Partition(id)
 	if p == nil || !s.img.HasTier(s.img.TopicByID(id.Topic)) {
-		return false
+		return 0, false
 	}
 	// After a lossy election, the log may have other records at these offsets.
 	if p.LastLoss() > taken.LeaderEpoch {
-		return false
+		return 0, false
 	}
-	end := max(s.img.TierOf(id).End, taken.Start)
+	end = max(s.img.TierOf(id).End, taken.Start)
 	for _, x := range has {
 		end = max(end, x.End)
 	}
@@ -238,13 +314,13 @@ func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesBy
 		latest := slices.MaxFunc(has, byEpoch)
 		// The log has shrunk, in an election that the backup lacks. Packed.Log may be one short.
 		if latest.End > 0 && latest.Log.End+1 < taken.End {
-			return false
+			return 0, false
 		}
 		if latest.Log.End > latest.End {
 			end = recent[latest.Log.LeaderEpoch].reach(end)
 		}
 	}
-	return end < taken.End && slices.ContainsFunc(had, func(x Packed) bool { return x.Log.End > end })
+	return end, end < taken.End && slices.ContainsFunc(had, func(x Packed) bool { return x.Log.End > end })
 }
 
 // rangesByEpoch has the offsets that each leader of a partition has written to some packs.

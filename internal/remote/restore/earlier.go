@@ -332,24 +332,32 @@ func (f *FinalPacks) recentRanges(
 	ctx context.Context, b bucket.Bucket,
 ) (map[kafka.TopicPartition]rangesByEpoch, error) {
 	all := map[kafka.TopicPartition]rangesByEpoch{}
+	var mu sync.Mutex
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(findsAtOnce)
 	objects := f.Objects()
 	for _, o := range objects[max(FirstRecent(objects), 0):] {
-		pack, _, err := readIntact(ctx, b, o, func(kafka.TopicPartition) bool { return false })
-		if errors.Is(err, bucket.ErrNotFound) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		for _, e := range pack.Entries {
-			if all[e.Partition] == nil {
-				all[e.Partition] = rangesByEpoch{}
+		reads.Go(contain.Func(func() error {
+			pack, _, err := readIntact(ctx, b, o, func(kafka.TopicPartition) bool { return false })
+			if errors.Is(err, bucket.ErrNotFound) {
+				return nil
 			}
-			ranges := all[e.Partition]
-			ranges[e.LeaderEpoch] = ranges[e.LeaderEpoch].With(e.Start, e.End)
-		}
+			if err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, e := range pack.Entries {
+				if all[e.Partition] == nil {
+					all[e.Partition] = rangesByEpoch{}
+				}
+				ranges := all[e.Partition]
+				ranges[e.LeaderEpoch] = ranges[e.LeaderEpoch].With(e.Start, e.End)
+			}
+			return nil
+		}))
 	}
-	return all, nil
+	return all, reads.Wait()
 }
 
 // logStartIn returns a partition's log start according to its packs.

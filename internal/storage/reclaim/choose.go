@@ -35,7 +35,7 @@ type shortage struct {
 	least   int64 // disk.free.min.bytes
 	room    int64 // for the rewrite of a segment
 	full    bool  // see space.Disk.Full
-	tight   bool  // see space.Disk.Tight
+	tight   bool  // producers are refused for lack of space here, or are about to be
 	logs    []logFacts
 }
 
@@ -49,7 +49,6 @@ type logFacts struct {
 	tiered    bool // the topic has tiered storage
 	inBucket  bool // the partition has records there
 	busy      bool // an upload or a rewrite is about to free its space
-	leads     bool
 	needed    bool // producers stop unless this replica gets space
 
 	records oldRecords
@@ -118,9 +117,8 @@ func (s *shortage) enough() int64 { return space.WorthDeleting(s.missing, s.leas
 // may yet take its records.
 func (s *shortage) mayPay(l *logFacts) bool { return l.needed && !l.busy && (!l.tiered || s.full) }
 
-// mustPay is mayPay for a small topic. A follower that is needed stops producers earlier than a
-// leader does: a full disk cannot catch up, and so cannot return to the ISR.
-func (s *shortage) mustPay(l *logFacts) bool { return s.mayPay(l) && (s.tight || s.full && !l.leads) }
+// mustPay is mayPay for a small topic.
+func (s *shortage) mustPay(l *logFacts) bool { return s.mayPay(l) && s.tight }
 
 // addSmall lets small topics pay, until the old records of those before them are enough.
 func (s *shortage) addSmall(cuts []cut, large, small []topicFacts) []cut {

@@ -45,11 +45,11 @@ func (m *modelLog) layout() layout {
 	}}
 }
 
-// plain returns the only log of a topic. This node leads it, and each record has its own segment.
+// plain returns the only log of a topic. Producers need it, and each record has its own segment.
 func plain(topic byte, records, old int64) logFacts {
 	return logFacts{
 		id: kafka.TopicPartition{Topic: kafka.TopicID{topic}}, bytes: records * recordBytes,
-		deletable: true, leads: true, needed: true,
+		deletable: true, needed: true,
 		records: &modelLog{records: records, perSegment: 1, old: kafka.Offset(old), allowed: NoHold},
 	}
 }
@@ -68,7 +68,6 @@ func TestWhatAShortDiskDeletes(t *testing.T) {
 		return l
 	}
 	unneeded := with(plain(1, 2000, 2000), func(l *logFacts) { l.needed = false })
-	followed := with(plain(2, 240, 240), func(l *logFacts) { l.leads = false })
 	tiered := with(plain(1, 2000, 2000), func(l *logFacts) { l.tiered = true })
 	uploading := with(tiered, func(l *logFacts) { l.busy = true })
 	oneOld := plain(1, 2000, 1)
@@ -81,7 +80,6 @@ func TestWhatAShortDiskDeletes(t *testing.T) {
 		"a young topic is no measure":  {withFree(short, plain(1, 2000, 0), plain(2, 240, 240)), "2:40"},
 		"one old record, still room":   {withFree(full, oneOld, plain(2, 240, 240)), ""},
 		"one old record, and refusals": {withFree(refusing, oneOld, plain(2, 240, 240)), "1:1 2:119"},
-		"a full follower is needed":    {withFree(full, oneOld, followed), "1:1 2:99"},
 		"the large one is enough":      {withFree(refusing, plain(1, 2000, 10), plain(2, 240, 240)), "1:10"},
 		"it would be enough":           {withFree(refusing, unneeded, plain(2, 240, 240)), ""},
 		"the next small one is spared": {withFree(refusing, oneOld, plain(2, 50, 50), plain(3, 40, 40)), "1:1 2:50"},
@@ -114,7 +112,7 @@ func randomShortage(rng *rand.Rand, simple bool) *shortage {
 			l := plain(topic, records, []int64{0, 1, records, rng.Int64N(records)}[rng.IntN(4)])
 			l.id.Partition = partition
 			l.deletable, l.tiered, l.inBucket = !compacted, tiered, rarely()
-			l.busy, l.leads, l.needed = rarely(), !rarely(), !rarely()
+			l.busy, l.needed = rarely(), !rarely()
 			if m := l.records.(*modelLog); !simple {
 				m.perSegment = 1 + rng.Int64N(100)
 				if rarely() {

@@ -83,11 +83,14 @@ func (rl *Relief) deleteEarly(floor int64, asks bool, awaited map[Partition]awai
 			continue
 		}
 		readers[p.ID()] = &oldReader{rl: rl, p: p, floor: floor}
-		leads := p.Role().Leads
+		// A full disk cannot catch up, so outside the ISR it stops producers before it is tight.
+		if asks && s.full && lacking(p) {
+			s.tight = true
+		}
 		s.logs = append(s.logs, logFacts{
 			id: p.ID(), start: p.LogStart(), bytes: bytes, records: readers[p.ID()],
 			deletable: mayShorten(p), tiered: p.Config().RemoteStorage, inBucket: !p.State().tier.Load().Empty(),
-			busy: busy[p], leads: leads, needed: (asks || leads) && needed(p),
+			busy: busy[p], needed: (asks || p.Role().Leads) && needed(p),
 		})
 	}
 	cuts := choose(&s)

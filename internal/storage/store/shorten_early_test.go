@@ -30,6 +30,7 @@ func (d testDeleter) Delete(ctx context.Context, proposed reclaim.Deletion) erro
 }
 
 func (d testDeleter) Needed() bool                                      { return d.p.is(roleLeading) }
+func (d testDeleter) Lacking() bool                                     { return false }
 func (d testDeleter) Ask(context.Context, reclaim.Request) kafka.Offset { return d.p.LogStart() }
 
 // neededFollower has a leader that deletes up to a limit.
@@ -37,9 +38,11 @@ type neededFollower struct {
 	testDeleter
 	limit     kafka.Offset
 	deletions atomic.Int32
+	lacking   atomic.Bool
 }
 
-func (f *neededFollower) Needed() bool { return true }
+func (f *neededFollower) Needed() bool  { return true }
+func (f *neededFollower) Lacking() bool { return f.lacking.Load() }
 
 func (f *neededFollower) Ask(ctx context.Context, r reclaim.Request) kafka.Offset {
 	below := min(r.Below, f.limit)
@@ -128,6 +131,28 @@ func TestSmallTopicPaysOnceProducersAreRefused(t *testing.T) {
 		time.Sleep(3 * spaceInterval)
 		d.wantStart(small, 30, 60)
 		must(d.t, produce())
+	})
+}
+
+// A full follower takes records for as long as it is in sync.
+func TestSmallTopicPaysOnceTheISRLacksAFullFollower(t *testing.T) {
+	onShortDisk(t, 4*time.Hour, func(d shortDisk) {
+		small, large := d.led(1, 60, nil), d.led(2, 1, nil)
+		time.Sleep(5 * time.Hour)
+		now := record.NewBuilder()
+		now.Add(time.Now().UnixMilli(), nil, make([]byte, 500_000))
+		for range 12 {
+			_, err := large.Append(now.Build(), 0, record.FromClient)
+			must(d.t, err)
+		}
+		waitDurable(d.t, large)
+		d.neededBy(small, 60)
+		follower := d.neededBy(large, 1)
+		d.leave(3*leastFree/2, time.Minute)
+		d.wantStart(small, 0, 0)
+		follower.lacking.Store(true)
+		time.Sleep(time.Minute)
+		d.wantStart(small, 30, 60)
 	})
 }
 

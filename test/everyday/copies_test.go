@@ -3,6 +3,8 @@
 package everyday
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"time"
@@ -88,10 +90,24 @@ func movedTooEarly(l *lab) {
 		"CHRONIK_CLUSTER_LISTEN=" + second.Cluster, "CHRONIK_CLUSTER_ADVERTISE=" + second.Cluster,
 	}
 	second.Launch()
-	code, err := second.Wait(l.context())
+	c.Eventually("one of the two processes ends", func(context.Context) error {
+		if old.Running() && second.Running() {
+			return errors.New("both run")
+		}
+		return nil
+	})
+	l.holds("the old process goes on", old.Running())
+	ended := second
+	if second.Running() { // in 0.15.0, it takes over
+		ended = old
+		l.must(second.Stop())
+	}
+	code, err := ended.Wait(l.context())
 	l.must(err)
-	l.exitCode("the second process", code)
-	l.must(c.Stop())
+	l.exitCode("the process that ends", code)
+	if err := c.Stop(); ended != old { // otherwise it reports that exit code
+		l.must(err)
+	}
 	for _, m := range []*node.Member{c.Member(1), c.Member(2), second} {
 		m.Launch()
 	}

@@ -83,15 +83,7 @@ func (r room) neededInSync(id kafka.BrokerID) bool {
 			others++
 		}
 	}
-	return slices.Contains(settled, id) && others < r.leastInSync()
-}
-
-func (r room) leastInSync() int { return max(1, min(r.minInsync, len(r.Settled(r.Replicas)))) }
-
-// lacks reports whether the ISR is too small now, and a replica could join it.
-func (r room) lacks(id kafka.BrokerID) bool {
-	outside := slices.Contains(r.Settled(r.Replicas), id) && !slices.Contains(r.ISR, id)
-	return r.Leader != kafka.NoLeader && outside && len(r.Settled(r.ISR)) < r.leastInSync()
+	return slices.Contains(settled, id) && others < max(1, min(r.minInsync, len(settled)))
 }
 
 func (n *node) disk(id kafka.BrokerID) Disk {
@@ -135,11 +127,6 @@ func (p *Partition) applied() *metadata.Partition {
 }
 
 func (d deleter) Needed() bool { return d.p.dependsOn(d.p.applied(), d.p.node.broker) }
-
-func (d deleter) Lacking() bool {
-	r := room{Partition: d.p.applied(), minInsync: int(d.p.Config().MinInsyncReplicas)}
-	return r.Partition != nil && r.lacks(d.p.node.broker)
-}
 
 // askTimeout limits a follower's wait for its leader. The next plan asks again.
 const askTimeout = 3 * time.Second

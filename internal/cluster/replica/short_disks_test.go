@@ -64,16 +64,6 @@ func TestAwayReplicaWithRoomDelaysDeletion(t *testing.T) {
 	}
 }
 
-func TestWhichReplicaTheISRLacks(t *testing.T) {
-	for replicas, want := range map[string]bool{
-		"f f f": false, "f f of": false, "- d f": false, "- d of": true, "f of of": true, "- d oft": false,
-	} {
-		if got := roomOf(replicas, 2).lacks(3); got != want {
-			t.Errorf("%s: the ISR lacks replica 3: %v", replicas, got)
-		}
-	}
-}
-
 func TestWhichDiskProducersDependOn(t *testing.T) {
 	for _, c := range []struct {
 		name, replicas string

@@ -35,7 +35,7 @@ type shortage struct {
 	least   int64 // disk.free.min.bytes
 	room    int64 // for the rewrite of a segment
 	full    bool  // see space.Disk.Full
-	tight   bool  // producers are refused for lack of space here, or are about to be
+	tight   bool  // see space.Disk.Tight
 	logs    []logFacts
 }
 
@@ -117,7 +117,8 @@ func (s *shortage) enough() int64 { return space.WorthDeleting(s.missing, s.leas
 // may yet take its records.
 func (s *shortage) mayPay(l *logFacts) bool { return l.needed && !l.busy && (!l.tiered || s.full) }
 
-// mustPay is mayPay for a small topic.
+// mustPay is mayPay for a small topic. A follower has no reason to pay sooner than a leader: one
+// that the ISR needs copies records, and catches up, until its disk is tight.
 func (s *shortage) mustPay(l *logFacts) bool { return s.mayPay(l) && s.tight }
 
 // addSmall lets small topics pay, until the old records of those before them are enough.

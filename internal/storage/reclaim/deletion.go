@@ -46,8 +46,6 @@ type Deleter interface {
 	// Needed reports whether the partition's producers stop unless this disk, which is cramped,
 	// gets space.
 	Needed() bool
-	// Lacking reports whether the partition refuses acks=all until this replica returns to the ISR.
-	Lacking() bool
 	// Ask returns the result of the leader's [Relief.DeleteFor], or else the log's start.
 	Ask(context.Context, Request) kafka.Offset
 }
@@ -75,11 +73,6 @@ func propose(p Partition, d Deletion) error {
 func needed(p Partition) bool {
 	deleter := p.State().deleter.Load()
 	return deleter != nil && (*deleter).Needed()
-}
-
-func lacking(p Partition) bool {
-	deleter := p.State().deleter.Load()
-	return deleter != nil && (*deleter).Lacking()
 }
 
 func ask(p Partition, r Request) kafka.Offset {

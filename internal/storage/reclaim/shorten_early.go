@@ -83,10 +83,6 @@ func (rl *Relief) deleteEarly(floor int64, asks bool, awaited map[Partition]awai
 			continue
 		}
 		readers[p.ID()] = &oldReader{rl: rl, p: p, floor: floor}
-		// A full disk cannot catch up, so outside the ISR it stops producers before it is tight.
-		if asks && s.full && lacking(p) {
-			s.tight = true
-		}
 		s.logs = append(s.logs, logFacts{
 			id: p.ID(), start: p.LogStart(), bytes: bytes, records: readers[p.ID()],
 			deletable: mayShorten(p), tiered: p.Config().RemoteStorage, inBucket: !p.State().tier.Load().Empty(),

@@ -30,7 +30,6 @@ func (d testDeleter) Delete(ctx context.Context, proposed reclaim.Deletion) erro
 }
 
 func (d testDeleter) Needed() bool                                      { return d.p.is(roleLeading) }
-func (d testDeleter) Lacking() bool                                     { return false }
 func (d testDeleter) Ask(context.Context, reclaim.Request) kafka.Offset { return d.p.LogStart() }
 
 // neededFollower has a leader that deletes up to a limit.
@@ -38,11 +37,9 @@ type neededFollower struct {
 	testDeleter
 	limit     kafka.Offset
 	deletions atomic.Int32
-	lacking   atomic.Bool
 }
 
-func (f *neededFollower) Needed() bool  { return true }
-func (f *neededFollower) Lacking() bool { return f.lacking.Load() }
+func (f *neededFollower) Needed() bool { return true }
 
 func (f *neededFollower) Ask(ctx context.Context, r reclaim.Request) kafka.Offset {
 	below := min(r.Below, f.limit)
@@ -134,8 +131,8 @@ func TestSmallTopicPaysOnceProducersAreRefused(t *testing.T) {
 	})
 }
 
-// A full follower takes records for as long as it is in sync.
-func TestSmallTopicPaysOnceTheISRLacksAFullFollower(t *testing.T) {
+// A full follower that the ISR needs still takes records.
+func TestSmallTopicOfAFollowerPaysOnceItsDiskIsTight(t *testing.T) {
 	onShortDisk(t, 4*time.Hour, func(d shortDisk) {
 		small, large := d.led(1, 60, nil), d.led(2, 1, nil)
 		time.Sleep(5 * time.Hour)
@@ -147,11 +144,10 @@ func TestSmallTopicPaysOnceTheISRLacksAFullFollower(t *testing.T) {
 		}
 		waitDurable(d.t, large)
 		d.neededBy(small, 60)
-		follower := d.neededBy(large, 1)
+		d.neededBy(large, 1)
 		d.leave(3*leastFree/2, time.Minute)
 		d.wantStart(small, 0, 0)
-		follower.lacking.Store(true)
-		time.Sleep(time.Minute)
+		d.leave(leastFree, time.Minute)
 		d.wantStart(small, 30, 60)
 	})
 }

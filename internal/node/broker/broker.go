@@ -153,7 +153,7 @@ type Broker struct {
 	newData    bool      // this process created the data directory
 	promised   time.Time // the promises of a crashed process end by then; see outlastPromises
 
-	keptMinInsync int // what keepMinInsync has stored for this node; 0 if nothing
+	keptMinInsync atomic.Int32 // what keepMinInsync has stored for this node; 0 if nothing
 
 	filesChecked chan struct{} // closed after checkFilesEarly's check; nil if the check was put off
 

@@ -41,7 +41,7 @@ func (b *Broker) keepMinInsync(ctx context.Context) error {
 	if n, err := strconv.Atoi(own); err != nil || n >= inForce {
 		return nil
 	}
-	b.keptMinInsync = inForce // before the call, which may take effect although it fails
+	b.keptMinInsync.Store(int32(inForce)) // before the call, which may take effect although it fails
 	if err := b.setMinInsync(ctx, img, self, new(strconv.Itoa(inForce))); err != nil {
 		return fmt.Errorf("keep %s at %d: %w", key, inForce, err)
 	}
@@ -53,15 +53,16 @@ func (b *Broker) keepMinInsync(ctx context.Context) error {
 // shareKeptMinInsync moves the value of keepMinInsync to all nodes, once that hides no higher one.
 func (b *Broker) shareKeptMinInsync(ctx context.Context) error {
 	const key = metadata.MinInsyncReplicasKey
-	if b.keptMinInsync == 0 {
+	value := int(b.keptMinInsync.Load())
+	if value == 0 {
 		return nil
 	}
 	img := b.controller.Image()
 	self := metadata.BrokerConfig(b.id)
 	all := metadata.Resource{Type: metadata.BrokerResource}
-	kept := strconv.Itoa(b.keptMinInsync)
+	kept := strconv.Itoa(value)
 	if img.Config(self)[key] != kept || cmp.Or(img.Config(all)[key], kept) != kept {
-		b.keptMinInsync = 0 // it has moved, or an operator has chosen another value
+		b.keptMinInsync.Store(0) // it has moved, or an operator has chosen another value
 		return nil
 	}
 	if img.Follows() != "" { // a standby replaces the values for all nodes with its primary's
@@ -69,7 +70,7 @@ func (b *Broker) shareKeptMinInsync(ctx context.Context) error {
 	}
 	for other := range img.Brokers() {
 		reported, err := strconv.Atoi(strings.TrimSpace(img.Config(metadata.StaticConfig(other.ID))[key]))
-		if err != nil || reported > b.keptMinInsync {
+		if err != nil || reported > value {
 			return nil
 		}
 	}

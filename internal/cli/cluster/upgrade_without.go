@@ -66,8 +66,7 @@ func printOnlyCopies(cmd *cobra.Command, v *api.ClusterView, without []kafka.Bro
 		if b.OnlyCopies == 0 || !slices.Contains(without, b.ID) {
 			continue
 		}
-		const text = "node %d has the only complete copy of %s: until it returns, only an unclean election " +
-			"gives them a leader\n"
+		const text = "node %d has the only complete copy of %s, which can stay offline until it returns\n"
 		if err := output.Printf(cmd, text, b.ID, human.Count(b.OnlyCopies, "partition")); err != nil {
 			return err
 		}

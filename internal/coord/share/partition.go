@@ -47,7 +47,6 @@ type partition struct {
 		fetched     time.Time // when the partition was last fetched
 		stalled     time.Time // since when all fetches have failed to read some record
 		unreadable  bool
-		pins        int // the skips and redeliveries in progress; see pin
 
 		storing, lettering  bool // whether a goroutine is writing the state, and whether one is writing dead letters
 		storeErr, letterErr error

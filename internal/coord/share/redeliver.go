@@ -88,14 +88,11 @@ func (s *Service) Redeliver(ctx context.Context, key Key, r *Redelivery) ([]Outc
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.opts.Clock.AfterFunc(skipTimeout, cancel).Stop()
-	p, err := s.open(key)
+	p, unpin, err := s.openCurrent(ctx, key)
 	if err != nil {
 		return nil, err
 	}
-	defer p.pin()()
-	if err := p.awaitCurrent(ctx); err != nil {
-		return nil, err
-	}
+	defer unpin()
 	if err := p.redeliver(ctx, r, outcomes); err != nil {
 		return nil, err
 	}

@@ -72,6 +72,7 @@ type Service struct {
 		sessions int
 		entries  int // the number of partitions in all sessions
 		losses   map[Key]Loss
+		pins     map[Key]int // the requests in progress that need no session
 	}
 }
 
@@ -88,6 +89,7 @@ func NewService(o Options) *Service {
 	s := &Service{opts: o, seed: maphash.MakeSeed()}
 	s.excerpts.New = func() any { return new(excerpt) }
 	s.mu.queues, s.mu.losses = make(map[string]*queue), make(map[Key]Loss)
+	s.mu.pins = make(map[Key]int)
 	return s
 }
 
@@ -180,7 +182,12 @@ func (s *Service) dropUnused(p *partition, loader bool) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if w := p.mu.window; w == nil && loader || w != nil && p.mu.pins == 0 && w.stored == w.version && w.survey().locked+w.survey().archiving == 0 {
+	unused := loader
+	if w := p.mu.window; w != nil {
+		idle := w.stored == w.version && w.survey().locked+w.survey().archiving == 0
+		unused = idle && s.mu.pins[p.key] == 0
+	}
+	if unused {
 		p.dropLocked(errUnused)
 	}
 }

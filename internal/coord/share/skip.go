@@ -41,14 +41,11 @@ func (s *Service) Skip(ctx context.Context, r Skip) (Before, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.opts.Clock.AfterFunc(skipTimeout, cancel).Stop()
-	p, err := s.open(r.Key)
+	p, unpin, err := s.openCurrent(ctx, r.Key)
 	if err != nil {
 		return Before{}, err
 	}
-	defer p.pin()()
-	if err := p.awaitCurrent(ctx); err != nil {
-		return Before{}, err
-	}
+	defer unpin()
 	before, err := p.skip(ctx, r.Offset, true)
 	if err == nil && before.Deliveries == 0 { // only a delivery proves that the offset has a record
 		err = p.checkRecord(ctx, r.Offset)
@@ -57,52 +54,6 @@ func (s *Service) Skip(ctx context.Context, r Skip) (Before, error) {
 		return before, err
 	}
 	return p.skip(ctx, r.Offset, false)
-}
-
-// pin keeps a loaded partition in memory, although its group may have no session.
-func (p *partition) pin() (unpin func()) {
-	add := func(n int) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.mu.pins += n
-	}
-	add(1)
-	return func() {
-		add(-1)
-		p.service.dropIfUnused(p)
-	}
-}
-
-var errNoState = kafka.ErrCoordinatorNotAvailable.With("the leader gets no state of the group from its coordinator")
-
-// awaitCurrent waits until the window is loaded, and is known not to be outdated by a reset.
-func (p *partition) awaitCurrent(ctx context.Context) error {
-	wake := make(chan struct{}, 1)
-	p.watch(wake)
-	defer p.unwatch(wake)
-	var version uint64
-	err := p.change(func(w *window) {
-		w.version++
-		version = w.version
-	})
-	if err == nil {
-		p.service.store(p)
-		if err = p.awaitStored(ctx, version); errors.Is(err, kafka.ErrRequestTimedOut) {
-			return errNoState
-		}
-	}
-	for err == errLoading {
-		select {
-		case <-wake:
-			err = p.change(func(*window) {})
-		case <-ctx.Done():
-			return errNoState
-		}
-	}
-	if err == errUnused { // the load has failed or found no state, or the last session has just ended
-		return errNoState
-	}
-	return err
 }
 
 // skip calls window.skip, and waits until the change is committed.

@@ -142,7 +142,8 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	}
 	r.objects = objects
 	r.noPacks = len(objects) == 0
-	if i := slices.IndexFunc(objects, func(o format.PackObject) bool { return !r.chosen.IsEarlier(o.Cluster) }); i >= 0 {
+	isOwn := func(o format.PackObject) bool { return !r.chosen.IsEarlier(o.Cluster) }
+	if i := slices.IndexFunc(objects, isOwn); i >= 0 {
 		r.decided.cluster = record.ClusterSum(objects[i].Cluster)
 	}
 	r.s.setCut(r.decided.cut, r.final)

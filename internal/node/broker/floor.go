@@ -124,6 +124,12 @@ func (b *Broker) floorObstacles(img *metadata.Image) string {
 			"release, or go back to the earlier release on this node and first upgrade each node to 0.17.0 " +
 			"(docs/operate/upgrade.md)"
 	case len(down) > 0:
+		if left := b.cfg.NodesLeftBehind(); len(left) > 0 {
+			for _, id := range lists.Without(down, left) {
+				stopped = append(stopped,
+					fmt.Sprintf("%s=%s does not name node %d", config.UpgradeWithoutKey, b.cfg.UpgradeWithout, id))
+			}
+		}
 		return strings.Join(stopped, "; ") + ". Start each such node with this release. If that is impossible, " +
 			b.floorOverride(down) + " (docs/operate/upgrade.md)"
 	}
@@ -157,7 +163,8 @@ func overrideAdvice(down []kafka.BrokerID, http string, leader kafka.BrokerID, l
 	override := fmt.Sprintf("restart one waiting node with `--set %s=%s`", config.UpgradeWithoutKey, ids)
 	if http != "" {
 		command := fmt.Sprintf("chronik cluster upgrade --without %s --http %s", ids, http)
-		override = fmt.Sprintf("run `%s` on this host; if this node accepts no changes over HTTP, %s", command, override)
+		const both = "run `%s` on this host; if this node accepts no changes over HTTP, %s"
+		override = fmt.Sprintf(both, command, override)
 	}
 	if !leaderIsOlder {
 		return override

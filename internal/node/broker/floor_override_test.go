@@ -88,6 +88,18 @@ func TestOverrideWhileNodesWait(t *testing.T) {
 	})
 }
 
+func TestOverrideSettingNamesAnotherNode(t *testing.T) {
+	for _, wrong := range []string{"2", "4"} {
+		nodetest.Sub(t, wrong, func(t *testing.T) {
+			c := newAged(t)
+			c.without[0] = wrong
+			n, _ := c.waitForNode3()
+			wantLogged(t, n, config.UpgradeWithoutKey+"="+wrong+" does not name node 3")
+			wantLevel(t, n, oldLevel)
+		})
+	}
+}
+
 // Node 3 was never fenced, because it was the last to stop.
 func TestOverrideBeforeTheFence(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
@@ -119,7 +131,8 @@ func TestOverrideNeedsThePermission(t *testing.T) {
 		c.StartAll()
 		login := scram.Auth{User: "admin", Pass: "of admin"}.AsSha256Mechanism()
 		admin := kadm.NewClient(c.Nodes[0].Client(t, kgo.SeedBrokers("127.0.0.1:19001"), kgo.SASL(login)))
-		for user, operation := range map[string]kadm.ACLOperation{"monitor": kadm.OpDescribe, "operator": kadm.OpAlter} {
+		allowed := map[string]kadm.ACLOperation{"monitor": kadm.OpDescribe, "operator": kadm.OpAlter}
+		for user, operation := range allowed {
 			rule := kadm.NewACLs().Clusters().Allow("User:" + user).AllowHosts().Operations(operation)
 			if _, err := admin.CreateACLs(t.Context(), rule.ResourcePatternType(kadm.ACLPatternLiteral)); err != nil {
 				t.Fatal(err)

@@ -30,6 +30,7 @@ func (s *Service) pin(key Key) (unpin func()) {
 	return func() {
 		s.addPins(key, -1)
 		if p := s.find(key); p != nil {
+			s.store(p) // even a look at the window may have adopted new settings
 			s.dropIfUnused(p)
 		}
 	}

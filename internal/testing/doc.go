@@ -1,6 +1,7 @@
 // Package testing holds what only tests use.
 //
 //   - testkit: seeds, deadlines and polling
+//   - kgotest: franz-go's client in several bubbles of fake time
 //   - txntest: both kinds of transactional producers
 //   - peertest: calls between services, without connections
 //   - vfstest: a file system in memory that crashes, and one that injects faults

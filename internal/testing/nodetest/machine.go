@@ -17,6 +17,7 @@ import (
 
 	"chronik/internal/base/vfs"
 	"chronik/internal/cli/devcluster"
+	"chronik/internal/testing/kgotest"
 	"chronik/internal/testing/sim/simnet"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/txntest"
@@ -26,6 +27,7 @@ import (
 // Main is the TestMain of a package that uses this one.
 func Main(m *testing.M) {
 	testkit.ForFakeTime()
+	kgotest.ShareMutex()
 	debug.SetGCPercent(300) // the heap is small, and nodes come and go
 	goleak.VerifyTestMain(finalizing{m})
 }

@@ -33,7 +33,7 @@ var wings = []struct {
 	{"cli", "exit output process input connect problems fetch subject state devcluster secure takeover " +
 		"cluster topic produce consume search schema table group queue txn acl user quota cert apply start dev " +
 		"health explain audit log telemetry tier backup restore recovery region link bench verify nodes ."},
-	{"testing", "testkit txntest peertest vfstest buckettest coordtest clustertest backuptest seeded sim nodetest webtest rights clitest matrix lifecycle tidy"},
+	{"testing", "testkit kgotest txntest peertest vfstest buckettest coordtest clustertest backuptest seeded sim nodetest webtest rights clitest matrix lifecycle tidy"},
 }
 
 // order has all packages, each after those that it may import.

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/testing/kgotest"
 	"chronik/internal/testing/testkit"
 )
 
@@ -29,6 +30,7 @@ func Main(m *testing.M, p Program) {
 		os.Exit(p(context.Background(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 	}
 	testkit.ForFakeTime()
+	kgotest.ShareMutex()
 	os.Exit(m.Run())
 }
 

@@ -114,9 +114,11 @@ func (c *copying) wantOffsets(topic string, first int64, count int) {
 	}
 }
 
-// restoreOnThree restores a copy of the bucket into three nodes. The third gets the only replica of
-// "orders", and stores no packs. No node stores segments.
-func (c *copying) restoreOnThree() (*copying, *nodetest.Cluster, *refusing) {
+// restoreUnsavedOnThree restores a copy of the bucket into three nodes, and moves the replicas to
+// the given places. No node stores packs or segments.
+func (c *copying) restoreUnsavedOnThree(
+	places kadm.AlterPartitionAssignmentsReq,
+) (*copying, *nodetest.Cluster, *refusing) {
 	objects := c.bucket.Clone()
 	refuser := &refusing{Bucket: objects}
 	refuser.part.Store(".segment")
@@ -129,10 +131,17 @@ func (c *copying) restoreOnThree() (*copying, *nodetest.Cluster, *refusing) {
 	next.must(alterCluster(next.ctx, next.adm, metadata.BucketDirectoryKey, c.Image().BucketDirectory()))
 	time.Sleep(30 * time.Second)
 	next.awaitResult()
-	places := kadm.AlterPartitionAssignmentsReq{"orders": {0: {3}}, "news": {0: {1}}}
 	moved, err := next.adm.AlterPartitionAssignments(next.ctx, places)
 	next.must(errors.Join(err, moved.Error()))
 	time.Sleep(30 * time.Second)
+	return next, cluster, refuser
+}
+
+// restoreOnThree restores a copy of the bucket into three nodes. The third gets the only replica of
+// "orders", and stores no packs. No node stores segments.
+func (c *copying) restoreOnThree() (*copying, *nodetest.Cluster, *refusing) {
+	places := kadm.AlterPartitionAssignmentsReq{"orders": {0: {3}}, "news": {0: {1}}}
+	next, cluster, refuser := c.restoreUnsavedOnThree(places)
 	refuser.also.Store(new(func(key string) bool {
 		o, isPack := format.ParsePackKey(key)
 		return isPack && o.Node == 3

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 
@@ -317,7 +318,7 @@ func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesBy
 			return 0, false
 		}
 		if latest.Log.End > latest.End {
-			end = recent[latest.Log.LeaderEpoch].reach(end)
+			end = recent.usable().reach(end)
 		}
 	}
 	return end, end < taken.End && slices.ContainsFunc(had, func(x Packed) bool { return x.Log.End > end })
@@ -325,6 +326,29 @@ func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesBy
 
 // rangesByEpoch has the offsets that each leader of a partition has written to some packs.
 type rangesByEpoch map[kafka.LeaderEpoch]Ranges
+
+// with adds an entry's offsets, and returns the set. r may be nil.
+func (r rangesByEpoch) with(e *format.PackEntry) rangesByEpoch {
+	if r == nil {
+		r = rangesByEpoch{}
+	}
+	r[e.LeaderEpoch] = r[e.LeaderEpoch].With(e.Start, e.End)
+	return r
+}
+
+// usable returns the offsets that a restore can take: those of each leader up to where a later
+// leader's begin.
+func (r rangesByEpoch) usable() (all Ranges) {
+	for _, epoch := range slices.Sorted(maps.Keys(r)) {
+		for i, x := range r[epoch] {
+			if i == 0 {
+				all = all.within(0, x.Start)
+			}
+			all = all.With(x.Start, x.End)
+		}
+	}
+	return all
+}
 
 // recentRanges returns the offsets in the RecentPacks, which a restore takes even if no pack states
 // them.
@@ -348,11 +372,7 @@ func (f *FinalPacks) recentRanges(
 			mu.Lock()
 			defer mu.Unlock()
 			for _, e := range pack.Entries {
-				if all[e.Partition] == nil {
-					all[e.Partition] = rangesByEpoch{}
-				}
-				ranges := all[e.Partition]
-				ranges[e.LeaderEpoch] = ranges[e.LeaderEpoch].With(e.Start, e.End)
+				all[e.Partition] = all[e.Partition].with(&e)
 			}
 			return nil
 		}))

@@ -87,7 +87,7 @@ func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Off
 		end = min(s.inPacks.intact[id].reach(end), last.End)
 	}
 	if s.inPacks != nil && last.End <= end && end < last.Log.End { // see RecentPacks
-		end = s.inPacks.recent[id].reach(end)
+		end = s.inPacks.recent[id].usable().reach(end)
 	}
 	if last.Log.End > l.End && last.Log.LeaderEpoch >= l.LeaderEpoch {
 		l, written = last.Log, last.Written

@@ -48,8 +48,8 @@ type packSurvey struct {
 	damaged []string    // keys
 	shallow bool        // only the indexes were read
 
-	// recent is the part of intact that the latest leader has written to the RecentPacks.
-	recent map[kafka.TopicPartition]Ranges
+	// recent is the part of intact that is in the RecentPacks.
+	recent map[kafka.TopicPartition]rangesByEpoch
 
 	newest map[kafka.BrokerID]int64       // the time of each node's newest pack
 	uncut  map[kafka.TopicPartition]int64 // the time of the first pack after the cut with a commit marker
@@ -97,7 +97,7 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 		size += o.Size
 	}
 	survey := &packSurvey{intact: map[kafka.TopicPartition]Ranges{}, cut: final.Cut, damaged: final.Damaged, shallow: size > surveyBytesMax}
-	survey.recent = map[kafka.TopicPartition]Ranges{}
+	survey.recent = map[kafka.TopicPartition]rangesByEpoch{}
 	survey.newest = map[kafka.BrokerID]int64{}
 	survey.uncut = map[kafka.TopicPartition]int64{}
 	s.offline = final.Cut.OfflineLogs()
@@ -137,10 +137,9 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 				if !slices.ContainsFunc(s.packs[e.Partition], func(p Packed) bool { return OtherHistory(e.LeaderEpoch, p.Log.LeaderEpoch) }) {
 					survey.intact[e.Partition] = survey.intact[e.Partition].With(e.Start, e.End)
 					survey.noteCommits(o, &e, max(copied.Ends[e.Partition], decided[e.Partition]))
-				}
-				replaced := func(p Packed) bool { return p.Log.LeaderEpoch > e.LeaderEpoch }
-				if i >= recent && !slices.ContainsFunc(s.packs[e.Partition], replaced) {
-					survey.recent[e.Partition] = survey.recent[e.Partition].With(e.Start, e.End)
+					if i >= recent {
+						survey.recent[e.Partition] = survey.recent[e.Partition].with(&e)
+					}
 				}
 			}
 			return nil

@@ -1,0 +1,128 @@
+package nodes
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/kafka"
+	"chronik/internal/remote/format"
+	"chronik/internal/testing/nodetest"
+)
+
+// In these tests, a partition of the restored cluster gets a new leader epoch before the cluster is
+// lost. A node that stops while the bucket refuses its packs leaves the same packs as a killed one.
+
+// storePacks lets one node store some more packs. Other packs and all segments are refused.
+func storePacks(refuser *refusing, node kafka.BrokerID, packs int) {
+	rations := &rationed{packs: packs}
+	refuser.also.Store(new(func(key string) bool {
+		o, isPack := format.ParsePackKey(key)
+		return isPack && o.Node != node || !rations.takes(key, 0)
+	}))
+	time.Sleep(30 * time.Second)
+}
+
+// electPreferred gives each partition's first replica the leadership.
+func (c *copying) electPreferred() {
+	_, err := c.adm.ElectLeaders(c.ctx, kadm.ElectPreferredReplica, nil)
+	c.must(err)
+	time.Sleep(5 * time.Second)
+}
+
+// succession has the replicas of a partition whose leader, node 3, stops, and its next leader.
+type succession struct {
+	replicas []int32
+	next     kafka.BrokerID
+}
+
+var (
+	leaderRestarts = succession{[]int32{3}, 3}
+	leaderChanges  = succession{[]int32{3, 1}, 1}
+)
+
+func (s succession) replaceLeader(cluster *nodetest.Cluster) {
+	cluster.Stop(2)
+	if s.next == 3 {
+		cluster.Start(2)
+	}
+	time.Sleep(15 * time.Second)
+}
+
+// A partition's new records are in a pack that states no end yet. The next leader's only pack is
+// full before it gets to that partition, and states the end 0.
+func TestLostAgainWithUnstatedRecordsOfFormerLeader(t *testing.T) {
+	const partitions = 16 // a bulk record of each fills two packs
+	for name, s := range map[string]succession{"restart": leaderRestarts, "change": leaderChanges} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			first := newCopying(t, nil)
+			first.turn(true)
+			time.Sleep(10 * time.Second)
+			_, err := first.adm.CreateTopic(first.ctx, partitions, 1, nil, "orders")
+			first.must(err)
+			manual := kgo.RecordPartitioner(kgo.ManualPartitioner())
+			client := first.Client(t, manual, kgo.ProducerBatchCompression(kgo.NoCompression()))
+			places := kadm.AlterPartitionAssignmentsReq{}
+			for i := range int32(partitions) {
+				r := &kgo.Record{Topic: "orders", Partition: i, Value: make([]byte, bulkRecord)}
+				nodetest.MustProduce(t, client, r)
+				places.Assign("orders", i, s.replicas)
+			}
+			time.Sleep(time.Minute)
+
+			second, cluster, refuser := first.restoreUnsavedOnThree(places)
+			second.electPreferred()
+			added := &kgo.Record{Topic: "orders", Partition: partitions - 1, Value: []byte("new")}
+			nodetest.MustProduce(t, cluster.Client(manual), added)
+			storePacks(refuser, 3, 2)
+			s.replaceLeader(cluster)
+			storePacks(refuser, s.next, 1)
+
+			third := newCopying(t, second.bucket.Clone())
+			third.restoreExactly(first.Image().BucketDirectory())
+			ends, err := third.adm.ListEndOffsets(third.ctx, "orders")
+			third.must(err)
+			for i := range int32(partitions) {
+				want := int64(1)
+				if i == added.Partition {
+					want++
+				}
+				if end := ends["orders"][i].Offset; end != want {
+					t.Errorf("partition %d ends at offset %d, want %d", i, end, want)
+				}
+			}
+		})
+	}
+}
+
+// The former leader has stored all records in four packs, and may have stated their end in a fifth.
+func TestLostAgainAfterNewLeader(t *testing.T) {
+	const added = 5
+	for name, c := range map[string]struct {
+		succession
+		before, after int // the packs of the two leaders
+		want          int
+	}{
+		"without a pack": {leaderChanges, 4, 0, takenRecords + added},
+		"after the end":  {leaderChanges, 5, 1, takenRecords + added},
+		// The next leader begins at the stated end, and a restore takes none of the former one's
+		// records from there on. So the first cluster's packs have more.
+		"repeating records": {leaderRestarts, 4, 1, takenRecords},
+	} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			first := packedCluster(t, "remote.storage.enable=true")
+			time.Sleep(time.Minute)
+			places := kadm.AlterPartitionAssignmentsReq{"orders": {0: c.replicas}, "news": {0: {2}}}
+			second, cluster, refuser := first.restoreUnsavedOnThree(places)
+			second.electPreferred()
+			second.bulk(added)
+			storePacks(refuser, 3, c.before)
+			c.replaceLeader(cluster)
+			storePacks(refuser, c.next, c.after)
+			third, _ := second.restoreFully()
+			third.wantOffsets("orders", 0, c.want)
+		})
+	}
+}

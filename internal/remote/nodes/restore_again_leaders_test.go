@@ -1,6 +1,9 @@
 package nodes
 
 import (
+	"bytes"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -8,8 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/ownership"
 	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/vfstest"
 )
 
 // In these tests, a partition of the restored cluster gets a new leader epoch before the cluster is
@@ -123,6 +129,56 @@ func TestLostAgainAfterNewLeader(t *testing.T) {
 			storePacks(refuser, c.next, c.after)
 			third, _ := second.restoreFully()
 			third.wantOffsets("orders", 0, c.want)
+		})
+	}
+}
+
+// No backup has the unclean election. The first cluster's packs must neither replace nor continue
+// the new leader's records, which are in a pack that states no end yet, or in a segment.
+func TestLostAgainAfterUnsavedElection(t *testing.T) {
+	for name, c := range map[string]struct {
+		records   int
+		inSegment bool
+	}{
+		"shorter log in a pack":    {takenRecords / 2, false},
+		"regrown log in a pack":    {takenRecords, false},
+		"shorter log in a segment": {takenRecords / 2, true},
+	} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			first := packedCluster(t, "remote.storage.enable=true")
+			first.must(alterCluster(first.ctx, first.adm, metadata.KeepKey, "0"))
+			time.Sleep(time.Minute)
+			second, cluster, refuser := first.restoreOnThree()
+			cluster.Stop(2)
+			cluster.Disks[2] = vfstest.NewMem(0)
+			cluster.Start(2)
+			storePacks(refuser, 1, 5) // without any packs, all partitions come from the first cluster
+			storePacks(refuser, 3, 0)
+			directory := first.Image().BucketDirectory()
+			backups := strings.TrimRight(ownership.NewChain(second.bucket, directory).Key(0), "0")
+			refuser.part.Store(backups)
+			orders := kadm.TopicsSet{"orders": {0: {}}}
+			elected, err := second.adm.ElectLeaders(second.ctx, kadm.ElectLiveReplica, orders)
+			second.must(errors.Join(err, elected["orders"][0].Err))
+			value := bytes.Repeat([]byte("n"), bulkRecord)
+			client := cluster.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+			for range c.records {
+				nodetest.MustProduce(t, client, &kgo.Record{Topic: "orders", Value: value})
+			}
+			if c.inSegment {
+				refuser.also.Store(new(func(key string) bool { return strings.Contains(key, "/packs/") }))
+				time.Sleep(2 * time.Minute)
+			} else {
+				storePacks(refuser, 3, 1)
+			}
+
+			third := newCopying(t, second.bucket.Clone())
+			third.restoreExactly(directory)
+			for _, r := range read(third.ctx, t, third.Node, "orders") {
+				if !bytes.Equal(r.Value, value) {
+					t.Fatalf("the old record is back at offset %d", r.Offset)
+				}
+			}
 		})
 	}
 }

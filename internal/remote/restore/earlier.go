@@ -302,8 +302,10 @@ func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesBy
 	if p == nil || !s.img.HasTier(s.img.TopicByID(id.Topic)) {
 		return 0, false
 	}
-	// After a lossy election, the log may have other records at these offsets.
-	if p.LastLoss() > taken.LeaderEpoch {
+	// After a lossy election, the log may have other records at these offsets. An election that the
+	// backup lacks may have been lossy.
+	elected := func(x Packed) bool { return x.Log.LeaderEpoch > p.LeaderEpoch }
+	if p.LastLoss() > taken.LeaderEpoch || s.elected[id] || slices.ContainsFunc(has, elected) {
 		return 0, false
 	}
 	end = max(s.img.TierOf(id).End, taken.Start)
@@ -313,10 +315,6 @@ func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesBy
 	if len(has) > 0 {
 		byEpoch := func(a, b Packed) int { return cmp.Compare(a.Log.LeaderEpoch, b.Log.LeaderEpoch) }
 		latest := slices.MaxFunc(has, byEpoch)
-		// The log has shrunk, in an election that the backup lacks. Packed.Log may be one short.
-		if latest.End > 0 && latest.Log.End+1 < taken.End {
-			return 0, false
-		}
 		if latest.Log.End > latest.End {
 			end = recent.usable().reach(end)
 		}

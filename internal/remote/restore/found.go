@@ -201,6 +201,7 @@ func (s *source) extend(found *Found) {
 		return
 	}
 	s.found = found
+	s.elected = map[kafka.TopicPartition]bool{}
 	for _, t := range found.Tiers {
 		id := ownership.ParseTopicID(t.Topic)
 		if s.img.TopicByID(id) == nil {
@@ -217,7 +218,9 @@ func (s *source) extend(found *Found) {
 		s.addPartitions(topic, t.Partition+1)
 		tier := metadata.Tier{Start: t.Start, End: t.End, Objects: t.Objects, Bytes: t.Bytes, LeaderEpoch: t.LeaderEpoch, Copy: copied}
 		tier.Manifest = ownership.ParseTopicID(t.Manifest)
-		if old := s.img.Partition(topic.TopicPartition(t.Partition)).Tier; old != nil {
+		p := s.img.Partition(topic.TopicPartition(t.Partition))
+		s.elected[topic.TopicPartition(t.Partition)] = t.LeaderEpoch > p.LeaderEpoch
+		if old := p.Tier; old != nil {
 			if old.End >= t.End { // a later backup has arrived
 				continue
 			}

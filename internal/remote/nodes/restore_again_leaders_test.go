@@ -10,10 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 	"chronik/internal/remote/ownership"
+	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/vfstest"
 )
@@ -181,4 +184,43 @@ func TestLostAgainAfterUnsavedElection(t *testing.T) {
 			}
 		})
 	}
+}
+
+// This is a first restore. It takes none of the former leader's records from where the next one's
+// begin, even if those are damaged, and the dry run must not promise them.
+func TestDryRunWithDamagedPackOfNextLeader(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		objects := buckettest.NewMem(clock.System{}, 0)
+		refuser := &refusing{Bucket: objects}
+		refuser.part.Store(".segment")
+		cluster := nodetest.StoppedCluster(t, 3, "bucket=file:///bucket", fewShards)
+		cluster.Bucket = refuser
+		cluster.StartAll()
+		c := &copying{Node: cluster.Nodes[0], t: t, ctx: t.Context(), bucket: objects}
+		c.client = cluster.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+		c.adm = kadm.NewClient(c.client)
+		c.turn(true)
+		time.Sleep(10 * time.Second)
+		c.create("orders", "segment.ms=86400000")
+		for _, node := range []int32{1, 3} { // leaves epoch 0, wherever the partition began
+			_, err := c.adm.AlterPartitionAssignments(c.ctx, kadm.AlterPartitionAssignmentsReq{"orders": {0: {node}}})
+			c.must(err)
+			time.Sleep(30 * time.Second)
+		}
+		storePacks(refuser, 3, 0)
+		c.bulk(takenRecords)
+		storePacks(refuser, 3, 3)
+		leaderRestarts.replaceLeader(cluster)
+		storePacks(refuser, 3, 1)
+
+		packs := c.bulkPacks()
+		if len(packs) != 4 {
+			t.Fatalf("the packs are %q", packs)
+		}
+		content, err := bucket.ReadAll(c.ctx, objects, packs[3], 1<<30)
+		c.must(err)
+		content[bulkRecord/2]++
+		c.overwrite(packs[3], content)
+		newCopying(t, objects.Clone()).restoreExactly(c.Image().BucketDirectory())
+	})
 }

@@ -323,14 +323,24 @@ func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesBy
 }
 
 // rangesByEpoch has the offsets that each leader of a partition has written to some packs.
-type rangesByEpoch map[kafka.LeaderEpoch]Ranges
+type rangesByEpoch map[kafka.LeaderEpoch]leaderRanges
+
+type leaderRanges struct {
+	first  kafka.Offset // the start of the leader's first entry, which may be damaged
+	intact Ranges
+}
 
 // with adds an entry's offsets, and returns the set. r may be nil.
 func (r rangesByEpoch) with(e *format.PackEntry) rangesByEpoch {
 	if r == nil {
 		r = rangesByEpoch{}
 	}
-	r[e.LeaderEpoch] = r[e.LeaderEpoch].With(e.Start, e.End)
+	l, known := r[e.LeaderEpoch]
+	if !known || e.Start < l.first {
+		l.first = e.Start
+	}
+	l.intact = l.intact.With(e.Start, e.End)
+	r[e.LeaderEpoch] = l
 	return r
 }
 
@@ -338,10 +348,8 @@ func (r rangesByEpoch) with(e *format.PackEntry) rangesByEpoch {
 // leader's begin.
 func (r rangesByEpoch) usable() (all Ranges) {
 	for _, epoch := range slices.Sorted(maps.Keys(r)) {
-		for i, x := range r[epoch] {
-			if i == 0 {
-				all = all.within(0, x.Start)
-			}
+		all = all.within(0, r[epoch].first)
+		for _, x := range r[epoch].intact {
 			all = all.With(x.Start, x.End)
 		}
 	}

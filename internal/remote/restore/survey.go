@@ -155,8 +155,8 @@ func OtherHistory(entry, latest kafka.LeaderEpoch) bool {
 	return latest-entry >= metadata.PromotedEpochs
 }
 
-// readIntact returns a pack's index without the entries that are damaged. It reads the records of
-// the partitions for which checks is true.
+// readIntact returns a pack's index in which the damaged entries are empty: they still show where a
+// leader's records begin. It reads the records of the partitions for which checks is true.
 func readIntact(ctx context.Context, b bucket.Bucket, o format.PackObject,
 	checks func(kafka.TopicPartition) bool) (pack *format.Pack, damaged bool, err error) {
 	pack, err = format.OpenPack(bucket.NewReader(ctx, b, o.Key), o.Size)
@@ -176,11 +176,14 @@ func readIntact(ctx context.Context, b bucket.Bucket, o format.PackObject,
 	if _, err := b.ReadAt(ctx, o.Key, batches, from); err != nil {
 		return nil, false, err
 	}
-	entries := len(pack.Entries)
-	pack.Entries = slices.DeleteFunc(pack.Entries, func(e format.PackEntry) bool {
-		return checks(e.Partition) && e.Check(batches[e.Position-from:][:e.Length]) != nil
-	})
-	return pack, len(pack.Entries) < entries, nil
+	for i := range pack.Entries {
+		if e := &pack.Entries[i]; checks(e.Partition) && e.Check(batches[e.Position-from:][:e.Length]) != nil {
+			e.End = e.Start
+			e.Markers = nil
+			damaged = true
+		}
+	}
+	return pack, damaged, nil
 }
 
 // uploaded returns the partitions that have segment objects, and whether a survey reads them.

@@ -224,3 +224,32 @@ func TestDryRunWithDamagedPackOfNextLeader(t *testing.T) {
 		newCopying(t, objects.Clone()).restoreExactly(c.Image().BucketDirectory())
 	})
 }
+
+// A restore ends with a backup, and then raises the leader epochs. That is no election, although
+// the leader of a tiered partition may publish before the next backup.
+func TestLostAgainBeforeNextBackup(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		first := packedCluster(t, "remote.storage.enable=true")
+		first.alter("news", "remote.storage.enable", "true") // or the node awaits a backup
+		time.Sleep(time.Minute)
+		directory := first.Image().BucketDirectory()
+		objects := first.bucket.Clone()
+		chain := ownership.NewChain(objects, directory)
+		last, err := chain.Latest(first.ctx, nil)
+		first.must(err)
+		refuser := &refusing{Bucket: &rationed{Bucket: objects, packs: 2}}
+		refuser.part.Store(chain.Key(last.Number + 3)) // after those that begin and end the restore
+		n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), copyingKeys...), nodetest.Disk(t))
+		n.Deps.Bucket = refuser
+		n.Deps.MirrorPoll = time.Second
+		second := copyingOn(t, objects, n)
+		second.must(alterCluster(second.ctx, second.adm, metadata.BucketDirectoryKey, directory))
+		second.awaitResult()
+		time.Sleep(30 * time.Second)
+		if packs := second.bulkPacks(); len(packs) != 2 {
+			t.Fatalf("the packs are %q", packs)
+		}
+		third, _ := second.restoreFully()
+		third.wantOffsets("orders", 0, takenRecords)
+	})
+}

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
@@ -304,7 +305,7 @@ func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesBy
 	}
 	// After a lossy election, the log may have other records at these offsets. An election that the
 	// backup lacks may have been lossy.
-	elected := func(x Packed) bool { return x.Log.LeaderEpoch > p.LeaderEpoch }
+	elected := func(x Packed) bool { return s.lacksElection(p, x.Log.LeaderEpoch) }
 	if p.LastLoss() > taken.LeaderEpoch || s.elected[id] || slices.ContainsFunc(has, elected) {
 		return 0, false
 	}
@@ -320,6 +321,13 @@ func (s *source) lacksTaken(taken backup.Log, has, had []Packed, recent rangesBy
 		}
 	}
 	return end, end < taken.End && slices.ContainsFunc(had, func(x Packed) bool { return x.Log.End > end })
+}
+
+// lacksElection reports whether a leader epoch is from an election after the backup. The backup
+// that ends a restore or promotion also lacks the next rise of the epochs, which elects nobody.
+func (s *source) lacksElection(p *metadata.Partition, epoch kafka.LeaderEpoch) bool {
+	promoted := s.img.Follows() != "" && epoch == p.LeaderEpoch+metadata.PromotedEpochs
+	return epoch > p.LeaderEpoch && !promoted
 }
 
 // rangesByEpoch has the offsets that each leader of a partition has written to some packs.

@@ -219,7 +219,7 @@ func (s *source) extend(found *Found) {
 		tier := metadata.Tier{Start: t.Start, End: t.End, Objects: t.Objects, Bytes: t.Bytes, LeaderEpoch: t.LeaderEpoch, Copy: copied}
 		tier.Manifest = ownership.ParseTopicID(t.Manifest)
 		p := s.img.Partition(topic.TopicPartition(t.Partition))
-		s.elected[topic.TopicPartition(t.Partition)] = t.LeaderEpoch > p.LeaderEpoch
+		s.elected[topic.TopicPartition(t.Partition)] = s.lacksElection(p, t.LeaderEpoch)
 		if old := p.Tier; old != nil {
 			if old.End >= t.End { // a later backup has arrived
 				continue

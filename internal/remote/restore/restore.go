@@ -35,7 +35,7 @@ type source struct {
 	packs     map[kafka.TopicPartition][]Packed // nil if packs are not used
 	pinned    map[kafka.TopicPartition]bool     // img has these partitions' uploads only up to their metadata.Pin
 	found     *Found                            // the objects that img was extended with; nil until it is extended
-	elected   map[kafka.TopicPartition]bool     // found has objects of a leader epoch that the backup lacks
+	elected   map[kafka.TopicPartition]bool     // see lacksElection; for the objects in found
 	notes     []string                          // remarks about found
 	limited   bool                              // only the group offsets of the transactions in cut are restored
 	cut       *backup.Cut                       // the transactions that are completely in the bucket; nil if unknown

@@ -51,13 +51,18 @@ func (h *history) committed(t *testing.T) map[int32]kafka.Offset {
 // TestSlowBacklog: a backlog that fits into one file, but takes longer to read than a commit may,
 // gets into the table in parts, from all partitions.
 func TestSlowBacklog(t *testing.T) {
-	for name, delays := range map[string][]time.Duration{
-		"several reads in a share":   {4 * time.Second, 4 * time.Second, 4 * time.Second},
-		"a read longer than a share": {15 * time.Second, 15 * time.Second, 15 * time.Second},
+	for name, c := range map[string]struct {
+		processors int // they decide how many partitions are read at once
+		delay      time.Duration
+	}{
+		"several reads in a share":   {1, 4 * time.Second},
+		"a read longer than a share": {1, 15 * time.Second},
+		"all partitions at once":     {16, 15 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
+			defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(c.processors))
 			bubble(t, func(t *testing.T) {
-				h := backlog(t, 3000, delays...)
+				h := backlog(t, 3000, c.delay, c.delay, c.delay)
 				s := h.start(1)
 				defer h.kill(1)
 				time.Sleep(collectMax)

@@ -14,8 +14,8 @@ import (
 // ShareMutex lets all bubbles use the one mutex that all clients of a process share. TestMain calls
 // it before the tests.
 //
-// A group member that is closed just as it gets its partitions locks a mutex in a global variable
-// of the client, noConsumerSession. With the tag synctests, that mutex makes a channel when it is
+// A consumer that is closed just as it gets its partitions locks a mutex in a global variable of
+// the client, noConsumerSession. With the tag synctests, that mutex makes a channel when it is
 // first locked. The channel would belong to that test's bubble, and the next such test would end
 // the process with "receive on synctest channel from outside bubble". So it is first locked here.
 // No exported function does that reliably, but a closed consumer points to the variable.

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -31,6 +32,9 @@ type slowCheckpoint struct {
 const slowLogs = 40
 
 func beginSlowCheckpoint(t *testing.T, walBytes int64) *slowCheckpoint {
+	// With more processors, more than syncParallel fsyncs would run at once.
+	processors := runtime.GOMAXPROCS(min(runtime.GOMAXPROCS(0), syncParallel))
+	t.Cleanup(func() { runtime.GOMAXPROCS(processors) })
 	c := &slowCheckpoint{mem: vfstest.NewMem(0), ended: make(chan error, 1)}
 	c.fsync.Store(int64(time.Millisecond))
 	c.fault = vfstest.NewFault(c.mem, clock.System{})

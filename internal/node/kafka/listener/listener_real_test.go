@@ -187,7 +187,8 @@ func TestPendingRepliesNeedNoWriteLoop(t *testing.T) {
 // The last response of a connection blocks no responder, although the client does not read those
 // before it.
 func TestLastResponseBlocksNoResponder(t *testing.T) {
-	events := make(chan *event, 100)
+	n := 2 * respondersShare * runtime.GOMAXPROCS(0)
+	events := make(chan *event, n)
 	text := strings.Repeat("x", 30_000)
 	s := sockets.start(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
 		e := &event{}
@@ -204,7 +205,6 @@ func TestLastResponseBlocksNoResponder(t *testing.T) {
 	}, nil)
 	last := produce(9, "t", nil)
 	last.Acks = 0
-	n := 2 * respondersShare * runtime.GOMAXPROCS(0)
 	slow := net.Dialer{Control: func(_, _ string, raw syscall.RawConn) error {
 		return raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 4<<10) })
 	}}

@@ -13,7 +13,7 @@ import (
 
 // Version is the version of the release. It only names the release: nodes decide what they can do
 // together by their levels (package compat).
-const Version = "0.18.0"
+const Version = "0.19.0"
 
 // builtFrom is the commit of the source, set by `make build`, with the suffix "-dirty" if the tree
 // was modified. Other builds use the build information that Go records in a repository.

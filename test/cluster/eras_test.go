@@ -26,7 +26,7 @@ var (
 	lastRelease  = era{commit: node.Last}
 	firstRelease = era{commit: node.Released}
 	// neverRaised are clusters of the last release below the floor.
-	neverRaised = []era{{node.Last, node.Released, 0}, {node.Last, node.BeforeDemotion, 0}}
+	neverRaised = []era{{node.BeforePauses, node.Released, 0}, {node.BeforePauses, node.BeforeDemotion, 0}}
 )
 
 func (e era) String() string {

@@ -132,7 +132,7 @@ func TestStoppedNodeAtLevelOfOlderRelease(t *testing.T) {
 	t.Parallel()
 	c := node.NewCluster(t, 3)
 	explain(t, c)
-	era{node.Last, node.BeforeDemotion, 0}.start(t, c)
+	era{node.BeforePauses, node.BeforeDemotion, 0}.start(t, c)
 	w := write(t, c, 3)
 	if out, err := chartsHook(t, c); err != nil {
 		t.Errorf("the chart's hook: %v\n%s", err, out)
@@ -212,7 +212,7 @@ func (h *tiered) awaitRecords(want string) {
 // the restore had another mechanism.
 func TestUnfinishedRestoreOfOlderRelease(t *testing.T) {
 	t.Parallel()
-	for _, e := range []era{{node.Last, node.Released, 5}, {commit: node.BeforeDemotion}} {
+	for _, e := range []era{{node.BeforePauses, node.Released, 5}, {commit: node.BeforeDemotion}} {
 		t.Run(e.String(), func(t *testing.T) { finishRestore(t, e) })
 	}
 }

@@ -39,7 +39,7 @@ func outdatedVoters(l *lab) {
 		m.Env = append(m.Env, "CHRONIK_CLUSTER_LISTEN="+m.Cluster, "CHRONIK_CLUSTER_ADVERTISE="+m.Cluster)
 		c.restart(m)
 	}
-	for _, binary := range []string{node.Release(l, node.Last), l.binary} { // a rolling upgrade passes through 0.17.0
+	for _, binary := range []string{node.Release(l, node.BeforePauses), l.binary} { // a rolling upgrade passes through 0.17.0
 		c.use(binary)
 		for _, m := range c.Members {
 			c.restart(m)

@@ -16,6 +16,7 @@ var update = flag.Bool("update", false, "write docs/reference/levels.md")
 // releases has the first release that supports each level above the floor.
 var releases = map[Level]string{
 	18: "0.18.0",
+	19: "0.19.0",
 }
 
 const pageTitle = "# Features by cluster level\n\n" +

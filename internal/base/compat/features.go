@@ -21,6 +21,17 @@ var (
 	Redeliveries = from(18, "retrying a dead letter for its queue alone")
 	MaxBehind    = from(18, "`chronik.max.behind.ms`")
 	SpanHeads    = from(18, "telling a stalled group from one behind an open transaction on another node")
+
+	MarkedOffsets  = from(19, "telling the offsets that chronik has stored from those that members have committed")
+	LoweredOffsets = from(19, "lowering the offsets of groups when a leader's log has lost records")
+	LastingMoves   = from(19, "resets of running groups that outlast late commits and restarts")
+	Departures     = from(19, "telling a consumer that has died or hung from one that has finished")
+
+	Lineages      = from(19, "restores and standbys that know where the histories of two leaders part")
+	LastingPurges = from(19, "purges of cut-off records that outlast a change of leader")
+
+	ColumnRewrites = from(19, "rewriting a table's column of any size when its type changes")
+	LatestTables   = from(19, "`chronik.table.latest`")
 )
 
 // Features up to the floor. Every node that serves has them, so only these ask for one:

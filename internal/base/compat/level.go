@@ -12,7 +12,7 @@ const (
 	// Floor is the lowest level at which a node serves. It raises an older cluster to it first.
 	Floor Level = 17
 	// Newest is the highest level that this release supports.
-	Newest Level = 18
+	Newest Level = 19
 )
 
 // Release is a release of chronik with the levels that it supports. The zero value is a release

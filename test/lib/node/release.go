@@ -21,8 +21,9 @@ const (
 	BeforeSuspects = "a382e562"  // level 14: 0.14.0, which records neither suspects nor missed deletions
 	BeforeIntake   = "c18035d44" // level 15: 0.15.0, which takes in all that producers send
 	BeforeEpochs   = "28d5d838d" // level 16: 0.16.0, whose recreated topics begin at leader epoch 0
-	Last           = "124564054" // 0.17.0, the newest release
-	LastLevel      = 17
+	BeforePauses   = "124564054" // level 17: 0.17.0, the last release that serves below level 17
+	Last           = "5fd2a109b" // 0.18.0, the newest release
+	LastLevel      = 18
 )
 
 // Older are the releases with levels before [Last]. Each takes minutes to build, so a test that
@@ -30,6 +31,7 @@ const (
 // of a live upgrade from [Released].
 var Older = []string{
 	BeforeRegistry, BeforeReaders, BeforeDemotion, BeforeMarks, BeforeSuspects, BeforeIntake, BeforeEpochs,
+	BeforePauses,
 }
 
 // Release returns the binary of an earlier commit, built once and kept in ~/.cache/chronik for all

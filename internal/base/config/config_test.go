@@ -68,7 +68,7 @@ func TestTables(t *testing.T) {
 		t.Error("topic keys are not sorted")
 	}
 	for _, k := range TopicKeys() {
-		if k.NoEffect == "" && !strings.HasPrefix(k.Name, "remote.") && !strings.HasPrefix(k.Name, "confluent.") && k.Name != TableKey && k.Name != "chronik.schemas" && k.Name != "chronik.backup" && k.Name != "chronik.table.schema" && k.Name != "chronik.table.message" && !strings.HasSuffix(k.Name, ".throttled.replicas") && !slices.ContainsFunc(BrokerKeys(), func(b Key) bool { return b.Topic == k.Name }) && k.Name != DeadLetterEnableKey {
+		if k.NoEffect == "" && !strings.HasPrefix(k.Name, "remote.") && !strings.HasPrefix(k.Name, "confluent.") && k.Name != TableKey && k.Name != TableLatestKey && k.Name != "chronik.schemas" && k.Name != "chronik.backup" && k.Name != "chronik.table.schema" && k.Name != "chronik.table.message" && !strings.HasSuffix(k.Name, ".throttled.replicas") && !slices.ContainsFunc(BrokerKeys(), func(b Key) bool { return b.Topic == k.Name }) && k.Name != DeadLetterEnableKey {
 			t.Errorf("no broker key gives the default of %s", k.Name)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"chronik/internal/base/compat"
 )
 
 // Topic is the resolved configuration of one topic: its overrides, then the broker's values, then
@@ -45,6 +47,7 @@ type Topic struct {
 	FlushMillis              int64 // maximum time that records stay unsynced; see ResolveTopic
 
 	Table               bool  // the records are also written as a table
+	TableLatest         bool  // a second table has the latest row of each key
 	TableIntervalMillis int64 // time between two commits of the table
 	TableValue          string
 	TableSchema         string // the schema of the record values (chronik.table.schema)
@@ -135,6 +138,9 @@ const (
 	TableKey     = "chronik.table"
 	TableIceberg = "iceberg"
 )
+
+// TableLatestKey is the topic key that adds a table with the latest row of each key.
+const TableLatestKey = "chronik.table.latest"
 
 // The values of the topic key chronik.table.value.
 const (
@@ -304,6 +310,10 @@ var TopicSections = []Section{
 		number("chronik.table.interval.ms", Long, 60_000, 1000, math.MaxInt64, func(c *Config) *int64 { return &c.Topic.TableIntervalMillis },
 			"The commit interval of the topic's Iceberg table, in milliseconds. A shorter interval produces more and smaller files, which are "+
 				"merged later.").own().inRestore(Skipped),
+		boolean(TableLatestKey, false, func(c *Config) *bool { return &c.Topic.TableLatest },
+			"Whether the catalog also has a table with the latest row of each key, in the namespace latest. A "+
+				"tombstone removes the row. It needs chronik.table=iceberg. Setting it to false deletes only this table.").
+			own().needs(compat.LatestTables, "false"),
 		text("chronik.table.message", "", func(c *Config) *string { return &c.Topic.TableMessage }, nil,
 			"With chronik.table.value=protobuf, the message type of the record values. By default it is the "+
 				"first message in chronik.table.schema.").own(),

@@ -52,6 +52,8 @@ type CommitTopic struct {
 	Partitions []kmsg.OffsetCommitRequestTopicPartition
 	// Times are the commit times by partition, in milliseconds since 1970; nil means now.
 	Times []int64
+	// Marked is OffsetView.Marked of Copied offsets, by partition; nil means none.
+	Marked []bool
 }
 
 // Commit stores offsets. It returns an error code for each partition, in the order of the request,
@@ -139,6 +141,7 @@ func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string,
 			if t.Times != nil {
 				c.commitTime = t.Times[j]
 			}
+			c.marked = limits.Marks && t.Marked != nil && t.Marked[j]
 			if r.Version < 6 {
 				c.leaderEpoch = kafka.NoLeaderEpoch
 			}

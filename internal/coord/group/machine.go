@@ -33,6 +33,8 @@ type Limits struct {
 	Successor bool
 	// Follows is true in a standby, and during a restore.
 	Follows bool
+	// Marks is true if the cluster has compat.MarkedOffsets.
+	Marks bool
 	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the
 	// topic does not exist.
 	DataRetention func(topic string) time.Duration

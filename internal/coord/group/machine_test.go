@@ -135,7 +135,7 @@ func printRecord(rec coordinator.Record) string {
 			return err.Error()
 		}
 		return fmt.Sprintf("%s v%d offset=%d epoch=%d metadata=%q at=%d expires=%d id=%d", name, v.Version, v.Offset,
-			v.LeaderEpoch, v.Metadata, v.CommitTimestamp, v.ExpireTimestamp, v.TopicID[0])
+			v.LeaderEpoch, v.Metadata, v.CommitTimestamp, v.ExpireTimestamp, v.TopicID[0]) + printTags(&v.UnknownTags)
 	}
 }
 
@@ -274,6 +274,8 @@ func (s *script) run(d *datadriven.TestData) string {
 		for _, r := range s.m.history.of(group) {
 			fmt.Fprintf(&s.out, "%s gen=%d %s: member=%s client=%q reason=%q took=%v\n", r.Time.Format("04:05"), r.Epoch, r.Cause, r.Member, r.Client, r.Reason, r.Took)
 		}
+	case "level": // the transcripts begin at level 18
+		s.limits.Marks = a.HasArg("19")
 	case "restart":
 		s.restart()
 	case "limits":

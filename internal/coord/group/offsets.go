@@ -28,6 +28,7 @@ type committed struct {
 	// same. Neither is stored.
 	step            uint16
 	repeatedSeconds uint32
+	marked          bool      // the coordinator has stored it by itself; see stored_offsets.go
 	versions        *versions // recent values, for backups; nil unless a transaction with a record.Decision committed this one
 }
 
@@ -252,8 +253,8 @@ func inSteps(tx *coordinator.Tx, key coordinator.TimerKey, ids []string, visit f
 	}
 }
 
-// DeleteOffsets removes committed offsets, except those of topics that the group subscribes to. It
-// returns an error code for each partition, in the order of the request.
+// DeleteOffsets removes committed offsets; in topics that the group subscribes to, only marked
+// ones. It returns an error code for each partition, in the order of the request.
 func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []FetchTopic) ([][]int16, error) {
 	g := m.groupOf(group)
 	if g == nil {
@@ -275,7 +276,7 @@ func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []Fetch
 	for i, t := range topics {
 		codes[i] = make([]int16, len(t.Partitions))
 		for j, p := range t.Partitions {
-			if g.subscribesTo(t.Name) {
+			if g.subscribesTo(t.Name) && !m.deletable(group, t.Name, p) {
 				codes[i][j] = kafka.ErrGroupSubscribedToTopic.Code
 			} else {
 				m.deleteOffsets(tx, group, func(topic string, c *committed) bool { return topic == t.Name && c.partition == p })

@@ -75,11 +75,12 @@ func offsetKey(group, topic string, partition int32) []byte {
 	return key.AppendTo(make([]byte, 0, 10+len(group)+len(topic)))
 }
 
-// The tagged fields of an offset's record that store committed.origin. Kafka counts its own tags
-// from 0, so they do not collide.
+// The tagged fields of an offset's record that Kafka lacks. It counts its own tags from 0, so they
+// do not collide.
 const (
 	linkedTag   = 10_000
 	followedTag = 10_001
+	markedTag   = 10_002
 )
 
 func offsetRecord(group, topic string, c *committed) coordinator.Record {
@@ -95,6 +96,9 @@ func offsetRecord(group, topic string, c *committed) coordinator.Record {
 		v.UnknownTags.Set(linkedTag, []byte{1})
 	case byFollowing:
 		v.UnknownTags.Set(followedTag, []byte{1})
+	}
+	if c.marked {
+		v.UnknownTags.Set(markedTag, []byte{1})
 	}
 	return coordinator.Record{
 		Key:   offsetKey(group, topic, c.partition),
@@ -164,6 +168,8 @@ func (m *Machine) replayOffset(rec coordinator.Replayed) error {
 				c.origin = byLink
 			case followedTag:
 				c.origin = byFollowing
+			case markedTag:
+				c.marked = true
 			}
 		})
 	}

@@ -235,7 +235,7 @@ func (m *Machine) endReset(tx *coordinator.Tx, w *withholding, outcome Outcome) 
 			starts = append(starts, to)
 		}
 		if outcome == ResetDone {
-			m.writeOffset(tx, w.group, topicName(topics, to.Partition.Topic), to)
+			m.writeReset(tx, w.group, topicName(topics, to.Partition.Topic), to)
 		}
 	}
 	if m.unfit(w.group) == "" { // otherwise nothing was withheld

@@ -12,6 +12,7 @@ import (
 
 	"chronik/internal/base/budget"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
@@ -106,6 +107,7 @@ func (s *Service) limits() Limits {
 		DataRetention: s.dataRetention, MaxIdle: s.maxIdle, HasRecord: s.opts.HasRecord, Share: s.shareLimits,
 		Successor: s.opts.Store.Image().ClientsMayBeAhead(),
 		Follows:   s.opts.Store.Image().Follows() != "",
+		Marks:     s.opts.Store.Image().Has(compat.MarkedOffsets),
 	}
 }
 

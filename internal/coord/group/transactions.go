@@ -363,7 +363,7 @@ func (c *committed) view(topic string) OffsetView {
 	o := OffsetView{
 		Topic: topic, TopicID: c.topicID, Partition: c.partition, Offset: c.offset,
 		Committed: time.UnixMilli(c.commitTime), Metadata: c.metadata,
-		Linked: c.origin == byLink, Followed: c.origin == byFollowing,
+		Linked: c.origin == byLink, Followed: c.origin == byFollowing, Marked: c.marked,
 	}
 	if v := c.versions; v != nil {
 		o.Decision = v.all[len(v.all)-1].by

@@ -66,6 +66,7 @@ type OffsetView struct {
 	Metadata  string    // the text that the client committed with the offset
 	Linked    bool      // copied from the source of a link, not committed by a client here
 	Followed  bool      // copied from a followed cluster; see Commit.Followed
+	Marked    bool      // the coordinator has stored it by itself, and nobody has committed there since
 	// Decision identifies the transaction that committed the offset, for backups. It is zero for
 	// other commits, and if backups do not need it. If it is set, Before is the last value
 	// committed without a Decision; nil if there is none.

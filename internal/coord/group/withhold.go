@@ -250,17 +250,6 @@ func (m *Machine) committedAt(group string, tp kafka.TopicPartition) (kafka.Offs
 	return kafka.NoOffset, false
 }
 
-// writeOffset commits an offset that no client has sent, so it has neither a leader epoch nor
-// metadata.
-func (m *Machine) writeOffset(tx *coordinator.Tx, group, topic string, at Position) {
-	c := committed{
-		partition: at.Partition.Partition, offset: at.Offset, leaderEpoch: kafka.NoLeaderEpoch,
-		commitTime: tx.Millis(), expireTime: -1, topicID: at.Partition.Topic, place: m.txns.next(),
-	}
-	m.putOffset(group, topic, c)
-	tx.Append(offsetRecord(group, topic, &c))
-}
-
 // Holder is a member that has not handed back withheld partitions.
 type Holder struct {
 	ID         string

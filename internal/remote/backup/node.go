@@ -69,6 +69,7 @@ func (n *Node) OffsetsWithin(ctx context.Context, set record.Decisions) (groups 
 
 func offsetOf(v *group.OffsetView) Offset {
 	o := Offset{Topic: v.Topic, Partition: v.Partition, Offset: v.Offset, Metadata: Text(v.Metadata), Committed: v.Committed.UnixMilli(), Decision: v.Decision}
+	o.Marked = v.Marked
 	if !v.TopicID.IsZero() {
 		o.TopicID = v.TopicID.Hex()
 	}
@@ -207,7 +208,7 @@ func (n *Node) followOffsets(ctx context.Context, g Group) error {
 			was := old.Committed.UnixMilli()
 			same := old.Offset == o.Offset && old.Metadata == string(o.Metadata)
 			switch {
-			case at >= was && !same:
+			case at >= was && (!same || old.Marked && !o.Marked):
 			case at == was-1 && !same && old.Followed: // the same commit, capped at a log that has shrunk
 			case same && now.Sub(old.Committed) > renewAfter:
 				at = now.UnixMilli()
@@ -226,6 +227,7 @@ func (n *Node) followOffsets(ctx context.Context, g Group) error {
 		}
 		t := &c.Topics[len(c.Topics)-1]
 		t.Partitions, t.Times = append(t.Partitions, o.message()), append(t.Times, at)
+		t.Marked = append(t.Marked, o.Marked)
 	}
 	return n.commit(ctx, c)
 }

@@ -97,7 +97,8 @@ type Offset struct {
 	Partition int32        `json:"partition"`
 	Offset    kafka.Offset `json:"offset"`
 	Metadata  Text         `json:"metadata,omitempty"`
-	Committed int64        `json:"committed"` // milliseconds since 1970
+	Committed int64        `json:"committed"`        // milliseconds since 1970
+	Marked    bool         `json:"marked,omitempty"` // see group.OffsetView.Marked; from level 19 on
 	// State is an encoded share.State, of which only the part below Offset applies; nil for a
 	// consumer group's offset.
 	State []byte `json:"state,omitempty"`

@@ -254,7 +254,7 @@ func (s *Service) answerGroup(ctx context.Context, _ peer.Identity, r *topicGrou
 			if o.State == nil {
 				p := kmsg.NewOffsetCommitRequestTopicPartition()
 				p.Partition, p.Offset, p.LeaderEpoch, p.Metadata = o.Partition, int64(o.Offset), -1, new(string(o.Metadata))
-				offsets.Partitions = append(offsets.Partitions, p)
+				offsets.Partitions, offsets.Marked = append(offsets.Partitions, p), append(offsets.Marked, o.Marked)
 			} else if state, err := share.DecodeState(o.State); err == nil { // otherwise the group starts anew
 				states.States = append(states.States, group.CopiedShare{Partition: kafka.TopicPartition{Topic: r.ID, Partition: o.Partition},
 					State: state.Below(max(o.Offset, 0)), Written: wall.Now(s.o.Clock).UnixMilli()})

@@ -39,7 +39,8 @@ type savedOffset struct {
 	Partition int32        `json:"partition"`
 	Offset    kafka.Offset `json:"offset"`
 	Metadata  []byte       `json:"metadata,omitempty"`
-	State     []byte       `json:"state,omitempty"` // an encoded share.State, of which only the part below Offset applies
+	State     []byte       `json:"state,omitempty"`  // an encoded share.State, of which only the part below Offset applies
+	Marked    bool         `json:"marked,omitempty"` // see group.OffsetView.Marked; from level 19 on
 }
 
 // lacksOffsets reports whether a consumer group has no offset in a partition that has had records.
@@ -145,7 +146,9 @@ func (s *Service) answerSurvey(ctx context.Context, _ peer.Identity, r *topicGro
 		g := savedGroup{ID: []byte(v.Group), HadMembers: v.HadMembers}
 		for _, o := range v.Offsets {
 			if o.Topic == r.Name && (o.TopicID == r.ID || o.TopicID.IsZero()) {
-				g.Offsets = append(g.Offsets, savedOffset{Partition: o.Partition, Offset: o.Offset, Metadata: []byte(o.Metadata)})
+				g.Offsets = append(g.Offsets, savedOffset{
+					Partition: o.Partition, Offset: o.Offset, Metadata: []byte(o.Metadata), Marked: o.Marked,
+				})
 			}
 		}
 		for _, o := range v.Shares {

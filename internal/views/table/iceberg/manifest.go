@@ -289,11 +289,13 @@ func (t *Table) live(ctx context.Context, m *manifest) ([]entry, error) {
 // Replace commits a merge. files must contain each record of m.Small exactly once. The errors are
 // those of Append.
 func (t *Table) Replace(ctx context.Context, m *Merge, files []DataFile, c Change) (*Table, error) {
+	c.Revised = c.Revised || c.Schema != nil && c.Schema.ID != t.Meta.CurrentSchemaID
 	return t.replace(ctx, "replace", m, files, c)
 }
 
 // Overwrite is like Replace, but files may lack some of the records.
 func (t *Table) Overwrite(ctx context.Context, m *Merge, files []DataFile, c Change) (*Table, error) {
+	c.Revised = true
 	return t.replace(ctx, "overwrite", m, files, c)
 }
 

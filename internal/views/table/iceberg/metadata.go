@@ -104,6 +104,14 @@ func (m *Metadata) Total(name string) int64 {
 	return n
 }
 
+const revisionProperty = "chronik.revision"
+
+// Revision is the same for two versions only if the later one has all rows of the earlier one, with
+// the same values. It is random, because a counter would repeat itself after a rollback.
+func (m *Metadata) Revision() string { return m.TableUUID + "/" + m.Properties[revisionProperty] }
+
+func (m *Metadata) revise() { m.Properties[revisionProperty] = uuid() }
+
 const (
 	metadataLogMax = 100
 	// Expiry keeps the newest snapshots, one per minute for an hour, and one per hour for five

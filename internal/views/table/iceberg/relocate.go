@@ -82,6 +82,7 @@ func (t *Table) Relocate(ctx context.Context, now time.Time, partial bool) (Relo
 		next.Properties[keptProperty] = strconv.FormatInt(newest, 10)
 	}
 	next.LastUpdatedMS = max(now.UnixMilli(), t.Meta.LastUpdatedMS)
+	next.revise()
 	done.Table, err = t.publish(ctx, next, nil)
 	return done, err
 }

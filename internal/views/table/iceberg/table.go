@@ -240,6 +240,9 @@ type Change struct {
 	Properties map[string]string // added to those of the table
 	Tag        string            // the name under which the previous snapshot is kept for ever; empty for none
 	Now        time.Time
+	// Revised says that rows of earlier snapshots are gone or have other values; see
+	// [Metadata.Revision].
+	Revised bool
 }
 
 // Append commits new files and returns the new version. The error is ErrLost if another writer was
@@ -262,6 +265,9 @@ func (t *Table) commit(ctx context.Context, operation string, entries []entry, k
 		next.Schemas, next.CurrentSchemaID, next.LastColumnID = append(next.Schemas, c.Schema), c.Schema.ID, c.Schema.LastID()
 	}
 	maps.Copy(next.Properties, c.Properties)
+	if c.Revised {
+		next.revise()
+	}
 	now := max(c.Now.UnixMilli(), next.LastUpdatedMS) // the times in the snapshot log must not decrease
 	next.LastSequenceNumber++
 	s := Snapshot{SnapshotID: randomID(), SequenceNumber: next.LastSequenceNumber, TimestampMS: now, SchemaID: next.CurrentSchemaID}

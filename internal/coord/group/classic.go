@@ -51,6 +51,7 @@ type classic struct {
 	stateSince   int64 // when the state last changed, in milliseconds; -1 if unknown
 	protocolType string
 	protocol     *string // the protocol chosen for this generation
+	lastProtocol *string // that of the last generation with members, once it is over; not stored
 	leader       string  // member ID; "" for none
 
 	members []*member // in the order in which they joined
@@ -286,6 +287,7 @@ func (g *classic) nextGeneration(now int64) {
 	g.assertGeneration()
 	clear(g.pendingSync)
 	if len(g.members) == 0 {
+		g.lastProtocol = cmp.Or(g.protocol, g.lastProtocol)
 		g.protocol = nil
 		g.subscribed = g.subscriptions()
 		g.transition(Empty, now)

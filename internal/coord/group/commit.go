@@ -24,6 +24,7 @@ type Commit struct {
 	RetentionMillis int64 // -1 to use the configured retention
 	Topics          []CommitTopic
 	By              budget.Client // zero unless a client has sent the request
+	Operator        bool          // that client is a command of chronik, or its HTTP API
 	// Copied marks offsets that come from another cluster. Such a commit needs no member and is
 	// accepted even if the group has members.
 	Copied bool
@@ -120,6 +121,7 @@ func (m *Machine) markAsConsumers(tx *coordinator.Tx, id string) {
 
 // storeAs writes the records of a valid commit and calls keep for each offset.
 func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string, c committed)) [][]int16 {
+	m.noteUnjoined(tx, r)
 	expire := int64(-1)
 	if r.RetentionMillis != -1 {
 		expire = clock.AddMillis(tx.Millis(), r.RetentionMillis)
@@ -149,7 +151,7 @@ func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string,
 			rec := offsetRecord(r.Group, t.Name, &c)
 			growth := m.growthOf(r.Group, t.Name, &c)
 			switch {
-			case m.outdated(r, t, j): // acknowledged, because an error would end some clients
+			case m.dropsCommit(tx, r, t, j): // acknowledged, because an error would end some clients
 			case !metadataFits(c.metadata, limits.OffsetMetadataMax) && !restored:
 				codes[i][j] = kafka.ErrOffsetMetadataTooLarge.Code
 			case rec.Size() > limits.RecordMaxBytes:

@@ -39,6 +39,7 @@
 // in consumer_heartbeat.go, share_heartbeat.go and streams_heartbeat.go. Consumer groups continue
 // in consumer_target.go (the target assignment), consumer_reconcile.go (the steps of a member
 // towards its target), consumer_classic.go (their classic members) and migrate.go.
-// withhold.go takes partitions away for a pause, and for a reset of a running group (reset.go).
+// withhold.go takes partitions away for a pause, and for a reset of a running group (reset.go,
+// recall.go, last_moves.go).
 // ledger.go explains how limits, expiry, scrapes and backups cope with many abandoned groups.
 package group

@@ -30,6 +30,7 @@ func (m *Machine) Heartbeat(tx *coordinator.Tx, r *kmsg.HeartbeatRequest) error 
 		return kafka.ErrUnknownMemberID.With("group %s does not exist", r.Group)
 	}
 	if err := g.validate(r.MemberID, r.InstanceID); err != nil {
+		m.toldOfRemoval(g.id, r.MemberID)
 		return err
 	}
 	if !g.inGeneration(r.Generation) {

@@ -35,6 +35,8 @@ type Limits struct {
 	Follows bool
 	// Marks is true if the cluster has compat.MarkedOffsets.
 	Marks bool
+	// LastingMoves is true if the cluster has compat.LastingMoves.
+	LastingMoves bool
 	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the
 	// topic does not exist.
 	DataRetention func(topic string) time.Duration
@@ -92,6 +94,7 @@ type Machine struct {
 	history       history
 	closing       []*Closing
 	withheld      map[string]*withholding
+	unjoined      unjoinedGroups
 	ledger        ledger
 	watched       map[string]bool // the share groups that may have pending dead letters
 }

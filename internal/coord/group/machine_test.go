@@ -276,6 +276,7 @@ func (s *script) run(d *datadriven.TestData) string {
 		}
 	case "level": // the transcripts begin at level 18
 		s.limits.Marks = a.HasArg("19")
+		s.limits.LastingMoves = a.HasArg("19")
 	case "restart":
 		s.restart()
 	case "limits":

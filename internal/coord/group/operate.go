@@ -34,6 +34,9 @@ type Status struct {
 	Members int
 	Paused  bool
 	Unfit   string // why partitions cannot be withheld from the group; "" if they can
+	Runs    string // why the group runs although it is paused; "" if it is not known to
+	// Unjoined has the commits to a group without members; nil if there were none lately.
+	Unjoined *Unjoined
 	// Rejoins is true if members use the classic protocol, in which any change can make them give
 	// up all their partitions for a moment.
 	Rejoins bool
@@ -46,6 +49,9 @@ type Status struct {
 	Reset       *ResetState // nil unless the group knows the reset that the operation names
 	Overtaken   []Overtaken // the offsets that Operation.Oldest has moved, or would move
 	Waiting     *Waiting    // nil unless a reset is in progress, which keeps out any other
+	// Skipped has the committed offsets that follow a record which the partition's last move has
+	// given up.
+	Skipped []Position
 }
 
 // Waiting describes a reset in progress.
@@ -80,9 +86,15 @@ func (m *Machine) Operate(tx *coordinator.Tx, op *Operation) (Status, error) {
 		return Status{Reset: m.resetState(id, resetID)}, nil
 	}
 	status := m.status(id)
+	status.Runs = m.running(id).Why(tx.Now)
+	status.Unjoined = m.unjoinedOf(id, tx.Now)
 	if w := m.withheld[id]; w != nil && w.reset.waits() {
-		left := w.reset.Timeout - tx.Now.Sub(w.reset.since)
-		status.Waiting = &Waiting{Holders: m.holders(w, w.reset.moves), Left: max(left, 0)}
+		status.Waiting = &Waiting{Holders: m.holders(w, w.reset.moves), Left: w.reset.left(tx.Now)}
+	}
+	for _, lm := range m.lastMovesOf(id) {
+		if lm.Forward() && lm.Sequel == SequelNone {
+			status.Skipped = append(status.Skipped, Position{lm.Partition, lm.To})
+		}
 	}
 	status.Overtaken = m.overtaken(id, op.Oldest)
 	if !op.DryRun {
@@ -155,6 +167,9 @@ func (m *Machine) status(id string) Status {
 	switch g := m.groupOf(id).(type) {
 	case *classic:
 		s.Rejoins = len(g.members) > 0
+		if len(g.members) == 0 && m.wasStreams(g) {
+			s.Unfit = streamsUnfit
+		}
 		s.Topics = slices.AppendSeq(g.joiningTopics(), maps.Keys(g.subscribed))
 	case *consumerGroup:
 		s.Rejoins = g.classicMembers() > 0

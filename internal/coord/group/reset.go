@@ -25,7 +25,8 @@ import (
 // Commits are checked by generation, not by ownership. Suppose that a member has handed back a
 // partition at offset 100 in generation 5, the reset writes 0, and a slow thread of the member then
 // commits 100 once more. That commit is valid, but would undo the reset. So it is acknowledged and
-// dropped, unless it has the generation that returned the partition.
+// dropped, unless it has the generation that returned the partition. last_moves.go deals with
+// clients that send it with that generation.
 
 // Position is an offset in a partition.
 type Position struct {
@@ -38,12 +39,15 @@ type Reset struct {
 	ID string     // chosen by the caller; a request with the same ID returns the state of the first
 	To []Position // sorted by partition
 	// Skip makes it the skip of the record before the only offset in To. Nothing changes if the
-	// group is past that record, or if its committed offset is below Lowest.
-	Skip   bool
-	Lowest kafka.Offset
-	Force  bool // remove the members that do not respond
+	// committed offset is below Lowest, or if it is past that record and above Highest. A client
+	// may commit a record when it is polled, so a member can be stuck before the committed offset.
+	Skip            bool
+	Lowest, Highest kafka.Offset
+	Force           bool // remove the members that do not respond
 	// Timeout is the time after which the reset is cancelled. A new coordinator restarts it.
 	Timeout time.Duration
+	// AwaitSessions extends Timeout until the sessions of members that have died are over.
+	AwaitSessions bool
 }
 
 // Outcome is how a reset has ended. The numbers are stored in the log.
@@ -75,15 +79,17 @@ type reset struct {
 	Reset
 	state ResetState
 	since time.Time // when it began or ended, or the coordinator loaded it
-	// lingers keeps the partitions withheld after the end; see reviewFenced. It is not stored.
-	lingers bool
+	// extended is the end of the wait for members that have died; see AwaitSessions. It is not stored.
+	extended time.Time
 }
 
 // waits reports whether a reset is in progress. r may be nil.
 func (r *reset) waits() bool { return r != nil && r.state.Outcome == ResetWaits }
 
-// withholds reports whether the partitions of a reset are withheld. r may be nil.
-func (r *reset) withholds() bool { return r.waits() || r != nil && r.lingers }
+// left returns the time until the reset is cancelled.
+func (r *reset) left(now time.Time) time.Duration {
+	return max(r.Timeout-now.Sub(r.since), r.extended.Sub(now), 0)
+}
 
 func (r *reset) moves(tp kafka.TopicPartition) bool {
 	_, found := slices.BinarySearchFunc(r.To, tp, func(p Position, tp kafka.TopicPartition) int {
@@ -121,6 +127,9 @@ func (m *Machine) advanceReset(tx *coordinator.Tx, w *withholding) {
 	holders := m.holders(w, r.moves)
 	waited := tx.Now.Sub(r.since)
 	verdict := m.verdictOnSkip(w)
+	if r.AwaitSessions {
+		m.awaitSessions(tx, w)
+	}
 	switch r.state.Reason = m.obstacle(tx, w); {
 	case r.state.Reason != "":
 		m.endReset(tx, w, ResetRefused)
@@ -134,13 +143,38 @@ func (m *Machine) advanceReset(tx *coordinator.Tx, w *withholding) {
 			return
 		}
 		m.fence(tx, w, lists.Filter(holders, Holder.silent))
-	case waited < r.Timeout, r.Force && waited < m.patience(w.group)+time.Second:
+	case r.left(tx.Now) > 0, r.Force && waited < m.patience(w.group)+time.Second:
 	case verdict != ResetDone:
 		m.endReset(tx, w, verdict)
 	case len(holders) > 0:
 		m.endReset(tx, w, ResetHeld)
 	default:
 		m.endReset(tx, w, ResetTransaction)
+	}
+}
+
+// awaitSessions extends a reset for each member that has fallen silent before the timeout. Such a
+// member keeps its partitions, and holds up a rebalance, until its session expires. Its successor
+// then has to confirm its assignment.
+func (m *Machine) awaitSessions(tx *coordinator.Tx, w *withholding) {
+	var ids []string
+	switch g := m.groupOf(w.group).(type) {
+	case *classic:
+		for _, mb := range g.members {
+			if mb.join == nil && mb.sync == nil {
+				ids = append(ids, mb.id)
+			}
+		}
+	case *consumerGroup:
+		ids = g.order
+	}
+	r, patience := w.reset, m.patience(w.group)
+	for _, id := range ids {
+		heard, expires, ok := tx.Timer(sessionKey(w.group, id))
+		died := ok && tx.Now.Sub(heard) >= patience*2/3 && heard.Sub(r.since) < r.Timeout
+		if end := expires.Add(patience); died && end.After(r.extended) {
+			r.extended = end
+		}
 	}
 }
 
@@ -175,7 +209,7 @@ func (m *Machine) verdictOnSkip(w *withholding) Outcome {
 		return ResetDone
 	}
 	switch at, _ := m.committedAt(w.group, r.To[0].Partition); {
-	case at >= r.To[0].Offset:
+	case at >= r.To[0].Offset && at > r.Highest:
 		return ResetPast
 	case max(at, 0) < r.Lowest:
 		return ResetEarlier
@@ -194,16 +228,19 @@ func (m *Machine) inTransaction(w *withholding) bool {
 
 // fence removes members as an expired session does, so that they join again as new members.
 func (m *Machine) fence(tx *coordinator.Tx, w *withholding, silent []Holder) {
-	const cause = "member was removed by a forced reset"
-	ids := lists.Map(silent, func(h Holder) string { return h.ID })
-	m.logger.Info(cause, "group", w.group, "members", ids)
 	w.reset.state.Fenced = append(w.reset.state.Fenced, silent...)
 	w.changed = true
-	if c := m.consumer(w.group); c != nil {
+	m.removeByForce(tx, w.group, lists.Map(silent, func(h Holder) string { return h.ID }))
+}
+
+func (m *Machine) removeByForce(tx *coordinator.Tx, group string, ids []string) {
+	const cause = "member was removed by a forced reset"
+	m.logger.Info(cause, "group", group, "members", ids)
+	if c := m.consumer(group); c != nil {
 		m.removeMembers(tx, c, ids, cause, "")
 		return
 	}
-	g := m.classics[w.group]
+	g := m.classics[group]
 	m.ledger.touch(g.id)
 	why := allCause(cause, lists.Map(ids, func(id string) *member { return g.byID[id] }))
 	for _, id := range ids {
@@ -243,41 +280,27 @@ func (m *Machine) endReset(tx *coordinator.Tx, w *withholding, outcome Outcome) 
 	}
 	m.logger.Info("reset of offsets ended", "group", w.group, "moved", outcome == ResetDone,
 		"partitions", len(r.state.Before))
-	switch {
-	case w.paused:
-	case len(r.state.Fenced) > 0 && m.classics[w.group] != nil:
-		r.lingers = true
-		w.settled = false
-	default:
+	recalls := outcome == ResetDone && len(r.state.Fenced) > 0 && m.classics[w.group] != nil
+	if recalls {
+		for _, to := range r.To {
+			w.addRecall(tx.Now, to.Partition)
+		}
+		w.recall.removal = &removal{}
+	} else if !w.paused {
 		m.reassign(tx, w, resetEndedCause)
 	}
-	if outcome == ResetDone && m.announce != nil {
-		what := m.describeReset(r)
-		tx.OnCommit(func() { m.announce(w.group, what) })
+	if outcome == ResetDone {
+		w.noteMoves(tx.Now)
+		m.addToTimeline(tx, w.group, m.describeReset(r))
 	}
 }
 
 const resetEndedCause = "reset of offsets has ended"
 
-const (
-	// fenceNoticed is longer than the usual heartbeat interval of a classic member.
-	fenceNoticed = 5 * time.Second
-	// lingerMax keeps a group that never settles from losing the moved partitions for good.
-	lingerMax = time.Minute
-)
-
-// reviewFenced returns the partitions of a reset that has removed classic members. Such a member
-// forgets its positions when a heartbeat tells it so. If kafka-python wakes up before that, it
-// joins again with them, and would undo the reset unless it first applies an assignment without the
-// partitions. Only its heartbeat proves that: it discards one that arrives between two polls.
-func (m *Machine) reviewFenced(tx *coordinator.Tx, w *withholding) {
-	g, waited := m.classics[w.group], tx.Now.Sub(w.reset.since)
-	if waited < fenceNoticed || g != nil && !g.confirmed() && waited < lingerMax {
-		return
-	}
-	w.reset.lingers = false
-	if !w.paused {
-		m.reassign(tx, w, resetEndedCause)
+// addToTimeline announces a change of a group's offsets, once it is committed.
+func (m *Machine) addToTimeline(tx *coordinator.Tx, group, what string) {
+	if m.announce != nil {
+		tx.OnCommit(func() { m.announce(group, what) })
 	}
 }
 
@@ -296,18 +319,22 @@ func (m *Machine) describeReset(r *reset) string {
 
 // undone returns the reset that an offset in a commit would undo if it were from before the reset.
 func (m *Machine) undone(r *Commit, t *CommitTopic, index int) (kafka.TopicPartition, moved, bool) {
-	p := &t.Partitions[index]
-	tp := kafka.TopicPartition{Topic: t.ID, Partition: p.Partition}
 	w := m.withheld[r.Group]
 	if w == nil || len(w.moved) == 0 {
-		return tp, moved{}, false
+		return kafka.TopicPartition{}, moved{}, false
 	}
-	if tp.Topic.IsZero() {
-		tp.Topic, _ = m.topics().ID(t.Name)
-	}
+	p, tp := &t.Partitions[index], m.partitionOf(t, index)
 	mv, isMoved := w.moved[tp]
 	// A commit beyond a skipped record stays: without it, later records would be repeated.
 	return tp, mv, isMoved && (mv.skipped == kafka.NoOffset || kafka.Offset(p.Offset) < mv.skipped)
+}
+
+func (m *Machine) partitionOf(t *CommitTopic, index int) kafka.TopicPartition {
+	tp := kafka.TopicPartition{Topic: t.ID, Partition: t.Partitions[index].Partition}
+	if tp.Topic.IsZero() {
+		tp.Topic, _ = m.topics().ID(t.Name)
+	}
+	return tp
 }
 
 // outdated reports whether a member commits an offset that it has read before a reset.

@@ -126,10 +126,6 @@ func (m *Machine) moveOvertaken(tx *coordinator.Tx, id string, all []Overtaken) 
 		return fmt.Sprintf("%s/%d from offset %d to %d", name, o.Partition.Partition, o.From, o.Offset)
 	})
 	what := "unread records were deleted, so the resume moved " + human.List(places, 3)
-	tx.OnCommit(func() {
-		m.logger.Warn("a paused group has lost records", "group", id, "cause", what)
-		if m.announce != nil {
-			m.announce(id, what)
-		}
-	})
+	tx.OnCommit(func() { m.logger.Warn("a paused group has lost records", "group", id, "cause", what) })
+	m.addToTimeline(tx, id, what)
 }

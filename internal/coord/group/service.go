@@ -105,6 +105,9 @@ func (s *Service) limits() Limits {
 		OffsetMetadataMax: min(c.OffsetMetadataMaxBytes, wire.StringMax),
 		RecordMaxBytes:    s.bounds().record, Consumer: s.consumerLimits,
 		DataRetention: s.dataRetention, MaxIdle: s.maxIdle, HasRecord: s.opts.HasRecord, Share: s.shareLimits,
+
+		LastingMoves: s.opts.Store.Image().Has(compat.LastingMoves),
+
 		Successor: s.opts.Store.Image().ClientsMayBeAhead(),
 		Follows:   s.opts.Store.Image().Follows() != "",
 		Marks:     s.opts.Store.Image().Has(compat.MarkedOffsets),

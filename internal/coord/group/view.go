@@ -37,6 +37,8 @@ type View struct {
 	// HadMembers is true if consumers have joined the group, now or earlier. Only such a group
 	// reads the partitions that are added to its topics from offset 0.
 	HadMembers bool
+	Running    Running    `json:"-"` // why the group runs although it is paused
+	LastMoves  []LastMove `json:"-"` // only from Machine.View
 
 	revoked []string // the topics of the partitions that members must revoke
 	unfit   []string // the topology's topics, which WaitsFor[0] of a streams group may name
@@ -83,6 +85,8 @@ func (m *Machine) View(id string, now time.Time) (v View, ok bool) {
 	v = g.view(m, now)
 	m.viewOffsets(&v)
 	v.History, v.Pending = m.history.of(id), m.txns.pendingOf(&id)[id]
+	v.Running = m.running(id)
+	v.LastMoves = m.lastMovesOf(id)
 	return v, true
 }
 
@@ -123,7 +127,7 @@ func (m *Machine) viewsOf(ids []string) []View {
 			continue
 		}
 		s := m.groupOf(id).summary()
-		v := View{Group: id, Type: s.groupType, State: s.state, Pending: pending[id]}
+		v := View{Group: id, Type: s.groupType, State: s.state, Pending: pending[id], Running: m.running(id)}
 		switch g := m.groupOf(id).(type) {
 		case *classic:
 			v.Epoch, v.Protocol, v.Members = g.generation, kafka.OrEmpty(g.protocol), make([]MemberView, s.members)

@@ -25,7 +25,16 @@ import (
 // requests, so these look it up, and the machine needs no notification.
 
 // withholding is what an operator has done to a group. It exists from the start of a pause or reset
-// until all members have caught up with its end.
+// until all members have caught up with its end, and its last moves are forgotten.
+//
+// Three things withhold partitions, in any combination: the pause, a reset that waits, and a recall
+// (recall.go). A partition whose offset is reset goes through these states:
+//
+//	state      shown by           ends when
+//	awaited    reset.waits        its owner has handed it back
+//	moved      moved.since == 0   neither a pause nor a recall withholds it
+//	returning  moved.since > 0    all members have caught up
+//	returned   lastMoves only     see LastMove
 type withholding struct {
 	group   string
 	paused  bool   // the members' assignments follow a pause
@@ -37,6 +46,9 @@ type withholding struct {
 	starts map[kafka.TopicPartition]kafka.Offset
 	oldest int32 // classic.oldest, between the replay and the load
 
+	lastMoves map[kafka.TopicPartition]*LastMove
+	late      partitionsByMember // who held the partitions that were moved forward, and may commit late
+
 	// The remaining fields are not stored. After a load, all members catch up once more.
 
 	// holders has the members of the classic protocol that have not confirmed an assignment without
@@ -44,15 +56,21 @@ type withholding struct {
 	holders map[string][]kafka.TopicPartition
 	unfit   string // classic.unfit in the current generation; if set, nothing is withheld
 	changed bool   // the record is outdated
+
+	recall *recall            // nil unless partitions are recalled
+	owners partitionsByMember // whom the withheld partitions were taken from
+	drops  drops
 }
 
 // withholds reports whether no member may be given the partition. w may be nil.
 func (w *withholding) withholds(tp kafka.TopicPartition) bool {
-	return w != nil && (w.paused || w.reset.withholds() && w.reset.moves(tp))
+	return w != nil && (w.paused || w.recall.has(tp) || w.reset.waits() && w.reset.moves(tp))
 }
 
 // active reports whether any partition is withheld. w may be nil.
-func (w *withholding) active() bool { return w != nil && (w.paused || w.reset.withholds()) }
+func (w *withholding) active() bool {
+	return w != nil && (w.paused || w.recall != nil || w.reset.waits())
+}
 
 // withholdingOf returns the withholding of an existing group, which it creates if necessary. The
 // caller must call Machine.save.
@@ -65,7 +83,7 @@ func (m *Machine) withholdingOf(id string) *withholding {
 
 // followPause makes a classic or consumer group follow the metadata's pause, or its end.
 func (m *Machine) followPause(tx *coordinator.Tx, id string) {
-	paused := m.paused != nil && m.paused(id) && (m.classics[id] != nil || m.consumer(id) != nil)
+	paused := m.isPaused(id) && (m.classics[id] != nil || m.consumer(id) != nil)
 	if w := m.withheld[id]; paused == (w != nil && w.paused) {
 		return
 	}
@@ -85,6 +103,7 @@ func (m *Machine) reassign(tx *coordinator.Tx, w *withholding, cause string) {
 	w.holders = nil
 	w.unfit = ""
 	w.changed = true
+	m.noteOwners(w)
 	next := int32(1) // the first generation or epoch that follows the change
 	switch g := m.groupOf(w.group).(type) {
 	case *classic:
@@ -124,6 +143,8 @@ func (m *Machine) loadWithheld(tx *coordinator.Tx) {
 		if w.reset != nil {
 			w.reset.since = tx.Now
 		}
+		m.loadRecall(tx, w)
+		m.loadMoves(tx, w)
 		if !w.settled {
 			m.reassign(tx, w, "coordinator changed during a pause or reset")
 		}
@@ -138,7 +159,8 @@ func withholdKey(group string) coordinator.TimerKey {
 // save writes the record of a withholding if it has changed, and schedules the next review. It
 // removes a withholding of which nothing is left.
 func (m *Machine) save(tx *coordinator.Tx, w *withholding) {
-	if !w.paused && w.settled && w.reset == nil && len(w.starts) == 0 {
+	over := !w.paused && w.settled && w.reset == nil && len(w.starts)+len(w.late)+w.drops.count == 0
+	if over && len(w.lastMoves) == 0 {
 		m.endWithholding(tx, w.group)
 		return
 	}
@@ -149,10 +171,13 @@ func (m *Machine) save(tx *coordinator.Tx, w *withholding) {
 	// A review depends on all members and on transactions. Running it with each of their requests
 	// would take quadratic time in a large group.
 	after := 10 * time.Second
-	if w.reset.waits() {
+	switch {
+	case w.reset.waits():
 		after = 100 * time.Millisecond
-	} else if !w.settled {
+	case !w.settled:
 		after = time.Second
+	case over:
+		after = time.Minute
 	}
 	tx.After(withholdKey(w.group), after, func(tx *coordinator.Tx) { m.review(tx, w.group) })
 }
@@ -176,14 +201,16 @@ func (m *Machine) review(tx *coordinator.Tx, id string) {
 	switch {
 	case w.reset.waits():
 		m.advanceReset(tx, w)
-	case w.reset.withholds():
-		m.reviewFenced(tx, w)
 	case w.reset != nil && tx.Now.Sub(w.reset.since) >= outcomeKept:
 		w.reset = nil
 		w.changed = true
 	}
-	// Only an unsettled record makes the next coordinator return partitions that still linger.
-	if lingers := w.reset != nil && w.reset.lingers; !w.settled && !lingers && m.caughtUp(w) {
+	if w.recall != nil {
+		m.reviewRecall(tx, w)
+	}
+	m.reviewMoves(tx, w)
+	// Only an unsettled record makes the next coordinator continue a recall.
+	if !w.settled && w.recall == nil && m.caughtUp(w) {
 		m.settleWithholding(tx, w)
 	}
 	m.save(tx, w)

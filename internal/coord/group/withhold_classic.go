@@ -202,6 +202,7 @@ func (m *Machine) assigned(tx *coordinator.Tx, g *classic) {
 	if w.unfit = g.unfit(); w.unfit != "" {
 		w.holders = nil
 		w.moved = nil // the members get these partitions even in a pause, so their commits count
+		w.recall = nil
 	}
 	w.changed = true // the generations before this one are no longer valid
 	m.save(tx, w)

@@ -80,6 +80,7 @@ func (o *operated) play() {
 	o.add(kind)
 	o.calm()
 	o.mayFence = o.random.IntN(2) == 0
+	o.limits.LastingMoves = o.random.IntN(2) == 0
 	for range 400 {
 		switch n := o.random.IntN(100); {
 		case n < 60:
@@ -90,8 +91,10 @@ func (o *operated) play() {
 			o.commitLate()
 		case n < 89:
 			o.advance(200 * time.Millisecond)
-		case n < 93:
+		case n < 92:
 			o.beginReset()
+		case n < 93:
+			o.lowerOne()
 		case n < 95:
 			put(&o.paused, "g", !o.paused["g"])
 		case n < 97:
@@ -173,11 +176,21 @@ func (o *operated) beginReset() {
 	o.ask(Operation{Starts: []Position{{Partition: tp}}, Reset: o.moving})
 }
 
+// lowerOne changes an offset as after a loss of records, without waiting for the members.
+func (o *operated) lowerOne() {
+	o.resets++
+	tp := kafka.TopicPartition{Topic: topicID('t'), Partition: o.random.Int32N(operatedPartitions)}
+	o.lower("g", []Position{{tp, kafka.Offset(o.resets * era)}})
+	o.eras[tp.Partition] = kafka.Offset(o.resets)
+}
+
+func (o *operated) isRecalled(partition int32) bool {
+	w := o.m.withheld["g"]
+	return w != nil && w.recall.has(kafka.TopicPartition{Topic: topicID('t'), Partition: partition})
+}
+
 func (o *operated) isMember(r *reader) bool {
-	if g := o.m.consumer("g"); g != nil {
-		return g.members[r.id] != nil
-	}
-	return o.m.classics["g"] != nil && o.m.classics["g"].byID[r.id] != nil
+	return o.m.isMember("g", r.id)
 }
 
 func (o *operated) check() {
@@ -199,7 +212,7 @@ func (o *operated) check() {
 	for _, r := range lists.Filter(o.readers, o.isMember) {
 		for p, position := range r.positions {
 			// A member may not know yet that an ordinary rebalance has taken a partition away.
-			if position/era != o.eras[p] && (r.reading || !o.mayFence) {
+			if position/era != o.eras[p] && (r.reading || !o.mayFence) && !o.isRecalled(p) {
 				o.t.Fatalf("%s %s has kept the position %d in partition %d", r.kind, r.id, position, p)
 			}
 		}
@@ -237,6 +250,9 @@ func (o *operated) commitAll(r *reader) {
 			return
 		}
 		for _, p := range topic.Partitions {
+			if o.isRecalled(p.Partition) {
+				continue
+			}
 			if err != nil && r.kind != "consumer" || err == nil && o.committed(p.Partition) != kafka.Offset(p.Offset) {
 				o.t.Fatalf("%s %s cannot commit partition %d, which it reads: %v", r.kind, r.id, p.Partition, err)
 			}

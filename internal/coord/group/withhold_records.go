@@ -38,7 +38,69 @@ func (m *Machine) withholdingRecord(w *withholding) coordinator.Record {
 	if w.reset != nil {
 		b = appendReset(b, w.reset)
 	}
-	return coordinator.Record{Key: kindKey(withholdingKind, w.group), Value: noTags(b)}
+	rec := coordinator.Record{Key: kindKey(withholdingKind, w.group), Value: noTags(slices.Clip(b))}
+	if limits := m.limits(); limits.LastingMoves {
+		whole := coordinator.Record{Key: rec.Key, Value: w.appendTags(b)}
+		if whole.Size() <= limits.RecordMaxBytes { // otherwise they last only as long as this coordinator
+			return whole
+		}
+	}
+	return rec
+}
+
+// The tags of a withholding's record. They need compat.LastingMoves.
+const (
+	resetTag     = 0
+	lastMovesTag = 1
+)
+
+func (w *withholding) appendTags(b []byte) []byte {
+	var tags []byte
+	var count uint32
+	if r := w.reset; r.waits() {
+		tags = tag(tags, resetTag, kbin.AppendBool(kbin.AppendInt64(nil, int64(r.Highest)), r.AwaitSessions))
+		count++
+	}
+	if len(w.lastMoves) > 0 {
+		tags = tag(tags, lastMovesTag, w.appendLastMoves(nil))
+		count++
+	}
+	return append(kbin.AppendUvarint(b, count), tags...)
+}
+
+func (w *withholding) appendLastMoves(b []byte) []byte {
+	b = appendArray(b, sortedPartitions(w.lastMoves), func(b []byte, tp kafka.TopicPartition) []byte {
+		lm := w.lastMoves[tp]
+		b = appendPosition(b, Position{tp, lm.To})
+		b = kbin.AppendInt64(b, int64(lm.From))
+		b = kbin.AppendBool(b, lm.Skip)
+		return kbin.AppendInt64(b, lm.Time.UnixMilli())
+	})
+	return appendArray(b, slices.Sorted(maps.Keys(w.late)), func(b []byte, member string) []byte {
+		return appendArray(wire.AppendCompactString(b, member), w.late[member], appendPartition)
+	})
+}
+
+func (w *withholding) readTag(number uint32, f *fields) {
+	switch {
+	case number == resetTag && w.reset != nil:
+		w.reset.Highest = kafka.Offset(f.Int64())
+		w.reset.AwaitSessions = f.Bool()
+	case number == lastMovesTag:
+		f.items(func() {
+			to := f.position()
+			put(&w.lastMoves, to.Partition, &LastMove{
+				Partition: to.Partition, To: to.Offset, From: kafka.Offset(f.Int64()), Skip: f.Bool(),
+				Time: time.UnixMilli(f.Int64()),
+			})
+		})
+		f.items(func() {
+			member := f.CompactString()
+			var partitions []kafka.TopicPartition
+			f.items(func() { partitions = append(partitions, f.partition()) })
+			w.late.add(member, partitions)
+		})
+	}
 }
 
 func sortedPartitions[V any](of map[kafka.TopicPartition]V) []kafka.TopicPartition {
@@ -48,10 +110,12 @@ func sortedPartitions[V any](of map[kafka.TopicPartition]V) []kafka.TopicPartiti
 // positionBytes is the size of a Position in the record.
 const positionBytes = 16 + 4 + 8
 
+func appendPartition(b []byte, tp kafka.TopicPartition) []byte {
+	return kbin.AppendInt32(kbin.AppendUuid(b, tp.Topic), tp.Partition)
+}
+
 func appendPosition(b []byte, p Position) []byte {
-	b = kbin.AppendUuid(b, p.Partition.Topic)
-	b = kbin.AppendInt32(b, p.Partition.Partition)
-	return kbin.AppendInt64(b, int64(p.Offset))
+	return kbin.AppendInt64(appendPartition(b, p.Partition), int64(p.Offset))
 }
 
 func appendReset(b []byte, r *reset) []byte {
@@ -98,7 +162,7 @@ func (m *Machine) replayWithholding(rec coordinator.Replayed) error {
 	if f.Bool() {
 		w.reset = f.reset()
 	}
-	if !f.end(nil) {
+	if !f.end(w.readTag) {
 		return fmt.Errorf("pause or reset of group %s: %w", id, f.done())
 	}
 	if r := w.reset; r.waits() && r.Skip && len(r.To) != 1 {
@@ -108,9 +172,11 @@ func (m *Machine) replayWithholding(rec coordinator.Replayed) error {
 	return nil
 }
 
-func (f *fields) position() Position {
-	return Position{kafka.TopicPartition{Topic: f.Uuid(), Partition: f.Int32()}, kafka.Offset(f.Int64())}
+func (f *fields) partition() kafka.TopicPartition {
+	return kafka.TopicPartition{Topic: f.Uuid(), Partition: f.Int32()}
 }
+
+func (f *fields) position() Position { return Position{f.partition(), kafka.Offset(f.Int64())} }
 
 func (f *fields) positions() (all []Position) {
 	f.items(func() { all = append(all, f.position()) })

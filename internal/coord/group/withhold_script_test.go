@@ -2,6 +2,8 @@ package group
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -23,7 +25,17 @@ func (s *script) runOperator(a args, group string) bool {
 		s.operate(&Operation{Group: []byte(group), Reset: &Reset{
 			ID: a.str("id", "a"), To: positions(a.vals("to")), Force: a.HasArg("force"), Timeout: 30 * time.Second,
 			Skip: a.HasArg("lowest"), Lowest: kafka.Offset(a.num("lowest", 0)),
+			Highest: kafka.Offset(a.num("highest", 0)), AwaitSessions: a.HasArg("sessions"),
 		}})
+	case "lowered": // to=(t-0@5)
+		s.lower(group, positions(a.vals("to")))
+	case "timeline": // prints the timeline's entries, until the next restart
+		s.m.announce = func(_, what string) { fmt.Fprintf(&s.out, "timeline: %s\n", what) }
+	case "last-moves":
+		for _, lm := range s.m.lastMovesOf(group) {
+			fmt.Fprintf(&s.out, "%s from=%d to=%d skip=%v sequel=%s dropped=%d\n", printPartition(lm.Partition),
+				lm.From, lm.To, lm.Skip, [...]string{"none", "continued", "jumped"}[lm.Sequel], lm.Dropped)
+		}
 	case "txn-commit": // like commit, in the transaction of producer 1
 		s.do(func(tx *coordinator.Tx) {
 			r := &TxnCommit{Commit: *commitRequest(a, group), Producer: kafka.Producer{ID: 1}}
@@ -43,6 +55,15 @@ func (s *script) runOperator(a args, group string) bool {
 		return false
 	}
 	return true
+}
+
+func (s *script) lower(group string, to []Position) {
+	s.do(func(tx *coordinator.Tx) {
+		for _, p := range to {
+			s.m.writeReset(tx, group, string(p.Partition.Topic[:1]), p)
+		}
+		s.m.lowered(tx, group, lists.Map(to, func(p Position) kafka.TopicPartition { return p.Partition }), "lowered")
+	})
 }
 
 // positions parses t-0@5. The ID of a topic is its name, one letter.
@@ -103,6 +124,12 @@ func printWithholding(rec coordinator.Record) string {
 		}
 		for _, tp := range sortedPartitions(w.moved) {
 			words = append(words, fmt.Sprintf("moved=%s:since-%d", printPartition(tp), w.moved[tp].since))
+		}
+		for _, tp := range sortedPartitions(w.lastMoves) {
+			words = append(words, "last="+printPosition(Position{tp, w.lastMoves[tp].To}))
+		}
+		for _, id := range slices.Sorted(maps.Keys(w.late)) {
+			words = append(words, "late="+printHolder(Holder{ID: id, Partitions: w.late[id]}))
 		}
 		for _, tp := range sortedPartitions(w.starts) {
 			words = append(words, "start="+printPosition(Position{tp, w.starts[tp]}))

@@ -189,8 +189,10 @@ func (f *fold) topicDeleted(meta EventMeta, id kafka.TopicID) {
 	f.dropTier(topic)
 	f.img.unlink(topic)
 	f.img.endEpochs(topic)
-	if r := queuesOf(id); f.img.Config(r) != nil {
-		f.img.configs = tree.Without(f.img.configs, r)
+	for _, r := range []Resource{queuesOf(id), releasedOf(id)} {
+		if f.img.Config(r) != nil {
+			f.img.configs = tree.Without(f.img.configs, r)
+		}
 	}
 	deleted := f.img.deleted
 	if len(deleted) >= deletedLength {
@@ -386,7 +388,7 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 	if r.Type == StaticResource {
 		r.Type = BrokerResource // to subscribers, it is a part of the broker's configuration
 	}
-	if r.Type != QueuesResource {
+	if !r.belongsToTopic() {
 		f.events = append(f.events, ConfigChanged{meta, r})
 	}
 }

@@ -3,9 +3,11 @@ package metadata
 import (
 	"cmp"
 	"slices"
+	"strconv"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	pb "chronik/internal/cluster/metadata/metadatapb"
 )
 
 // An unclean election can cut records off a partition that the bucket has. That is a deletion, so
@@ -31,6 +33,52 @@ type CutOff struct {
 // LastLoss returns the last leader epoch whose election may have lost committed records; at most 0
 // if there is none.
 func (p *Partition) LastLoss() kafka.LeaderEpoch { return max(p.loss.Epoch, p.Past().Lossy) }
+
+// releasedResource remembers the elections whose entries were purged or have expired. Packs hold
+// their records for another hour or more, and nothing may bring those back. The resource's name is
+// the topic's ID in hexadecimal, its keys are partitions, and its values leader epochs. Like
+// QueuesResource, it goes with its topic, causes no events, and other clusters do not copy it.
+const releasedResource ResourceType = 110
+
+func releasedOf(id kafka.TopicID) Resource { return Resource{Type: releasedResource, Name: id.Hex()} }
+
+// KeptLoss returns the last election whose cut-off records were kept for a partition; 0 if there is
+// none. From compat.LastingPurges on, it counts even if they were purged or have expired since.
+func (img *Image) KeptLoss(id kafka.TopicPartition) kafka.LeaderEpoch {
+	election := img.releasedLoss(id)
+	for _, d := range img.CutOffsOf(id.Topic) {
+		if d.Restorable.HasRecordsOf(id.Partition) {
+			election = max(election, d.Restorable.Partitions.At(id.Partition).LeaderEpoch)
+		}
+	}
+	return election
+}
+
+func (img *Image) releasedLoss(id kafka.TopicPartition) kafka.LeaderEpoch {
+	value := img.Config(releasedOf(id.Topic))[strconv.Itoa(int(id.Partition))]
+	election, _ := strconv.ParseInt(value, 10, 32) // 0 without a value
+	return kafka.LeaderEpoch(election)
+}
+
+// CutOffReleased returns the change that KeptLoss needs when an entry stops being restorable; nil
+// if it needs none.
+func (img *Image) CutOffReleased(d DroppedTier) *pb.ConfigChanged {
+	if !d.CutOff || !img.Has(compat.LastingPurges) || img.TopicByID(d.Restorable.ForkOf) == nil {
+		return nil
+	}
+	elections := map[string]string{}
+	for p := range d.Restorable.Partitions.All() {
+		id := kafka.TopicPartition{Topic: d.Restorable.ForkOf, Partition: p.Index}
+		if p.Tier != nil && p.LeaderEpoch > img.releasedLoss(id) {
+			elections[strconv.Itoa(int(p.Index))] = strconv.Itoa(int(p.LeaderEpoch))
+		}
+	}
+	if len(elections) == 0 {
+		return nil
+	}
+	r := releasedOf(d.Restorable.ForkOf)
+	return &pb.ConfigChanged{ResourceType: int32(r.Type), ResourceName: r.Name, Set: ConfigEntries(elections)}
+}
 
 // KeepsCutOffs reports whether the records that an election cuts off a topic's backup stay
 // restorable.

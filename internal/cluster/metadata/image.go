@@ -277,7 +277,7 @@ func (img *Image) ConfigChangedAt(r Resource) Offset {
 func (img *Image) ConfiguredResources() iter.Seq[Resource] {
 	return func(yield func(Resource) bool) {
 		for r := range tree.All(img.configs) {
-			if r.Type != QueuesResource && r.Type != StaticResource && r != recoveryResource && !yield(r) {
+			if !r.belongsToTopic() && r.Type != StaticResource && r != recoveryResource && !yield(r) {
 				return
 			}
 		}

@@ -141,6 +141,11 @@ type Resource struct {
 // appear in the events that clients see.
 func (r Resource) NamesUsers() bool { return r.Type == LogoutResource || r.Type == RoleResource }
 
+// belongsToTopic reports whether the resource holds the cluster's own notes about a topic.
+func (r Resource) belongsToTopic() bool {
+	return r.Type == QueuesResource || r.Type == releasedResource
+}
+
 // SetConfig changes keys of one resource: a nil value removes a key. Replace removes all keys that
 // are not named. The caller has validated the values.
 //

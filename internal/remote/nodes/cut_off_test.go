@@ -174,3 +174,36 @@ func TestPurgeErasesWhatWasCutOff(t *testing.T) {
 		})
 	}
 }
+
+// The packs have the records for another hour, and a new leader epoch compares the logs again.
+func TestReleasedCutOffStaysGone(t *testing.T) {
+	for _, purged := range []bool{true, false} {
+		t.Run(fmt.Sprint("purged=", purged), func(t *testing.T) {
+			nodetest.RunWithBothProducers(t, func(t *testing.T) {
+				d, _ := startDiskLoss(t, true)
+				d.replaceDiskAndElect()
+				time.Sleep(20 * time.Second)
+				kept := undo.Restorable(d.Image())
+				if len(kept) != 1 {
+					t.Fatalf("%+v can be restored", kept)
+				}
+				if purged {
+					d.purge(kept[0].Topic.String())
+				} else {
+					time.Sleep(6 * time.Minute)
+				}
+				if len(d.bucket.Holding("last in 1")) == 0 {
+					t.Fatal("no pack has the records any more")
+				}
+				for node := range d.cluster.Nodes[1:] {
+					d.cluster.Stop(node + 1)
+					d.cluster.Start(node + 1)
+					time.Sleep(30 * time.Second)
+				}
+				if kept := undo.Restorable(d.Image()); len(kept) > 0 {
+					t.Errorf("after a restart, %+v can be restored", kept)
+				}
+			})
+		})
+	}
+}

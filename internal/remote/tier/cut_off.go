@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"chronik/internal/base/kafka"
@@ -42,10 +41,7 @@ func unsettledLoss(img *metadata.Image, id kafka.TopicPartition) kafka.LeaderEpo
 	if epochs := tier.Epochs.All(); len(epochs) > 0 { // DeleteRecords changes such a tier outside a pass
 		settled = epochs[len(epochs)-1].Epoch
 	}
-	keeps := func(d metadata.DroppedTier) bool {
-		return d.Restorable.HasRecordsOf(id.Partition) && d.Restorable.Partitions.At(id.Partition).LeaderEpoch >= election
-	}
-	if settled >= election || slices.ContainsFunc(img.CutOffsOf(id.Topic), keeps) {
+	if settled >= election || img.KeptLoss(id) >= election {
 		return 0
 	}
 	return election

@@ -123,7 +123,7 @@ var (
 	backups = &kind{
 		name:   "backups of deleted topics",
 		fates:  [events]fate{kept, kept, gone, kept, kept, none, copied, kept, kept, kept, kept},
-		stored: "tier_dropped tier_forgotten kept/",
+		stored: "tier_dropped tier_forgotten releasedResource kept/",
 	}
 )
 

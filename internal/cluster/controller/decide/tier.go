@@ -225,8 +225,10 @@ func (s State) keepTopic(c metadata.KeepTopic) (Decision, error) {
 	case c.Release && old.Restorable == nil, !c.Release && old.Restorable != nil && !grows:
 		return Decision{}, nil
 	case c.Release:
+		released := s.cutOffReleased(old)
 		old.Restorable = nil
-		return Decision{Records: tierDropped("a deleted topic is not kept any more", metadata.DroppedMessage(old))}, nil
+		dropped := tierDropped("a deleted topic is not kept any more", metadata.DroppedMessage(old))
+		return Decision{Records: append(dropped, released...)}, nil
 	case c.Deleted != nil:
 		m := metadata.DroppedMessage(*c.Deleted)
 		for _, p := range m.Partitions {
@@ -252,8 +254,18 @@ func tierDropped(reason string, m *pb.DroppedTier) []*pb.Record {
 	return []*pb.Record{{Reason: reason, Kind: &pb.Record_TierDropped{TierDropped: m}}}
 }
 
+// cutOffReleased returns the records that keep any leader from saving an entry's records again.
+func (s State) cutOffReleased(d metadata.DroppedTier) []*pb.Record {
+	m := s.Image.CutOffReleased(d)
+	if m == nil {
+		return nil
+	}
+	const reason = "records that an election has cut off are not kept any more"
+	return []*pb.Record{{Reason: reason, Kind: &pb.Record_ConfigChanged{ConfigChanged: m}}}
+}
+
 // keepCutOff adds what an election has cut off a partition to the entry with an ID. An entry that
-// has expired or was purged stays so.
+// has expired or was purged stays so, and that covers the partition too.
 func (s State) keepCutOff(id kafka.TopicID, c metadata.CutOff) (Decision, error) {
 	topic, p, err := s.find(c.Partition)
 	if err = cmp.Or(err, s.Image.Require(compat.CutOffs)); err != nil {
@@ -268,7 +280,7 @@ func (s State) keepCutOff(id kafka.TopicID, c metadata.CutOff) (Decision, error)
 		return Decision{}, kafka.ErrInvalidRequest.With("partition %s-%d: a tier cannot have %s",
 			topic.Name, p.Index, c.Tier)
 	case kept == nil && s.Image.HasDroppedTier(id):
-		return Decision{}, nil
+		return Decision{Records: s.cutOffReleased(s.Image.WithCutOff(id, c))}, nil
 	case kept != nil && (!s.Image.Dropped(id).CutOff || kept.ForkOf != topic.ID):
 		return Decision{}, kafka.ErrInvalidRequest.With("the ID %s belongs to the deleted topic %q", id, kept.Name)
 	case kept != nil && (c.Tier == nil || kept.HasRecordsOf(p.Index)):

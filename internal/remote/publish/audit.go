@@ -14,7 +14,8 @@ import (
 
 // A topic is protected only while its objects stay in the bucket, from which a lifecycle rule or a
 // person may remove them. So a node that is asked for its status looks for them first. The disks
-// still have the records: a loss starts their upload, and the topic is behind until that is done.
+// still have the records of packs and copies: a loss starts their upload, and the topic is behind
+// until that is done. Package tier keeps track of lost tiered objects.
 
 const (
 	// auditMax is how long a request for the status waits for the bucket.
@@ -93,8 +94,8 @@ func (a *audit) choose(copies []kafka.TopicPartition, now time.Time) (chosen []k
 	return chosen, true
 }
 
-// findLosses checks this node's packs, and looks for the objects of some copies. A failed request
-// proves no loss; an outage of the bucket shows in the topics' ages.
+// findLosses checks this node's packs, and looks for the objects of some partitions. A failed
+// request proves no loss; an outage of the bucket shows in the topics' ages.
 func (r *Publisher) findLosses(ctx context.Context) {
 	if r.interval() == 0 || r.o.Backups.Fenced() != nil {
 		return
@@ -102,7 +103,7 @@ func (r *Publisher) findLosses(ctx context.Context) {
 	img := r.o.Metadata.Image()
 	var copies []kafka.TopicPartition
 	r.eachAge(func(id kafka.TopicPartition, _ time.Duration) {
-		if tier := img.TierOf(id); tier.Copy && !tier.Empty() && !img.Borrows(id) {
+		if tier := img.TierOf(id); !tier.Empty() && !img.Borrows(id) {
 			copies = append(copies, id)
 		}
 	})
@@ -117,6 +118,10 @@ func (r *Publisher) findLosses(ctx context.Context) {
 	defer checks.Wait()
 	for _, id := range chosen {
 		checks.Go(func() {
+			if !img.TierOf(id).Copy {
+				r.o.Uploads.Audit(ctx, id)
+				return
+			}
 			key, err := r.o.Uploads.CheckCopy(ctx, id, img.TierOf(id))
 			r.audit.Lock()
 			defer r.audit.Unlock()
@@ -204,9 +209,10 @@ func (r *Publisher) replacePacks(ctx context.Context) {
 }
 
 // losses returns why topics lack objects that are not replaced yet, by hexadecimal topic ID.
-func (r *Publisher) losses() map[string]string {
-	img := r.o.Metadata.Image()
-	why := map[string]string{}
+func (r *Publisher) losses(ctx context.Context) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, auditMax/2)
+	defer cancel()
+	why, img := r.o.Uploads.Losses(ctx), r.o.Metadata.Image()
 	note := func(id kafka.TopicPartition, key string) {
 		why[id.Topic.Hex()] = max(why[id.Topic.Hex()], fmt.Sprintf("the bucket has lost or corrupted %s; its records are being uploaded again", key))
 	}

@@ -83,6 +83,10 @@ type Uploads interface {
 	AwaitsCutOff(kafka.TopicPartition) bool
 	// CheckCopy returns the key of an object that a log's copy has lost, and starts its repair.
 	CheckCopy(context.Context, kafka.TopicPartition, metadata.Tier) (missing string, err error)
+	// Audit looks for some objects of a tiered partition.
+	Audit(context.Context, kafka.TopicPartition)
+	// Losses describes the objects that audits and verifications have found lost, by topic.
+	Losses(context.Context) map[string]string
 
 	// The following methods keep uploads from overtaking packs and cuts; see package coverage.
 

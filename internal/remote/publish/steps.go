@@ -103,7 +103,7 @@ func (r *Publisher) call(ctx context.Context, node kafka.BrokerID, s *step) *ans
 func (r *Publisher) take(ctx context.Context, _ peer.Identity, s *step) (*answer, error) {
 	if s.Name == stepStatus {
 		r.findLosses(ctx)
-		return r.answerStatus(), nil
+		return r.answerStatus(ctx), nil
 	}
 	if s.Name == stepRelease {
 		return r.answerRelease(s.Extents), nil

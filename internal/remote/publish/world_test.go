@@ -290,6 +290,10 @@ func (r *testReplica) LastStable(epoch kafka.LeaderEpoch) (kafka.Offset, error) 
 	return s.HighWatermark, err
 }
 
+func (n *testNode) Audit(context.Context, kafka.TopicPartition) {}
+
+func (n *testNode) Losses(context.Context) map[string]string { return map[string]string{} }
+
 func (n *testNode) CheckCopy(context.Context, kafka.TopicPartition, metadata.Tier) (string, error) {
 	return "", nil
 }

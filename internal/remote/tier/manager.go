@@ -146,6 +146,7 @@ type Manager struct {
 		queue    []*task
 		workers  int
 		dropping coverage.Backlog // the objects of deleted topics
+		losses   map[string]loss  // by key; see audit.go
 	}
 
 	running service.Group
@@ -173,6 +174,7 @@ type task struct {
 	erasuresAsked, erasuresDone atomic.Int64
 	// compared is the epoch of the last election that keepCutOff has dealt with.
 	compared atomic.Int32
+	audited  atomic.Int64               // the offset at which the next Audit continues
 	search   atomic.Pointer[lossSearch] // the one that a flush waits for; or nil
 
 	retryAt  time.Time
@@ -231,6 +233,7 @@ type progress struct {
 func NewManager(o ManagerOptions) *Manager {
 	m := &Manager{o: o, log: o.Logger, manifests: newManifests(o.Bucket), searching: make(chans.Semaphore, 1)}
 	m.mu.tasks = map[kafka.TopicPartition]*task{}
+	m.mu.losses = map[string]loss{}
 	if o.Peers != nil {
 		flushRPC.Handle(o.Peers, m.answerFlush)
 		closeRPC.Handle(o.Peers, m.answerClose)

@@ -279,6 +279,7 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 		if errors.Is(err, bucket.ErrNotFound) {
 			if now := c.tier(id); now.RestorableStart() < o.End && o.Start < now.End { // otherwise it has expired or was purged meanwhile
 				c.report(id, Missing, o.Key, "offsets %d to %d", o.Start, o.End-1)
+				c.m.noteLoss(loss{id: id, object: *o})
 			}
 			return nil
 		}
@@ -289,6 +290,7 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 	}
 	if size != o.Size {
 		c.report(id, Damaged, o.Key, "it has %d bytes instead of %d", size, o.Size)
+		c.m.noteLoss(loss{id: id, object: *o})
 		return nil
 	}
 	if c.o.Read {
@@ -297,6 +299,7 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 				return err
 			}
 			c.report(id, Damaged, o.Key, "%v", err)
+			c.m.noteLoss(loss{id: id, object: *o, corrupt: c.m.now()})
 			return nil
 		}
 	}

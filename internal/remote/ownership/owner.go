@@ -249,13 +249,24 @@ func (s *Guard) learnLocked(directory string, last *Entry) {
 	s.mu.last = last
 }
 
+// Reserved says why an unfinished restore keeps other clusters out of the directory whose newest
+// backup is e; "" if none does.
+func (e *Entry) Reserved(now time.Time) string {
+	left := time.UnixMilli(e.Written).Add(takeOverPause).Sub(now)
+	if e.Restoring == 0 || left <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("cluster %s is being restored from this directory; if that has failed, try again in %v",
+		e.Owner(), (left + time.Second).Truncate(time.Second))
+}
+
 // TakeOver makes this cluster the owner of the bucket directory by writing a backup with the entry
 // next. If another new cluster was faster, this cluster switches back to its own directory, so that
 // a retry does not take the directory from the winner.
 func (s *Guard) TakeOver(ctx context.Context, c *Chain, last *Entry, next Entry) error {
 	var err error
-	if last.Restoring != 0 && next.Written-last.Written < takeOverPause.Milliseconds() {
-		err = fmt.Errorf("%w: cluster %s is being restored from it; if that has failed, try again in %v", ErrFenced, last.Owner(), takeOverPause)
+	if why := last.Reserved(time.UnixMilli(next.Written)); why != "" {
+		err = fmt.Errorf("%w: %s", ErrFenced, why)
 	} else {
 		err = s.Add(ctx, c, next)
 	}

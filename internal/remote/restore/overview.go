@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 
+	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
@@ -103,6 +104,9 @@ func (s *Service) planOnce(ctx context.Context, b bucket.Bucket, q planRequest) 
 			r.Notes = append(r.Notes, "these are the losses of the bucket: this cluster keeps the records that it has already copied")
 		}
 		return r, nil
+	}
+	if why := entry.Reserved(wall.Now(s.o.Clock)); why != "" && entry.Owner() != img.ClusterID() {
+		r.Failed = append(r.Failed, why)
 	}
 	for topic := range from.topics() {
 		r.Failed = append(r.Failed, from.nameTaken(img, topic)...)

@@ -237,4 +237,7 @@ func (p *protection) noteElection(t *guardedTopic, index int) {
 	}
 	time.Sleep(between(p.rng, 0, 15*time.Second))
 	p.checkCutOff(p.cluster, t)
+	if p.rng.IntN(2) == 0 {
+		p.purgeCutOffs(t, index)
+	}
 }

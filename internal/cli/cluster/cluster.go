@@ -142,7 +142,7 @@ Kafka clients, so give the address of one with --http.`,
 			} else if err := printReleases(cmd.OutOrStdout(), v); err != nil {
 				return err
 			}
-			if err := raiseLevel(cmd.Context(), c, dryRun); err != nil {
+			if err := RaiseLevel(cmd.Context(), c, compat.Newest, dryRun); err != nil {
 				return err
 			}
 			said := "the cluster is at level %d\n"
@@ -199,8 +199,8 @@ func releaseOf(b *api.BrokerView) string {
 	return b.Release.Name
 }
 
-// raiseLevel requests the level of this release from the controller.
-func raiseLevel(ctx context.Context, c *connect.ClusterFlags, dryRun bool) error {
+// RaiseLevel requests a level from the controller.
+func RaiseLevel(ctx context.Context, c *connect.ClusterFlags, to compat.Level, dryRun bool) error {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	client, err := c.Open()
@@ -211,7 +211,7 @@ func raiseLevel(ctx context.Context, c *connect.ClusterFlags, dryRun bool) error
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.ValidateOnly = dryRun
 	update := kmsg.NewUpdateFeaturesRequestFeatureUpdate()
-	update.Feature, update.MaxVersionLevel, update.UpgradeType = kafkaapi.LevelFeature, int16(compat.Newest), 1
+	update.Feature, update.MaxVersionLevel, update.UpgradeType = kafkaapi.LevelFeature, int16(to), 1
 	req.FeatureUpdates = append(req.FeatureUpdates, update)
 	if _, err := kadm.NewClient(client).BrokerMetadata(ctx); err != nil {
 		return c.Explain(err)

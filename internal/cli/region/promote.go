@@ -10,8 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cli/cluster"
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/process"
 	"chronik/internal/cli/takeover"
@@ -33,6 +36,10 @@ refuses records as soon as it can reach the bucket, if it has backups on or
 sets region.publish.interval.ms. Nothing fences it otherwise, between two
 replicated buckets, or with bucket.conditional.writes=false.
 
+If this cluster lacks state because the primary has a higher cluster level, the
+command first raises the level, after asking on a terminal. With --keep-level,
+or if the raise fails, the promotion goes on without that state.
+
 The command prints what is missing as soon as this cluster accepts writes. It
 returns once this cluster's backups and tiered storage contain the records that
 it took over. If you interrupt it, the promotion continues; run it again to see
@@ -46,6 +53,9 @@ the result.`,
 	takeover.AddNoWait(cmd, &noWait)
 	p := &promotion{cmd: cmd, cluster: c, consent: takeover.AddConsent(cmd)}
 	cmd.Flags().BoolVar(&p.withoutSettings, "accept-missing-settings", false, "go on although the nodes lack security settings of the primary")
+	cmd.Flags().BoolVar(&p.keepsLevel, "keep-level", false, "do not raise the cluster level; give up the state that needs it")
+	p.question = input.AddQuestion(cmd)
+	cmd.Flags().Lookup("yes").Usage = "on a terminal, do not ask before raising the cluster level"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var v api.RegionView
 		if err := c.Get(cmd.Context(), "/v1/region", &v); err != nil {
@@ -81,7 +91,9 @@ type promotion struct {
 	cmd             *cobra.Command
 	cluster         *connect.ClusterFlags
 	consent         *takeover.Consent
+	question        input.Question
 	withoutSettings bool
+	keepsLevel      bool
 }
 
 const notPromoted = "this cluster was not promoted"
@@ -106,7 +118,31 @@ func (p *promotion) begin(v *api.RegionView) error {
 	if err := p.consent.Send(p.cmd, p.cluster); err != nil {
 		return err
 	}
+	p.offerRaise(v.NeedsLevel, false)
 	return p.cluster.SetBrokers(p.cmd, metadata.PromoteKey, v.Cluster)
+}
+
+// offerRaise raises the cluster level if state of the primary needs that, unless the operator
+// declines. Nothing here stops the promotion, whose result names what is missing.
+func (p *promotion) offerRaise(needs *api.NeededLevelView, dryRun bool) {
+	if needs == nil {
+		return
+	}
+	output.Note(p.cmd, "%s", needs.Why)
+	const without = "the promotion goes on without that state"
+	raise := fmt.Sprintf("raise the level to %d, which rules out a return to an earlier release", needs.Level)
+	if p.keepsLevel || !dryRun && p.question.Ask(raise) != nil {
+		output.Note(p.cmd, "the level stays, and %s", without)
+		return
+	}
+	switch err := cluster.RaiseLevel(p.cmd.Context(), p.cluster, compat.Level(needs.Level), dryRun); {
+	case err != nil:
+		output.Note(p.cmd, "cannot raise the level, so %s: %v", without, err)
+	case dryRun:
+		output.Note(p.cmd, "unless you add --keep-level, the promotion will %s", raise)
+	default:
+		output.Note(p.cmd, "raised the cluster level to %d", needs.Level)
+	}
 }
 
 // dryRun prints the lag, and what this cluster would have after a promotion.
@@ -127,6 +163,7 @@ func (p *promotion) dryRun(v *api.RegionView) error {
 	if v.Promotes {
 		return p.consent.CheckRunning("the promotion waits", v)
 	}
+	p.offerRaise(v.NeedsLevel, true)
 	return errors.Join(p.check(v), p.consent.Check(notPromoted, plan.Hazards))
 }
 

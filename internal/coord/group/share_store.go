@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/budget"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -129,6 +130,11 @@ func (m *Machine) CopyShares(tx *coordinator.Tx, r *ShareCopy) (left NotCopied, 
 // CopyShares queues the storing of a share group's states from another cluster; see
 // Machine.CopyShares.
 func (s *Service) CopyShares(r *ShareCopy) *coordinator.Promise[NotCopied] {
+	if !s.opts.Store.Image().Has(compat.Redeliveries) { // the states may be from a cluster of a higher level
+		for i, c := range r.States {
+			r.States[i].State, _ = c.State.WithoutRetries()
+		}
+	}
 	return listing(s, r.Group, func(m *Machine, tx *coordinator.Tx) (NotCopied, error) { return m.CopyShares(tx, r) })
 }
 

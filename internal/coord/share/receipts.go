@@ -47,6 +47,18 @@ const receiptsMax = 5 * MaxLetters
 
 func (r *Retries) empty() bool { return r.Writer == Writer{} && len(r.Receipts) == 0 }
 
+// WithoutRetries returns the state as a cluster below compat.Redeliveries can store it. Redelivered
+// records stay unfinished. had reports whether a copy of the state would have anything else.
+func (s State) WithoutRetries() (_ State, had bool) {
+	had = len(s.Retries.Receipts) > 0
+	s.Retries, s.Runs = Retries{}, slices.Clone(s.Runs)
+	for i := range s.Runs {
+		had = had || s.Runs[i].Retry > 0
+		s.Runs[i].Retry = 0
+	}
+	return s, had
+}
+
 func (r *Retries) clone() Retries { return Retries{r.Writer, slices.Clone(r.Receipts)} }
 
 func (r *Retries) add(one Receipt) {

@@ -210,6 +210,8 @@ func (n *Node) followOffsets(ctx context.Context, g Group) error {
 			switch {
 			case at >= was && (!same || old.Marked && !o.Marked):
 			case at == was-1 && !same && old.Followed: // the same commit, capped at a log that has shrunk
+			case same && o.Marked && !old.Marked && old.Followed: // it was copied before the level was raised
+				at = max(at, was)
 			case same && now.Sub(old.Committed) > renewAfter:
 				at = now.UnixMilli()
 			case same && c.Followed && !old.Followed: // it was copied before the level was raised

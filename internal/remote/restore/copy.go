@@ -43,6 +43,8 @@ func (c *copier) reason() string {
 	return "restored"
 }
 
+func (c *copier) sieve() *metadata.Sieve { return &metadata.Sieve{Level: c.store.Image().Level()} }
+
 // ownKeys are the configuration keys that are never copied from a backup.
 var ownKeys = map[string]bool{metadata.BucketDirectoryKey: true, metadata.FollowsKey: true,
 	metadata.PromoteKey: true, metadata.RestoresKey: true, metadata.DiscardsKey: true,
@@ -99,7 +101,7 @@ func (c *copier) config(ctx context.Context) error {
 }
 
 func (c *copier) setConfig(ctx context.Context, resource metadata.Resource, name string, want map[string]string) error {
-	values := c.changes(c.store.Image().Config(resource), want)
+	values := c.changes(c.store.Image().Config(resource), c.sieve().Config(resource, want))
 	if len(values) == 0 {
 		return nil
 	}
@@ -230,7 +232,8 @@ func (s *source) nameTaken(img *metadata.Image, topic *metadata.Topic) []string 
 
 func (c *copier) createTopic(ctx context.Context, img *metadata.Image, topic *metadata.Topic) error {
 	cmd := metadata.CreateTopic{
-		Name: topic.Name, ID: topic.ID, Partitions: int32(topic.Partitions.Len()), Config: maps.Clone(topic.Config),
+		Name: topic.Name, ID: topic.ID, Partitions: int32(topic.Partitions.Len()),
+		Config:            c.sieve().Config(metadata.Resource{Type: metadata.TopicResource}, topic.Config),
 		ReplicationFactor: int16(c.from.replicas(topic, target{img: img, static: c.static})), Reason: c.reason(),
 	}
 	if c.from.img.HasTier(topic) {

@@ -99,9 +99,9 @@ func (c *copier) restorableTopics(ctx context.Context) error {
 		return c.from.img.TopicByID(fork.ID) != nil && img.TopicByID(fork.ID) == nil
 	}
 	for d := range c.from.img.DroppedTiers() {
-		own := img.Dropped(d.Topic)
-		lacks := own.Restorable == nil || d.CutOff && !own.Since.Equal(d.Since) // it has got another partition
-		if d.Restorable != nil && lacks && !slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) {
+		d, own := c.sieve().Dropped(d), img.Dropped(d.Topic)
+		lacks := d.Restorable != nil && (own.Restorable == nil || d.Updates(own))
+		if lacks && !slices.ContainsFunc(c.from.img.ForksOf(d.Topic), missing) {
 			if img.TopicByID(d.Topic) != nil { // the topic was copied from an earlier backup
 				if err := c.result.fail("topic "+d.Name, c.store.DeleteTopic(ctx, d.Topic)); err != nil {
 					return err

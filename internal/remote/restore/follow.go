@@ -44,6 +44,7 @@ type Follower struct {
 	found     *Found  // objects that are newer than the backup; nil until a promotion has searched for them
 	reports   backup.ReportReader
 	copied    int64                             // the number of the last backup whose metadata were copied completely
+	copiedAt  compat.Level                      // this cluster's level at that time
 	committed map[backup.Text][sha256.Size]byte // for each group, a hash of what Groups last returned
 	awaited   map[kafka.TopicPartition]awaited
 	// lacks is the function of that name, except in tests.
@@ -114,6 +115,9 @@ func (f *Follower) Read(ctx context.Context) error {
 // Copy makes this cluster's metadata match the last backup that was read, and returns the items
 // that could not be copied. It does nothing if that backup was copied before.
 func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
+	if level := f.store.Image().Level(); level != f.copiedAt {
+		f.copied, f.copiedAt = 0, level
+	}
 	if f.from == nil || f.copied == f.from.entry.Number || f.from.entry.Cluster == f.store.Image().ClusterID() && f.from.entry.Restoring == 0 {
 		return nil, nil
 	}
@@ -176,7 +180,9 @@ func (f *Follower) Groups(end func(kafka.TopicPartition) (kafka.Offset, bool)) [
 	img := f.store.Image()
 	all := f.from.groups(img, lower)
 	all = append(all, f.deleted(all)...)
+	sieve := &metadata.Sieve{Level: img.Level()}
 	for i := range all {
+		all[i] = all[i].Through(sieve)
 		if !f.awaitsLeader(img, all[i].ID, end) {
 			all[i].Until = f.from.knownUntil(all[i].ID)
 		}

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/backup"
 	"chronik/internal/remote/carryover"
 	"chronik/internal/remote/ownership"
 )
@@ -26,6 +27,25 @@ func (s *source) differences(static *config.Config) carryover.Differences {
 // MissingSettings names the settings of the followed cluster that this node lacks. It must not be
 // called before Read.
 func (f *Follower) MissingSettings() []string { return f.from.differences(f.Static).Missing }
+
+// aboveLevel returns a sieve that all state of the other cluster has passed through.
+func (s *source) aboveLevel(level compat.Level) *metadata.Sieve {
+	sieve := &metadata.Sieve{Level: level}
+	if level < compat.Newest {
+		sieve.Image(s.img)
+		for id, offsets := range s.known.offsets {
+			backup.Group{ID: id, Offsets: offsets}.Through(sieve)
+		}
+	}
+	return sieve
+}
+
+// AboveLevel describes what this cluster lacks because of its level, and returns the level that it
+// needs; "" and 0 if it lacks nothing. It must not be called before Read.
+func (f *Follower) AboveLevel() (string, compat.Level) {
+	sieve := f.from.aboveLevel(f.store.Image().Level())
+	return sieve.Held(), sieve.Needed
+}
 
 // clusterSettings returns the cluster-wide settings with which this cluster behaves as the other.
 func (s *source) clusterSettings(static *config.Config) map[string]string {
@@ -57,6 +77,13 @@ func (s *source) accountSettings(r *Result, to target) {
 		r.Notes = append(r.Notes, d.Missing...)
 	} else {
 		r.Failed = append(r.Failed, d.Missing...)
+	}
+	switch held := s.aboveLevel(to.img.Level()).Held(); {
+	case held == "":
+	case to.logs != nil:
+		r.Failed = append(r.Failed, "state above the cluster's level: "+held)
+	case !isStandby(to.img):
+		r.Failed = append(r.Failed, held+"; run `chronik cluster upgrade`")
 	}
 }
 

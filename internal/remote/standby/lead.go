@@ -78,6 +78,7 @@ func (l *leader) poll(ctx context.Context, img *metadata.Image) error {
 		status.Problems = append(status.Problems, l.refused)
 	}
 	status.MissingSettings = l.from.MissingSettings()
+	status.AboveLevel, status.NeededLevel = l.from.AboveLevel()
 	status.Progress = progress(img, nodes, status.Behind)
 	l.publish(status)
 	l.recallGroups(ctx, img, nodes)

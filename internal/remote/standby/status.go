@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -112,6 +113,9 @@ type Status struct {
 	Progress string `json:"progress,omitempty"`
 	// MissingSettings names the other cluster's settings that the controller's node lacks.
 	MissingSettings []string `json:"missingSettings,omitempty"`
+	// AboveLevel describes the other cluster's state that this one lacks until it has NeededLevel.
+	AboveLevel  string       `json:"aboveLevel,omitempty"`
+	NeededLevel compat.Level `json:"neededLevel,omitempty"`
 	// Stalled is true if a promotion may need consent, because not all nodes are current.
 	Stalled bool `json:"stalled,omitempty"`
 	// Kept are the topics that have records here, but no longer in the bucket, sorted by name.
@@ -245,14 +249,15 @@ func (s *Service) Local() NodeStatus {
 	return s.mu.node
 }
 
-// MissingSettings returns Status.MissingSettings on the controller's node, and nil on the others.
-func (s *Service) MissingSettings() []string {
+// Lacks returns Status.MissingSettings and Status.AboveLevel on the controller's node, and nothing
+// on the others.
+func (s *Service) Lacks() (settings []string, aboveLevel string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.status == nil {
-		return nil
+		return nil, ""
 	}
-	return s.mu.status.MissingSettings
+	return s.mu.status.MissingSettings, s.mu.status.AboveLevel
 }
 
 // nodes asks all live nodes for their status. The errors name the nodes that did not answer.

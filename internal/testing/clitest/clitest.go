@@ -36,11 +36,16 @@ var startSignals = sync.OnceFunc(func() {
 	signal.Stop(signals)
 })
 
+// Prepare must precede a bubble in which commands run. Bubble calls it.
+func Prepare(t *testing.T) {
+	startSignals()
+	hideSettings(t)
+}
+
 // Bubble runs a test on fake time, with a sandbox in its context.
 func Bubble(t *testing.T, test func(testing.TB)) {
 	t.Helper()
-	startSignals()
-	hideSettings(t)
+	Prepare(t)
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(began))
 		stuck := time.AfterFunc(patience, func() { panic(t.Name() + " is stuck:\n" + testkit.Stacks()) })

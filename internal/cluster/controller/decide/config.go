@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -116,9 +115,6 @@ func (s State) checkResource(r metadata.Resource) error {
 		if r.Name == "" || !validText(r.Name) {
 			return kafka.ErrInvalidRequest.With("%q is not the name of a group", r.Name)
 		}
-		if r.Type == metadata.PauseResource {
-			return s.Image.Require(compat.GroupPauses)
-		}
 	case metadata.ClientMetricsResource:
 		if r.Name == "" || !validText(r.Name) {
 			return kafka.ErrInvalidRequest.With("%q is not the name of a client metrics subscription", r.Name)
@@ -131,7 +127,6 @@ func (s State) checkResource(r metadata.Resource) error {
 		if !validText(r.Name) {
 			return kafka.ErrInvalidRequest.With("%q is not the name of a group", r.Name)
 		}
-		return s.Image.Require(compat.RunningMoves)
 	case metadata.StaticResource, metadata.RoleResource:
 	case metadata.QueuesResource:
 		if s.Image.TopicOfQueues(r) == nil {
@@ -140,7 +135,7 @@ func (s State) checkResource(r metadata.Resource) error {
 	default:
 		return kafka.ErrInvalidRequest.With("resources of type %d hold no configuration", r.Type)
 	}
-	return nil
+	return s.Image.Require(r.Type.Feature())
 }
 
 // checkDirectory refuses to change the cluster's directory in the bucket while topics have records

@@ -216,7 +216,7 @@ func loaded(topic *metadata.Topic, index int32) (records []*pb.Record) {
 // and nothing is written.
 func (s State) keepTopic(c metadata.KeepTopic) (Decision, error) {
 	topic, old := s.Image.TopicByID(c.ID), s.Image.Dropped(c.ID)
-	grows := c.Deleted != nil && c.Deleted.CutOff && !c.Deleted.Since.Equal(old.Since)
+	grows := c.Deleted != nil && c.Deleted.Restorable != nil && old.Restorable != nil && c.Deleted.Updates(old)
 	switch {
 	case topic != nil && (c.Release || c.Deleted != nil || c.CutOff != nil):
 		return Decision{}, kafka.ErrInvalidRequest.With("topic %q is not deleted", topic.Name)

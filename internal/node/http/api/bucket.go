@@ -169,6 +169,12 @@ const (
 	FindingDamaged = "damaged"
 )
 
+// NeededLevelView is the cluster level at which a standby has all state of its primary.
+type NeededLevelView struct {
+	Level int32  `json:"level"`
+	Why   string `json:"why"` // names what the standby lacks
+}
+
 // RegionView is the response to GET /v1/region: how this cluster follows another one.
 type RegionView struct {
 	// Follows is the followed cluster's directory in the bucket; empty if this cluster follows no
@@ -187,6 +193,8 @@ type RegionView struct {
 	Restores bool `json:"restores,omitempty"`
 	// MissingSettings are those problems that name a setting which the nodes need for a promotion.
 	MissingSettings []string `json:"missing_settings,omitempty"`
+	// NeedsLevel is set while the standby lacks state of the other cluster that is above its level.
+	NeedsLevel *NeededLevelView `json:"needs_level,omitempty"`
 	// Progress says what a restore or promotion is doing; absent without one.
 	Progress string `json:"progress,omitempty"`
 	// Published is true if the followed cluster publishes its new records

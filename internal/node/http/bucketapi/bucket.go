@@ -263,6 +263,10 @@ func (a *API) getRegion(r *web.Request) (any, error) {
 	v.Stalled = s.Stalled
 	v.MissingSettings = s.MissingSettings
 	v.Problems = append(v.Problems, s.MissingSettings...)
+	if s.AboveLevel != "" {
+		v.NeedsLevel = &api.NeededLevelView{Level: int32(s.NeededLevel), Why: s.AboveLevel}
+		v.Problems = append(v.Problems, s.AboveLevel+"; run `chronik cluster upgrade` here")
+	}
 	if s.Published && s.Applied > 0 {
 		v.LagSeconds = new(api.LagSeconds(a.Now(), s.Applied))
 	}
@@ -314,7 +318,11 @@ func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
 				Since: p.Since, AtLeast: true, Why: p.Why,
 			})
 		}
-		for _, missing := range a.Standby.MissingSettings() {
+		settings, aboveLevel := a.Standby.Lacks()
+		if aboveLevel != "" {
+			b.Add(health.Finding{Kind: &health.StandbyLevel, Why: aboveLevel})
+		}
+		for _, missing := range settings {
 			b.Add(health.Finding{Kind: &health.StandbySettings, Why: missing})
 		}
 	}

@@ -313,6 +313,10 @@ var (
 	// cannot be promoted.
 	StandbySettings = Kind{"region_settings", warning, "Node {node} lacks settings of the primary cluster",
 		"Add the settings on all nodes; until then, this standby cannot be promoted.", "chronik region status"}
+	// A standby lacks state of its primary that is
+	// [above its cluster level](region.md#cluster-levels).
+	StandbyLevel = Kind{"region_level", warning, "This standby lacks state of the primary cluster, which has a higher level",
+		"Raise this cluster's level. Records are copied meanwhile.", "chronik cluster upgrade --dry-run"}
 	// A standby [cannot copy partitions](region.md#failures): they differ from the primary's, or
 	// have made no progress for a minute.
 	StandbyStuck = Kind{"region_stuck", warning, "Node {node} cannot copy {partitions} from the primary cluster",

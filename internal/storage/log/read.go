@@ -18,6 +18,7 @@ type Slice struct {
 	First    kafka.Offset // base offset of the first batch, or the requested offset if that is higher
 	Next     kafka.Offset // offset of the next read: no other batches remain below it
 	Full     bool         // maxBytes ended the slice: another batch below limit follows in the same file
+	Empties  bool         // the slice may have batches without records
 	Swaps    uint64       // value of Log.Swaps at the time of the read
 
 	handle *handle
@@ -59,7 +60,7 @@ func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 			err = l.verify(s.handle.segment.seg, generation, s.Position, s.Position+s.Length)
 		}
 		if err == nil {
-			l.addHint(&s, generation)
+			l.finishRead(&s, generation)
 			if s.Length > 0 {
 				s.File = s.File.(*watchedFile).sendable(s.Position, s.Length)
 			}
@@ -81,13 +82,16 @@ func (l *Log) repeats(s *Slice, generation uint64, err error, suspect *int) bool
 	return errors.Is(err, errSuspect) && *suspect < suspectMax
 }
 
-// addHint remembers where a verified read ended, because the next read probably begins there.
-func (l *Log) addHint(s *Slice, generation uint64) {
+// finishRead sets s.Empties after a verified read. It also remembers where the read ended, because
+// the next one probably begins there.
+func (l *Log) finishRead(s *Slice, generation uint64) {
 	if s.Length == 0 {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	empties := s.handle.segment.seg.empties
+	s.Empties = empties.from < s.Position+s.Length && s.Position < empties.to
 	if l.mu.swaps == s.Swaps && l.mu.generation == generation {
 		l.mu.hints.add(batchPlace{offset: s.stop, base: s.handle.segment.seg.base, position: s.Position + s.Length})
 	}
@@ -146,7 +150,7 @@ func (l *Log) ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.
 			n := len(dst)
 			out = slices.Grow(dst, int(s.Length))[:n+int(s.Length)]
 			if err = l.readVerified(&s, generation, out[n:]); err == nil {
-				l.addHint(&s, generation)
+				l.finishRead(&s, generation)
 			}
 			s.Release()
 		}

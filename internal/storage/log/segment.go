@@ -81,6 +81,7 @@ type segment struct {
 	uncached      int64    // position below which cached pages were dropped; see DropBehind
 	writtenBack   int64    // position below which WriteBack has begun to write
 	trust         trust
+	empties       span // covers the empty batches that were appended or verified; see empty_batches.go
 
 	aborted       []AbortedTransaction // aborted transactions, sorted by the offsets of their markers
 	abortedLoaded bool
@@ -163,6 +164,9 @@ func (s *segment) addLocked(b record.Batch, crc uint32, intervalBytes int64) {
 	x.open.length += size
 	if s.size == 0 {
 		s.rollTimestamp, s.rollKnown = b.MaxTimestamp(), true
+	}
+	if b.Count() == 0 {
+		s.empties.cover(span{s.size, s.size + size})
 	}
 	s.size += size
 	s.end, s.reach = b.NextOffset(), b.NextOffset()

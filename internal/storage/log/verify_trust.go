@@ -265,6 +265,7 @@ func (l *Log) verify(s *segment, generation uint64, from, to int64) error {
 	now := l.nowNanos()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	s.empties.cover(v.empties)
 	if known && s.trust.changes == changes {
 		s.trust.addVerified(done, now)
 	}
@@ -330,6 +331,8 @@ type verification struct {
 	copied []byte // the bytes of the range wanted, if they were read already
 	once   bool   // read without adding to the page cache
 
+	empties span // see segment.empties; not for copied bytes, which do not become trusted
+
 	back *[verifyChunk]byte
 	buf  []byte // the last bytes read; its memory comes from the pooled buffer back
 	at   int64  // position of buf in the file
@@ -357,8 +360,12 @@ func (v *verification) run() (done span, err error) {
 		n := lastBefore(len(v.entries), func(i int) bool { return int64(v.entries[i].position) < v.wanted.to })
 		done.to = v.entries[n].end()
 		for i := range v.entries[:n+1] {
-			switch e := &v.entries[i]; {
-			case v.matches(e, done.to):
+			e := &v.entries[i]
+			if v.matches(e, done.to) {
+				continue
+			}
+			v.empties.cover(span{int64(e.position), e.end()}) // the damage may hide empty batches
+			switch {
 			case v.beginsAfterDamage(e):
 				done.from = e.end()
 			case v.endsBeforeDamage(e):
@@ -391,7 +398,7 @@ func (v *verification) failed(err error) error {
 // matches reports whether an index interval can be read and matches its checksum. It reads up to
 // end at most.
 func (v *verification) matches(e *entry, end int64) bool {
-	crc := uint32(0)
+	crc, nextBatch := uint32(0), int64(e.position)
 	for at := int64(e.position); at < e.end(); {
 		b := v.bytesAt(at, end)
 		if b == nil {
@@ -402,6 +409,9 @@ func (v *verification) matches(e *entry, end int64) bool {
 		}
 		b = b[:min(int64(len(b)), e.end()-at)]
 		crc = crc32c.Update(crc, b)
+		if v.copied == nil {
+			nextBatch = v.findEmpty(b, at, nextBatch)
+		}
 		at += int64(len(b))
 	}
 	return crc == e.crc

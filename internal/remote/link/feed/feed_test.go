@@ -44,6 +44,20 @@ func TestEpochsNeverFall(t *testing.T) {
 	}
 }
 
+// A copy may end with an empty batch, which the source no longer returns once a record follows it.
+// The topic need not be compacted: a repair may have emptied the batch.
+func TestCopyContinuesAfterEmptyBatch(t *testing.T) {
+	b := record.NewBuilder()
+	b.LeaderEpoch = 0
+	b.Add(0, nil, nil)
+	next := record.Batch(b.Build())
+	s := &fetchState{partition: &partition{epoch: 100}, end: 1, last: record.AppendEmpty(nil, next)}
+	next.SetBaseOffset(1)
+	if r, report := s.take(next, s.synced); report != nil || r.Next != 2 {
+		t.Errorf("the copy continues at offset %d, report %v", r.Next, report)
+	}
+}
+
 func TestFetchesFitTheMemoryLimit(t *testing.T) {
 	for limit, want := range map[memory.Limit]int32{0: fetchBytesMax, 256 << 20: 2 << 20} {
 		f := &Fetcher{s: target.New(target.Options{Memory: limit})}

@@ -453,11 +453,11 @@ func (t *fetchState) take(batches []byte, now time.Time) (log.CompactedRange, *m
 
 // compare returns how the source's batch at the log's last offset differs from the local one, or
 // "". Each side compacts on its own, which either removes a batch or keeps its offsets and
-// producer.
+// producer. A chronik source leaves out batches without records.
 func (t *fetchState) compare(b record.Batch) string {
-	own, compacted := t.last, t.Config().CleanupPolicy.Compact
+	own, removed := t.last, b.BaseOffset() >= t.end || b.Count() == 0
 	switch {
-	case compacted && (b.BaseOffset() >= t.end || b.Count() == 0):
+	case removed && (own.Count() == 0 || t.Config().CleanupPolicy.Compact):
 		return ""
 	case b.NextOffset() != t.end:
 		return fmt.Sprintf("its batch has offsets %d to %d", b.BaseOffset(), b.LastOffset())
@@ -465,7 +465,7 @@ func (t *fetchState) compare(b record.Batch) string {
 		return "its batch is from another producer"
 	case b.LeaderEpoch() >= 0 && b.LeaderEpoch() != own.LeaderEpoch():
 		return fmt.Sprintf("its batch has leader epoch %d instead of %d", b.LeaderEpoch(), own.LeaderEpoch())
-	case b.CRC() != own.CRC() && !compacted:
+	case b.CRC() != own.CRC() && !t.Config().CleanupPolicy.Compact:
 		return "its batch has another checksum"
 	}
 	return ""

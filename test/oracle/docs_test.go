@@ -50,6 +50,9 @@ var notCompared = []string{
 		"Apache Kafka returns OUT_OF_ORDER_SEQUENCE_NUMBER, or accepts the batch if it does not know the producer.",
 	"**Fetch**: when a consumer is [catching up on a backlog](sizing.md#catch-up-reads) while producers are writing, " +
 		"chronik may delay the fetch response, by at most `fetch.max.wait.ms`. Apache Kafka responds immediately.",
+	"**Fetch** leaves out the empty batches that compaction keeps, on which KafkaJS, kafka-go, kafka-python and " +
+		"aiokafka can fail. If nothing else remains below the end, it returns the last one, so that the consumer's " +
+		"position reaches the end; before version 12, only after `fetch.max.wait.ms`. Apache Kafka returns all of them.",
 	"**Tagged fields**: some requests accept extra tagged fields, numbered from 10000, which chronik's commands " +
 		"use for dry runs, previews and moves. Your clients do not need them, and Apache Kafka ignores them.",
 	"**Static members** of a classic group [cause a rebalance if they return with other " +

@@ -274,6 +274,7 @@ func (d *memDisk) EverCompactedBelow() kafka.Offset { return d.FirstDirty() }
 
 func (d *memDisk) VerifyRange(_, _ kafka.Offset) error { return nil }
 func (d *memDisk) Swaps() uint64                       { return 0 }
+func (d *memDisk) Generation() uint64                  { return 0 }
 
 func (d *memDisk) DeletesRemovedBelow() kafka.Offset {
 	d.mu.Lock()

@@ -52,6 +52,8 @@ type Partition struct {
 	hold    atomic.Pointer[objectHold]   // nil unless a deletion waits for an object
 	audit   atomic.Pointer[audit]        // nil until first needed; see audited
 
+	emptyRun atomic.Pointer[emptyRun] // nil unless a fetch has passed one
+
 	mu guarded
 }
 
@@ -429,8 +431,11 @@ type FetchRequest struct {
 	LastFetchedEpoch kafka.LeaderEpoch // the epoch of the record before From (KIP-595), or NoLeaderEpoch
 	AnyReplica       bool              // a follower may answer, up to its high watermark (KIP-392)
 	InSync           bool              // but only from the ISR, to which leaders refer consumers
+	SkipEmpty        bool              // leave out batches without records; see partition_fetch_empty.go
 	Wake             chan<- struct{}   // signalled when a pending download from the bucket may have a result; see RemoteRead
 	Backward         Backward          // zero for a reader that goes forwards
+
+	probe bool // the result needs neither Behind nor Aborted, which take time for each later segment
 }
 
 // Snapshot holds a partition's offsets at one moment.

@@ -24,6 +24,15 @@ import (
 // and OFFSET_OUT_OF_RANGE. OFFSET_NOT_AVAILABLE means that another replica may have the offset: it
 // is above a follower's log end (KIP-392), or this node does not know yet that it is in the bucket.
 func (p *Partition) Fetch(r FetchRequest) (FetchResult, error) {
+	res, err := p.fetchStored(r)
+	if r.SkipEmpty && err == nil && res.MayHaveEmpty {
+		return p.skipEmpty(r, res)
+	}
+	return res, err
+}
+
+// fetchStored is like Fetch, but ignores r.SkipEmpty.
+func (p *Partition) fetchStored(r FetchRequest) (FetchResult, error) {
 	for {
 		res, err := p.fetch(r)
 		if errors.Is(err, kafka.ErrOffsetOutOfRange) && r.From >= p.LogStart() && r.From < p.disk.LogStart() {
@@ -96,7 +105,8 @@ func (p *Partition) fetchSlice(r FetchRequest, res FetchResult, limit kafka.Offs
 		}
 		p.assertRead(r.From, slice.Next, limit)
 		res.Records, res.Next = Records{slice: slice}, slice.Next
-		if slice.Length > 0 && slice.Next < limit {
+		res.MayHaveEmpty = slice.Empties
+		if slice.Length > 0 && slice.Next < limit && !r.probe {
 			res.Behind = slice.Behind()
 		}
 		if slice.Crowded() {
@@ -105,7 +115,7 @@ func (p *Partition) fetchSlice(r FetchRequest, res FetchResult, limit kafka.Offs
 			}
 		}
 		res.Full, res.More = slice.Full, !slice.Full && slice.Length > 0 && slice.Next < limit
-		if r.Isolation != ReadCommitted || slice.Length == 0 {
+		if r.Isolation != ReadCommitted || slice.Length == 0 || r.probe {
 			return res, nil
 		}
 		res.Aborted, err = l.AbortedTransactions(r.From, slice.Next)
@@ -203,6 +213,11 @@ type FetchResult struct {
 	Aborted   []log.AbortedTransaction // with ReadCommitted: transactions overlapping Records, by first offset
 	Pending   bool                     // the records are being downloaded from the bucket
 	Diverging *kafka.EpochOffset       // if set, the client must truncate its log here, and there are no Records
+
+	// Sections are the parts of Records that a fetch with SkipEmpty returns; nil for all of it.
+	Sections     []Section
+	MayHaveEmpty bool // Records may have batches without records; never set with ReadToEnd
+	OnlyEmpty    bool // with SkipEmpty: Records is one empty batch, and nothing follows it yet
 }
 
 // Records are whole record batches: a range of a file, which is kept until Release, or a copy. The

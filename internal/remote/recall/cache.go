@@ -72,6 +72,7 @@ type cachedPart struct {
 	intact atomic.Int64 // when the file was last compared with sum, in nanoseconds since 1970
 	end    kafka.Offset // where the next part begins
 	places []place
+	empty  bool      // the part has a batch without records
 	ahead  int       // how many spans (about 8 MiB each) to download ahead when a consumer reaches this part
 	since  time.Time // when the part was downloaded
 	used   atomic.Bool
@@ -137,6 +138,7 @@ func (c *cache) put(k partKey, b *block, end kafka.Offset, ahead int) error {
 		if n := len(p.places); n == 0 || at >= p.places[n-1].position+placeStep {
 			p.places = append(p.places, place{batch.BaseOffset(), at})
 		}
+		p.empty = p.empty || batch.Count() == 0
 		rest = next
 	}
 	b.hold()

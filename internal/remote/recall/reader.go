@@ -146,6 +146,7 @@ func (r *Reader) read(q *replica.RemoteRead) (res replica.FetchResult, err error
 	if records.Len() == 0 {
 		return res, nil
 	}
+	res.MayHaveEmpty = c.empty
 	res.More = !res.Full && res.Next < q.Limit
 	if q.Aborted {
 		res.Aborted = abortedIn(o, s, q.From, res.Next)

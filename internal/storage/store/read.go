@@ -44,6 +44,7 @@ type Reader interface {
 	EverCompactedBelow() kafka.Offset
 	DeletesRemovedBelow() kafka.Offset
 	Swaps() uint64
+	Generation() uint64
 	VerifyRange(from, to kafka.Offset) error
 	Fingerprints(from, to kafka.Offset, n int) (all []log.Fingerprint, gaps bool, err error)
 }

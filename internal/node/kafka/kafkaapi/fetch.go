@@ -265,6 +265,7 @@ func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
 		LastFetchedEpoch: e.lastFetchedEpoch,
 		AnyReplica:       f.req.version >= 11,
 		InSync:           f.req.rack != "",
+		SkipEmpty:        true,
 		Wake:             f.wake,
 	})
 	if err != nil {
@@ -289,7 +290,7 @@ func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
 	e.highWatermark, e.lastStable, e.logStart = res.HighWatermark, res.LastStable, res.LogStart
 	e.diverging, e.aborted = res.Diverging, res.Aborted
 	e.withAborted = f.req.isolation == replica.ReadCommitted
-	e.records, e.size, e.next = res.Records, res.Records.Len(), res.Next
+	e.setRecords(&res)
 	e.full, e.more, e.pending, e.behind = res.Full, res.More, res.Pending, res.Behind
 }
 

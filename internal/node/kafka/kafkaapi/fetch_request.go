@@ -58,11 +58,13 @@ type fetchEntry struct {
 	partitionCount  int32          // number of partitions in the topic
 	knownPartitions int32          // partitions that the client knows when its session starts; see newPartitions in fetch_session.go
 	records         replica.Records
-	next            kafka.Offset // the offset that follows the records
-	size            int          // size of the records, in bytes
-	full            bool         // more records remain than maxBytes allows
-	more            bool         // more records remain in another segment, which only the next fetch reads
-	behind          int64        // bytes that remain in the local log
+	sections        []replica.Section // the parts of records to send; nil for all of it
+	onlyEmpty       bool              // records is the empty batch at the log's end; see fetch.holdsBack
+	next            kafka.Offset      // the offset that follows the records
+	size            int               // size of the records, in bytes
+	full            bool              // more records remain than maxBytes allows
+	more            bool              // more records remain in another segment, which only the next fetch reads
+	behind          int64             // bytes that remain in the local log
 	// pending is set while data is being downloaded from the bucket, or cannot be downloaded. The
 	// response then waits unless it has other records.
 	pending bool
@@ -71,11 +73,23 @@ type fetchEntry struct {
 // clear removes the result of the previous attempt.
 func (e *fetchEntry) clear() {
 	e.records.Release()
-	e.records = replica.Records{}
+	e.records, e.sections, e.onlyEmpty = replica.Records{}, nil, false
 	e.size, e.behind, e.full, e.more, e.pending, e.code = 0, 0, false, false, false, 0
 	e.highWatermark, e.lastStable, e.logStart = kafka.NoOffset, kafka.NoOffset, kafka.NoOffset
 	e.aborted, e.withAborted, e.diverging = nil, false, nil
 	e.leaderHint, e.leaderEpoch, e.readReplica = kafka.NoLeader, kafka.NoLeaderEpoch, kafka.NoLeader
+}
+
+// setRecords takes over the records of a read.
+func (e *fetchEntry) setRecords(res *replica.FetchResult) {
+	e.records, e.sections, e.onlyEmpty = res.Records, res.Sections, res.OnlyEmpty
+	e.size, e.next = 0, res.Next
+	if e.sections == nil {
+		e.size = e.records.Len()
+	}
+	for _, s := range e.sections {
+		e.size += s.Length
+	}
 }
 
 // refuse sets an error without reading the partition.

@@ -169,8 +169,14 @@ func (r *fetchResponse) encodePartition(w *payloadWriter, e *fetchEntry) error {
 		w.int32(int32(e.readReplica))
 	}
 	w.arrayLen(flexible, e.size)
-	if e.size > 0 {
+	if e.size > 0 && e.sections == nil {
 		if err := w.records(&e.records); err != nil {
+			return err
+		}
+	}
+	for _, s := range e.sections {
+		part := e.records.Section(s.Position, s.Length)
+		if err := w.records(&part); err != nil {
 			return err
 		}
 	}

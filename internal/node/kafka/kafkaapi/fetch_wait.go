@@ -37,7 +37,7 @@ func (f *fetch) await(ctx context.Context, wait time.Duration, minBytes, maxByte
 		case <-timer.C():
 			f.skipsIdle = false // the lease may have ended, for which there is no signal
 			f.readOnce(minBytes, maxBytes)
-			return true
+			return !f.holdsAnyBack() || clock.Sleep(ctx, f.h.Clock, holdBackSlack)
 		case <-ctx.Done():
 			return false
 		}
@@ -63,7 +63,25 @@ func (f *fetch) unwatch() {
 // hasRecords reports whether there are records to return.
 func (f *fetch) hasRecords() bool {
 	for i := range f.entries {
-		if f.entries[i].size > 0 {
+		if e := &f.entries[i]; e.size > 0 && !f.holdsBack(e) {
+			return true
+		}
+	}
+	return false
+}
+
+// holdsBack reports whether an entry has only the empty batch at its log's end, and the client may
+// be one that does not advance past it. The batch then does not end the wait. KafkaJS (up to
+// version 11 of Fetch) would otherwise ask again without a pause, and kafka-go (up to 10) would go
+// back to offset 1, which it does unless the response comes after its maximum wait.
+func (f *fetch) holdsBack(e *fetchEntry) bool { return e.onlyEmpty && f.req.version < 12 }
+
+// holdBackSlack extends such a wait, because kafka-go has rounded it down to milliseconds.
+const holdBackSlack = 5 * time.Millisecond
+
+func (f *fetch) holdsAnyBack() bool {
+	for i := range f.entries {
+		if f.holdsBack(&f.entries[i]) {
 			return true
 		}
 	}
@@ -144,12 +162,12 @@ func (f *fetch) readOnce(minBytes, maxBytes int) (enough bool) {
 		}
 		if e.full {
 			got += max(e.size, share)
-		} else {
+		} else if !f.holdsBack(e) {
 			got += e.size
 		}
 		room += share
 		if e.size > 0 {
-			first = false
+			first = first && e.onlyEmpty // or a large batch of another partition might never be first
 			left = max(0, left-e.size)
 		}
 	}

@@ -24,7 +24,7 @@ func broker(t *testing.T) string {
 	if addr := os.Getenv("CHRONIK_TEST_BROKER"); addr != "" {
 		return addr
 	}
-	n := node.New(t, t.TempDir())
+	n := node.New(t, t.TempDir(), "--set", "log.cleaner.backoff.ms=200")
 	n.Start()
 	t.Cleanup(func() {
 		if err := n.Stop(); err != nil {

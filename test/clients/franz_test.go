@@ -112,6 +112,12 @@ func TestFranz(t *testing.T) {
 		}
 	})
 	franzSeekAndErrors(t, ctx, addr, prefix, admin, want)
+	t.Run("compacted topic", func(t *testing.T) {
+		want, ctx := compacted(t, addr, prefix), testkit.Context(t, 3*time.Minute)
+		if got := readCompacted(t, ctx, addr, prefix+"-compacted", kgo.ReadCommitted()); !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 }
 
 func franzCodecs(t *testing.T, ctx context.Context, addr, prefix string, want []string) {

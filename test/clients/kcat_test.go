@@ -88,6 +88,12 @@ func TestKcat(t *testing.T) {
 			t.Errorf("first offset since timestamp 1: %q", got)
 		}
 	})
+	t.Run("compacted topic", func(t *testing.T) {
+		want := strings.Join(compacted(t, addr, prefix), " ") + " "
+		if got := kcat(t, "", "-C", "-b", addr, "-t", prefix+"-compacted", "-e", "-f", "%k:%S "); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
 	t.Run("metadata", func(t *testing.T) {
 		if got := kcat(t, "", "-L", "-b", addr, "-J"); !strings.Contains(got, prefix+"-none") || !strings.Contains(got, addr) {
 			t.Errorf("metadata without the topic or %s: %s", addr, got)

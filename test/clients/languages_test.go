@@ -16,7 +16,7 @@ func TestKafkaPython(t *testing.T) {
 	t.Parallel()
 	python := installed(t, "python/bin/python")
 	addr, prefix := broker(t), prefix(t, "kafka-python")
-	suite(t, nil, python, "python/suite_kafka_python.py", addr, prefix)
+	suite(t, compactedEnv(t, addr, prefix), python, "python/suite_kafka_python.py", addr, prefix)
 	storedCodecs(t, addr, prefix, 900, codecs...)
 }
 
@@ -24,7 +24,7 @@ func TestConfluentPython(t *testing.T) {
 	t.Parallel()
 	python := installed(t, "python/bin/python")
 	addr, prefix := broker(t), prefix(t, "confluent")
-	suite(t, nil, python, "python/suite_confluent.py", addr, prefix)
+	suite(t, compactedEnv(t, addr, prefix), python, "python/suite_confluent.py", addr, prefix)
 	storedCodecs(t, addr, prefix, 900, codecs...)
 }
 
@@ -32,7 +32,7 @@ func TestAiokafka(t *testing.T) {
 	t.Parallel()
 	python := installed(t, "python/bin/python")
 	addr, prefix := broker(t), prefix(t, "aiokafka")
-	suite(t, nil, python, "python/suite_aiokafka.py", addr, prefix)
+	suite(t, compactedEnv(t, addr, prefix), python, "python/suite_aiokafka.py", addr, prefix)
 	storedCodecs(t, addr, prefix, 900, codecs...)
 }
 
@@ -42,7 +42,7 @@ func TestJava(t *testing.T) {
 	java := installed(t, "java")
 	options := node.Java(jars, node.CompileJava(t, jars, "java/Suite.java"))
 	addr, prefix := broker(t), prefix(t, "java")
-	suite(t, nil, java, append(options, "-Xmx256m", "Suite", addr, prefix)...)
+	suite(t, compactedEnv(t, addr, prefix), java, append(options, "-Xmx256m", "Suite", addr, prefix)...)
 	storedCodecs(t, addr, prefix, 900, codecs...)
 }
 
@@ -51,7 +51,8 @@ func TestKafkaJS(t *testing.T) {
 	nodejs := installed(t, "node")
 	modules := filepath.Dir(installed(t, "js/node_modules/kafkajs"))
 	addr, prefix := broker(t), prefix(t, "kafkajs")
-	suite(t, []string{"NODE_PATH=" + modules, "KAFKAJS_NO_PARTITIONER_WARNING=1"}, nodejs, "js/suite.js", addr, prefix)
+	env := append(compactedEnv(t, addr, prefix), "NODE_PATH="+modules, "KAFKAJS_NO_PARTITIONER_WARNING=1")
+	suite(t, env, nodejs, "js/suite.js", addr, prefix)
 	storedCodecs(t, addr, prefix, 900, "none", "gzip", "snappy")
 }
 
@@ -76,6 +77,6 @@ func goSuite(t *testing.T, name string) {
 	t.Helper()
 	binary := buildGo(t, name)
 	addr, prefix := broker(t), prefix(t, name)
-	suite(t, nil, binary, addr, prefix)
+	suite(t, compactedEnv(t, addr, prefix), binary, addr, prefix)
 	storedCodecs(t, addr, prefix, 900, codecs...)
 }

@@ -22,12 +22,15 @@ func TestShareConsumerOfJava(t *testing.T) {
 	jars := filepath.Dir(installed(t, "java/*.jar"))
 	java := installed(t, "java")
 	options := node.Java(jars, node.CompileJava(t, jars, "java/Shares.java"))
-	suite(t, nil, java, append(options, "-Xmx256m", "Shares", broker(t), prefix(t, "shares"))...)
+	addr, prefix := broker(t), prefix(t, "shares")
+	suite(t, compactedEnv(t, addr, prefix), java, append(options, "-Xmx256m", "Shares", addr, prefix)...)
 }
 
 func TestShareConsumerOfLibrdkafka(t *testing.T) {
 	t.Parallel()
-	suite(t, nil, installed(t, "python/bin/python"), "python/shares.py", broker(t), prefix(t, "shares"))
+	python := installed(t, "python/bin/python")
+	addr, prefix := broker(t), prefix(t, "shares")
+	suite(t, compactedEnv(t, addr, prefix), python, "python/shares.py", addr, prefix)
 }
 
 func TestShareTools(t *testing.T) {

@@ -28,6 +28,7 @@ public class Shares {
         step("renew", Shares::renew);
         step("record_limit", Shares::recordLimit);
         step("read_committed", Shares::readCommitted);
+        stepOnTopic("compacted", Shares::compacted);
         System.exit(failed);
     }
 
@@ -102,10 +103,28 @@ public class Shares {
         }
     }
 
+    static void compacted() {
+        var want = List.of(System.getenv("COMPACTED").split(" "));
+        var got = new ArrayList<String>();
+        try (var c = consumer()) {
+            for (long end = System.nanoTime() + PATIENCE.toNanos(); got.size() < want.size() && System.nanoTime() < end; )
+                c.poll(Duration.ofMillis(200)).forEach(r -> got.add(r.key() + ":" + r.serializedValueSize()));
+            equal(got, want);
+            commit(c);
+        }
+    }
+
     static void step(String name, Body body) {
+        stepOnTopic(name, () -> {
+            admin.createTopics(List.of(new NewTopic(queue, 1, (short) 1))).all().get();
+            body.run();
+        });
+    }
+
+    /** Runs a step whose topic exists, or is created by its body. */
+    static void stepOnTopic(String name, Body body) {
         try {
             queue = prefix + "-" + name;
-            admin.createTopics(List.of(new NewTopic(queue, 1, (short) 1))).all().get();
             configure("share.auto.offset.reset", "earliest");
             configure("share.record.lock.duration.ms", "60000");
             body.run();

@@ -262,6 +262,20 @@ public class Suite {
         });
     }
 
+    static void compacted() {
+        step("compacted topic", () -> {
+            var want = List.of(System.getenv("COMPACTED").split(" "));
+            var partition = new TopicPartition(topic("compacted"), 0);
+            try (var c = consumer(null, "isolation.level", "read_committed")) {
+                c.assign(List.of(partition));
+                var got = drain(c, want.size()).stream()
+                    .map(r -> new String(r.key(), StandardCharsets.UTF_8) + ":" + r.serializedValueSize()).toList();
+                check(got.equals(want), got);
+                check(c.position(partition) == c.endOffsets(List.of(partition)).get(partition), c.position(partition));
+            }
+        });
+    }
+
     static void transactions() {
         step("copy in transactions, exactly once", () -> {
             try (var p = producer("transactional.id", topic("writer"))) {
@@ -317,6 +331,7 @@ public class Suite {
         groups();
         transactions();
         seek();
+        compacted();
         errors();
         adminOffsets();
         System.exit(failed == 0 ? 0 : 1);

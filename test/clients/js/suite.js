@@ -111,6 +111,12 @@ async function main() {
     const [ends] = await admin.fetchTopicOffsets(topic('times'))
     check(ends.low === '0' && ends.high === '100', JSON.stringify(ends))
   })
+  await step('compacted topic', async () => {
+    const want = process.env.COMPACTED
+    const records = await consume(topic('group-compacted'), topic('compacted'), want.split(' ').length)
+    const got = records.map(m => `${m.key}:${m.value?.length ?? -1}`).join(' ')
+    check(got === want, got)
+  })
   await step('error on an oversized record', async () => {
     try {
       await producer.send({ topic: topic('basic'), messages: [{ value: Buffer.alloc(2 << 20) }] })

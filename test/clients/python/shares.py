@@ -4,7 +4,7 @@ import time
 
 from confluent_kafka import AcknowledgeType, Message, Producer, ShareConsumer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
-from steps import PATIENCE, Steps
+from steps import PATIENCE, Steps, check_compacted, compacted
 
 COMMON, PREFIX = {"bootstrap.servers": sys.argv[1]}, sys.argv[2]
 admin = AdminClient(COMMON)
@@ -16,10 +16,14 @@ def create(name: str) -> str:
     """Returns the name of a new topic, and of a group that starts at its beginning."""
     queue = f"{PREFIX}-{name}"
     admin.create_topics([NewTopic(queue, 1, 1)])[queue].result()
+    start_at_beginning(queue)
+    return queue
+
+
+def start_at_beginning(queue: str) -> None:
     earliest = ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
     group = ConfigResource("group", queue, incremental_configs=[earliest])
     admin.incremental_alter_configs([group])[group].result()
-    return queue
 
 
 def produce(queue: str, *values: str) -> None:
@@ -92,6 +96,19 @@ def _() -> None:
             poll(second, "b#1")
             commit(second)
         commit(first)
+
+
+@steps.step("compacted topic")
+def _() -> None:
+    queue = f"{PREFIX}-compacted"
+    start_at_beginning(queue)
+    records: list[Message] = []
+    end = time.monotonic() + PATIENCE
+    with consumer(queue, "implicit") as c:
+        while len(records) < len(compacted()) and time.monotonic() < end:
+            records += c.poll(0.2)
+        check_compacted((r.key(), r.value()) for r in records)
+        commit(c)
 
 
 sys.exit(steps.done())

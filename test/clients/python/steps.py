@@ -1,5 +1,7 @@
 """Steps, reported in the format that the Go test reads."""
+import os
 import traceback
+from collections.abc import Iterable
 
 PATIENCE = 300  # seconds for whatever should happen at once, also on a very busy machine
 
@@ -7,6 +9,17 @@ PATIENCE = 300  # seconds for whatever should happen at once, also on a very bus
 def values(n):
     """Returns n values, always the same ones: of different lengths, one of them empty, not all text."""
     return [b"" if i == 7 else b"value-%d-" % i + bytes([i % 256]) * (i * 13 % 400) for i in range(n)]
+
+
+def compacted() -> list[str]:
+    """Returns the records of the topic PREFIX-compacted, as KEY:SIZE. The size of a tombstone is -1."""
+    return os.environ["COMPACTED"].split()
+
+
+def check_compacted(records: Iterable[tuple[bytes, bytes | None]]) -> None:
+    """Fails unless these are the keys and values of that topic."""
+    got = [f"{key.decode()}:{-1 if value is None else len(value)}" for key, value in records]
+    assert got == compacted(), got
 
 
 class Steps:

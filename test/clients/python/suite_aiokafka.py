@@ -7,7 +7,7 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import MessageSizeTooLargeError, OffsetOutOfRangeError
-from steps import PATIENCE, Steps, values
+from steps import PATIENCE, Steps, check_compacted, compacted, values
 
 BOOTSTRAP, PREFIX = sys.argv[1], sys.argv[2]
 N = 300
@@ -169,6 +169,12 @@ async def _():
     await admin.delete_topics([tp.topic])
     assert tp.topic not in await admin.list_topics()
     await admin.close()
+
+
+@step("compacted topic")
+async def _() -> None:
+    c = await consumer(topic("compacted"), isolation_level="read_committed")
+    check_compacted((r.key, r.value) for r in await drain(c, len(compacted())))
 
 
 sys.exit(steps.done())

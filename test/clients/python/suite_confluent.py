@@ -5,7 +5,7 @@ import warnings
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
-from steps import PATIENCE, Steps, values
+from steps import PATIENCE, Steps, check_compacted, compacted, values
 
 BOOTSTRAP, PREFIX = sys.argv[1], sys.argv[2]
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -249,6 +249,14 @@ def _():
     for f in admin.delete_consumer_groups([group]).values():
         f.result(PATIENCE)
     assert group not in [g.group_id for g in admin.list_consumer_groups().result(PATIENCE).valid]
+
+
+@steps.step("compacted topic")
+def _() -> None:
+    c = consumer(f"{PREFIX}-unused", isolation_level="read_committed", check_crcs=True)
+    c.assign([TopicPartition(topic("compacted"), 0, OFFSET_BEGINNING)])
+    check_compacted((m.key(), m.value()) for m in drain(c, len(compacted())))
+    c.close()
 
 
 sys.exit(steps.done())

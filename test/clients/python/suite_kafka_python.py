@@ -5,7 +5,7 @@ import time
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import NewTopic
 from kafka.errors import MessageSizeTooLargeError, UnknownTopicOrPartitionError
-from steps import PATIENCE, Steps, values
+from steps import PATIENCE, Steps, check_compacted, compacted, values
 
 BOOTSTRAP, PREFIX = sys.argv[1], sys.argv[2]
 CODECS = [None, "gzip", "snappy", "lz4", "zstd"]
@@ -174,6 +174,13 @@ def _():
         time.sleep(0.1)
     assert topic("times") not in admin.list_topics()
     admin.close()
+
+
+@steps.step("compacted topic")
+def _() -> None:
+    c = consumer(topic("compacted"), group_id=None, isolation_level="read_committed")
+    check_compacted((r.key, r.value) for r in drain(c, len(compacted())))
+    c.close()
 
 
 sys.exit(steps.done())

@@ -45,6 +45,7 @@ func main() {
 	steps.Run("error on an oversized record", oversized)
 	steps.Run("error on an unknown topic", unknownTopic)
 	steps.Run("seek by offset and timestamp", seek)
+	steps.Run("compacted topic", compacted)
 	for _, v := range versions {
 		steps.Run("everything as of "+v.String(), func() error { return everything(v) })
 	}
@@ -125,6 +126,20 @@ func consumeAll(name string, times int) error {
 		}
 	}
 	return nil
+}
+
+func compacted() error {
+	c := config()
+	c.Consumer.IsolationLevel = sarama.ReadCommitted
+	messages, err := read(c, topic("compacted"), len(steps.Compacted()))
+	if err != nil {
+		return err
+	}
+	var got []string
+	for _, m := range messages {
+		got = append(got, steps.KeyAndSize(m.Key, m.Value))
+	}
+	return steps.CheckCompacted(got)
 }
 
 // read consumes want records of a topic from the start.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,7 @@ func main() {
 	steps.Run("seek by offset and timestamp", seek)
 	steps.Run("consume in a group and resume", resume)
 	steps.Run("two members share a group", pair)
+	steps.Run("compacted topic", compacted)
 	steps.Run("errors", refusals)
 	steps.Run("administer", administer)
 	steps.Done()
@@ -94,6 +96,24 @@ func read(r *kafka.Reader, n int) ([][]byte, error) {
 		got = append(got, m.Value)
 	}
 	return got, nil
+}
+
+func compacted() error {
+	r := reader(topic("compacted"), 0)
+	defer func() { _ = r.Close() }()
+	late, cancel := context.WithTimeout(ctx, steps.Patience)
+	defer cancel()
+	var got []string
+	for len(got) < len(steps.Compacted()) {
+		m, err := r.ReadMessage(late)
+		if err != nil {
+			return fmt.Errorf("after %q: %w", got, err)
+		}
+		if !bytes.HasPrefix(m.Key, []byte{0, 0}) { // kafka-go also delivers transaction markers
+			got = append(got, steps.KeyAndSize(m.Key, m.Value))
+		}
+	}
+	return steps.CheckCompacted(got)
 }
 
 func consume(name string) error {

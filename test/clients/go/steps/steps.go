@@ -2,8 +2,10 @@ package steps
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -39,6 +41,20 @@ func sorted(values [][]byte) [][]byte {
 	values = append([][]byte(nil), values...)
 	sort.Slice(values, func(i, j int) bool { return bytes.Compare(values[i], values[j]) < 0 })
 	return values
+}
+
+// Compacted returns the records of the topic PREFIX-compacted, in the form of KeyAndSize.
+func Compacted() []string { return strings.Fields(os.Getenv("COMPACTED")) }
+
+// KeyAndSize describes a record whose value is not empty, or a tombstone.
+func KeyAndSize(key, value []byte) string { return fmt.Sprintf("%s:%d", key, cmp.Or(len(value), -1)) }
+
+// CheckCompacted returns an error unless got are the records of that topic.
+func CheckCompacted(got []string) error {
+	if !slices.Equal(got, Compacted()) {
+		return fmt.Errorf("got %q, want %q", got, Compacted())
+	}
+	return nil
 }
 
 var failed bool

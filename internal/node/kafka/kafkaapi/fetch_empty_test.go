@@ -218,8 +218,9 @@ func TestShareFetchSkipsEmptyBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGuarded(t)
 		topic := g.create("sparse", 1, "segment.ms", "1000")
+		g.wantCode("join", g.joinShareGroup("team", "m", "sparse"), nil)
 		req := openShareSession(topic.ID)
-		req.GroupID, req.MaxBytes, req.MaxRecords, req.MinBytes = new("team"), 1, 100, 1
+		req.MaxBytes, req.MaxRecords, req.MinBytes, req.MaxWaitMillis = 1, 100, 1, 5000
 		fetch := func() (batches []byte) {
 			resp := g.dispatch(2, req)(t.Context())
 			defer resp.Payload.Release()
@@ -229,11 +230,11 @@ func TestShareFetchSkipsEmptyBatches(t *testing.T) {
 			}
 			req.ShareSessionEpoch++
 			for _, topic := range m.Topics {
+				g.wantCode("share fetch", topic.Partitions[0].ErrorCode, nil)
 				batches = append(batches, topic.Partitions[0].Records...)
 			}
 			return batches
 		}
-		req.MaxWaitMillis = 5000
 		fetch() // the group starts here
 		l := newSparseLog(g.dataCluster, topic, 0)
 		for size := range 3 {

@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ func (c *cluster) serveShares() {
 	c.Shares = share.NewService(share.Options{
 		Log: func(id kafka.TopicPartition) (share.Log, error) { return c.Replicas.Partition(id) }, Store: c.Groups.Shares(),
 		Config: func(string) config.ShareGroups { return c.Config.Load().ShareGroups }, Barrier: c.Store.Barrier,
+		Holds:             func(context.Context, share.Key) (bool, error) { return false, nil },
 		ConfigVersion:     func() int64 { return 0 },
 		SessionPartitions: func() int { return 100 }, Clock: c.Clock, Logger: c.Logger,
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/txntest"
 )
 
 // compacted creates the topic PREFIX-compacted, and waits until compaction has finished with it. It
@@ -30,7 +31,7 @@ func compacted(t *testing.T, addr, prefix string) (want []string) {
 		"cleanup.policy": new("compact"), "segment.bytes": new("1048576"), "min.cleanable.dirty.ratio": new("0"),
 	}
 	options := []kgo.Opt{kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression())}
-	plain, transactional := client(t, addr, options...), client(t, addr, append(options, kgo.TransactionalID(topic))...)
+	plain := client(t, addr, options...)
 	must(kadm.NewClient(plain).CreateTopic(ctx, 1, 1, config, topic))(t)
 	send := func(c *kgo.Client, key string, size int, stays bool) {
 		t.Helper()
@@ -54,6 +55,7 @@ func compacted(t *testing.T, addr, prefix string) (want []string) {
 	for i := range segments {
 		send(plain, fmt.Sprint("large-", i), large, true)
 		send(plain, fmt.Sprint("deleted-", i), 2, false)
+		transactional := client(t, addr, txntest.InTurn(i).Producer(fmt.Sprint(topic, "-", i), options...)...)
 		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 			if err := transactional.BeginTransaction(); err != nil {
 				t.Fatal(err)

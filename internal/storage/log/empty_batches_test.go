@@ -1,6 +1,7 @@
 package log
 
 import (
+	"errors"
 	"testing"
 
 	"chronik/internal/base/kafka"
@@ -35,9 +36,11 @@ func TestReadReportsEmptyBatches(t *testing.T) {
 			check(0, 1, false)
 			check(1, 2, true)
 			check(2, 4, false)
-			if err := l.Close(); err != nil {
+			synced, err := l.Sync()
+			if err = errors.Join(err, l.Close()); err != nil {
 				t.Fatal(err)
 			}
+			o.Checkpoint = &synced // without it, Open would read the batches
 			l = openFresh(t, o)
 		}
 	}

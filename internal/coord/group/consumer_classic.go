@@ -258,7 +258,7 @@ func (g *consumerGroup) waits(mb *consumerMember) bool {
 func (m *Machine) leaveConsumer(tx *coordinator.Tx, g *consumerGroup, leaving []kmsg.LeaveGroupRequestMember) []kmsg.LeaveGroupResponseMember {
 	rows := make([]kmsg.LeaveGroupResponseMember, 0, len(leaving))
 	var removed []string
-	why, reason := "member left", ""
+	why, reason := causeLeft, ""
 	for i := range leaving {
 		row := kmsg.NewLeaveGroupResponseMember()
 		row.MemberID, row.InstanceID = leaving[i].MemberID, leaving[i].InstanceID
@@ -271,7 +271,7 @@ func (m *Machine) leaveConsumer(tx *coordinator.Tx, g *consumerGroup, leaving []
 			row.ErrorCode = kafka.CodeOf(err)
 		} else {
 			if row.MemberID == "" {
-				why = "member was removed by an administrator"
+				why = causeRemoved
 			}
 			if leaving[i].Reason != nil {
 				reason = *leaving[i].Reason

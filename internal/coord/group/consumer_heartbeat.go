@@ -308,7 +308,7 @@ func (m *Machine) consumerLeave(tx *coordinator.Tx, r *ConsumerHeartbeatRequest)
 		tx.Append(assignmentRecord(g.id, &away))
 		tx.Cancel(revokeKey(g.id, mb.id))
 	} else {
-		m.removeMembers(tx, g, []string{mb.id}, "member left", "")
+		m.removeMembers(tx, g, []string{mb.id}, causeLeft, "")
 	}
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch = &mb.id, r.MemberEpoch

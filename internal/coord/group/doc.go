@@ -41,5 +41,6 @@
 // towards its target), consumer_classic.go (their classic members) and migrate.go.
 // withhold.go takes partitions away for a pause, and for a reset of a running group (reset.go,
 // recall.go, last_moves.go).
+// departure.go tells a group whose consumers have failed from one whose consumers have finished.
 // ledger.go explains how limits, expiry, scrapes and backups cope with many abandoned groups.
 package group

@@ -9,6 +9,13 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
+// The causes of the rebalances that follow the usual ways out of a group.
+const (
+	causeLeft    = "member left"
+	causeRemoved = "member was removed by an administrator"
+	causeExpired = "session expired"
+)
+
 // resetSession restarts a member's session timeout.
 func (m *Machine) resetSession(tx *coordinator.Tx, g *classic, mb *member) {
 	m.session(tx, g, mb.id, millis(mb.sessionTimeout))
@@ -60,8 +67,10 @@ func (m *Machine) expireSession(tx *coordinator.Tx, g *classic, id string) {
 		return
 	}
 	m.info(g, "member session expired", "member", id)
+	why := mb.causes(causeExpired, "no heartbeat for "+millis(mb.sessionTimeout).String())
+	m.departing(tx, g.id, 1, why)
 	m.drop(tx, g, id)
-	m.afterRemoval(tx, g, mb.causes("session expired", "no heartbeat for "+millis(mb.sessionTimeout).String()))
+	m.afterRemoval(tx, g, why)
 }
 
 // Leave removes members from a group. Administrators name a static member by its group.instance.id
@@ -122,11 +131,12 @@ func (m *Machine) leave(tx *coordinator.Tx, g *classic, r *kmsg.LeaveGroupReques
 	reason := kafka.OrEmpty(r.Reason)
 	m.debug(g, "member left", "member", id, "reason", reason)
 	if mb := g.byID[id]; mb != nil {
-		what := "member left"
+		why := mb.causes(causeLeft, reason)
 		if r.MemberID == "" {
-			what = "member was removed by an administrator"
+			why.Cause = causeRemoved
 		}
-		m.history.begin(tx, g.id, g.generation, mb.causes(what, reason))
+		m.departing(tx, g.id, 1, why)
+		m.history.begin(tx, g.id, g.generation, why)
 	}
 	m.drop(tx, g, id)
 	return nil

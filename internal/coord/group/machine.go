@@ -29,6 +29,8 @@ type Limits struct {
 	OffsetsRetentionCheck time.Duration // interval between checks; 0 disables the checks
 	OffsetMetadataMax     int           // size limit of a committed offset's metadata, in UTF-16 code units
 	RecordMaxBytes        int           // size limit of one record, from max.message.bytes of __consumer_offsets
+	// Departures is true if the cluster has compat.Departures.
+	Departures bool
 	// Successor is metadata.Image.ClientsMayBeAhead: clients may have joined groups elsewhere.
 	Successor bool
 	// Follows is true in a standby, and during a restore.
@@ -92,6 +94,7 @@ type Machine struct {
 	newPartitions newPartitions
 	txns          transactions
 	history       history
+	departures    map[string]Departure // of the groups whose last member has failed
 	closing       []*Closing
 	withheld      map[string]*withholding
 	unjoined      unjoinedGroups
@@ -138,6 +141,7 @@ func (m *Machine) Loaded(tx *coordinator.Tx) {
 			m.resumeRebalance(tx, g)
 		}
 	}
+	m.loadDepartures(tx)
 	m.loadWithheld(tx)
 	m.loadStarts(tx)
 	m.scheduleExpiry(tx)
@@ -277,4 +281,5 @@ func (m *Machine) removeGroup(tx *coordinator.Tx, id string) {
 	delete(m.classics, id)
 	delete(m.groups, id)
 	m.history.forget(id)
+	m.forgetDeparture(tx, id)
 }

@@ -104,6 +104,8 @@ func printRecord(rec coordinator.Record) string {
 	switch binary.BigEndian.Uint16(rec.Key) {
 	case withholdingKind:
 		return printWithholding(rec)
+	case departureKind:
+		return fmt.Sprintf("departure %x", rec.Value)
 	case groupKeyVersion:
 		k, v := kmsg.NewGroupMetadataKey(), kmsg.NewGroupMetadataValue()
 		if err := k.ReadFrom(rec.Key); err != nil {

@@ -141,6 +141,7 @@ func (m *Machine) removeMembers(tx *coordinator.Tx, g heartbeatGroup, ids []stri
 	if consumers != nil && m.downgrade(tx, consumers, ids, why) {
 		return
 	}
+	m.departing(tx, t.id, len(ids), why)
 	for _, id := range ids {
 		cancelTimers(tx, t.id, id)
 		g.remove(id)
@@ -179,7 +180,7 @@ func (m *Machine) removeAfter(tx *coordinator.Tx, g heartbeatGroup, key coordina
 
 // restartSession restarts a member's session timeout.
 func (m *Machine) restartSession(tx *coordinator.Tx, g heartbeatGroup, member string, timeout time.Duration) {
-	m.removeAfter(tx, g, sessionKey(g.base().id, member), timeout, "session expired", nil)
+	m.removeAfter(tx, g, sessionKey(g.base().id, member), timeout, causeExpired, nil)
 }
 
 func sessionKey(group, member string) coordinator.TimerKey {

@@ -10,9 +10,11 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// Signs are what the coordinator has observed of a group's progress, for `chronik explain`. They
-// are not in the log, so a new coordinator begins to observe anew.
+// Signs are what the coordinator has observed of a group's progress, for `chronik explain`. Apart
+// from Departure, they are not in the log, so a new coordinator begins to observe anew.
 type Signs struct {
+	// Departure is how the last member of a group without members has failed.
+	Departure Departure
 	// Silent has the members that have missed several heartbeats, by ID.
 	Silent map[string]Silence
 	// Subscribed has the topics that the members subscribe to, sorted; nil if that is unknown.
@@ -39,7 +41,7 @@ const silenceMin = 10 * time.Second
 
 // observe returns the signs of an existing group.
 func (m *Machine) observe(tx *coordinator.Tx, v *View) Signs {
-	s := Signs{Silent: map[string]Silence{}, Moved: map[string]map[int32]Move{}}
+	s := Signs{Departure: m.departure(v), Silent: map[string]Silence{}, Moved: map[string]map[int32]Move{}}
 	patience := silenceMin
 	waits := func(string) bool { return false }
 	switch g := m.groupOf(v.Group).(type) {
@@ -78,7 +80,7 @@ func (c *committed) moved() time.Time {
 }
 
 // observedViews is like viewsOf, with the few signs that a scrape needs: when each offset has
-// moved, and the topics that the members of a share group subscribe to.
+// moved, the departure, and the topics that the members of a share group subscribe to.
 func (m *Machine) observedViews(ids []string) []View {
 	views := m.viewsOf(ids)
 	for i := range views {
@@ -86,6 +88,7 @@ func (m *Machine) observedViews(ids []string) []View {
 		if v.Type == "" {
 			continue
 		}
+		v.Signs.Departure = m.departure(v)
 		at := 0
 		for _, c := range m.offsets[v.Group].all() {
 			v.Offsets[at].Moved = c.moved()

@@ -131,12 +131,13 @@ func (m *Machine) dropLate(tx *coordinator.Tx, g *classic, what string, late fun
 	if len(members) == 0 {
 		return
 	}
+	why := allCause(what, members)
+	m.departing(tx, g.id, len(members), why)
 	ids := make([]string, len(members))
 	for i, mb := range members {
 		ids[i] = mb.id
 		m.drop(tx, g, mb.id)
 	}
-	why := allCause(what, members)
 	m.history.begin(tx, g.id, g.generation, why)
 	m.info(g, why.Cause, "members", ids)
 }

@@ -127,6 +127,8 @@ func (m *Machine) Replay(rec coordinator.Replayed) error {
 		return m.replayOffset(rec)
 	case groupKeyVersion:
 		return m.replayGroup(rec)
+	case departureKind:
+		return m.replayDeparture(rec)
 	case streamsEpochKind, streamsMemberKind, streamsTargetEpochKind, streamsTargetKind, streamsProgressKind, streamsTopologyKind:
 		return replayMembers(m, rec, &streamsKinds, newStreamsGroup)
 	case epochKind, partitionMetadataKind, memberKind, targetEpochKind, targetKind, assignmentKind, regexKind:

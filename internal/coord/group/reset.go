@@ -243,6 +243,7 @@ func (m *Machine) removeByForce(tx *coordinator.Tx, group string, ids []string) 
 	g := m.classics[group]
 	m.ledger.touch(g.id)
 	why := allCause(cause, lists.Map(ids, func(id string) *member { return g.byID[id] }))
+	m.departing(tx, g.id, len(ids), why)
 	for _, id := range ids {
 		m.drop(tx, g, id)
 	}

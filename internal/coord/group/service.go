@@ -107,6 +107,7 @@ func (s *Service) limits() Limits {
 		DataRetention: s.dataRetention, MaxIdle: s.maxIdle, HasRecord: s.opts.HasRecord, Share: s.shareLimits,
 
 		LastingMoves: s.opts.Store.Image().Has(compat.LastingMoves),
+		Departures:   s.opts.Store.Image().Has(compat.Departures),
 
 		Successor: s.opts.Store.Image().ClientsMayBeAhead(),
 		Follows:   s.opts.Store.Image().Follows() != "",

@@ -76,7 +76,7 @@ func (m *Machine) ShareHeartbeat(tx *coordinator.Tx, r *ShareHeartbeatRequest) (
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch = &r.MemberID, r.MemberEpoch
 	if r.MemberEpoch == epochLeave {
-		m.removeMembers(tx, g, []string{mb.id}, "member left", "")
+		m.removeMembers(tx, g, []string{mb.id}, causeLeft, "")
 		return resp, nil
 	}
 	if err := m.updateShareMember(tx, g, mb, r); err != nil {

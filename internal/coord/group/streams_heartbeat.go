@@ -258,7 +258,7 @@ func (m *Machine) streamsLeave(tx *coordinator.Tx, g *streamsGroup, r *StreamsHe
 	if r.ShutdownApplication {
 		g.shutdown = cmp.Or(g.shutdown, r.MemberID)
 	}
-	m.removeMembers(tx, g, []string{r.MemberID}, "member left", "")
+	m.removeMembers(tx, g, []string{r.MemberID}, causeLeft, "")
 	resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
 	resp.MemberID, resp.MemberEpoch, resp.Status = r.MemberID, epochLeave, []streams.Status{}
 	return StreamsAnswer{StreamsGroupHeartbeatResponse: resp}, nil

@@ -64,7 +64,7 @@ var (
 		name:  "whether a group had members",
 		fates: [events]fate{kept, kept, kept, kept, kept, none, copied, kept, kept, kept, kept},
 		stored: "groupKeyVersion epochKind partitionMetadataKind memberKind targetEpochKind targetKind " +
-			"assignmentKind regexKind streamsEpochKind streamsMemberKind streamsTargetEpochKind " +
+			"assignmentKind regexKind departureKind streamsEpochKind streamsMemberKind streamsTargetEpochKind " +
 			"streamsTargetKind streamsProgressKind streamsTopologyKind withholdingKind ResetResource",
 	}
 	positions = &kind{

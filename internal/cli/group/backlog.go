@@ -37,6 +37,8 @@ const (
 	httpSearchMax = time.Second
 	// asksAtOnce leaves most of a node's slots for reads to others.
 	asksAtOnce = 3
+	// untimedMax limits the bytes of a backlog that are read in search of a timestamp.
+	untimedMax = 32 << 20
 )
 
 // unread returns the partitions of a group whose backlog has not been looked at.
@@ -133,9 +135,10 @@ func (g *groupDescription) takeBacklogs(offsets []api.GroupOffset, starts kadm.L
 // backlog is the range of a partition that a group has not committed.
 type backlog struct {
 	fetch.Cursor
-	tally bounds.Tally
-	first *time.Time // timestamp of the first record; nil if none was read
-	later []*backlog // those of other groups that start further on in the partition, ascending
+	tally   bounds.Tally
+	first   *time.Time // the first timestamp of a record; nil if none was read
+	untimed int        // bytes of the responses whose records had no timestamp
+	later   []*backlog // those of other groups that start further on in the partition, ascending
 }
 
 func newBacklog(p fetch.TopicPartition, unread fetch.Stretch) *backlog {
@@ -180,6 +183,13 @@ func (b *backlog) add(got kmsg.FetchResponseTopicPartition, records []*kgo.Recor
 		i, _ := slices.BinarySearchFunc(records, b.Next, func(r *kgo.Record, offset int64) int {
 			return cmp.Compare(r.Offset, offset)
 		})
+		unread := i
+		for i < len(records) && records[i].Timestamp.UnixMilli() < 0 {
+			i++
+		}
+		if i > unread {
+			b.untimed += len(got.RecordBatches)
+		}
 		if i < len(records) && records[i].Offset < b.End {
 			b.first = new(records[i].Timestamp)
 		} else { // the first record's time may be in a batch that was cut off
@@ -194,7 +204,8 @@ func (b *backlog) add(got kmsg.FetchResponseTopicPartition, records []*kgo.Recor
 	}))
 	b.tally.Pass(kafka.Offset(passed))
 	b.Next = int64(b.tally.Next)
-	b.Done = b.tally.Done()
+	searching := b.first == nil && b.untimed > 0 && b.untimed < untimedMax && b.Next < b.End
+	b.Done = b.tally.Done() && !searching
 	if !b.Done {
 		b.Size = max(b.Size, int32(b.tally.Wants()))
 	}
@@ -271,6 +282,7 @@ func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescriptio
 			all[i].TotalLag -= p.Lag - lag
 			p.Lag = lag
 			p.first = b.first
+			p.untimed = b.first == nil && b.untimed > 0
 		}
 	}
 }

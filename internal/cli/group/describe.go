@@ -303,6 +303,7 @@ func addAges(all []groupDescription, now time.Time) {
 			continue
 		}
 		oldest, known := 0.0, true
+		var timed, untimed bool
 		for j := range g.Partitions {
 			p := &g.Partitions[j]
 			seconds := 0.0
@@ -310,16 +311,20 @@ func addAges(all []groupDescription, now time.Time) {
 			case p.Lag < 0:
 				known = known && !p.unknownLag()
 				continue
+			case p.Lag > 0 && p.untimed:
+				untimed = true
+				continue
 			case p.Lag > 0 && p.first == nil:
 				known = false
 				continue
 			case p.Lag > 0:
+				timed = true
 				seconds = max(0, now.Sub(*p.first).Seconds())
 			}
 			p.LagSeconds = &seconds
 			oldest = max(oldest, seconds)
 		}
-		if known && g.committed() && (g.TotalLag > 0 || g.Uncommitted == 0) {
+		if known && (timed || !untimed) && g.committed() && (g.TotalLag > 0 || g.Uncommitted == 0) {
 			g.LagSeconds = &oldest
 		}
 	}

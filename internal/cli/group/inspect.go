@@ -74,8 +74,9 @@ type committedRow struct {
 	// offset, and Member holds the oldest record.
 	Queue *api.QueuePartition `json:"queue,omitempty"`
 
-	first *time.Time // timestamp of the first record after the committed offset; nil if it is unknown
-	asked bool       // Lag and first come from a node's HTTP API
+	first   *time.Time // first timestamp after the committed offset; nil if it is unknown
+	untimed bool       // no timestamp was found among those records
+	asked   bool       // Lag and first come from a node's HTTP API
 }
 
 func compareRows(a, b committedRow) int {
@@ -87,12 +88,14 @@ func (r *committedRow) next() int64 { return max(r.Committed, r.Start) }
 
 // committed reports whether the group has a committed offset. If not, its lag is unknown.
 func (g *groupDescription) committed() bool {
-	return slices.ContainsFunc(g.Partitions, func(p committedRow) bool { return p.Committed >= 0 })
+	return slices.ContainsFunc(g.Partitions, func(p committedRow) bool { return p.hasPosition() })
 }
 
 // unknownLag reports whether the partition has a committed offset but its end could not be found
 // out.
-func (r *committedRow) unknownLag() bool { return r.Committed >= 0 && r.Lag < 0 }
+func (r *committedRow) unknownLag() bool { return r.hasPosition() && r.Lag < 0 }
+
+func (r *committedRow) hasPosition() bool { return api.HasPosition(kafka.Offset(r.Committed)) }
 
 // lag formats the total lag for a table.
 func (g *groupDescription) lag() string {
@@ -277,7 +280,7 @@ func addOffsets(ctx context.Context, client *kgo.Client, all []groupDescription)
 func (g *groupDescription) addLag(logs admin.Topics, err error, unknown *fetch.UnknownOffsets) {
 	started := map[string]bool{}
 	for _, p := range g.Partitions {
-		started[p.Topic] = started[p.Topic] || p.Committed >= 0
+		started[p.Topic] = started[p.Topic] || p.hasPosition()
 	}
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
@@ -292,6 +295,7 @@ func (g *groupDescription) addLag(logs admin.Topics, err error, unknown *fetch.U
 			unknown.Add(p.Topic, p.Partition, l.Err)
 		default:
 			p.Start, p.End = l.Start, l.End
+			p.Committed = int64(api.Resolved(kafka.Offset(p.Committed), kafka.Offset(l.Start)))
 			p.Lag = api.Lag(kafka.Offset(p.Committed), kafka.Offset(l.Start), kafka.Offset(l.End))
 			if g.Type != shareType && retry.QueueOf(g.Group, len(g.Members)) != "" {
 				p.Lag = 0

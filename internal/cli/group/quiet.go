@@ -22,7 +22,7 @@ func (g *groupDescription) addQuiet(logs admin.Topics) {
 	listed, started := map[admin.Partition]bool{}, map[string]bool{}
 	for _, p := range g.Partitions {
 		listed[admin.Partition{Topic: p.Topic, Index: p.Partition}] = true
-		started[p.Topic] = started[p.Topic] || p.Committed >= 0
+		started[p.Topic] = started[p.Topic] || p.hasPosition()
 	}
 	for topic, ok := range started { // sorted below
 		for _, l := range logs[topic] {

@@ -53,7 +53,8 @@ type Finder struct {
 		tallies map[Span]Tally // cached results, because a group that has read everything asks for the same span again
 		times   map[Span]int64 // cached timestamp of the first record in the bucket from Span.From on; Span.To is 0
 		batches map[batchKey][]timeRun
-		runs    int // the size of batches; see runsMax
+		untimed map[kafka.TopicPartition][]Span // ranges without a timestamp; see untimed.go
+		runs    int                             // the size of batches; see runsMax
 	}
 }
 

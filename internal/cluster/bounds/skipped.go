@@ -94,10 +94,11 @@ const (
 
 // counter holds the buffers and the remaining read budget of one request.
 type counter struct {
-	f    *Finder
-	left int // bytes that may still be read
-	buf  []byte
-	wake chan struct{}
+	f        *Finder
+	left     int // bytes that may still be read
+	searched int // bytes read in search of a timestamp; see untimed.go
+	buf      []byte
+	wake     chan struct{}
 	// plain has each replica's last tally that has met only ordinary records. It also holds for the
 	// spans of other groups that start in the same batch.
 	plain map[Replica]Tally

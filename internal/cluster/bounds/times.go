@@ -12,22 +12,22 @@ import (
 	"chronik/internal/cluster/replica"
 )
 
-// In place of a timestamp, noTime stands for an unknown one, and noRecord for a span whose records
-// compaction has removed.
+// These values stand in place of a timestamp.
 const (
-	noTime   = -1
-	noRecord = -2
+	noTime   = -1 // it is unknown
+	noRecord = -2 // compaction has removed the records of the span
+	Untimed  = -3 // the span has records, but none with a timestamp
 )
 
 // plainMax limits the bytes that are decompressed to find the time of one record.
 const plainMax = 2 << 20
 
-// FirstTimes returns the timestamp of the first record of each span, in milliseconds since 1970.
-// Markers and aborted records are not records; see Tally. The result lacks spans without a record,
-// and spans that could not be read within the limits of Skipped.
+// FirstTimes returns the first timestamp among the records of each span, in milliseconds since 1970,
+// or Untimed. Markers and aborted records are not records; see Tally. The result lacks spans
+// without a record, and spans that could not be read within the limits of Skipped.
 func (f *Finder) FirstTimes(ctx context.Context, spans []Span) map[Span]int64 {
 	times := atReplicas(ctx, f, spans, f.timesOn)
-	maps.DeleteFunc(times, func(_ Span, millis int64) bool { return millis < 0 })
+	maps.DeleteFunc(times, func(_ Span, millis int64) bool { return millis < 0 && millis != Untimed })
 	return times
 }
 
@@ -87,11 +87,14 @@ func (c *counter) timeInBucket(ctx context.Context, r Replica, s Span) int64 {
 }
 
 func (c *counter) firstTime(ctx context.Context, r Replica, s Span) int64 {
+	atEnd := int64(noTime) // the result if no further record follows
 	for from := s.From; ; {
 		t := Tally{Next: from, End: s.To, untilFound: true}
-		c.advance(ctx, r, &t)
-		if !t.Found && t.Done() && from > s.From {
-			return noRecord
+		if from < s.To {
+			c.advance(ctx, r, &t)
+		}
+		if !t.Found && t.Done() {
+			return atEnd
 		}
 		if !t.Found {
 			return noTime
@@ -103,10 +106,20 @@ func (c *counter) firstTime(ctx context.Context, r Replica, s Span) int64 {
 		i, _ := slices.BinarySearchFunc(runs, t.first, func(run timeRun, o kafka.Offset) int {
 			return cmp.Compare(run.last, o)
 		})
-		if i < len(runs) {
-			return max(runs[i].millis, noTime)
+		for _, run := range runs[i:] {
+			if run.millis >= 0 {
+				return run.millis
+			}
+			if atEnd = Untimed; run.last+1 >= s.To {
+				return Untimed
+			}
 		}
-		from = t.batch().NextOffset() // compaction has removed the rest of the batch
+		from = t.batch().NextOffset()
+		if atEnd != Untimed {
+			atEnd = noRecord // compaction has removed the rest of the batch
+		} else if from, ok = c.passUntimed(ctx, r, Span{s.ID, from, s.To}); !ok {
+			return noTime
+		}
 	}
 }
 

@@ -47,7 +47,8 @@ type GroupRow struct {
 type GroupView struct {
 	Node kafka.BrokerID `json:"node"` // the coordinator
 	GroupRow
-	// LagSeconds is the largest lag_seconds of the offsets; absent if one of them is unknown.
+	// LagSeconds is the largest lag_seconds of the offsets; absent if one of them is unknown, or if
+	// no unread record has a timestamp.
 	LagSeconds *float64   `json:"lag_seconds,omitempty"`
 	Protocol   string     `json:"protocol"`    // the assignor
 	StateSince *time.Time `json:"state_since"` // null if unknown
@@ -94,7 +95,8 @@ type GroupMember struct {
 	Waits      string             `json:"awaited,omitempty"`
 }
 
-// GroupOffset is one committed offset. For a share group, it is the first unfinished offset.
+// GroupOffset is one committed offset. For a share group, it is the first unfinished offset. The
+// offset -2, which some clients commit for "earliest", appears as the start of the log.
 type GroupOffset struct {
 	Topic     string       `json:"topic"`
 	Partition int32        `json:"partition"`
@@ -109,17 +111,31 @@ type GroupOffset struct {
 	// and for a share group.
 	Deleted int64 `json:"deleted_unread,omitempty"`
 	// LagSeconds is the age of the first record left to read, 0 without lag; absent if it is
-	// unknown. Delayed records have no age. GET /v1/groups/GROUP returns this field only for a
-	// share group.
+	// unknown. Delayed records and those without a timestamp have no age. GET /v1/groups/GROUP
+	// returns this field only for a share group.
 	LagSeconds *float64        `json:"lag_seconds,omitempty"`
 	Queue      *QueuePartition `json:"queue,omitempty"` // only of a share group
+}
+
+// earliestOffset is what KafkaJS commits to begin at the start of a log.
+const earliestOffset = -2
+
+// HasPosition reports whether a committed offset says where a group continues.
+func HasPosition(committed kafka.Offset) bool { return committed >= 0 || committed == earliestOffset }
+
+// Resolved returns a committed offset, with the start of the log in place of "earliest".
+func Resolved(committed, start kafka.Offset) kafka.Offset {
+	if committed == earliestOffset {
+		return start
+	}
+	return committed
 }
 
 // Lag is the number of offsets between a group's position and the end of a partition. The position
 // is the committed offset, or the log start offset if that is higher. Lag is -1 if nothing is
 // committed, because the group may then start anywhere.
 func Lag(committed, start, end kafka.Offset) int64 {
-	if committed < 0 {
+	if !HasPosition(committed) {
 		return -1
 	}
 	return max(int64(end-max(committed, start)), 0)
@@ -179,7 +195,7 @@ func (r RebalanceView) Why() string {
 
 // LagPartial reports whether the lag may be larger, because the end of a partition is unknown.
 func (g *GroupView) LagPartial() bool {
-	return slices.ContainsFunc(g.Offsets, func(o GroupOffset) bool { return o.Lag < 0 && o.Offset >= 0 })
+	return slices.ContainsFunc(g.Offsets, func(o GroupOffset) bool { return o.Lag < 0 && HasPosition(o.Offset) })
 }
 
 // GroupPage is the response to GET /v1/consumer-groups: groups of all coordinators.

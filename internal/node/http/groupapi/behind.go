@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/observe/health"
 	"chronik/internal/node/observe/lag"
+	"chronik/internal/node/observe/metrics"
 )
 
 const (
@@ -106,20 +108,14 @@ func (a *API) breaches(ctx context.Context) (all []breach) {
 	now := time.Now()
 	step(func(ctx context.Context) {
 		views = a.Groups.ViewsOf(ctx, names)
-		for i := range views {
-			lag.AddStarts(&views[i])
-		}
+		a.prepareForAlarms(views)
 		logs = lag.Find(ctx, a.Metadata.Image(), a.lagFinder(), now, views...)
 	})
 	step(func(ctx context.Context) { logs.Survey(ctx, &a.checked, views) })
 	step(func(ctx context.Context) { logs.Refine(ctx, now, views) })
 	for i := range views {
 		found := breach{group: views[i].Group, limit: limits[views[i].Group]}
-		for p := range logs.Progress(&views[i], now) {
-			if p.Age > found.limit {
-				found.late = append(found.late, p)
-			}
-		}
+		found.late, _ = logs.Late(&views[i], now, found.limit)
 		if found.late != nil {
 			slices.SortStableFunc(found.late, func(a, b lag.Progress) int { return cmp.Compare(b.Age, a.Age) })
 			all = append(all, found)
@@ -129,6 +125,33 @@ func (a *API) breaches(ctx context.Context) (all []breach) {
 		return cmp.Or(cmp.Compare(b.late[0].Age, a.late[0].Age), strings.Compare(a.group, b.group))
 	})
 	return all
+}
+
+// withLimited appends the groups with a limit that views lack, so that a node with too many groups
+// for one scrape still reports each breach.
+func (a *API) withLimited(ctx context.Context, views []group.View, limits map[string]time.Duration) []group.View {
+	missing := maps.Clone(limits)
+	for i := range views {
+		delete(missing, views[i].Group)
+	}
+	return append(views, a.Groups.ViewsOf(ctx, slices.Sorted(maps.Keys(missing)))...)
+}
+
+// breachSamples collects how the groups with a limit keep it.
+func breachSamples(out metrics.Samples, logs *lag.Logs, views []group.View, limits map[string]time.Duration) {
+	now := time.Now()
+	for i := range views {
+		v := &views[i]
+		if limits[v.Group] == 0 {
+			continue
+		}
+		if late, complete := logs.Late(v, now, limits[v.Group]); complete || late != nil {
+			out.Gauge("chronik_group_late_partitions",
+				"Partitions in which a group or a queue is further behind than its chronik.max.behind.ms allows. "+
+					"Absent without that setting, and instead of 0 while an age is unknown.",
+				int64(len(late)), "group", v.Group)
+		}
+	}
 }
 
 // firstCause returns the line with which `chronik explain` begins for a group; "" if there is none,

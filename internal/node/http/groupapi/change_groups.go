@@ -393,9 +393,9 @@ func (a *API) resetView(ctx context.Context, p *resetPlan) *api.ResetView {
 	return v
 }
 
-// recordTime returns a producer's timestamp; nil if JSON cannot represent it.
+// recordTime returns a producer's timestamp; nil if there is none, or JSON cannot represent it.
 func recordTime(millis int64) *time.Time {
-	if t := time.UnixMilli(millis).UTC(); t.Year() <= 9999 {
+	if t := time.UnixMilli(millis).UTC(); millis >= 0 && t.Year() <= 9999 {
 		return &t
 	}
 	return nil

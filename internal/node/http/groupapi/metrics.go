@@ -32,14 +32,15 @@ func (a *API) collect(out metrics.Samples) {
 // groupSamples collects the state of the groups that this node coordinates.
 func (a *API) groupSamples(ctx context.Context, out metrics.Samples) {
 	census := a.Groups.Census(ctx, lagSeriesMax)
-	views := census.Views
-	for i := range views {
-		lag.AddStarts(&views[i])
-	}
-	logs := lag.Find(ctx, a.Metadata.Image(), a.lagFinder(), time.Now(), views...)
+	_, limits := a.limits()
+	all := a.withLimited(ctx, census.Views, limits)
+	views := all[:len(census.Views)]
+	a.prepareForAlarms(all)
+	logs := lag.Find(ctx, a.Metadata.Image(), a.lagFinder(), time.Now(), all...)
 	logs.Tails = &a.tails
-	logs.Survey(ctx, &a.scraped, views)
-	timeForScrape(ctx, logs, views)
+	logs.Survey(ctx, &a.scraped, all)
+	timeForScrape(ctx, logs, all)
+	breachSamples(out, logs, all, limits)
 	var series int
 	var members, omittedActive int64
 	var shown []*group.View
@@ -91,6 +92,23 @@ func (a *API) groupSamples(ctx context.Context, out metrics.Samples) {
 	out.Histogram("chronik_group_rebalance_seconds", "Duration of rebalances, from their cause until the group was stable.", r.Bounds, r.Buckets, r.Seconds)
 }
 
+// prepareForAlarms makes views ready for the metrics and for health.
+func (a *API) prepareForAlarms(views []group.View) {
+	img, settings := a.Metadata.Image(), a.Kafka.Config.Load()
+	known := map[string]bool{}
+	compacted := func(name string) bool {
+		if _, ok := known[name]; !ok && img.Topic(name) != nil {
+			keys, _ := settings.ResolveTopic(img.Topic(name).Config)
+			known[name] = keys.CleanupPolicy.Compact
+		}
+		return known[name]
+	}
+	for i := range views {
+		lag.AddStarts(&views[i])
+		lag.DropChangelogs(&views[i], compacted)
+	}
+}
+
 // lagSamples streams the series that each committed offset has.
 func lagSamples(out metrics.Samples, logs *lag.Logs, views []*group.View) {
 	series := func(value func(api.GroupOffset) (n int64, known bool)) metrics.Series {
@@ -122,6 +140,12 @@ func (a *API) progressSamples(out metrics.Samples, logs *lag.Logs, views []*grou
 			out.Gauge("chronik_group_paused", "1 for a group that an operator has paused; absent for others.",
 				1, "group", v.Group)
 		}
+		if cause := logs.Lost(v); cause != group.Finished {
+			out.Gauge("chronik_group_consumers_lost",
+				"1 for a group without members whose last member's session has expired, or whose last member has "+
+					"hung; absent for others.",
+				1, "group", v.Group, "cause", lag.CauseName(cause))
+		}
 		oldest, unknown := map[string]time.Duration{}, map[string]bool{}
 		for p := range logs.Progress(v, now) {
 			oldest[p.Topic] = max(oldest[p.Topic], p.Age)
@@ -141,12 +165,13 @@ func (a *API) progressSamples(out metrics.Samples, logs *lag.Logs, views []*grou
 	}
 	out.Gauges("chronik_group_lag_seconds",
 		"Age of the oldest record that a consumer group has yet to process, by its timestamp; 0 without lag. "+
-			"It omits partitions whose leader does not respond, and is absent if the others have no lag.",
+			"It omits records without a timestamp and partitions whose leader does not respond, "+
+			"and is absent if there is no other lag.",
 		seriesOf(ages), "group", "topic")
 	out.Gauges("chronik_group_waiting_position",
 		"A number that changes with a group's progress in a partition. Present only while a member has the "+
-			"partition, records wait there, and the committed offset has stood for 10 s; "+
-			"in a queue, while jobs are due.",
+			"partition or the group has lost its consumers, records wait there, and the committed offset has "+
+			"stood for 10 s; in a queue, while jobs are due.",
 		seriesOf(positions), "group", "partition", "topic")
 }
 

@@ -31,7 +31,7 @@ func (a *API) addOutcomes(r *web.Request, q *readersQuery, page *api.Readers) {
 		if topic := a.Metadata.Image().TopicByID(q.ID.Topic); topic != nil {
 			s.ID.Topic = topic.FirstID()
 		}
-		if millis, ok := a.Bounds.FirstTimes(ctx, []bounds.Span{span})[span]; ok {
+		if millis, ok := a.Bounds.FirstTimes(ctx, []bounds.Span{span})[span]; ok && millis != bounds.Untimed {
 			s.Time = time.UnixMilli(millis)
 		}
 		return s

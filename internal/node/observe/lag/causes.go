@@ -286,6 +286,9 @@ func (c *Case) empty() ([]string, string) {
 	if len(c.View.Members) > 0 || c.Shown.Lag == 0 {
 		return nil, ""
 	}
+	if text := c.lostText(); text != "" {
+		return []string{text}, ""
+	}
 	last := slices.MaxFunc(c.Shown.Offsets, func(a, b api.GroupOffset) int { return a.Time.Compare(b.Time) })
 	return []string{fmt.Sprintf("the group has no members, and last committed %v ago: its consumers are stopped, cannot join, "+
 		"hang beyond max.poll.interval.ms, or assign partitions themselves", c.since(last.Time))}, ""

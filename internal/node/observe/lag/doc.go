@@ -15,7 +15,8 @@
 // deleted.go what retention takes from them.
 //
 // progress.go has what the metrics and health need of all groups at once: ages that cost no record,
-// and the partitions in which records wait for a member.
+// and the partitions in which records wait for a member. lost.go says whether a group without
+// members has failed, and changelogs.go which topics it has only for its state.
 //
 // State: [History] has the samples of the groups that clients have asked for, [Tails] the ends of
 // logs without records, and [Arrivals] the ends of partitions without a committed offset.

@@ -76,7 +76,7 @@ func withoutCommit(img *metadata.Image, v *group.View) iter.Seq2[string, kafka.T
 				return cmp.Or(cmp.Compare(o.Topic, name), cmp.Compare(o.Partition, p))
 			})
 			topic := img.Topic(name)
-			if found && v.Offsets[at].Offset >= 0 || topic == nil || topic.Partitions.At(p) == nil {
+			if found && api.HasPosition(v.Offsets[at].Offset) || topic == nil || topic.Partitions.At(p) == nil {
 				continue
 			}
 			if !yield(name, topic.TopicPartition(p)) {
@@ -151,7 +151,7 @@ func RetriesOf(v *group.View) string {
 // if the end of the partition is unknown.
 func (l *Logs) unread(v *group.View, o *group.OffsetView) (s bounds.Span, known bool) {
 	topic := l.img.Topic(o.Topic)
-	if topic == nil || o.Offset < 0 || RetriesOf(v) != "" {
+	if topic == nil || !api.HasPosition(o.Offset) || RetriesOf(v) != "" {
 		return bounds.Span{}, true
 	}
 	id := topic.TopicPartition(o.Partition)
@@ -239,16 +239,35 @@ func (l *Logs) time(ctx context.Context, views []group.View, spans []bounds.Span
 
 func (l *Logs) total(b backlog) int64 { return b.unfinished + l.records(b.spans...) }
 
+// age returns the age of the oldest record of a backlog in seconds. It is nil if the time of a span
+// is unknown, if no record has a timestamp, or if Time has not been called.
 func (l *Logs) age(now time.Time, b backlog) *float64 {
-	age := l.seconds(now, b.spans...)
-	for _, r := range b.oldest {
-		written := l.seconds(now, r.Span)
-		if age == nil || written == nil {
-			return nil
-		}
-		*age = max(*age, min(*written, float64(now.UnixMilli()-r.due)/1000))
+	if l.times == nil {
+		return nil
 	}
-	return age
+	oldest := now.UnixMilli()
+	var timed, untimed, unknown bool
+	add := func(s bounds.Span, due int64) {
+		switch millis, known := l.times[s]; {
+		case !known:
+			unknown = unknown || l.records(s) > 0
+		case millis == bounds.Untimed:
+			untimed = true
+		default:
+			timed = true
+			oldest = min(oldest, max(millis, due))
+		}
+	}
+	for _, s := range b.spans {
+		add(s, 0)
+	}
+	for _, r := range b.oldest {
+		add(r.Span, r.due)
+	}
+	if unknown || untimed && !timed {
+		return nil
+	}
+	return new(float64(now.UnixMilli()-oldest) / 1000)
 }
 
 // records returns the lag in the given ranges of offsets, as a number of records.
@@ -259,21 +278,9 @@ func (l *Logs) records(spans ...bounds.Span) (n int64) {
 	return n
 }
 
-// seconds returns the age of the oldest record in spans; nil if it is unknown, or if Time has not
-// been called.
-func (l *Logs) seconds(now time.Time, spans ...bounds.Span) *float64 {
-	if l.times == nil {
-		return nil
-	}
-	oldest := now.UnixMilli()
-	for _, s := range spans {
-		if millis, known := l.times[s]; known {
-			oldest = min(oldest, millis)
-		} else if l.records(s) > 0 {
-			return nil
-		}
-	}
-	return new(float64(now.UnixMilli()-oldest) / 1000)
+// seconds is like age, for one span.
+func (l *Logs) seconds(now time.Time, s bounds.Span) *float64 {
+	return l.age(now, backlog{spans: []bounds.Span{s}})
 }
 
 // Offsets returns the committed offsets of a group with their lag.
@@ -289,6 +296,7 @@ func (l *Logs) Offsets(v *group.View, now time.Time) []api.GroupOffset {
 		} else if topic := l.img.Topic(o.Topic); topic != nil {
 			if b, ok := l.bounds[topic.TopicPartition(o.Partition)]; ok {
 				s, _ := l.unread(v, &o)
+				row.Offset = api.Resolved(o.Offset, b.Start)
 				row.Start, row.End, row.Lag = b.Start, b.End, api.Lag(o.Offset, b.Start, b.End)-l.skipped[s]
 				if RetriesOf(v) != "" {
 					row.Lag = 0

@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/bounds"
 	"chronik/internal/coord/group"
+	"chronik/internal/node/http/api"
 )
 
 const (
@@ -28,7 +29,8 @@ type Progress struct {
 	Partition int32
 	// Age is that of the first record that the group has yet to process; negative if it is unknown.
 	Age time.Duration
-	// Waiting is set if a member has the partition, and could process records there.
+	// Waiting is set if there are records to process, and a member has the partition or the group
+	// has lost its consumers.
 	Waiting bool
 	// Position changes with each commit of another offset, and with each acknowledgement. It comes
 	// from durable state as far as possible, so that a new coordinator or leader reports the same.
@@ -90,7 +92,7 @@ func (l *Logs) lookPastFuture(ctx context.Context, now time.Time) {
 	times := l.finder.FirstTimes(ctx, all)
 	for s, later := range samples {
 		for _, sample := range later {
-			if millis, known := times[sample]; known {
+			if millis, known := times[sample]; known && millis != bounds.Untimed {
 				l.times[s] = min(l.times[s], millis)
 			}
 		}
@@ -107,7 +109,7 @@ func (l *Logs) Progress(v *group.View, now time.Time) iter.Seq[Progress] {
 			p := Progress{Topic: o.Topic, Partition: o.Partition, Age: -1, Position: int64(o.Offset)}
 			if q := l.queueOf(v, o); q != nil {
 				l.queueProgress(&p, q, now)
-			} else if s, known := l.unread(v, o); o.Offset < 0 {
+			} else if s, known := l.unread(v, o); !api.HasPosition(o.Offset) {
 				continue
 			} else if known {
 				p.Age = durationOf(l.seconds(now, s))
@@ -127,6 +129,19 @@ func (l *Logs) Progress(v *group.View, now time.Time) iter.Seq[Progress] {
 			}
 		}
 	}
+}
+
+// Late returns the partitions in which a group is further behind than limit. complete is false if
+// the age of a partition is unknown.
+func (l *Logs) Late(v *group.View, now time.Time, limit time.Duration) (late []Progress, complete bool) {
+	complete = true
+	for p := range l.Progress(v, now) {
+		complete = complete && p.Age >= 0
+		if p.Age > limit {
+			late = append(late, p)
+		}
+	}
+	return late, complete
 }
 
 // durationOf converts an age. Timestamps are not negative, so it cannot overflow.
@@ -167,10 +182,13 @@ func (l *Logs) servedBy(v *group.View) func(topic string, partition int32) bool 
 		partition int32
 	}
 	var assigned map[place]bool
+	lost := l.Lost(v) != group.Finished
 	return func(topic string, partition int32) bool {
 		switch {
-		case len(v.Members) == 0 || l.img.Paused(v.Group):
+		case l.img.Paused(v.Group):
 			return false
+		case len(v.Members) == 0:
+			return lost
 		case v.Type == group.ShareType:
 			return slices.Contains(v.Signs.Subscribed, topic)
 		case assigned == nil:

@@ -34,6 +34,7 @@ func Reads(v *group.View, topic string) bool {
 // which is negative if the group has none. The result's field Ahead still counts markers and
 // aborted records.
 func (p Place) byOffset(name, kind string, members int, committed kafka.Offset) api.RecordReader {
+	committed = api.Resolved(committed, p.Start)
 	r := api.RecordReader{Group: name, Type: kind, Members: members, State: api.ReaderUnread, Committed: committed}
 	_, r.GroupBase64 = api.Text([]byte(name))
 	switch {

@@ -230,6 +230,17 @@ groups:
           severity: warning
         annotations:
           summary: "The group {{ $labels.group }} is {{ $value | humanize }} records behind."
+      # While the coordinator moves, the metric is absent and its last value holds.
+      - alert: ChronikGroupTooFarBehind
+        expr: >-
+          max by (job, namespace, group) (chronik_group_late_partitions
+          or (last_over_time(chronik_group_late_partitions[2m])
+          unless on (job, namespace, group) chronik_group_late_partitions)) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The group {{ $labels.group }} is further behind than its chronik.max.behind.ms allows in {{ $value | humanize }} partitions."
       # Records wait at the same position now, five minutes ago and ten minutes ago. The windows bridge
       # restarts of the members. While the coordinator moves, the lag is absent and the last position holds.
       - alert: ChronikGroupStalled
@@ -240,11 +251,30 @@ groups:
           unless on (job, namespace, group, topic, partition) chronik_group_lag))
           == max by (job, namespace, group, topic, partition) (last_over_time(chronik_group_waiting_position[5m] offset 5m))
           == max by (job, namespace, group, topic, partition) (last_over_time(chronik_group_waiting_position[5m] offset 10m)))
+          unless on (job, namespace, group) last_over_time(chronik_group_consumers_lost[2m])
           unless on (job, namespace, group) last_over_time(chronik_group_paused[10m])
         labels:
           severity: warning
         annotations:
           summary: "The group {{ $labels.group }} has made no progress for ten minutes in {{ $value | humanize }} partitions of {{ $labels.topic }}, where records wait."
+      # The same, for a group whose last member has died or hung.
+      - alert: ChronikGroupConsumersLost
+        expr: >-
+          count by (job, namespace, group, topic) (
+          max by (job, namespace, group, topic, partition) (chronik_group_waiting_position
+          or (last_over_time(chronik_group_waiting_position[2m])
+          unless on (job, namespace, group, topic, partition) chronik_group_lag))
+          == max by (job, namespace, group, topic, partition) (last_over_time(chronik_group_waiting_position[5m] offset 5m))
+          == max by (job, namespace, group, topic, partition) (last_over_time(chronik_group_waiting_position[5m] offset 10m)))
+          and on (job, namespace, group) last_over_time(chronik_group_consumers_lost[2m])
+          unless on (job, namespace, group) last_over_time(chronik_group_paused[10m])
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            The last consumer of the group {{ $labels.group }} has died or hung, and records have waited for ten minutes
+            in {{ $value | humanize }} partitions of {{ $labels.topic }}. Static members and Kafka Streams applications
+            look dead even if they were stopped on purpose.
       - alert: ChronikGroupNearRetention
         expr: chronik_group_retention_used_ratio >= 0.5
         for: 5m
@@ -277,6 +307,8 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the writes to {{ $labels.topic }} fail."
       # increase() would miss the deaths during a move of the coordinator, and the first of a new queue.
+      # A queue is new if its node had been scraped for five minutes without it. Before that, it may
+      # have been missing only because Prometheus or the node had just started.
       - alert: ChronikQueueDeadLetters
         expr: >-
           sum by (job, namespace, group) (
@@ -284,7 +316,8 @@ groups:
           - min by (job, namespace, group, topic, partition) (
           (0 * chronik_queue_dead_records_total
           unless on (job, namespace, group, topic, partition) last_over_time(chronik_queue_dead_records_total[1h] offset 15m)
-          and on (job, namespace) chronik_group_offsets offset 15m)
+          and on (job, namespace, instance) chronik_group_offsets offset 15m
+          and on (job, namespace, instance) chronik_group_offsets offset 20m)
           or min_over_time(chronik_queue_dead_records_total[15m]))) > 0
           unless on (job, namespace, group) chronik_group_paused
         labels:

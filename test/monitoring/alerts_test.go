@@ -65,6 +65,7 @@ func TestAlerts(t *testing.T) {
 	p.fires("altered", "WritesFailing", "NodeOverloaded", "Panics", "InvariantBroken", "DiskFilling", "RecordsKept")
 	damage(t, single)
 	p.fires("single", "RecordsDamaged", "CompactionFailing")
+	watchConsumers(t, p, three)
 	breakNodes(p, three)
 	breakLink(t, p, first)
 	breakBucket(t, p, first, second)

@@ -47,6 +47,7 @@ func startRegions(t *testing.T) (first, second *cluster) {
 	first.run("region", "publish", "1s")
 	first.produce("t", 10, time.Now())
 	first.commit("g", "t", 5)
+	first.run("group", "config", "g", "-c", "chronik.max.behind.ms=1d")
 	first.run("group", "reset-offsets", "queue", "--share", "--topic", "t", "--to", "start")
 	first.source = start(t, 1)
 	first.source.run("topic", "create", "linked", "--partitions", "1")

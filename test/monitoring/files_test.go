@@ -84,6 +84,8 @@ func TestEachAlertHasARemedy(t *testing.T) {
 	}
 }
 
+var absentWhileWell = []string{"chronik_group_paused", "chronik_group_waiting_position", "chronik_group_consumers_lost"}
+
 // This test needs no Prometheus.
 func TestNodesHaveTheMetrics(t *testing.T) {
 	first, second := startRegions(t)
@@ -102,8 +104,8 @@ func TestNodesHaveTheMetrics(t *testing.T) {
 			if metric == "chronik_certificate_expiry_seconds" { // these nodes have no TLS; see TestAlerts
 				continue
 			}
-			if metric == "chronik_group_paused" || metric == "chronik_group_waiting_position" {
-				continue // absent while all is well
+			if slices.Contains(absentWhileWell, metric) {
+				continue
 			}
 			sample := regexp.MustCompile(`(?m)^` + metric + `[{ ]`)
 			first.await("a node has "+metric, func() bool { return sample.MatchString(first.metrics() + second.metrics()) })

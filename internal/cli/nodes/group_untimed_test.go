@@ -12,8 +12,8 @@ import (
 	"chronik/internal/testing/clitest/harness"
 )
 
-// The group stands at "earliest" in two partitions. The first has 2 MB of records without a timestamp
-// before one that is an hour old, and the second has only one without.
+// The group stands at "earliest" in two partitions. The first has 2 MB of records without a
+// timestamp before one that is an hour old, and the second has only one without.
 func TestLagWithoutTimestamps(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, _, _ := harness.PlainNode(t)

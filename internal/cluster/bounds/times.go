@@ -22,8 +22,8 @@ const (
 // plainMax limits the bytes that are decompressed to find the time of one record.
 const plainMax = 2 << 20
 
-// FirstTimes returns the first timestamp among the records of each span, in milliseconds since 1970,
-// or Untimed. Markers and aborted records are not records; see Tally. The result lacks spans
+// FirstTimes returns the first timestamp among the records of each span, in milliseconds since
+// 1970, or Untimed. Markers and aborted records are not records; see Tally. The result lacks spans
 // without a record, and spans that could not be read within the limits of Skipped.
 func (f *Finder) FirstTimes(ctx context.Context, spans []Span) map[Span]int64 {
 	times := atReplicas(ctx, f, spans, f.timesOn)

@@ -10,9 +10,10 @@ import (
 )
 
 // A record without a timestamp has no age, so a span is as old as the first record that has one. In
-// a topic whose producers send none, the search for it would read the whole backlog for each scrape.
-// A Finder therefore remembers the ranges that it has searched in vain. If a group stands at 100 and
-// one request gets as far as 5,000, the next one continues there, also for a group at 3,000.
+// a topic whose producers send none, the search for it would read the whole backlog for each
+// scrape. A Finder therefore remembers the ranges that it has searched in vain. If a group stands
+// at 100 and one request gets as far as 5,000, the next one continues there, also for a group at
+// 3,000.
 
 const (
 	// searchBytes limits what one request reads in search of timestamps.

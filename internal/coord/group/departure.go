@@ -14,7 +14,8 @@ import (
 )
 
 // A group without members may be a nightly job that has finished, or an application that is down.
-// The difference is in how its last member went, so the coordinator stores that if it was a failure.
+// The difference is in how its last member went, so the coordinator stores that if it was a
+// failure.
 //
 // A consumer that dies lets its session expire. One that hangs is harder to tell: its client leaves
 // the group after max.poll.interval.ms, which is the member's rebalance timeout, with the same

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/coord/coordinator"
 )
 
-// The steps with which member a gets t-0, where a record waits at offset 5. Its rebalance timeout is
-// a minute, and its session lasts longer.
+// The steps with which member a gets t-0, where a record waits at offset 5. Its rebalance timeout
+// is a minute, and its session lasts longer.
 const (
 	classicAtWork = `commit offsets=(t-0@5); advance 1h; join v=3 client=a session=600000; advance 3s;
 		sync v=3 member=a-1 assign=(a-1:@t-0)`

@@ -6,9 +6,9 @@ import (
 )
 
 // DropChangelogs removes the topics in which a group seems to keep its state, so that they raise no
-// alarm. Quix Streams and Faust subscribe to their changelog, write to it and never commit there, so
-// its lag grows while they are well. A changelog is a compacted topic in which a group has no offset
-// of its own, although it has one elsewhere.
+// alarm. Quix Streams and Faust subscribe to their changelog, write to it and never commit there,
+// so its lag grows while they are well. A changelog is a compacted topic in which a group has no
+// offset of its own, although it has one elsewhere.
 func DropChangelogs(v *group.View, compacted func(topic string) bool) {
 	if v.Type == group.ShareType {
 		return

@@ -10,8 +10,8 @@ import (
 	"chronik/internal/node/http/api"
 )
 
-// Lost returns how a group without members has lost its consumers; group.Finished if it has members,
-// or they have closed. Call Survey and Refine first.
+// Lost returns how a group without members has lost its consumers; group.Finished if it has
+// members, or they have closed. Call Survey and Refine first.
 func (l *Logs) Lost(v *group.View) group.DepartureCause {
 	d := v.Signs.Departure
 	if d.WaitedSince.IsZero() {

@@ -25,6 +25,7 @@ var ownRecover = []string{
 var parsers = []string{
 	"coord/schemas/avro/", "coord/schemas/jsonschema/", "coord/schemas/protobuf/", "coord/schemas/serde/cache.go",
 	"views/table/datafile/writer.go", "views/table/format.go", "views/table/maintain.go", "views/table/registry/decoders.go",
+	"views/table/latest/",
 }
 
 // plainLocks may use the locks of package sync.

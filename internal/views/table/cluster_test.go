@@ -50,6 +50,8 @@ type state struct {
 	logs  [][]record.Record     // by partition
 	wrote [][]kafka.LeaderEpoch // the epoch of each record
 	start []kafka.Offset
+	// deletes has the offset below which compaction has removed tombstones, by partition.
+	deletes map[int32]kafka.Offset
 
 	stalled kafka.BrokerID          // its reads do not end
 	delays  map[int32]time.Duration // of each read, by partition
@@ -172,6 +174,12 @@ func (l *nodeLog) Bounds(p kafka.TopicPartition) (start, end kafka.Offset, epoch
 	}
 	end, err = l.EndOfEpoch(context.Background(), p, at.LeaderEpoch) // a node that does not know that it was replaced has no later records
 	return l.c.mu.start[p.Partition], end, at.LeaderEpoch, err
+}
+
+func (l *nodeLog) DeletesRemovedBelow(p kafka.TopicPartition) (kafka.Offset, error) {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	return l.c.mu.deletes[p.Partition], nil
 }
 
 func (l *nodeLog) EndOfEpoch(_ context.Context, p kafka.TopicPartition, epoch kafka.LeaderEpoch) (kafka.Offset, error) {

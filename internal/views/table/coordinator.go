@@ -112,6 +112,8 @@ type Status struct {
 	Error     string    `json:"error,omitempty"` // the error of the last attempt
 	// Confirmed is false while Complete is only the time at which the coordinator started.
 	Confirmed bool `json:"confirmed,omitempty"`
+	// Latest is set if the topic has a table of latest rows.
+	Latest *LatestStatus `json:"latest,omitempty"`
 }
 
 // Lag returns how long the table has been behind the topic.
@@ -253,7 +255,7 @@ func (c *coordinator) finish(answers []*answer, files []iceberg.DataFile, column
 	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)
 	defer cancel()
 	var lag int64
-	var seen counts
+	seen := counts{gaps: c.gapsIn(answers)}
 	var problems []error
 	next, lost, current := map[int32]kafka.Offset{}, map[int32]kafka.Offset{}, epochs{}
 	for _, a := range answers {
@@ -282,8 +284,8 @@ func (c *coordinator) finish(answers []*answer, files []iceberg.DataFile, column
 	for p := range lost {
 		c.epochs[p] = before[p]
 	}
-	recalled := columns.HasOrigin() && !c.table.Meta.Schema().HasOrigin()       // must not wait until the records expire
-	if len(files) > 0 || seen.skipped > 0 || recalled || c.table.Version == 0 { // engines can also read a table without records
+	recalled := columns.HasOrigin() && !c.table.Meta.Schema().HasOrigin()                      // must not wait until the records expire
+	if len(files)+len(seen.gaps) > 0 || seen.skipped > 0 || recalled || c.table.Version == 0 { // engines can also read a table without records
 		if err := c.commit(ctx, files, columns, next, seen); err != nil {
 			c.table = nil // the table's last version is unknown, so load it again
 			return false, err
@@ -297,6 +299,7 @@ func (c *coordinator) finish(answers []*answer, files []iceberg.DataFile, column
 		}
 	}
 	c.update(lag, began, len(problems) == 0)
+	c.announce()
 	c.maintain(ctx)
 	c.hint(ctx)
 	return lag > 0 && (moved || len(files)+len(lost) > 0), errors.Join(problems...)
@@ -366,7 +369,10 @@ func (c *coordinator) load(ctx context.Context) error {
 }
 
 // counts are increments of the counters in the table's properties.
-type counts struct{ skipped, whole, unmatched int64 }
+type counts struct {
+	skipped, whole, unmatched int64
+	gaps                      map[int32]kafka.Offset // the new ones; see gapsProperty
+}
 
 func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, columns *schema.Schema, next map[int32]kafka.Offset, seen counts) error {
 	all := maps.Clone(c.next)
@@ -377,6 +383,7 @@ func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, colu
 			properties[name] = strconv.FormatInt(n+c.number(name), 10)
 		}
 	}
+	c.noteGaps(properties, seen.gaps)
 	t, err := c.table.Append(ctx, files, iceberg.Change{Schema: columns, Properties: properties, Now: c.commitTime()})
 	if err != nil {
 		return err

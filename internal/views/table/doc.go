@@ -16,6 +16,9 @@
 // Values with a schema are read by package typed, and package registry finds their schemas. If a
 // topic loses records, so does its table (lost.go). The undo of a deletion continues it (undo.go).
 //
+// A topic can have a second table, with the latest row of each key. The same node derives it from
+// the first one (latest.go, package latest), which records where it may lack tombstones (gaps.go).
+//
 // All work is off the produce path: a node builds files in at most a quarter of its processors (see
 // [pace.CPU]), one for each of those (slots.go), and each in about 64 MiB of memory. Start reading
 // at service.go, then coordinator.go and leader.go.

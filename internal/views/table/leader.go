@@ -210,6 +210,9 @@ func (s *Service) confirm(ctx context.Context, id kafka.TopicID, p *span) error 
 			err = fmt.Errorf("the leader epoch rose from %d to %d", *p.Epoch, epoch)
 		}
 	}
+	if err == nil {
+		p.DeletesRemovedBelow, err = s.o.Log.DeletesRemovedBelow(at)
+	}
 	if err != nil {
 		return fmt.Errorf("partition %d changed while it was read: %w", p.Partition, err)
 	}
@@ -281,6 +284,10 @@ func (s *Service) checkSize(ctx context.Context, slot *slot, r *record.Record) e
 // upload creates a data file with a new name.
 func (s *Service) upload(ctx context.Context, dir string, f *datafile.File) (*iceberg.DataFile, error) {
 	key := fmt.Sprintf("%s/data/%s-%s.parquet", dir, s.o.Clock.Now().UTC().Format("20060102T150405"), strings.ToLower(rand.Text()))
+	return s.uploadAs(ctx, key, f)
+}
+
+func (s *Service) uploadAs(ctx context.Context, key string, f *datafile.File) (*iceberg.DataFile, error) {
 	if err := bucket.Write(ctx, s.o.Bucket, key, f.Content); err != nil {
 		return nil, err
 	}

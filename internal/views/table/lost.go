@@ -2,7 +2,6 @@ package table
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -61,8 +60,10 @@ func decodeEpochs(text string, next map[int32]kafka.Offset) epochs {
 func (c *coordinator) remove(ctx context.Context, lost map[int32]kafka.Offset) error {
 	m, err := c.table.Containing(ctx, func(f *iceberg.DataFile) bool {
 		for p, end := range lost {
-			first, last := bound(f.LowerBounds, schema.PartitionID, 0), bound(f.UpperBounds, schema.PartitionID, int64(p))
-			if int64(p) >= first && int64(p) <= last && bound(f.UpperBounds, schema.OffsetID, int64(end)) >= int64(end) {
+			first := iceberg.Bound(f.LowerBounds, schema.PartitionID, 0)
+			last := iceberg.Bound(f.UpperBounds, schema.PartitionID, int64(p))
+			highest := iceberg.Bound(f.UpperBounds, schema.OffsetID, int64(end))
+			if int64(p) >= first && int64(p) <= last && highest >= int64(end) {
 				return true
 			}
 		}
@@ -114,20 +115,6 @@ func lostTag(refs map[string]iceberg.Ref, now time.Time) string {
 		name = fmt.Sprint(tag, "-", n)
 	}
 	return name
-}
-
-// bound returns the bound of an integer column, or unknown if the file has none.
-func bound(bounds []iceberg.KeyedBytes, id int32, unknown int64) int64 {
-	for _, b := range bounds {
-		switch {
-		case b.ID != id:
-		case len(b.Value) == 4:
-			return int64(int32(binary.LittleEndian.Uint32(b.Value)))
-		case len(b.Value) == 8:
-			return int64(binary.LittleEndian.Uint64(b.Value))
-		}
-	}
-	return unknown
 }
 
 // A cluster that was started from a copy of this cluster's data can commit to its tables, until the

@@ -34,6 +34,8 @@ type Log interface {
 	Bounds(kafka.TopicPartition) (start, end kafka.Offset, epoch kafka.LeaderEpoch, err error)
 	// EndOfEpoch returns the end offset of the records of a leader epoch and all earlier epochs.
 	EndOfEpoch(context.Context, kafka.TopicPartition, kafka.LeaderEpoch) (kafka.Offset, error)
+	// DeletesRemovedBelow returns the offset after the last tombstone that compaction has removed.
+	DeletesRemovedBelow(kafka.TopicPartition) (kafka.Offset, error)
 	// Read calls each for about maxBytes of committed records from an offset on, and returns where
 	// to continue. A record's slices stay valid until Read returns.
 	Read(ctx context.Context, p kafka.TopicPartition, from kafka.Offset, maxBytes int, each func(*record.Record) error) (next kafka.Offset, err error)
@@ -83,13 +85,17 @@ type Service struct {
 	building *slots             // one is held while a file is built
 	waiting  atomic.Int64       // data files that wait for a slot
 
-	running  sync.WaitGroup // the goroutines of the coordinators and erasures
+	// One of these is held while a round of a second table has its keys in memory.
+	fewKeys, manyKeys clock.Slot
+
+	running  sync.WaitGroup // the goroutines of the coordinators, derivers and erasures
 	erasures chan *erasure
 	stopped  chan struct{} // closed when nobody receives from erasures any more
 
 	mu struct {
 		contain.Mutex
 		coordinators map[kafka.TopicID]*coordinator
+		derivers     map[kafka.TopicID]*deriver
 	}
 }
 
@@ -103,6 +109,7 @@ func New(o Options) *Service {
 		s.decoders = registry.NewDecoders(o.Schemas, o.Clock, o.Logger)
 	}
 	s.mu.coordinators = map[kafka.TopicID]*coordinator{}
+	s.mu.derivers = map[kafka.TopicID]*deriver{}
 	if o.Peers != nil {
 		tableRPC.Handle(o.Peers, func(ctx context.Context, _ peer.Identity, q *request) (*answer, error) {
 			return s.answer(ctx, q)
@@ -142,6 +149,7 @@ func concernsTables(event metadata.Event) bool {
 func (s *Service) assign(ctx context.Context, img *metadata.Image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.assignDeriversLocked(ctx, img)
 	for id, c := range s.mu.coordinators {
 		if !s.coordinates(img, img.TopicByID(id)) {
 			c.stop()
@@ -163,7 +171,12 @@ func Enabled(t *metadata.Topic) bool {
 }
 
 func (s *Service) coordinates(img *metadata.Image, t *metadata.Topic) bool {
-	if !Enabled(t) || img.Follows() != "" { // the followed cluster writes its tables
+	return Enabled(t) && s.leads(img, t)
+}
+
+// leads reports whether this node would write the topic's tables.
+func (s *Service) leads(img *metadata.Image, t *metadata.Topic) bool {
+	if t == nil || img.Follows() != "" { // the followed cluster writes its tables
 		return false
 	}
 	if t.Loading() { // the records that have yet to arrive would count as lost
@@ -232,12 +245,12 @@ func (s *Service) answer(ctx context.Context, q *request) (*answer, error) {
 		return nil, err
 	}
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	c := s.mu.coordinators[id]
-	s.mu.Unlock()
 	if c == nil {
 		return nil, kafka.ErrNotCoordinator.With("broker %d does not coordinate the table of topic %s", s.o.NodeID, q.Topic)
 	}
-	status := c.Status()
+	status := s.statusLocked(c)
 	return &answer{Status: &status}, nil
 }
 
@@ -274,7 +287,7 @@ func (s *Service) Statuses() []Status {
 	defer s.mu.Unlock()
 	var all []Status
 	for _, c := range s.mu.coordinators {
-		all = append(all, c.Status())
+		all = append(all, s.statusLocked(c))
 	}
 	return all
 }
@@ -322,7 +335,10 @@ type span struct {
 	Epoch *kafka.LeaderEpoch `json:"epoch,omitempty"`
 	// Lost means that the topic has lost the table's records from the offset From on. The file then
 	// has no records of this partition.
-	Lost  bool   `json:"lost,omitempty"`
+	Lost bool `json:"lost,omitempty"`
+	// DeletesRemovedBelow is that of the log, after the file's records were read.
+	DeletesRemovedBelow kafka.Offset `json:"deletes_removed_below,omitempty"`
+
 	Error string `json:"error,omitempty"`
 }
 
@@ -352,6 +368,19 @@ func (r Replicas) Bounds(id kafka.TopicPartition) (start, end kafka.Offset, epoc
 	}
 	s, err := p.Snapshot(kafka.NoLeaderEpoch)
 	return s.LogStart, s.LastStable, s.LeaderEpoch, err
+}
+
+// DeletesRemovedBelow implements Log.
+func (r Replicas) DeletesRemovedBelow(id kafka.TopicPartition) (kafka.Offset, error) {
+	p, err := r.Partition(id)
+	if err != nil {
+		return 0, err
+	}
+	l, err := p.Log()
+	if err != nil {
+		return 0, err
+	}
+	return l.DeletesRemovedBelow(), nil
 }
 
 // EndOfEpoch implements Log.

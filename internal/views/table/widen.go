@@ -141,7 +141,7 @@ func checkBounds(files []iceberg.DataFile, widenings []schema.Widening) error {
 	for _, w := range widenings {
 		for i := range files {
 			for _, bounds := range [][]iceberg.KeyedBytes{files[i].LowerBounds, files[i].UpperBounds} {
-				n := bound(bounds, int32(w.Long), 0)
+				n := iceberg.Bound(bounds, int32(w.Long), 0)
 				if _, exact := schema.LongAsDouble(n); !exact {
 					return &datafile.InexactError{Column: w.Wide, Value: n}
 				}

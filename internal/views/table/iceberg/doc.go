@@ -11,5 +11,8 @@
 //
 // Iceberg's paths are absolute, so a table in a copy of its bucket needs [Table.Relocate].
 //
+// A table that is derived from another one has no history, and its own rules for deleting files
+// (derived.go, derived_delete.go).
+//
 // Start reading at table.go, then metadata.go and manifest.go.
 package iceberg

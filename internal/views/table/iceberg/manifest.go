@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	_ "embed" // for the Avro schemas of manifests
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -75,6 +76,20 @@ type KeyedLong struct {
 type KeyedBytes struct {
 	ID    int32  `avro:"key"`
 	Value []byte `avro:"value"`
+}
+
+// Bound returns the bound of an integer column, or unknown if the file has none.
+func Bound(bounds []KeyedBytes, id int32, unknown int64) int64 {
+	for _, b := range bounds {
+		switch {
+		case b.ID != id:
+		case len(b.Value) == 4:
+			return int64(int32(binary.LittleEndian.Uint32(b.Value)))
+		case len(b.Value) == 8:
+			return int64(binary.LittleEndian.Uint64(b.Value))
+		}
+	}
+	return unknown
 }
 
 // manifest is an entry of a manifest list.

@@ -125,6 +125,22 @@ const (
 // expire drops old snapshots without a tag, and schemas that no snapshot uses. The files stay until
 // a Pruner or Table.Sweep finds that nothing refers to them.
 func (m *Metadata) expire(now time.Time) {
+	if m.derived() {
+		m.expireReplaced(now)
+	} else {
+		m.thin(now)
+	}
+	schemas := map[int]bool{m.CurrentSchemaID: true}
+	for _, s := range m.Snapshots {
+		schemas[s.SchemaID] = true
+	}
+	m.SnapshotLog = m.history()
+	m.Schemas = slices.DeleteFunc(slices.Clone(m.Schemas), func(s *schema.Schema) bool { return !schemas[s.ID] })
+	m.MetadataLog = m.MetadataLog[max(0, len(m.MetadataLog)-metadataLogMax):]
+}
+
+// thin drops the snapshots that keepNewest, keepMinutes and keepHours do not keep.
+func (m *Metadata) thin(now time.Time) {
 	tagged := map[int64]bool{}
 	for _, r := range m.Refs {
 		tagged[r.SnapshotID] = true
@@ -139,13 +155,6 @@ func (m *Metadata) expire(now time.Time) {
 		minutes[minute], hours[hour] = true, true
 		return !keep
 	})
-	schemas := map[int]bool{m.CurrentSchemaID: true}
-	for _, s := range m.Snapshots {
-		schemas[s.SchemaID] = true
-	}
-	m.SnapshotLog = m.history()
-	m.Schemas = slices.DeleteFunc(slices.Clone(m.Schemas), func(s *schema.Schema) bool { return !schemas[s.ID] })
-	m.MetadataLog = m.MetadataLog[max(0, len(m.MetadataLog)-metadataLogMax):]
 }
 
 // history returns the part of the snapshot log after the last expired snapshot, as Iceberg's

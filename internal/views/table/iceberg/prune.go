@@ -77,7 +77,7 @@ func (t *Table) delete(ctx context.Context, keys []string) error {
 //
 // Suppose that a writer stalls at version 10, while another one commits up to 200 and deletes
 // version 11. The first one can then create version 11 again. A version is deleted only once a much
-// later one exists, so a listing shows this.
+// later one exists, so a listing shows this. In a derived table, any later one may do.
 func (t *Table) confirm(ctx context.Context) error {
 	for o, err := range t.bucket.List(ctx, t.dir+"/metadata/v", "") {
 		version := versionOf(t.dir, o.Key)
@@ -85,6 +85,8 @@ func (t *Table) confirm(ctx context.Context) error {
 		case err != nil:
 			return err
 		case version > t.Version+metadataLogMax:
+			return ErrLost
+		case version > t.Version && t.Meta.derived():
 			return ErrLost
 		case version > 0 && t.sweepable(o.Key):
 			t.obsolete = append(t.obsolete, o.Key)

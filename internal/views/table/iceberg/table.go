@@ -308,6 +308,9 @@ func (t *Table) Amend(ctx context.Context, properties map[string]string, now tim
 	maps.Copy(next.Properties, properties)
 	next.MetadataLog = append(next.MetadataLog, MetadataLogged{t.MetadataLocation(), next.LastUpdatedMS})
 	next.LastUpdatedMS, next.SnapshotLog = max(now.UnixMilli(), next.LastUpdatedMS), next.history()
+	if next.derived() {
+		next.expire(time.UnixMilli(next.LastUpdatedMS))
+	}
 	return t.publish(ctx, next, t.manifests)
 }
 
@@ -317,11 +320,11 @@ func (t *Table) writeList(ctx context.Context, s *Snapshot, list []manifest) (st
 	if err != nil {
 		return "", err
 	}
-	key := t.dir + "/metadata/snap-" + strconv.FormatInt(s.SnapshotID, 10) + "-" + uuid() + ".avro"
+	key := t.dir + "/metadata/snap-" + strconv.FormatInt(s.SnapshotID, 10) + "-" + t.uniqueName() + ".avro"
 	return Location(t.bucket, key), t.write(ctx, key, content)
 }
 
-func (t *Table) newManifestKey() string { return t.dir + "/metadata/" + uuid() + "-m0.avro" }
+func (t *Table) newManifestKey() string { return t.dir + "/metadata/" + t.uniqueName() + "-m0.avro" }
 
 func (t *Table) writeManifest(ctx context.Context, columns *schema.Schema, s *Snapshot, entries []entry) (manifest, error) {
 	content, err := encodeManifest(t.Codecs, columns, entries)

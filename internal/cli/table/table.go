@@ -50,6 +50,9 @@ func newList(c *connect.ClusterFlags) *cobra.Command {
 			for i := range v.Tables {
 				t := &v.Tables[i]
 				rows = append(rows, output.Row(t.Topic, t.Records, t.Files, human.Size(t.Bytes), tableLag(t), cmp.Or(t.Error, t.Advice, "-")))
+				if t.Latest != nil {
+					rows = append(rows, latestRow(t.Topic, t.Latest))
+				}
 			}
 			return c.PrintList(cmd, v.Tables, []string{"TOPIC", "RECORDS", "FILES", "SIZE", "LAG", "PROBLEM"}, rows)
 		},
@@ -72,10 +75,15 @@ func newDescribe(c *connect.ClusterFlags) *cobra.Command {
 				return err
 			}
 			err := c.Print(cmd, v, func(w io.Writer) error { return printTableDetail(w, &v) })
-			if err != nil || !wait.On || wait.CaughtUp(v.AgeSeconds) {
+			switch {
+			case err != nil || !wait.On:
 				return err
+			case !wait.CaughtUp(v.AgeSeconds):
+				return whyBehind(&v.TableView)
+			case v.Latest != nil && !wait.CaughtUp(v.Latest.AgeSeconds):
+				return whyLatestBehind(v.Latest)
 			}
-			return whyBehind(&v.TableView)
+			return nil
 		},
 	}
 	wait.Wrap(cmd, "the table has all records that were committed before this command")
@@ -93,14 +101,16 @@ func whyBehind(t *api.TableView) error {
 	return errors.New("the table has not caught up yet; it commits every chronik.table.interval.ms")
 }
 
-func tableLag(t *api.TableView) string {
-	if t.LagRecords < 0 {
+func tableLag(t *api.TableView) string { return lagText(t.LagRecords, t.LagSeconds) }
+
+func lagText(records int64, seconds float64) string {
+	if records < 0 {
 		return "not known"
 	}
-	if t.LagSeconds == 0 {
+	if seconds == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%s, %s", human.Count(t.LagRecords, "record"), output.Duration(time.Duration(t.LagSeconds*float64(time.Second))))
+	return fmt.Sprintf("%s, %s", human.Count(records, "record"), output.Duration(time.Duration(seconds*float64(time.Second))))
 }
 
 func printTableDetail(w io.Writer, v *api.TableDetail) error {
@@ -135,6 +145,9 @@ func printTableDetail(w io.Writer, v *api.TableDetail) error {
 	p.Printf("  committed %s, %s", output.Ago(v.Committed), human.Count(v.Snapshots, "snapshot"))
 	p.Printf("  location  %s", v.Location)
 	p.Printf("  metadata  %s", v.MetadataLocation)
+	if v.Latest != nil {
+		printLatest(p, v.Latest)
+	}
 	p.Printf("")
 	if v.ColumnsWithheld != "" {
 		p.Printf("no columns shown: %s", v.ColumnsWithheld)

@@ -40,6 +40,8 @@ var sparing = []string{
 	"log.cleaner.io.max.bytes.per.second", "log.cleaner.backoff.ms",
 	// admin.Client.HoldLoss is its preview.
 	config.HoldKey,
+	// What it deletes is derived from the topic's first table, and can be built again.
+	config.TableLatestKey,
 	// They delete no records, backups or offsets.
 	"compression.type", "message.timestamp.type", "producer.id.expiration.ms", "broker.voter", "broker.audit", "cordoned.log.dirs",
 	"advertised.listeners", "consumer.session.timeout.ms", "share.session.timeout.ms", "streams.session.timeout.ms",

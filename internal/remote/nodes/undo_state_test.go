@@ -16,15 +16,21 @@ import (
 	"chronik/internal/remote/undo"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
+	"chronik/internal/views/table/latest"
 )
 
-var tableKeys = []string{"chronik.table=iceberg", "chronik.table.interval.ms=1000"}
+var tableKeys = []string{"chronik.table=iceberg", "chronik.table.interval.ms=1000", "chronik.table.latest=true"}
 
 func (c *copying) wantRows(topic string, want int64) {
 	c.t.Helper()
 	time.Sleep(time.Minute)
 	if got := nodetest.TableRows(c.ctx, c.Node, topic); got != want {
 		c.t.Fatalf("the table of %s has %d rows, want %d", topic, got, want)
+	}
+	// The records have no keys, so the table of latest rows counts each row of the first one.
+	second, err := c.Tables.LoadLatest(c.ctx, c.Image().Topic(topic))
+	if c.must(err); latest.StateOf(second).Keyless != want {
+		c.t.Fatalf("the latest rows of %s have the state %+v, want %d records", topic, latest.StateOf(second), want)
 	}
 }
 

@@ -276,6 +276,34 @@ type TableView struct {
 	Advice string `json:"advice,omitempty"`
 	// Error is why the last attempt to extend the table failed.
 	Error string `json:"error,omitempty"`
+	// Latest is absent unless the topic has chronik.table.latest=true.
+	Latest *LatestTableView `json:"latest,omitempty"`
+}
+
+// LatestTableView is the table with the latest row of each key of a topic.
+type LatestTableView struct {
+	// Rows, files and bytes of the last commit.
+	Rows  int64 `json:"rows"`
+	Files int64 `json:"files"`
+	Bytes int64 `json:"bytes"`
+	// Building is true while the table is built from all rows of the topic's first table. Queries
+	// get the earlier rows until then, if there are any.
+	Building bool `json:"building,omitempty"`
+	// LagRecords is the number of offsets that the first table is ahead; -1 if unknown.
+	LagRecords int64 `json:"lag_records"`
+	// LagSeconds is for how long the first table has been ahead.
+	LagSeconds float64 `json:"lag_seconds"`
+	// AgeSeconds is the age beyond which the table is known to reflect all committed records;
+	// absent until the node that writes the table has caught up once.
+	AgeSeconds *float64 `json:"age_seconds,omitempty"`
+	// Keyless is the number of records that were left out because they have no key.
+	Keyless int64 `json:"keyless"`
+	// Problems say why the table is stale or may have wrong rows. Health reports them too.
+	Problems []string `json:"problems,omitempty"`
+	// Advice is set if the table is empty because the records have no keys.
+	Advice string `json:"advice,omitempty"`
+	// Location is the table's directory; only in the description of one table, once it is built.
+	Location string `json:"location,omitempty"`
 }
 
 // TableDetail is the response to GET /v1/tables/TOPIC.

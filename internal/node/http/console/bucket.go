@@ -117,6 +117,19 @@ func (t tableRow) State() badge {
 	return badge{"ok", "up to date"}
 }
 
+func (t tableRow) LatestState() badge {
+	switch l := t.Latest; {
+	case l == nil:
+		return badge{}
+	case len(l.Problems) > 0:
+		return badge{"warn", "has problems"}
+	case l.Building:
+		return badge{"info", "being built"}
+	default:
+		return tableRow{api.TableView{Followed: t.Followed, LagRecords: l.LagRecords, LagSeconds: l.LagSeconds}}.State()
+	}
+}
+
 func tablesPage(r *request) (*page, error) {
 	var list api.TablesView
 	err := r.get(v1("tables"), &list)
@@ -149,11 +162,12 @@ func tablePage(r *request) (*page, error) {
 	}
 	view := struct {
 		part[api.TableDetail]
-		State   badge
-		Columns []api.ColumnView
-		Pager   pager
+		State, LatestState badge
+		Columns            []api.ColumnView
+		Pager              pager
 	}{part: load[api.TableDetail](r, v1("tables", topic))}
-	view.State = tableRow{view.Value.TableView}.State()
+	row := tableRow{view.Value.TableView}
+	view.State, view.LatestState = row.State(), row.LatestState()
 	view.Columns, view.Pager = paginate(r, view.Value.Columns)
 	p := topicFrame(r, topic, "table", view)
 	p.Command = commandOn("table describe", topic)

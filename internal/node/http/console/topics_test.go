@@ -102,7 +102,8 @@ func TestSchemaTableAndBucketPages(t *testing.T) {
 	}
 
 	subject := api.SubjectSummary{Subject: markup, Latest: api.SubjectVersion{Version: 2}, Mode: "READWRITE"}
-	table := api.TableView{Topic: markup, Records: 5000, Error: markup, Skipped: 2}
+	table := api.TableView{Topic: markup, Records: 5000, Error: markup, Skipped: 2,
+		Latest: &api.LatestTableView{Rows: 4321, Keyless: 17, Problems: []string{markup}, Location: markup}}
 	restore := api.RestoreView{Records: 7000, Lost: []api.LostView{{Topic: markup, To: 9000}}, EmptyTopics: []string{"plain"}}
 	s := newSite(t, map[string]any{
 		"GET /v1/subjects": api.SubjectPage{Subjects: []api.SubjectSummary{subject}, Total: 1},
@@ -123,10 +124,10 @@ func TestSchemaTableAndBucketPages(t *testing.T) {
 	if got := s.get(href("schema", "subject", markup)).want(200, `<span class="removed">-old`, "only the beginning", "chronik schema diff '<b").lacks("--- a"); got.Body.Len() > 300_000 {
 		t.Errorf("the page of a large schema has %d bytes", got.Body.Len())
 	}
-	s.get("tables").want(200, "failing", "5,000")
+	s.get("tables").want(200, "failing", "5,000", "(latest)", "4,321", "has problems")
 	followed := api.TablesView{Tables: []api.TableView{{Followed: true, Error: "another cluster writes it"}}}
 	newSite(t, map[string]any{"GET /v1/tables": followed}).get("tables").want(200, "in the other region").lacks("failing")
-	s.get("table?topic=a").want(200, "lacks 2 offsets", "price", markup)
+	s.get("table?topic=a").want(200, "lacks 2 offsets", "price", markup, "Latest row of each key", "4,321")
 	s.get("backups").want(200, "3.5 s ago", ">behind<", "chronik backup on", "this cluster", "7,000 records", href("backup", "directory", markup))
 	s.get("region").want(200, "2.5 s", "3,000").lacks("level")
 	newSite(t, map[string]any{"GET /v1/backups": restore}).get("backup?directory=d").want(200, "9,000", "plain", "chronik restore d --dry-run")

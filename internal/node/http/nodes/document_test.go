@@ -218,7 +218,8 @@ func requestTables(t *testing.T, doc *httpDocument) {
 	}
 	n := nodetest.StartNode(t, nodetest.Load(t, "/data", "bucket=file:///bucket", "http.admin.tokens="+nodetest.TokenFile(t), "log.retention.check.interval.ms=1000"), fs)
 	n.Check = doc.check
-	n.Change(t, "POST /v1/topics", `{"name": "a.b", "config": {"chronik.table": "iceberg", "chronik.table.interval.ms": "1000"}}`)
+	n.Change(t, "POST /v1/topics", `{"name": "a.b", "config": {"chronik.table": "iceberg", "chronik.table.interval.ms": "1000",
+		"chronik.table.latest": "true"}}`)
 	n.Change(t, "POST /v1/topics", `{"name": "empty", "config": {"chronik.table": "iceberg"}}`)
 	n.Change(t, "POST /v1/topics", `{"name": "plain"}`)
 	nodetest.Produce(t, n, "a.b", 0, 10)
@@ -226,8 +227,9 @@ func requestTables(t *testing.T, doc *httpDocument) {
 	const tables = "GET /iceberg/v1/namespaces/topics/tables"
 	testkit.Eventually(t, "the table has all records", func() bool {
 		status, text := n.Get(t, "/v1/tables/a.b") // without the validation, which is expensive
-		return status == 200 && strings.Contains(text, `"records": 10,`)
+		return status == 200 && strings.Contains(text, `"records": 10,`) && strings.Contains(text, `/latest"`)
 	})
+	const latest = "GET /iceberg/v1/namespaces/latest/tables"
 	n.WantJSON(t, "GET /v1/tables/a.b", "200")
 	for request, want := range map[string]string{
 		"GET /v1/tables": `200 "topic": "a.b"`, "GET /v1/tables/plain": "404 has no table", "GET /v1/tables/x": "404 there is no topic x",
@@ -236,6 +238,7 @@ func requestTables(t *testing.T, doc *httpDocument) {
 		tables + "/a.b": "200 .metadata.json", tables + "/plain": "404 NoSuchTableException",
 		"GET /iceberg/v1/namespaces/topics%1Fa/tables/b": `200 "chronik.topic": "a.b"`, // engines split names at each dot
 		tables + "/empty": `200 "total-records": "0"`,
+		latest:            `200 "name": "a.b"`, latest + "/a.b": "200 /latest/metadata/v", latest + "/empty": "404 set chronik.table.latest=true",
 	} {
 		status, text := n.Request(t, request, "")
 		if code, part, _ := strings.Cut(want, " "); fmt.Sprint(status) != code || !strings.Contains(text, part) {

@@ -247,7 +247,7 @@ var operations = map[string]operation{
 	"GET /v1/tables/{topic}": {summary: "The table of a topic, with its columns", response: api.TableDetail{}, errors: []int{404, 502}},
 	"GET /iceberg/v1/config": {summary: "Iceberg REST catalog: its configuration", response: api.CatalogConfig{}, problem: api.CatalogProblem{},
 		query: []parameter{{"warehouse", "string", "Ignored: there is one warehouse."}}},
-	"GET /iceberg/v1/namespaces": {summary: "Iceberg REST catalog: its only namespace, topics", response: api.CatalogNamespaces{}, problem: api.CatalogProblem{},
+	"GET /iceberg/v1/namespaces": {summary: "Iceberg REST catalog: its namespaces, topics and latest", response: api.CatalogNamespaces{}, problem: api.CatalogProblem{},
 		query: []parameter{{"parent", "string", "List the namespaces in this one: none."}}},
 	"GET /iceberg/v1/namespaces/{namespace}":        {summary: "Iceberg REST catalog: a namespace", response: api.CatalogNamespace{}, problem: api.CatalogProblem{}, errors: []int{404}},
 	"GET /iceberg/v1/namespaces/{namespace}/tables": {summary: "Iceberg REST catalog: the tables", response: api.CatalogTables{}, problem: api.CatalogProblem{}, errors: []int{404}},

@@ -100,6 +100,9 @@ func TestSmallUserOverHTTP(t *testing.T) {
 			n.WantShown(t, reader, "GET /iceberg/v1/config", 200, "endpoints", "")
 			n.WantShown(t, reader, tables, 200, "payroll", "")
 			n.WantShown(t, reader, tables+"/secret", 403, "READ", "")
+			const latest = "GET /iceberg/v1/namespaces/latest/tables"
+			n.WantShown(t, reader, latest+"/secret", 403, "READ", "")
+			n.WantShown(t, reader, latest+"/payroll", 404, "chronik.table.latest", "")
 			testkit.Eventually(t, "a reader of the topic loads its table", func() bool {
 				status, _ := n.Send(t, reader, "GET", "/iceberg/v1/namespaces/topics/tables/payroll", "")
 				return status == 200

@@ -85,6 +85,9 @@ func (a *API) getTable(r *web.Request) (any, error) {
 	}
 	committed := time.UnixMilli(last.Meta.LastUpdatedMS)
 	view.Location, view.MetadataLocation, view.Committed, view.Snapshots = last.Meta.Location, last.MetadataLocation(), &committed, len(last.Meta.Snapshots)
+	if view.Latest != nil && view.Latest.AgeSeconds != nil {
+		view.Latest.Location = table.LatestDirectory(view.Location)
+	}
 	if withheld != nil {
 		view.ColumnsWithheld = withheld.Error()
 		return view, nil
@@ -132,12 +135,13 @@ func (a *API) tableOf(topic string) (*metadata.Topic, error) {
 func (a *API) tableStatus(ctx context.Context, t *metadata.Topic) api.TableView {
 	s, err := a.Tables.Status(ctx, t)
 	if err != nil {
-		return api.TableView{Topic: t.Name, LagRecords: -1, Error: fmt.Sprintf("the node that writes the table does not respond: %v", err)}
+		return api.TableView{Topic: t.Name, LagRecords: -1, Latest: a.latestView(t, nil),
+			Error: fmt.Sprintf("the node that writes the table does not respond: %v", err)}
 	}
 	view := api.TableView{
 		Topic: t.Name, Records: s.Rows, Files: s.Files, Bytes: s.Bytes, LagRecords: s.LagRecords, LagSeconds: s.Lag(a.Now()).Seconds(),
 		Skipped: s.Skipped, KeptWhole: s.Whole, Unmatched: s.Unmatched, Error: s.Error,
-		Followed: a.Metadata.Image().Follows() != "",
+		Followed: a.Metadata.Image().Follows() != "", Latest: a.latestView(t, s.Latest),
 	}
 	settings, _ := a.Kafka.Config.Load().ResolveTopic(t.Config) // errors were reported when they were set
 	if s.Unmatched > 0 && settings.TableValue == config.TableJSON {
@@ -168,6 +172,7 @@ func (a *API) collect(out metrics.Samples) {
 		out.Gauge("chronik_table_unmatched_records",
 			"Records of the topic's table whose value has no schema or does not match it.", s.Unmatched, "topic", s.Topic)
 		out.Gauge("chronik_table_failing", "1 if the last attempt to update the topic's table failed.", metrics.Truth(s.Error != ""), "topic", s.Topic)
+		a.collectLatest(out, s.Topic, s.Latest)
 	}
 }
 
@@ -180,104 +185,6 @@ func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
 		if s.Error != "" {
 			b.Add(health.Finding{Kind: &health.Tables, Topic: s.Topic, Why: "table " + s.Topic + ": " + s.Error})
 		}
+		a.checkLatest(b, s.Topic, s.Latest)
 	}
-}
-
-// The routes below /iceberg are a read-only Iceberg REST catalog. Query engines find the tables of
-// all topics there, in one namespace.
-
-// catalogNamespace is the only namespace of the catalog.
-const catalogNamespace = "topics"
-
-var errNoNamespace = web.Errorf(http.StatusNotFound, "the only namespace is "+catalogNamespace)
-
-func catalogProblem(status int, message string) any {
-	kind := map[int]string{http.StatusUnauthorized: "NotAuthorizedException",
-		http.StatusForbidden: "ForbiddenException", http.StatusNotFound: "NoSuchTableException",
-		http.StatusServiceUnavailable: "ServiceUnavailableException"}[status]
-	if message == errNoNamespace.Error() { // a missing namespace has the same HTTP status as a missing table
-		kind = "NoSuchNamespaceException"
-	}
-	return api.CatalogProblem{Error: api.CatalogError{Message: message, Type: kind, Code: status}}
-}
-
-// noCatalogRoute responds to requests that the catalog does not support.
-func noCatalogRoute(r *web.Request) (any, error) {
-	status, message := http.StatusNotFound, "there is no "+r.URL.Path+"; see docs/features/tables.md"
-	if r.Method != http.MethodGet && r.Method != http.MethodHead {
-		status, message = http.StatusNotAcceptable, "the catalog is read-only: chronik writes the tables"
-	}
-	r.Status = status
-	return api.CatalogProblem{Error: api.CatalogError{Message: message, Type: "UnsupportedOperationException", Code: status}}, nil
-}
-
-func (a *API) getCatalogConfig(*web.Request) (any, error) {
-	// The bucket's properties do not come with each table, because DuckDB would take them for
-	// credentials without keys, and prefer those to the user's own.
-	bucket := map[string]string{}
-	if a.Tables != nil {
-		bucket = a.Tables.ClientConfig()
-	}
-	return api.CatalogConfig{Defaults: map[string]string{}, Overrides: bucket, Endpoints: []string{
-		"GET /v1/{prefix}/namespaces", "GET /v1/{prefix}/namespaces/{namespace}",
-		"GET /v1/{prefix}/namespaces/{namespace}/tables", "GET /v1/{prefix}/namespaces/{namespace}/tables/{table}",
-	}}, nil
-}
-
-func (a *API) getNamespaces(r *web.Request) (any, error) {
-	if r.URL.Query().Get("parent") != "" {
-		return api.CatalogNamespaces{Namespaces: [][]string{}}, nil
-	}
-	return api.CatalogNamespaces{Namespaces: [][]string{{catalogNamespace}}}, nil
-}
-
-func (a *API) getNamespace(r *web.Request) (any, error) {
-	if r.PathValue("namespace") != catalogNamespace {
-		return nil, errNoNamespace
-	}
-	return api.CatalogNamespace{Namespace: []string{catalogNamespace}, Properties: map[string]string{}}, nil
-}
-
-func (a *API) getCatalogTables(r *web.Request) (any, error) {
-	if r.PathValue("namespace") != catalogNamespace {
-		return nil, errNoNamespace
-	}
-	all := api.CatalogTables{Identifiers: []api.CatalogTable{}}
-	visible := r.Describable(acl.Topic)
-	for t := range a.Metadata.Image().Topics() {
-		if table.Enabled(t) && visible(t.Name) {
-			all.Identifiers = append(all.Identifiers, api.CatalogTable{Namespace: []string{catalogNamespace}, Name: t.Name})
-		}
-	}
-	return all, nil
-}
-
-// levelSeparator separates the levels of a namespace in a path.
-const levelSeparator = "\x1f"
-
-func (a *API) getCatalogTable(r *web.Request) (any, error) {
-	levels := strings.Split(r.PathValue("namespace"), levelSeparator)
-	if levels[0] != catalogNamespace {
-		return nil, errNoNamespace
-	}
-	// Query engines split a name such as topics.orders.v1 at each dot, so join the parts again.
-	name := strings.Join(append(levels[1:], r.PathValue("table")), ".")
-	t, err := a.tableOf(name)
-	if err != nil {
-		if refused := r.MayRead(acl.Read, acl.Topic, name); refused != nil { // do not reveal whether the table exists
-			return nil, refused
-		}
-		return nil, web.Errorf(http.StatusNotFound, "%v", err)
-	}
-	if err := r.MayReadRecords(t.Name); err != nil {
-		return nil, err
-	}
-	last, err := a.Tables.Load(r.Context(), t)
-	switch {
-	case errors.Is(err, bucket.ErrNotFound):
-		return nil, web.Errorf(http.StatusNotFound, "the table of topic %s is being created", t.Name)
-	case err != nil:
-		return nil, web.Errorf(http.StatusServiceUnavailable, "cannot load the table: %s", r.ShownFailure(err.Error()))
-	}
-	return api.CatalogLoaded{MetadataLocation: last.MetadataLocation(), Metadata: last.Meta, Config: map[string]string{}}, nil
 }

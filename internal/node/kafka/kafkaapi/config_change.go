@@ -410,6 +410,9 @@ func (c *configChange) checkTogether(img *metadata.Image, next map[string]string
 				return kafka.ErrInvalidConfig.With("topic %s: %v", c.key.name, err)
 			}
 		}
+		if err := tables.CheckLatest(img.Topic(c.key.name).Config, next); err != nil {
+			return kafka.ErrInvalidConfig.With("topic %s: %v", c.key.name, err)
+		}
 		if err := c.h.Config.Load().CheckTieringOff(img.Topic(c.key.name).Config, next); err != nil {
 			return kafka.ErrInvalidConfig.With("topic %s: %v", c.key.name, err)
 		}

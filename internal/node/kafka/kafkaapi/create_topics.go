@@ -50,7 +50,7 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.Creat
 			from, err = h.forkOf(img, r, t)
 		}
 		if err == nil {
-			cmd, err = h.createTopicCommand(img, cfg, r, t)
+			cmd, err = h.createTopicCommand(img, cfg, r, t, from)
 		}
 		if count[t.Topic] > 1 {
 			err = kafka.ErrInvalidRequest.With("duplicate topic %s (%d times)", t.Topic, count[t.Topic])
@@ -164,7 +164,8 @@ func (h *Handlers) imageForCreation(ctx context.Context, req *kmsg.CreateTopicsR
 
 // createTopicCommand validates a topic in Kafka's order: name, existence, configuration,
 // partitions. The controller runs the checks that depend on the state of the cluster.
-func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r *Request, t *kmsg.CreateTopicsRequestTopic) (metadata.CreateTopic, error) {
+func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r *Request,
+	t *kmsg.CreateTopicsRequestTopic, from *fork) (metadata.CreateTopic, error) {
 	cmd := metadata.CreateTopic{Name: t.Topic, ID: kafka.NewTopicID(), Partitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor,
 		Internal: kafka.IsInternalTopic(t.Topic), Reason: reason(r, "CreateTopics")}
 	if t.Topic == kafka.ClusterMetadataTopic {
@@ -192,6 +193,9 @@ func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r
 	if err := h.checkTopicConfig(img, cfg, t.Topic, cmd.Config); err != nil {
 		return cmd, kafka.ErrInvalidConfig.With("topic %s: %v", t.Topic, err)
 	}
+	if err := checkLatest(&cmd, from); err != nil {
+		return cmd, err
+	}
 	if cmd.Internal && t.Topic == kafka.OffsetsTopic {
 		given := cmd.Config
 		cmd.Config = group.OffsetsTopic(cfg, 0, "").Config
@@ -203,6 +207,18 @@ func (h *Handlers) createTopicCommand(img *metadata.Image, cfg *config.Config, r
 	assignment, err := assignmentOf(t)
 	cmd.Assignment = assignment
 	return cmd, err
+}
+
+// checkLatest is tables.CheckLatest for a new topic. A restored one keeps what it had.
+func checkLatest(cmd *metadata.CreateTopic, from *fork) error {
+	var before map[string]string
+	if from != nil && from.origin != nil {
+		before = from.source.Config
+	}
+	if err := tables.CheckLatest(before, cmd.Config); err != nil {
+		return kafka.ErrInvalidConfig.With("topic %s: %v", cmd.Name, err)
+	}
+	return nil
 }
 
 // CheckTopicConfig returns an error if a configuration is not valid for a new topic.

@@ -64,7 +64,7 @@ func (h *Handlers) asDeclared(ctx context.Context, r *Request, plain metadata.Cr
 // checkCreation makes the checks of CreateTopics, and returns the command.
 func (h *Handlers) checkCreation(ctx context.Context, r *Request, t *kmsg.CreateTopicsRequestTopic) (metadata.CreateTopic, error) {
 	img, cfg := h.Store.Image(), h.Config.Load()
-	cmd, err := h.createTopicCommand(img, cfg, r, t)
+	cmd, err := h.createTopicCommand(img, cfg, r, t, nil)
 	if err == nil {
 		err = checkPartitionLimit(img, cfg, int64(partitionsOf(&cmd, cfg)))
 	}

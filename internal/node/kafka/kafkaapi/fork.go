@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	v1 "chronik/internal/node/http/api"
@@ -112,6 +113,7 @@ func inherit(t *kmsg.CreateTopicsRequestTopic, source *metadata.Topic, given map
 		// Do not inherit the Iceberg table: it would hold a second copy of all records, and outlive
 		// the fork.
 		delete(values, "chronik.table")
+		delete(values, config.TableLatestKey)
 	}
 	// Do not inherit replication throttles, which name specific brokers.
 	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasSuffix(key, ".throttled.replicas") })

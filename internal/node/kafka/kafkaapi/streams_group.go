@@ -114,7 +114,7 @@ func (h *Handlers) internalTopicCommand(r *Request, t kmsg.TopicInfo, earlier in
 		row.Configs = append(row.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
 	}
 	img, cfg := h.Store.Image(), h.Config.Load()
-	cmd, err := h.createTopicCommand(img, cfg, r, &row)
+	cmd, err := h.createTopicCommand(img, cfg, r, &row, nil)
 	if err = cmp.Or(err, checkPartitionLimit(img, cfg, earlier+int64(t.NumPartitions))); err != nil {
 		return cmd, err
 	}

@@ -266,6 +266,12 @@ var (
 	// An Iceberg table cannot be written.
 	Tables = Kind{"tables", warning, "Node {node} cannot continue a table",
 		"Remove the cause; the table then catches up.", "chronik table list"}
+	// A [table of latest rows](latest-rows.md#problems) is stale, or may have wrong rows.
+	LatestStale = Kind{"latest_rows", warning, "Node {node} has a stale table of latest rows",
+		"Remove the cause; the table then catches up.", "chronik table list"}
+	LatestDoubtful = Kind{LatestStale.name, warning, "A table of latest rows on node {node} may have wrong rows",
+		"Write the keys of those rows again, or tombstones for them; see docs/reference/latest-rows.md#problems.",
+		"chronik table list"}
 	// Uploads of recent records for a standby cluster or a backup fail.
 	Region = Kind{"region", warning, "Node {node} does not upload recent records for the second region or the backup",
 		"Check the access of both regions to the bucket.", "chronik region status"}

@@ -343,9 +343,10 @@ streams: build ## soak: exactly-once processing with Kafka Streams, Kafka Connec
 	$(REQUIRE) java streams flink python $(if $(ZONES),versitygw)
 	CHRONIK_ZONES=$(ZONES) CHRONIK_STREAMS=1 $(RUN_TESTS) -timeout 60m ./test/streams $(QUIETLY)
 
-debezium: build ## soak: the guide to Kafka Connect, with Debezium and a real PostgreSQL (needs micromamba)
-	$(REQUIRE) streams debezium postgres
+debezium: build ## soak: Debezium and a real PostgreSQL: the guides, and a table of latest rows after KILLS (20) of nodes (needs micromamba)
+	$(REQUIRE) streams debezium postgres tables iceberg
 	$(RUN_TESTS) -timeout 30m ./test/smoke -run Debezium -debezium $(QUIETLY)
+	$(RUN_TESTS) -timeout 30m ./test/tables -run Debezium -debezium -kills $(KILLS) $(QUIETLY)
 
 zones: build ## soak: replication through the bucket: bytes between network namespaces, a store that is down, kills, transactions (needs root, and an idle machine)
 	$(REQUIRE) iproute versitygw python
@@ -362,6 +363,12 @@ link-costs: build ## soak: rate and memory of a link's first copy from Apache Ka
 
 record-costs: build ## soak: time and memory of import, counts and get, with RECORDS (10000000) of 200 bytes (7 GB)
 	$(RUN_TESTS) $(QUIET_NET) -timeout 60m ./test/tables -run TestRecordCosts -records $(RECORDS)
+
+KEYS ?= 1000000
+latest-lag: build ## soak: a table of latest rows: a round's CPU time beside DuckDB; lag and memory with KEYS (1000000) under updates (10 minutes)
+	$(REQUIRE) tables
+	$(RUN_TESTS) ./internal/views/table/latest -run TestRoundCost -duckdb '$(CURDIR)/.cache/clients/tables/bin/python'
+	$(RUN_TESTS) $(QUIET_NET) -timeout 120m ./test/tables -run TestLatestLag -keys $(KEYS)
 
 queue-rate: build ## soak: rate and CPU time of share groups on three nodes, beside Apache Kafka (10 minutes, 3 GB); PROFILES=DIR saves CPU profiles
 	$(REQUIRE) java

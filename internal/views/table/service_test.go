@@ -44,6 +44,8 @@ func TestFollowing(t *testing.T) {
 // brokenLog fails in partition 0, like a library that does not expect what a user has written.
 type brokenLog struct{ oldLog }
 
+func (brokenLog) DeletesRemovedBelow(kafka.TopicPartition) (kafka.Offset, error) { return 0, nil }
+
 func (brokenLog) Read(_ context.Context, p kafka.TopicPartition, _ kafka.Offset, _ int, _ func(*record.Record) error) (kafka.Offset, error) {
 	if p.Partition == 0 {
 		panic("a poisoned record")

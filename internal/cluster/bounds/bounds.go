@@ -30,6 +30,11 @@ type Options struct {
 	Local func(kafka.TopicPartition) (Bounds, bool)
 	// Led returns the start and the end of a log; false unless this node leads the partition.
 	Led func(kafka.TopicPartition) (Bounds, bool)
+	// LogEnd returns the end of this node's replica; false if it has none.
+	LogEnd func(kafka.TopicPartition) (kafka.Offset, bool)
+	// EpochEnd answers a query if this node is the leader that it asks; NoOffset if the log knows
+	// no end of the epoch.
+	EpochEnd func(context.Context, EpochQuery) (kafka.Offset, error)
 	// Replica returns this node's replica of a partition.
 	Replica func(kafka.TopicPartition) (Replica, error)
 	// Coordinated returns this node's open transactions that include one of the partitions.
@@ -83,6 +88,7 @@ func New(o Options) *Finder {
 		headsRPC.Handle(o.Peers, func(ctx context.Context, _ peer.Identity, spans []Span) ([]Head, error) {
 			return f.localHeads(ctx, spans), nil
 		})
+		epochEndsRPC.Handle(o.Peers, f.serveEpochEnds)
 		serve(o.Peers, boundsRPC, o.Local)
 		serve(o.Peers, logBoundsRPC, o.Led)
 		skippedRPC.Handle(o.Peers, func(ctx context.Context, _ peer.Identity, spans []Span) ([]int64, error) {
@@ -274,7 +280,7 @@ func (f *Finder) Run(ctx context.Context) {
 	}
 }
 
-// OnReplicas returns o with the functions Local, Led and Replica for this node's replicas.
+// OnReplicas returns o with the functions that read this node's replicas.
 func (o Options) OnReplicas(replicas *replica.Manager) Options {
 	o.Local = func(id kafka.TopicPartition) (Bounds, bool) {
 		p, err := replicas.Partition(id)
@@ -291,6 +297,21 @@ func (o Options) OnReplicas(replicas *replica.Manager) Options {
 		}
 		s, err := p.Bounds(kafka.NoLeaderEpoch)
 		return Bounds{Start: s.LogStart, End: s.LogEnd}, err == nil
+	}
+	o.LogEnd = func(id kafka.TopicPartition) (kafka.Offset, bool) {
+		p, err := replicas.Partition(id)
+		if err != nil {
+			return 0, false
+		}
+		return p.LogEnd(), true
+	}
+	o.EpochEnd = func(ctx context.Context, q EpochQuery) (kafka.Offset, error) {
+		p, err := replicas.Partition(q.ID)
+		if err != nil {
+			return 0, err
+		}
+		end, err := p.EndOffsetForEpochSoon(ctx, q.Earlier, q.Current)
+		return end.Offset, err
 	}
 	o.Replica = func(id kafka.TopicPartition) (Replica, error) {
 		p, err := replicas.Partition(id)

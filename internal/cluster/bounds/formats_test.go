@@ -1,8 +1,11 @@
 package bounds
 
 import (
+	"context"
 	"errors"
 	"maps"
+	"math"
+	"slices"
 	"testing"
 
 	"chronik/internal/base/kafka"
@@ -64,6 +67,30 @@ func TestFormatsOfTransactions(t *testing.T) {
 	golden.Check(t, "skipped offsets", response)
 	if _, err := e.Receive(t.Context(), 1, peer.SkippedOffsets, request[1:]); !errors.Is(err, kafka.ErrInvalidRequest) {
 		t.Error("a part of a request is accepted")
+	}
+}
+
+func TestFormatsOfEpochEnds(t *testing.T) {
+	id := kafka.TopicPartition{Topic: kafka.TopicID{1, 2, 15: 3}, Partition: 258}
+	e := &peertest.Endpoint{}
+	New(Options{Peers: e, EpochEnd: func(_ context.Context, q EpochQuery) (kafka.Offset, error) {
+		switch {
+		case q.Current != 7:
+			return 0, kafka.ErrFencedLeaderEpoch
+		case q.Earlier == 3:
+			return 1 << 40, nil
+		}
+		return kafka.NoOffset, nil
+	}})
+	queries := []EpochQuery{{id, 3, 7}, {id, 3, 6}, {id, 9, 7}}
+	request := golden.Check(t, "request for epoch ends", encode(t, epochEndsRPC.Request, queries))
+	response, err := e.Receive(t.Context(), 1, 88, request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ends, err := epochEndsRPC.Response.Decode(golden.Check(t, "epoch ends", response))
+	if want := []kafka.Offset{1 << 40, kafka.NoOffset, math.MaxInt64}; err != nil || !slices.Equal(ends, want) {
+		t.Errorf("got %v, %v; want %v", ends, err, want)
 	}
 }
 

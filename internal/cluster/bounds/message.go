@@ -32,6 +32,11 @@ var (
 		Method: peer.SpanHeads, Malformed: kafka.ErrInvalidRequest,
 		Request: skippedRPC.Request, Response: listOf(appendHead, readHead),
 	}
+	epochEndsRPC = peer.RPC[[]EpochQuery, []kafka.Offset]{
+		Method: peer.EpochEnds, Malformed: kafka.ErrInvalidRequest,
+		Request:  listOf(appendEpochQuery, readEpochQuery),
+		Response: listOf(appendInt64[kafka.Offset], (*cursor.Cursor).Offset),
+	}
 	transactionsRPC = peer.RPC[[]kafka.TopicPartition, *Transactions]{
 		Method: peer.OpenTransactions, Malformed: kafka.ErrInvalidRequest,
 		Request:  boundsRPC.Request,
@@ -74,6 +79,15 @@ func appendSpan(b []byte, s Span) []byte {
 
 func readSpan(c *cursor.Cursor) Span {
 	return Span{ID: c.TopicPartition(), From: c.Offset(), To: c.Offset()}
+}
+
+func appendEpochQuery(b []byte, q EpochQuery) []byte {
+	b = binary.LittleEndian.AppendUint32(appendPartition(b, q.ID), uint32(q.Earlier))
+	return binary.LittleEndian.AppendUint32(b, uint32(q.Current))
+}
+
+func readEpochQuery(c *cursor.Cursor) EpochQuery {
+	return EpochQuery{ID: c.TopicPartition(), Earlier: c.LeaderEpoch(), Current: c.LeaderEpoch()}
 }
 
 // The flags of a Head.

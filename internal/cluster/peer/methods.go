@@ -87,6 +87,7 @@ const (
 	RetireProducer  Method = 86 // call: after a reset of the WAL, to a transaction coordinator; from level 17 on
 
 	OperateGroup Method = 87 // call: to a group coordinator, for a pause or a reset; from level 18 on
+	EpochEnds    Method = 88 // call: to a partition leader, for the ends of earlier leader epochs; from level 19 on
 
 	RecoverySurvey  Method = 90 // call: what a stopped survivor has; only `chronik recover` handles this and the next two
 	RecoveryInstall Method = 91 // call: a survivor stores the recovered metadata
@@ -162,6 +163,7 @@ var methods = map[Method]string{
 	SurveyProducers:    "SurveyProducers",
 	RetireProducer:     "RetireProducer",
 	OperateGroup:       "OperateGroup",
+	EpochEnds:          "EpochEnds",
 	RecoverySurvey:     "RecoverySurvey",
 	RecoveryInstall:    "RecoveryInstall",
 	RecoveryEnd:        "RecoveryEnd",

@@ -109,10 +109,12 @@ var notCompared = []string{
 	"**New partitions**: if a partition is created after a group has subscribed to its topic, chronik commits offset 0 " +
 		"in that partition for the group. Consumers with `auto.offset.reset=latest` therefore do not skip the partition's " +
 		"first records. Apache Kafka commits no offset.",
-	"**A topic that a classic group finds late** is not covered by that. With a pattern subscription, for " +
-		"example, the client names a new topic only after its next metadata refresh. With " +
-		"`auto.offset.reset=latest`, the group then skips the topic's first records, as on Apache Kafka. Set " +
-		"`auto.offset.reset=earliest` to read them.",
+	"**Empty partitions and new topics** can [get a start offset](clients.md#offsets-that-chronik-stores) " +
+		"too, for example a topic that a pattern subscription finds late. In Apache Kafka, they start by " +
+		"`auto.offset.reset`.",
+	"**After a loss of records**, chronik [lowers committed " +
+		"offsets](clients.md#offsets-after-a-loss-of-records) to the first lost one. Apache Kafka leaves " +
+		"them, so a group can skip new records.",
 	"**Committed offsets** are kept longer. Apache Kafka deletes an unused offset after " +
 		"`offsets.retention.minutes` (7 days by default). chronik adds the topic's `retention.ms`, " +
 		"which makes 14 days by default. [When offsets expire](client-state.md#when-offsets-expire) " +

@@ -30,7 +30,7 @@ const (
 	subtopologyBytes    = 2 << 10
 	memberBytes         = 2 << 10
 	topicBytes          = 48 // for each topic in which a group has offsets
-	offsetBytes         = 88
+	offsetBytes         = 96
 	shareStateBytes     = 400
 )
 

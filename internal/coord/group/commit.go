@@ -105,7 +105,9 @@ func (m *Machine) store(tx *coordinator.Tx, r *Commit) [][]int16 {
 	if r.HadMembers {
 		m.markAsConsumers(tx, r.Group)
 	}
-	return m.storeAs(tx, r, func(topic string, c committed) { m.putOffset(r.Group, topic, c) })
+	codes := m.storeAs(tx, r, func(topic string, c committed) { m.putOffset(r.Group, topic, c) })
+	m.committedIn(tx, r, codes, false)
+	return codes
 }
 
 // markAsConsumers turns a group that only has offsets into a consumer group whose members have
@@ -148,10 +150,11 @@ func (m *Machine) storeAs(tx *coordinator.Tx, r *Commit, keep func(topic string,
 				c.leaderEpoch = kafka.NoLeaderEpoch
 			}
 			c.metadata = kafka.OrEmpty(p.Metadata)
+			m.dateCommit(tx, &limits, r, t.Name, &c)
 			rec := offsetRecord(r.Group, t.Name, &c)
 			growth := m.growthOf(r.Group, t.Name, &c)
 			switch {
-			case m.dropsCommit(tx, r, t, j): // acknowledged, because an error would end some clients
+			case !c.lowered && m.dropsCommit(tx, r, t, j): // acknowledged, because an error would end some clients
 			case !metadataFits(c.metadata, limits.OffsetMetadataMax) && !restored:
 				codes[i][j] = kafka.ErrOffsetMetadataTooLarge.Code
 			case rec.Size() > limits.RecordMaxBytes:

@@ -67,7 +67,10 @@ func (s *script) setTopics(d *datadriven.TestData) {
 		}
 		topic := fakeTopic{id: id, partitions: n, moving: d.HasArg("moving")}
 		if s.topics != nil && s.topics.topics[f[0]].id == id {
-			topic.created = slices.Clone(s.topics.topics[f[0]].created)
+			old := s.topics.topics[f[0]]
+			topic.created, topic.born, topic.fed, topic.epochs = slices.Clone(old.created), old.born, old.fed, old.epochs
+		} else if topic.fed = d.HasArg("fed"); d.HasArg("born") {
+			topic.born = s.Now.UnixMilli()
 		}
 		for d.HasArg("dated") && len(topic.created) < n {
 			topic.created = append(topic.created, next.offset)

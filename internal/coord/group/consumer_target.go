@@ -28,9 +28,9 @@ func (m *Machine) advance(tx *coordinator.Tx, g *consumerGroup, j memberUpdate) 
 	}
 	resubscribed := !slices.Equal(before.topics, j.next.topics) || before.regex != j.next.regex
 	if resubscribed {
-		m.subscribing(tx, j.next.topics)
+		m.naming(tx, g.id, j.next.topics)
 		if j.next.regex != "" {
-			m.subscribing(tx, m.matching(g, j.next.regex))
+			m.naming(tx, g.id, m.matching(g, j.next.regex))
 		}
 	}
 	if j.next != j.old {

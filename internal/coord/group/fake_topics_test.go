@@ -19,6 +19,9 @@ type fakeTopic struct {
 	created    []kafka.Offset // of the partitions; nil if unknown
 	racks      [][]string
 	moving     bool
+	born       int64  // in milliseconds; 0 if unknown
+	fed        bool   // by a followed cluster, a link or a restore
+	epochs     Epochs // of all partitions
 }
 
 func (t *fakeTopics) Moving(name string) bool { return t.topics[name].moving }
@@ -52,6 +55,15 @@ func (t *fakeTopics) Created(name string, partition int32) kafka.Offset {
 }
 
 func (t *fakeTopics) Restored(string, int32) bool { return false }
+
+func (t *fakeTopics) Born(name string) (int64, bool) {
+	return t.topics[name].born, t.topics[name].born > 0
+}
+
+func (t *fakeTopics) Epochs(tp kafka.TopicPartition) (Epochs, bool) {
+	name, ok := t.ByID(tp.Topic)
+	return t.topics[name].epochs, ok && !t.topics[name].fed
+}
 
 func (t *fakeTopics) Names() []string      { return slices.Sorted(maps.Keys(t.topics)) }
 func (t *fakeTopics) Offset() kafka.Offset { return t.offset }

@@ -39,7 +39,10 @@ func TestFormats(t *testing.T) {
 	check("2 classic group", groupRecord(g))
 	check("2 empty group", emptyGroupRecord(newClassic("empty", 1_700_000_000_000)))
 	c := committed{offset: 1 << 33, commitTime: 1_700_000_000_000, expireTime: -1, metadata: "metadata", topicID: kafka.TopicID{1, 15: 2}, partition: 3, leaderEpoch: 4}
+	c.asOf = kafka.NoLeaderEpoch
 	check("1 offset", offsetRecord("classic", "topic", &c))
+	c.partition, c.marked, c.asOf = 4, true, 258
+	check("1 marked offset with the partition's leader epoch", offsetRecord("classic", "topic", &c))
 	expires := committed{offset: 5, commitTime: 1_700_000_000_000, expireTime: 1_800_000_000_000, partition: 6, leaderEpoch: kafka.NoLeaderEpoch}
 	check("1 offset that expires", offsetRecord("classic", "topic", &expires))
 
@@ -66,6 +69,7 @@ func TestFormats(t *testing.T) {
 
 	again("2 classic group", groupRecord(m.classics["classic"]))
 	again("1 offset", offsetRecord("classic", "topic", m.offsets["classic"].at("topic", 3)))
+	again("1 marked offset with the partition's leader epoch", offsetRecord("classic", "topic", m.offset("classic", "topic", 4)))
 	again("1 offset that expires", offsetRecord("classic", "topic", m.offsets["classic"].at("topic", 6)))
 	read := m.consumer("consumer")
 	if read == nil || len(read.members) != 2 {

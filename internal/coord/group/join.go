@@ -284,7 +284,7 @@ func (m *Machine) replaceStatic(tx *coordinator.Tx, g *classic, r *JoinRequest, 
 			m.rebalanceOrComplete(tx, g, mb.causes("static member was replaced, which changes the protocol", kafka.OrEmpty(r.Reason)))
 			return
 		}
-		if g.resubscribed(mb, oldTopics) && !g.topicsDiffer() {
+		if m.endsRollout(g, mb, oldTopics) {
 			m.rebalanceOrComplete(tx, g, mb.causes(resubscribedCause, kafka.OrEmpty(r.Reason)))
 			return
 		}

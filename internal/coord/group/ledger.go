@@ -185,6 +185,7 @@ func (m *Machine) performed(records []coordinator.Record, now time.Time) {
 	}
 	l := &m.ledger
 	before := l.bytes
+	m.attendance.advance(now.UnixMilli())
 	m.settle()
 	if l.bytes != before && !l.copying {
 		l.overdraft.add(l.budget, l.bytes-before)
@@ -210,6 +211,11 @@ func (m *Machine) settleAccount(a *account) {
 		a.idleType = ""
 	}
 	g := m.groupOf(a.id)
+	hasMembers := g != nil && !isIdle(g)
+	m.attendance.note(a.id, hasMembers)
+	if !hasMembers {
+		delete(m.quiet, a.id)
+	}
 	if g == nil && m.offsets[a.id] == nil {
 		l.remove(a)
 		return
@@ -219,7 +225,7 @@ func (m *Machine) settleAccount(a *account) {
 	if g == nil { // during a replay, while the group changes its type
 		return
 	}
-	if !isIdle(g) {
+	if hasMembers {
 		l.active[a.id] = struct{}{}
 		return
 	}

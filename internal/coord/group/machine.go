@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/budget"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	logs "chronik/internal/cluster/bounds"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group/regex"
 	"chronik/internal/coord/share"
@@ -39,6 +40,11 @@ type Limits struct {
 	Marks bool
 	// LastingMoves is true if the cluster has compat.LastingMoves.
 	LastingMoves bool
+	// Lowers is true if the cluster has compat.LoweredOffsets.
+	Lowers bool
+	// Beyond reports whether an offset is certainly beyond the end of a partition's log. A nil
+	// function counts as always false.
+	Beyond func(kafka.TopicPartition, kafka.Offset) bool
 	// DataRetention returns how long a topic keeps its records: negative if unlimited, 0 if the
 	// topic does not exist.
 	DataRetention func(topic string) time.Duration
@@ -80,6 +86,11 @@ type Machine struct {
 	// survey asks the partition leaders for a share group's backlogs, and passes them to
 	// Machine.help. It may be nil.
 	survey func(group string, shares []ShareView)
+	// askEpochEnds asks partition leaders, and passes their answers to Machine.checked. It may be
+	// nil, and must not block.
+	askEpochEnds func([]logs.EpochQuery)
+	// askBounds asks partition leaders, and runs an operation with their answers; likewise.
+	askBounds func([]kafka.TopicPartition, boundsFound)
 	// paused reports whether the metadata has a pause of the group. It may be nil.
 	paused func(group string) bool
 	// announce adds a reset to the timeline. It may be nil, and must not block.
@@ -92,6 +103,9 @@ type Machine struct {
 	patterns      *regex.Cache
 	offsets       map[string]*groupOffsets
 	newPartitions newPartitions
+	quiet         map[string]map[string]*quietTopic // by group and topic
+	attendance    attendance
+	checks        checks
 	txns          transactions
 	history       history
 	departures    map[string]Departure // of the groups whose last member has failed
@@ -144,6 +158,7 @@ func (m *Machine) Loaded(tx *coordinator.Tx) {
 	m.loadDepartures(tx)
 	m.loadWithheld(tx)
 	m.loadStarts(tx)
+	m.checkSoon(tx)
 	m.scheduleExpiry(tx)
 	if m.loaded != nil {
 		m.loaded()

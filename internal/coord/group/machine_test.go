@@ -29,6 +29,7 @@ type script struct {
 	limits  Limits
 	topics  *fakeTopics
 	paused  map[string]bool
+	leaders *fakeLeaders // nil until a command sets up logs
 	waiting []waiting
 	out     strings.Builder
 }
@@ -79,12 +80,14 @@ func (s *script) fresh() {
 		return s.topics
 	}, &s.ids)
 	s.m.paused = func(group string) bool { return s.paused[group] }
+	s.connectLeaders()
 }
 
 // do runs an operation and prints its records and all new answers.
 func (s *script) do(op func(tx *coordinator.Tx)) {
 	before := len(s.Log)
 	s.Do(op)
+	s.performed(s.Log[before:])
 	for _, rec := range s.Log[before:] {
 		fmt.Fprintf(&s.out, "write %s\n", printRecord(rec))
 	}
@@ -290,7 +293,7 @@ func (s *script) run(d *datadriven.TestData) string {
 		s.limits.DataRetention = func(string) time.Duration { return data }
 		s.limits.HasRecord = func(_ kafka.TopicPartition, at kafka.Offset) bool { return at == record }
 	default:
-		if !s.runConsumer(d, group) && !s.runOperator(args{d}, group) {
+		if !s.runConsumer(d, group) && !s.runOperator(args{d}, group) && !s.runLeaders(a) {
 			return "unknown command " + d.Cmd
 		}
 	}
@@ -464,7 +467,7 @@ func (s *script) restart() {
 	s.m.Unloaded(kafka.ErrNotCoordinator)
 	s.do(func(*coordinator.Tx) {})
 	s.fresh()
-	if err := coordtest.Replay(s.m, s.Log); err != nil {
+	if err := s.replay(); err != nil {
 		s.t.Fatal(err)
 	}
 	s.do(s.m.Loaded)

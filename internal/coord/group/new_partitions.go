@@ -101,7 +101,6 @@ func (m *Machine) reads(group, topic string) bool {
 // topic.
 func (m *Machine) commitStarts(tx *coordinator.Tx, group, topic string, first int32) {
 	topics := m.topics()
-	id, _ := topics.ID(topic)
 	end := topics.Partitions(topic)
 	if g, ok := m.groups[group].(*shareGroup); ok && first < end && g.subscribesTo(topic) {
 		m.addShareTopic(tx, g, topics, topic, first)
@@ -113,7 +112,17 @@ func (m *Machine) commitStarts(tx *coordinator.Tx, group, topic string, first in
 	if m.limits().Follows && anyFollowed(m.offsets[group].topic(topic)) {
 		return
 	}
-	for p := first; p < end; p++ {
+	if m.startFrom(tx, group, topic, first) {
+		m.newPartitions.due = true
+	}
+}
+
+// startFrom commits offset 0 for the topic's partitions from first on that have no offset, and
+// reports whether there were any.
+func (m *Machine) startFrom(tx *coordinator.Tx, group, topic string, first int32) (started bool) {
+	topics := m.topics()
+	id, _ := topics.ID(topic)
+	for p := first; p < topics.Partitions(topic); p++ {
 		if c := m.offset(group, topic, p); c != nil && c.isOf(id) || m.unstable(group, topic, p) {
 			continue
 		}
@@ -121,8 +130,9 @@ func (m *Machine) commitStarts(tx *coordinator.Tx, group, topic string, first in
 			continue
 		}
 		m.writeOffset(tx, group, topic, Position{Partition: kafka.TopicPartition{Topic: id, Partition: p}})
-		m.newPartitions.due = true
+		started = true
 	}
+	return started
 }
 
 // FetchStarts is like Fetch, but first commits the start offsets of new partitions. It serves
@@ -132,7 +142,9 @@ func (m *Machine) FetchStarts(tx *coordinator.Tx, group string, topics []FetchTo
 		m.review(tx, group)
 	}
 	for i := range topics {
-		m.commitStarts(tx, group, topics[i].Name, m.newPartitions.first(m.topics(), topics[i].Name))
+		name := topics[i].Name
+		m.commitStarts(tx, group, name, m.newPartitions.first(m.topics(), name))
+		m.findQuiet(group, name, m.quietOf(group, name))
 	}
 	return m.Fetch(group, topics)
 }

@@ -28,8 +28,14 @@ type committed struct {
 	// same. Neither is stored.
 	step            uint16
 	repeatedSeconds uint32
-	marked          bool      // the coordinator has stored it by itself; see stored_offsets.go
-	versions        *versions // recent values, for backups; nil unless a transaction with a record.Decision committed this one
+	// asOf is the partition's leader epoch at the commit, or at a later check; NoLeaderEpoch if
+	// unknown, or neverInLog. See lowering.go.
+	asOf kafka.LeaderEpoch
+	// lowered means that the offset was lowered, and that all commits since were of records in the
+	// present log. It is not stored.
+	lowered  bool
+	marked   bool      // the coordinator has stored it by itself; see stored_offsets.go
+	versions *versions // recent values, for backups; nil unless a transaction with a record.Decision committed this one
 }
 
 // origin says who has committed an offset.
@@ -307,6 +313,8 @@ type FetchedOffset struct {
 	LeaderEpoch kafka.LeaderEpoch
 	Metadata    string
 	Pending     bool // an open transaction has committed another offset for the partition
+	Marked      bool // see OffsetView.Marked
+	Deletable   bool // DeleteOffsets would remove it even if members subscribe to its topic
 }
 
 // Fetch returns committed offsets: those of the given topics, or all offsets if topics is nil. An
@@ -348,6 +356,7 @@ func (m *Machine) fetched(group, topic string, partition int32, c *committed) Fe
 	f := FetchedOffset{Partition: partition, Offset: kafka.NoOffset, LeaderEpoch: kafka.NoLeaderEpoch, Pending: m.unstable(group, topic, partition)}
 	if c != nil {
 		f.Offset, f.LeaderEpoch, f.Metadata = c.offset, c.leaderEpoch, c.metadata
+		f.Marked, f.Deletable = c.marked, c.marked && m.deletable(group, topic, partition)
 	}
 	return f
 }

@@ -91,7 +91,7 @@ func (m *Machine) completeJoin(tx *coordinator.Tx, g *classic) {
 		m.completeLater(tx, g)
 		return
 	}
-	m.subscribing(tx, g.joiningTopics())
+	m.naming(tx, g.id, g.joiningTopics())
 	g.nextGeneration(tx.Millis())
 	if g.state == Empty {
 		m.debug(g, "group is empty")

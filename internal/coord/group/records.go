@@ -81,6 +81,7 @@ const (
 	linkedTag   = 10_000
 	followedTag = 10_001
 	markedTag   = 10_002
+	asOfTag     = 10_003
 )
 
 func offsetRecord(group, topic string, c *committed) coordinator.Record {
@@ -100,6 +101,9 @@ func offsetRecord(group, topic string, c *committed) coordinator.Record {
 	if c.marked {
 		v.UnknownTags.Set(markedTag, []byte{1})
 	}
+	if c.asOf != kafka.NoLeaderEpoch {
+		v.UnknownTags.Set(asOfTag, kbin.AppendInt32(nil, int32(c.asOf)))
+	}
 	return coordinator.Record{
 		Key:   offsetKey(group, topic, c.partition),
 		Value: wire.Append(make([]byte, 0, 64+len(c.metadata)), &v),
@@ -114,6 +118,7 @@ func offsetTombstone(group, topic string, partition int32) coordinator.Record {
 func (m *Machine) Replay(rec coordinator.Replayed) error {
 	defer m.settle()
 	m.txns.written = rec.Offset + 1
+	m.attendance.advance(rec.Millis)
 	if rec.Control {
 		m.replayMarker(rec)
 		return nil
@@ -162,9 +167,10 @@ func (m *Machine) replayOffset(rec coordinator.Replayed) error {
 	c := committed{
 		partition: key.Partition, offset: kafka.Offset(v.Offset), leaderEpoch: kafka.NoLeaderEpoch, metadata: v.Metadata,
 		commitTime: v.CommitTimestamp, expireTime: -1, topicID: v.TopicID, place: rec.Offset + 1,
+		asOf: kafka.NoLeaderEpoch,
 	}
 	if v.UnknownTags.Len() > 0 {
-		v.UnknownTags.Each(func(tag uint32, _ []byte) {
+		v.UnknownTags.Each(func(tag uint32, content []byte) {
 			switch tag {
 			case linkedTag:
 				c.origin = byLink
@@ -172,6 +178,10 @@ func (m *Machine) replayOffset(rec coordinator.Replayed) error {
 				c.origin = byFollowing
 			case markedTag:
 				c.marked = true
+			case asOfTag:
+				if len(content) == 4 {
+					c.asOf = kafka.LeaderEpoch(binary.BigEndian.Uint32(content))
+				}
 			}
 		})
 	}

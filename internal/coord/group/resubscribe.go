@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/coord/coordinator"
 )
 
@@ -19,7 +21,11 @@ import (
 // member has returned for a session timeout. Until then its record has no leader, which tells the
 // next coordinator that a rebalance is due.
 //
-// The member does lose the partitions of a topic that it has dropped, which then wait for the
+// Meanwhile the member gets all partitions of a topic that it has added, unless another member has
+// some. With "latest", the group would otherwise skip what arrives there during the rollout. An
+// assignor with user data of its own may not cope with that, so its group rebalances at once.
+//
+// The member loses the partitions of a topic that it has dropped, which then wait for the
 // rebalance. librdkafka would deliver their records to a program that no longer knows them, and
 // commit their offsets. The Java client would ask for a rebalance at once.
 //
@@ -67,8 +73,9 @@ func (m *Machine) noteReturn(tx *coordinator.Tx, g *classic, mb *member, before 
 		return
 	case g.resubscribed(mb, before):
 		mb.revokeDropped(before, g.topicsOf(mb))
+		m.assignAdded(mb, m.unownedAdded(g, mb, before))
 		// From now on, the group reads the new topics, as it will for a coordinator that loads it.
-		m.subscribing(tx, g.joiningTopics())
+		m.naming(tx, g.id, g.joiningTopics())
 		g.subscribed = g.subscriptions()
 		m.awaitRollout(tx, g, mb.causes(resubscribedCause, ""))
 	case g.rollout == nil || g.rollout.returned[*mb.instance]:
@@ -94,6 +101,50 @@ func (mb *member) revokeDropped(before, now map[string]struct{}) {
 	if len(a.Topics) < assigned {
 		mb.assignment = a.AppendTo(nil)
 	}
+}
+
+// unownedAdded returns the existing topics that a member has added to its subscription, and of
+// which no member may own a partition, sorted.
+func (m *Machine) unownedAdded(g *classic, mb *member, before map[string]struct{}) []string {
+	topics, owned := m.topics(), map[kafka.TopicID]bool{}
+	for _, other := range g.members {
+		for _, tp := range m.mayOwn(g, other) {
+			owned[tp.Topic] = true
+		}
+	}
+	return lists.Filter(slices.Sorted(maps.Keys(g.topicsOf(mb))), func(name string) bool {
+		_, had := before[name]
+		id, exists := topics.ID(name)
+		return !had && exists && !owned[id]
+	})
+}
+
+// assignAdded adds all partitions of the topics to a member's assignment.
+func (m *Machine) assignAdded(mb *member, added []string) {
+	a := kmsg.NewConsumerMemberAssignment()
+	if len(added) == 0 || len(mb.assignment) > 0 && a.ReadFrom(mb.assignment) != nil {
+		return
+	}
+	for _, name := range added {
+		t := kmsg.ConsumerMemberAssignmentTopic{Topic: name}
+		for p := range m.topics().Partitions(name) {
+			t.Partitions = append(t.Partitions, p)
+		}
+		// An assignor may list a topic without partitions.
+		a.Topics = slices.DeleteFunc(a.Topics, func(o kmsg.ConsumerMemberAssignmentTopic) bool { return o.Topic == name })
+		a.Topics = append(a.Topics, t)
+	}
+	mb.assignment = a.AppendTo(nil)
+}
+
+// endsRollout reports whether the return of a static member makes a stable group rebalance at once.
+// before has the topics of its previous process.
+func (m *Machine) endsRollout(g *classic, mb *member, before map[string]struct{}) bool {
+	if !g.resubscribed(mb, before) {
+		return false
+	}
+	unknownAssignor := *g.protocol != StreamsAssignor && g.unfit() != ""
+	return !g.topicsDiffer() || unknownAssignor && len(m.unownedAdded(g, mb, before)) > 0
 }
 
 // rollout is a rebalance that waits for further static members to return.

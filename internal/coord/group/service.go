@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/service"
 	"chronik/internal/base/wire"
+	logs "chronik/internal/cluster/bounds"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
@@ -24,7 +25,7 @@ import (
 	"chronik/internal/coord/sharestore"
 )
 
-// Options configure a Service. All fields except HasRecord and Peers are required.
+// Options configure a Service. All fields except HasRecord, Logs and Peers are required.
 type Options struct {
 	NodeID kafka.BrokerID
 	Store  metadata.Store
@@ -32,10 +33,12 @@ type Options struct {
 	Open func(ctx context.Context, id kafka.TopicPartition, epoch kafka.LeaderEpoch) (coordinator.Log, error)
 	// HasRecord reports whether a partition may have the record at an offset. It must not block.
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool
-	Peers     peer.Endpoint // nil on a node without a cluster listener
-	Config    *config.Live
-	Clock     clock.Clock
-	Logger    *slog.Logger
+	// Logs asks the leaders of partitions about their logs.
+	Logs   *logs.Finder
+	Peers  peer.Endpoint // nil on a node without a cluster listener
+	Config *config.Live
+	Clock  clock.Clock
+	Logger *slog.Logger
 }
 
 // Service is the node's group coordinator: it runs the shards of __consumer_offsets that this node
@@ -53,6 +56,7 @@ type Service struct {
 	budget         *budget.Budget
 	overdraft      overdraft
 	memberBytes    atomic.Int64
+	beyond         func(kafka.TopicPartition, kafka.Offset) bool // Limits.Beyond
 	large          largeGroups
 	versions       atomic.Uint64 // see ledger.clock
 	askLeaders     atomic.Pointer[func(context.Context, View) Demands]
@@ -70,6 +74,10 @@ func NewService(o Options) *Service {
 			m.remind, m.survey, m.shard = s.remind, s.survey, partition
 			m.deadLetterTopic = s.deadLetterTopic
 			m.announce = s.announce
+			if o.Logs != nil {
+				m.askEpochEnds = func(queries []logs.EpochQuery) { s.askEpochEnds(m, queries) }
+				m.askBounds = func(wanted []kafka.TopicPartition, then boundsFound) { s.askBounds(m, wanted, then) }
+			}
 			m.paused = func(group string) bool { return o.Store.Image().Paused(group) }
 			m.history.stats = &s.rebalances
 			m.ledger.budget = s.budget
@@ -92,6 +100,9 @@ func NewService(o Options) *Service {
 		},
 	}
 	s.shares = sharestore.New(sharestore.Options{NodeID: o.NodeID, Metadata: o.Store, Local: s, Peers: o.Peers, Config: o.Config, Clock: o.Clock})
+	if o.Logs != nil {
+		s.beyond = o.Logs.Beyond
+	}
 	s.serveOperations()
 	return s
 }
@@ -112,6 +123,7 @@ func (s *Service) limits() Limits {
 		Successor: s.opts.Store.Image().ClientsMayBeAhead(),
 		Follows:   s.opts.Store.Image().Follows() != "",
 		Marks:     s.opts.Store.Image().Has(compat.MarkedOffsets),
+		Lowers:    s.opts.Store.Image().Has(compat.LoweredOffsets), Beyond: s.beyond,
 	}
 }
 
@@ -154,6 +166,7 @@ func (s *Service) loaded(partition int32) {
 			}
 			now := m.topics()
 			m.partitionsAdded(tx, now.Names(), now)
+			m.checkSoon(tx) // elections during the load were not passed on
 			if len(m.sharedTopics()) > 0 {
 				s.listAll(partition)
 			}

@@ -6,9 +6,10 @@ import (
 )
 
 // The coordinator stores offsets that no client has sent, so that a member does not start by
-// auto.offset.reset. Such an offset says nothing about the group's progress: a member may be
-// assigned a changelog, and never commit there. So it has a mark, which the next commit in the
-// partition replaces together with the offset.
+// auto.offset.reset: in new_partitions.go, quiet_partitions.go and young_topics.go, and for a pause
+// or reset. Such an offset says nothing about the group's progress: a member may be assigned a
+// changelog, and never commit there. So it has a mark, which the next commit in the partition
+// replaces together with the offset.
 
 // writeOffset stores an offset on the coordinator's own initiative. It is marked, unless it
 // replaces one that is not.
@@ -21,6 +22,7 @@ func (m *Machine) writeOffset(tx *coordinator.Tx, group, topic string, at Positi
 
 // writeReset stores an offset that an operator has chosen. It is not marked.
 func (m *Machine) writeReset(tx *coordinator.Tx, group, topic string, at Position) {
+	delete(m.checks.replaced, groupPartition{group, topicPartition{topic, at.Partition.Partition}})
 	m.appendOffset(tx, group, topic, m.unsent(tx, at))
 }
 
@@ -33,6 +35,8 @@ func (m *Machine) unsent(tx *coordinator.Tx, at Position) committed {
 }
 
 func (m *Machine) appendOffset(tx *coordinator.Tx, group, topic string, c committed) {
+	limits := m.limits()
+	m.date(&limits, topic, &c)
 	c.place = m.txns.next()
 	m.putOffset(group, topic, c)
 	tx.Append(offsetRecord(group, topic, &c))

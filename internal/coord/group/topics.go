@@ -26,6 +26,12 @@ type Topics interface {
 	Created(name string, partition int32) kafka.Offset
 	// Restored reports whether a partition began with the records of a deleted topic.
 	Restored(name string, partition int32) bool
+	// Born returns when a topic was created, in milliseconds; false if that is unknown, or if the
+	// topic's records may be older than that.
+	Born(name string) (millis int64, ok bool)
+	// Epochs returns the leader epochs of a partition; false if it does not exist, or gets its
+	// records from a followed cluster, a link or a restore.
+	Epochs(kafka.TopicPartition) (Epochs, bool)
 	// ByID returns the name of the topic with the ID.
 	ByID(id kafka.TopicID) (name string, ok bool)
 	// Names returns the names of all topics, including internal ones, sorted.
@@ -116,6 +122,37 @@ func (t imageTopics) Restored(name string, partition int32) bool {
 	return topic != nil && topic.SharedEnd(partition) > 0 && t.img.TopicByID(topic.ForkOf) == nil
 }
 
+func (t imageTopics) Born(name string) (millis int64, ok bool) {
+	topic := t.img.Topic(name)
+	if topic == nil || topic.Internal || t.img.Mirrors(topic) || t.img.LinkedTopic(topic.ID) != nil ||
+		!topic.ForkOf.IsZero() || !topic.Continues.IsZero() {
+		return 0, false
+	}
+	p := topic.Partitions.At(0)
+	first := p.Creation()
+	// Only the end of a restore, a promotion or a cutover skips leader epochs.
+	if first == nil || first.Time.IsZero() || int(p.LeaderEpoch-first.LeaderEpoch) >= len(p.History) {
+		return 0, false
+	}
+	return first.Time.UnixMilli(), true
+}
+
+func (t imageTopics) Epochs(tp kafka.TopicPartition) (Epochs, bool) {
+	topic := t.img.TopicByID(tp.Topic)
+	if topic == nil || t.img.Mirrors(topic) || t.img.LinkRefusal(topic) != nil {
+		return Epochs{}, false
+	}
+	p := topic.Partitions.At(tp.Partition)
+	if p == nil || p.Tier != nil && p.Tier.Loading {
+		return Epochs{}, false
+	}
+	e := Epochs{Current: p.LeaderEpoch, Doubtful: max(p.LastLoss(), p.Past().Outside), Led: p.Leader != kafka.NoLeader}
+	if len(p.Replicas) == 1 { // it leads again whatever it has lost
+		e.Doubtful = p.LeaderEpoch
+	}
+	return e, true
+}
+
 func (t imageTopics) ByID(id kafka.TopicID) (string, bool) {
 	topic := t.img.TopicByID(id)
 	if topic == nil {
@@ -159,12 +196,13 @@ func (s *Service) topics() Topics { return imageTopics{s.opts.Store.Image()} }
 type topicChanges struct {
 	names   map[string]struct{}
 	all     bool
+	elected bool // offsets may need a check, as after an election; see lowering.go
 	deleted []*metadata.Topic
 	grown   map[string]struct{} // topics that may have new partitions
 	view    Topics              // the metadata after the last change
 }
 
-func (c *topicChanges) empty() bool { return !c.all && len(c.names) == 0 }
+func (c *topicChanges) empty() bool { return !c.all && !c.elected && len(c.names) == 0 }
 
 // merge adds later changes.
 func (c *topicChanges) merge(o *topicChanges) {
@@ -175,6 +213,7 @@ func (c *topicChanges) merge(o *topicChanges) {
 	} else {
 		maps.Copy(c.names, o.names)
 	}
+	c.elected = c.elected || o.elected
 	c.deleted = append(c.deleted, o.deleted...)
 	if c.grown == nil {
 		c.grown = map[string]struct{}{}
@@ -197,6 +236,8 @@ func (c *topicChanges) note(e metadata.Event) {
 	case metadata.PartitionAssigned:
 		put(&c.names, e.Topic.Name, struct{}{})
 		put(&c.grown, e.Topic.Name, struct{}{})
+	case metadata.PartitionLeaderChanged, metadata.LevelRaised:
+		c.elected = true
 	case metadata.BrokerRegistered:
 		c.all = true
 	}
@@ -249,9 +290,12 @@ func (m *Machine) applyTopicChanges(tx *coordinator.Tx, c *topicChanges) {
 	if len(c.grown) > 0 {
 		m.partitionsAdded(tx, slices.Sorted(maps.Keys(c.grown)), c.view)
 	}
+	if c.elected {
+		m.checkSoon(tx)
+	}
 	if c.all {
 		m.TopicsChanged(nil)
-	} else {
+	} else if len(c.names) > 0 {
 		m.TopicsChanged(slices.Sorted(maps.Keys(c.names)))
 	}
 }

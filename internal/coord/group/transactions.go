@@ -118,6 +118,7 @@ func (m *Machine) TxnCommit(tx *coordinator.Tx, r *TxnCommit) (TxnCommitted, err
 	p.epoch, p.check = r.Producer.Epoch, nil
 	codes := m.storeAs(tx, &r.Commit, func(topic string, c committed) { m.keepPending(r.Producer, r.Group, topic, c) })
 	tx.Within(r.Producer)
+	m.committedIn(tx, &r.Commit, codes, true)
 	return TxnCommitted{Codes: codes}, nil
 }
 
@@ -190,6 +191,7 @@ func (m *Machine) EndTransaction(tx *coordinator.Tx, of kafka.Producer, end reco
 	}
 	tx.End(of, end)
 	m.disallow(of.ID)
+	m.checkCommitted(tx, p.offsets)
 	m.ended(of, end, tx.Millis())
 	return nil
 }

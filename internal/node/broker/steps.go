@@ -322,7 +322,7 @@ func (b *Broker) startBounds(ctx context.Context) error {
 func (b *Broker) startGroups(ctx context.Context) error {
 	b.groups = group.NewService(group.Options{
 		NodeID: b.id, Store: b.controller, Open: group.OnReplicas(b.replicas, b.controller), HasRecord: b.bounds.HasRecord, Config: b.live,
-		Clock: b.deps.Clock, Logger: b.logger("group"), Peers: b.endpoint(),
+		Clock: b.deps.Clock, Logger: b.logger("group"), Peers: b.endpoint(), Logs: b.bounds,
 	})
 	b.run(ctx, b.groups.Run)
 	return nil

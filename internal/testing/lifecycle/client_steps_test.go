@@ -127,6 +127,18 @@ func (w *world) consume(tp *topic) {
 	last := &kgo.Record{Topic: tp.name, Partition: offset.partition, Offset: offset.offset - 1, LeaderEpoch: -1}
 	w.check(member.CommitRecords(ctx, last))
 	tp.commit(offset)
+	for partition := range tp.partitions() {
+		has := func(i item) bool { return i.text == subscribers && i.partition == partition }
+		switch end := tp.ends[partition]; {
+		case len(tp.state[offsets].where(has)) > 0:
+		case tp.expires: // the ledger does not know whether retention has emptied the partition
+			last.Partition, last.Offset = partition, end-1
+			w.check(member.CommitRecords(ctx, last))
+			tp.commit(item{partition, end, subscribers})
+		case tp.starts[partition] == end: // the coordinator gives an empty partition its start offset
+			tp.commit(item{partition, end, subscribers})
+		}
+	}
 	tp.state[members][named(subscribers)] = true
 }
 

@@ -317,7 +317,7 @@ func (h *groupHistory) fetched(who string, partition int32, offset int64, metada
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	e := offsetEvent{begin: began, end: time.Now(), partition: partition, attempt: -1, fetched: true}
-	if offset >= 0 {
+	if offset > 0 || offset == 0 && metadata != "" { // the start offset of an empty partition counts as none
 		n, err := strconv.Atoi(metadata)
 		if err != nil || n < 0 || n >= len(h.mu.attempts) {
 			h.cluster.fail("invariant 15: %s fetched for group %s the offset %d of %s-%d with unknown metadata %q",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/record"
 	"chronik/internal/testing/testkit"
 	"chronik/test/oracle/pair"
 )
@@ -52,6 +53,8 @@ func Talk(p *pair.Side) {
 // groupTopics creates the topics t and u and waits until groups can be used. It is not compared.
 func (s *side) groupTopics() {
 	s.Create(pair.NewTopic("t", 2, 1), pair.NewTopic("u", 2, 1))
+	s.fill("t")
+	s.fill("u")
 	for limit := testkit.NewLimit(time.Minute); !limit.Over(); time.Sleep(200 * time.Millisecond) {
 		ready := true
 		for _, g := range []string{"a", "b", "c"} { // one in each partition of __consumer_offsets
@@ -67,6 +70,20 @@ func (s *side) groupTopics() {
 		}
 	}
 	s.Said = nil
+}
+
+// fill writes a record to both partitions of a topic, because chronik would give an empty one a
+// committed offset.
+func (s *side) fill(topic string) {
+	b := record.NewBuilder()
+	b.Add(time.Now().UnixMilli(), nil, []byte("v"))
+	batch := b.Build()
+	req := kmsg.NewPtrProduceRequest()
+	req.Acks, req.TimeoutMillis = -1, 10_000
+	req.Topics = []kmsg.ProduceRequestTopic{{
+		Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}, {Partition: 1, Records: batch}},
+	}}
+	pair.Call[*kmsg.ProduceResponse](s.Side, 9, req)
 }
 
 func (s *side) findCoordinators() {

@@ -179,6 +179,9 @@ func (l *Log) offset(at int64, key, value []byte) *Commit {
 		l.fail("the committed offset of record %d: %v", at, err)
 		return nil
 	}
+	if c.Before < 0 && v.Offset == 0 && v.Metadata == "" && v.LeaderEpoch == -1 {
+		return nil // the start offset that the coordinator stores for an empty partition
+	}
 	c.Offset, c.Metadata = v.Offset, v.Metadata
 	c.State.Offsets[k.Partition] = v.Offset
 	return c

@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/human"
 	"chronik/internal/base/lists"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
@@ -81,8 +83,9 @@ func newDeleteOffsets(c *connect.Flags) *cobra.Command {
 		Use:   "delete-offsets GROUP --topic TOPIC",
 		Short: "Delete a group's committed offsets in a topic",
 		Long: `Delete-offsets makes a group forget a topic that it no longer reads, which ends
-its lag there. The group may have members, unless one subscribes to the topic.
-A share group must have none.
+its lag there. The group may have members. If one subscribes to the topic, the
+command deletes only the offsets that chronik has stored by itself, and fails if
+others remain. A share group must have no members.
 
 The command prints the deleted offsets; reset-offsets can set them again.`,
 		Example: `  chronik group delete-offsets billing --topic orders --dry-run
@@ -115,23 +118,54 @@ func deleteOffsets(ctx context.Context, cmd *cobra.Command, client *kgo.Client, 
 	if err != nil {
 		return err
 	}
+	var kept error // why some offsets stay
 	if g.Busy && !g.Share {
-		if err := checkUnsubscribed(ctx, client, group, topic); err != nil {
-			return err
+		if partitions, kept = deletable(ctx, client, g, partitions); len(partitions) == 0 {
+			return kept
 		}
 	}
-	if err := a.DeleteOffsets(ctx, g, topic); err != nil {
+	if err := a.DeleteOffsets(ctx, g, topic, partitions); err != nil {
 		return admin.Needs(err, "read", acl.Topic, topic)
 	}
 	if g.Share {
 		output.Note(cmd, "without its offsets, the group no longer keeps retention from deleting its unfinished records in %s", topic)
 	}
 	rows := lists.Map(partitions, func(p admin.Partition) []string { return output.Row(p.Topic, p.Index, g.Offsets[p]) })
-	if err := output.Table(cmd.OutOrStdout(), []string{"TOPIC", "PARTITION", "DELETED"}, rows); err != nil || !dryRun {
+	if err := output.Table(cmd.OutOrStdout(), []string{"TOPIC", "PARTITION", "DELETED"}, rows); err != nil {
 		return err
 	}
-	output.Note(cmd, "nothing was changed")
-	return nil
+	if dryRun {
+		output.Note(cmd, "nothing was changed")
+	}
+	return kept
+}
+
+// deletable returns the partitions of one topic in which a group with members can lose its offsets,
+// and why it keeps the others.
+func deletable(ctx context.Context, client *kgo.Client, g *admin.Progress, all []admin.Partition) ([]admin.Partition, error) {
+	err := checkUnsubscribed(ctx, client, g.Group, all[0].Topic)
+	switch {
+	case err == nil:
+		return all, nil
+	case !errors.Is(err, kerr.GroupSubscribedToTopic):
+		return nil, err
+	}
+	marked := lists.Filter(all, func(p admin.Partition) bool { return g.Marked[p] })
+	held := func(p admin.Partition) bool {
+		deletable, marked := g.Marked[p]
+		return marked && !deletable
+	}
+	switch {
+	case len(marked) == len(all):
+		return all, nil
+	case slices.ContainsFunc(all, held):
+		return marked, fmt.Errorf("%w\nthe offsets that chronik has stored can be deleted once the group's "+
+			"pause, reset or transaction has ended", err)
+	case len(marked) > 0:
+		return marked, fmt.Errorf("the offsets that were committed in %s stay: %w",
+			human.Count(len(all)-len(marked), "other partition"), err)
+	}
+	return nil, err
 }
 
 // checkUnsubscribed returns an error that names a member which subscribes to the topic.

@@ -54,9 +54,10 @@ func (g *Progress) OffsetsIn(topics []string) ([]Partition, error) {
 	return found, nil
 }
 
-// DeleteOffsets deletes a group's offsets in one topic. A dry run makes the coordinator's checks,
-// except whether a member of a consumer or streams group subscribes to the topic.
-func (c Client) DeleteOffsets(ctx context.Context, g *Progress, topic string) error {
+// DeleteOffsets deletes a group's offsets in partitions of one topic; for a share group, in all. A
+// dry run makes the coordinator's checks, except whether a member of a consumer or streams group
+// subscribes to the topic.
+func (c Client) DeleteOffsets(ctx context.Context, g *Progress, topic string, partitions []Partition) error {
 	switch {
 	case g.Share && c.DryRun:
 		return cmp.Or(c.CheckGroupDeletion(ctx, g.Group), c.mayRead(ctx, topic))
@@ -67,10 +68,8 @@ func (c Client) DeleteOffsets(ctx context.Context, g *Progress, topic string) er
 		return err
 	}
 	asked := kmsg.OffsetDeleteRequestTopic{Topic: topic}
-	for _, p := range g.Partitions() {
-		if p.Topic == topic {
-			asked.Partitions = append(asked.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: p.Index})
-		}
+	for _, p := range partitions {
+		asked.Partitions = append(asked.Partitions, kmsg.OffsetDeleteRequestTopicPartition{Partition: p.Index})
 	}
 	if c.DryRun {
 		asked.Partitions = []kmsg.OffsetDeleteRequestTopicPartition{{Partition: -1}} // no topic has it

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // Progress is a group with its committed offsets.
@@ -27,6 +28,9 @@ type Progress struct {
 	// Offsets are the committed offsets. A share group has its first unfinished offset here, or -1
 	// in a partition of its topics from which it has not fetched yet.
 	Offsets map[Partition]int64
+	// Marked has the offsets that the coordinator has stored by itself. The value says whether one
+	// can be deleted now although members subscribe to its topic.
+	Marked map[Partition]bool
 
 	lags map[Partition]int64 // only for a share group; a lag is -1 if the coordinator does not know it
 }
@@ -111,6 +115,8 @@ func (c Client) coordinatorOf(ctx context.Context, group string) (kafka.BrokerID
 func (c Client) fetchOffsets(ctx context.Context, g *Progress) error {
 	req, asked := kmsg.NewPtrOffsetFetchRequest(), kmsg.NewOffsetFetchRequestGroup()
 	asked.Group = g.Group
+	kafkaapi.AskForMarks(&asked)
+	g.Marked = map[Partition]bool{}
 	req.Groups, req.Version = append(req.Groups, asked), 9 // later versions have no topic names
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
@@ -122,6 +128,9 @@ func (c Client) fetchOffsets(ctx context.Context, g *Progress) error {
 			for _, p := range t.Partitions {
 				if p.Offset >= 0 {
 					g.Offsets[Partition{t.Topic, p.Partition}] = p.Offset
+				}
+				if marked, deletable := kafkaapi.MarkOf(&p); marked {
+					g.Marked[Partition{t.Topic, p.Partition}] = deletable
 				}
 			}
 		}

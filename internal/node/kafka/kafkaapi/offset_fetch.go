@@ -210,6 +210,7 @@ func (f *groupFetch) response(ctx context.Context, h *Handlers, sent sentMetadat
 			one := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			one.Partition, one.Offset, one.LeaderEpoch = p.Partition, int64(p.Offset), int32(p.LeaderEpoch)
 			one.Metadata = &p.Metadata
+			f.addMark(&one, &p)
 			if p.Pending && f.stable {
 				one.Offset, one.LeaderEpoch, one.Metadata = -1, -1, kmsg.StringPtr("")
 				one.ErrorCode = kafka.ErrUnstableOffsetCommit.Code

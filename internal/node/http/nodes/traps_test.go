@@ -152,10 +152,11 @@ var situations = map[string]situation{
 			at.AddOffset("orders", 0, 99, -1)
 			s.must(kadm.NewClient(s.Client(s.t)).CommitAllOffsets(s.t.Context(), "g", at))
 		}},
-	"a partition is quiet": {path: ofGroup, note: "no committed offset in orders/1,", stage: func(s *lagStage) {
+	"an empty partition has got its start offset": {path: ofGroup, stage: func(s *lagStage) {
 		s.produce(1)
 		m := s.member()
 		s.must(m.CommitRecords(s.t.Context(), m.PollFetches(s.t.Context()).Records()...))
+		time.Sleep(time.Second)
 	}},
 	"its records are older than the group": {path: ofGroup, note: "orders/1,", stage: func(s *lagStage) {
 		s.produce(0, 5)

@@ -46,51 +46,41 @@ func (all members) has(name string) bool {
 func byName(a, b member) int { return strings.Compare(a.name, b.name) }
 
 // decodePayload is like decode, but its objects are members.
-func decodePayload(payload []byte) (any, error) {
-	if jsontree.CheckText(payload, schema.ValueDepthMax) != nil || !jsonscan.Valid(payload) {
+func decodePayload(payload []byte) (value any, _ error) {
+	if jsontree.Visit(payload, schema.ValueDepthMax, func(v jsonscan.Value) { value = valueOf(v) }) != nil {
 		return decode(payload, schema.ValueDepthMax) // for its error
 	}
-	r := jsonscan.NewReader(string(payload))
-	return readValue(&r), nil
+	return value, nil
 }
 
-func readValue(r *jsonscan.Reader[string]) any {
-	switch r.Peek() {
-	case '{':
-		return readObject(r)
-	case '[':
-		return readArray(r)
-	case '"':
-		return r.Text()
+func valueOf(v jsonscan.Value) any {
+	switch v.Kind() {
+	case jsonscan.Object:
+		return objectOf(v)
+	case jsonscan.Array:
+		items := make([]any, 0, v.Len())
+		for item := range v.Items {
+			items = append(items, valueOf(item))
+		}
+		return items
+	case jsonscan.String:
+		return v.Text()
+	case jsonscan.Number:
+		return json.Number(v.Raw())
+	case jsonscan.Boolean:
+		return v.Raw() == "true"
 	}
-	switch text := r.Raw(); text {
-	case "null":
-		return nil
-	case "true", "false":
-		return text == "true"
-	default:
-		return json.Number(text)
-	}
+	return nil
 }
 
-func readArray(r *jsonscan.Reader[string]) []any {
-	items := make([]any, 0, 16) // on the stack, so that most arrays take one allocation
-	r.Enter()
-	for r.More() {
-		items = append(items, readValue(r))
-	}
-	return append([]any(nil), items...)
-}
-
-// readObject keeps the last value of a name that is given twice, as encoding/json does.
-func readObject(r *jsonscan.Reader[string]) members {
-	written := make(members, 0, 16)
-	r.Enter()
-	for r.More() {
-		written = append(written, member{r.Text(), readValue(r)})
+// objectOf keeps the last value of a name that is given twice, as encoding/json does.
+func objectOf(v jsonscan.Value) members {
+	written := make(members, 0, v.Len())
+	for m := range v.Items {
+		written = append(written, member{m.Name(), valueOf(m)})
 	}
 	slices.SortStableFunc(written, byName)
-	distinct := make(members, 0, len(written))
+	distinct := written[:0]
 	for i, m := range written {
 		if i+1 == len(written) || written[i+1].name != m.name {
 			distinct = append(distinct, m)

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"chronik/internal/base/jsonscan"
 )
 
 // Value is a JSON value.
@@ -18,16 +20,16 @@ type Value struct {
 }
 
 // Kind is the type of a JSON value.
-type Kind uint8
+type Kind = jsonscan.Kind
 
 // The kinds of values.
 const (
-	Null Kind = iota
-	Boolean
-	Number
-	String
-	Array
-	Object
+	Null    = jsonscan.Null
+	Boolean = jsonscan.Boolean
+	Number  = jsonscan.Number
+	String  = jsonscan.String
+	Array   = jsonscan.Array
+	Object  = jsonscan.Object
 )
 
 // Member returns the last member with that key, or nil.

@@ -7,26 +7,30 @@ import (
 	"sync"
 	"unicode/utf8"
 
+	"chronik/internal/base/invariant"
 	"chronik/internal/base/jsonscan"
 	"chronik/internal/coord/schemas/schema"
 )
 
 // Parse reads one JSON value that is nested at most depthMax levels deep.
 func Parse(text []byte, depthMax int) (Value, error) {
-	if err := check(text, depthMax); err != nil {
+	var t Tree
+	if err := t.read(text, depthMax); err != nil {
 		return Value{}, err
 	}
-	return Scan(string(text)), nil
+	t.build()
+	return t.Root, nil
 }
 
 // Scan reads a text that is known to be valid JSON.
-func Scan(text string) Value { return (&Tree{in: jsonscan.NewReader(text)}).value() }
-
-func check(text []byte, depthMax int) error {
-	if err := CheckText(text, depthMax); err != nil || jsonscan.Valid(text) {
-		return err
+func Scan(text string) Value {
+	var t Tree
+	if t.parsed.ParseString(text) {
+		t.build()
+	} else {
+		invariant.Report("a JSON text was read before it was validated")
 	}
-	return json.Unmarshal(text, new(json.RawMessage)) // for its error
+	return t.Root
 }
 
 // CheckText checks the nesting and the encoding of a JSON text, but not its syntax.
@@ -40,25 +44,24 @@ func CheckText(text []byte, depthMax int) error {
 	return nil
 }
 
-// Tree is a value in memory that can be reused, for the JSON of records.
+// Tree is a value in memory that can be reused, for the JSON of records. Unlike the values of a
+// [jsonscan.Tree], from which it is built, its values can be changed.
 type Tree struct {
 	Root Value
 
-	in    jsonscan.Reader[string]
-	open  []Value // the items so far of the containers that are being read
-	block []Value // holds the items of finished containers
+	parsed jsonscan.Tree
+	block  []Value // holds the items of all arrays and objects
 }
 
 var trees = sync.Pool{New: func() any { return new(Tree) }}
 
 // Borrow is like Parse, for a value that is needed only until [Tree.Release].
 func Borrow(text []byte, depthMax int) (*Tree, error) {
-	if err := check(text, depthMax); err != nil {
+	t := trees.Get().(*Tree)
+	if err := t.read(text, depthMax); err != nil {
 		return nil, err
 	}
-	t := trees.Get().(*Tree)
-	t.in = jsonscan.NewReader(string(text))
-	t.Root = t.value()
+	t.build()
 	return t, nil
 }
 
@@ -67,49 +70,48 @@ const reusedMax = 1 << 14
 
 // Release lets another call of Borrow overwrite the tree. It need not be called.
 func (t *Tree) Release() {
-	if cap(t.open)+cap(t.block) <= reusedMax {
-		*t = Tree{open: t.open, block: t.block[:0]}
+	if t.parsed.Len() <= reusedMax {
 		trees.Put(t)
 	}
 }
 
-func (t *Tree) value() Value {
-	switch t.in.Peek() {
-	case '"':
-		return Value{Kind: String, Text: t.in.Text()}
-	case '[':
-		return Value{Kind: Array, Items: t.items(false)}
-	case '{':
-		return Value{Kind: Object, Items: t.items(true)}
-	case 'n':
-		return Value{Kind: Null, Text: t.in.Raw()}
-	case 't', 'f':
-		return Value{Kind: Boolean, Text: t.in.Raw()}
+// Visit is like Borrow, but calls f with the value as it was parsed. The strings in it stay valid.
+func Visit(text []byte, depthMax int, f func(jsonscan.Value)) error {
+	t := trees.Get().(*Tree)
+	if err := t.read(text, depthMax); err != nil {
+		return err
 	}
-	return Value{Kind: Number, Text: t.in.Raw()}
+	f(t.parsed.Root())
+	t.Release()
+	return nil
 }
 
-func (t *Tree) items(named bool) []Value {
-	start := len(t.open)
-	t.in.Enter()
-	for t.in.More() {
-		key := ""
-		if named {
-			key = t.in.Text()
+func (t *Tree) read(text []byte, depthMax int) error {
+	if err := CheckText(text, depthMax); err != nil || t.parsed.ParseString(string(text)) {
+		return err
+	}
+	return json.Unmarshal(text, new(json.RawMessage)) // for its error
+}
+
+func (t *Tree) build() {
+	t.block = slices.Grow(t.block[:0], t.parsed.Len()-1)
+	t.Root = t.value(t.parsed.Root())
+}
+
+func (t *Tree) value(v jsonscan.Value) Value {
+	kind := v.Kind()
+	if kind != Array && kind != Object {
+		return Value{Kind: kind, Text: v.Text()}
+	}
+	start := len(t.block)
+	t.block = t.block[:start+v.Len()]
+	items := t.block[start:start:len(t.block)]
+	for item := range v.Items {
+		built := t.value(item)
+		if kind == Object {
+			built.Key = item.Name()
 		}
-		item := t.value()
-		item.Key = key
-		t.open = append(t.open, item)
+		items = append(items, built)
 	}
-	items := t.open[start:]
-	if len(items) > max(reusedMax, start) { // a copy of so many would double the memory
-		t.open = slices.Clone(t.open[:start])
-		return items
-	}
-	t.open = t.open[:start]
-	if len(items) > cap(t.block)-len(t.block) {
-		t.block = make([]Value, 0, max(len(items), min(2*cap(t.block), reusedMax/2)))
-	}
-	t.block = append(t.block, items...)
-	return slices.Clip(t.block[len(t.block)-len(items):])
+	return Value{Kind: kind, Items: items}
 }

@@ -39,18 +39,18 @@ func (s *Schema) Check(payload []byte) error {
 	return s.CheckWithin(payload, &budget)
 }
 
-// valuesPerStep is the number of checked values that cost one step of a schema.Budget.
-const valuesPerStep = 4
+// ValuesPerStep is the number of checked values that cost one step of a schema.Budget.
+const ValuesPerStep = 4
 
 // CheckWithin is like Check, and takes the steps for the values from a budget.
 func (s *Schema) CheckWithin(payload []byte, budget *schema.Budget) error {
 	if s.root.kind == kindBytes { // Confluent's serializers write no length
 		return checkDecimal(s.root, payload)
 	}
-	values := int(min(schema.Budget(valuesMax(len(payload))), (*budget+1)*valuesPerStep))
+	values := int(min(schema.Budget(valuesMax(len(payload))), (*budget+1)*ValuesPerStep))
 	c := checker{Cursor: cursor.LittleEndian(payload), values: values}
 	c.value(s.root, 0)
-	if err := budget.Spend((values - c.values) / valuesPerStep); err != nil {
+	if err := budget.Spend((values - c.values) / ValuesPerStep); err != nil {
 		return err
 	}
 	switch err := c.Err(); {

@@ -69,6 +69,7 @@ type fieldLayout struct {
 	packable  bool
 	text      bool
 	anyBytes  bool // libraries read the text even if it is not UTF-8, as in proto2
+	onlyUTF8  bool // libraries refuse other text. In editions, neither may be set
 	required  int  // the field's index in layout.required, or -1
 	message   *layout
 	enum      *enumLayout
@@ -165,6 +166,11 @@ func (l *layout) add(f protoreflect.FieldDescriptor, all layouts, enums map[prot
 		name: f.Name(), number: f.Number(), kind: f.Kind(), wire: wireType(f.Kind()), required: -1, index: -1,
 		text: f.Kind() == protoreflect.StringKind, anyBytes: f.Syntax() == protoreflect.Proto2,
 		list: f.IsList(), packed: f.IsPacked(), isMap: f.IsMap(), presence: f.HasPresence(),
+	}
+	if edition, ok := f.(interface{ EnforceUTF8() bool }); ok && f.Syntax() == protoreflect.Editions {
+		field.onlyUTF8 = edition.EnforceUTF8()
+	} else {
+		field.onlyUTF8 = f.Syntax() == protoreflect.Proto3
 	}
 	field.packable = f.IsList() && field.wire != protowire.BytesType && field.wire != protowire.StartGroupType
 	if f.Cardinality() == protoreflect.Required {

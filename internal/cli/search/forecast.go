@@ -216,7 +216,8 @@ func (f *forecast) table(ctx context.Context) error {
 			return err
 		}
 	}
-	f.note("the values stay in the Iceberg table of %s until you purge the topic, or delete the table from the bucket", f.topic)
+	f.note("the values stay in the Iceberg table of %s until you purge the topic, "+
+		"or set chronik.table=none and delete the table from the bucket", f.topic)
 	return nil
 }
 

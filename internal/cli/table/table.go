@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -49,7 +50,8 @@ func newList(c *connect.ClusterFlags) *cobra.Command {
 			var rows [][]string
 			for i := range v.Tables {
 				t := &v.Tables[i]
-				rows = append(rows, output.Row(t.Topic, t.Records, t.Files, human.Size(t.Bytes), tableLag(t), cmp.Or(t.Error, t.Advice, "-")))
+				rows = append(rows, output.Row(t.Topic, t.Records, t.Files, human.Size(t.Bytes), tableLag(t),
+					cmp.Or(t.Damage, t.Error, t.Rewriting, t.Advice, "-")))
 				if t.Latest != nil {
 					rows = append(rows, latestRow(t.Topic, t.Latest))
 				}
@@ -97,6 +99,8 @@ func whyBehind(t *api.TableView) error {
 		return exit.With(exit.Failure, fmt.Errorf("cannot wait for the table: %s", t.Error))
 	case t.Error != "":
 		return fmt.Errorf("the table is stuck: %s", t.Error)
+	case t.Rewriting != "":
+		return fmt.Errorf("the table has not caught up yet; %s", t.Rewriting)
 	}
 	return errors.New("the table has not caught up yet; it commits every chronik.table.interval.ms")
 }
@@ -117,6 +121,9 @@ func printTableDetail(w io.Writer, v *api.TableDetail) error {
 	p := &output.Lines{W: w}
 	p.Printf("%s: %d records in %s, %s", v.Topic, v.Records, human.Count(v.Files, "file"), human.Size(v.Bytes))
 	p.Printf("  lag       %s", tableLag(&v.TableView))
+	if v.Damage != "" {
+		p.Printf("  problem   %s", v.Damage)
+	}
 	if v.Error != "" {
 		p.Printf("  problem   %s", v.Error)
 	}
@@ -137,6 +144,16 @@ func printTableDetail(w io.Writer, v *api.TableDetail) error {
 	}
 	for _, split := range v.SplitFields {
 		p.Printf("  split     the field %q is in the columns %s", split.Field, strings.Join(split.Columns, ", "))
+		if split.Why != "" { // older releases give no reason
+			p.Printf("            %s", split.Why)
+		}
+	}
+	said := slices.ContainsFunc(v.SplitFields, func(s api.SplitField) bool { return s.Why == v.Rewriting })
+	if v.Rewriting != "" && !said {
+		p.Printf("  rewrite   %s", v.Rewriting)
+	}
+	if v.ColumnLimit > 0 {
+		p.Printf("  limit     the table has reached its limit of %d columns; new fields stay in kafka.value", v.ColumnLimit)
 	}
 	if v.Committed == nil {
 		p.Printf("  no records have been written yet")

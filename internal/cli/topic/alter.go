@@ -38,7 +38,8 @@ const alterableText = "%s can be altered; nothing was changed\n"
 
 const alterHelp = `Alter changes a topic's settings, partition count or replication factor.
 Durations and sizes may have units, such as 7d or 1GiB. If the change deletes
-records, alter says how many, and on a terminal asks for confirmation.`
+records, alter says how many, and on a terminal asks for confirmation. It also
+says what happens to a column of the topic's table whose type changes.`
 
 const alterExample = `  chronik topic alter orders --config retention.ms=7d \
     --config max.message.bytes=2MB
@@ -77,6 +78,7 @@ func newAlter(c *connect.Flags) *cobra.Command {
 					return alterTopic(ctx, out, a.Dry(dryRun), names[0], alter, partitions)
 				})
 			}
+			noteColumns(cmd, nodes, names[0], alter)
 			if err := showLoss(cmd, c, names[0], alter, dryRun, question); err != nil {
 				return err
 			}

@@ -3,11 +3,13 @@ package table
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/views/table/schema"
 )
@@ -54,15 +56,35 @@ func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, e
 		open[l] = append(open[l], span{Partition: i, From: from, Epoch: epoch})
 	}
 	q := request{Topic: c.topic.Hex(), Directory: c.dir, Schema: c.table.Meta.Schema(),
-		Objects: v.Kind == config.TableJSON, Values: &v, Exact: c.exact()}
+		Objects: v.Kind == config.TableJSON, Values: &v, Exact: c.exact(), Rewrites: c.rewrites()}
+	var err error
+	if c.rules, err = v.rules(); err != nil {
+		return nil, nil, err
+	}
 	columns, err := c.prepare(ctx, open, q)
 	if err != nil {
 		return nil, nil, err
 	}
+	complete, columns := c.askInRounds(ctx, open, q, columns)
+	c.backlogs = backlogsOf(complete)
+	return complete, columns, nil
+}
+
+// askInRounds returns an answer without misses for each lane, and the columns of their files.
+func (c *coordinator) askInRounds(ctx context.Context, lanes map[lane][]span, q request,
+	columns *schema.Schema) ([]*answer, *schema.Schema) {
 	var complete []*answer
+	open := maps.Clone(lanes)
 	for round := 1; len(open) > 0; round++ {
+		if q.Rewrites {
+			columns = columns.BeginRewrites(c.rules)
+		}
+		// Each file must have a rewrite's new column, or incremental readers would miss values.
+		if !slices.Equal(newColumns(columns), newColumns(q.Schema)) {
+			complete, open = nil, maps.Clone(lanes)
+		}
 		q.Schema, q.Final = columns, round == schemaRounds
-		misses := schema.Shape{Exact: q.Exact}
+		misses := schema.Shape{Exact: q.Exact, Rewrites: q.Rewrites}
 		for l, a := range c.askAll(ctx, open, q) {
 			if a.Misses != nil {
 				misses.Merge(a.Misses)
@@ -73,8 +95,12 @@ func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, e
 		}
 		columns = columns.Evolve(&misses)
 	}
-	c.backlogs = backlogsOf(complete)
-	return complete, columns, nil
+	return complete, columns
+}
+
+// newColumns returns the IDs of the columns that rewrites are making.
+func newColumns(s *schema.Schema) []int {
+	return lists.Map(s.Rewritten().Rewrites, func(r schema.Rewrite) int { return r.New.ID })
 }
 
 // backlogsOf returns coordinator.backlogs.
@@ -94,11 +120,13 @@ func backlogsOf(answers []*answer) map[int32]int {
 func (c *coordinator) prepare(ctx context.Context, open map[lane][]span, q request) (*schema.Schema, error) {
 	columns := q.Schema
 	if q.Values.Kind == config.TableJSON && q.Values.Schema != "" {
-		declared, err := q.Values.declared()
-		return columns.Evolve(&schema.Shape{Stated: declared, Exact: q.Exact}), err
+		return columns.Evolve(&schema.Shape{Stated: c.rules.Declared, Exact: q.Exact, Rewrites: q.Rewrites}), nil
 	}
-	if !q.Exact || columns.HasOrigin() || q.Values.Kind == config.TableJSON || q.Values.Kind == config.TableBytes {
+	if !q.Exact || q.Values.Kind == config.TableJSON || q.Values.Kind == config.TableBytes {
 		return columns, nil
+	}
+	if columns.HasOrigin() {
+		return c.recallSplits(ctx, open, q), nil
 	}
 	if len(columns.Columns()) > 0 {
 		var err error

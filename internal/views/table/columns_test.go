@@ -25,6 +25,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
@@ -44,7 +45,7 @@ type feed struct {
 	ids     map[string]uint32
 }
 
-const beforeExact compat.Level = 17
+const beforeExact, beforeRewrites compat.Level = 17, 18
 
 // newFeed starts the nodes, which the test's end stops. settings are pairs of keys and values.
 func newFeed(t *testing.T, level compat.Level, settings ...string) *feed {
@@ -145,9 +146,24 @@ func (c *cluster) last() *iceberg.Table {
 // doubles, whatever their type.
 type row map[string][]string
 
-// read returns the rows of a snapshot as a query engine finds them: by field ID.
+// read returns the rows of a snapshot as a query engine finds them.
 func (c *cluster) read(table *iceberg.Table, s *iceberg.Snapshot) map[position]row {
 	c.t.Helper()
+	at := slices.IndexFunc(table.Meta.Schemas, func(o *schema.Schema) bool { return o.ID == s.SchemaID })
+	return c.readFiles(table, table.Meta.Schemas[at], c.files(table, s))
+}
+
+func (c *cluster) files(table *iceberg.Table, s *iceberg.Snapshot) []iceberg.DataFile {
+	c.t.Helper()
+	files, err := table.Files(c.t.Context(), s)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return files
+}
+
+// byID returns the columns of a schema, at any depth, and their paths.
+func byID(s *schema.Schema) (map[int]*schema.Field, map[int]string) {
 	paths, columns := map[int]string{}, map[int]*schema.Field{}
 	var index func(prefix string, fields []*schema.Field)
 	index = func(prefix string, fields []*schema.Field) {
@@ -156,11 +172,14 @@ func (c *cluster) read(table *iceberg.Table, s *iceberg.Snapshot) map[position]r
 			index(prefix+f.Name+".", f.Fields)
 		}
 	}
-	index("", table.Meta.Schemas[slices.IndexFunc(table.Meta.Schemas, func(o *schema.Schema) bool { return o.ID == s.SchemaID })].Fields)
-	files, err := table.Files(c.t.Context(), s)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	index("", s.Fields)
+	return columns, paths
+}
+
+// readFiles returns rows with the columns of a schema, which it finds by their field IDs.
+func (c *cluster) readFiles(table *iceberg.Table, s *schema.Schema, files []iceberg.DataFile) map[position]row {
+	c.t.Helper()
+	columns, paths := byID(s)
 	rows := map[position]row{}
 	for _, f := range files {
 		content, err := bucket.ReadAll(c.t.Context(), c.bucket, table.Key(f.Path), 1<<30)
@@ -170,10 +189,12 @@ func (c *cluster) read(table *iceberg.Table, s *iceberg.Snapshot) map[position]r
 		for _, values := range valuesByID(c.t, content) {
 			r := row{}
 			for id, all := range values {
-				if columns[id] == nil {
-					c.t.Fatalf("%s has values with the field ID %d, which its snapshot lacks", f.Path, id)
+				if id > table.Meta.LastColumnID {
+					c.t.Fatalf("%s has values with the field ID %d, which the table may assign again", f.Path, id)
 				}
-				r[paths[id]] = lists.Map(all, func(v parquet.Value) string { return valueText(columns[id], v) })
+				if columns[id] != nil {
+					r[paths[id]] = lists.Map(all, func(v parquet.Value) string { return valueText(columns[id], v) })
+				}
 			}
 			at := position{values[schema.PartitionID][0].Int32(), kafka.Offset(values[schema.OffsetID][0].Int64())}
 			if rows[at] != nil {
@@ -270,9 +291,19 @@ func (f *feed) want(columns string, rows ...string) {
 	}
 }
 
+func (f *feed) settings() *config.Topic {
+	t, _ := config.Default().ResolveTopic(f.meta.Image().Topic("orders").Config)
+	return &t
+}
+
+func (f *feed) splits() []schema.Split {
+	return Splits(f.last().Meta.Schema(), f.settings(), f.meta.Image().Has(compat.ColumnRewrites))
+}
+
 func (f *feed) wantSplits(want string) {
 	f.t.Helper()
-	if got := fmt.Sprint(f.last().Meta.Schema().Splits()); got != want {
+	splits := lists.Map(f.splits(), func(s schema.Split) string { return fmt.Sprintf("{%s %v}", s.Field, s.Columns) })
+	if got := fmt.Sprint(splits); got != want {
 		f.t.Errorf("the split fields are %s, want %s", got, want)
 	}
 }
@@ -408,7 +439,9 @@ func TestColumnsOfJSONSchema(t *testing.T) {
 		const first = "any=true count=2 items.element.p=1 items.element.q=2 labels.key=a labels.value=1 next.count=1 price=4"
 		f.want(fmt.Sprintf(columns, "long"), first, "count_double=0.5 price=9.5")
 		f.send(fmt.Sprintf(text, "number"), `{"count": 1.5}`)
-		f.want(fmt.Sprintf(columns, "double"), first, "count=0.5 price=9.5", "count=1.5")
+		f.want(fmt.Sprintf(columns, "double")+", count_long long",
+			strings.Replace(first, "count=2", "count=2 count_double=2 count_long=2", 1),
+			"count=0.5 count_double=0.5 price=9.5", "count=1.5 count_double=1.5")
 	})
 }
 

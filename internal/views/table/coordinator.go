@@ -84,7 +84,11 @@ type coordinator struct {
 	awaited time.Time // since when files have been missing from a table in a replicated bucket; zero if none are
 	strayed bool      // a sweep has found a path outside of the table's location
 
-	widenings widenings
+	witness string // the key of a data file that has existed at the last check; see checkFiles
+
+	rules     schema.Rules // of the last cycle
+	rewriting rewriting
+	recalled  bool // the leaders have looked for the schemas of split fields
 	// backlogs has the partitions that did not fit into the last files, each with answer.AtOnce of
 	// its leader.
 	backlogs map[int32]int
@@ -114,6 +118,9 @@ type Status struct {
 	Confirmed bool `json:"confirmed,omitempty"`
 	// Latest is set if the topic has a table of latest rows.
 	Latest *LatestStatus `json:"latest,omitempty"`
+	// Damage says which file the bucket has lost, and what to do; empty if none is known.
+	Damage  string         `json:"damage,omitempty"`
+	Rewrite *RewriteStatus `json:"rewrite,omitempty"`
 }
 
 // Lag returns how long the table has been behind the topic.
@@ -127,7 +134,6 @@ func (s *Status) Lag(now time.Time) time.Duration {
 func newCoordinator(ctx context.Context, s *Service, t *metadata.Topic, dir string) *coordinator {
 	c := &coordinator{s: s, topic: t.ID, first: t.FirstID(), name: t.Name, dir: dir,
 		log: s.o.Logger.With("topic", t.Name)}
-	c.widenings.inexact = map[int]bool{}
 	c.ctx, c.stop = context.WithCancel(ctx)
 	c.mu.status = Status{Topic: t.Name, LagRecords: -1, Complete: s.o.Clock.Now()}
 	// Schedule the first sweep an hour from now, so that a change of the leader does not cause a
@@ -145,6 +151,7 @@ func (c *coordinator) Status() Status {
 
 // run commits to the table at each commit interval until the context ends.
 func (c *coordinator) run() {
+	defer c.rewriting.abandon()
 	defer c.stop()
 	failures := 0
 	for {
@@ -175,13 +182,17 @@ func (c *coordinator) run() {
 	}
 }
 
-// await waits until the commit interval has passed since began. It notices changes of the interval.
+// await waits until the commit interval has passed since began, or a step of a rewrite has ended.
+// It notices changes of the interval.
 func (c *coordinator) await(began time.Time) {
-	for {
+	for ended := false; !ended && c.ctx.Err() == nil; {
 		left := c.interval() - c.s.o.Clock.Now().Sub(began)
-		if left <= 0 || !clock.Sleep(c.ctx, c.s.o.Clock, min(left, retryMax)) {
+		if left <= 0 {
 			return
 		}
+		timer := c.s.o.Clock.NewTimer(min(left, retryMax))
+		ended = c.awaitStep(timer.C())
+		timer.Stop()
 	}
 }
 
@@ -229,15 +240,19 @@ func (c *coordinator) cycle() (more bool, err error) {
 	if err := c.load(ctx); err != nil {
 		return false, err
 	}
+	c.checkFiles(ctx)
+	if err := c.endStep(ctx); err != nil {
+		return false, err
+	}
 	answers, columns, err := c.collect(ctx)
 	if err = cmp.Or(err, ctx.Err(), c.fenced()); err != nil { // check again: writing the files may have taken minutes
 		return false, err
 	}
-	files, columns, err := c.widen(filesOf(answers), columns)
-	if err != nil {
-		return false, err
+	if columns, err = c.rewriteFirst(columns); columns == nil || err != nil {
+		return err == nil, err
 	}
-	return c.finish(answers, files, columns, began)
+	defer c.beginStep()
+	return c.finish(answers, filesOf(answers), columns, began)
 }
 
 func filesOf(answers []*answer) (files []iceberg.DataFile) {
@@ -284,8 +299,9 @@ func (c *coordinator) finish(answers []*answer, files []iceberg.DataFile, column
 	for p := range lost {
 		c.epochs[p] = before[p]
 	}
-	recalled := columns.HasOrigin() && !c.table.Meta.Schema().HasOrigin()                      // must not wait until the records expire
-	if len(files)+len(seen.gaps) > 0 || seen.skipped > 0 || recalled || c.table.Version == 0 { // engines can also read a table without records
+	// Notes on columns must not wait until the records expire, nor a rewrite for the next record.
+	noted := columns.ID != c.table.Meta.CurrentSchemaID && (columns.HasOrigin() || c.rewrites())
+	if len(files)+len(seen.gaps) > 0 || seen.skipped > 0 || noted || c.table.Version == 0 { // engines can also read a table without records
 		if err := c.commit(ctx, files, columns, next, seen); err != nil {
 			c.table = nil // the table's last version is unknown, so load it again
 			return false, err
@@ -298,7 +314,7 @@ func (c *coordinator) finish(answers []*answer, files []iceberg.DataFile, column
 			return false, err
 		}
 	}
-	c.update(lag, began, len(problems) == 0)
+	c.update(lag, began, len(problems) == 0 && !c.behindByRewrite())
 	c.announce()
 	c.maintain(ctx)
 	c.hint(ctx)
@@ -332,9 +348,11 @@ func (c *coordinator) fresh(now time.Time) bool {
 // load reads the table's last version, unless the cached version is still current.
 func (c *coordinator) load(ctx context.Context) error {
 	now := c.s.o.Clock.Now()
-	if c.table != nil && c.fresh(now) && !c.superseded(ctx) {
+	if c.table != nil && c.fresh(now) && !c.superseded(ctx) && !c.vanished(ctx) {
 		return nil
 	}
+	c.rewriting.abandon() // its files may be swept by now, or be those of a deleted table
+	c.witness = ""
 	t, err := iceberg.Load(ctx, c.s.o.Bucket, c.dir)
 	if errors.Is(err, bucket.ErrNotFound) {
 		t, err = iceberg.Create(c.s.o.Bucket, c.dir), nil
@@ -384,6 +402,9 @@ func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, colu
 		}
 	}
 	c.noteGaps(properties, seen.gaps)
+	if c.vanished(ctx) { // writing the files may have taken minutes
+		return iceberg.ErrLost
+	}
 	t, err := c.table.Append(ctx, files, iceberg.Change{Schema: columns, Properties: properties, Now: c.commitTime()})
 	if err != nil {
 		return err
@@ -427,12 +448,13 @@ func (c *coordinator) number(name string) int64 {
 }
 
 func (c *coordinator) update(lag int64, began time.Time, complete bool) {
-	m := c.table.Meta
+	m, rewrite := c.table.Meta, c.rewriteStatus()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &c.mu.status
 	s.LagRecords, s.Skipped, s.Whole, s.Unmatched = lag, c.number(skippedProperty), c.number(wholeProperty), c.number(unmatchedProperty)
 	s.Rows, s.Files, s.Bytes = m.Total("total-records"), m.Total("total-data-files"), m.Total("total-files-size")
+	s.Rewrite = rewrite
 	if lag == 0 && complete {
 		s.Complete = began
 		s.Confirmed = true

@@ -20,7 +20,8 @@ import (
 
 // TestSchemaHistories changes a schema at random in compatible ways, and writes records of its last
 // version and of earlier ones, in enough commits to cause merges. Each field must have one column
-// for good, which has all of its values and no others.
+// for good, which has all of its values and no others. Incremental readers and jobs with earlier
+// schemas must find them too.
 func TestSchemaHistories(t *testing.T) {
 	for _, format := range []string{"avro", "protobuf", "json schema", "json"} {
 		t.Run(format, func(t *testing.T) {
@@ -84,7 +85,12 @@ func (m *model) run(t *testing.T) {
 	if !slices.ContainsFunc(last.Meta.Snapshots, func(s iceberg.Snapshot) bool { return s.Summary["operation"] == "replace" }) {
 		t.Error("no files were merged")
 	}
-	m.check(t, f.read(last, last.Meta.Snapshot()), want)
+	rows := f.read(last, last.Meta.Snapshot())
+	for _, r := range rows {
+		dropCopies(r, last.Meta.Schema())
+	}
+	m.check(t, rows, want)
+	f.checkReaders(last)
 }
 
 func (m *model) check(t *testing.T, rows map[position]row, want map[position][]string) {
@@ -172,7 +178,7 @@ func (m *model) change(r *field, depth int) {
 		slices.Reverse(r.fields)
 	case n == 3 && (m.format == "protobuf" || m.format == "avro"):
 		f.aliases, f.name = append(f.aliases, f.name), m.named("").name
-	case f.kind == "float", f.kind == "long" && strings.HasPrefix(m.format, "json"):
+	case f.kind == "float", f.kind == "long":
 		f.kind = "double"
 	case f.kind == "decimal":
 		f.precision = min(f.precision+7, 38)

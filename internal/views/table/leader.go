@@ -101,9 +101,9 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	defer times.slot.free()
 	a := &answer{Partitions: make([]span, len(q.Partitions)), AtOnce: cap(s.building.files)}
 	missing := map[int]*registry.MissingError{}
-	format.Final, format.Exact = q.Final, q.Exact
-	format.Codecs = s.o.Codecs
-	w := datafile.NewWriter(q.Schema, format)
+	format.Final, format.Exact, format.Rewrites = q.Final, q.Exact, q.Rewrites
+	format.Codecs, format.ValuesMax = s.o.Codecs, int(max(s.o.Memory, 0)/valueBytes)
+	w := datafile.NewWriter(q.Schema.Rewritten(), format)
 	stuck := false // a partition's next record needs more columns, so it can add nothing
 	for i, p := range q.Partitions {
 		if poisoned[i] {
@@ -130,8 +130,8 @@ func (s *Service) write(ctx context.Context, q *request, id kafka.TopicID, forma
 	}
 	misses := w.Misses()
 	if !stuck {
-		// Do not start over for a schema's new columns: the next file will begin with them.
-		misses.Schemas, misses.JSONSchemas = nil, nil
+		// Do not start over for a decoder's new columns: the next file will begin with them.
+		misses.Schemas = nil
 		if !q.Exact { // otherwise it has only the columns for nanoseconds, which this file needs
 			misses.Stated = nil
 		}
@@ -264,6 +264,10 @@ func (s *Service) read(ctx context.Context, w *datafile.Writer, id kafka.TopicID
 // recordCopies is how many times writing a file may hold a value: in a dictionary, in pages, and
 // as both bounds in the statistics of its page and of the file. 28 were measured.
 const recordCopies = 32
+
+// valueBytes is how much of a memory limit allows for one value of a record. An element of a list
+// may have two bytes in the record, but takes about 150 until it is in the file.
+const valueBytes = 256
 
 // checkSize refuses a record that would take the node beyond its memory limit. A compressed batch
 // of a few kilobytes can have one. Large records wait until no other file has any.

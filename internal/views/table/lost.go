@@ -86,7 +86,7 @@ func (c *coordinator) remove(ctx context.Context, lost map[int32]kafka.Offset) e
 		return err
 	}
 	defer slot.free()
-	files, err := c.combine(ctx, m.Small, c.table.Meta.Schema(), nil, func(partition int32, offset int64) bool {
+	files, err := c.combine(ctx, c.table, m.Small, c.table.Meta.Schema(), func(partition int32, offset int64) bool {
 		end, ok := lost[partition]
 		return ok && offset >= int64(end)
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"chronik/internal/base/contain"
@@ -74,12 +75,17 @@ func (c *coordinator) merge(ctx context.Context) error {
 	if m == nil || err != nil {
 		return err
 	}
+	columns := c.table.Meta.Schema().Rewritten()
+	// Leave stale files to the rewrite, which may be converting them now.
+	if m.Small = slices.DeleteFunc(m.Small, func(f iceberg.DataFile) bool { return stale(&f, columns) }); len(m.Small) < 2 {
+		m.Small = nil
+	}
 	slot, err := c.s.building.takeLarge(ctx)
 	if err != nil {
 		return err
 	}
 	defer slot.free()
-	files, err := c.combine(ctx, m.Small, c.table.Meta.Schema(), nil, nil)
+	files, err := c.combine(ctx, c.table, m.Small, columns, nil)
 	if lost := (*lostFile)(nil); errors.As(err, &lost) { // merge the manifests without the files, or their number would grow for ever
 		c.log.Error("a data file of the table is lost or damaged: queries that need it fail", "error", err)
 		m.Small, files, err = nil, nil, nil
@@ -95,9 +101,9 @@ func (c *coordinator) merge(ctx context.Context) error {
 }
 
 // combine writes the rows of files into larger files, except those for which drop returns true. A
-// nil drop keeps all rows. widenings lead from the files' columns to the given ones.
-func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, columns *schema.Schema,
-	widenings []schema.Widening, drop func(partition int32, offset int64) bool) ([]iceberg.DataFile, error) {
+// nil drop keeps all rows.
+func (c *coordinator) combine(ctx context.Context, t *iceberg.Table, small []iceberg.DataFile, columns *schema.Schema,
+	drop func(partition int32, offset int64) bool) ([]iceberg.DataFile, error) {
 	job := c.s.o.CPU.Begin(cpuShare)
 	defer job.End()
 	var files []iceberg.DataFile
@@ -105,9 +111,9 @@ func (c *coordinator) combine(ctx context.Context, small []iceberg.DataFile, col
 	for i, f := range small {
 		began := time.Now()
 		if w == nil {
-			w = datafile.NewWriter(columns, datafile.Format{Codecs: c.s.o.Codecs, Widenings: widenings})
+			w = datafile.NewWriter(columns, datafile.Format{Codecs: c.s.o.Codecs})
 		}
-		if err := c.copyFile(ctx, w, f.Path, drop); err != nil {
+		if err := c.copyFile(ctx, t, w, f.Path, drop); err != nil {
 			return nil, err
 		}
 		job.Pause(ctx, time.Since(began))
@@ -137,8 +143,9 @@ type lostFile struct{ error }
 func (e *lostFile) Unwrap() error { return e.error }
 
 // copyFile adds the rows of a data file to w, except those for which drop returns true.
-func (c *coordinator) copyFile(ctx context.Context, w *datafile.Writer, path string, drop func(partition int32, offset int64) bool) error {
-	key := c.table.Key(path)
+func (c *coordinator) copyFile(ctx context.Context, t *iceberg.Table, w *datafile.Writer, path string,
+	drop func(partition int32, offset int64) bool) error {
+	key := t.Key(path)
 	if key == "" {
 		return &lostFile{fmt.Errorf("%s: %w", path, iceberg.ErrOutside)}
 	}

@@ -28,7 +28,7 @@ const recallRecords = 100
 func (c *coordinator) recall(ctx context.Context, open map[lane][]span, q request) (*schema.Schema, error) {
 	q.Recall = true
 	answers := c.askAll(ctx, open, q)
-	present := schema.Shape{Exact: true}
+	present := schema.Shape{Exact: true, Rewrites: q.Rewrites}
 	var problem string
 	answered := false
 	for _, l := range slices.SortedFunc(maps.Keys(answers), lane.compare) {
@@ -45,6 +45,24 @@ func (c *coordinator) recall(ctx context.Context, open map[lane][]span, q reques
 		return nil, fmt.Errorf("read the schemas of the table's last rows: %s", problem)
 	}
 	return q.Schema.Evolve(&present), nil
+}
+
+// recallSplits is recall for a table that an older release may have split, when a schema promoted
+// an integer. Its columns do not tell that from a union, and its next record may be days away.
+func (c *coordinator) recallSplits(ctx context.Context, open map[lane][]span, q request) *schema.Schema {
+	if !q.Rewrites || c.recalled {
+		return q.Schema
+	}
+	if len(q.Schema.Splits(nil)) == 0 {
+		c.recalled = true
+		return q.Schema
+	}
+	columns, err := c.recall(ctx, open, q)
+	if err != nil { // the next cycle tries again
+		return q.Schema
+	}
+	c.recalled = columns == q.Schema // otherwise, once these are committed
+	return columns
 }
 
 // recall answers with the schemas of the records before the given offsets, the latest first.

@@ -317,6 +317,8 @@ type request struct {
 	Partitions []span `json:"partitions,omitempty"`
 	// Exact says that the cluster has compat.ExactColumns.
 	Exact bool `json:"exact,omitempty"`
+	// Rewrites says that it has compat.ColumnRewrites.
+	Rewrites bool `json:"rewrites,omitempty"`
 	// Recall asks for the schemas of the records before the partitions' offsets instead of a file.
 	// It needs compat.ExactColumns.
 	Recall bool `json:"recall,omitempty"`

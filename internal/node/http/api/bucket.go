@@ -274,6 +274,10 @@ type TableView struct {
 	Unmatched int64 `json:"unmatched"`
 	// Advice names the setting that would give columns to the unmatched values of a table of JSON.
 	Advice string `json:"advice,omitempty"`
+	// Rewriting says how far the table is with a rewrite that changes the type of a column.
+	Rewriting string `json:"rewriting,omitempty"`
+	// Damage says which of the table's files the bucket has lost, and what to do.
+	Damage string `json:"damage,omitempty"`
 	// Error is why the last attempt to extend the table failed.
 	Error string `json:"error,omitempty"`
 	// Latest is absent unless the topic has chronik.table.latest=true.
@@ -321,6 +325,8 @@ type TableDetail struct {
 	ColumnsWithheld string `json:"columns_withheld,omitempty"`
 	// SplitFields are the fields whose values are in several columns.
 	SplitFields []SplitField `json:"split_fields,omitempty"`
+	// ColumnLimit is set if the table has reached that limit, so that new fields get no columns.
+	ColumnLimit int `json:"column_limit,omitempty"`
 	// Warning says why some query engines cannot read the table.
 	Warning string `json:"warning,omitempty"`
 }
@@ -329,6 +335,8 @@ type TableDetail struct {
 type SplitField struct {
 	Field   string   `json:"field"`
 	Columns []string `json:"columns"`
+	// Why says why the field stays split, or what will end that.
+	Why string `json:"why"`
 }
 
 // ColumnView is a column of a table, or a field of a struct column. The name of a field begins with

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/http/api"
@@ -94,8 +96,12 @@ func (a *API) getTable(r *web.Request) (any, error) {
 	}
 	columns := last.Meta.Schema()
 	view.Columns = columnsOf(columns.Fields, "", view.Columns)
-	for _, split := range columns.Splits() {
-		view.SplitFields = append(view.SplitFields, api.SplitField(split))
+	settings, _ := a.Kafka.Config.Load().ResolveTopic(t.Config) // errors were reported when they were set
+	for _, s := range table.Splits(columns, &settings, a.Metadata.Image().Has(compat.ColumnRewrites)) {
+		view.SplitFields = append(view.SplitFields, api.SplitField{Field: s.Field, Columns: s.Columns, Why: s.Why})
+	}
+	if columns.Full() {
+		view.ColumnLimit = schema.LeavesMax
 	}
 	if times := schema.Times(columns.Fields); times != nil {
 		view.Warning = fmt.Sprintf("Spark cannot read this table, because of the type time of %q; "+
@@ -148,6 +154,9 @@ func (a *API) tableStatus(ctx context.Context, t *metadata.Topic) api.TableView 
 		view.Advice = "values that are not JSON objects get no columns; set chronik.table.value=registry " +
 			"for Avro or Protobuf with a schema registry, or bytes if you need no columns"
 	}
+	if view.Damage = s.Damage; s.Rewrite != nil {
+		view.Rewriting = s.Rewrite.State
+	}
 	if s.Confirmed {
 		view.AgeSeconds = new(api.LagSeconds(a.Now(), s.Complete.UnixMilli()))
 	}
@@ -176,12 +185,28 @@ func (a *API) collect(out metrics.Samples) {
 	}
 }
 
-// CheckHealth adds the tables that this node fails to write.
-func (a *API) CheckHealth(_ *web.Request, b *health.Builder) {
+// checkQueries adds what makes queries of a table fail, or miss values.
+func checkQueries(r *web.Request, b *health.Builder, s *table.Status) {
+	if s.Damage != "" {
+		b.Add(health.Finding{Kind: &health.TableDamaged, Topic: s.Topic, Why: "table " + s.Topic + ": " + s.Damage})
+	}
+	if s.Rewrite == nil {
+		return
+	}
+	why := []string{s.Rewrite.State}
+	if r.MayReadRecords(s.Topic) == nil { // the names of fields come from the records
+		why = append(slices.Clip(s.Rewrite.Splits), why...)
+	}
+	b.Add(health.Finding{Kind: &health.TableSplit, Topic: s.Topic, Why: "table " + s.Topic + ": " + strings.Join(why, "; ")})
+}
+
+// CheckHealth adds the problems of the tables that this node writes.
+func (a *API) CheckHealth(r *web.Request, b *health.Builder) {
 	if a.Tables == nil {
 		return
 	}
 	for _, s := range a.Tables.Statuses() {
+		checkQueries(r, b, &s)
 		if s.Error != "" {
 			b.Add(health.Finding{Kind: &health.Tables, Topic: s.Topic, Why: "table " + s.Topic + ": " + s.Error})
 		}

@@ -266,6 +266,16 @@ var (
 	// An Iceberg table cannot be written.
 	Tables = Kind{"tables", warning, "Node {node} cannot continue a table",
 		"Remove the cause; the table then catches up.", "chronik table list"}
+	// The bucket lacks a file of an Iceberg table, for example because its directory was deleted.
+	// See tables.md#a-lost-data-file.
+	TableDamaged = Kind{"table_damaged", warning, "Queries of a table on node {node} fail, because a file is missing",
+		"Put the file back. Or start a new table: set chronik.table=none, delete the table's directory, " +
+			"and set chronik.table=iceberg.", "chronik table list"}
+	// A field's values are in several columns until its Iceberg table has been rewritten. See
+	// tables.md#when-a-type-changes.
+	TableSplit = Kind{"table_split", warning, "A table on node {node} has a split field until it is rewritten",
+		"Wait for the rewrite, or remove what holds it up. Until it ends, query all columns of the field.",
+		"chronik table list"}
 	// A [table of latest rows](latest-rows.md#problems) is stale, or may have wrong rows.
 	LatestStale = Kind{"latest_rows", warning, "Node {node} has a stale table of latest rows",
 		"Remove the cause; the table then catches up.", "chronik table list"}

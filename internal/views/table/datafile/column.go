@@ -6,11 +6,13 @@ import (
 	"encoding/binary"
 	"math"
 	"math/big"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/format"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/base/lists"
 	"chronik/internal/views/table/schema"
 	"chronik/internal/views/table/typed"
@@ -21,14 +23,23 @@ type column struct {
 	*schema.Field
 	parent   *column
 	children []*column // in the order of the schema; a list has one, its element
-	sources  map[string][]*column
-	leaves   []int // the indexes of the Parquet columns below this one, in order; a scalar has one
-	repeated int   // the repetition level of its values, or of a list's elements
-	defined  int   // the definition level at which it is not null
+	sources  *sources  // of a struct
+	position int       // among the fields of its struct
+	leaves   []int     // the indexes of the Parquet columns below this one, in order; a scalar has one
+	repeated int       // the repetition level of its values, or of a list's elements
+	defined  int       // the definition level at which it is not null
 
-	value jsonValue    // this column's value in the JSON object that is being written
-	typed *typed.Value // like value, for a value with a schema
-	plan  *plan        // how typed is written
+	main *column   // the column of which this one is a copy; nil for others
+	also []*column // the field's other columns that get this one's values, if they can hold them
+
+	last   jsonscan.Value // the argument of read
+	parsed parsed         // and its result
+
+	mirrors *column // the column whose value with a schema this one gets, too
+
+	value jsonscan.Value // this column's value in the JSON object that is being written
+	typed *typed.Value   // like value, for a value with a schema
+	plan  *plan          // how typed is written
 
 	nanos      int64 // the next value, if this column holds the nanoseconds of a time column
 	lacksNanos bool  // a column for the nanoseconds of this time was requested
@@ -39,7 +50,7 @@ type column struct {
 type layout struct {
 	parquet *parquet.Schema
 	top     []*column
-	fields  map[string][]*column // the columns of JSON fields, by name
+	fields  *sources // the columns of JSON fields
 	byLeaf  []*column
 	byID    map[int]*column
 	own     [schema.ValueID + 1]*column // byID for the fields of the column kafka, which each row needs
@@ -55,15 +66,13 @@ func parquetSchema(s *schema.Schema, plain map[int]bool) *parquet.Schema {
 }
 
 func newLayout(s *schema.Schema) *layout {
-	l := &layout{parquet: parquetSchema(s, nil), byID: map[int]*column{}, fields: map[string][]*column{}}
+	l := &layout{parquet: parquetSchema(s, nil), byID: map[int]*column{}}
 	l.byLeaf = make([]*column, len(l.parquet.Columns()))
 	l.top = lists.Map(s.Fields, func(f *schema.Field) *column { return l.column(f, nil, nil) })
 	for id := range l.own {
 		l.own[id] = l.byID[id]
 	}
-	for _, c := range l.top[1:] {
-		l.fields[c.Source] = append(l.fields[c.Source], c)
-	}
+	l.fields = l.arrange(l.top[1:])
 	return l
 }
 
@@ -144,7 +153,6 @@ func (l *layout) column(f *schema.Field, parent *column, path []string) *column 
 		c.repeated++
 		path = append(path, "key_value")
 	case schema.Struct:
-		c.sources = map[string][]*column{}
 	default:
 		leaf, _ := l.parquet.Lookup(path...)
 		c.leaves = []int{leaf.ColumnIndex}
@@ -155,11 +163,22 @@ func (l *layout) column(f *schema.Field, parent *column, path []string) *column 
 		child := l.column(field, c, path)
 		c.children = append(c.children, child)
 		c.leaves = append(c.leaves, child.leaves...)
-		if c.sources != nil {
-			c.sources[field.Source] = append(c.sources[field.Source], child)
-		}
+	}
+	if f.Kind == schema.Struct {
+		c.sources = l.arrange(c.children)
 	}
 	return c
+}
+
+// arrange relates the fields of a struct to each other, and returns them by their sources.
+func (l *layout) arrange(columns []*column) *sources {
+	for i, c := range columns {
+		c.position = i
+	}
+	l.link(columns)
+	// The copies of a field's first column come before its other extra columns.
+	rank := func(c *column) int { return cmp.Or(c.main, c).position }
+	return newSources(slices.SortedStableFunc(slices.Values(columns), func(a, b *column) int { return rank(a) - rank(b) }))
 }
 
 // miss returns this column's part of top, the schema.Shape that collects the values that fit no

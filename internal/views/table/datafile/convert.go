@@ -2,25 +2,16 @@ package datafile
 
 import (
 	"encoding/binary"
-	"errors"
-	"fmt"
-	"io"
-	"iter"
+	"math"
+	"math/big"
+	"strconv"
 
 	"github.com/parquet-go/parquet-go"
 
 	"chronik/internal/views/table/schema"
 )
 
-// InexactError is returned by Copy for an integer of a widened column that no double is equal to.
-type InexactError struct {
-	Column int // [schema.Widening.Wide]
-	Value  int64
-}
-
-func (e *InexactError) Error() string { return fmt.Sprintf("a double cannot hold %d", e.Value) }
-
-// copyValues writes whole rows of a column from another file.
+// copyValues writes whole rows of a column from another file, in which it may have a narrower type.
 func (w *Writer) copyValues(leaf int, c *column, values []parquet.Value) error {
 	size := 0
 	if c.Kind == schema.Decimal && c.Precision > int64Digits {
@@ -30,12 +21,6 @@ func (w *Writer) copyValues(leaf int, c *column, values []parquet.Value) error {
 		converted := v
 		switch {
 		case v.IsNull():
-		case c.Kind == schema.Double && v.Kind() == parquet.Int64:
-			f, exact := schema.LongAsDouble(v.Int64())
-			if !exact {
-				return &InexactError{Column: c.ID, Value: v.Int64()}
-			}
-			converted = parquet.DoubleValue(f)
 		case c.Kind == schema.Double:
 			converted = c.convert(v)
 		case c.Kind == schema.Decimal:
@@ -66,75 +51,99 @@ func widerDecimal(v parquet.Value, precision, size int) parquet.Value {
 	return parquet.FixedLenByteArrayValue(resize(binary.BigEndian.AppendUint64(nil, uint64(n)), size))
 }
 
-// redirect applies the format's widenings to there, a file's leaf columns by field ID: a new column
-// is copied from the one that it replaces, and the extra column counts as absent. It returns the
-// file's extra columns, by the ID of the new column that takes over their values.
-func (w *Writer) redirect(there map[int]int) map[int]int {
-	doubles := map[int]int{}
-	for _, widening := range w.format.Widenings {
-		long, ok := there[widening.Long]
-		if !ok { // the extra column is younger, so the file lacks it too
-			continue
+// appendExact appends stored values of the leaf column from, as values of the leaf column to. If
+// that cannot hold one of them exactly, it appends nothing and reports false.
+func appendExact(dst, values []parquet.Value, from, to *column) ([]parquet.Value, bool) {
+	start := len(dst)
+	for _, v := range values {
+		converted, ok := v, true
+		if !v.IsNull() {
+			converted, ok = exact(v, from, to)
 		}
-		there[widening.Wide] = long
-		if double, ok := there[widening.Double]; ok {
-			doubles[widening.Wide] = double
-			delete(there, widening.Double)
+		if !ok {
+			return dst[:start], false
 		}
+		dst = append(dst, converted.Level(v.RepetitionLevel(), v.DefinitionLevel(), to.leaves[0]))
 	}
-	return doubles
+	return dst, true
 }
 
-var errStopped = errors.New("the reader needs no more pages")
-
-// coalesce writes a widened column: the value of the extra column where that has one, and otherwise
-// the integer. Both are fields of one struct, so they have the same levels, and the same number of
-// values or lists. Only their pages differ.
-func (w *Writer) coalesce(leaf int, c *column, longs, doubles parquet.ColumnChunk, rows chosen) error {
-	field := c
-	if c.parent != nil && c.parent.Kind == schema.List {
-		field = c.parent
+// exact converts a stored value, and reports whether the result is equal to it. The result shares
+// no memory with v.
+func exact(v parquet.Value, from, to *column) (parquet.Value, bool) {
+	switch {
+	case from.Kind == to.Kind && from.Kind != schema.Decimal:
+		return v.Clone(), true
+	case from.Kind == schema.String:
+		t, ok := to.parse(string(v.ByteArray()))
+		return t.value, ok && t.nanos == 0 && !t.finer
+	case from.Kind == schema.Decimal:
+		return to.number(decimalText(v, from.Scale))
+	case from.Kind == schema.Long && to.Kind == schema.Decimal:
+		return to.number(strconv.FormatInt(v.Int64(), 10))
+	case from.Kind == schema.Long:
+		f, ok := schema.LongAsDouble(v.Int64())
+		converted, same := to.float(f)
+		return converted, ok && same
+	case v.Kind() == parquet.Float:
+		return to.float(float64(v.Float()))
+	case v.Kind() == parquet.Double:
+		return to.float(v.Double())
 	}
-	repeated := 0 // the highest level at which the field's next value or list can begin
-	if field.parent != nil {
-		repeated = field.parent.repeated
-	}
-	var failed error
-	nextPage, stop := iter.Pull(func(yield func([]parquet.Value) bool) {
-		failed = eachPage(doubles, rows, func(page []parquet.Value) error {
-			if len(page) > 0 && !yield(page) {
-				return errStopped
-			}
-			return nil
-		})
-	})
-	defer stop()
-	var extra, merged []parquet.Value
-	return eachPage(longs, rows, func(page []parquet.Value) error {
-		for merged = merged[:0]; len(page) > 0; {
-			if len(extra) == 0 {
-				var ok bool
-				if extra, ok = nextPage(); !ok {
-					return errors.Join(io.ErrUnexpectedEOF, failed)
-				}
-			}
-			long, double := firstOf(page, repeated), firstOf(extra, repeated)
-			page, extra = page[len(long):], extra[len(double):]
-			if double[0].DefinitionLevel() >= field.defined {
-				merged = append(merged, double...)
-			} else {
-				merged = append(merged, long...)
-			}
-		}
-		return w.copyValues(leaf, c, merged)
-	})
+	return parquet.Value{}, false
 }
 
-// firstOf returns the first value, with those that continue its list.
-func firstOf(values []parquet.Value, repeated int) []parquet.Value {
-	n := 1
-	for n < len(values) && values[n].RepetitionLevel() > repeated {
-		n++
+// float returns a double as a value of the column, and whether that holds it. For a decimal, it is
+// the shortest number that is read as this double, which is what the JSON had.
+func (c *column) float(f float64) (parquet.Value, bool) {
+	const exactMax = 1 << 53 // up to here, each integer is a double
+	switch {
+	case c.Kind == schema.Double:
+		return parquet.DoubleValue(f), true
+	case c.Kind == schema.Float:
+		return parquet.FloatValue(float32(f)), float64(float32(f)) == f || math.IsNaN(f)
+	case c.Kind == schema.Long && math.Abs(f) <= exactMax:
+		return parquet.Int64Value(int64(f)), f == math.Trunc(f)
+	case math.IsNaN(f) || math.IsInf(f, 0):
+		return parquet.Value{}, false
 	}
-	return values[:n]
+	v, ok := c.number(strconv.FormatFloat(f, 'e', -1, 64))
+	return v, ok && (c.Kind != schema.Long || v.Int64() == int64(f))
+}
+
+// number returns a JSON number as a value of the column, and whether that holds it.
+func (c *column) number(text string) (parquet.Value, bool) {
+	switch c.Kind {
+	case schema.Long:
+		n, ok := schema.AsLong(text)
+		if !ok && c.byValue {
+			n, ok = schema.AsWhole(text)
+		}
+		return parquet.Int64Value(n), ok
+	case schema.Double:
+		f, ok := schema.AsDouble(text)
+		return parquet.DoubleValue(f), ok
+	case schema.Decimal:
+		if unscaled, ok := schema.AsDecimal(text, c.Precision, c.Scale); ok {
+			return decimalValue(unscaled, c.Precision), true
+		}
+	}
+	return parquet.Value{}, false
+}
+
+// decimalText returns a stored decimal as a JSON number.
+func decimalText(v parquet.Value, scale int) string {
+	unscaled := new(big.Int)
+	switch v.Kind() {
+	case parquet.Int32:
+		unscaled.SetInt64(int64(v.Int32()))
+	case parquet.Int64:
+		unscaled.SetInt64(v.Int64())
+	default:
+		b := v.ByteArray()
+		if unscaled.SetBytes(b); b[0] >= 0x80 {
+			unscaled.Sub(unscaled, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
+		}
+	}
+	return unscaled.String() + "e-" + strconv.Itoa(scale)
 }

@@ -13,7 +13,8 @@ import (
 
 // Copy adds the rows of another file of the same table, except those for which drop returns true; a
 // nil drop keeps all rows. Columns that the file does not have are null, and the values of columns
-// that were promoted since are converted. A Writer is used with either Copy or Add, not both.
+// that were promoted since are converted. So are those of the schema's rewrites, or the error is an
+// InexactError. A Writer is used with either Copy or Add, not both.
 func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) bool) error {
 	f, err := parquet.OpenFile(bytes.NewReader(content), int64(len(content)),
 		parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true), parquet.FileCompressionCodecs(w.codec))
@@ -25,15 +26,15 @@ func (w *Writer) Copy(content []byte, drop func(partition int32, offset int64) b
 	for _, c := range leafColumns(f.Root(), nil) {
 		there[c.ID()] = c.Index()
 	}
-	doubles := w.redirect(there)
+	conversions := w.conversions(there)
 	for _, group := range f.RowGroups() {
 		rows, err := choose(group, there, drop)
 		if err != nil {
 			return err
 		}
 		for i, c := range w.layout.byLeaf {
-			if double, ok := doubles[c.ID]; ok {
-				err = w.coalesce(i, c, group.ColumnChunks()[there[c.ID]], group.ColumnChunks()[double], rows)
+			if conversion, ok := conversions[i]; ok {
+				err = w.coalesce(i, conversion, group.ColumnChunks(), there, rows)
 			} else {
 				err = w.copyColumn(i, c, group, there, rows)
 			}

@@ -159,9 +159,9 @@ func TestCopy(t *testing.T) {
 	}
 }
 
-// TestWiden rewrites files in which the same numbers are split over two columns, at any depth and
+// TestRewrite rewrites files in which the same numbers are split over two columns, at any depth and
 // over many pages. The result must be the file that a writer with the new columns writes.
-func TestWiden(t *testing.T) {
+func TestRewrite(t *testing.T) {
 	for seed := range testkit.Seeds(t, 12, 4) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := schema.First()
@@ -185,11 +185,11 @@ func TestWiden(t *testing.T) {
 			f, s = writeAs(t, s, Format{Objects: true, Exact: true}, len(values), part...)
 			files, values = append(files, f.Content), append(values, part...)
 		}
-		wide, widenings := s.Widen(nil, nil)
-		if len(widenings) == 0 || len(wide.Splits()) > 0 {
-			t.Fatalf("seed %d: %d widenings, and still split: %v", seed, len(widenings), wide.Splits())
+		wide := s.BeginRewrites(schema.Rules{}).Rewritten()
+		if len(wide.Rewrites) == 0 || len(wide.Splits(nil)) > 0 {
+			t.Fatalf("seed %d: %d rewrites, and still split: %v", seed, len(wide.Rewrites), wide.Splits(nil))
 		}
-		w := NewWriter(wide, Format{Widenings: widenings})
+		w := NewWriter(wide, Format{})
 		for _, f := range files {
 			if err := w.Copy(f, nil); err != nil {
 				t.Fatal(err)

@@ -53,8 +53,8 @@ var ErrColumns = errors.New("the table has no columns for the schema")
 
 // require returns ErrColumns if the table's columns have to change for a record's schema.
 func (w *Writer) require(needs *schema.Shape) error {
-	needs.Exact = w.format.Exact
-	if w.format.Final || w.schema.Evolve(needs) == w.schema {
+	needs.Exact, needs.Rewrites = w.format.Exact, w.format.Rewrites
+	if current := w.schema.Current(); w.format.Final || current.Evolve(needs) == current {
 		return nil
 	}
 	w.misses.Merge(needs)
@@ -98,9 +98,7 @@ func (w *Writer) typed(r *record.Record) ([]byte, origin, error) {
 	}
 	from := origin{id: found.ID}
 	if found.JSON != nil {
-		if err := w.requireJSON(found.JSON); err != nil {
-			return nil, from, err
-		}
+		w.requireJSON(found.JSON)
 		from.recordType = found.JSON.Title
 		return w.json(r.Value, found.Encoded), from, nil
 	}
@@ -110,8 +108,12 @@ func (w *Writer) typed(r *record.Record) ([]byte, origin, error) {
 		w.arena.Reset()
 		values, complete, err = w.decode(found.Decoder, found.Encoded)
 	}
-	if err != nil {
+	if errors.Is(err, typed.ErrTooLarge) {
+		w.whole++
+	} else if err != nil {
 		w.unmatched++
+	}
+	if err != nil {
 		w.empty()
 		return r.Value, from, nil
 	}
@@ -129,13 +131,13 @@ func (w *Writer) typed(r *record.Record) ([]byte, origin, error) {
 	return r.Value, from, nil
 }
 
-func (w *Writer) requireJSON(s *typed.JSONSchema) error {
-	if !w.format.Exact || w.jsonSchemas[s] {
-		return nil
+// requireJSON notes the columns that a JSON Schema needs. The file goes on without them, although
+// it has to be written again, because their types depend on the first values.
+func (w *Writer) requireJSON(s *typed.JSONSchema) {
+	if w.format.Exact && !w.jsonSchemas[s] {
+		_ = w.require(&schema.Shape{JSONSchemas: [][]*schema.Field{s.Columns}}) // Misses has the result
+		w.jsonSchemas[s] = true
 	}
-	err := w.require(&schema.Shape{JSONSchemas: [][]*schema.Field{s.Columns}})
-	w.jsonSchemas[s] = err == nil
-	return err
 }
 
 // origin writes the columns of [schema.Schema.WithOrigin], if the table has them.
@@ -160,24 +162,51 @@ func (w *Writer) origin(from origin) {
 
 // fields writes the columns of a struct. It reports whether they hold all of its fields.
 func (w *Writer) fields(columns []*column, plans []*plan, values []typed.Value, rep, def int) bool {
-	complete := true
+	complete, mirrored := true, false
 	for i, p := range plans {
-		switch {
+		switch c := p.column; {
 		case values[i].Null():
-		case p.column == nil || p.column.typed != nil:
+		case c == nil || c.typed != nil || c.mirrors != nil:
 			complete = false
 		default:
-			p.column.typed, p.column.plan = &values[i], p
+			c.typed, c.plan = &values[i], p
+			for _, o := range c.also {
+				if o.typed == nil && o.mirrors == nil {
+					o.mirrors, mirrored = c, true
+				}
+			}
 		}
 	}
 	for _, c := range columns {
 		v := c.typed
 		c.typed = nil
-		if v == nil {
+		switch {
+		case c.mirrors != nil:
+		case v == nil:
 			w.nulls(c, rep, def)
-			continue
+		case c.also != nil:
+			complete = w.storeMirrored(c, v, rep, def) && complete
+		default:
+			complete = w.store(c.plan, v, rep, def) && complete
 		}
-		complete = w.store(c.plan, v, rep, def) && complete
+	}
+	for i := 0; mirrored && i < len(columns); i++ {
+		columns[i].mirrors = nil
+	}
+	return complete
+}
+
+// storeMirrored writes a value into its column, and into those that mirror it.
+func (w *Writer) storeMirrored(c *column, v *typed.Value, rep, def int) bool {
+	w.starts = w.starts[:0]
+	for _, leaf := range c.leaves {
+		w.starts = append(w.starts, len(w.values[leaf]))
+	}
+	complete := w.store(c.plan, v, rep, def)
+	for _, o := range c.also {
+		if o.mirrors == c {
+			w.mirror(c, o, w.starts, rep, def)
+		}
 	}
 	return complete
 }
@@ -185,9 +214,9 @@ func (w *Writer) fields(columns []*column, plans []*plan, values []typed.Value, 
 // store writes a value, or null, into its column.
 func (w *Writer) store(p *plan, v *typed.Value, rep, def int) bool {
 	c := p.column
-	if v.Null() {
+	if v.Null() || c.Kind != schema.Struct && v.Items != nil && !w.hasRoom(c, len(v.Items)/len(c.children)) {
 		w.nulls(c, rep, def)
-		return true
+		return v.Null()
 	}
 	if !c.Required {
 		def++

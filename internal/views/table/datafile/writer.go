@@ -2,12 +2,15 @@ package datafile
 
 import (
 	"bytes"
+	"cmp"
+	"math"
 	"strings"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress/zstd"
 
 	"chronik/internal/base/contain"
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/base/record"
 	"chronik/internal/base/record/decoder"
 	"chronik/internal/coord/schemas/serde"
@@ -18,6 +21,7 @@ import (
 const (
 	rowGroupBytes  = 16 << 20 // the size of a row group's records before compression
 	pendingValues  = 1 << 15  // values between two calls of the Parquet writer
+	cachedValues   = 1 << 13  // the same once the encodings are chosen, so that they stay in the processor's cache
 	pageBytes      = 256 << 10
 	pagesBytes     = 16 << 20 // the page buffers of all columns together
 	dictionaryMax  = 1 << 20
@@ -32,19 +36,21 @@ type Writer struct {
 	format  Format
 	plans   map[typed.Decoder][]*plan
 	arena   typed.Arena
-	tree    tree
+	tree    jsonscan.Tree
 	out     bytes.Buffer
 	codec   *pageCodec
 	parquet *parquet.GenericWriter[any]
 	leaves  []*parquet.ColumnWriter
 
-	jsonSchemas map[*typed.JSONSchema]bool // true if the table has their columns
+	jsonSchemas map[*typed.JSONSchema]bool // those that requireJSON has seen
 	guids       map[serde.ID]string
 
 	values  [][]parquet.Value // for each leaf column, the values not yet passed to the Parquet writer
 	pending int
 	group   int // bytes of records in the current row group
 	marks   []int
+	starts  []int // see storeMirrored
+	room    int   // how many more values the lists and maps of the current record may write
 
 	misses    schema.Shape
 	rows      int64
@@ -57,14 +63,16 @@ func NewWriter(s *schema.Schema, f Format) *Writer {
 	l := newLayout(s)
 	l.prefer(f.Stated)
 	for _, c := range l.byLeaf {
-		c.byValue = f.Exact
+		c.byValue = f.Exact || s.Rewrites != nil
 	}
 	w := &Writer{
 		schema: s, layout: l, format: f, plans: map[typed.Decoder][]*plan{},
-		jsonSchemas: map[*typed.JSONSchema]bool{}, guids: map[serde.ID]string{}, misses: schema.Shape{Exact: f.Exact},
+		jsonSchemas: map[*typed.JSONSchema]bool{}, guids: map[serde.ID]string{},
+		misses: schema.Shape{Exact: f.Exact, Rewrites: f.Rewrites},
 		values: make([][]parquet.Value, len(l.byLeaf)), marks: make([]int, len(l.byLeaf)),
 		codec: &pageCodec{Codec: zstd.Codec{Level: zstd.SpeedFastest}, budget: f.Codecs},
 	}
+	w.tree.ValuesMax, w.arena.ValuesMax = f.ValuesMax, f.ValuesMax
 	return w
 }
 
@@ -84,6 +92,7 @@ func (w *Writer) open() {
 		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.RLEDictionary),
 		parquet.DictionaryMaxBytes(dictionaryMax),
 		parquet.DataPageVersion(1),
+		parquet.SkipPageStatistics("kafka", "value"), // a page's header would have a large value four times
 	)
 	w.leaves = w.parquet.ColumnWriters()
 }
@@ -94,6 +103,7 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 	for i := range w.values {
 		w.marks[i] = len(w.values[i])
 	}
+	w.room = cmp.Or(w.format.ValuesMax, math.MaxInt)
 	kept, from := r.Value, origin{}
 	switch {
 	case r.Value != nil && w.format.Source != nil:
@@ -117,7 +127,7 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 		}
 		w.group = 0
 		return w.parquet.Flush()
-	case w.pending >= pendingValues:
+	case w.pending >= pendingValues || w.parquet != nil && w.pending >= cachedValues:
 		return w.Flush()
 	}
 	return nil
@@ -135,20 +145,31 @@ func SizeOf(r *record.Record) int {
 // json writes the columns of a JSON object. It returns nil if the columns hold all of the object,
 // and otherwise value, which the caller then stores whole in the column kafka.value.
 func (w *Writer) json(value, encoded []byte) []byte {
-	standard := w.tree.parseObject(encoded)
+	standard := w.parseObject(encoded)
 	// A NaN or a byte-order mark must not take the record's other fields out of every sum. The NaN
 	// itself becomes null: as text, it could decide the type of its column.
-	if !standard && !w.tree.parseObject(decoder.FiniteJSON(encoded)) {
+	if !standard && !w.parseObject(decoder.FiniteJSON(encoded)) {
 		w.unmatched++
 		w.empty()
 		return value
 	}
 	columns := w.layout.top[1:]
-	if w.object(nil, columns, w.layout.fields, jsonValue{tree: &w.tree}, 0, 0) && w.filled(columns) && standard {
+	if w.object(nil, columns, w.layout.fields, w.tree.Root(), 0, 0) && w.filled(columns) && standard {
 		return nil
 	}
 	w.whole++
 	return value
+}
+
+// hasRoom reports whether the current record may write a list or map with that many items. An item
+// takes a value in each leaf column, even if it is an empty object of two bytes.
+func (w *Writer) hasRoom(c *column, items int) bool {
+	needed := items * len(c.leaves)
+	if needed > w.room {
+		return false
+	}
+	w.room -= needed
+	return true
 }
 
 // empty writes null into the columns of fields.
@@ -232,7 +253,9 @@ func (w *Writer) Flush() error {
 			return err
 		}
 		clear(values)
-		w.values[i] = values[:0]
+		if w.values[i] = values[:0]; cap(values) > 4*pendingValues { // after a long list
+			w.values[i] = nil
+		}
 	}
 	w.pending = 0
 	return nil
@@ -286,13 +309,14 @@ func (w *Writer) decode(d typed.Decoder, encoded []byte) (values []typed.Value, 
 
 // Format says how values become columns.
 type Format struct {
-	Objects bool            // fields of JSON objects become columns
-	Stated  []*schema.Field // the JSON fields that have types that the user has declared
-	Source  typed.Source    // decodes values that have schemas; nil if they have none
-	Final   bool            // values whose schema needs more columns are kept whole in kafka.value, instead of causing ErrColumns
-	Codecs  *record.Codecs  // the budget for compressing pages; may be nil
-	Exact   bool            // the cluster has compat.ExactColumns
-	// Widenings are the columns that Copy has to convert, because the schema is the result of
-	// [schema.Schema.Widen].
-	Widenings []schema.Widening
+	Objects  bool            // fields of JSON objects become columns
+	Stated   []*schema.Field // the JSON fields that have types that the user has declared
+	Source   typed.Source    // decodes values that have schemas; nil if they have none
+	Final    bool            // values whose schema needs more columns are kept whole in kafka.value, instead of causing ErrColumns
+	Codecs   *record.Codecs  // the budget for compressing pages; may be nil
+	Exact    bool            // the cluster has compat.ExactColumns
+	Rewrites bool            // the cluster has compat.ColumnRewrites
+	// ValuesMax bounds the memory for a record; 0 does not. A list or map that would take a record
+	// beyond this number of values is null, and the value is kept whole in kafka.value.
+	ValuesMax int
 }

@@ -128,6 +128,7 @@ func (m *Metadata) expire(now time.Time) {
 	if m.derived() {
 		m.expireReplaced(now)
 	} else {
+		m.cutAncestry()
 		m.thin(now)
 	}
 	schemas := map[int]bool{m.CurrentSchemaID: true}
@@ -141,17 +142,13 @@ func (m *Metadata) expire(now time.Time) {
 
 // thin drops the snapshots that keepNewest, keepMinutes and keepHours do not keep.
 func (m *Metadata) thin(now time.Time) {
-	tagged := map[int64]bool{}
-	for _, r := range m.Refs {
-		tagged[r.SnapshotID] = true
-	}
 	minutes, hours := map[int64]bool{}, map[int64]bool{}
 	left := len(m.Snapshots)
 	m.Snapshots = slices.DeleteFunc(slices.Clone(m.Snapshots), func(s Snapshot) bool {
 		left--
 		age := now.Sub(time.UnixMilli(s.TimestampMS))
 		minute, hour := s.TimestampMS/time.Minute.Milliseconds(), s.TimestampMS/time.Hour.Milliseconds()
-		keep := tagged[s.SnapshotID] || left < keepNewest && age <= keepMinutes || !minutes[minute] && age <= keepMinutes || !hours[hour] && age <= keepHours
+		keep := m.tagged(s.SnapshotID) || left < keepNewest && age <= keepMinutes || !minutes[minute] && age <= keepMinutes || !hours[hour] && age <= keepHours
 		minutes[minute], hours[hour] = true, true
 		return !keep
 	})

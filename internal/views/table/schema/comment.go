@@ -9,38 +9,50 @@ import (
 // What Iceberg's schemas cannot say of a column is in its comment, which begins with one of these
 // prefixes and the field's name. Notes follow, such as:
 //
-//	field "price"; is "shop.Order#3"; alias "shop.Order#cost"; long
+//	field "price"; is "shop.Order#3"; alias "shop.Order#cost"; copy of 14; long
 //
 // A column that has its field's name and needs no note has no comment.
 const (
 	inferredDoc = "JSON field "
 	statedDoc   = "field "
-	integerNote = "; integer"
-	longNote    = "; long"
 )
 
-// note is a kind of note that has a name as its argument.
-type note struct {
+// note is a kind of note, with the part of a column that it stores.
+type note[T any] struct {
 	prefix string
-	names  *[]string
+	value  *T
 }
 
-func (f *Field) notes() []note {
-	return []note{{"; is ", &f.Keys}, {"; alias ", &f.Aliases}, {"; record ", &f.Records}}
+func (f *Field) nameNotes() []note[[]string] {
+	return []note[[]string]{{"; is ", &f.Keys}, {"; alias ", &f.Aliases}, {"; record ", &f.Records}}
+}
+
+func (f *Field) idNotes() []note[int] {
+	return []note[int]{{"; replaces ", &f.Replaces}, {"; copy of ", &f.CopyOf}, {"; next ", &f.Next}}
+}
+
+func (f *Field) flagNotes() []note[bool] {
+	return []note[bool]{
+		{"; integer", &f.Integer}, {"; long", &f.Long}, {"; pending", &f.Pending}, {"; inexact", &f.Inexact},
+	}
 }
 
 func (f *Field) comment() string {
 	var notes strings.Builder
-	for _, n := range f.notes() {
-		for _, name := range *n.names {
+	for _, n := range f.nameNotes() {
+		for _, name := range *n.value {
 			notes.WriteString(n.prefix + strconv.Quote(name))
 		}
 	}
-	if f.Integer {
-		notes.WriteString(integerNote)
+	for _, n := range f.idNotes() {
+		if *n.value != 0 {
+			notes.WriteString(n.prefix + strconv.Itoa(*n.value))
+		}
 	}
-	if f.Long {
-		notes.WriteString(longNote)
+	for _, n := range f.flagNotes() {
+		if *n.value {
+			notes.WriteString(n.prefix)
+		}
 	}
 	switch {
 	case f.Source == f.Name && notes.Len() == 0:
@@ -61,17 +73,27 @@ func (f *Field) parseComment(text string) (err error) {
 	if f.Source, text, err = cutQuoted(text); err != nil {
 		return err
 	}
-	for _, n := range f.notes() {
+	for _, n := range f.nameNotes() {
 		for strings.HasPrefix(text, n.prefix) {
 			var name string
 			if name, text, err = cutQuoted(text[len(n.prefix):]); err != nil {
 				return err
 			}
-			*n.names = append(*n.names, name)
+			*n.value = append(*n.value, name)
 		}
 	}
-	text, f.Integer = strings.CutPrefix(text, integerNote)
-	if text, f.Long = strings.CutPrefix(text, longNote); text != "" {
+	for _, n := range f.idNotes() {
+		if rest, ok := strings.CutPrefix(text, n.prefix); ok {
+			text = strings.TrimLeft(rest, "0123456789")
+			if *n.value, err = strconv.Atoi(strings.TrimSuffix(rest, text)); err != nil {
+				return err
+			}
+		}
+	}
+	for _, n := range f.flagNotes() {
+		text, *n.value = strings.CutPrefix(text, n.prefix)
+	}
+	if text != "" {
 		return fmt.Errorf("%.40q is unexpected", text)
 	}
 	return nil

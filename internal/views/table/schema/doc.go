@@ -4,7 +4,7 @@
 // the other columns hold the fields of values. A [Shape] collects the values and schemas that did
 // not fit the columns; [Schema.Evolve] adds columns for them. No column is removed or renamed, and
 // a type changes only as Iceberg allows, so that all files of a table can be read with its last
-// schema. The exception is [Schema.Widen], after which the files must be rewritten.
+// schema. The exception is a field whose type changes by a rewrite of all files (rewrite.go).
 //
 // A JSON field can have several columns, because its values can have several types: price (long),
 // price_double and price_text. A value is in the first column that holds it without loss. Column

@@ -19,28 +19,32 @@ const (
 // column, or s itself if no column has to be added or changed.
 func (s *Schema) Evolve(misses *Shape) *Schema {
 	e := newEvolution(s)
-	e.exact = misses.Exact
+	e.exact, e.rewrites = misses.Exact, misses.Rewrites
 	columns := e.state("", s.Columns(), misses.Stated, byName)
 	for _, fields := range misses.Schemas {
 		columns = e.state("", columns, fields, byIdentity)
 	}
 	for _, fields := range misses.JSONSchemas {
-		columns = e.state("", columns, fields, ifNew)
+		columns = e.state("", columns, misses.fitNumbers(fields), ifNew)
 	}
 	columns = e.add("", columns, misses, 1)
+	if misses.Inexact != nil {
+		columns = e.spare(columns, misses.Inexact)
+	}
 	if !e.changed {
 		return s
 	}
-	return &Schema{ID: s.ID + 1, Fields: append(s.Fields[:1:1], columns...)}
+	return s.next(columns)
 }
 
 type evolution struct {
-	exact   bool // see Shape.Exact
-	firstID int  // of the new columns
-	nextID  int
-	leaves  int
-	changed bool
-	paths   map[string]bool // all columns, by their lower-case dotted path: engines look for them that way
+	exact    bool // see Shape.Exact
+	rewrites bool // see Shape.Rewrites
+	firstID  int  // of the new columns
+	nextID   int
+	leaves   int
+	changed  bool
+	paths    map[string]bool // all columns, by their lower-case dotted path: engines look for them that way
 }
 
 func newEvolution(s *Schema) *evolution {

@@ -102,7 +102,7 @@ func Match(columns, stated []*Field) []int {
 	var pairs []pair
 	for i, want := range stated {
 		for at, c := range columns {
-			identity := c.identity(want)
+			identity := columns[mainOf(columns, at)].identity(want)
 			if identity == unrelated {
 				continue
 			}
@@ -121,11 +121,21 @@ func Match(columns, stated []*Field) []int {
 	for _, p := range pairs {
 		want := stated[p.field]
 		claim := [2]string{cmp.Or(want.key(), want.Source), first(want.Records)}
-		if owner, taken := owners[p.column]; places[p.field] < 0 && (!taken || owner == claim) {
-			places[p.field], owners[p.column] = p.column, claim
+		main := mainOf(columns, p.column)
+		if owner, taken := owners[main]; places[p.field] < 0 && (!taken || owner == claim) {
+			places[p.field], owners[main] = p.column, claim
 		}
 	}
 	return places
+}
+
+// mainOf returns the index of the column of which the one at i is a copy; i for other columns. Only
+// that column says which field both hold.
+func mainOf(columns []*Field, i int) int {
+	if id := columns[i].CopyOf; id != 0 {
+		return slices.IndexFunc(columns, func(f *Field) bool { return f.ID == id })
+	}
+	return i
 }
 
 // The evidence that a column holds a field, from the strongest on.
@@ -241,7 +251,7 @@ func (f *Field) bind(want *Field) (changed bool) {
 			}
 		}
 	}
-	if want.hasIntegers() && !f.Long {
+	if want.isIntegers() && !f.Long {
 		f.Long, changed = true, true
 	}
 	return changed

@@ -57,15 +57,34 @@ type Field struct {
 	Records []string `json:"records,omitempty"` // the full name of an Avro record, and then its aliases
 	Branch  bool     `json:"branch,omitempty"`  // a decoder's record is one of several types of a union
 
-	// [Schema.Widen] spares a column of integers that a schema declares.
+	// Fractions in JSON do not change the type of a column of integers that a schema declares.
 	Integer bool `json:"integer,omitempty"` // by a JSON Schema, whose next version can allow fractions
 	Long    bool `json:"long,omitempty"`    // by Avro or Protobuf, whose values need a long column
+
+	// The following are for fields whose type changes, and need compat.ColumnRewrites; see
+	// rewrite.go. They are IDs of columns beside this one.
+	Replaces int `json:"replaces,omitempty"` // the field's first column, which should get this one's type; may be itself
+	CopyOf   int `json:"copy_of,omitempty"`  // the field's first column, whose values this one gets too
+	// Next is the first ID of the column that a rewrite makes. It stays reserved after a failure,
+	// because files have it.
+	Next    int  `json:"next,omitempty"`
+	Pending bool `json:"pending,omitempty"` // that rewrite is under way
+	Inexact bool `json:"inexact,omitempty"` // the field has values that this column's type cannot hold
 }
 
 // Schema is a table's columns.
 type Schema struct {
 	ID     int
 	Fields []*Field
+
+	// The following are set only in a result of [Schema.Rewritten].
+	Rewrites []Rewrite
+	current  *Schema
+}
+
+// next returns the schema after s, with other columns for the fields of values.
+func (s *Schema) next(columns []*Field) *Schema {
+	return &Schema{ID: s.ID + 1, Fields: append(s.Fields[:1:1], columns...)}
 }
 
 // The field IDs of the struct kafka. They never change.
@@ -133,19 +152,25 @@ func (s *Schema) WithOrigin() *Schema {
 // kafka.
 func (s *Schema) Columns() []*Field { return s.Fields[1:] }
 
-// LastID returns the highest field ID.
+// LastID returns the highest field ID, including those that rewrites have reserved.
 func (s *Schema) LastID() int { return max(lastOwnID, lastID(s.Fields)) }
 
 func lastID(fields []*Field) int {
 	last := 0
 	for _, f := range fields {
 		last = max(last, f.ID, lastID(f.Fields))
+		if f.Next != 0 {
+			last = max(last, f.Next+f.size()-1)
+		}
 	}
 	return last
 }
 
 // Leaves returns the number of columns in a file.
 func (s *Schema) Leaves() int { return leaves(s.Fields) }
+
+// Full reports whether the schema has reached its limit of columns.
+func (s *Schema) Full() bool { return s.Leaves() >= LeavesMax }
 
 func leaves(fields []*Field) int {
 	n := 0

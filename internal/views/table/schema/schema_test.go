@@ -7,19 +7,19 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/parquet-go/jsonlite"
+	"chronik/internal/base/jsonscan"
 )
 
 func observe(t testing.TB, values ...string) *Shape {
 	t.Helper()
 	var s Shape
 	for _, text := range values {
-		v, err := jsonlite.Parse(text)
-		if err != nil {
-			t.Fatal(err)
+		var tree jsonscan.Tree
+		if !tree.ParseString(text) {
+			t.Fatalf("%s is not JSON", text)
 		}
-		for name, value := range v.Object {
-			s.Field(name).Observe(value, 6)
+		for member := range tree.Root().Items {
+			s.Field(member.Name()).Observe(member, 6)
 		}
 	}
 	b, err := json.Marshal(&s) // as between nodes

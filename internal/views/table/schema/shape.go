@@ -1,6 +1,10 @@
 package schema
 
-import "github.com/parquet-go/jsonlite"
+import (
+	"strings"
+
+	"chronik/internal/base/jsonscan"
+)
 
 // Type is the type of a JSON value.
 type Type int
@@ -22,6 +26,7 @@ const (
 // The zero value means that no value was seen.
 type Shape struct {
 	Seen    [types]int    `json:"seen,omitzero"`    // the number of values by type
+	Huge    int           `json:"huge,omitempty"`   // the integers among the texts: too large for a long and a double
 	Fields  []*NamedShape `json:"fields,omitempty"` // in the order in which they were seen
 	Element *Shape        `json:"element,omitempty"`
 	Stated  []*Field      `json:"stated,omitempty"` // fields with types that a schema or the user declares; set only in the shape of a whole value
@@ -31,6 +36,10 @@ type Shape struct {
 	Exact       bool       `json:"exact,omitempty"`
 	Schemas     [][]*Field `json:"schemas,omitempty"`      // all fields of each Avro or Protobuf schema
 	JSONSchemas [][]*Field `json:"json_schemas,omitempty"` // the fields to which each JSON Schema gives a type
+	// Rewrites turns on the rules of compat.ColumnRewrites. Inexact has the IDs of the columns that
+	// have not held a value which one of their copies has got.
+	Rewrites bool  `json:"rewrites,omitempty"`
+	Inexact  []int `json:"inexact,omitempty"`
 
 	byName map[string]*Shape
 }
@@ -52,6 +61,7 @@ func (s *Shape) Field(name string) *Shape {
 	if f := s.byName[name]; f != nil {
 		return f
 	}
+	name = strings.Clone(name) // it may be part of a record
 	f := &NamedShape{Name: name}
 	s.Fields = append(s.Fields, f)
 	s.byName[name] = &f.Shape
@@ -71,30 +81,64 @@ func (s *Shape) Elements() *Shape {
 const shapeFieldsMax = 2 * LeavesMax
 
 // Observe adds a value, with its contents down to depth levels.
-func (s *Shape) Observe(v *jsonlite.Value, depth int) {
+func (s *Shape) Observe(v jsonscan.Value, depth int) {
 	switch v.Kind() {
-	case jsonlite.True, jsonlite.False:
+	case jsonscan.Boolean:
 		s.Seen[BooleanType]++
-	case jsonlite.Number:
-		s.Seen[numberType(string(v.Number()))]++
-	case jsonlite.String:
+	case jsonscan.Number:
+		t := numberType(v.Raw())
+		if s.Seen[t]++; t == TextType && !strings.ContainsAny(v.Raw(), ".eE") {
+			s.Huge++
+		}
+	case jsonscan.String:
 		s.Seen[TextType]++
-	case jsonlite.Object:
+	case jsonscan.Object:
 		s.Seen[ObjectType]++
 		if depth > 0 {
-			for name, value := range v.Object {
-				if len(s.Fields) < shapeFieldsMax || s.byName[name] != nil {
-					s.Field(name).Observe(value, depth-1)
+			for member := range v.Items {
+				if name := member.Name(); len(s.Fields) < shapeFieldsMax || s.byName[name] != nil {
+					s.Field(name).Observe(member, depth-1)
 				}
 			}
 		}
-	case jsonlite.Array:
+	case jsonscan.Array:
 		s.Seen[ArrayType]++
 		if depth > 0 {
-			for value := range v.Array {
+			for value := range v.Items {
 				s.Elements().Observe(value, depth-1)
 			}
 		}
+	}
+}
+
+// fitNumbers returns the fields of a JSON Schema with the types that their first values need. A
+// number is a double, but generators also use that type for IDs of 19 digits.
+func (s *Shape) fitNumbers(stated []*Field) []*Field {
+	stated = copies(stated)
+	for _, seen := range s.Fields {
+		if f := bySource(stated, seen.Name); f != nil {
+			seen.fitNumber(f)
+		}
+	}
+	return stated
+}
+
+func (s *Shape) fitNumber(f *Field) {
+	switch {
+	case f.Kind == Struct:
+		f.Fields = s.fitNumbers(f.Fields)
+	case f.Kind == List && s.Element != nil:
+		s.Element.fitNumber(f.Fields[0])
+	case f.Kind == Map:
+		values := new(Shape)
+		for _, seen := range s.Fields {
+			values.Merge(&seen.Shape)
+		}
+		values.fitNumber(f.Fields[1])
+	case f.Kind == Double && s.Huge > 0:
+		f.Kind = String
+	case f.Kind == Double && s.Seen[WideType] > 0:
+		f.Kind = Long
 	}
 }
 
@@ -111,6 +155,8 @@ func (s *Shape) Merge(o *Shape) {
 	if o.Element != nil {
 		s.Elements().Merge(o.Element)
 	}
+	s.Huge += o.Huge
+	s.Inexact = append(s.Inexact, o.Inexact...)
 	s.Stated = append(s.Stated, o.Stated...)
 	s.Schemas = append(s.Schemas, o.Schemas...)
 	s.JSONSchemas = append(s.JSONSchemas, o.JSONSchemas...)

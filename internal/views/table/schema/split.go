@@ -1,127 +1,86 @@
 package schema
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
-
-// leaf returns the element of a list, and any other column itself.
-func (f *Field) leaf() *Field {
-	if f.Kind == List {
-		return f.Fields[0]
-	}
-	return f
-}
-
-func (f *Field) hasIntegers() bool { return f.leaf().Kind == Long }
-func (f *Field) hasDoubles() bool  { return f.leaf().Kind == Double }
-
-// Widening replaces a column of integers by one of doubles, which also takes over the values of the
-// field's extra column. For lists, the IDs are those of the elements.
-type Widening struct {
-	Path   string // of the column
-	Long   int    // the ID of the replaced column
-	Double int    // the ID of the extra column, which stays and becomes null
-	Wide   int    // the ID of the new column
-}
-
-// Widen returns a schema in which the JSON fields that began as integers, and have had fractions
-// since, have one column again; s if there are none. Iceberg cannot promote a long to a double, so
-// the new columns have new IDs, and every file must be rewritten.
-//
-// It leaves out the fields that the user has declared, and the columns whose IDs are in spared.
-func (s *Schema) Widen(declared []*Field, spared map[int]bool) (*Schema, []Widening) {
-	w := widener{nextID: s.LastID() + 1, spared: spared}
-	columns := w.fields("", s.Columns(), declared)
-	if w.all == nil {
-		return s, nil
-	}
-	return &Schema{ID: s.ID + 1, Fields: append(s.Fields[:1:1], columns...)}, w.all
-}
-
-type widener struct {
-	nextID int
-	spared map[int]bool
-	all    []Widening
-}
-
-func (w *widener) fields(prefix string, fields, declared []*Field) []*Field {
-	result := slices.Clone(fields)
-	for i, column := range fields {
-		sameSource := func(o *Field) bool { return o.Source == column.Source }
-		stated := slices.IndexFunc(declared, sameSource)
-		f := *column
-		switch {
-		case f.leaf().Kind == Struct && stated >= 0:
-			f.Fields = w.fields(prefix+f.Name+".", f.Fields, declared[stated].Fields)
-		case f.leaf().Kind == Struct:
-			f.Fields = w.fields(prefix+f.Name+".", f.Fields, nil)
-		case f.hasIntegers() && !f.Integer && !f.Long && stated < 0 && !w.spared[f.leaf().ID] &&
-			slices.IndexFunc(fields, sameSource) == i:
-			w.widen(prefix, &f, fields)
-		}
-		result[i] = &f
-	}
-	return result
-}
-
-// widen changes a column of integers if its field has an extra column with doubles from JSON.
-func (w *widener) widen(prefix string, f *Field, siblings []*Field) {
-	extra := slices.IndexFunc(siblings, func(o *Field) bool {
-		return o.Source == f.Source && o.hasDoubles() && (o.Kind == List) == (f.Kind == List) && !o.Stated
-	})
-	if extra < 0 {
-		return
-	}
-	widening := Widening{Path: prefix + f.Name, Long: f.leaf().ID, Double: siblings[extra].leaf().ID}
-	if f.Kind == List {
-		element := *f.leaf()
-		f.ID, f.Fields = w.nextID, []*Field{&element}
-		w.nextID++
-	}
-	widening.Wide = w.nextID
-	f.leaf().ID, f.leaf().Kind = w.nextID, Double
-	w.nextID++
-	w.all = append(w.all, widening)
-}
 
 // Split is a field whose values are in several columns.
 type Split struct {
 	Field   string
 	Columns []string
+	// Becomes is the type to which the field is being rewritten. If it is empty, Why says why the
+	// field stays split.
+	Becomes, Why string
 }
 
-// Splits returns the fields that have several columns, each with its path.
-func (s *Schema) Splits() []Split { return splits("", s.Columns()) }
+// Splits returns the fields that have several columns, each with its path. declared are the JSON
+// fields whose types the user has declared.
+func (s *Schema) Splits(declared []*Field) []Split { return splits("", s.Columns(), declared) }
 
-func splits(prefix string, fields []*Field) (all []Split) {
+func splits(prefix string, fields, declared []*Field) (all []Split) {
 	listed := make([]bool, len(fields))
 	for i, f := range fields {
-		columns := []string{prefix + f.Name}
-		for j := i + 1; j < len(fields) && !listed[i]; j++ {
+		var others []*Field
+		for j := i + 1; j < len(fields) && !listed[i] && f.CopyOf == 0; j++ {
 			if !listed[j] && f.splitsInto(fields[j]) {
-				columns, listed[j] = append(columns, prefix+fields[j].Name), true
+				others, listed[j] = append(others, fields[j]), true
 			}
 		}
-		if len(columns) > 1 {
-			all = append(all, Split{Field: prefix + f.fieldName(), Columns: columns})
+		want := bySource(declared, f.Source)
+		if others != nil {
+			all = append(all, f.split(prefix, others, want))
 		}
-		inner := f.Fields
-		if f.Kind == Map {
-			inner = inner[1:] // like the value, the key has no source
+		if inner := f.leaf(); inner.Kind == Struct && want != nil {
+			all = append(all, splits(prefix+f.leafPath()+".", inner.Fields, want.leaf().Fields)...)
+		} else if inner.Kind == Struct {
+			all = append(all, splits(prefix+f.leafPath()+".", inner.Fields, nil)...)
 		}
-		all = append(all, splits(prefix+f.Name+".", inner)...)
 	}
 	return all
 }
 
-// splitsInto reports whether a later column has values of the same field.
+func (f *Field) split(prefix string, others []*Field, declared *Field) Split {
+	s := Split{Field: prefix + f.fieldName(), Columns: []string{prefix + f.Name}}
+	for _, o := range others {
+		s.Columns = append(s.Columns, prefix+o.Name)
+	}
+	all := append([]*Field{f}, others...)
+	pending := firstOf(all, func(o *Field) bool { return o.Pending })
+	inexact := firstOf(all, func(o *Field) bool { return o.Inexact })
+	fractions := f.hasIntegers() && slices.ContainsFunc(others, (*Field).hasDoubles)
+	switch {
+	case pending != nil:
+		s.Becomes = pending.TypeName()
+	case declared != nil && f.Holds(declared):
+		s.Why = fmt.Sprintf("it is declared as %s, which does not hold all of its values", f.TypeName())
+	case inexact != nil && inexact.hasIntegers() && f.hasDoubles() && !inexact.Stated:
+		s.Why = "it has integers that a double cannot hold exactly"
+	case inexact != nil:
+		s.Why = fmt.Sprintf("%s cannot hold all of its values exactly", inexact.TypeName())
+	case declared != nil:
+		s.Why = fmt.Sprintf("%s does not convert to the declared %s", f.TypeName(), declared.TypeName())
+	case fractions && (f.Integer || f.Long):
+		s.Why = "a schema declares it as an integer"
+	default:
+		s.Why = "its values have different types"
+	}
+	return s
+}
+
+// splitsInto reports whether a later column has values of the same field that f lacks.
 func (f *Field) splitsInto(later *Field) bool {
 	switch {
-	case slices.ContainsFunc(f.Keys, func(key string) bool { return slices.Contains(later.Keys, key) }):
+	case later.Replaces == f.ID:
+		return true
+	case later.CopyOf != 0:
+		return later.CopyOf == f.ID && f.Inexact && !f.Holds(later)
+	case f.sharesKey(later):
 		return true
 	case f.Source == later.Source:
-		// An equal column belongs to another field with this name, or Widen has emptied it.
+		// An equal column belongs to another field with this name, or an older release has emptied
+		// it.
 		return !f.Holds(later) || !later.Holds(f)
 	}
 	return f.fieldName() == later.fieldName()
@@ -134,6 +93,25 @@ func (f *Field) fieldName() string {
 		return name
 	}
 	return f.Source
+}
+
+// Promotion is a column that has got a wider type without a rewrite.
+type Promotion struct{ Path, From, To string }
+
+// Promotions returns the columns whose types are wider in a later schema.
+func (s *Schema) Promotions(later *Schema) []Promotion { return promotions("", s.Fields, later.Fields) }
+
+func promotions(prefix string, fields, later []*Field) (all []Promotion) {
+	for _, f := range fields {
+		switch l := firstOf(later, func(l *Field) bool { return l.ID == f.ID }); {
+		case l == nil:
+		case f.leaf().Kind == Struct:
+			all = append(all, promotions(prefix+f.leafPath()+".", f.leaf().Fields, l.leaf().Fields)...)
+		case f.TypeName() != l.TypeName():
+			all = append(all, Promotion{prefix + f.Name, f.TypeName(), l.TypeName()})
+		}
+	}
+	return all
 }
 
 // Times returns the paths of the columns of the type time, with which Spark cannot load a table.

@@ -44,22 +44,82 @@ func (e *evolution) state(prefix string, fields, stated []*Field, r rule) []*Fie
 		case byName:
 			if i = find(fields, want, holds); i < 0 && e.exact {
 				i = find(fields, want, promotes)
+				e.regain(fields, i)
 			}
+		}
+		if i >= 0 && r == byIdentity && fields[i].CopyOf != 0 {
+			at := mainOf(fields, i)
+			main := *fields[at]
+			fields[at], e.changed = &main, main.bind(want) || e.changed
 		}
 		if i >= 0 {
 			fields[i] = e.keep(prefix, fields[i], want, r)
 		} else if f := e.sibling(prefix, fields, want, r); f != nil {
-			fields = append(fields, f)
+			i, fields = len(fields), append(fields, f)
+		}
+		if i >= 0 && r == byIdentity && e.rewrites {
+			matched[n] = i
+			e.link(fields, i, want, matched)
 		}
 	}
 	return fields
 }
 
+// regain asks for a rewrite of the column at index i, which gets a wider type, if it may then hold
+// values that have gone to its field's other columns.
+func (e *evolution) regain(fields []*Field, i int) {
+	if i < 0 || !e.rewrites || bySource(fields, fields[i].Source) != fields[i] {
+		return
+	}
+	f := *fields[i]
+	hasOthers := func(o *Field) bool {
+		return o.ID != f.ID && f.sharesField(o) && o.convertsTo(&f) && (o.CopyOf == 0 || f.Inexact)
+	}
+	if slices.ContainsFunc(fields, hasOthers) {
+		f.Replaces, fields[i] = f.ID, &f
+	}
+}
+
+// link notes that the column at index i, which holds a field of Avro or Protobuf, has the same
+// field as an earlier column. That is so if one version of the schema has integers there, and
+// another one fractions. The branches of a union, which are all among matched, keep their columns.
+func (e *evolution) link(fields []*Field, i int, want *Field, matched []int) {
+	column := *fields[i]
+	numeric := func(f *Field) bool { return f.hasIntegers() || f.hasDoubles() || f.leaf().Kind == Float }
+	if column.CopyOf != 0 || column.Replaces != 0 || !numeric(&column) {
+		return
+	}
+	for at, f := range fields[:i] {
+		if f.CopyOf != 0 || f.Replaces != 0 || f.Integer || !numeric(f) || f.hasIntegers() == column.hasIntegers() ||
+			!f.convertsTo(&column) || slices.Contains(matched, at) {
+			continue
+		}
+		switch identity := f.identity(want); {
+		case identity == unrelated || identity == sameName:
+			continue
+		case f.hasIntegers():
+			column.Replaces, fields[i] = f.ID, &column
+		case column.ID >= e.firstID: // the first column has all values so far
+			column.CopyOf, fields[i] = f.ID, &column
+		case f.sharesField(&column) && !f.Inexact: // it has the right type, but lacks values
+			first := *f
+			first.Replaces, fields[at] = f.ID, &first
+		default:
+			continue
+		}
+		e.changed = true
+		return
+	}
+}
+
 // keep returns a field's column, with the changes that the field needs.
 func (e *evolution) keep(prefix string, column, want *Field, r rule) *Field {
 	f := *column
-	if r == byIdentity && f.bind(want) {
+	if r == byIdentity && f.CopyOf == 0 && f.bind(want) {
 		e.changed = true
+	}
+	if f.Inexact && f.Replaces != 0 && f.fit(want) == promotes { // the wider type may hold all values
+		f.Inexact = false
 	}
 	if r == ifNew && f.Integer && want.hasDoubles() { // a later version allows fractions
 		f.Integer, e.changed = false, true
@@ -103,7 +163,7 @@ func (e *evolution) sibling(prefix string, others []*Field, stated *Field, r rul
 		record := unqualified(want.Records[0])
 		want.Source, want.Name = want.Source+"."+record, want.Name+"_"+record
 	case namesakes && !suitable:
-		want.Name += "_" + strings.Replace(string(r.kind(&want)), string(String), "text", 1)
+		want.Name += "_" + suffixOf(r.kind(&want))
 	}
 	if len(want.Name) > nameMaxBytes {
 		return nil
@@ -115,9 +175,17 @@ func (e *evolution) sibling(prefix string, others []*Field, stated *Field, r rul
 	if r == byIdentity {
 		f.bind(&want)
 	}
-	f.Integer = r == ifNew && want.hasIntegers()
+	f.Integer = r == ifNew && want.isIntegers()
 	e.index(prefix, []*Field{f})
 	return f
+}
+
+// suffixOf returns the end of the name of an extra column.
+func suffixOf(k Kind) string {
+	if k == String {
+		return "text"
+	}
+	return string(k)
 }
 
 // kind returns the type of a new column. Spark cannot load a table that has a time column, so only

@@ -48,6 +48,10 @@ type JSONSchema struct {
 // ErrNoSchema is returned for a value that names no schema, or one that does not exist.
 var ErrNoSchema = errors.New("the value has no schema")
 
+// ErrTooLarge is returned by a Decoder for a value that it cannot even read within
+// [Arena.ValuesMax].
+var ErrTooLarge = errors.New("the value has too many elements")
+
 // One is a Source for a topic whose values all have the same schema.
 type One struct{ Decoder }
 
@@ -69,25 +73,44 @@ func (v *Value) Null() bool { return v.Items == nil && v.Scalar.IsNull() }
 
 // Arena provides the memory for the values of one record.
 type Arena struct {
+	// ValuesMax is the number of values beyond which a record's lists and maps are null; 0 is no
+	// limit.
+	ValuesMax int
+
+	made int // since Reset
 	all  []Value
 	used int
 }
 
-const arenaMin = 256
+const (
+	arenaMin = 256
+	arenaMax = 1 << 16 // a larger one is not reused
+)
 
 // Make returns n null values.
 func (a *Arena) Make(n int) []Value {
-	if a.used+n > len(a.all) { // values in use keep the old memory
-		a.all, a.used = make([]Value, max(arenaMin, 2*len(a.all), n)), 0
+	if a.used+n > len(a.all) || a.all == nil { // values in use keep the old memory
+		a.all, a.used = make([]Value, max(arenaMin, min(2*len(a.all), arenaMax), n)), 0
 	}
 	a.used += n
+	a.made += n
 	return a.all[a.used-n : a.used : a.used]
 }
+
+// DecodedMax returns the number of values that a decoder may hold in its own form, which takes
+// about as much memory again; 0 for any number.
+func (a *Arena) DecodedMax() int { return (a.ValuesMax + 1) / 2 }
+
+// room reports whether the record may have n more values.
+func (a *Arena) room(n int) bool { return a.ValuesMax == 0 || a.made+n <= a.ValuesMax }
 
 // Reset makes the arena's memory available again, which invalidates all values from Make.
 func (a *Arena) Reset() {
 	clear(a.all[:a.used])
-	a.used = 0
+	a.used, a.made = 0, 0
+	if len(a.all) > arenaMax {
+		a.all = nil
+	}
 }
 
 // Part maps one type to its columns; V is the decoder's representation of a value. Most types have
@@ -174,20 +197,21 @@ func PutFields[V any](a *Arena, v V, fields []Part[V], columns []Value, field fu
 	return complete
 }
 
-// List returns the Part for a list. elements returns its elements, and false for an element that is
-// null.
-func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq2[V, bool])) Part[V] {
+// List returns the Part for a list. at returns one of its elements, and false if that is null.
+func List[V any](name string, element Part[V], length func(list V) int, at func(list V, i int) (V, bool)) Part[V] {
 	element = inner(element, "element")
+	width := 1 + len(element.Columns[0].Fields)
 	list := &schema.Field{Name: name, Source: name, Kind: schema.List, Fields: element.Columns}
 	return Part[V]{Columns: []*schema.Field{list}, Put: func(a *Arena, v V, columns []Value) bool {
-		n, all := elements(v)
-		items, complete := a.Make(n), true
+		if !a.room(length(v) * width) {
+			return false
+		}
+		items, complete := a.Make(length(v)), true
 		columns[0].Items = items
-		for e, ok := range all {
-			if ok {
-				complete = element.Put(a, e, items[:1:1]) && complete
+		for i := range items {
+			if e, ok := at(v, i); ok {
+				complete = element.Put(a, e, items[i:i+1:i+1]) && complete
 			}
-			items = items[1:]
 		}
 		return complete
 	}}
@@ -198,9 +222,13 @@ func List[V any](name string, element Part[V], elements func(v V) (int, iter.Seq
 func Map[V any](name string, key, value Part[V], entries func(v V) (int, iter.Seq2[V, bool])) Part[V] {
 	key, value = inner(key, "key"), inner(value, "value")
 	key.Columns[0].Required = true
+	width := 2 + len(value.Columns[0].Fields)
 	m := &schema.Field{Name: name, Source: name, Kind: schema.Map, Fields: []*schema.Field{key.Columns[0], value.Columns[0]}}
 	return Part[V]{Columns: []*schema.Field{m}, Put: func(a *Arena, v V, columns []Value) bool {
 		n, all := entries(v)
+		if !a.room(n * width) {
+			return false
+		}
 		items, complete, isKey := a.Make(2*n), true, false
 		columns[0].Items = items
 		for e, ok := range all {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/parquet-go/parquet-go"
@@ -21,8 +22,9 @@ type Decoder struct {
 	fields  []typed.Part[any] // a record's fields; any other type has a single field, named "value"
 	names   []string          // the names of a record's fields
 	columns []*schema.Field
-	name    string   // the full name of a record
-	union   []string // the full names of the types of a union
+	name    string          // the full name of a record
+	counter func() budgeted // nil if the registry's parser refuses the schema
+	union   []string        // the full names of the types of a union
 }
 
 // valueName is the name of the column of values that are not records.
@@ -58,6 +60,7 @@ func New(text string, references ...string) (*Decoder, error) {
 		return nil, fmt.Errorf("parse the Avro schema: %w", err)
 	}
 	d := &Decoder{schema: s, options: []avro.Opt{avro.AliasInput()}}
+	d.counter = sync.OnceValue(func() budgeted { return counterOf(s) })
 	c := compiler{}
 	root := s.Root()
 	if root.Type == "record" {
@@ -98,6 +101,9 @@ var errTrailing = errors.New("extra bytes follow the Avro value")
 
 // Decode implements typed.Decoder.
 func (d *Decoder) Decode(a *typed.Arena, encoded []byte) ([]typed.Value, bool, error) {
+	if d.tooLarge(encoded, a.DecodedMax()) {
+		return nil, false, typed.ErrTooLarge
+	}
 	var v any
 	rest, err := d.schema.Decode(encoded, &v, d.options...)
 	if err == nil && len(rest) > 0 {

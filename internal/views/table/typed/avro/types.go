@@ -56,7 +56,7 @@ func (c *compiler) nested(name string, n *avro.SchemaNode) typed.Part[any] {
 	defer func() { c.open = c.open[:len(c.open)-1] }()
 	switch n.Type {
 	case "array":
-		return typed.List(name, c.element(n.Items), elements)
+		return typed.List(name, c.element(n.Items), length, element)
 	case "map":
 		key := typed.Scalar(&c.budget, "key", schema.Field{Kind: schema.String}, text)
 		return typed.Map(name, key, c.element(n.Values), entries)
@@ -111,15 +111,11 @@ func fullName(n *avro.SchemaNode) string {
 	return ""
 }
 
-func elements(v any) (int, iter.Seq2[any, bool]) {
-	list := v.([]any)
-	return len(list), func(yield func(any, bool) bool) {
-		for _, e := range list {
-			if !yield(e, e != nil) {
-				return
-			}
-		}
-	}
+func length(list any) int { return len(list.([]any)) }
+
+func element(list any, i int) (any, bool) {
+	e := list.([]any)[i]
+	return e, e != nil
 }
 
 func entries(v any) (int, iter.Seq2[any, bool]) {

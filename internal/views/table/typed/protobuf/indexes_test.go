@@ -62,7 +62,8 @@ func TestMessageIndexes(t *testing.T) {
 		if strings.HasPrefix(tc.want, "m ") {
 			payload = "\x0a\x03\x10\xff\x01" // fits no string
 		}
-		if d, err := decoderOf(file.Message(indexes, []byte(payload))); err == nil {
+		if m, err := file.Message(indexes, []byte(payload)); err == nil {
+			d := file.DecoderOf(m)
 			got = d.Columns()[0].Name + " " + d.Columns()[0].TypeName()
 		}
 		if got != tc.want {

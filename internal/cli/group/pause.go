@@ -32,8 +32,9 @@ more records, and can acknowledge the ones that they have.
 The command waits up to --timeout for that. If a member is late, the command
 names it and fails, but the group stays paused. No member is removed.
 
-Consumers that use assign() are not members, and cannot be paused. Kafka Streams
-applications and the workers of Kafka Connect are refused.`,
+Consumers that use assign() are not members, and cannot be paused: a group is
+refused while they keep committing to it. So are Kafka Streams applications,
+also stopped ones, and the workers of Kafka Connect.`,
 		Example: `  chronik group pause billing --dry-run
   chronik group pause billing --for 1h
   chronik group pause billing --uncommitted start`,
@@ -135,6 +136,7 @@ func awaitStop(ctx context.Context, nodes []connect.Node, v *api.PauseState) {
 			return
 		}
 		now.Started = v.Started
+		v.Pause.Runs = now.Pause.Runs
 		v.Handover = now.Handover
 		v.Unknown = now.Unknown
 	}

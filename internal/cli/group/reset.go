@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
@@ -21,22 +22,29 @@ import (
 	"chronik/internal/node/http/api"
 )
 
+const resetHelp = `Reset-offsets changes the committed offsets of a group with no active members.
+
+With --running, a consumer group may have members. They hand back the partitions
+and commit, and then continue at the new offsets. The command waits up to
+--timeout for them; by default also until the session of one that has died is
+over.
+
+The command names the unread records that a reset gives up. With --running and a
+time, it then asks for confirmation, or needs --yes.
+
+A share group delivers every record from the new offset on, including those that
+it had finished, and forgets their delivery counts and backoffs.`
+
 func newReset(c *connect.Flags) *cobra.Command {
 	var topics []string
 	var to string
 	var dryRun, share, running bool
 	var move *moveFlags
+	var question input.Question
 	cmd := &cobra.Command{
 		Use:   "reset-offsets GROUP",
 		Short: "Reset the committed offsets of a group",
-		Long: `Reset-offsets changes the committed offsets of a group with no active members.
-
-With --running, a consumer group may have members. They hand back the partitions
-and commit, and then continue at the new offsets. The command waits up to
---timeout for them.
-
-A share group delivers every record from the new offset on, including those that
-it had finished, and forgets their delivery counts and backoffs.`,
+		Long:  resetHelp,
 		Example: `  chronik group reset-offsets billing --topic orders --to start --dry-run
   chronik group reset-offsets billing --topic orders/0 --topic orders/3 \
     --to 1500
@@ -62,7 +70,8 @@ it had finished, and forgets their delivery counts and backoffs.`,
 			}
 			if running {
 				body := api.OffsetsChange{To: to, Topics: topics, Share: share}
-				return resetRunning(cmd, move, groups[0], body, position, dryRun)
+				r := runningReset{cmd: cmd, flags: move, question: question, group: groups[0], to: position}
+				return r.run(body, dryRun)
 			}
 			if move.force || move.uncommitted != "" {
 				return exit.Usagef("--force and --uncommitted need --running")
@@ -75,6 +84,7 @@ it had finished, and forgets their delivery counts and backoffs.`,
 				if plan.Busy {
 					output.Note(cmd, "the group has members, so a real reset is refused%s", unlessRunning(plan.Share))
 				}
+				noteUnread(cmd, unreadOf(ctx, client, plan), plan.Share, dryRun)
 				return printReset(cmd, plan, position, dryRun)
 			})
 		},
@@ -86,6 +96,8 @@ it had finished, and forgets their delivery counts and backoffs.`,
 	f.BoolVar(&share, "share", false, "if the group does not exist, create it as a share group")
 	f.BoolVar(&running, "running", false, "move a consumer group even if it has members")
 	move = addMoveFlags(cmd, c)
+	question = input.AddQuestion(cmd)
+	cmd.Flags().Lookup("yes").Usage = "let a reset to a time with --running give up unread records"
 	return cmd
 }
 
@@ -111,6 +123,38 @@ func resetOffsets(ctx context.Context, client *kgo.Client, group string, reset a
 	}
 	_, err = a.Commit(ctx, plan)
 	return plan, err
+}
+
+// unreadOf counts the records that a reset passes. A new group has none that it was going to read.
+func unreadOf(ctx context.Context, client *kgo.Client, plan *admin.ResetPlan) *api.ResetView {
+	passed := []groupDescription{{}}
+	for _, l := range plan.Logs {
+		row := committedRow{Topic: l.Topic, Partition: l.Index, Committed: plan.From(l), Start: l.Start, End: l.To}
+		if row.Lag = row.End - row.next(); row.Lag > 0 && plan.Exists {
+			passed[0].Partitions = append(passed[0].Partitions, row)
+		}
+	}
+	readBacklogs(ctx, client, passed)
+	return &api.ResetView{Partitions: lists.Map(passed[0].Partitions, func(p committedRow) api.PartitionReset {
+		return api.PartitionReset{
+			Topic: p.Topic, Partition: p.Partition, Skipped: p.Lag,
+			From: kafka.Offset(p.next()), To: kafka.Offset(p.End),
+		}
+	})}
+}
+
+// noteUnread names the records that a reset gives up. A share group may have finished some of them.
+func noteUnread(cmd *cobra.Command, v *api.ResetView, share, dryRun bool) {
+	records, verb := v.GivesUp(), "gives up"
+	if dryRun {
+		verb = "would give up"
+	}
+	if share {
+		verb += " at most"
+	}
+	if records != "" {
+		output.Note(cmd, "the reset %s %s", verb, records)
+	}
 }
 
 // resetError adds the exit code and the next step to the error of a reset.

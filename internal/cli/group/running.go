@@ -19,7 +19,6 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
-	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
 
@@ -46,9 +45,12 @@ const (
 	moveMargin = 30 * time.Second
 )
 
+// awaitsSessions reports whether a move outlasts the session of a member that has died.
+func awaitsSessions(cmd *cobra.Command) bool { return !cmd.Flags().Changed("timeout") }
+
 // send sends a move until a node reports its outcome. The body has a move ID, so a repetition only
-// waits for the same move, on whichever node.
-func (m *moveFlags) send(cmd *cobra.Command, route, group string, dryRun bool, body any) (api.ResultView, error) {
+// waits for the same move, on whichever node. A node of 0.18.0 gets the second body.
+func (m *moveFlags) send(cmd *cobra.Command, route, group string, dryRun bool, bodies ...any) (api.ResultView, error) {
 	if m.uncommitted != "" && m.uncommitted != "start" && m.uncommitted != "end" {
 		return api.ResultView{}, exit.Usagef("--uncommitted %s: want start or end", m.uncommitted)
 	}
@@ -64,18 +66,26 @@ func (m *moveFlags) send(cmd *cobra.Command, route, group string, dryRun bool, b
 	}
 	running, stop := input.UntilInterrupted(cmd.Context())
 	defer stop()
-	ctx, cancel := context.WithTimeout(running, 2*m.Timeout+moveMargin)
+	ctx, cancel := context.WithCancel(running)
 	defer cancel()
+	limit := 2*m.Timeout + moveMargin
+	expiry := time.AfterFunc(limit, cancel)
+	defer expiry.Stop()
 	path := fmt.Sprintf("/v1/%s/%s?dry_run=%t", route, api.PathSegment(group), dryRun)
 	underWay := false
 	for began := time.Now(); ; {
-		result, received, err := askForMove(ctx, nodes, path, body)
+		result, received, err := askForMove(ctx, nodes, path, bodies...)
 		underWay = underWay || received
+		waits := api.Status(err) == http.StatusGatewayTimeout
+		if waits && awaitsSessions(cmd) && time.Since(began) < api.MoveTimeoutMax {
+			expiry.Reset(limit)
+		}
 		switch status := api.Status(err); {
 		case err == nil:
 			return result, nil
 		case status > 0 && status < http.StatusInternalServerError:
-			return result, askUncommitted(withFlag(withFlag(err, "force", forceAdvice), "with_earlier", earlierAdvice))
+			err = withFlag(withFlag(err, "force", forceAdvice), "with_earlier", earlierAdvice)
+			return result, askUncommitted(withFlag(err, "with_unread", unreadAdvice))
 		case running.Err() != nil && !dryRun:
 			return result, fmt.Errorf("interrupted, which does not cancel the move: it may still succeed within %v; "+
 				"check with `chronik explain %s`", m.Timeout, shell.Word(group))
@@ -90,17 +100,21 @@ func (m *moveFlags) send(cmd *cobra.Command, route, group string, dryRun bool, b
 // askForMove sends a move to one node after the other, until one accepts or refuses it. underWay is
 // true if a node may have begun the move.
 func askForMove(
-	ctx context.Context, nodes []connect.Node, path string, body any,
+	ctx context.Context, nodes []connect.Node, path string, bodies ...any,
 ) (result api.ResultView, underWay bool, err error) {
+	says := func(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }
 	err = connect.AskAny(nodes, func(n connect.Node) (err error) {
 		n.Patience = moveRequestMax
-		result, err = n.Change(ctx, http.MethodPatch, path, body)
+		for _, body := range bodies {
+			if result, err = n.Change(ctx, http.MethodPatch, path, body); !says(err, ": unknown field") {
+				break
+			}
+		}
 		underWay = underWay || api.Status(err) == http.StatusGatewayTimeout ||
 			errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 		return err
 	})
-	says := func(text string) bool { return err != nil && strings.Contains(err.Error(), text) }
-	if says("there is no PATCH ") || says(", not PATCH") || says(": unknown field") {
+	if says(err, "there is no PATCH ") || says(err, ", not PATCH") || says(err, ": unknown field") {
 		err = fmt.Errorf("a node runs an earlier release: upgrade it, and run `chronik cluster upgrade` (%w)", err)
 	}
 	return result, underWay, err
@@ -109,6 +123,7 @@ func askForMove(
 const (
 	forceAdvice   = "a longer --timeout waits for slow members; --force removes those that do not respond"
 	earlierAdvice = "--with-earlier skips them too"
+	unreadAdvice  = "--yes gives them up; --topic TOPIC/PARTITION limits the reset to other partitions"
 )
 
 // askUncommitted names the flag in the refusal of partitions that have no committed offset.
@@ -130,37 +145,6 @@ func withFlag(err error, field, advice string) error {
 	return &api.StatusError{Status: refusal.Status, Text: text + "\n" + advice}
 }
 
-// resetRunning is `group reset-offsets --running`.
-func resetRunning(
-	cmd *cobra.Command, m *moveFlags, group string, body api.OffsetsChange, to input.Position, dry bool,
-) error {
-	if to.Kind == api.AtTime { // the node would read it in another time zone, and anew in each repetition
-		body.To = "@" + time.UnixMilli(to.N).UTC().Format(time.RFC3339Nano)
-	}
-	body.Running = true
-	body.Uncommitted = m.uncommitted
-	body.Force = m.force
-	body.TimeoutMillis = m.Timeout.Milliseconds()
-	body.MoveID = rand.Text()
-	result, err := m.send(cmd, "offsets", group, dry, body)
-	if err != nil {
-		return fmt.Errorf("reset group %s: %w", group, err)
-	}
-	plan := &admin.ResetPlan{Progress: &admin.Progress{Offsets: map[admin.Partition]int64{}}}
-	for _, p := range result.Reset.Partitions {
-		at := admin.Partition{Topic: p.Topic, Index: p.Partition}
-		plan.Offsets[at] = int64(p.From)
-		l := &admin.Log{Partition: at, Start: int64(p.Start), End: int64(p.End), To: int64(p.To)}
-		plan.Logs = append(plan.Logs, l)
-	}
-	if result.Move != nil {
-		for _, effect := range result.Move.Effects(dry) {
-			output.Note(cmd, "%s", output.Printable(effect))
-		}
-	}
-	return printReset(cmd, plan, to, dry)
-}
-
 func newSkip(c *connect.Flags) *cobra.Command {
 	var dryRun, withEarlier bool
 	cmd := &cobra.Command{
@@ -168,12 +152,15 @@ func newSkip(c *connect.Flags) *cobra.Command {
 		Short: "Get a consumer group past one record, while it runs",
 		Long: `Skip gets a consumer group past a record, such as a poison message. The member
 that has the partition hands it back and commits, the offset moves behind the
-record, and the member continues there. If the group is already past the record,
-nothing changes.
+record, and the member continues there.
 
-The command waits up to --timeout for that member. 'chronik explain GROUP' shows
-the record at which a group is stuck. For a share group, use
-'chronik queue skip'.`,
+Some clients commit a record when they poll it. So a skip of the record just
+before the committed offset makes the member continue at that offset. If the
+group is further past the record, nothing changes.
+
+The command waits up to --timeout for the member; by default also until the
+session of one that has died is over. 'chronik explain GROUP' shows the records
+at which a group may be stuck. For a share group, use 'chronik queue skip'.`,
 		Example: `  chronik group skip billing orders/0@17 --dry-run
   chronik group skip billing orders/0@17
   chronik group skip billing orders/0@17 --with-earlier --force`,
@@ -185,10 +172,13 @@ the record at which a group is stuck. For a share group, use
 		if err != nil {
 			return exit.Usagef("%q: %v", args[1], err)
 		}
-		result, err := m.send(cmd, "consumer-groups", args[0], dryRun, api.GroupSkip{
+		plain := api.GroupSkip{
 			Skip: place.String(), WithEarlier: withEarlier, Uncommitted: m.uncommitted, Force: m.force,
 			TimeoutMillis: m.Timeout.Milliseconds(), MoveID: rand.Text(),
-		})
+		}
+		body := plain
+		body.AwaitSessions = awaitsSessions(cmd)
+		result, err := m.send(cmd, "consumer-groups", args[0], dryRun, body, plain)
 		if err != nil {
 			return err
 		}
@@ -202,7 +192,7 @@ the record at which a group is stuck. For a share group, use
 
 func printSkip(w io.Writer, group string, result api.ResultView) error {
 	p, s := &output.Lines{W: w}, result.GroupSkip
-	effects := s.Effects()
+	effects := s.Effects(group)
 	switch {
 	case s.Past:
 		p.Printf("group %s is already past %v, at offset %d; nothing was changed", group, s.RecordPlace, s.From)

@@ -133,6 +133,9 @@ func (q Question) Due() bool {
 	return !*q.yes && output.IsTerminal(q.cmd.InOrStdin()) && output.IsTerminal(q.cmd.ErrOrStderr())
 }
 
+// Answered reports whether --yes was given.
+func (q Question) Answered() bool { return *q.yes }
+
 // Ask calls [Confirm] if a person can answer the question; see [Question.Due].
 func (q Question) Ask(purpose string) error {
 	if !q.Due() {

@@ -172,7 +172,8 @@ func (m *Machine) reviewMoves(tx *coordinator.Tx, w *withholding) {
 		return lm != nil && lm.dropsLateCommits(tx.Now) && m.isMember(w.group, member)
 	})
 	if w.active() {
-		maps.DeleteFunc(w.owners, func(member string, _ []kafka.TopicPartition) bool { return !m.isMember(w.group, member) })
+		gone := func(member string, _ []kafka.TopicPartition) bool { return !m.isMember(w.group, member) }
+		maps.DeleteFunc(w.owners, gone)
 	} else {
 		w.owners = nil
 	}

@@ -79,7 +79,7 @@ type reset struct {
 	Reset
 	state ResetState
 	since time.Time // when it began or ended, or the coordinator loaded it
-	// extended is the end of the wait for members that have died; see AwaitSessions. It is not stored.
+	// extended ends the wait for members that have died; see AwaitSessions. It is not stored.
 	extended time.Time
 }
 

@@ -128,7 +128,7 @@ func (c Client) Call(ctx context.Context, node kafka.BrokerID, req kmsg.Request)
 func (c Client) callHere(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	conn := &kafkaapi.Conn{Own: c.Own, Listener: c.Listener, TLS: c.TLS, Principal: c.Principal, Roles: c.Roles, Remote: c.Remote}
 	if !c.Own {
-		return c.Node.Listener.Call(ctx, conn, "HTTP: "+c.Principal, req)
+		return c.Node.Listener.Call(ctx, conn, kafkaapi.HTTPClientPrefix+c.Principal, req)
 	}
 	if !c.Node.Serves() { // the handlers may be incomplete
 		return nil, errors.New("the node is starting or stopping")

@@ -115,6 +115,10 @@ type GroupOffset struct {
 	// returns this field only for a share group.
 	LagSeconds *float64        `json:"lag_seconds,omitempty"`
 	Queue      *QueuePartition `json:"queue,omitempty"` // only of a share group
+	// MayHoldEarlier is true if a member that is stuck here may be at a record before the committed
+	// offset, because some clients commit a record when they poll it. Only
+	// GET /v1/consumer-groups/GROUP returns this field, and only with lag.
+	MayHoldEarlier bool `json:"may_hold_earlier,omitempty"`
 }
 
 // earliestOffset is what KafkaJS commits to begin at the start of a log.
@@ -274,6 +278,8 @@ type OffsetsChange struct {
 	Share bool `json:"share,omitempty"`
 	// Running moves a consumer group even if it has members. The following fields need it.
 	Running bool `json:"running,omitempty"`
+	// WithUnread allows a reset to a time to give up records that the group has not committed.
+	WithUnread bool `json:"with_unread,omitempty"`
 	// Uncommitted is start or end: where the group continues in other partitions that have records,
 	// but no committed offset.
 	Uncommitted string `json:"uncommitted,omitempty"`
@@ -281,6 +287,9 @@ type OffsetsChange struct {
 	Force bool `json:"force,omitempty"`
 	// TimeoutMillis is how long to wait for members and transactions; 17 seconds by default.
 	TimeoutMillis int64 `json:"timeout_ms,omitempty"`
+	// AwaitSessions also waits until the sessions of members that have died are over. Without
+	// timeout_ms, that is always so.
+	AwaitSessions bool `json:"await_sessions,omitempty"`
 	// MoveID is any unique text. A request that repeats it waits for the outcome of the first one.
 	MoveID string `json:"move_id,omitempty"`
 }

@@ -8,7 +8,6 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/base/shell"
 )
 
 // Handover says which members of a group still have partitions.
@@ -54,6 +53,8 @@ type GroupMove struct {
 	// Started are other partitions that had no committed offset, and got one.
 	Started []StartedPartition `json:"started,omitempty"`
 	Fenced  []Holder           `json:"fenced,omitempty"` // the members that were removed with force
+	// Unjoined describes recent commits of a client that is not a member, and may still run.
+	Unjoined string `json:"unjoined,omitempty"`
 }
 
 // Effects returns sentences about the members, and about other partitions.
@@ -72,6 +73,8 @@ func (m *GroupMove) Effects(dryRun bool) (all []string) {
 	switch {
 	case m.Paused:
 		all = append(all, "the group stays paused")
+	case m.Unjoined != "":
+		all = append(all, "this has no effect if the group still runs: "+m.Unjoined)
 	case m.Members == 0:
 		all = append(all, "the group has no members; a running consumer that uses assign() keeps its position")
 	}
@@ -90,6 +93,9 @@ type GroupSkip struct {
 	Force bool `json:"force,omitempty"`
 	// TimeoutMillis is how long to wait for members and transactions; 17 seconds by default.
 	TimeoutMillis int64 `json:"timeout_ms,omitempty"`
+	// AwaitSessions also waits until the sessions of members that have died are over. Without
+	// timeout_ms, that is always so.
+	AwaitSessions bool `json:"await_sessions,omitempty"`
 	// MoveID is any unique text. A request that repeats it waits for the outcome of the first one.
 	MoveID string `json:"move_id,omitempty"`
 }
@@ -98,18 +104,32 @@ type GroupSkip struct {
 type GroupSkipped struct {
 	RecordPlace
 	From kafka.Offset `json:"from"` // the committed offset before the skip; -1 if there was none
-	Past bool         `json:"past"` // the group was already past the record, so nothing was changed
+	// Past is true if the group was already past the record, so nothing was changed. If it is false
+	// although From is after the record, the members have continued at the committed offset.
+	Past bool `json:"past"`
 	// Earlier counts the records before it that were skipped too, without transaction markers and
 	// aborted records.
 	Earlier int64 `json:"earlier"`
 }
 
 // Effects returns sentences about what was skipped, and about how to read it.
-func (s *GroupSkipped) Effects() (all []string) {
-	if s.Earlier > 0 {
+func (s *GroupSkipped) Effects(group string) (all []string) {
+	partition := fmt.Sprintf("%s/%d", s.Topic, s.Partition)
+	switch {
+	case s.Past && s.From > s.Offset+1:
+		all = append(all, "if a member is still at the record, its client has committed a whole batch; to continue "+
+			"right after the record: "+ReplayCommand(group, partition, fmt.Sprint(s.Offset+1)))
+	case !s.Past && s.From > s.Offset:
+		all = append(all,
+			fmt.Sprintf("its client had committed it, so the group continues at the committed offset, %d", s.From),
+			"that gives up whatever the member had polled and not processed, perhaps a batch",
+			"to replay such a batch: "+ReplayCommand(group, partition, "OFFSET"))
+	case s.Earlier > 0:
 		all = append(all, fmt.Sprintf("and %s that the group has not committed, from offset %d on",
 			human.Count(s.Earlier, "earlier record"), max(s.From, 0)))
+	case s.From < 0:
+		all = append(all, fmt.Sprintf("the group had no committed offset in %s, and reads all later records there, "+
+			"whatever auto.offset.reset says", partition))
 	}
-	return append(all, fmt.Sprintf("to read the record: chronik consume %s --partition %d --from %d -n 1",
-		shell.Word(s.Topic), s.Partition, s.Offset))
+	return append(all, "to read the record: "+s.ReadCommand())
 }

@@ -14,11 +14,17 @@ type Pause struct {
 	By    string     `json:"by"` // the principal; without a login, followed by the client's address
 	Since time.Time  `json:"since"`
 	Until *time.Time `json:"until"` // null if the group stays paused until it is resumed
+	// Runs says why the group runs all the same; absent unless its coordinator knows that it does.
+	Runs string `json:"runs,omitempty"`
 }
 
 // String returns the words that follow "paused".
 func (p Pause) String() string {
-	return "by " + p.By + " at " + utcText(p.Since) + ", until " + p.End()
+	text := "by " + p.By + " at " + utcText(p.Since) + ", until " + p.End()
+	if p.Runs != "" {
+		text += ", but it runs: " + p.Runs
+	}
+	return text
 }
 
 // End returns the words that follow "until".
@@ -87,7 +93,9 @@ func (v *PauseState) ResumeEffects(dryRun bool) []string {
 }
 
 // Stopped reports whether no member of a paused group has partitions or records left.
-func (v *PauseState) Stopped() bool { return len(v.Holders)+len(v.Unknown) == 0 }
+func (v *PauseState) Stopped() bool {
+	return len(v.Holders)+len(v.Unknown) == 0 && (v.Pause == nil || v.Pause.Runs == "")
+}
 
 // Effects returns sentences about what a pause does. They leave out the members that are late.
 func (v *PauseState) Effects(dryRun bool) (all []string) {
@@ -121,5 +129,8 @@ func (v *PauseState) Late() []string {
 		lacks = "has not acknowledged its records"
 	}
 	late := lists.Map(v.Holders, func(h Holder) string { return fmt.Sprintf("member %v %s", h, lacks) })
+	if v.Pause != nil && v.Pause.Runs != "" {
+		late = append(late, "the group runs: "+v.Pause.Runs)
+	}
 	return append(late, v.Unknown...)
 }

@@ -1,10 +1,12 @@
 package console
 
 import (
+	"crypto/rand"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"chronik/internal/base/units"
 	"chronik/internal/node/http/api"
@@ -99,12 +101,17 @@ func resumeGroup(r *request) (*form, error) {
 type runningSkip struct {
 	Place recordPlace
 	Notes []string
+	// Other is the other record at which the member may be stuck; nil if there is none.
+	Other    *recordPlace
+	OtherURL string // the page that skips it
 }
 
 // skipWhileRunning is the action that gets a consumer group with members past a record. Most skips
 // need no choice, so the form gets its fields only once /v1 has asked for one of them.
 func skipWhileRunning(r *request, g *api.GroupView, place recordPlace) *form {
 	name := g.ExactName()
+	details := suspectsOf(r, g, place)
+	place = details.Place
 	f := &form{
 		Title: "Skip a record", Verb: "Skip the record", Danger: true,
 		Crumbs: groupCrumbs(name), Back: href("group", "group", name),
@@ -121,10 +128,10 @@ func skipWhileRunning(r *request, g *api.GroupView, place recordPlace) *form {
 		Skip: place.String(), WithEarlier: r.PostForm.Get("with_earlier") == "true",
 		Uncommitted: r.PostForm.Get("uncommitted"), Force: r.PostForm.Get("force") == "true",
 	}
-	details := &runningSkip{Place: place}
+	body.MoveID = rand.Text()
 	run := func(dryRun bool) error {
 		var result api.ResultView
-		err := r.send(http.MethodPatch, href(v1("consumer-groups", name), "dry_run", dryRun), body, &result)
+		err := r.sendMove(href(v1("consumer-groups", name), "dry_run", dryRun), body, &result)
 		if err != nil {
 			if slices.ContainsFunc(choices, func(c field) bool { return c.Name == fieldOf(err) }) {
 				f.Fields = choices
@@ -135,7 +142,7 @@ func skipWhileRunning(r *request, g *api.GroupView, place recordPlace) *form {
 			return statusError(http.StatusConflict,
 				"the group has passed %v and is at offset %d, so there is nothing to skip", place, s.From)
 		}
-		details.Notes = append(result.GroupSkip.Effects(), result.Move.Effects(dryRun)...)
+		details.Notes = append(result.GroupSkip.Effects(name), result.Move.Effects(dryRun)...)
 		return nil
 	}
 	c := change{
@@ -143,8 +150,71 @@ func skipWhileRunning(r *request, g *api.GroupView, place recordPlace) *form {
 		Will: "The group will never get this record." + abortedBefore(r, place),
 		Did:  "The group continues after the record.", Next: anchor{Label: "Show the group", URL: f.Back},
 	}
+	if details.Other != nil && details.Other.Offset > place.Offset {
+		f.Verb = "Continue at the committed offset"
+		c.Will = fmt.Sprintf("The member will give up %v, and continue at the committed offset.", place)
+	}
 	f.Change = func() (change, error) { return c, nil }
 	return f
+}
+
+// markersMax is how many offsets before a committed offset are searched for a record.
+const markersMax = 8
+
+// suspectsOf finds out whether a member may also be stuck at the record before the committed
+// offset. A link that names only that offset, with the parameter from, then skips the earlier
+// record: that loses nothing which the member has yet to get.
+func suspectsOf(r *request, g *api.GroupView, place recordPlace) *runningSkip {
+	i := slices.IndexFunc(g.Offsets, func(o api.GroupOffset) bool {
+		return o.Topic == place.Topic && o.Partition == place.Partition
+	})
+	if i < 0 || !g.Offsets[i].MayHoldEarlier {
+		return &runningSkip{Place: place}
+	}
+	o := g.Offsets[i]
+	asked := r.param("from") == fmt.Sprint(o.Offset)
+	if !asked && place.Offset != o.Offset {
+		return &runningSkip{Place: place}
+	}
+	earlier := recordPlace{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset - 1, Err: place.Err}
+	if place.Err == nil {
+		found := load[api.RecordsView](r, href(v1("topics", o.Topic, "records"), "partition", o.Partition,
+			"offset", max(o.Offset-markersMax, o.Start, 0), "order", "oldest", "limit", markersMax, "cut", 2*rowBytes,
+			"timeout", "1s"))
+		earlier.Err = found.Err
+		for _, record := range found.Value.Records {
+			if record.Offset < o.Offset {
+				earlier.Offset = record.Offset
+				earlier.Record = new(rowOf(&record))
+			}
+		}
+	}
+	s := &runningSkip{Place: place, Other: &earlier}
+	if asked {
+		s = &runningSkip{Place: earlier, Other: &place}
+	}
+	s.OtherURL = href("group-skip", "group", g.ExactName(), "topic", o.Topic, "partition", o.Partition,
+		"offset", s.Other.Offset)
+	return s
+}
+
+// moveWaitMax is how long a page waits for a move: long enough for the usual session of a member
+// that has died.
+const moveWaitMax = 2 * time.Minute
+
+// sendMove sends a body with a move ID until the move has ended.
+func (r *request) sendMove(path string, body any, result *api.ResultView) error {
+	for began := time.Now(); ; {
+		sent := time.Now()
+		err := r.send(http.MethodPatch, path, body, result)
+		if api.Status(err) != http.StatusGatewayTimeout || time.Since(sent) < time.Second {
+			return err
+		}
+		if time.Since(began) > moveWaitMax || r.Context().Err() != nil {
+			return statusError(http.StatusGatewayTimeout,
+				"the move has not ended, and may still succeed: the group's tab Explain shows what it waits for")
+		}
+	}
 }
 
 func skipCommand(group string, body api.GroupSkip) string {

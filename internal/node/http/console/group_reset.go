@@ -1,6 +1,7 @@
 package console
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -72,6 +73,7 @@ type resetDetails struct {
 	More      int                  // the number of partitions that are not shown
 	Unchanged int                  // the number of partitions whose offset stays
 	Notes     []string
+	GivesUp   string // see api.ResetView.GivesUp
 }
 
 // resetRowsMax is the number of partitions that a reset shows.
@@ -99,6 +101,7 @@ func resetTo(r *request, group string, body api.OffsetsChange, details *resetDet
 	if body.Running {
 		flags = append(flags, "--running")
 	}
+	body.WithUnread = body.Running // the dry run shows these records, and the visitor confirms it
 	flags = append(flags, moveFlags(body.Uncommitted, body.Force)...)
 	previewed := map[string]string{}
 	run := func(dryRun bool) error {
@@ -114,11 +117,12 @@ func resetTo(r *request, group string, body api.OffsetsChange, details *resetDet
 			}
 		}
 		var result api.ResultView
-		if err := r.send(http.MethodPatch, path, body, &result); err != nil {
+		if err := sendReset(r, path, body, &result); err != nil {
 			return err
 		}
 		*details = newResetDetails(result.Reset)
 		details.Notes = result.Notes
+		details.GivesUp = result.Reset.GivesUp()
 		if result.Move != nil {
 			details.Notes = append(details.Notes, result.Move.Effects(dryRun)...)
 		}
@@ -132,6 +136,14 @@ func resetTo(r *request, group string, body api.OffsetsChange, details *resetDet
 		Will:    "The group will continue at exactly these offsets.", Did: "The group continues at these offsets.",
 		Next: anchor{Label: "Show the group", URL: href("group", "group", group)},
 	}
+}
+
+func sendReset(r *request, path string, body api.OffsetsChange, result *api.ResultView) error {
+	if !body.Running {
+		return r.send(http.MethodPatch, path, body, result)
+	}
+	body.MoveID = rand.Text()
+	return r.sendMove(path, body, result)
 }
 
 func newResetDetails(v *api.ResetView) resetDetails {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/node/http/api"
 )
 
@@ -162,6 +163,14 @@ type groupPartition struct {
 	api.GroupOffset
 	Member      *api.GroupMember // nil if the partition is not assigned
 	Uncommitted int64            // offsets in the partition if it has no committed offset; see api.GroupRow
+}
+
+// Next returns the committed offset, or the start of the log if there is none.
+func (p groupPartition) Next() kafka.Offset {
+	if p.Offset < 0 {
+		return p.Start
+	}
+	return p.Offset
 }
 
 func groupPage(r *request) (*page, error) {

@@ -52,6 +52,7 @@ func (a *API) explain(ctx context.Context, c lag.Case) {
 	c.LeaderLogs = a.logsBelow(ctx, c.Image, g.Offsets)
 	c.FirstTimes = func(spans []bounds.Span) map[bounds.Span]int64 { return a.Bounds.FirstTimes(ctx, spans) }
 	g.Causes, g.RuledOut, g.NotRuledOut = c.Explain()
+	g.Causes = append(ignoredPause(&g.GroupRow), g.Causes...)
 	g.Notes = c.Notes()
 }
 

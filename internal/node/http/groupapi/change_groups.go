@@ -162,7 +162,7 @@ func (a *API) resetOffsets(ctx context.Context, r *web.Request, body *api.Offset
 	}
 	moves := plan.Busy || plan.Exists && !plan.Share && a.Metadata.Image().Has(compat.RunningMoves)
 	if body.Running && moves {
-		return a.resetRunning(ctx, r, body, plan)
+		return a.resetRunning(ctx, r, body, plan, view)
 	}
 	if plan.Busy { // only in a dry run
 		note := fmt.Sprintf("group %s has members, so the reset itself is refused unless they stop", name)
@@ -209,7 +209,8 @@ func commitWhenLoaded(ctx context.Context, c admin.Client, plan *admin.ResetPlan
 // resetPlan is a change of committed offsets.
 type resetPlan struct {
 	*admin.ResetPlan
-	queue map[admin.Partition]*api.QueuePartition // a share group's state in each partition; see changedGroup
+	queue  map[admin.Partition]*api.QueuePartition // a share group's state in each partition; see changedGroup
+	toTime bool                                    // the position is a time
 }
 
 type resetRow struct {
@@ -229,6 +230,8 @@ func (a *API) planReset(ctx context.Context, r *web.Request, group string, body 
 		return nil, web.RefuseField("to", "%v", err)
 	case !body.Running && (body.Force || body.Uncommitted != "" || body.TimeoutMillis != 0 || body.MoveID != ""):
 		return nil, web.RefuseField("running", "must be true for force, uncommitted, timeout_ms and move_id")
+	case !body.Running && (body.WithUnread || body.AwaitSessions):
+		return nil, web.RefuseField("running", "must be true for with_unread and await_sessions")
 	case exact && body.Topics != nil:
 		return nil, web.RefuseField("topics", "applies only to the field to")
 	}
@@ -239,6 +242,10 @@ func (a *API) planReset(ctx context.Context, r *web.Request, group string, body 
 	g, err := a.groupToChange(ctx, r, group, body.Running || r.DryRun)
 	if err != nil {
 		return nil, err
+	}
+	if body.Running && !g.Exists && !body.Share {
+		return nil, web.Refuse(http.StatusNotFound, kafka.ErrGroupIDNotFound.With(
+			"there is no group %s: check its name, or create it with a reset without --running", group))
 	}
 	if g.Busy && g.Share && body.Running {
 		return nil, conflictIn("running", "group %s is a share group with members: stop them first", group)
@@ -266,7 +273,7 @@ func (a *API) planReset(ctx context.Context, r *web.Request, group string, body 
 			l.To = to
 		}
 	}
-	return &resetPlan{plan, g.queue}, nil
+	return &resetPlan{plan, g.queue, position.Kind == api.AtTime}, nil
 }
 
 // namedPartitions returns the partitions that a request names, and the exact offsets that it has

@@ -35,7 +35,7 @@ func (a *API) skipInGroup(ctx context.Context, r *web.Request, body *api.GroupSk
 	s := &groupSkip{
 		move: move{
 			group: name, id: body.MoveID, uncommitted: body.Uncommitted, force: body.Force,
-			timeoutMillis: body.TimeoutMillis,
+			timeoutMillis: body.TimeoutMillis, awaitSessions: body.AwaitSessions,
 		},
 		record:      api.GroupSkipped{RecordPlace: place},
 		log:         &admin.Log{Partition: admin.Partition{Topic: place.Topic, Index: place.Partition}, ID: id},
@@ -72,7 +72,7 @@ func (a *API) runSkip(ctx context.Context, r *web.Request, s *groupSkip) error {
 		if err := a.checkSkip(waiting, r, s); err != nil || s.record.Past {
 			return err
 		}
-		reset := &group.Reset{To: to, Skip: true}
+		reset := &group.Reset{To: to, Skip: true, Highest: max(s.record.From, to[0].Offset)}
 		if !s.withEarlier {
 			reset.Lowest = a.lowestCommit(waiting, s)
 		}
@@ -90,6 +90,7 @@ func (a *API) runSkip(ctx context.Context, r *web.Request, s *groupSkip) error {
 		return err
 	}
 	a.countEarlier(ctx, s, s.state.Before[0].Offset)
+	s.record.Past = s.state.Outcome == group.ResetPast
 	if s.state.Outcome == group.ResetEarlier {
 		return a.refuseEarlier(ctx, s)
 	}
@@ -116,6 +117,7 @@ func (a *API) checkSkip(ctx context.Context, r *web.Request, s *groupSkip) error
 			s.record.RecordPlace, s.log.Start, s.log.End))
 	}
 	a.countEarlier(ctx, s, kafka.Offset(from))
+	s.record.Past = from > at && !a.mayBeInHand(ctx, s)
 	// Members may yet commit the earlier records when they hand back the partition. But if one that
 	// has no offset does not, it would lose its position.
 	mayCommit := committed && s.status.Members > 0 && !r.DryRun
@@ -125,10 +127,19 @@ func (a *API) checkSkip(ctx context.Context, r *web.Request, s *groupSkip) error
 	return nil
 }
 
+// mayBeInHand reports whether a member may be stuck at a record that the group has committed: the
+// last one, which its client may have committed when it was polled. After a move that has given up
+// this record, no member has it.
+func (a *API) mayBeInHand(ctx context.Context, s *groupSkip) bool {
+	after := s.record.Offset + 1
+	return s.status.Members > 0 && int64(after) <= s.log.End && int64(s.record.From) <= s.log.End &&
+		!slices.Contains(s.status.Skipped, group.Position{Partition: s.log.ID, Offset: s.record.From}) &&
+		a.recordsIn(ctx, s.log.ID, after, s.record.From) == 0
+}
+
 // countEarlier describes the skip of a group whose committed offset is from.
 func (a *API) countEarlier(ctx context.Context, s *groupSkip, from kafka.Offset) {
 	s.record.From = from
-	s.record.Past = from > s.record.Offset
 	s.record.Earlier = a.recordsIn(ctx, s.log.ID, s.first(), s.record.Offset)
 }
 
@@ -152,7 +163,7 @@ func (a *API) lowestCommit(ctx context.Context, s *groupSkip) kafka.Offset {
 	if s.record.Earlier == 0 && first == kafka.Offset(s.log.Start) {
 		return 0
 	} else if s.record.Earlier == 0 {
-		return first
+		return min(first, record)
 	}
 	hasRecords := func(back int) bool { return a.recordsIn(ctx, s.log.ID, record-kafka.Offset(back), record) > 0 }
 	back := 1 // the previous record is usually close, so search outwards

@@ -99,6 +99,7 @@ type Groups interface {
 	Census(ctx context.Context, offsetsMax int64) group.Census
 	Operate(ctx context.Context, op *group.Operation) (*group.Status, error)
 	PrepareResume(ctx context.Context, id string, logs *bounds.Finder, dryRun bool) (group.Resumption, error)
+	Running(ctx context.Context, groups []string) []string
 	Rebalances() group.Rebalances
 	Budget() *budget.Budget
 	SizeOf(group string) int64

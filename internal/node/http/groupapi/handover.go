@@ -1,6 +1,7 @@
 package groupapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,15 +50,6 @@ func (a *API) operate(ctx context.Context, name string, op group.Operation) (*gr
 	}
 }
 
-// handover returns the members of a group that have not handed back their partitions.
-func (a *API) handover(ctx context.Context, r *web.Request, name string) (api.Handover, error) {
-	status, err := a.operate(ctx, name, group.Operation{})
-	if err != nil {
-		return api.Handover{}, err
-	}
-	return a.handoverOf(r, status), nil
-}
-
 func (a *API) handoverOf(r *web.Request, s *group.Status) api.Handover {
 	return api.Handover{Type: s.Type, Members: s.Members, Holders: a.holders(r, s.Holders), Refusal: s.Unfit}
 }
@@ -97,8 +89,18 @@ func (a *API) preparePause(ctx context.Context, r *web.Request, name, uncommitte
 	if err != nil {
 		return api.Handover{}, err
 	}
-	if status.Unfit != "" {
-		return api.Handover{}, web.Conflict("group %s cannot be paused: %s; stop it instead", name, status.Unfit)
+	reason := cmp.Or(status.Unfit, commitsSlowly(status.Unjoined))
+	if reason == "" {
+		if reason, err = a.keepsCommitting(ctx, name, status); err != nil {
+			return api.Handover{}, err
+		}
+	}
+	remedy := "stop it"
+	if status.Unfit != "" && status.Members == 0 {
+		remedy = "keep it stopped"
+	}
+	if reason != "" {
+		return api.Handover{}, web.Conflict("group %s cannot be paused: %s; %s instead", name, reason, remedy)
 	}
 	logs, err := a.planStarts(ctx, r, name, status, uncommitted)
 	if err != nil {

@@ -152,7 +152,7 @@ func (a *API) resumeGroup(ctx context.Context, r *web.Request, _ *web.NoBody) (a
 		return api.ResultView{}, err
 	}
 	if v.Before == nil { // a mistyped name must not look like a success
-		if _, err := a.handover(ctx, r, name); err != nil {
+		if _, err := a.operate(ctx, name, group.Operation{}); err != nil {
 			return api.ResultView{}, err
 		}
 	} else {
@@ -210,10 +210,14 @@ func (a *API) pauseState(ctx context.Context, r *web.Request, name string) (v ap
 	ctx, cancel := context.WithTimeout(ctx, groupsWait)
 	defer cancel()
 	v.Group = name
-	if v.Handover, err = a.handover(ctx, r, name); err != nil {
+	status, err := a.operate(ctx, name, group.Operation{})
+	if err != nil {
 		return v, err
 	}
-	v.Pause = pauseIn(a.Metadata.Image(), name)
+	v.Handover = a.handoverOf(r, status)
+	if v.Pause = pauseIn(a.Metadata.Image(), name); v.Pause != nil {
+		v.Pause.Runs = status.Runs
+	}
 	if v.Type != group.ShareType {
 		return v, nil
 	}

@@ -35,6 +35,7 @@ type move struct {
 	uncommitted   string
 	force         bool
 	timeoutMillis int64
+	awaitSessions bool
 
 	status *group.Status     // the group before the move
 	state  *group.ResetState // nil until the move has begun
@@ -56,6 +57,7 @@ func (a *API) openMove(ctx context.Context, m *move) (err error) {
 		return err
 	}
 	m.view = api.GroupMove{Members: m.status.Members, Paused: m.status.Paused}
+	m.view.Unjoined = commitsSlowly(m.status.Unjoined)
 	if m.id != "" {
 		earlier, err := a.operate(ctx, m.group, group.Operation{ResetID: m.id})
 		if err != nil {
@@ -63,10 +65,17 @@ func (a *API) openMove(ctx context.Context, m *move) (err error) {
 		}
 		m.state = earlier.Reset
 	}
-	if m.state == nil && m.status.Members > 0 && m.status.Unfit != "" {
-		return m.unfit(m.status.Unfit)
+	if m.state != nil {
+		return nil
 	}
-	return nil
+	reason := m.status.Unfit
+	if m.status.Members == 0 {
+		reason, err = a.keepsCommitting(ctx, m.group, m.status)
+	}
+	if reason != "" {
+		return m.unfit(reason)
+	}
+	return err
 }
 
 func (m *move) unfit(reason string) error {
@@ -107,6 +116,7 @@ func (a *API) beginMove(ctx context.Context, r *web.Request, m *move, reset *gro
 	reset.ID = m.id
 	reset.Force = m.force
 	reset.Timeout = cmp.Or(time.Duration(m.timeoutMillis)*time.Millisecond, moveTimeout)
+	reset.AwaitSessions = m.awaitSessions || m.timeoutMillis == 0
 	status, err := a.operate(ctx, m.group, group.Operation{Starts: positionsOf(starts), Reset: reset})
 	if err != nil && ctx.Err() != nil {
 		return m.unfinished()
@@ -181,15 +191,19 @@ func (m *move) unfinished() error {
 
 // resetRunning is resetOffsets with the field running, for a group that exists and has offsets.
 func (a *API) resetRunning(
-	ctx context.Context, r *web.Request, body *api.OffsetsChange, plan *resetPlan,
+	ctx context.Context, r *web.Request, body *api.OffsetsChange, plan *resetPlan, preview *api.ResetView,
 ) (api.ResultView, error) {
 	waiting, cancel := context.WithTimeout(ctx, moveWait)
 	defer cancel()
 	m := &move{
 		group: plan.Group, id: body.MoveID, uncommitted: body.Uncommitted, force: body.Force,
-		timeoutMillis: body.TimeoutMillis,
+		timeoutMillis: body.TimeoutMillis, awaitSessions: body.AwaitSessions,
 	}
+	var notes []string
 	err := a.openMove(waiting, m)
+	if err == nil && m.state == nil {
+		notes, err = checkUnread(r, body, plan, preview)
+	}
 	if err == nil && m.state == nil {
 		err = a.beginMove(waiting, r, m, &group.Reset{To: positionsOf(plan.Logs)})
 	}
@@ -206,7 +220,21 @@ func (a *API) resetRunning(
 	if err != nil {
 		return api.ResultView{}, err
 	}
-	return api.ResultView{Reset: a.resetView(ctx, plan), Move: &m.view}, nil
+	return api.ResultView{Reset: a.resetView(ctx, plan), Move: &m.view, Notes: notes}, nil
+}
+
+// checkUnread refuses a reset to a time that would pass unread records. Such a reset is meant as a
+// replay, but moves a partition forward that is stuck before that time. A dry run only warns, so
+// that its response can show the records.
+func checkUnread(r *web.Request, body *api.OffsetsChange, plan *resetPlan, v *api.ResetView) ([]string, error) {
+	switch {
+	case !plan.toTime || body.WithUnread || v.Skipped == 0:
+		return nil, nil
+	case r.DryRun:
+		return []string{"this is not only a replay, so it needs a confirmation: it gives up " + v.GivesUp()}, nil
+	}
+	return nil, conflictIn("with_unread", "group %s has not reached that time everywhere, so the reset would give up "+
+		"%s; nothing was changed", plan.Group, v.GivesUp())
 }
 
 // describe adds the removed members to a change for the audit log. A move outlives its request, so

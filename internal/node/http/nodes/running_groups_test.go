@@ -162,7 +162,7 @@ func TestForceRemovesAMemberThatHangs(t *testing.T) {
 			newClient := func(opts ...kgo.Opt) *kgo.Client { return n.Client(t, opts...) }
 			startLedger(t, newClient, opts...).await("0@1", 1)
 
-			wantRefusal(t, n, skipInG, `{"skip": "t/0@1"}`, 409, "(client ledger at ")
+			wantRefusal(t, n, skipInG, `{"skip": "t/0@1", "timeout_ms": 17000}`, 409, "(client ledger at ")
 			if name != "consumer" { // with KIP-848, franz-go sends no heartbeats until it can revoke
 				time.Sleep(10 * time.Minute)
 			}

@@ -2,6 +2,7 @@ package kafkaapi
 
 import (
 	"context"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -11,7 +12,11 @@ import (
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/coord/group"
 	"chronik/internal/coord/txn"
+	v1 "chronik/internal/node/http/api"
 )
+
+// HTTPClientPrefix begins the client ID of the requests that the HTTP API sends for a user.
+const HTTPClientPrefix = "HTTP: "
 
 // offsetCommit (key 8).
 //
@@ -56,6 +61,7 @@ func (h *Handlers) newCommit(req *kmsg.OffsetCommitRequest, r *Request) *commit 
 	c.known = group.Commit{
 		Group: req.Group, Version: req.Version, Generation: req.Generation, MemberID: req.MemberID,
 		InstanceID: req.InstanceID, RetentionMillis: req.RetentionTimeMillis, By: r.sender,
+		Operator: r.ClientID == v1.CommandClientID || strings.HasPrefix(r.ClientID, HTTPClientPrefix),
 	}
 	if req.Version < 2 || req.Version > 4 {
 		c.known.RetentionMillis = -1

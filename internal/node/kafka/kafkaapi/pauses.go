@@ -28,17 +28,23 @@ func (h *Handlers) describePauses(ctx context.Context, r *Request, name string) 
 	}
 	described := kmsg.DescribeConfigsResponseResource{ResourceType: PauseResource, ResourceName: name}
 	all := r.access.mayCluster(acl.Describe)
+	var groups []string
+	var views []*v1.Pause
 	for group, p := range h.Store.Image().Pauses() {
-		if !all && !r.access.may(acl.Describe, acl.Group, group) {
-			continue
+		if all || r.access.may(acl.Describe, acl.Group, group) {
+			groups = append(groups, group)
+			views = append(views, PauseView(p))
 		}
-		value, err := json.Marshal(PauseView(p))
+	}
+	for i, why := range h.Groups.Running(ctx, groups) {
+		views[i].Runs = why
+		value, err := json.Marshal(views[i])
 		if err != nil {
 			described.ErrorCode, described.ErrorMessage = codeAndText(h.clientError("describe pauses", err))
 			return described
 		}
 		entry := kmsg.NewDescribeConfigsResponseResourceConfig()
-		entry.Name = group
+		entry.Name = groups[i]
 		entry.Value = new(string(value))
 		entry.ReadOnly = true
 		described.Configs = append(described.Configs, entry)

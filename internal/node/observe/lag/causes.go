@@ -83,15 +83,13 @@ func (c *Case) Explain() (causes, ruledOut, notRuledOut []string) {
 			}
 		}
 	}
+	c.markSuspects()
 	c.causes = c.FailedLogins()
 	var doubts []string
 	doubted := map[string][]string{}
 	for i, check := range checks {
 		found, doubt := check.find(c)
-		if more := len(found) - namedMax; more > 0 {
-			found = append(found[:namedMax], fmt.Sprintf("and %d more like that", more))
-		}
-		switch c.causes = append(c.causes, found...); {
+		switch c.causes = append(c.causes, atMost(found)...); {
 		case len(found) > 0 || i > 0 && !c.Shown.Behind():
 		case doubt == "":
 			ruledOut = append(ruledOut, check.cause)
@@ -100,6 +98,14 @@ func (c *Case) Explain() (causes, ruledOut, notRuledOut []string) {
 		}
 	}
 	return c.causes, ruledOut, lists.Map(lists.Set(doubts), func(doubt string) string { return strings.Join(doubted[doubt], ", ") + ": " + doubt })
+}
+
+// atMost counts the sentences after the first namedMax.
+func atMost(sentences []string) []string {
+	if more := len(sentences) - namedMax; more > 0 {
+		return append(sentences[:namedMax], fmt.Sprintf("and %d more like that", more))
+	}
+	return sentences
 }
 
 // when returns a text if its condition holds.
@@ -342,13 +348,15 @@ func (c *Case) storm() ([]string, string) {
 	// Members that stop together, as in a deployment, are not a storm.
 	departures = slices.CompactFunc(departures, func(a, b api.RebalanceView) bool { return a.Epoch == b.Epoch })
 	if len(departures) < departuresMin || !c.Shown.Behind() {
-		return nil, ""
+		return c.crashLoop(departures), ""
 	}
 	if age := c.Shown.LagSeconds; age != nil && *age < patience.Seconds() {
 		return nil, fmt.Sprintf("members have left %d times, as in a rolling restart, but no record has waited for long", len(departures))
 	}
-	return []string{fmt.Sprintf("the group has lost members %d times in %v (last: %s); they are restarted, crash, or exceed max.poll.interval.ms or session.timeout.ms",
-		len(departures), c.since(departures[0].Time), departures[len(departures)-1].Why())}, ""
+	lost := fmt.Sprintf("the group has lost members %d times in %v (last: %s); they are restarted, crash, or exceed "+
+		"max.poll.interval.ms or session.timeout.ms",
+		len(departures), c.since(departures[0].Time), departures[len(departures)-1].Why())
+	return []string{strings.Join(append([]string{lost}, c.crashLoop(departures)...), "; ")}, ""
 }
 
 // steady reports whether the members have had their partitions long enough to commit.
@@ -436,22 +444,6 @@ func (c *Case) overdue() (offsets []api.GroupOffset, doubt string) {
 		}
 	}
 	return offsets, doubt
-}
-
-func (c *Case) stuck() (found []string, doubt string) {
-	overdue, doubt := c.overdue()
-	for _, o := range overdue {
-		if c.still(o) < patience {
-			continue
-		}
-		why := c.unlessExplained("it fails on that record, has paused the partition, or does not commit; or the record is new, with an old timestamp")
-		if !c.steady() {
-			why = "it may just have started"
-		}
-		found = append(found, fmt.Sprintf("%s sends heartbeats, but %s has stayed at offset %d for %v, with a lag of %d: %s",
-			memberName(c.owners[offsetName(o)]), offsetName(o), o.Offset, c.still(o), o.Lag, why))
-	}
-	return found, doubt
 }
 
 func (c *Case) slow() ([]string, string) {

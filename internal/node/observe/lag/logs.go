@@ -323,6 +323,7 @@ func (l *Logs) Summary(v *group.View, now time.Time) api.GroupSummary {
 	_, s.GroupBase64 = api.Text([]byte(v.Group))
 	if p, paused := l.img.Pause(v.Group); paused {
 		s.Pause = kafkaapi.PauseView(p)
+		s.Pause.Runs = v.Running.Why(now)
 	}
 	for topic := range byTopic(v.Offsets) {
 		s.Topics = append(s.Topics, topic)

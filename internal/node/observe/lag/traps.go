@@ -23,6 +23,7 @@ func (c *Case) Notes() (notes []string) {
 	for _, text := range api.RefusalTexts(c.Refusals, c.Now, c.hasSucceeded) {
 		notes = append(notes, "a consumer had to wait for its group.instance.id, and has it now: "+text)
 	}
+	notes = append(notes, c.moveNotes()...)
 	if c.isStreams() || RetriesOf(c.View) != "" { // both begin at the start of a partition
 		return notes
 	}

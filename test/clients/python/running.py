@@ -16,8 +16,7 @@ def say(*words: object) -> None:
 
 
 def librdkafka(member: str) -> None:
-    # By default, the offset of a record is stored before the application has processed it.
-    conf = {"bootstrap.servers": bootstrap, "group.id": name, "enable.auto.offset.store": False}
+    conf = {"bootstrap.servers": bootstrap, "group.id": name}
     conf |= {
         "eager": {},
         "cooperative": {"partition.assignment.strategy": "cooperative-sticky"},
@@ -34,10 +33,8 @@ def librdkafka(member: str) -> None:
             raise confluent_kafka.KafkaException(record.error())
         say(record.value().decode(), record.partition(), record.offset())
         if record.value() == b"poison":
+            time.sleep(0.2)  # meanwhile, the client may commit past the record
             consumer.seek(confluent_kafka.TopicPartition(name, record.partition(), record.offset()))
-            time.sleep(0.2)
-        else:
-            consumer.store_offsets(record)
 
 
 def kafka_python(_: str) -> None:

@@ -25,7 +25,7 @@ type era struct {
 var (
 	lastRelease  = era{commit: node.Last}
 	firstRelease = era{commit: node.Released}
-	// neverRaised are clusters of the last release below the floor.
+	// neverRaised are clusters of 0.17.0 below the floor.
 	neverRaised = []era{{node.BeforePauses, node.Released, 0}, {node.BeforePauses, node.BeforeDemotion, 0}}
 )
 
@@ -39,7 +39,7 @@ func (e era) String() string {
 	return e.commit
 }
 
-// eachOlderEra runs a subtest for each level from 7 to 16.
+// eachOlderEra runs a subtest for each level from 7 to 17.
 func eachOlderEra(t *testing.T, test func(*testing.T, era)) {
 	var eras []era
 	for _, commit := range node.Older {
@@ -52,6 +52,17 @@ func eachOlderEra(t *testing.T, test func(*testing.T, era)) {
 		t.Run(e.String(), func(t *testing.T) { test(t, e) })
 	}
 }
+
+// upgradedLevel returns the level at which this build serves a cluster of the era.
+func (e era) upgradedLevel() compat.Level {
+	if e == lastRelease {
+		return node.LastLevel
+	}
+	return compat.Floor
+}
+
+// reachesFloor reports whether the era's release runs beside this build, and so can come back.
+func (e era) reachesFloor() bool { return e.commit == node.Last || e.commit == node.BeforePauses }
 
 // sizes returns the numbers of nodes to test. Early releases raise a single node as far as they
 // can.

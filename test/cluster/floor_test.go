@@ -56,6 +56,10 @@ func TestDirectRollOfOlderRelease(t *testing.T) {
 }
 
 func rollDirectly(t *testing.T, e era) {
+	if e.reachesFloor() {
+		roll(t, e, 1)
+		return
+	}
 	c := node.NewCluster(t, 3)
 	explain(t, c)
 	e.start(t, c)
@@ -127,7 +131,7 @@ func TestOlderReleaseLosesNodeForGood(t *testing.T) {
 	}
 }
 
-// A node of the last release that is down does not prevent the raise, and returns afterwards.
+// A node of 0.17.0 that is down does not prevent the raise, and returns afterwards.
 func TestStoppedNodeAtLevelOfOlderRelease(t *testing.T) {
 	t.Parallel()
 	c := node.NewCluster(t, 3)

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/testing/testkit"
 	"chronik/test/lib/node"
 )
@@ -50,7 +49,7 @@ func openDirectoriesOf(t *testing.T, e era) {
 					t.Fatal(err)
 				}
 				startWith(c, today)
-				wantLevel(t, c.Member(1), compat.Floor)
+				wantLevel(t, c.Member(1), e.upgradedLevel())
 				w.check(t, c)
 				w.more(t) // the producer continues with its ID and sequence numbers
 				w.check(t, c)
@@ -65,7 +64,7 @@ func openDirectoriesOf(t *testing.T, e era) {
 				if nodes > 1 {
 					return
 				}
-				if e == lastRelease { // it can go back until the operator raises its level
+				if e.reachesFloor() { // it can go back until the operator raises its level
 					startWith(c, released)
 					w.check(t, c)
 					if err := c.Stop(); err != nil {

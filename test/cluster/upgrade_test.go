@@ -32,7 +32,7 @@ func TestRollingUpgradeAndBack(t *testing.T) {
 	roll(t, lastRelease, *rounds)
 }
 
-// The first node of this build raises a cluster of the last release that was never raised.
+// The first node of this build raises a cluster of 0.17.0 that was never raised.
 func TestRollingUpgradeAtLevelOfOlderRelease(t *testing.T) {
 	t.Parallel()
 	for _, e := range neverRaised {
@@ -40,7 +40,7 @@ func TestRollingUpgradeAtLevelOfOlderRelease(t *testing.T) {
 	}
 }
 
-// roll upgrades a cluster of the last release, and goes back for a number of rounds.
+// roll upgrades a cluster of the era, and goes back for a number of rounds.
 func roll(t *testing.T, e era, rounds int) {
 	released, today := node.Release(t, e.commit), node.Binary(t)
 	c := node.NewCluster(t, 3, "log.cleaner.backoff.ms=100", "log.retention.check.interval.ms=200")
@@ -65,13 +65,13 @@ func roll(t *testing.T, e era, rounds int) {
 			inSync(t, c, u.topics...)
 			u.load.await(t, 20)
 			if i == 0 && m.ID == 1 {
-				wantLevel(t, m, compat.Floor)
+				wantLevel(t, m, e.upgradedLevel())
 				u.createMixed(t, m)
 			}
 		}
 		u.check(t, c)
 	}
-	u.raise(t, c, released)
+	u.raise(t, c, e)
 	u.end(t, c)
 }
 
@@ -192,8 +192,9 @@ func (u *upgrade) createMixed(t *testing.T, m *node.Member) {
 
 // raise raises the cluster level under load. The released build then refuses to start on data that
 // it could misread, and the attempt causes no loss.
-func (u *upgrade) raise(t *testing.T, c *node.Cluster, released string) {
+func (u *upgrade) raise(t *testing.T, c *node.Cluster, e era) {
 	t.Helper()
+	released := node.Release(t, e.commit)
 	m := c.Member(3)
 	if err := m.Stop(); err != nil {
 		t.Fatal(err)
@@ -212,7 +213,7 @@ func (u *upgrade) raise(t *testing.T, c *node.Cluster, released string) {
 	m.Bin = c.Member(1).Bin
 	m.Start()
 	inSync(t, c, u.topics...)
-	possible, present := fmt.Sprint("can be raised to level ", compat.Newest), fmt.Sprint("level ", node.LastLevel)
+	possible, present := fmt.Sprint("can be raised to level ", compat.Newest), fmt.Sprint("level ", e.upgradedLevel())
 	if out, err := command("--dry-run"); err != nil || !strings.Contains(out, possible) ||
 		!strings.Contains(out, present) {
 		t.Errorf("dry run: %v\n%s", err, out)

@@ -67,10 +67,13 @@ func TestDebezium(t *testing.T) {
 	want := db.must("SELECT id, name, version, notes FROM customers")
 	catalog, jars := "http://"+c.Members[0].HTTP+"/iceberg", filepath.Join(clients, "iceberg")
 	const page = "docs/features/latest-rows.md"
+	anyTable := strings.NewReplacer("orders", `"`+topic+`"`, ";", "").Replace(
+		guide.Block(t, "WITH last_in_partition", "docs/reference/tables.md"))
 	for reader, command := range map[string][]string{
-		"pyiceberg":              {python, "rows.py", catalog, topic},
-		"DuckDB":                 {python, "rows.py", catalog, topic, guide.Block(t, "SELECT after.* FROM lake.latest", page)},
-		"DuckDB, on first table": {python, "rows.py", catalog, topic, guide.Block(t, "SELECT after.* FROM lake.topics", page)},
+		"pyiceberg":                {python, "rows.py", catalog, topic},
+		"DuckDB":                   {python, "rows.py", catalog, topic, guide.Block(t, "SELECT after.* FROM lake.latest", page)},
+		"DuckDB, on first table":   {python, "rows.py", catalog, topic, guide.Block(t, "SELECT after.* FROM lake.topics", page)},
+		"DuckDB, as the reference": {python, "rows.py", catalog, topic, "SELECT after.* FROM (" + anyTable + ")"},
 		"Java": slices.Concat([]string{"java", "-Dstdout.encoding=UTF-8"}, node.Java(jars, node.CompileJava(t, jars, "java/Rows.java")),
 			[]string{"Rows", catalog, "latest." + topic, "id", "name", "version", "notes"}),
 	} {

@@ -21,7 +21,6 @@ import (
 const (
 	rowGroupBytes  = 16 << 20 // the size of a row group's records before compression
 	pendingValues  = 1 << 15  // values between two calls of the Parquet writer
-	cachedValues   = 1 << 13  // the same once the encodings are chosen, so that they stay in the processor's cache
 	pageBytes      = 256 << 10
 	pagesBytes     = 16 << 20 // the page buffers of all columns together
 	dictionaryMax  = 1 << 20
@@ -127,7 +126,7 @@ func (w *Writer) Add(partition int32, r *record.Record) error {
 		}
 		w.group = 0
 		return w.parquet.Flush()
-	case w.pending >= pendingValues || w.parquet != nil && w.pending >= cachedValues:
+	case w.pending >= pendingValues:
 		return w.Flush()
 	}
 	return nil

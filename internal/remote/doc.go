@@ -6,6 +6,7 @@
 //   - ownership: the proof that this cluster may write to its directory in the bucket
 //   - backup, restore: the metadata and the offsets of groups in the bucket; reading them back
 //   - publish, standby: the newest records for a second region; the cluster that follows them
+//   - history: which records in the bucket make up a log, after elections and restores
 //   - coverage: the rules between tier and publish: what may be uploaded, what is still needed
 //   - carryover: the settings from the nodes' files that a restored cluster needs, too
 //   - undo: deleted topics and records that come back into the running cluster

@@ -13,6 +13,7 @@ func TestFormats(t *testing.T) {
 	golden.JSON[Report](t, "report with cluster")
 	golden.JSON[Report](t, "report with a base")
 	golden.JSON[Log](t, "log with its name")
+	golden.JSON[Log](t, "log with its lineage")
 	golden.JSON[Report](t, "report with decisions")
 	golden.JSON[Report](t, "report with unpublished")
 	golden.JSON[Report](t, "report with older groups")

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wall"
+	"chronik/internal/remote/history"
 )
 
 // Saved offsets must not be newer than saved records. Suppose that an application reads offset 41,
@@ -22,9 +23,9 @@ type Records interface {
 	// AwaitAll returns once the bucket has all records and transactions that the cluster had
 	// acknowledged at a time. With hurry, the nodes do not wait for their next publish interval.
 	AwaitAll(ctx context.Context, at time.Time, hurry bool) error
-	// SavedEnd returns the offset below which the bucket has all records of a partition that this
-	// node leads; 0 if that is unknown.
-	SavedEnd(id kafka.TopicPartition) kafka.Offset
+	// Saved returns the offset below which the bucket has all records of a partition that this node
+	// leads in an epoch, and the lineage of its log. Each is zero if it is unknown.
+	Saved(kafka.TopicPartition, kafka.LeaderEpoch) (kafka.Offset, history.Lineage)
 }
 
 // settled has the newest offsets that may be saved.

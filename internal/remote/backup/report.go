@@ -19,6 +19,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/coordinator"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -76,6 +77,10 @@ type Log struct {
 	// Saved is the offset below which the bucket had all records, as far as the leader knew. Only
 	// reports have it, with compat.MissingObjects.
 	Saved kafka.Offset `json:"saved,omitempty"`
+	// Lineage covers the records that are not in segment objects. It may be empty.
+	Lineage history.Lineage `json:"lineage,omitempty"`
+	// Gaps has the start and end of each range that a restore has skipped. Only results have it.
+	Gaps [][2]kafka.Offset `json:"gaps,omitempty"`
 }
 
 // Group has the committed offsets of a group, or the states of a share group.

@@ -10,7 +10,7 @@ import (
 // last seconds, which were never uploaded, or their packs may be gone. A missing pack leaves no
 // trace, so the report also states how far the packs went.
 
-// addSaved sets Log.Saved.
+// addSaved sets Log.Saved and Log.Lineage.
 func (s *Service) addSaved(logs []Log) {
 	records, _ := s.settled.get()
 	if records == nil || !s.o.Store.Image().Has(compat.MissingObjects) {
@@ -19,7 +19,8 @@ func (s *Service) addSaved(logs []Log) {
 	for i := range logs {
 		l := &logs[i]
 		id := kafka.TopicPartition{Topic: ownership.ParseTopicID(l.Topic), Partition: l.Partition}
-		l.Saved = min(records.SavedEnd(id), l.End)
+		l.Saved, l.Lineage = records.Saved(id, l.LeaderEpoch)
+		l.Saved = min(l.Saved, l.End)
 	}
 }
 

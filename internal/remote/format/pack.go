@@ -32,7 +32,14 @@ const (
 	packSectionsMax = 32 << 20 // the size limit of a section; enough for a million partitions
 )
 
-var packFormat = vfs.Format{Magic: "chronPCK", Version: 1, HeaderSize: packFooterSize - 4, Order: binary.BigEndian}
+// packFormat returns the format of a pack's footer. Only the ends of version 2 have lineages.
+func packFormat(lineages bool) *vfs.Format {
+	f := &vfs.Format{Magic: "chronPCK", Version: 1, HeaderSize: packFooterSize - 4, Order: binary.BigEndian}
+	if lineages {
+		f.Version = 2
+	}
+	return f
+}
 
 // PackObject identifies a pack in the bucket: an object with the newest batches of the partitions
 // that one node leads.
@@ -96,6 +103,8 @@ type Pack struct {
 	Bytes   int64       // the size of the record batches at the start of the object
 	Entries []PackEntry // ascending by partition, then by offset; their batches follow one another
 	Ends    []PackEnd   // ascending by partition
+
+	lineages bool // see packFormat
 }
 
 // PackEntry describes batches of a partition in a pack.
@@ -130,6 +139,16 @@ type PackEnd struct {
 	// HighWatermark is at least End. The records between End and HighWatermark are not published
 	// yet.
 	HighWatermark kafka.Offset
+	// Lineage has the leader epochs of the writer's log, from the record before Start and before
+	// the pack's entries on. It is empty without compat.Lineages.
+	Lineage Epochs
+}
+
+// Equal reports whether two ends say the same.
+func (e PackEnd) Equal(other PackEnd) bool {
+	return e.Partition == other.Partition && e.LeaderEpoch == other.LeaderEpoch && e.LogStart == other.LogStart &&
+		e.Start == other.Start && e.End == other.End && e.HighWatermark == other.HighWatermark &&
+		slices.Equal(e.Lineage, other.Lineage)
 }
 
 // OpenPack reads the index at the end of a pack. size is the pack's size in bytes.
@@ -160,26 +179,26 @@ func OpenPack(r io.ReaderAt, size int64) (*Pack, error) {
 
 func (p *Pack) encodeFooter(sections [packSections]section) []byte {
 	be := binary.BigEndian
-	b := append(make([]byte, 0, packFooterSize), packFormat.Magic...)
-	b = be.AppendUint16(b, packFormat.Version)
-	b = append(b, 0, 0)
+	footer := packFormat(p.lineages)
+	b := append(footer.Begin(0), 0, 0)
 	b = be.AppendUint64(b, uint64(p.Written))
 	b = be.AppendUint64(b, uint64(p.Bytes))
 	for _, s := range sections {
 		b = be.AppendUint32(b, s.length)
 		b = be.AppendUint32(b, s.crc)
 	}
-	return packFormat.Seal(b)
+	return footer.Seal(b)
 }
 
 func decodePackFooter(b []byte, size int64) (*Pack, [packSections]section, error) {
 	var sections [packSections]section
-	c, err := packFormat.Open(b)
+	lineages := binary.BigEndian.Uint16(b[8:]) > 1
+	c, err := packFormat(lineages).Open(b)
 	if err != nil {
 		return nil, sections, fmt.Errorf("footer: %w", err)
 	}
 	c.Skip(2)
-	p := &Pack{Written: c.Int64(), Bytes: c.Int64()}
+	p := &Pack{Written: c.Int64(), Bytes: c.Int64(), lineages: lineages}
 	total := int64(packFooterSize)
 	for i := range sections {
 		sections[i] = section{c.Uint32(), c.Uint32()}
@@ -260,6 +279,17 @@ func (d *packDecoder) after(o kafka.Offset) kafka.Offset {
 }
 
 func (d *packDecoder) epoch() kafka.LeaderEpoch { return kafka.LeaderEpoch(d.number(math.MaxInt32)) }
+
+func (d *packDecoder) lineage() (all Epochs) {
+	last := kafka.EpochOffset{Epoch: kafka.NoLeaderEpoch, Offset: kafka.NoOffset}
+	for n := d.number(math.MaxInt64); n > 0 && d.Err() == nil; n-- {
+		e := kafka.EpochOffset{Epoch: d.epoch(), Offset: d.offset()}
+		d.Require(e.Epoch > last.Epoch && e.Offset > last.Offset)
+		all = append(all, e)
+		last = e
+	}
+	return all
+}
 
 // topics is the inverse of appendTopics. item reads what follows the partition.
 func (d *packDecoder) topics(item func(kafka.TopicPartition)) error {
@@ -344,7 +374,15 @@ func (p *Pack) encodeEnds() []byte {
 		b = binary.AppendUvarint(b, uint64(e.LogStart))
 		b = binary.AppendUvarint(b, uint64(e.Start))
 		b = binary.AppendUvarint(b, uint64(e.End-e.Start))
-		return binary.AppendUvarint(b, uint64(e.HighWatermark-e.End))
+		b = binary.AppendUvarint(b, uint64(e.HighWatermark-e.End))
+		if p.lineages {
+			b = binary.AppendUvarint(b, uint64(len(e.Lineage)))
+		}
+		for _, x := range e.Lineage {
+			b = binary.AppendUvarint(b, uint64(x.Epoch))
+			b = binary.AppendUvarint(b, uint64(x.Offset))
+		}
+		return b
 	})
 }
 
@@ -355,6 +393,9 @@ func (p *Pack) decodeEnds(b []byte) error {
 		e := PackEnd{Partition: at, LeaderEpoch: d.epoch(), LogStart: d.offset(), Start: d.offset()}
 		e.End = d.after(e.Start)
 		e.HighWatermark = d.after(e.End)
+		if p.lineages {
+			e.Lineage = d.lineage()
+		}
 		if n := len(p.Ends); n > 0 && p.Ends[n-1].Partition == at {
 			ok = false
 		}
@@ -364,99 +405,4 @@ func (p *Pack) decodeEnds(b []byte) error {
 		err = fmt.Errorf("%w: a partition is listed twice", errPackSection)
 	}
 	return err
-}
-
-// PackSource is the log from which batches are added to a pack. store.Reader documents the method.
-type PackSource interface {
-	ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error)
-}
-
-// PackWriter builds a pack in memory. The zero value is ready to use; Reset prepares a used writer
-// for the next pack, and keeps its memory.
-type PackWriter struct {
-	buf     []byte
-	entries []PackEntry
-	codecs  record.Codecs
-}
-
-// Reset removes all batches.
-func (w *PackWriter) Reset() { w.buf, w.entries = w.buf[:0], w.entries[:0] }
-
-// Len returns the bytes of the batches that were added.
-func (w *PackWriter) Len() int { return len(w.buf) }
-
-// Cap returns the bytes of memory that the writer keeps for batches.
-func (w *PackWriter) Cap() int { return cap(w.buf) }
-
-// Add adds the batches of a partition from an offset on, about maxBytes at most but at least one,
-// and returns the offset to continue from. It returns from if the log has no batch below limit.
-// Calls for the same partition follow one another, in the order of the offsets.
-func (w *PackWriter) Add(log PackSource, p kafka.TopicPartition, epoch kafka.LeaderEpoch, from, limit kafka.Offset, maxBytes int) (kafka.Offset, error) {
-	at := len(w.buf)
-	b, next, err := log.ReadCopy(w.buf, from, min(maxBytes, PackEntryBytes), limit, true)
-	if err != nil || len(b) == at {
-		return from, err
-	}
-	e := PackEntry{Partition: p, LeaderEpoch: epoch, Start: from, End: next, Position: int64(at), Length: int64(len(b) - at),
-		CRC: crc32c.Sum(b[at:]), MaxTimestamp: record.NoTimestamp}
-	if err := w.include(&e, b[at:]); err != nil {
-		return from, err
-	}
-	w.buf, w.entries = b, append(w.entries, e)
-	return next, nil
-}
-
-// include verifies the batches of an entry and describes them.
-func (w *PackWriter) include(e *PackEntry, b []byte) error {
-	for first := true; len(b) > 0; first = false {
-		batch, rest, err := record.Next(b)
-		if err != nil {
-			return fmt.Errorf("read the log at offset %d: %w", e.Start, err)
-		}
-		if first { // DeleteRecords may have moved the start of the log into a batch
-			e.Start = min(e.Start, batch.BaseOffset())
-		}
-		if !batch.VerifyCRC() || batch.LastOffsetDelta() < 0 || batch.BaseOffset() < e.Start || batch.NextOffset() > e.End {
-			return kafka.ErrCorruptMessage.With("damaged record batch at offset %d", batch.BaseOffset())
-		}
-		if batch.Count() > 0 {
-			e.MaxTimestamp = max(e.MaxTimestamp, batch.MaxTimestamp())
-		}
-		m, ok, err := w.codecs.ReadMarker(batch)
-		if err != nil {
-			return fmt.Errorf("transaction marker at offset %d: %w", batch.BaseOffset(), err)
-		}
-		if ok {
-			e.Markers = append(e.Markers, PackMarker{m.Offset, m.Producer.ID, m.Producer.Epoch, m.Commits()})
-		}
-		b = rest
-	}
-	return nil
-}
-
-// Finish returns the content of the pack that a cluster's node writes at the time millis, with the
-// partitions' ends, which need not be sorted. The content is valid until the next Reset.
-func (w *PackWriter) Finish(cluster string, node kafka.BrokerID, millis int64, ends []PackEnd) ([]byte, error) {
-	p := &Pack{Cluster: cluster, Node: node, Written: millis, Bytes: int64(len(w.buf)), Entries: w.entries, Ends: ends}
-	if !slices.IsSortedFunc(w.entries, func(a, b PackEntry) int {
-		return cmp.Or(a.Partition.Compare(b.Partition), cmp.Compare(a.Start, b.Start))
-	}) {
-		return nil, errors.New("the entries of the pack are not sorted")
-	}
-	if i := slices.IndexFunc(ends, func(e PackEnd) bool {
-		return min(e.LogStart, e.Start) < 0 || e.End < e.Start || e.HighWatermark < e.End
-	}); i >= 0 {
-		return nil, fmt.Errorf("a partition's offsets for the pack are negative or out of order: %+v", ends[i])
-	}
-	slices.SortFunc(p.Ends, func(a, b PackEnd) int { return a.Partition.Compare(b.Partition) })
-	content := w.buf
-	var sections [packSections]section
-	for i, b := range [packSections][]byte{p.encodeIndex(), p.encodeEnds()} {
-		if len(b) > packSectionsMax {
-			return nil, fmt.Errorf("a section of the pack has %d bytes, limit %d", len(b), packSectionsMax)
-		}
-		sections[i] = section{uint32(len(b)), crc32c.Sum(b)}
-		content = append(content, b...)
-	}
-	return append(content, p.encodeFooter(sections)...), nil
 }

@@ -162,6 +162,45 @@ func TestPackFormat(t *testing.T) {
 	}
 }
 
+func idlePack(t *testing.T, partitions int32, lineage Epochs) ([]byte, []PackEnd) {
+	var ends []PackEnd
+	for i := range partitions {
+		ends = append(ends, PackEnd{
+			Partition: kafka.TopicPartition{Partition: i}, LeaderEpoch: 12,
+			Start: 5_000_000, End: 5_000_000, HighWatermark: 5_000_000, Lineage: lineage,
+		})
+	}
+	b, err := (&PackWriter{}).Finish("cluster", 4, 1_800_000_000_123, ends)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b, ends
+}
+
+var twoEpochs = Epochs{{Epoch: 9, Offset: 4_000_000}, {Epoch: 12, Offset: 5_000_000}}
+
+func TestPackFormatWithLineages(t *testing.T) {
+	b, want := idlePack(t, 2, twoEpochs)
+	stored := golden.Check(t, "pack with lineages", b)
+	p, err := OpenPack(bytes.NewReader(stored), int64(len(stored)))
+	if err != nil || !reflect.DeepEqual(p.Ends, want) {
+		t.Errorf("the pack was read as %+v: %v", p, err)
+	}
+	if b, _ = idlePack(t, 1, Epochs{twoEpochs[1], twoEpochs[0]}); readPack(b) == nil {
+		t.Error("a descending lineage was read")
+	}
+}
+
+// Each pack repeats the lineages of all idle partitions.
+func TestSizeOfLineages(t *testing.T) {
+	without, _ := idlePack(t, 10_000, nil)
+	with, _ := idlePack(t, 10_000, twoEpochs)
+	t.Logf("%d bytes without lineages, %d with them", len(without), len(with))
+	if added := len(with) - len(without); added > 11*10_000 {
+		t.Errorf("lineages add %d bytes", added)
+	}
+}
+
 // TestListPacks lists packs of two clusters in one directory.
 func TestListPacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -224,6 +263,6 @@ func sealPack(b []byte) []byte {
 		binary.BigEndian.PutUint32(footer[32+8*i:], crc32c.Sum(b[end-length:end]))
 		end -= length
 	}
-	copy(footer, packFormat.Seal(bytes.Clone(footer[:packFooterSize-4])))
+	copy(footer, packFormat(false).Seal(bytes.Clone(footer[:packFooterSize-4])))
 	return b
 }

@@ -116,9 +116,8 @@ func TestLostAgainAfterNewLeader(t *testing.T) {
 	}{
 		"without a pack": {leaderChanges, 4, 0, takenRecords + added},
 		"after the end":  {leaderChanges, 5, 1, takenRecords + added},
-		// The next leader begins at the stated end, and a restore takes none of the former one's
-		// records from there on. So the first cluster's packs have more.
-		"repeating records": {leaderRestarts, 4, 1, takenRecords},
+		// The next leader begins at the stated end, and its lineage shows that it has lost nothing.
+		"repeating records": {leaderRestarts, 4, 1, takenRecords + added},
 	} {
 		nodetest.Sub(t, name, func(t *testing.T) {
 			first := packedCluster(t, "remote.storage.enable=true")
@@ -186,8 +185,8 @@ func TestLostAgainAfterUnsavedElection(t *testing.T) {
 	}
 }
 
-// This is a first restore. It takes none of the former leader's records from where the next one's
-// begin, even if those are damaged, and the dry run must not promise them.
+// This is a first restore. The next leader repeats the former one's records, so its damaged pack
+// costs none.
 func TestDryRunWithDamagedPackOfNextLeader(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		objects := buckettest.NewMem(clock.System{}, 0)
@@ -221,7 +220,9 @@ func TestDryRunWithDamagedPackOfNextLeader(t *testing.T) {
 		c.must(err)
 		content[bulkRecord/2]++
 		c.overwrite(packs[3], content)
-		newCopying(t, objects.Clone()).restoreExactly(c.Image().BucketDirectory())
+		if result := newCopying(t, objects.Clone()).restoreExactly(c.Image().BucketDirectory()); result.Records != 39 {
+			t.Errorf("result %+v", result)
+		}
 	})
 }
 

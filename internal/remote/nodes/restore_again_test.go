@@ -215,14 +215,15 @@ func TestLostAgainAfterElection(t *testing.T) {
 	})
 }
 
-// Below the level, nodes of an older release may read the list of packs, so it has no earlier ones.
+// The packs have no lineages. Nodes of an older release may read the list of packs, and would take
+// a partition only from the owner in Earlier.
 func TestLostAgainAtOlderLevel(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		start := func(b bucket.Bucket) *nodetest.Node {
 			n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), copyingKeys...), nodetest.Disk(t))
 			n.Deps.Bucket = b
 			n.Deps.MirrorPoll = time.Second
-			n.Deps.Highest = compat.EarlierPacks.Level - 1
+			n.Deps.Highest = compat.Lineages.Level - 1
 			return n
 		}
 		objects := buckettest.NewMem(clock.System{}, 0)
@@ -245,6 +246,7 @@ func TestLostAgainAtOlderLevel(t *testing.T) {
 		if err != nil || len(final.Earlier) > 0 {
 			t.Errorf("the packs are %+v, %v", final, err)
 		}
+		older.wantOffsets("orders", 0, takenRecords)
 		newer, _ := second.restoreFully()
 		newer.wantOffsets("orders", 0, takenRecords)
 	})

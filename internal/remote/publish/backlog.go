@@ -16,9 +16,8 @@ import (
 // leader closes the open segments, and its packs continue where those end. It does so once for each
 // partition, or it would chase a busy producer forever.
 //
-// A cluster that has replaced another one does not do that. From its first pack on, a restore does
-// not always read the other cluster's packs (restore/earlier.go), so an empty one could leave the
-// backlog in no backup.
+// A cluster that has replaced another one does not do that. A restore cannot always read the other
+// cluster's packs too (restore/earlier.go), so an empty pack could leave the backlog in no backup.
 //
 // This must not delay new records. So it applies only to topics from before this node began to
 // publish, and only where nothing holds up the segments' upload. And the wait has a limit, because

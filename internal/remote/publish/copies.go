@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/coverage"
+	"chronik/internal/remote/format"
 	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/store"
 )
@@ -140,7 +141,7 @@ func (r *Publisher) idle() bool {
 	}
 	r.mu.Lock()
 	leads := len(r.sortedLocked(func(x *progress) bool { return x.p != nil })) > 0
-	same := !leads || slices.Equal(r.endsLocked(nil), r.ends)
+	same := !leads || slices.EqualFunc(r.endsLocked(nil), r.ends, format.PackEnd.Equal)
 	r.mu.Unlock()
 	if !same {
 		r.unchanged = 0

@@ -256,7 +256,8 @@ func lacking(topic *metadata.Topic, index int32, answers map[kafka.BrokerID]*ans
 // write stores a cut in the bucket, unless the last cut is recent and has the same content.
 func (c *cutter) write(ctx context.Context, next *backup.Cut) error {
 	o, img := &c.r.o, c.r.o.Metadata.Image()
-	if slices.Equal(next.Decided, c.last.Decided) && reflect.DeepEqual(next.Groups, c.last.Groups) && slices.Equal(next.Offline, c.last.Offline) &&
+	if slices.Equal(next.Decided, c.last.Decided) && reflect.DeepEqual(next.Groups, c.last.Groups) &&
+		reflect.DeepEqual(next.Offline, c.last.Offline) &&
 		(c.r.backupOnly() || next.Began-c.last.Began < o.Config.Load().BackupInterval.Milliseconds()) {
 		return nil
 	}

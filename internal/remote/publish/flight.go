@@ -19,13 +19,13 @@ import (
 //
 // Suppose that offsets below 100 are stored, and four packs have 100 to 199, 200 to 299, and so on.
 // All four state the end 100. If the node dies without the second one, a restore takes the first
-// (restore.RecentPacks), and ignores the third and fourth: nobody was promised their records, so
-// nothing counts as missing.
+// and ignores the third and fourth: nobody was promised their records, so nothing counts as
+// missing.
 //
-// One order of arrival does matter. A reader takes an earlier leader's records up to where the next
-// leader's begin. Without that leader's first pack it would take too many, which an unclean
-// election may have replaced. So a partition's first pack in a leader epoch is stored before its
-// second begins.
+// Without compat.Lineages, one order of arrival does matter. A reader then takes an earlier
+// leader's records up to where the next leader's begin. Without that leader's first pack it would
+// take too many, which an unclean election may have replaced. So a partition's first pack in a
+// leader epoch is stored before its second begins.
 
 const (
 	// packsAtOnce is the largest number of packs that a node uploads at the same time.

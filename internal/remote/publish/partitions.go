@@ -2,14 +2,17 @@ package publish
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/coverage"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 )
 
 // progress is how far a partition's records are published: written to the bucket in packs.
@@ -41,6 +44,9 @@ type progress struct {
 	// inherited is the offset up to which earlier leaders may have committed records. A new
 	// leader's high watermark starts below it.
 	inherited kafka.Offset
+	// lineage has the leader epochs of the log, as of the epoch and high watermark in traced.
+	lineage history.Lineage
+	traced  kafka.EpochOffset
 	// stated is the last end that a pack of this node has given for the partition.
 	stated format.PackEnd
 	// packedIn is the leader epoch of the last confirmed pack with records. Epoch 0 needs none,
@@ -83,7 +89,7 @@ func (r *Publisher) setState(x *progress, state coverage.PackState) {
 // in a pack.
 func formerlyLed(e format.PackEnd, now time.Time) *progress {
 	return &progress{id: e.Partition, epoch: e.LeaderEpoch, ended: now, state: coverage.Current, start: e.Start, end: e.End, next: e.End,
-		logStart: e.LogStart, high: e.HighWatermark, stated: e}
+		logStart: e.LogStart, high: e.HighWatermark, stated: e, lineage: e.Lineage}
 }
 
 // staleMax is the time for which a node keeps listing the end of a partition that it no longer
@@ -134,6 +140,7 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 		}
 		if epoch != x.epoch {
 			x.backlogEnd = 0
+			x.lineage = nil
 		}
 		x.p, x.epoch, x.logStart, x.high = p, epoch, bounds.LogStart, bounds.HighWatermark
 		r.setTier(x, img, tier)
@@ -154,6 +161,34 @@ func (r *Publisher) follow(img *metadata.Image, now time.Time) {
 			delete(r.mu.partitions, id)
 		}
 	}
+}
+
+// trace reads the lineages that may have changed. A linked topic's grows within a leader epoch.
+func (r *Publisher) trace(img *metadata.Image) {
+	r.mu.Lock()
+	changed := r.sortedLocked(func(x *progress) bool {
+		return img.Has(compat.Lineages) && x.p != nil && x.traced != kafka.EpochOffset{Epoch: x.epoch, Offset: x.high}
+	})
+	r.mu.Unlock()
+	for _, x := range changed {
+		l, err := x.p.Log()
+		if err != nil { // nothing is published then, and the next round tries again
+			continue
+		}
+		lineage := l.EpochsIn(0, math.MaxInt64)
+		if _, err := x.p.Bounds(x.epoch); err != nil { // the log may have followed another leader since
+			continue
+		}
+		r.mu.Lock()
+		x.lineage = lineage
+		x.traced = kafka.EpochOffset{Epoch: x.epoch, Offset: x.high}
+		r.mu.Unlock()
+	}
+}
+
+// recentLineage returns the lineage of the records that the tier lacks.
+func (x *progress) recentLineage() history.Lineage {
+	return history.Since(x.lineage, min(x.tier.End, x.high))
 }
 
 // setTier stores the partition's current uploaded range (tier), and advances x.saved once a
@@ -226,7 +261,7 @@ func (x *progress) packEnd(end kafka.Offset) format.PackEnd {
 		high = max(high, end+1)
 	}
 	return format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart,
-		Start: start, End: end, HighWatermark: high}
+		Start: start, End: end, HighWatermark: high, Lineage: history.Since(x.lineage, min(start, x.end))}
 }
 
 // byTime orders packs by time.

@@ -269,6 +269,7 @@ func (r *Publisher) round(ctx context.Context, publish bool) error {
 		began := r.now()
 		r.resumed = cmp.Or(r.resumed, img.Offset())
 		r.follow(img, began)
+		r.trace(img)
 		if err := r.recheckFormer(ctx, img); err != nil {
 			return fmt.Errorf("check the packs of partitions that this node has led: %w", err)
 		}

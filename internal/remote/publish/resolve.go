@@ -252,8 +252,8 @@ const opensAtOnce = 16
 // readRanges reads which ranges the packs really contain, and adds them to published. It reads from
 // the newest pack back, until the range of each wanted partition reaches its tier.
 //
-// Publishing these records again would not do: a restore ignores an earlier leader's records from
-// where a later leader begins, and so would lack records of the last cut until they are published.
+// Publishing these records again would not do without compat.Lineages: a restore then ignores an
+// earlier leader's records from where a later leader begins, and may lack those of the last cut.
 func (r *Publisher) readRanges(ctx context.Context, packs []format.PackObject, wanted map[kafka.TopicPartition]*progress,
 	published map[kafka.TopicPartition][]format.PackEnd,
 ) error {

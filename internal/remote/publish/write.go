@@ -152,7 +152,8 @@ func (r *Publisher) endsLocked(adds map[*progress]kafka.Offset) (ends []format.P
 		if x.known() || x.state == coverage.AwaitsCopy && x.end > x.tier.End { // a restore still needs the earlier packs
 			ends = append(ends, x.packEnd(max(x.end, adds[x])))
 		} else { // this entry tells readers that records may be missing
-			ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart, HighWatermark: max(x.high, 1)})
+			ends = append(ends, format.PackEnd{Partition: x.id, LeaderEpoch: x.epoch, LogStart: x.logStart,
+				HighWatermark: max(x.high, 1), Lineage: x.recentLineage()})
 		}
 	}
 	return ends

@@ -8,6 +8,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -41,16 +42,16 @@ func TestOffsetsOfCut(t *testing.T) {
 
 // The result says when transactions may not be whole.
 func TestDoubtsAboutTransactions(t *testing.T) {
-	packs := map[kafka.TopicPartition][]Packed{{}: nil}
+	packs := history.Packs{{}: nil}
 	for want, c := range map[string]struct {
 		s    source
 		done Outcome
 	}{
-		"":                 {source{cut: &backup.Cut{}}, Outcome{Packs: packs}},
-		"below level 12":   {source{uncut: true}, Outcome{Packs: packs}},
+		"":                 {source{cut: &backup.Cut{}, packs: packs}, Outcome{}},
+		"below level 12":   {source{uncut: true, packs: packs}, Outcome{}},
 		"did not publish":  {source{uncut: true}, Outcome{}},
-		"did not publish ": {source{uncut: true, cut: &backup.Cut{}}, Outcome{Packs: packs}},
-		"them: orders":     {source{cut: &backup.Cut{}}, Outcome{Packs: packs, Partial: []string{"orders", "orders"}}},
+		"did not publish ": {source{uncut: true, cut: &backup.Cut{}, packs: packs}, Outcome{}},
+		"them: orders":     {source{cut: &backup.Cut{}, packs: packs}, Outcome{Partial: []string{"orders", "orders"}}},
 	} {
 		r := &Result{Reported: 9}
 		c.s.saved, c.done.Decided = &ownership.Entry{Transactions: "01"}, new(int64(7))
@@ -73,7 +74,8 @@ func TestDoubtsAboutOneNode(t *testing.T) {
 	} {
 		s, r := &source{saved: &ownership.Entry{Transactions: "01"}, img: metadata.Empty(), cut: c.cut}, &Result{}
 		s.report([]*backup.Report{{Node: 3, Written: 200, Unpublished: true}, {Node: 1, Written: 300, Cuts: true}})
-		s.accountTransactions(r, Outcome{Packs: map[kafka.TopicPartition][]Packed{{}: nil}})
+		s.packs = history.Packs{{}: nil}
+		s.accountTransactions(r, Outcome{})
 		if len(r.Notes) != c.notes {
 			t.Errorf("%s: notes %q, want %d", name, r.Notes, c.notes)
 		}

@@ -4,7 +4,8 @@
 // It adds the uploads that are newer than the backup (listing.go, find.go, found.go), chooses the
 // packs and the cut (packs.go), and accounts for everything else in its result (result.go).
 // groups.go decides which groups were deleted. earlier.go finds the records that a restored cluster
-// had not saved when it was lost in turn.
+// had not saved when it was lost in turn. facts.go gathers what package history needs to choose
+// each log.
 //
 // A [Service] plans a restore (overview.go), and begins it by taking the directory over
 // (service.go). Package standby does the rest: it appends the records, and uses a [Follower] to

@@ -17,6 +17,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 )
 
 // findsAtOnce is the number of listings or reads that run at a time.
@@ -294,6 +295,7 @@ func (l *listing) extend(ctx context.Context, b bucket.Bucket, q Search, base *f
 	if l.tier.Empty() {
 		t.Start = t.From
 	}
+	t.Epochs = history.OfObjects(objects)
 	write := func(m *format.Manifest) error {
 		content, id := m.Encode()
 		if t.Manifest = id.String(); !q.Write {

@@ -22,6 +22,7 @@ import (
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/carryover"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -101,7 +102,6 @@ func (f *Follower) Read(ctx context.Context) error {
 	}
 	next := *from
 	next.limited, next.cut = true, f.Cut
-	next.takesEarlier = f.store.Image().Has(compat.EarlierPacks)
 	next.damagedReports = f.reports.Damaged
 	next.report(all)
 	if err := f.find(ctx, &next); err != nil {
@@ -253,12 +253,11 @@ func (f *Follower) TakeOver(ctx context.Context, now int64) error {
 // Outcome is the state that a promotion has reached.
 type Outcome struct {
 	Logs    map[kafka.TopicPartition]backup.Log // the logs of this cluster
-	Packs   map[kafka.TopicPartition][]Packed   // the replaced cluster's newest records, as it has published them
 	Aborted []string                            // see Result.Aborted
 	Kept    KeptLogs
 	// Skipped are the offsets in Logs that lack the replaced cluster's records. The list is known
 	// to be complete only for the partitions in Watched: a node forgets it when it restarts.
-	Skipped map[kafka.TopicPartition]Ranges
+	Skipped map[kafka.TopicPartition]history.Ranges
 	Watched map[kafka.TopicPartition]bool
 	// Partial are the topics with transactions that may be committed in only some partitions.
 	Partial []string
@@ -277,7 +276,9 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 		return nil // an earlier attempt succeeded
 	}
 	from := *f.from
-	from.packs = done.Packs
+	if err := from.readPacks(ctx, f.chain); err != nil {
+		return err
+	}
 	from.takenOver = last.Written
 	from.offline = f.Cut.OfflineLogs()
 	if f.store.Image().Restores() && len(done.Watched) < len(done.Logs) {
@@ -285,10 +286,18 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 			return err
 		}
 	}
-	r := from.result(f.chain.Directory, target{
+	to := target{
 		img: f.store.Image(), static: f.Static,
 		logs: done.Logs, skipped: done.Skipped, watched: done.Watched, kept: done.Kept,
-	})
+	}
+	r := from.result(f.chain.Directory, to)
+	if len(r.Doubtful) > 0 && from.inPacks == nil { // the older packs say who has written those records
+		err := from.surveyPacks(ctx, f.chain, Copied{Cut: f.Cut}, f.Clock.Now(), surveysAtOnce(f.Static))
+		if err != nil {
+			return err
+		}
+		r = from.result(f.chain.Directory, to)
+	}
 	if err := (&copier{store: f.store, from: f.from, result: r}).superUsers(ctx); err != nil {
 		return err
 	}

@@ -18,4 +18,7 @@ func TestFormats(t *testing.T) {
 	golden.JSON[FinalPacks](t, "final packs with a cut")
 	golden.JSON[FinalPacks](t, "final packs with commits beyond the cut")
 	golden.JSON[FinalPacks](t, "final packs with earlier owners")
+	golden.JSON[FinalPacks](t, "final packs with lineages")
+	golden.JSON[Result](t, "result with lineages")
+	golden.JSON[Found](t, "found with epochs")
 }

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -38,7 +39,8 @@ type FoundTier struct {
 	Manifest    string            `json:"manifest"` // the manifest's ID, in hexadecimal
 	Objects     int32             `json:"objects"`
 	Bytes       int64             `json:"bytes"`
-	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"` // the leader epoch of the last object
+	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`      // the leader epoch of the last object
+	Epochs      history.Lineage   `json:"epochs,omitempty"` // those of the found objects' records
 }
 
 // Objects describes the objects of a partition that cover the offsets [From, To).
@@ -201,7 +203,6 @@ func (s *source) extend(found *Found) {
 		return
 	}
 	s.found = found
-	s.elected = map[kafka.TopicPartition]bool{}
 	for _, t := range found.Tiers {
 		id := ownership.ParseTopicID(t.Topic)
 		if s.img.TopicByID(id) == nil {
@@ -218,8 +219,8 @@ func (s *source) extend(found *Found) {
 		s.addPartitions(topic, t.Partition+1)
 		tier := metadata.Tier{Start: t.Start, End: t.End, Objects: t.Objects, Bytes: t.Bytes, LeaderEpoch: t.LeaderEpoch, Copy: copied}
 		tier.Manifest = ownership.ParseTopicID(t.Manifest)
+		tier.Epochs = tier.Epochs.Append(t.Epochs)
 		p := s.img.Partition(topic.TopicPartition(t.Partition))
-		s.elected[topic.TopicPartition(t.Partition)] = s.lacksElection(p, t.LeaderEpoch)
 		if old := p.Tier; old != nil {
 			if old.End >= t.End { // a later backup has arrived
 				continue

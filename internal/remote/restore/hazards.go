@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 )
 
 // Hazard is a loss that leaves a topic inconsistent, or takes back old commits. An operator must
@@ -47,7 +48,7 @@ func (s *source) compacts(topic *metadata.Topic) bool {
 
 // accountHazards adds a partition's hazards to a plan. gaps are in the restored log, and tail is
 // lost after its end.
-func (s *source) accountHazards(r *Result, topic *metadata.Topic, index int32, gaps, tail Ranges) {
+func (s *source) accountHazards(r *Result, topic *metadata.Topic, index int32, gaps, tail history.Ranges) {
 	note := func(why string) {
 		if why != "" {
 			r.Hazards = append(r.Hazards, Hazard{Topic: topic.Name, Partition: index, Why: why})
@@ -95,7 +96,7 @@ func (s *source) needsCut() bool {
 // tailHazard says what harm a loss after the restored log's end can do; empty if none. That is
 // usually the last seconds, of which the cut has no transaction. If all packs of a node are gone,
 // it may be an hour. Their absence alone proves nothing, because those of an idle node are deleted.
-func (s *source) tailHazard(topic *metadata.Topic, index int32, tail Ranges) string {
+func (s *source) tailHazard(topic *metadata.Topic, index int32, tail history.Ranges) string {
 	p := s.inPacks
 	leader := topic.Partitions.At(index).Leader
 	packless := p.newest[leader] == 0

@@ -8,6 +8,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -19,28 +20,28 @@ import (
 // completeFound adds to found what a listing of the segment objects does not show: the content of
 // lost backups.
 func (s *source) completeFound(ctx context.Context, c *ownership.Chain, found *Found) error {
-	packs, err := Published(ctx, c.Bucket, c.Directory, s.saved.Owner())
-	if err != nil {
+	if err := s.readPacks(ctx, c); err != nil {
 		return err
 	}
+	packs := s.packs
 	for _, id := range slices.SortedFunc(maps.Keys(packs), kafka.TopicPartition.Compare) {
-		var latest Packed
+		latest := &history.Source{}
 		for _, p := range packs[id] {
-			if p.End > latest.End && !s.cutOff(id, p) {
+			if p.Promised.End > latest.Promised.End && !s.cutOff(id, p) {
 				latest = p
 			}
 		}
-		t := FoundTier{Topic: id.Topic.Hex(), Name: s.known.names[id.Topic.Hex()], Partition: id.Partition, LeaderEpoch: latest.Log.LeaderEpoch}
+		t := FoundTier{Topic: id.Topic.Hex(), Name: s.known.names[id.Topic.Hex()], Partition: id.Partition, LeaderEpoch: latest.Epoch}
 		switch topic := s.img.TopicByID(id.Topic); {
-		case latest.End == 0 || latest.Written < s.saved.Written || s.pinned[id]:
-		case s.img.Copies(topic) && latest.Start > max(s.img.TierOf(id).End, latest.Log.Start):
-			if err := s.findCopy(ctx, c, id, latest.Start, &t); err != nil {
+		case latest.Promised.End == 0 || latest.Written < s.saved.Written || s.pinned[id]:
+		case s.img.Copies(topic) && latest.Promised.Start > max(s.img.TierOf(id).End, latest.Log.Start):
+			if err := s.findCopy(ctx, c, id, latest.Promised.Start, &t); err != nil {
 				return err
 			}
 			if t.End > 0 {
 				found.Tiers = append(found.Tiers, t)
 			}
-		case s.img.Partition(id) == nil && latest.Start <= latest.Log.Start && s.mayAdd(id, t.Name, found):
+		case s.img.Partition(id) == nil && latest.Promised.Start <= latest.Log.Start && s.mayAdd(id, t.Name, found):
 			found.Tiers = append(found.Tiers, t) // all its records are in packs
 		}
 	}
@@ -49,9 +50,9 @@ func (s *source) completeFound(ctx context.Context, c *ownership.Chain, found *F
 
 // cutOff reports whether a former leader's claim is about a log that an unclean election has
 // replaced since. Its offsets, and the manifests that end there, belong to other records.
-func (s *source) cutOff(id kafka.TopicPartition, claim Packed) bool {
+func (s *source) cutOff(id kafka.TopicPartition, claim *history.Source) bool {
 	p := s.img.Partition(id)
-	return p != nil && claim.Log.LeaderEpoch < p.LastLoss()
+	return p != nil && claim.Epoch < p.LastLoss() || s.plan(id, nil).Limit(claim.Writer) < claim.Promised.End
 }
 
 // mayAdd reports whether a partition that only packs have belongs to a user's topic that exists.

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -29,15 +30,17 @@ func (r *Result) miss(topic string, partition int32, x metadata.OffsetRange, rep
 
 // uploadedPart returns those offsets of tail, which follows the restored log, that the bucket once
 // had.
-func (s *source) uploadedPart(topic *metadata.Topic, p *metadata.Partition, tail Ranges) Ranges {
+func (s *source) uploadedPart(
+	topic *metadata.Topic, p *metadata.Partition, plan *history.Plan, tail history.Ranges,
+) history.Ranges {
 	if !s.img.Uploads(topic) {
 		return nil
 	}
 	id := topic.TopicPartition(p.Index)
 	saved := s.img.TierOf(id).End
 	stated := func(epoch kafka.LeaderEpoch, end kafka.Offset) {
-		if epoch >= p.LastLoss() { // otherwise an election may have cut the records off since
-			saved = max(saved, end)
+		if max(epoch, plan.Epoch) >= p.LastLoss() { // otherwise an election may have cut the records off since
+			saved = max(saved, min(end, history.EndOf(plan.Lineage, epoch)))
 		}
 	}
 	offline, reported := s.offline[id], s.known.logs[place{id.Topic.Hex(), id.Partition}]
@@ -45,7 +48,11 @@ func (s *source) uploadedPart(topic *metadata.Topic, p *metadata.Partition, tail
 	stated(reported.LeaderEpoch, reported.Saved)
 	for _, pack := range s.packs[id] {
 		if s.takenOver == 0 || pack.Written < s.takenOver-packInFlight.Milliseconds() {
-			stated(pack.Log.LeaderEpoch, pack.End)
+			end := pack.Promised.End
+			if taken, replaced := s.final.Facts(id).Takeovers[pack.Cluster]; replaced {
+				end = min(end, taken.End)
+			}
+			stated(pack.Epoch, end)
 		}
 	}
 	// Older reports do not say how far the packs went. But a cluster that has lost only seconds
@@ -53,7 +60,7 @@ func (s *source) uploadedPart(topic *metadata.Topic, p *metadata.Partition, tail
 	if !s.img.Has(compat.MissingObjects) && s.img.BacksUp() && len(s.packs) == 0 {
 		return tail
 	}
-	return tail.within(0, saved)
+	return tail.Within(0, saved)
 }
 
 // confirmMissing returns a plan whose Missing is no artefact of a cluster that still runs. Suppose
@@ -74,13 +81,13 @@ func (s *Service) confirmMissing(ctx context.Context, b bucket.Bucket, q planReq
 	if err != nil {
 		return nil, err
 	}
-	missed := map[place]Ranges{}
+	missed := map[place]history.Ranges{}
 	for _, l := range first.Missing {
 		at := place{l.Topic, l.Partition}
 		missed[at] = missed[at].With(l.From, l.To)
 	}
 	second.Missing = slices.DeleteFunc(second.Missing, func(l Lost) bool {
-		return len(missed[place{l.Topic, l.Partition}].within(l.From, l.To)) == 0
+		return len(missed[place{l.Topic, l.Partition}].Within(l.From, l.To)) == 0
 	})
 	return second, nil
 }

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -57,11 +58,6 @@ func ListPublished(ctx context.Context, b bucket.Bucket, directory, cluster stri
 
 // PacksStay is the minimum time for which packs (format.Pack) stay in the bucket.
 const PacksStay = 10 * time.Minute
-
-// RecentPacks is the number of a cluster's newest packs in which a restore looks for records beyond
-// the stated ends. Packs that are uploaded together state none of their own records, so a node that
-// is lost meanwhile leaves such records. They are taken as far as they continue a log.
-const RecentPacks = 64
 
 // NewestCut returns the newest cut whose packs have all arrived, or known if there is no newer such
 // cut. known may be nil. damaged lists the keys of newer cuts that cannot be read.
@@ -113,18 +109,6 @@ func arrived(c *backup.Cut, newest map[kafka.BrokerID]int64, now time.Time) bool
 	return true
 }
 
-// Published returns the offset ranges that a cluster has published, according to each node's newest
-// pack (format.Pack). It looks for no earlier owners that have more (earlier.go).
-func Published(
-	ctx context.Context, b bucket.Bucket, directory, cluster string,
-) (map[kafka.TopicPartition][]Packed, error) {
-	final, err := packsOf(ctx, b, directory, cluster)
-	if err != nil {
-		return nil, err
-	}
-	return final.published(ctx, b)
-}
-
 // Writer is a node of a certain cluster.
 type Writer struct {
 	Cluster string
@@ -134,9 +118,10 @@ type Writer struct {
 // WriterOf returns the node that has written a pack.
 func WriterOf(o format.PackObject) Writer { return Writer{o.Cluster, o.Node} }
 
-func (f *FinalPacks) published(ctx context.Context, b bucket.Bucket) (map[kafka.TopicPartition][]Packed, error) {
+// published returns what each node's newest pack says.
+func (f *FinalPacks) published(ctx context.Context, b bucket.Bucket) (history.Packs, error) {
 	read := map[Writer]bool{}
-	published := map[kafka.TopicPartition][]Packed{}
+	published := history.Packs{}
 	for _, o := range slices.Backward(f.AllObjects()) {
 		if read[WriterOf(o)] {
 			continue
@@ -150,15 +135,7 @@ func (f *FinalPacks) published(ctx context.Context, b bucket.Bucket) (map[kafka.
 		}
 		read[WriterOf(o)] = true
 		f.Limit(pack)
-		for _, e := range pack.Ends {
-			// A node that does not know the log's end, such as a former leader, says "there may be
-			// more" with one more offset. If that record exists, the leader's next report has it.
-			if e.HighWatermark == e.End+1 {
-				e.HighWatermark = e.End
-			}
-			published[e.Partition] = append(published[e.Partition], Packed{Start: e.Start, End: e.End, Log: backup.Log{
-				LeaderEpoch: e.LeaderEpoch, Start: e.LogStart, End: e.HighWatermark}, Written: pack.Written})
-		}
+		published.AddNewest(pack, func(*format.PackEntry) bool { return true }) // only a survey checks entries
 	}
 	return published, nil
 }
@@ -175,8 +152,14 @@ type FinalPacks struct {
 	// Inherited is set if the replaced cluster had itself taken these packs over from an earlier
 	// owner.
 	Inherited *inherited `json:"inherited,omitempty"`
-	// Earlier has the partitions that are not read from Packs (earlier.go).
+	// Owners are earlier owners with records that Packs lack (earlier.go). Release 0.18 listed them
+	// as Earlier, and reads these partitions only from there.
+	Owners  []*Earlier `json:"owners,omitempty"`
 	Earlier []*Earlier `json:"earlier,omitempty"`
+	// Known has what the backup and the reports say about the partitions' histories.
+	Known []knownLog `json:"known,omitempty"`
+	// NeedsCut is true if only Cut has decided the transactions, and not their times.
+	NeedsCut bool `json:"needsCut,omitempty"`
 	// Cut selects which transactions to commit, among those whose markers carry a record.Decision;
 	// nil selects none. Damaged lists the keys of newer cuts that could not be read.
 	Cut     *backup.Cut `json:"cut,omitempty"`
@@ -184,7 +167,8 @@ type FinalPacks struct {
 	// Beyond are the topics whose segment objects have commits that Cut lacks (beyond_cut.go).
 	Beyond []string `json:"beyond,omitempty"`
 
-	listing *PackListing // the packs without Inherited; kept until the list is written
+	listing *PackListing                           // the packs without Inherited; kept until the list is written
+	facts   map[kafka.TopicPartition]history.Facts // see Facts
 }
 
 type finalPack struct {
@@ -200,7 +184,6 @@ type inherited struct {
 	// Ends are the offsets at which the replaced cluster began to write its own records; nil if it
 	// took over all records in the packs.
 	Ends []backup.Log `json:"ends"`
-	ends map[kafka.TopicPartition]kafka.Offset
 }
 
 const (
@@ -225,10 +208,11 @@ func (f *Follower) ChoosePacks(ctx context.Context, img *metadata.Image) error {
 	if err != nil {
 		return err
 	}
-	final, err := f.from.finalPacks(ctx, f.chain)
-	if err != nil {
+	from := *f.from
+	if err := from.readPacks(ctx, f.chain); err != nil {
 		return err
 	}
+	final := from.final
 	if err := final.chooseCut(ctx, b, own.Source, f.Cut, f.Clock.Now()); err != nil {
 		return err
 	}
@@ -306,7 +290,7 @@ func (f *FinalPacks) add(packs []format.PackObject) {
 }
 
 // inherit adds the predecessor's packs that a cluster took over and still needs. If there are any,
-// it sets f.Inherited, gives f the Cut and Earlier of that promotion, and returns its result.
+// it sets f.Inherited, gives f the Cut and Owners of that promotion, and returns its result.
 func (f *FinalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cluster string) (*Result, error) {
 	result, unsaved, err := Takeover(ctx, b, directory, cluster)
 	// Without Ends, a result that lists lost records does not show which records the cluster took
@@ -338,30 +322,10 @@ func (f *FinalPacks) inherit(ctx context.Context, b bucket.Bucket, directory, cl
 		}
 	}
 	from.Ends, f.Inherited, f.Cut = result.Ends, from, final.Cut
-	f.Earlier = narrow(final.Earlier, takenLogs(result.Ends))
+	f.NeedsCut = final.NeedsCut
+	f.Owners = narrow(final.Owners, takenLogs(result.Ends))
 	f.add(slices.DeleteFunc(packs, func(o format.PackObject) bool { return !used[o.Key] }))
 	return result, nil
-}
-
-// Limit removes from a pack the records that the replaced cluster did not take: that cluster may
-// have other records at these offsets. in may be nil.
-func (in *inherited) Limit(p *format.Pack) {
-	if in == nil || in.Ends == nil {
-		return
-	}
-	if in.ends == nil {
-		in.ends = LogEnds(in.Ends)
-	}
-	beyond := func(id kafka.TopicPartition, end kafka.Offset) bool {
-		return id.Topic.Hex() != in.Transactions && end > in.ends[id]
-	}
-	p.Entries = slices.DeleteFunc(p.Entries, func(e format.PackEntry) bool { return beyond(e.Partition, e.End) })
-	for i := range p.Ends {
-		if e := &p.Ends[i]; beyond(e.Partition, e.End) {
-			e.End = in.ends[e.Partition]
-			e.Start = min(e.Start, e.End)
-		}
-	}
 }
 
 // ReadFinal returns the packs that ChoosePacks has listed.
@@ -381,6 +345,8 @@ func ReadFinal(ctx context.Context, b bucket.Bucket, directory, cluster string) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
+	final.Owners = append(final.Earlier, final.Owners...)
+	final.index()
 	return final, nil
 }
 

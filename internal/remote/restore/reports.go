@@ -126,7 +126,7 @@ func (s *source) accountTransactions(r *Result, done Outcome) {
 	}
 	switch {
 	case s.saved.Transactions == "":
-	case len(done.Packs) == 0 || s.silent || s.cut != nil && s.uncut:
+	case len(s.packs) == 0 || s.silent || s.cut != nil && s.uncut:
 		note("the replaced cluster did not publish its records on all nodes (region.publish.interval.ms): its last transactions %s, "+
 			"and the offsets of groups may not match them", partly)
 	case s.uncut:

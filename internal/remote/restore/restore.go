@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,12 +11,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -30,17 +29,17 @@ type source struct {
 	retention *ownership.Retention // the retention settings that belong to img
 	taken     *backup.Report       // the logs that the saved cluster took over from its predecessor and had not uploaded yet; may be nil
 	known     *merged
-	times     map[place]int64                   // when each log was reported
-	reporters map[kafka.BrokerID]int64          // when each of the cluster's nodes wrote its report
-	packs     map[kafka.TopicPartition][]Packed // nil if packs are not used
-	pinned    map[kafka.TopicPartition]bool     // img has these partitions' uploads only up to their metadata.Pin
-	found     *Found                            // the objects that img was extended with; nil until it is extended
-	elected   map[kafka.TopicPartition]bool     // see lacksElection; for the objects in found
-	notes     []string                          // remarks about found
-	limited   bool                              // only the group offsets of the transactions in cut are restored
-	cut       *backup.Cut                       // the transactions that are completely in the bucket; nil if unknown
-	uncut     bool                              // the cluster was not writing cuts (see Cut) when it was lost
-	silent    bool                              // at that time, some node was not publishing, and uploaded without waiting for cuts
+	times     map[place]int64          // when each log was reported
+	reporters map[kafka.BrokerID]int64 // when each of the cluster's nodes wrote its report
+	final     *FinalPacks              // see readPacks
+	packs     history.Packs
+	pinned    map[kafka.TopicPartition]bool // img has these partitions' uploads only up to their metadata.Pin
+	found     *Found                        // the objects that img was extended with; nil until it is extended
+	notes     []string                      // remarks about found
+	limited   bool                          // only the group offsets of the transactions in cut are restored
+	cut       *backup.Cut                   // the transactions that are completely in the bucket; nil if unknown
+	uncut     bool                          // the cluster was not writing cuts (see Cut) when it was lost
+	silent    bool                          // at that time, some node was not publishing, and uploaded without waiting for cuts
 
 	damaged        string      // the key of a newer backup than saved, which is damaged; or empty
 	damagedReports []string    // see backup.ReportReader
@@ -51,55 +50,10 @@ type source struct {
 
 	quick bool // see Service.AwaitPlan
 
-	takesEarlier bool // all nodes of the restoring cluster know FinalPacks.Earlier
-
 	offline map[kafka.TopicPartition]backup.Log // see backup.Cut.Offline
 
 	coordinators []*backup.Report     // the reports, the one with the latest groups first; see groups.go
 	undecided    map[backup.Text]bool // see undecidedGroups
-}
-
-// Packed describes a partition's newest records, which are in packs (package publish), according to
-// the newest pack of one node.
-type Packed struct {
-	Start, End kafka.Offset // the range of the records in packs
-	Log        backup.Log   // the partition's log in the publishing cluster
-	Written    int64        // milliseconds since 1970
-}
-
-// end returns the offset up to which a partition's segment objects (tier) and packs have its
-// records without a gap. It also returns the latest known bounds of the original log, and when they
-// were reported.
-func (s *source) end(id kafka.TopicPartition, tier metadata.Tier) (end kafka.Offset, l backup.Log, written int64) {
-	at := place{id.Topic.Hex(), id.Partition}
-	end, l, written = tier.End, s.known.logs[at], s.times[at]
-	packs := s.packs[id]
-	slices.SortFunc(packs, func(a, b Packed) int { return cmp.Compare(a.Start, b.Start) })
-	var last Packed // take the latest leader's; earlier leaders have outdated bounds
-	for _, p := range packs {
-		if p.Start <= max(end, p.Log.Start) {
-			end = max(end, p.End)
-		}
-		if cmp.Or(cmp.Compare(p.Log.LeaderEpoch, last.Log.LeaderEpoch), cmp.Compare(p.Written, last.Written)) > 0 {
-			last = p
-		}
-	}
-	if s.inPacks != nil && end < last.End { // the packs may have more than they promise
-		end = min(s.inPacks.intact[id].reach(end), last.End)
-	}
-	if s.inPacks != nil && last.End <= end && end < last.Log.End { // see RecentPacks
-		end = s.inPacks.recent[id].usable().reach(end)
-	}
-	if last.Log.End > l.End && last.Log.LeaderEpoch >= l.LeaderEpoch {
-		l, written = last.Log, last.Written
-	}
-	if off := s.offline[id]; off.End > l.End && off.LeaderEpoch >= l.LeaderEpoch {
-		l = off
-	}
-	if !tier.Empty() && tier.End > l.End {
-		l.Start, l.End, written = max(l.Start, tier.Start), tier.End, s.saved.Written
-	}
-	return end, l, written
 }
 
 // readBackup reads a backup, without the reports of the nodes.
@@ -171,7 +125,7 @@ func (s *source) report(all []*backup.Report) {
 	s.known, s.times = merge(all), map[place]int64{}
 	for _, r := range all {
 		for _, l := range r.Logs {
-			if at := (place{l.Topic, l.Partition}); s.known.logs[at] == l {
+			if at := (place{l.Topic, l.Partition}); s.known.logs[at].LeaderEpoch == l.LeaderEpoch {
 				s.times[at] = r.Written
 			}
 		}
@@ -185,7 +139,6 @@ func (s *Service) inspect(ctx context.Context, c *ownership.Chain, number int64,
 		return nil, err
 	}
 	from.quick = quick
-	from.takesEarlier = s.o.Store.Image().Has(compat.EarlierPacks)
 	found, err := from.search(ctx, c, true, false)
 	if err != nil {
 		return nil, err
@@ -197,8 +150,7 @@ func (s *Service) inspect(ctx context.Context, c *ownership.Chain, number int64,
 		return nil, err
 	}
 	from.extend(found)
-	from.packs, err = from.published(ctx, c)
-	return from, err
+	return from, from.readPacks(ctx, c)
 }
 
 // topics yields the users' topics, each forked topic after the topic that it was forked from.

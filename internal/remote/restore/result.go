@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 )
 
@@ -26,6 +27,8 @@ type Result struct {
 	Lost      []Lost `json:"lost"`
 	// Missing are the lost records that the bucket once had. The others were never uploaded.
 	Missing []Lost `json:"missing,omitempty"`
+	// Doubtful are restored records that an election has, or may have, cut off.
+	Doubtful []Lost `json:"doubtful,omitempty"`
 	// Failed are the items that could not be restored.
 	Failed   []string `json:"failed"`
 	Finished int64    `json:"finished"` // milliseconds since 1970; 0 for a plan, or while the restore runs
@@ -80,7 +83,7 @@ type target struct {
 	// logs are the cluster's logs once they are complete; nil for a plan.
 	logs map[kafka.TopicPartition]backup.Log
 	// skipped and watched are those of the Outcome.
-	skipped map[kafka.TopicPartition]Ranges
+	skipped map[kafka.TopicPartition]history.Ranges
 	watched map[kafka.TopicPartition]bool
 	kept    KeptLogs // of a standby
 }
@@ -136,27 +139,28 @@ func (s *source) result(directory string, to target) *Result {
 
 // account adds a partition's restored and lost records to r, and returns the partition's end.
 // missing are the offsets of its segment objects that cannot be read.
-func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition, to target, missing Ranges) kafka.Offset {
+func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition, to target, missing history.Ranges) kafka.Offset {
 	id := topic.TopicPartition(p.Index)
 	tier := s.img.TierOf(id)
-	end, l, written := s.end(id, tier)
+	restored := to.log(id)
+	plan := s.plan(id, restored)
+	l, written := s.reached(id, plan)
+	end := plan.End
 	first := min(l.Start, end)
-	gaps := s.gaps(id, missing, max(tier.End, first), end, to)
-	if own, ok := to.logs[id]; ok {
-		tier, first, end = to.img.TierOf(id), own.Start, own.End
-		if end > 0 {
-			own.Topic, own.Partition = id.Topic.Hex(), id.Partition
-			r.Ends = append(r.Ends, own)
-		}
+	gaps := s.gaps(id, missing, plan, max(tier.End, first), to)
+	if restored != nil {
+		tier, first, end = to.img.TierOf(id), restored.Start, restored.End
+		r.addEnd(id, *restored, gaps)
 	} else if own := to.kept[id]; own != nil {
 		first, end = own.Start, max(end, own.End)
-		gaps = gaps.within(own.End, end)
+		gaps = gaps.Within(own.End, end)
 	}
 	start := tier.Start
 	if tier.Empty() {
 		start = max(start, first)
-	} else if deleted := logStartIn(s.packs[id]); to.logs == nil { // the restore repeats later deletions
-		start = max(start, min(deleted, end))
+	}
+	if to.logs == nil { // the restore repeats later deletions
+		start = max(start, min(plan.Start, end))
 	}
 	var unfilled metadata.OffsetRange // on the replaced cluster's disks, and neither here nor in the bucket
 	if tier.Refills && to.logs != nil {
@@ -171,35 +175,33 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster",
 			topic.Name, p.Index, max(start, tier.End)))
 	}
-	lost := Ranges(nil).With(max(end, l.Start), l.End)
-	for _, x := range s.uploadedPart(topic, p, lost) {
+	lost, missed := withReplaced(history.Ranges(nil).With(max(end, l.Start), l.End), plan, l.End, to)
+	for _, x := range s.uploadedPart(topic, p, plan, missed) {
 		r.miss(topic.Name, p.Index, x, written)
+	}
+	for _, x := range plan.Doubtful.Within(start, end).Without(gaps) {
+		r.doubt(Lost{topic.Name, p.Index, x.Start, x.End, written})
 	}
 	lost = lost.With(unfilled.Start, unfilled.End)
 	if to.logs == nil {
-		s.accountHazards(r, topic, p.Index, gaps.within(start, end), lost)
+		s.accountHazards(r, topic, p.Index, gaps.Within(start, end), lost)
 	}
-	for _, gap := range gaps.within(start, end) {
+	for _, gap := range gaps.Within(start, end) {
 		r.Gaps = true
 		r.Records -= int64(gap.End - gap.Start)
 		lost = lost.With(gap.Start, min(gap.End, l.End)) // beyond l.End are this cluster's abort markers
-		missed := Ranges(nil).With(gap.Start, min(gap.End, l.End))
+		missed = history.Ranges(nil).With(gap.Start, min(gap.End, l.End))
 		if gap.End < end || gap.Start < tier.End {
 			r.noteMissing(topic.Name, p.Index, gap, "the restored log has a gap there, and may have keys that these records deleted")
 		} else { // those markers may have taken the offsets of the last seconds
-			missed = s.uploadedPart(topic, p, missed)
+			missed = s.uploadedPart(topic, p, plan, missed)
 		}
 		for _, x := range missed {
 			r.miss(topic.Name, p.Index, x, written)
 		}
 	}
 	if !tier.Copy {
-		for _, hole := range missing.within(start, tier.End) {
-			r.Records -= int64(hole.End - hole.Start)
-			lost = lost.With(hole.Start, hole.End)
-			r.miss(topic.Name, p.Index, hole, written)
-			r.noteMissing(topic.Name, p.Index, hole, "consumers wait there until they arrive, or these records are deleted; see `chronik tier verify`")
-		}
+		lost = r.accountHoles(topic.Name, p.Index, missing.Within(start, tier.End), lost, written)
 	}
 	for _, x := range lost {
 		r.Lost = append(r.Lost, Lost{topic.Name, p.Index, x.Start, x.End, written})
@@ -207,24 +209,77 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 	return end
 }
 
+// log returns a log of the restored cluster; nil in a plan.
+func (to target) log(id kafka.TopicPartition) *backup.Log {
+	if own, ok := to.logs[id]; ok {
+		return &own
+	}
+	return nil
+}
+
+func (r *Result) addEnd(id kafka.TopicPartition, l backup.Log, gaps history.Ranges) {
+	l.Topic, l.Partition = id.Topic.Hex(), id.Partition
+	for _, gap := range gaps {
+		l.Gaps = append(l.Gaps, [2]kafka.Offset{gap.Start, gap.End})
+	}
+	if l.End > 0 {
+		r.Ends = append(r.Ends, l)
+	}
+}
+
+// withReplaced adds to a log's lost tail the newest leader's records up to end, if the log has
+// others in their place. missed leaves them out in a promotion, where an operator has chosen that.
+func withReplaced(tail history.Ranges, plan *history.Plan, end kafka.Offset, to target) (lost, missed history.Ranges) {
+	if !plan.Differs || len(plan.Doubtful) == 0 {
+		return tail, tail
+	}
+	lost = tail.With(plan.Doubtful[0].Start, end)
+	if to.logs != nil && !to.img.Restores() {
+		return lost, tail
+	}
+	return lost, lost
+}
+
+// accountHoles reports the unreadable segment objects of a tiered log, and adds them to lost.
+func (r *Result) accountHoles(topic string, partition int32, holes, lost history.Ranges, written int64) history.Ranges {
+	for _, hole := range holes {
+		r.Records -= int64(hole.End - hole.Start)
+		lost = lost.With(hole.Start, hole.End)
+		r.miss(topic, partition, hole, written)
+		r.noteMissing(topic, partition, hole,
+			"consumers wait there until they arrive, or these records are deleted; see `chronik tier verify`")
+	}
+	return lost
+}
+
+func (r *Result) doubt(l Lost) {
+	r.Doubtful = append(r.Doubtful, l)
+	r.Notes = append(r.Notes, fmt.Sprintf("the records of %s/%d with the offsets %d to %d are doubtful: "+
+		"the replaced cluster may have lost them, as in an unclean election. "+
+		"They are kept, because they may be the last copy",
+		l.Topic, l.Partition, l.From, l.To-1))
+}
+
 func (r *Result) noteMissing(topic string, partition int32, x metadata.OffsetRange, effect string) {
 	r.Notes = append(r.Notes, fmt.Sprintf("the bucket lacks the objects of %s/%d with the offsets %d to %d, or they are damaged: %s",
 		topic, partition, x.Start, x.End-1, effect))
 }
 
-// gaps returns the offsets that the restored log on the disks lacks. The offsets from packed up to
-// end should be in packs. What the nodes have seen beats the forecast: an object may have arrived
+// gaps returns the offsets that the restored log on the disks lacks. The offsets from packed on
+// should be in packs. What the nodes have seen beats the forecast: an object may have arrived
 // late, or be damaged where the survey has not looked.
-func (s *source) gaps(id kafka.TopicPartition, missing Ranges, packed, end kafka.Offset, to target) Ranges {
+func (s *source) gaps(
+	id kafka.TopicPartition, missing history.Ranges, plan *history.Plan, packed kafka.Offset, to target,
+) history.Ranges {
 	if to.watched[id] {
 		return to.skipped[id]
 	}
-	var gaps Ranges
+	var gaps history.Ranges
 	if s.img.TierOf(id).Copy {
 		gaps = missing
 	}
 	if s.inPacks != nil {
-		gaps = gaps.With(packed, end).without(s.inPacks.intact[id])
+		gaps = gaps.With(packed, plan.End).Without(plan.Records)
 	}
 	for _, x := range to.skipped[id] {
 		gaps = gaps.With(x.Start, x.End)
@@ -283,7 +338,7 @@ func (s *source) accountNewer(r *Result) {
 			continue
 		}
 		name := s.nameOf(id.Topic.Hex(), "")
-		_, l, written := s.end(id, metadata.Tier{})
+		l, written := s.reached(id, &history.Plan{})
 		if written >= s.saved.Written && l.End > l.Start && name != kafka.OffsetsTopic && name != kafka.TransactionStateTopic {
 			r.lose(Lost{name, id.Partition, l.Start, l.End, written})
 		}

@@ -32,12 +32,3 @@ func TestPlanNotes(t *testing.T) {
 		}
 	})
 }
-
-func TestReachEndsAtTheFirstGap(t *testing.T) {
-	r := Ranges{}.With(10, 20).With(30, 40).With(20, 25)
-	for from, want := range map[kafka.Offset]kafka.Offset{5: 5, 10: 25, 24: 25, 25: 25, 30: 40} {
-		if got := r.reach(from); got != want {
-			t.Errorf("from %d: %d, want %d", from, got, want)
-		}
-	}
-}

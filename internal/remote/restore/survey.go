@@ -19,6 +19,7 @@ import (
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 	"chronik/internal/remote/recall"
 )
@@ -43,13 +44,10 @@ func surveysAtOnce(static *config.Config) int {
 
 // packSurvey is what a cluster's packs contain.
 type packSurvey struct {
-	intact  map[kafka.TopicPartition]Ranges
-	cut     *backup.Cut // the one that a restore would use; may be nil
-	damaged []string    // keys
-	shallow bool        // only the indexes were read
-
-	// recent is the part of intact that is in the RecentPacks.
-	recent map[kafka.TopicPartition]rangesByEpoch
+	copies  map[kafka.TopicPartition]history.Lineage // of the segment objects; see traceCopies
+	cut     *backup.Cut                              // the one that a restore would use; may be nil
+	damaged []string                                 // keys
+	shallow bool                                     // only the indexes were read
 
 	newest map[kafka.BrokerID]int64       // the time of each node's newest pack
 	uncut  map[kafka.TopicPartition]int64 // the time of the first pack after the cut with a commit marker
@@ -82,12 +80,9 @@ func (s *source) surveyUnwatched(ctx context.Context, f *Follower, done Outcome)
 	return s.surveyPacks(ctx, f.chain, Copied{Cut: f.Cut}, time.UnixMilli(done.Finished), atOnce)
 }
 
-// surveyPacks sets s.inPacks. It needs memory for partitions and gaps, not for packs.
-func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Copied, now time.Time, atOnce int) error {
-	final, err := s.finalPacks(ctx, c)
-	if err != nil {
-		return err
-	}
+// surveyPacks sets s.inPacks, and adds all packs to s.packs.
+func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Copied, now time.Time, atOnce int) (err error) {
+	final := s.final
 	if err := final.chooseCut(ctx, c.Bucket, s.saved.Owner(), copied.Cut, now); err != nil {
 		return err
 	}
@@ -96,8 +91,10 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 	for _, o := range objects {
 		size += o.Size
 	}
-	survey := &packSurvey{intact: map[kafka.TopicPartition]Ranges{}, cut: final.Cut, damaged: final.Damaged, shallow: size > surveyBytesMax}
-	survey.recent = map[kafka.TopicPartition]rangesByEpoch{}
+	survey := &packSurvey{cut: final.Cut, damaged: final.Damaged, shallow: size > surveyBytesMax}
+	if survey.copies, err = s.traceCopies(ctx, c); err != nil {
+		return err
+	}
 	survey.newest = map[kafka.BrokerID]int64{}
 	survey.uncut = map[kafka.TopicPartition]int64{}
 	s.offline = final.Cut.OfflineLogs()
@@ -118,8 +115,7 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 	if s.taken != nil && final.Inherited == nil {
 		decided = LogEnds(s.taken.Logs)
 	}
-	recent := FirstRecent(objects)
-	for i, o := range objects {
+	for _, o := range objects {
 		reads.Go(contain.Func(func() error {
 			pack, damaged, err := readIntact(ctx, c.Bucket, o, checks)
 			if errors.Is(err, bucket.ErrNotFound) {
@@ -133,13 +129,11 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 				survey.damaged = append(survey.damaged, o.Key)
 			}
 			final.Limit(pack)
+			s.packs.Add(pack, nil)
 			for _, e := range pack.Entries {
-				if !slices.ContainsFunc(s.packs[e.Partition], func(p Packed) bool { return OtherHistory(e.LeaderEpoch, p.Log.LeaderEpoch) }) {
-					survey.intact[e.Partition] = survey.intact[e.Partition].With(e.Start, e.End)
+				// Entries from before a takeover or a forced claim have no undecided commits.
+				if s.packs[e.Partition][0].Epoch-e.LeaderEpoch < metadata.PromotedEpochs {
 					survey.noteCommits(o, &e, max(copied.Ends[e.Partition], decided[e.Partition]))
-					if i >= recent {
-						survey.recent[e.Partition] = survey.recent[e.Partition].with(&e)
-					}
 				}
 			}
 			return nil
@@ -149,10 +143,31 @@ func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Cop
 	return reads.Wait()
 }
 
-// OtherHistory reports whether a pack's entry is from before a jump of the leader epochs, as after
-// `chronik tier claim`. The log may have other records at its offsets.
-func OtherHistory(entry, latest kafka.LeaderEpoch) bool {
-	return latest-entry >= metadata.PromotedEpochs
+// traceCopies returns the lineages of the backup copies that another leader has uploaded than the
+// last one in the packs. Only those can be of another history.
+func (s *source) traceCopies(
+	ctx context.Context, c *ownership.Chain,
+) (map[kafka.TopicPartition]history.Lineage, error) {
+	all := map[kafka.TopicPartition]history.Lineage{}
+	var mu sync.Mutex
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(findsAtOnce)
+	for id, packed := range s.packs {
+		tier := s.img.TierOf(id)
+		if !tier.Copy || tier.Empty() || tier.LeaderEpoch == packed[0].Epoch {
+			continue
+		}
+		reads.Go(contain.Func(func() error {
+			m, err := readManifest(ctx, c.Bucket, format.ManifestKey(c.Directory, id, tier.Manifest))
+			mu.Lock()
+			defer mu.Unlock()
+			if m != nil {
+				all[id] = history.OfObjects(m.Objects)
+			}
+			return err
+		}))
+	}
+	return all, reads.Wait()
 }
 
 // readIntact returns a pack's index in which the damaged entries are empty: they still show where a
@@ -246,11 +261,11 @@ func unreadableIn(ctx context.Context, c *ownership.Chain, id kafka.TopicPartiti
 }
 
 // missingRanges returns f.Missing by partition. f may be nil.
-func (f *Found) missingRanges() map[kafka.TopicPartition]Ranges {
+func (f *Found) missingRanges() map[kafka.TopicPartition]history.Ranges {
 	if f == nil {
 		return nil
 	}
-	all := map[kafka.TopicPartition]Ranges{}
+	all := map[kafka.TopicPartition]history.Ranges{}
 	for _, o := range f.Missing {
 		id := kafka.TopicPartition{Topic: ownership.ParseTopicID(o.Topic), Partition: o.Partition}
 		all[id] = all[id].With(o.From, o.To)
@@ -295,7 +310,7 @@ func (s *source) transactsAfter(c *backup.Cut) bool {
 	}
 	states := ownership.ParseTopicID(s.saved.Transactions)
 	for id, packs := range s.packs {
-		if id.Topic == states && slices.ContainsFunc(packs, func(p Packed) bool { return p.Log.End > ends[id.Partition] }) {
+		if id.Topic == states && slices.ContainsFunc(packs, func(p *history.Source) bool { return p.Log.End > ends[id.Partition] }) {
 			return true
 		}
 	}

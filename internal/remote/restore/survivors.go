@@ -90,8 +90,7 @@ func (s Survivors) Read(ctx context.Context, adopt bool) (*Remains, error) {
 	r.from.extend(found)
 	r.Image = r.from.img
 	r.Notes = append(r.from.notes, unusable(found)...)
-	r.from.packs, err = Published(ctx, s.Bucket, c.Directory, last.Owner())
-	return r, err
+	return r, r.from.readPacks(ctx, c)
 }
 
 // recoveries takes the place of a cluster ID in the key of the Result that all recoveries share.
@@ -149,7 +148,9 @@ func (r *Remains) Ends(id kafka.TopicPartition) (saved, reached kafka.Offset) {
 	if r.from == nil {
 		return 0, tier.End
 	}
-	saved, reported, _ := r.from.end(id, tier)
+	plan := r.from.plan(id, nil)
+	reported, _ := r.from.reached(id, plan)
+	saved = plan.End
 	reached = max(saved, reported.End)
 	if !r.Image.Uploads(r.Image.TopicByID(id.Topic)) {
 		return 0, reached

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
@@ -132,6 +131,7 @@ func (b *backlog) append(ctx context.Context, read *packRead) error {
 	if read.err != nil {
 		if r.final && (errors.Is(read.err, bucket.ErrNotFound) || !bucket.IsError(read.err)) { // it was lost after its index was read
 			r.damaged[key] = r.isDamaged(key)
+			r.outdated = true
 		}
 		return fmt.Errorf("read %s: %w", key, read.err)
 	}
@@ -139,11 +139,11 @@ func (b *backlog) append(ctx context.Context, read *packRead) error {
 		own := read.content[e.Position-read.from:][:e.Length]
 		p := b.all[e.Partition]
 		if err := e.Check(own); err != nil { // the other partitions continue
-			r.isDamaged(entryName(key, e))
+			r.isDamagedEntry(key, e)
 			p.waits = fmt.Sprintf("the pack %s is damaged: %v", key, err)
 			continue
 		}
-		if r.usable(p) && r.append(ctx, p, e, own, time.UnixMilli(read.pack.index.Written)) {
+		if r.usable(p) && r.append(ctx, p, read.pack, e, own) {
 			b.moved = true
 		}
 		if e.End <= p.LogEnd() {

@@ -15,7 +15,7 @@ import (
 // compare returns FENCED_LEADER_EPOCH if the followed cluster has a different record at this log's
 // last offset, because it lost records in an unclean election or was restored. before is that
 // record's leader epoch in the followed cluster, if the pack's entry e includes the record. Logs
-// can diverge only when the leader epoch changes, so other entries need no comparison.
+// can diverge only when the leader epoch changes. Only packs without a lineage need this.
 func (r *reader) compare(ctx context.Context, p *led, e *format.PackEntry, before kafka.LeaderEpoch) error {
 	end, here := p.LogEnd(), p.LastEpoch()
 	if end <= p.LocalStart() || here == kafka.NoLeaderEpoch || e.LeaderEpoch <= here || r.losses.afterGap(p) {
@@ -38,16 +38,30 @@ type comparedEnd struct {
 	manifest [16]byte
 }
 
-// compareEnds detects diverged logs that compare misses: if the followed cluster has lost records
-// and written fewer new ones, its log is the shorter one, and there is nothing to append.
+// compareEnds finds the logs that differ from the followed cluster's history. Without a lineage, it
+// looks up the last published record: if the followed cluster has lost records and written fewer
+// new ones, there is nothing for compare to refuse.
 func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*led) error {
 	compared := map[kafka.TopicPartition]comparedEnd{}
 	defer func() { r.compared = compared }()
 	for id, p := range all {
+		if !r.usable(p) {
+			continue
+		}
+		last := p.LogEnd() - 1
+		if plan := r.plan(p); plan.Differs && plan.End == p.LogEnd() {
+			r.failed(p, divergence(fmt.Sprintf("the record at offset %d has leader epoch %d there, and %d here",
+				last, plan.Lineage.EpochForOffset(last), p.LastEpoch())))
+			r.broken[id].byLineage = true
+			continue
+		}
 		c := &p.claim
+		if r.final || c.Lineage.EpochForOffset(last) != kafka.NoLeaderEpoch {
+			continue
+		}
 		// Skip idle logs. There may be thousands, and each would need a read from the tier.
 		idle := c.Start >= c.End && c.End == p.LogEnd()
-		if idle || c.End <= p.LocalStart() || c.End > p.LogEnd() || c.LeaderEpoch <= p.LastEpoch() || !r.usable(p) {
+		if idle || c.End <= p.LocalStart() || c.End > p.LogEnd() || c.LeaderEpoch <= p.LastEpoch() {
 			continue
 		}
 		end := comparedEnd{c.LeaderEpoch, c.End, r.s.o.Store.Image().TierOf(id).Manifest}
@@ -96,12 +110,15 @@ func (r *reader) hasOldMetadata(p *led) bool {
 	return p.epoch < p.claim.LeaderEpoch+metadata.PromotedEpochs/4 && !r.final
 }
 
-// epochThere returns a record's leader epoch in the followed cluster; NoLeaderEpoch if neither the
-// uploaded segments (the tier) nor a pack has the record. The tier takes precedence, because after
-// an unclean election the old leader's packs can outlive those of its successor.
+// epochThere returns a record's leader epoch in the followed cluster; NoLeaderEpoch if the bucket
+// does not show it. Outside the newest lineage, the uploaded segments (the tier) take precedence,
+// because after an unclean election the old leader's packs can outlive those of its successor.
 func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (kafka.LeaderEpoch, error) {
 	if r.hasOldMetadata(p) {
 		return kafka.NoLeaderEpoch, errOldMetadata
+	}
+	if epoch := p.claim.Lineage.EpochForOffset(offset); epoch != kafka.NoLeaderEpoch {
+		return epoch, nil
 	}
 	l := p.RemoteLog()
 	if tier := r.s.o.Store.Image().TierOf(p.ID()); tier.Copy {
@@ -124,18 +141,14 @@ func (r *reader) epochThere(ctx context.Context, p *led, offset kafka.Offset) (k
 			if e.Partition != p.ID() || offset < e.Start || offset >= e.End {
 				continue
 			}
-			b := make([]byte, e.Length)
-			if n, err := r.s.o.Bucket.ReadAt(ctx, o.Key, b, e.Position); n < len(b) {
-				return 0, fmt.Errorf("read %s: %w", o.Key, errors.Join(err, errShort))
+			b, err := r.read(ctx, o.PackObject, e)
+			if err != nil {
+				return 0, err
 			}
-			if err := e.Check(b); err != nil {
-				if r.isDamaged(entryName(o.Key, e)) {
-					continue
-				}
-				return 0, fmt.Errorf("read %s: %w", o.Key, err)
+			if b != nil {
+				found, err := between(b, offset+1, offset+1, nil)
+				return found.before, err
 			}
-			before, _, err := between(b, offset+1, offset+1)
-			return before, err
 		}
 	}
 	return kafka.NoLeaderEpoch, nil

@@ -12,6 +12,7 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/restore"
 )
 
@@ -37,10 +38,13 @@ func (r *reader) mayLose(p *led, to kafka.Offset) bool {
 
 // mayComplete reports whether the promotion may end a log where it is.
 func (r *reader) mayComplete(p *led) bool {
-	if p.unaccepted || p.behind() && p.promised() && r.usable(p) && !r.mayLose(p, p.claim.End) {
+	plan := r.plan(p)
+	if p.unaccepted || p.behind() && promised(plan, p) && r.usable(p) && !r.mayLose(p, p.claim.End) {
 		return false
 	}
-	if l := r.losses.offline[p.ID()]; l.End > max(p.LogEnd(), l.Start) {
+	l := r.losses.offline[p.ID()]
+	l.End = min(l.End, history.EndOf(plan.Lineage, l.LeaderEpoch)) // an election has cut off the rest
+	if l.End > max(p.LogEnd(), l.Start) {
 		if !r.mayLose(p, l.End) {
 			return false
 		}

@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/testing/buckettest"
 )
 
@@ -98,7 +99,7 @@ func newPublisher(t *testing.T) *publisher {
 
 func (p *publisher) reader() *reader {
 	r := &reader{s: New(Options{Bucket: p.bucket, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler)}), packs: map[string]*format.Pack{}, damaged: map[string]bool{},
-		applied: map[kafka.BrokerID]int64{}, decided: newDecisions()}
+		applied: map[kafka.BrokerID]int64{}, decided: newDecisions(), packed: history.Packs{}}
 	r.own.Transactions, r.decided.log = states.Topic, states.Topic
 	return r
 }
@@ -198,10 +199,14 @@ func TestBetween(t *testing.T) {
 		all = append(all, batch)
 	}
 	whole := bytes.Join(all, nil)
-	if before, got, err := between(whole, 2, 3); before != 11 || !bytes.Equal(got, all[2]) || err != nil {
-		t.Errorf("%d bytes after epoch %d, %v", len(got), before, err)
+	if got, err := between(whole, 2, 3, nil); got.before != 11 || !bytes.Equal(got.batches, all[2]) || err != nil {
+		t.Errorf("%+v, %v", got, err)
 	}
-	if _, got, err := between(whole[:len(whole)-1], 2, 4); !errors.Is(err, record.ErrPartial) {
-		t.Errorf("%d bytes of a cut-off entry, %v", len(got), err)
+	if got, err := between(whole[:len(whole)-1], 2, 4, nil); !errors.Is(err, record.ErrPartial) {
+		t.Errorf("%d bytes of a cut-off entry, %v", len(got.batches), err)
+	}
+	planned := history.Lineage{{Epoch: 11, Offset: 1}, {Epoch: 12, Offset: 2}}
+	if got, err := between(whole, 1, 4, planned); got.end != 3 || err != nil {
+		t.Errorf("a batch of another history is taken: %+v, %v", got, err)
 	}
 }

@@ -12,7 +12,7 @@
 //
 //   - Until it is promoted, this cluster writes and deletes nothing in the directory, and nobody
 //     else writes mirrored partitions.
-//   - A log gets only batches that continue it, in the order of their offsets and leader epochs.
+//   - A log gets only batches that continue it, all of one leader's history (plan.go).
 //     Records that are no longer in any pack are in the tier, and the log then continues at the
 //     tier's end.
 //   - A pack counts only if its writer owned the directory after the pack was listed. A promotion

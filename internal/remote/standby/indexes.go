@@ -18,12 +18,12 @@ const (
 	// cacheBytes limits the memory for the indexes of packs that are kept between polls.
 	cacheBytes = 32 << 20
 	// newestCached is the number of newest packs whose indexes are kept even if no log needs them.
-	newestCached = restore.RecentPacks
+	newestCached = 64
 )
 
 // indexBytes estimates the memory of a pack's index.
 func indexBytes(p *format.Pack) int {
-	n := 256 + 96*len(p.Entries) + 56*len(p.Ends)
+	n := 256 + 96*len(p.Entries) + 112*len(p.Ends)
 	for i := range p.Entries {
 		n += 24 * len(p.Entries[i].Markers)
 	}
@@ -55,6 +55,25 @@ func (r *reader) isDamaged(name string) bool {
 	return r.wrong[name] >= restore.WrongMax
 }
 
+func entryName(key string, e *format.PackEntry) string { return fmt.Sprint(key, "@", e.Position) }
+
+// isDamagedEntry is like isDamaged, for an entry of a pack.
+func (r *reader) isDamagedEntry(key string, e *format.PackEntry) bool {
+	intact := r.intact(key, e)
+	damaged := r.isDamaged(entryName(key, e))
+	r.outdated = r.outdated || intact && damaged
+	return damaged
+}
+
+// intact reports whether a pack's entry is not known to be damaged.
+func (r *reader) intact(key string, e *format.PackEntry) bool {
+	return !r.damaged[key] && (len(r.wrong) == 0 || r.wrong[entryName(key, e)] < restore.WrongMax)
+}
+
+func (r *reader) damagedIn(key string) func(*format.PackEntry) bool {
+	return func(e *format.PackEntry) bool { return !r.intact(key, e) }
+}
+
 // opened is a pack with its index.
 type opened struct {
 	format.PackObject
@@ -81,7 +100,7 @@ func (r *reader) open(ctx context.Context, object format.PackObject) (*format.Pa
 // noteRead caches an index that was just read, or counts its damage.
 func (r *reader) noteRead(ctx context.Context, o *opened) {
 	if o.err != nil && !bucket.IsError(o.err) && ctx.Err() == nil && r.isDamaged(o.Key) {
-		r.damaged[o.Key] = true
+		r.damaged[o.Key], r.outdated = true, true
 		r.lost = append(r.lost, o.Key)
 		r.s.o.Logger.Error("ignoring a damaged pack", "object", o.Key, "error", o.err)
 		o.err = errAgain
@@ -139,6 +158,9 @@ func (r *reader) openAll(ctx context.Context, window []*opened) {
 	for _, o := range missing {
 		r.noteRead(ctx, o)
 		if errors.Is(o.err, bucket.ErrNotFound) {
+			if r.final && !r.damaged[o.Key] { // the list of packs never changes
+				r.damaged[o.Key], r.outdated = true, true
+			}
 			*o = opened{PackObject: o.PackObject, index: &format.Pack{}}
 		}
 	}

@@ -260,8 +260,13 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 			if there != nil {
 				id.Topic = there.ID
 			}
+			if b.Waits == "" && status.Published && img.Uploads(topic) && mayDiffer(here, l.from.Image().Partition(id)) {
+				b.Waits = "an election in the followed cluster may have lost records that this one has; " +
+					"the new leader has not published its log yet"
+			}
 			log, written, reported := l.from.Log(id)
-			if reported && log.End > b.Known {
+			replaced := here.Published != nil && *here.Published > log.LeaderEpoch // it may have lost records since
+			if reported && !replaced && log.End > b.Known {
 				b.Known, b.Reported = log.End, written
 			}
 			if reported && img.Withdrawn(topic) && p.Tier != nil && p.Tier.Refills { // as after an erasure
@@ -274,6 +279,12 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 		}
 	}
 	return status
+}
+
+// mayDiffer reports whether a log has records that an election may have cut off, and no pack says
+// yet whether it has. theirs may be nil.
+func mayDiffer(here Partition, theirs *metadata.Partition) bool {
+	return theirs != nil && here.Published != nil && theirs.LastLoss() > *here.Published && here.End > theirs.LostFrom()
 }
 
 // mirrored returns the partitions whose records come from the followed cluster, with their local

@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/recall"
 	"chronik/internal/storage/log"
 )
@@ -119,6 +120,15 @@ func (r *reader) loadSome(ctx context.Context, p *led, l *load) error {
 	return nil
 }
 
+var errOldCopy = errors.New("the topic's backup has records that its cluster has lost, and is being replaced")
+
+// isOutdated reports whether a log's copy is of another history than the newest packs.
+func (r *reader) isOutdated(p *led, tier metadata.Tier) bool {
+	return history.Choose(history.Facts{
+		Packed: r.packed[p.ID()], Base: history.Stored(p.uploaded, tier.End), Elections: asFollower,
+	}).Differs
+}
+
 // appendNext appends the next batches of the log's copy in the bucket, and returns them; nil if the
 // newest records (packs) will continue the log instead, or if it is being emptied.
 func (r *reader) appendNext(ctx context.Context, p *led, l *load) (*log.CompactedRange, error) {
@@ -128,6 +138,10 @@ func (r *reader) appendNext(ctx context.Context, p *led, l *load) (*log.Compacte
 	c, err := l.Open(ctx, p.ID(), l.tier)
 	if err != nil {
 		return nil, err
+	}
+	p.uploaded = history.OfObjects(c.Objects)
+	if !r.final && r.isOutdated(p, l.tier) {
+		return nil, errOldCopy
 	}
 	// Compare first: a log must not be emptied if it has records that the other cluster has lost.
 	if err := l.compare(p, c); err != nil && !r.losses.afterGap(p) {

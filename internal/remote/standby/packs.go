@@ -48,7 +48,8 @@ func (r *reader) claims(
 		}
 	}
 	latest := int64(0)
-	for _, pack := range packs {
+	for node, pack := range packs {
+		r.packed.AddNewest(pack, r.damagedIn(newest[node].Key))
 		r.decided.claims.add(pack)
 		latest = max(latest, pack.Written)
 	}
@@ -56,12 +57,13 @@ func (r *reader) claims(
 	for id, e := range leaders {
 		if p := all[id]; p != nil {
 			p.claim, p.claimed = e, packs[by[id]].Written
+			r.review(p, by[id].Cluster)
 		}
 		// A node's last pack may name a partition that was since deleted, or is no longer
 		// published. Nothing more will come for it. Without a cut, transactions are decided by
 		// times, and img may just not have the topic yet.
 		if pack := packs[by[id]]; pack.Written >= r.own.Saved || r.published(img, id) {
-			if !r.chosen.IsEarlier(by[id].Cluster) {
+			if r.chosen.Owner(by[id].Cluster) == nil {
 				current[by[id].Node] = pack
 			}
 		} else if r.decided.cut != nil {
@@ -69,14 +71,6 @@ func (r *reader) claims(
 		}
 	}
 	r.decided.published(leaders, latest)
-	for _, pack := range packs {
-		for _, e := range pack.Ends {
-			if p := all[e.Partition]; p != nil {
-				p.ends = append(p.ends, e)
-				p.found = p.promised()
-			}
-		}
-	}
 	return current, nil
 }
 
@@ -95,24 +89,17 @@ func (r *reader) apply(ctx context.Context, objects []format.PackObject, all map
 }
 
 // findFirst returns the position of the oldest pack that a log needs, and counts the backlog. It
-// reads from the newest pack back to the one that continues each log. A promotion also reads the
-// restore.RecentPacks if these may have records that no pack states.
+// reads from the newest pack back to the one that continues each log.
 func (r *reader) findFirst(ctx context.Context, objects []format.PackObject, b *backlog) (first int, err error) {
 	first = len(objects)
-	recent := restore.FirstRecent(objects)
-	oldest := first // the position down to which packs are read in any case
-	r.starts = map[kafka.TopicPartition][]kafka.EpochOffset{}
 	missing := map[kafka.TopicPartition]bool{}
 	r.overflows = len(r.held) > 0 && (r.overflows || r.cacheFull())
 	for id, p := range b.all {
-		if (p.found || r.losses.repeats(p)) && r.usable(p) && !(r.overflows && r.holds(p)) && !r.losses.atGap(p) {
+		if r.usable(p) && !(r.overflows && r.holds(p)) && r.wantsPacks(p) {
 			missing[id] = true
 		}
-		if r.final && r.mayFindUnstated(p) {
-			oldest = recent
-		}
 	}
-	if len(missing) == 0 && first <= oldest {
+	if len(missing) == 0 {
 		return first, nil
 	}
 	for o, err := range r.indexes(ctx, slices.Backward(objects)) {
@@ -121,56 +108,37 @@ func (r *reader) findFirst(ctx context.Context, objects []format.PackObject, b *
 		}
 		first--
 		b.countPack(o)
+		if !r.surveyed {
+			r.packed.Add(o.index, r.damagedIn(o.Key))
+		}
 		for i := range o.index.Entries {
 			e := &o.index.Entries[i]
-			if b.all[e.Partition] != nil {
-				r.noteStart(e)
-			}
-			if missing[e.Partition] && follows(b.all[e.Partition], e) && r.intact(o.Key, e) {
+			p := b.all[e.Partition]
+			if missing[e.Partition] && follows(p, e) && r.intact(o.Key, e) && until(r.plan(p), p, o, e) > p.LogEnd() {
 				delete(missing, e.Partition)
 			}
 		}
-		if len(missing) == 0 && first <= oldest {
+		if len(missing) == 0 {
 			break
 		}
 	}
 	return first, nil
 }
 
-// mayFindUnstated reports whether the log's leader had more records than its newest pack states. A
-// node that does not know the log's end claims one more offset. A log that has got abort markers
-// is finished.
-func (r *reader) mayFindUnstated(p *led) bool {
-	high := p.claim.HighWatermark
-	return high > p.claim.End+1 && high > p.LogEnd() && r.usable(p) && !r.losses.afterGap(p)
+// wantsPacks reports whether to look for a log's next records in the packs. A promotion also takes
+// those that no pack has promised, and those of segment objects that cannot be read.
+func (r *reader) wantsPacks(p *led) bool {
+	if !r.final || p.found && !r.surveyed {
+		return p.found
+	}
+	uploaded := p.LogEnd() < r.s.o.Store.Image().TierOf(p.ID()).End && p.unreadable == nil
+	return (p.found || !uploaded) && r.plan(p).Continues(p.LogEnd())
 }
 
 // lacks reports whether a pack's entry has records that partition p still needs. p is nil if this
 // node does not lead the partition.
 func (r *reader) lacks(p *led, e *format.PackEntry) bool {
 	return p != nil && e.End > p.LogEnd() && r.usable(p)
-}
-
-// noteStart adds a pack's entry to r.starts.
-func (r *reader) noteStart(e *format.PackEntry) {
-	starts := r.starts[e.Partition]
-	if i := slices.IndexFunc(starts, func(s kafka.EpochOffset) bool { return s.Epoch == e.LeaderEpoch }); i >= 0 {
-		starts[i].Offset = min(starts[i].Offset, e.Start)
-	} else {
-		r.starts[e.Partition] = append(starts, kafka.EpochOffset{Epoch: e.LeaderEpoch, Offset: e.Start})
-	}
-}
-
-// validEnd returns the end of a pack's entry, or the first offset in it that a later leader has
-// also written. The followed cluster lost the records from there on if that election was unclean.
-func (r *reader) validEnd(e *format.PackEntry) kafka.Offset {
-	end := e.End
-	for _, s := range r.starts[e.Partition] {
-		if s.Epoch > e.LeaderEpoch {
-			end = min(end, s.Offset)
-		}
-	}
-	return end
 }
 
 // follows reports whether a pack's entry has the next records of a partition. Records that the

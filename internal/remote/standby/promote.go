@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/backup"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 	"chronik/internal/remote/restore"
 )
@@ -133,19 +134,17 @@ func damagedPacks(nodes []*NodeStatus) (failed []string) {
 
 // finish saves the result, and the first complete backup of this cluster.
 func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
-	packs, err := l.from.Published(ctx)
-	if err != nil {
-		return err
-	}
-	done := restore.Outcome{Logs: map[kafka.TopicPartition]backup.Log{}, Packs: packs, Failed: slices.Concat(l.failed, damagedPacks(nodes)),
+	done := restore.Outcome{Logs: map[kafka.TopicPartition]backup.Log{}, Failed: slices.Concat(l.failed, damagedPacks(nodes)),
 		Finished: l.s.o.Clock.Now().UnixMilli()}
-	done.Skipped = map[kafka.TopicPartition]restore.Ranges{}
+	done.Skipped = map[kafka.TopicPartition]history.Ranges{}
 	done.Watched = map[kafka.TopicPartition]bool{}
 	for id, p := range leaders(nodes) {
 		if p.Watched {
 			done.Watched[id] = true
 		}
-		done.Logs[id] = backup.Log{LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, p.LocalStart), End: p.End}
+		done.Logs[id] = backup.Log{
+			LeaderEpoch: p.LeaderEpoch, Start: max(p.Start, p.LocalStart), End: p.End, Lineage: p.Lineage,
+		}
 	}
 	done.Aborted = abortedIn(nodes)
 	done.Kept = keptLogs(nodes)

@@ -15,10 +15,10 @@ import (
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/backup"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/ownership"
 	"chronik/internal/remote/recall"
 	"chronik/internal/remote/restore"
-	"chronik/internal/storage/log"
 )
 
 const (
@@ -39,30 +39,35 @@ const (
 // can be lost at any time.
 type reader struct {
 	s        *Service
-	source   string                                       // the cluster whose packs are read
-	objects  []format.PackObject                          // the packs to apply, as of the last listing
-	noPacks  bool                                         // the last listing was empty
-	packs    map[string]*format.Pack                      // by key: packs that may be needed again
-	damaged  map[string]bool                              // keys of packs that cannot be read
-	lost     []string                                     // keys of damaged objects, for the result of a promotion
-	wrong    map[string]int                               // corrupt reads of each object; see isDamaged
-	applied  map[kafka.BrokerID]int64                     // see NodeStatus.Applied
-	own      ownership.Record                             // who owned the directory when that was last read
-	gap      gap                                          // the missing records that keep applied from advancing
-	waiting  map[kafka.TopicPartition]time.Time           // for each log, since when its next records have been missing
-	late     map[kafka.TopicPartition]time.Time           // for each log, since when a promotion has waited for the missing records
-	broken   map[kafka.TopicPartition]*brokenLog          // logs that cannot continue
-	compared map[kafka.TopicPartition]comparedEnd         // log ends that compareEnds has already verified
-	decided  *decisions                                   // decides which transactions may commit
-	held     map[kafka.TopicPartition]record.Marker       // logs that wait for the other partitions of a transaction
-	loads    map[kafka.TopicPartition]*load               // the progress of each log that ends before its copy in the bucket
-	starts   map[kafka.TopicPartition][]kafka.EpochOffset // for each leader epoch, the first offset in the packs that may be appended
-	final    bool                                         // the followed cluster publishes no more, because this cluster owns the directory
-	aborted  map[string]bool                              // topics in which this node has replaced a commit marker with an abort
-	partial  map[string]bool                              // topics whose transactions may be committed in only some partitions
-	chosen   *restore.FinalPacks                          // the packs that the promotion uses; nil until they are read
-	tiered   bool                                         // learnTiered has run for the final packs
+	source   string                                 // the cluster whose packs are read
+	objects  []format.PackObject                    // the packs to apply, as of the last listing
+	noPacks  bool                                   // the last listing was empty
+	packs    map[string]*format.Pack                // by key: packs that may be needed again
+	damaged  map[string]bool                        // keys of packs that cannot be read
+	lost     []string                               // keys of damaged objects, for the result of a promotion
+	wrong    map[string]int                         // corrupt reads of each object; see isDamaged
+	applied  map[kafka.BrokerID]int64               // see NodeStatus.Applied
+	own      ownership.Record                       // who owned the directory when that was last read
+	gap      gap                                    // the missing records that keep applied from advancing
+	waiting  map[kafka.TopicPartition]time.Time     // for each log, since when its next records have been missing
+	late     map[kafka.TopicPartition]time.Time     // for each log, since when a promotion has waited for the missing records
+	broken   map[kafka.TopicPartition]*brokenLog    // logs that cannot continue
+	compared map[kafka.TopicPartition]comparedEnd   // log ends that compareEnds has already verified
+	decided  *decisions                             // decides which transactions may commit
+	held     map[kafka.TopicPartition]record.Marker // logs that wait for the other partitions of a transaction
+	loads    map[kafka.TopicPartition]*load         // the progress of each log that ends before its copy in the bucket
+	final    bool                                   // the followed cluster publishes no more, because this cluster owns the directory
+	aborted  map[string]bool                        // topics in which this node has replaced a commit marker with an abort
+	partial  map[string]bool                        // topics whose transactions may be committed in only some partitions
+	chosen   *restore.FinalPacks                    // the packs that the promotion uses; nil until they are read
+	tiered   bool                                   // learnTiered has run for the final packs
 	losses   losses
+
+	// See plan.go.
+	packed   history.Packs
+	surveys  bool // the promotion needs all packs
+	surveyed bool // packed has them
+	outdated bool // packed has records that have turned out to be lost
 
 	kept  restore.KeptLogs              // as of the last poll; see kept.go
 	halts map[kafka.TopicPartition]halt // the logs that wait; see stuck.go
@@ -86,6 +91,8 @@ type reader struct {
 type brokenLog struct {
 	epoch kafka.LeaderEpoch // the leader epoch in which the difference was found
 	err   error
+	// byLineage is true if a plan has found it. That of a promotion may yet continue the log.
+	byLineage bool
 }
 
 // led is a mirrored partition that this node leads.
@@ -98,7 +105,8 @@ type led struct {
 	done  bool           // nothing is left to do for the promotion
 	waits string
 
-	ends       []format.PackEnd   // what each node's newest pack says about the partition
+	uploaded   history.Lineage    // of the copy that is being loaded
+	lineage    history.Lineage    // of the log, once it is done
 	claimed    int64              // when the pack with claim was written, in milliseconds since 1970
 	unreadable *recall.Unreadable // why the log's copy could not be loaded further; or nil
 	unaccepted bool               // see Partition.Unaccepted
@@ -121,6 +129,7 @@ func (r *reader) reset() {
 	r.partial, r.loads = map[string]bool{}, nil
 	r.startsChecked, r.marked = nil, nil
 	r.losses = newLosses()
+	r.surveys, r.outdated = false, true
 	r.cached = 0
 	r.s.setCut(nil, false)
 }
@@ -140,16 +149,18 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 		r.publish(nil, 0, err)
 		return err
 	}
-	r.objects = objects
-	r.noPacks = len(objects) == 0
-	isOwn := func(o format.PackObject) bool { return !r.chosen.IsEarlier(o.Cluster) }
+	r.objects, r.noPacks = objects, len(objects) == 0
+	isOwn := func(o format.PackObject) bool { return r.chosen.Owner(o.Cluster) == nil }
 	if i := slices.IndexFunc(objects, isOwn); i >= 0 {
 		r.decided.cluster = record.ClusterSum(objects[i].Cluster)
 	}
 	r.s.setCut(r.decided.cut, r.final)
 	r.storeCut()
 	all := r.led(img)
-	newest, err := r.claims(ctx, img, objects, all)
+	var newest map[kafka.BrokerID]*format.Pack
+	if err = r.survey(ctx, img); err == nil {
+		newest, err = r.claims(ctx, img, objects, all)
+	}
 	var behind int64
 	if err == nil {
 		err = r.decided.learn(ctx, r, img)
@@ -171,7 +182,7 @@ func (r *reader) poll(ctx context.Context, img *metadata.Image) error {
 	if err == nil {
 		behind, err = r.apply(ctx, objects, all)
 	}
-	if err == nil && !r.final {
+	if err == nil {
 		err = r.compareEnds(ctx, all)
 	}
 	if err == nil {
@@ -263,9 +274,8 @@ func (r *reader) listFinal(ctx context.Context, img *metadata.Image) ([]format.P
 			return nil, nil, err
 		}
 		r.chosen, r.lost = chosen, append(r.lost, chosen.Damaged...)
-		if len(chosen.Earlier) > 0 { // the cached indexes still have the partitions that these replace
-			r.cacheOnly(nil)
-		}
+		r.outdated = true
+		maps.DeleteFunc(r.broken, func(_ kafka.TopicPartition, b *brokenLog) bool { return b.byLineage })
 		r.losses.offline = chosen.Cut.OfflineLogs()
 		for _, topic := range chosen.Beyond {
 			r.noteBeyondCut(topic)
@@ -330,7 +340,8 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 	for id, p := range all {
 		row := Partition{Topic: id.Topic[:], Index: id.Partition, LeaderEpoch: p.epoch,
 			End: p.LogEnd(), HighWatermark: p.HighWatermark(), Known: p.claim.HighWatermark,
-			Complete: p.done, Watched: r.final && r.losses.watched[id], Unaccepted: p.unaccepted}
+			Complete: p.done, Watched: r.final && r.losses.watched[id], Unaccepted: p.unaccepted,
+			Lineage: p.lineage, Published: new(p.claim.LeaderEpoch)}
 		row.Waits, row.Differs = r.waitOf(p)
 		row.Unfilled = r.unfilled(p)
 		if r.usable(p) {
@@ -352,77 +363,6 @@ func (r *reader) publishBehind(bytes int64) {
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 	r.s.mu.node.Behind = bytes
-}
-
-// append appends those batches of a pack's entry that the log lacks, and reports whether there were
-// any. Errors concern only this partition.
-func (r *reader) append(ctx context.Context, p *led, e *format.PackEntry, batches []byte, written time.Time) bool {
-	if p.unchecked || !follows(p, e) { // the previous entry may not have been appended
-		return false
-	}
-	end := p.LogEnd()
-	to := r.validEnd(e)
-	if to <= end {
-		return false
-	}
-	before, batches, err := between(batches, end, to)
-	if err == nil {
-		err = r.compare(ctx, p, e, before)
-	}
-	if err == nil {
-		batches, to, err = r.settle(p, batches, to)
-	}
-	if err == nil && to <= end {
-		return false
-	}
-	if err == nil {
-		age := p.feed().Now().Sub(written)
-		ages := log.AgesOf(batches, func(record.Batch) time.Duration { return age })
-		err = p.feed().AppendAged(log.CompactedRange{From: end, Next: to, Batches: batches}, ages)
-	}
-	if err != nil {
-		r.failed(p, err)
-	}
-	return err == nil
-}
-
-// failed records why a partition cannot continue. The next poll tries again, unless the log has
-// diverged from the followed cluster's.
-func (r *reader) failed(p *led, err error) {
-	if errors.Is(err, replica.ErrInsideBatch) && !r.losses.afterGap(p) {
-		err = divergence(fmt.Sprintf("one of its batches spans offset %d, where this log ends", p.LogEnd()))
-	}
-	if errors.Is(err, kafka.ErrFencedLeaderEpoch) {
-		r.broken[p.ID()] = &brokenLog{p.epoch, err}
-		r.s.o.Logger.Error("a partition cannot follow the other cluster", "topic", p.Topic(), "partition", p.ID().Partition, "error", err)
-	}
-	if errors.Is(err, kafka.ErrKafkaStorageError) { // the records are not missing, so a promotion must not give them up
-		delete(r.late, p.ID())
-	}
-	p.waits = err.Error()
-}
-
-// between returns the batches that end after the offset from, up to the offset to. before is the
-// leader epoch of the last batch that begins below from, or NoLeaderEpoch.
-func between(batches []byte, from, to kafka.Offset) (before kafka.LeaderEpoch, _ []byte, _ error) {
-	before = kafka.NoLeaderEpoch
-	var first, end int
-	for b, err := range record.Batches(batches) {
-		if err != nil {
-			return before, nil, err
-		}
-		if b.BaseOffset() < from {
-			before = b.LeaderEpoch()
-		}
-		if b.NextOffset() > to {
-			break
-		}
-		end += len(b)
-		if b.NextOffset() <= from {
-			first = end
-		}
-	}
-	return before, batches[first:end], nil
 }
 
 // restart lets partitions continue at the end of the followed cluster's uploaded segments (the

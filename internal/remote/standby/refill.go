@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/recall"
 )
 
@@ -88,24 +89,15 @@ func (r *reader) bucketHas(ctx context.Context, p *led, from kafka.Offset) (bool
 	if p.claim.End < p.LogEnd() || p.claim.Start > at || !r.claimStands(p) { // no pack needs to be read
 		return false, nil
 	}
-	var packed []metadata.OffsetRange
+	packed := history.Packs{}
 	for o, err := range r.indexes(ctx, slices.All(r.objects)) {
 		if err != nil {
 			return false, err
 		}
-		for i := range o.index.Entries {
-			if e := &o.index.Entries[i]; e.Partition == p.ID() && r.intact(o.Key, e) {
-				packed = append(packed, metadata.OffsetRange{Start: e.Start, End: e.End})
-			}
-		}
+		packed.Add(o.index, r.damagedIn(o.Key))
 	}
-	slices.SortFunc(packed, func(a, b metadata.OffsetRange) int { return cmp.Compare(a.Start, b.Start) })
-	for _, e := range packed {
-		if e.Start <= at {
-			at = max(at, e.End)
-		}
-	}
-	return at >= p.LogEnd(), nil
+	plan := history.Choose(history.Facts{Packed: packed[p.ID()], Elections: asFollower})
+	return plan.Records.Reach(at) >= p.LogEnd(), nil
 }
 
 // claimStands reports whether the followed cluster will keep its word on a marked log's packs. When

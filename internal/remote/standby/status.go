@@ -20,6 +20,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/restore"
 )
 
@@ -71,6 +72,10 @@ type Partition struct {
 	// Known is the partition's end in the followed cluster, as that cluster last published it; 0 if
 	// it has not.
 	Known kafka.Offset `json:"known"`
+	// Published is the leader epoch in which it has done so; nil from an older node.
+	Published *kafka.LeaderEpoch `json:"published,omitempty"`
+	// Lineage is that of the log, once it is Complete.
+	Lineage history.Lineage `json:"lineage,omitempty"`
 	// Complete is true once the partition is ready for the promotion.
 	Complete bool   `json:"complete,omitempty"`
 	Waits    string `json:"waits,omitempty"` // why the partition does not continue

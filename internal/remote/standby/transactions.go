@@ -14,6 +14,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/storage/log"
 )
 
@@ -23,7 +24,7 @@ const commitWait = 30 * time.Second
 // complete prepares the partitions that this node leads for a promotion, once all published records
 // are appended: it ends open transactions, and waits until the in-sync replicas have everything.
 func (r *reader) complete(ctx context.Context, objects []format.PackObject, all map[kafka.TopicPartition]*led) error {
-	if err := r.passLosses(ctx, all); err != nil {
+	if err := r.passLosses(all); err != nil {
 		return err
 	}
 	var markers map[kafka.Producer]bool
@@ -79,6 +80,9 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 		case err != nil:
 			r.s.o.Logger.Warn("not all replicas have the records of a partition", "topic", p.Topic(), "partition", id.Partition, "error", err)
 		}
+		if l, err := p.Log(); err == nil {
+			p.lineage = history.Since(l.EpochsIn(0, p.LogEnd()), r.s.o.Store.Image().TierOf(id).End)
+		}
 		p.done = true
 	}
 	return nil
@@ -94,7 +98,7 @@ func (r *reader) markers(ctx context.Context, objects []format.PackObject) (map[
 		return decided, nil
 	}
 	appended := func(o format.PackObject) bool {
-		if r.chosen.IsEarlier(o.Cluster) { // a transaction that is open in its packs was aborted
+		if r.chosen.Owner(o.Cluster) != nil { // a transaction that is open in its packs was aborted
 			return false
 		}
 		return !r.decided.states || o.Time-clocksMax.Milliseconds() <= r.decided.least
@@ -143,9 +147,9 @@ func (r *reader) holds(p *led) bool {
 	return ok
 }
 
-// commits reports whether a commit marker from the packs of a partition may be appended.
-func (r *reader) commits(id kafka.TopicPartition, m record.Marker) bool {
-	if earlier := r.chosen.EarlierOf(id); earlier != nil {
+// commits reports whether a commit marker from the packs of a cluster may be appended.
+func (r *reader) commits(cluster string, m record.Marker) bool {
+	if earlier := r.chosen.Owner(cluster); earlier != nil {
 		return earlier.Commits(m)
 	}
 	return r.decided.commits(m)
@@ -153,7 +157,7 @@ func (r *reader) commits(id kafka.TopicPartition, m record.Marker) bool {
 
 // settle returns the batches before the first commit marker whose transaction is not fully
 // published, and their end. During a promotion it replaces such markers with abort markers instead.
-func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka.Offset, error) {
+func (r *reader) settle(p *led, cluster string, batches []byte, end kafka.Offset) ([]byte, kafka.Offset, error) {
 	for rest := batches; len(rest) > 0; {
 		b, next, err := record.Next(rest)
 		if err != nil {
@@ -165,7 +169,7 @@ func (r *reader) settle(p *led, batches []byte, end kafka.Offset) ([]byte, kafka
 		if err != nil {
 			return nil, 0, err
 		}
-		if !m.Commits() || r.commits(p.ID(), m) {
+		if !m.Commits() || r.commits(cluster, m) {
 			continue
 		}
 		if !r.final {
@@ -272,7 +276,7 @@ func (r *reader) learnMarkers(ctx context.Context, img *metadata.Image, o format
 		if err != nil {
 			return fmt.Errorf("read %s: %w", o.Key, err)
 		}
-		if m.Offset < p.Tier.End && m.Commits() && !r.commits(e.Partition, m) {
+		if m.Offset < p.Tier.End && m.Commits() && !r.commits(o.Cluster, m) {
 			topic := img.TopicByID(e.Partition.Topic).Name
 			r.partial[topic] = true
 			if m.Decision.IsZero() {
@@ -294,7 +298,7 @@ func (r *reader) read(ctx context.Context, o format.PackObject, e *format.PackEn
 		return nil, fmt.Errorf("read %s: %w", o.Key, errors.Join(err, errShort))
 	}
 	if err := e.Check(b); err != nil {
-		if !r.isDamaged(entryName(o.Key, e)) {
+		if !r.isDamagedEntry(o.Key, e) {
 			return nil, fmt.Errorf("read %s: %w", o.Key, err)
 		}
 		r.s.o.Logger.Error("records in a pack are damaged", "object", o.Key, "error", err)

@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 	"chronik/internal/remote/recall"
 	"chronik/internal/storage/log"
 )
@@ -47,15 +48,7 @@ func (m *Manager) entriesBefore(
 				wanted[p.ID()] = searched{election: unsettledLoss(img, p.ID())}
 			}
 		}
-		err := m.eachPackEntry(ctx, func(e packEntry) {
-			s := wanted[e.Partition]
-			// Epochs from before `chronik tier claim` belong to another history.
-			if age := s.election - e.LeaderEpoch; age > 0 && age < metadata.PromotedEpochs {
-				s.entries = append(s.entries, e)
-				wanted[e.Partition] = s
-			}
-		})
-		if err != nil {
+		if err := m.search(ctx, wanted); err != nil {
 			return nil, err
 		}
 		m.searched = wanted
@@ -64,9 +57,46 @@ func (m *Manager) entriesBefore(
 	return m.searched[id].entries, nil
 }
 
+// search adds what the packs have from before each partition's election.
+func (m *Manager) search(ctx context.Context, wanted map[kafka.TopicPartition]searched) error {
+	skips := func(id kafka.TopicPartition, epoch kafka.LeaderEpoch) bool {
+		age := wanted[id].election - epoch
+		return age <= 0 || age >= metadata.PromotedEpochs // epochs from before `chronik tier claim` may repeat
+	}
+	packed := history.Packs{}
+	err := m.eachPack(ctx, func(key string, pack *format.Pack) {
+		pack.Ends = slices.DeleteFunc(pack.Ends, func(e format.PackEnd) bool {
+			return skips(e.Partition, e.LeaderEpoch)
+		})
+		pack.Entries = slices.DeleteFunc(pack.Entries, func(e format.PackEntry) bool {
+			return skips(e.Partition, e.LeaderEpoch)
+		})
+		packed.Add(pack, nil)
+		for _, e := range pack.Entries {
+			s := wanted[e.Partition]
+			s.entries = append(s.entries, packEntry{key: key, PackEntry: e})
+			wanted[e.Partition] = s
+		}
+	})
+	img := m.o.Metadata.Image()
+	for id, s := range wanted {
+		facts := history.Facts{Packed: packed[id]}
+		if img.Partition(id) != nil {
+			facts.Elections = history.ElectionsOf(img, id)
+			facts.Loss = facts.Kept // only earlier elections count
+		}
+		plan := history.Choose(facts)
+		for i := range s.entries {
+			e := &s.entries[i]
+			e.until = min(e.End, plan.Limit(history.Writer{Cluster: img.ClusterID(), Epoch: e.LeaderEpoch}))
+		}
+	}
+	return err
+}
+
 // firstPacked returns the first offset from one on that an entry has; from if there is none.
 func firstPacked(entries []packEntry, from kafka.Offset) kafka.Offset {
-	later := lists.Filter(entries, func(e packEntry) bool { return e.End > from })
+	later := lists.Filter(entries, func(e packEntry) bool { return e.until > max(from, e.Start) })
 	if len(later) == 0 {
 		return from
 	}
@@ -79,26 +109,15 @@ type packedPart struct {
 	from, to kafka.Offset
 }
 
-// continuation returns the parts that continue a log from an offset on without a gap. As in a
-// restore, a leader's entries end where a later leader's begin.
+// continuation returns the parts that continue a log from an offset on without a gap.
 func continuation(entries []packEntry, from kafka.Offset) (parts []packedPart) {
-	starts := map[kafka.LeaderEpoch]kafka.Offset{}
 	slices.SortFunc(entries, func(a, b packEntry) int {
 		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(a.key, b.key))
 	})
-	for _, e := range slices.Backward(entries) {
-		starts[e.LeaderEpoch] = e.Start
-	}
 	for _, e := range entries {
-		end := e.End
-		for epoch, start := range starts {
-			if epoch > e.LeaderEpoch {
-				end = min(end, start)
-			}
-		}
-		if e.Start <= from && from < end {
-			parts = append(parts, packedPart{entry: e, from: from, to: end})
-			from = end
+		if e.Start <= from && from < e.until {
+			parts = append(parts, packedPart{entry: e, from: from, to: e.until})
+			from = e.until
 		}
 	}
 	return parts

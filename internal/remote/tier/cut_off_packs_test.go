@@ -34,9 +34,9 @@ func TestPackedLogTakesPartsOfEntries(t *testing.T) {
 		b, id := buckettest.NewMem(clock.System{}, 0), kafka.TopicPartition{Topic: kafka.NewTopicID()}
 		var entries []packEntry
 		for i, e := range []struct {
-			epoch      kafka.LeaderEpoch
-			start, end kafka.Offset
-		}{{4, 3, 5}, {2, 0, 6}, {4, 7, 9}} {
+			epoch             kafka.LeaderEpoch
+			start, end, until kafka.Offset
+		}{{4, 3, 5, 5}, {2, 0, 6, 3}, {4, 7, 9, 9}} {
 			var w format.PackWriter
 			key := fmt.Sprint("pack-", i)
 			_, added := w.Add(ofEpoch(e.epoch), id, e.epoch, e.start, e.end, 1<<20)
@@ -49,7 +49,7 @@ func TestPackedLogTakesPartsOfEntries(t *testing.T) {
 			if written != nil || err != nil {
 				t.Fatal(written, err)
 			}
-			entries = append(entries, packEntry{key: key, PackEntry: pack.Entries[0]})
+			entries = append(entries, packEntry{key: key, until: e.until, PackEntry: pack.Entries[0]})
 		}
 		m := NewManager(ManagerOptions{Bucket: b, Config: config.NewLive(config.Default()), Logger: slog.Default()})
 		l := packedLog{m: m, start: 1, parts: continuation(entries, 1)}

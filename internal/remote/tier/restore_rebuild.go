@@ -44,7 +44,8 @@ type spares struct {
 }
 
 type packEntry struct {
-	key string
+	key   string
+	until kafka.Offset // in a kept cut-off: the end of the part that belongs to its history
 	format.PackEntry
 }
 
@@ -60,17 +61,19 @@ func (m *Manager) newSpares(ctx context.Context, topic kafka.TopicID) *spares {
 // packEntries returns a topic's entries in all intact packs.
 func (m *Manager) packEntries(ctx context.Context, topic kafka.TopicID) (map[int32][]packEntry, error) {
 	all := map[int32][]packEntry{}
-	err := m.eachPackEntry(ctx, func(e packEntry) {
-		if e.Partition.Topic == topic {
-			e.Markers = nil
-			all[e.Partition.Partition] = append(all[e.Partition.Partition], e)
+	err := m.eachPack(ctx, func(key string, pack *format.Pack) {
+		for _, e := range pack.Entries {
+			if e.Partition.Topic == topic {
+				e.Markers = nil
+				all[e.Partition.Partition] = append(all[e.Partition.Partition], packEntry{key: key, PackEntry: e})
+			}
 		}
 	})
 	return all, err
 }
 
-// eachPackEntry calls f, one call at a time, for the entries of all intact packs.
-func (m *Manager) eachPackEntry(ctx context.Context, f func(packEntry)) error {
+// eachPack calls f, one call at a time, for all intact packs.
+func (m *Manager) eachPack(ctx context.Context, f func(key string, pack *format.Pack)) error {
 	img := m.o.Metadata.Image()
 	packs, err := format.ListPacks(ctx, m.o.Bucket, img.BucketDirectory(), img.ClusterID())
 	if err != nil {
@@ -87,9 +90,7 @@ func (m *Manager) eachPackEntry(ctx context.Context, f func(packEntry)) error {
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			for _, e := range pack.Entries {
-				f(packEntry{key: o.Key, PackEntry: e})
-			}
+			f(o.Key, pack)
 			return nil
 		}))
 	}

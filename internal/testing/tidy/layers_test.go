@@ -23,7 +23,7 @@ var wings = []struct {
 	{"storage", "space wal log reclaim store"},
 	{"cluster", "metadata peer controller rebalance replica replication membership bounds skew"},
 	{"coord", "coordinator pause share sharestore group txn schemas nodes"},
-	{"remote", "bucket format carryover recall ownership backup restore coverage tier publish standby undo transit link nodes"},
+	{"remote", "bucket format history carryover recall ownership backup restore coverage tier publish standby undo transit link nodes"},
 	{"views", "search table"},
 	{"node", "http/api observe/refused observe/history observe/traffic observe/telemetry observe/timeline observe/forecast observe/health records " +
 		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/intake kafka/kafkaapi admin retention kafka/listener " +

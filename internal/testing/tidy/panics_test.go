@@ -34,7 +34,7 @@ var plainLocks = []string{
 	"cluster/bounds/bounds.go", "cluster/bounds/transactions.go", "cluster/peer/rpc.go", "node/http/console/offers.go",
 	"node/http/restproxy/stream.go", "node/records/page.go", "remote/link/check/", "remote/link/compare/cursor.go",
 	"remote/link/target/status.go", "remote/restore/beyond_cut.go", "remote/restore/follow.go", "remote/restore/survey.go",
-	"remote/restore/earlier.go", "remote/standby/status.go", "remote/tier/fork.go", "remote/tier/restore_rebuild.go",
+	"remote/standby/status.go", "remote/tier/fork.go", "remote/tier/restore_rebuild.go",
 	"views/search/pass.go", "views/search/tally.go",
 	// The lock only limits memory, or guards a cache that gets finished values.
 	"base/config/", "node/deadletter/writer.go", "views/table/registry/decoders.go",

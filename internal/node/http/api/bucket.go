@@ -69,6 +69,9 @@ type RestoreView struct {
 	// Missing are those records of the field lost whose objects are missing or damaged. The others
 	// were never uploaded.
 	Missing []LostView `json:"missing"`
+	// Doubtful are restored records that the replaced cluster may have lost, as in an unclean
+	// election. They are kept because they may be the last copy.
+	Doubtful []LostView `json:"doubtful,omitempty"`
 	// Reported is the time up to which the field lost lists all losses; null if unknown.
 	Reported *time.Time `json:"reported"`
 	// AbortedIn are the topics in which the restore aborts committed transactions, because the

@@ -210,6 +210,7 @@ func restoreView(r *restore.Result) *api.RestoreView {
 	v.Reported, v.EmptyTopics, v.Notes = api.MillisOrNull(r.Reported), append([]string{}, r.Empty...), append([]string{}, r.Notes...)
 	v.DroppedOffsets, v.Skipped, v.AbortedIn = []api.DroppedOffsetsView{}, []api.SkippedView{}, append([]string{}, r.Aborted...)
 	v.Sparse = r.Sparse
+	v.Doubtful = lostViews(r.Doubtful)
 	for _, h := range r.Hazards {
 		v.Hazards = append(v.Hazards, api.HazardView(h))
 	}

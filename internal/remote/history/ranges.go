@@ -1,7 +1,6 @@
-package restore
+package history
 
 import (
-	"math"
 	"slices"
 	"sort"
 
@@ -26,8 +25,8 @@ func (r Ranges) With(start, end kafka.Offset) Ranges {
 	return slices.Concat(r[:first], Ranges{{Start: start, End: end}}, r[after:])
 }
 
-// within returns the part of the set in [start, end).
-func (r Ranges) within(start, end kafka.Offset) (part Ranges) {
+// Within returns the part of the set in [start, end).
+func (r Ranges) Within(start, end kafka.Offset) (part Ranges) {
 	for _, x := range r {
 		if x := (metadata.OffsetRange{Start: max(x.Start, start), End: min(x.End, end)}); x.Start < x.End {
 			part = append(part, x)
@@ -36,22 +35,37 @@ func (r Ranges) within(start, end kafka.Offset) (part Ranges) {
 	return part
 }
 
-// without returns the offsets that other lacks.
-func (r Ranges) without(other Ranges) (rest Ranges) {
+// Without returns the offsets that other lacks.
+func (r Ranges) Without(other Ranges) (rest Ranges) {
 	var at kafka.Offset
 	for _, x := range other {
-		rest = append(rest, r.within(at, x.Start)...)
+		rest = append(rest, r.Within(at, x.Start)...)
 		at = x.End
 	}
-	return append(rest, r.within(at, math.MaxInt64)...)
+	return append(rest, r.Within(at, noEnd)...)
 }
 
-// reach returns the first offset from at on that the set lacks.
-func (r Ranges) reach(at kafka.Offset) kafka.Offset {
+// Reach returns the first offset from at on that the set lacks.
+func (r Ranges) Reach(at kafka.Offset) kafka.Offset {
 	for _, x := range r {
 		if x.Start <= at && at < x.End {
 			return x.End
 		}
 	}
 	return at
+}
+
+// Next returns the first offset of the set from at on; the largest offset if there is none.
+func (r Ranges) Next(at kafka.Offset) kafka.Offset {
+	if i := slices.IndexFunc(r, func(x metadata.OffsetRange) bool { return x.End > at }); i >= 0 {
+		return max(at, r[i].Start)
+	}
+	return noEnd
+}
+
+func (r Ranges) union(other Ranges) Ranges {
+	for _, x := range other {
+		r = r.With(x.Start, x.End)
+	}
+	return r
 }

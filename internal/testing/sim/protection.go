@@ -65,7 +65,9 @@ func (l *guardedLog) end() int64 {
 // retention and replicas of topics, while disks are lost and a standby follows. Whenever a status
 // says "protected" or "missing 0", a restore from a copy of the bucket, or the standby, must have
 // the records. It must be called in a bubble of testing/synctest.
-func RunProtection(seed uint64) Report {
+func RunProtection(seed uint64) Report { return runProtection(seed, (*protection).run) }
+
+func runProtection(seed uint64, run func(*protection)) Report {
 	p := &protection{}
 	p.rng = rand.New(rand.NewPCG(seed, 0x70726f))
 	c := newCluster(protectionPlan(seed, 3))
@@ -74,7 +76,7 @@ func RunProtection(seed uint64) Report {
 	p.desk, _ = c.clientMachine()
 	p.admin = c.clientOn(p.desk, "operator", kgo.ProducerLinger(0), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	p.standby = c.another(protectionPlan(seed, 1+2*p.rng.IntN(2)), 1, clientsMax/2)
-	p.run()
+	run(p)
 	p.cancel()
 	p.admin.Close()
 	for _, each := range []*cluster{c, p.standby} {

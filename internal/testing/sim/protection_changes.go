@@ -150,7 +150,14 @@ func (p *protection) loseOnlyReplica(t *guardedTopic) { p.loseDisk(t, 1) }
 func (p *protection) loseLastInSync(t *guardedTopic) { p.loseDisk(t, 2) }
 
 func (p *protection) loseDisk(t *guardedTopic, replicas int) {
-	index := p.rng.IntN(guardedPartitions)
+	if index, elected := p.electUncleanly(t, replicas, func() {}); elected {
+		p.noteElection(t, index)
+	}
+}
+
+// electUncleanly lets a partition lose its last records. It calls written once the bucket has them.
+func (p *protection) electUncleanly(t *guardedTopic, replicas int, written func()) (index int, elected bool) {
+	index = p.rng.IntN(guardedPartitions)
 	for _, other := range p.logs { // all others survive
 		for i := range other.partitions {
 			if len(p.newest().Topic(other.name).Partitions.At(int32(i)).Replicas) < 3 {
@@ -164,8 +171,9 @@ func (p *protection) loseDisk(t *guardedTopic, replicas int) {
 	}
 	p.writeTo(t, index)
 	if t.backedUp() && !p.awaitProtected([]*guardedTopic{t}) {
-		return
+		return index, false
 	}
+	written()
 	lost := p.isolateLast(t, index, nodes)
 	p.trace.note("nemesis: n%d gets a new disk", lost.id)
 	lost.replaceDisk()
@@ -177,9 +185,7 @@ func (p *protection) loseDisk(t *guardedTopic, replicas int) {
 		results, err := admin.ElectLeaders(ctx, kadm.ElectLiveReplica, kadm.TopicsSet{t.name: {int32(index): {}}})
 		return errors.Join(err, results[t.name][int32(index)].Err)
 	})
-	if p.passing() && p.converge("after the election") {
-		p.noteElection(t, index)
-	}
+	return index, p.passing() && p.converge("after the election")
 }
 
 // isolateLast brings the other replica of a partition back, but keeps it out of the ISR by killing

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/remote/publish"
 	"chronik/internal/remote/restore"
 	"chronik/internal/remote/standby"
+	"chronik/internal/testing/buckettest"
 )
 
 // statusLimit is the time in which a healthy cluster must say that it has caught up.
@@ -149,17 +150,10 @@ func (p *protection) checkRestore() {
 	if len(p.backedUp()) == 0 || !p.awaitProtected(p.backedUp()) {
 		return
 	}
-	p.rescues++
-	rescue := p.another(protectionPlan(p.plan.seed, 1), 1+p.rescues, clientsMax+4*p.rescues)
-	rescue.bucket = p.bucket.Clone()
+	rescue := p.startRescue(p.bucket.Clone())
 	defer rescue.end()
 	defer rescue.killNodes()
-	rescue.startNodes()
-	if !rescue.converge("the new cluster") {
-		p.fail("%s", rescue.failures()[0])
-		return
-	}
-	if !p.setBrokerKey(rescue, metadata.BucketDirectoryKey, p.directory) || p.awaitTakeover(rescue) == nil {
+	if !p.passing() || !p.setBrokerKey(rescue, metadata.BucketDirectoryKey, p.directory) || p.awaitTakeover(rescue) == nil {
 		return
 	}
 	for _, t := range p.backedUp() {
@@ -167,6 +161,18 @@ func (p *protection) checkRestore() {
 			p.fail("invariant 54: the topic was protected, but after a restore, %v", err)
 		}
 	}
+}
+
+// startRescue starts an empty cluster on a copy of the bucket.
+func (p *protection) startRescue(objects *buckettest.Mem) *cluster {
+	p.rescues++
+	rescue := p.another(protectionPlan(p.plan.seed, 1), 1+p.rescues, clientsMax+4*p.rescues)
+	rescue.bucket = objects
+	rescue.startNodes()
+	if !rescue.converge("the new cluster") {
+		p.fail("%s", rescue.failures()[0])
+	}
+	return rescue
 }
 
 // awaitTakeover returns the result of a restore or promotion, once the cluster has had time to

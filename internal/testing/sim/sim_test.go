@@ -39,6 +39,7 @@ var scenarios = []scenario{
 	{"TestRegion", RunRegion, 2, 1},
 	{"TestSuccession", RunSuccession, 2, 1},
 	{"TestBackups", RunBackups, 2, 1},
+	{"TestHistories", RunHistories, 4, 3},
 	{"TestProtection", RunProtection, 4, uint64(len(firstChanges))},
 	{"TestUndo", RunUndo, 3, 1},
 	{"TestErasure", RunErasure, 24, 2},
@@ -71,6 +72,7 @@ func TestRegion(t *testing.T)         { runSeeds(t) }
 func TestSuccession(t *testing.T)     { runSeeds(t) }
 func TestBackups(t *testing.T)        { runSeeds(t) }
 func TestProtection(t *testing.T)     { runSeeds(t) }
+func TestHistories(t *testing.T)      { runSeeds(t) }
 func TestUndo(t *testing.T)           { runSeeds(t) }
 func TestErasure(t *testing.T)        { runSeeds(t) }
 func TestLink(t *testing.T)           { runSeeds(t) }

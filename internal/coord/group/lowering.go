@@ -22,6 +22,11 @@ import (
 // ends, lowers the offset to 30, and makes the owner hand the partition back. A commit of 50 in
 // epoch 5 stays. The epoch that clients send cannot serve for this, because many send none.
 //
+// A member whose position has a leader epoch finds offset 30 by itself (KIP-320), so its commits of
+// new records stay even before it has handed the partition back. One whose position has none, as
+// after a reset, reads on at 50, and then sends the new epoch too. The epoch of the group's last
+// offset from before the loss tells the two apart.
+//
 // A check writes nothing unless it lowers an offset, so the next coordinator simply repeats it.
 //
 // Kafka accepts an offset beyond the log, which then looks like one whose records are lost. It
@@ -96,9 +101,13 @@ func (m *Machine) dateCommit(tx *coordinator.Tx, limits *Limits, r *Commit, topi
 	at := groupPartition{r.Group, topicPartition{topic, c.partition}}
 	readSince := c.leaderEpoch >= e.Doubtful // its last record is in the present log
 	c.lowered = old.lowered && readSince
-	_, kept := m.checks.replaced[at]
+	beforeLoss, kept := m.checks.replaced[at]
+	if !kept {
+		beforeLoss = *old
+	}
 	switch {
-	case readSince, r.MemberID == "" && c.offset != old.offset: // an operator has chosen it, for example
+	case readSince && beforeLoss.leaderEpoch >= 0,
+		r.MemberID == "" && c.offset != old.offset: // an operator has chosen it, for example
 		delete(m.checks.replaced, at)
 	case old.isDue(e) && !kept:
 		put(&m.checks.replaced, at, *old)
@@ -170,7 +179,8 @@ func (m *Machine) check(*coordinator.Tx) {
 // lowering is an offset that has to be lowered.
 type lowering struct {
 	Position
-	topic string
+	topic    string
+	hadEpoch bool // its owner can notice the loss
 }
 
 // checked applies the leaders' answers.
@@ -181,7 +191,7 @@ func (m *Machine) checked(tx *coordinator.Tx, ends map[logs.EpochQuery]kafka.Off
 		case !answered:
 			unanswered = true
 		case c.offset > end:
-			byGroup[at.group] = append(byGroup[at.group], lowering{Position{q.ID, end}, at.topic})
+			byGroup[at.group] = append(byGroup[at.group], lowering{Position{q.ID, end}, at.topic, c.leaderEpoch >= 0})
 		case c == m.offset(at.group, at.topic, at.partition):
 			c.asOf = q.Current
 		default:
@@ -219,7 +229,7 @@ func (m *Machine) lower(tx *coordinator.Tx, group string, all []lowering) {
 			continue
 		}
 		m.writeOffset(tx, group, l.topic, l.Position)
-		m.offset(group, l.topic, l.Partition.Partition).lowered = true
+		m.offset(group, l.topic, l.Partition.Partition).lowered = l.hadEpoch
 		done = append(done, l)
 		places = append(places, fmt.Sprintf("%s/%d from offset %d to %d", l.topic, l.Partition.Partition, from, l.Offset))
 	}

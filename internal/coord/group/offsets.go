@@ -31,8 +31,8 @@ type committed struct {
 	// asOf is the partition's leader epoch at the commit, or at a later check; NoLeaderEpoch if
 	// unknown, or neverInLog. See lowering.go.
 	asOf kafka.LeaderEpoch
-	// lowered means that the offset was lowered, and that all commits since were of records in the
-	// present log. It is not stored.
+	// lowered means that an offset with a leader epoch was lowered, and that all commits since were
+	// of records in the present log. It is not stored.
 	lowered  bool
 	marked   bool      // the coordinator has stored it by itself; see stored_offsets.go
 	versions *versions // recent values, for backups; nil unless a transaction with a record.Decision committed this one

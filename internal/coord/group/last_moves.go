@@ -195,8 +195,10 @@ func (m *Machine) dropsCommit(tx *coordinator.Tx, r *Commit, t *CommitTopic, ind
 	}
 	tp, offset := m.partitionOf(t, index), kafka.Offset(t.Partitions[index].Offset)
 	lm := w.lastMoves[tp]
+	// A negative offset is no record's: KafkaJS commits one to get past OFFSET_OUT_OF_RANGE.
+	below := lm != nil && 0 <= offset && offset < lm.To
 	switch {
-	case lm != nil && offset < lm.To && lm.dropsLateCommits(tx.Now) && w.late.has(r.MemberID, tp):
+	case below && lm.dropsLateCommits(tx.Now) && w.late.has(r.MemberID, tp):
 		lm.Dropped++
 		lm.LastDropped = offset
 		m.noteDrop(tx, w, r.MemberID, lm)

@@ -223,6 +223,44 @@ func TestAvroIntegersAfterDoubles(t *testing.T) {
 	}
 }
 
+// Protobuf lets an integer become a uint64, and Debezium registers a NUMERIC's new scale.
+func TestSchemasChangeToDecimals(t *testing.T) {
+	decimal := func(precision, scale int) string {
+		return avroRecord("R", "p",
+			fmt.Sprintf(`{"type": "bytes", "logicalType": "decimal", "precision": %d, "scale": %d}`, precision, scale))
+	}
+	const narrow, wide = "message M { uint32 p = 1; }", "message M { uint64 p = 1; }"
+	for name, sent := range map[string][][3]string{ // a schema, a value in it, and what p must have
+		"to uint64":   {{narrow, "4", "4"}, {wide, "5", "5"}, {narrow, "6", "6"}},
+		"from uint64": {{wide, "4", "4"}, {narrow, "5", "5"}},
+		"a higher scale, and then a higher precision": {{decimal(3, 1), `"\u000f"`, "1.5"}, {decimal(4, 2), `"\u007d"`, "1.25"},
+			{decimal(3, 1), `"\u0005"`, "0.5"}, {decimal(6, 2), `"\u0040\u0001"`, "163.85"}},
+		"a lower scale": {{decimal(4, 2), `"\u007d"`, "1.25"}, {decimal(3, 1), `"\u000f"`, "1.5"}},
+	} {
+		for _, level := range []compat.Level{beforeRewrites, compat.Newest} {
+			bubble(t, func(t *testing.T) {
+				f := newFeed(t, level, "value", "registry")
+				for _, s := range sent {
+					f.send(s[0], `{"p": `+s[1]+"}")
+				}
+				f.upgrade()
+				f.send("")
+				rows := f.read(f.last(), f.last().Meta.Snapshot())
+				for i, s := range sent {
+					if r := rows[position{1, kafka.Offset(i)}]; !slices.Equal(r["p"], s[2:]) {
+						t.Errorf("%s, from level %d: %v, want p=%s", name, level, r, s[2])
+					}
+				}
+				f.wantSplits("[]")
+				version := f.last().Version
+				if f.send(""); f.last().Version != version {
+					t.Errorf("%s, from level %d: the table does not come to rest", name, level)
+				}
+			})
+		}
+	}
+}
+
 func TestDifferentFieldsAreNotMerged(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newFeed(t, compat.Newest, "value", "registry")

@@ -107,7 +107,7 @@ func Match(columns, stated []*Field) []int {
 				continue
 			}
 			record, fit, tie := c.record(want), c.fit(want), at
-			if fit == promotes {
+			if fit == promotes && c.CopyOf == 0 {
 				tie = -at // if an older release has split the field, the last column is in use
 			}
 			if record != otherRecord && fit != clashes {

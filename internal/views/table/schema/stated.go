@@ -81,23 +81,22 @@ func (e *evolution) regain(fields []*Field, i int) {
 }
 
 // link notes that the column at index i, which holds a field of Avro or Protobuf, has the same
-// field as an earlier column. That is so if one version of the schema has integers there, and
-// another one fractions. The branches of a union, which are all among matched, keep their columns.
+// field as an earlier column. That is so if two versions of the schema have different kinds of
+// numbers there. The branches of a union, which are all among matched, keep their columns.
 func (e *evolution) link(fields []*Field, i int, want *Field, matched []int) {
 	column := *fields[i]
-	numeric := func(f *Field) bool { return f.hasIntegers() || f.hasDoubles() || f.leaf().Kind == Float }
-	if column.CopyOf != 0 || column.Replaces != 0 || !numeric(&column) {
+	if column.CopyOf != 0 || column.Replaces != 0 || column.fineness() == 0 {
 		return
 	}
 	for at, f := range fields[:i] {
-		if f.CopyOf != 0 || f.Replaces != 0 || f.Integer || !numeric(f) || f.hasIntegers() == column.hasIntegers() ||
+		if f.CopyOf != 0 || f.Replaces != 0 || f.Integer || f.fineness() == 0 || f.fineness() == column.fineness() ||
 			!f.convertsTo(&column) || slices.Contains(matched, at) {
 			continue
 		}
 		switch identity := f.identity(want); {
 		case identity == unrelated || identity == sameName:
 			continue
-		case f.hasIntegers():
+		case f.fineness() < column.fineness():
 			column.Replaces, fields[i] = f.ID, &column
 		case column.ID >= e.firstID: // the first column has all values so far
 			column.CopyOf, fields[i] = f.ID, &column
@@ -110,6 +109,20 @@ func (e *evolution) link(fields []*Field, i int, want *Field, matched []int) {
 		e.changed = true
 		return
 	}
+}
+
+// fineness orders the kinds of numbers that Iceberg cannot promote to each other, by their digits
+// after the point. It is 0 for other types.
+func (f *Field) fineness() int {
+	switch leaf := f.leaf(); leaf.Kind {
+	case Long:
+		return 1
+	case Decimal:
+		return 2 + leaf.Scale
+	case Float, Double:
+		return 3 + PrecisionMax
+	}
+	return 0
 }
 
 // keep returns a field's column, with the changes that the field needs.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/contain"
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/views/table/registry"
@@ -36,8 +37,8 @@ type KeySchema struct {
 	// Prefix is how its keys begin: a zero, the ID, and Protobuf's message indexes.
 	Prefix []byte `json:"prefix"`
 	Name   string `json:"name,omitempty"` // of the record or message
-	// Fields is a hash of the name and the fields. Equal bytes after the prefixes of two schemas
-	// with the same Fields are equal keys.
+	// Fields is a hash of the name, the fields and their encoding. Equal bytes after the prefixes of
+	// two schemas with the same Fields are equal keys.
 	Fields uint64 `json:"fields,string"`
 }
 
@@ -136,6 +137,9 @@ func (ids *identities) learn(key []byte, id uint32) (bool, error) {
 // describe returns the name and the fields of a key's record, or an error if the key is none.
 func describe(found typed.Found) (name, fields string, err error) {
 	defer contain.Recover(&err)
+	if found.JSON != nil && !jsonscan.Valid(found.Encoded) {
+		return "", "", typed.ErrNoSchema
+	}
 	if found.JSON != nil { // the key names its fields itself
 		return found.JSON.Title, "json", nil
 	}
@@ -145,7 +149,7 @@ func describe(found typed.Found) (name, fields string, err error) {
 	for _, c := range found.Decoder.Columns() {
 		fields += fmt.Sprintf("%q %s,", c.Source, c.TypeName())
 	}
-	return found.Decoder.RecordType(found.Encoded), fields, nil
+	return found.Decoder.RecordType(found.Encoded), fields + found.Decoder.Encoding(), nil
 }
 
 func (ids *identities) load(ctx context.Context, id registry.ID) error {
@@ -155,7 +159,7 @@ func (ids *identities) load(ctx context.Context, id registry.ID) error {
 	ids.loaded[id.Number] = true
 	ctx, cancel := context.WithTimeout(ctx, loadMax)
 	defer cancel()
-	if err := ids.schemas.Load(ctx, id); err != nil {
+	if err := ids.schemas.Probe(ctx, id); err != nil {
 		return fmt.Errorf("key schema %v: %w", id, err)
 	}
 	return nil

@@ -106,11 +106,23 @@ func (s *loaded) message(indexes, encoded []byte) (typed.Decoder, error) {
 // values remain bytes.
 func (d *Decoders) Load(ctx context.Context, id ID) error {
 	_, err := d.cache.Get(ctx, id)
-	if errors.Is(err, ErrNotFound) || errors.Is(err, serde.ErrUnreadable) {
+	if unusable(err) {
 		d.log.Warn("values with this schema remain bytes in tables", "schema", id.String(), "error", err)
 		return nil
 	}
 	return err
+}
+
+// Probe is Load without the warning, for bytes that may only look like an ID.
+func (d *Decoders) Probe(ctx context.Context, id ID) error {
+	if _, err := d.cache.Get(ctx, id); !unusable(err) {
+		return err
+	}
+	return nil
+}
+
+func unusable(err error) bool {
+	return errors.Is(err, ErrNotFound) || errors.Is(err, serde.ErrUnreadable)
 }
 
 func compile(s *Schema) (l *loaded, err error) {

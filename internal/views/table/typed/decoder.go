@@ -22,6 +22,9 @@ type Decoder interface {
 	// RecordType returns the full name of the record or message in a value that Decode has
 	// accepted; "" if it is of another type.
 	RecordType(encoded []byte) string
+	// Encoding describes how values are written. Two schemas with the same columns and the same
+	// Encoding give equal bytes the same meaning.
+	Encoding() string
 }
 
 // Source finds the schema of a record's value.

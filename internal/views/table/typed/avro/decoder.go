@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"unicode/utf8"
 
@@ -95,6 +96,11 @@ func (d *Decoder) RecordType(encoded []byte) string {
 	}
 	branch, _ := binary.Varint(encoded)
 	return d.union[branch]
+}
+
+// Encoding implements typed.Decoder. An int is written like a long.
+func (d *Decoder) Encoding() string {
+	return strings.ReplaceAll(string(d.schema.Canonical()), `"int"`, `"long"`)
 }
 
 var errTrailing = errors.New("extra bytes follow the Avro value")

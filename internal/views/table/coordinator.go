@@ -355,6 +355,7 @@ func (c *coordinator) load(ctx context.Context) error {
 	c.witness = ""
 	t, err := iceberg.Load(ctx, c.s.o.Bucket, c.dir)
 	if errors.Is(err, bucket.ErrNotFound) {
+		c.reportDeleted()
 		t, err = iceberg.Create(c.s.o.Bucket, c.dir), nil
 		t.Meta.Properties[topicProperty] = c.name
 		t.Meta.Properties[vectorizedProperty] = "true"

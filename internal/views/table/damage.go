@@ -22,6 +22,15 @@ func (c *coordinator) vanished(ctx context.Context) bool {
 	return c.table.Version > 0 && c.absent(ctx, c.table.VersionKey())
 }
 
+// reportDeleted logs that a table is gone, if this coordinator has seen rows in it. Whoever deleted
+// it by mistake has to learn that the new one lacks the older rows.
+func (c *coordinator) reportDeleted() {
+	if rows := c.Status().Rows; rows > 0 {
+		c.log.Warn("the table's directory was deleted; starting a new table from the records that the topic still has",
+			"directory", c.dir, "formerRows", rows)
+	}
+}
+
 // absent is false after other errors, which the next write meets too.
 func (c *coordinator) absent(ctx context.Context, key string) bool {
 	_, err := c.s.o.Bucket.Stat(ctx, key)

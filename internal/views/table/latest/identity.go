@@ -37,8 +37,8 @@ type KeySchema struct {
 	// Prefix is how its keys begin: a zero, the ID, and Protobuf's message indexes.
 	Prefix []byte `json:"prefix"`
 	Name   string `json:"name,omitempty"` // of the record or message
-	// Fields is a hash of the name, the fields and their encoding. Equal bytes after the prefixes of
-	// two schemas with the same Fields are equal keys.
+	// Fields is a hash of the name, the fields and their encoding. Equal bytes after the prefixes
+	// of two schemas with the same Fields are equal keys.
 	Fields uint64 `json:"fields,string"`
 }
 

@@ -285,6 +285,7 @@ func (m *Machine) DeleteOffsets(tx *coordinator.Tx, group string, topics []Fetch
 			if g.subscribesTo(t.Name) && !m.deletable(group, t.Name, p) {
 				codes[i][j] = kafka.ErrGroupSubscribedToTopic.Code
 			} else {
+				m.declining(tx, group, t.Name)
 				m.deleteOffsets(tx, group, func(topic string, c *committed) bool { return topic == t.Name && c.partition == p })
 			}
 		}

@@ -13,7 +13,8 @@ import (
 // until then. The coordinator cannot tell that from a subscription to a topic that has always been
 // there, so it goes by time: a group reads a topic from its start if it names the topic within
 // youngFor of its creation, and had members at the creation. It must also have committed, because a
-// consumer that never does wants no offsets.
+// consumer that never does wants no offsets. If an operator deletes its offsets in the topic, the
+// group is meant to start there by auto.offset.reset, so they are not stored again.
 
 const youngFor = 10 * time.Minute
 
@@ -23,7 +24,13 @@ type attendance struct {
 	periods map[string][]period // oldest first
 	now     int64               // the time of the current operation or record, in milliseconds
 	pruned  int64
+	// declined has the young topics in which a group's offsets were deleted, with the time of their
+	// creation. A replay does not rebuild it: the deletion of an earlier topic with the same name
+	// leaves the same tombstones.
+	declined map[groupTopic]int64
 }
+
+type groupTopic struct{ group, topic string }
 
 // period is a time span in milliseconds; until is ongoing while the group has members.
 type period struct{ since, until int64 }
@@ -44,6 +51,7 @@ func (a *attendance) advance(now int64) {
 		last := all[len(all)-1]
 		return last.until != ongoing && now-last.until > youngFor.Milliseconds()
 	})
+	maps.DeleteFunc(a.declined, func(_ groupTopic, born int64) bool { return now-born > youngFor.Milliseconds() })
 }
 
 // note records whether a group has members now.
@@ -72,13 +80,26 @@ func (a *attendance) hadMembers(group string, millis int64) bool {
 // offsets of the young ones.
 func (m *Machine) naming(tx *coordinator.Tx, group string, names []string) {
 	m.subscribing(tx, names)
-	topics := m.topics()
 	for _, name := range names {
-		born, known := topics.Born(name)
-		young := known && tx.Millis()-born <= youngFor.Milliseconds()
-		if young && m.attendance.hadMembers(group, born) && !m.reads(group, name) && m.hasCommitted(group) {
+		if _, young := m.youngTo(tx, group, name); young && !m.reads(group, name) && m.hasCommitted(group) {
 			m.startFrom(tx, group, name, 0)
 		}
+	}
+}
+
+// youngTo returns when a topic was created, and whether it counts as young for a group.
+func (m *Machine) youngTo(tx *coordinator.Tx, group, topic string) (born int64, young bool) {
+	born, known := m.topics().Born(topic)
+	if !known || tx.Millis()-born > youngFor.Milliseconds() {
+		return born, false
+	}
+	return born, m.attendance.hadMembers(group, born) && m.attendance.declined[groupTopic{group, topic}] != born
+}
+
+// declining must be called before an operator deletes a group's offsets in a topic.
+func (m *Machine) declining(tx *coordinator.Tx, group, topic string) {
+	if born, young := m.youngTo(tx, group, topic); young && m.offsets[group].topic(topic) != nil {
+		put(&m.attendance.declined, groupTopic{group, topic}, born)
 	}
 }
 

@@ -111,8 +111,8 @@ var listing = []string{
 // acting are the other commands that a problem may name. They do not print the list, so a problem
 // may name one only as a step: to repair, to test the cause, or to see the objects concerned.
 var acting = []string{
-	"cluster may-stop", "topic alter", "topic empty", "restore", "log dump", "tier check", "tier verify",
-	"table list", "region status", "link status", "group list", "group lag", "txn list",
+	"cluster may-stop", "cluster upgrade", "topic alter", "topic empty", "restore", "log dump", "tier check",
+	"tier verify", "table list", "region status", "link status", "group list", "group lag", "txn list",
 }
 
 func TestCommandsShowEachKindOfProblem(t *testing.T) {

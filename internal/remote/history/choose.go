@@ -27,6 +27,7 @@ type Takeover struct {
 
 // Elections is what the newest metadata backup knows of a partition's leaders.
 type Elections struct {
+	// Last is 0 if release 0.18 has listed the packs. It lists no earlier owner after an election.
 	Last kafka.LeaderEpoch `json:"last,omitempty"`
 	// Loss is the last election that may have lost records, from the offset LostFrom on.
 	Loss     kafka.LeaderEpoch `json:"loss,omitempty"`
@@ -211,14 +212,17 @@ func (f *Facts) addParts(p *Plan, fork kafka.Offset) {
 // guessEnd makes up for later writers that have left no lineage: the first entry of each is taken
 // for the fork. That is too early if it repeats records, and too late if its first pack is missing.
 // A restored cluster repeats all that it took over, so there only an election counts.
+//
+// A linked topic's lineage is no better than none here. Its source may lose records, and write
+// others at their offsets in the same epoch, which the link copies after a discard.
 func (f *Facts) guessEnd(s *Source) kafka.Offset {
 	end := noEnd
 	for _, later := range f.Packed {
 		switch {
-		case later.Epoch <= s.Epoch, len(later.Lineage) > 0, later.first == noEnd:
+		case later.Epoch <= s.Epoch, later.sealed(), later.first == noEnd:
 		case later.Cluster == s.Cluster:
 			end = min(end, later.first)
-		case later.Epoch > f.Last, f.Loss > s.Epoch:
+		case f.Last > 0 && later.Epoch > f.Last, f.Loss > s.Epoch:
 			return 0
 		}
 	}

@@ -234,8 +234,15 @@ func TestChoose(t *testing.T) {
 				Kept: allKept}, "40 [{0 40}] []"},
 		"a linked topic without epochs": {
 			Facts{Packed: []*Source{packed("a", 9, nil, 10, 20, 20), packed("a", 8, nil, 0, 40, 40)}}, "20 [{0 20}] []"},
+		"a linked topic's source has used offsets again, in the same epoch": {
+			Facts{Packed: []*Source{packed("a", 101, epochs(0, 0), 10, 20, 20), packed("a", 100, epochs(0, 0), 0, 40, 40)}},
+			"20 [{0 20}] []"},
 		"before a forced claim": {
 			Facts{Packed: after(packed("a", 1004, epochs(4, 0, 1004, 45), 0, 13, 13))}, "13 [{0 13}] []"},
+		"a takeover that release 0.18 has listed": {
+			Facts{Packed: []*Source{packed("b", 2004, nil, 0, 13, 13), packed("a", 4, nil, 0, 40, 40)},
+				Takeovers: map[string]Takeover{"a": {End: 30}}},
+			"30 [{0 30}] []"},
 		"a takeover with a gap": {
 			Facts{Packed: after(packed("b", 2004, epochs(4, 0, 2004, 35), 0, 13, 13)),
 				Takeovers: map[string]Takeover{"a": {End: 30, Gaps: Ranges{{Start: 20, End: 25}}}}},

@@ -41,6 +41,15 @@ func (s *Source) sealed() bool { return lastEpoch(s.Lineage) == s.Epoch }
 // gaps, but not with the packs, which may be added in any order, and more than once.
 type Packs map[kafka.TopicPartition][]*Source
 
+// Current returns a partition's sources, unless no node's newest pack names it. The partition is
+// then no longer published, and its records are leftovers: nothing says which were deleted since.
+func (all Packs) Current(id kafka.TopicPartition) []*Source {
+	if !slices.ContainsFunc(all[id], func(s *Source) bool { return s.Written > 0 }) {
+		return nil
+	}
+	return all[id]
+}
+
 func (all Packs) source(id kafka.TopicPartition, w Writer) *Source {
 	list := all[id]
 	i := 0

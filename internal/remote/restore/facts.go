@@ -94,11 +94,11 @@ func (f *FinalPacks) index() {
 // Facts returns what is known of a partition apart from its packs and its segment objects.
 func (f *FinalPacks) Facts(id kafka.TopicPartition) history.Facts { return f.facts[id] }
 
-// plan returns the log that a restore makes of a partition's segment objects and packs. own is that
-// log once the restore has it, or nil.
+// plan returns the log that a restore makes of a partition's segment objects and packs. own is what
+// this cluster has of that log, or nil.
 func (s *source) plan(id kafka.TopicPartition, own *backup.Log) *history.Plan {
 	f, tier := s.final.Facts(id), s.img.TierOf(id)
-	f.Packed = s.packs[id]
+	f.Packed = s.packs.Current(id)
 	f.Base = history.Stored(tier.Epochs.All(), tier.End)
 	if s.inPacks != nil && s.inPacks.copies[id] != nil {
 		f.Base = history.Stored(s.inPacks.copies[id], tier.End)
@@ -116,7 +116,7 @@ func (s *source) reached(id kafka.TopicPartition, plan *history.Plan) (l backup.
 	at := place{id.Topic.Hex(), id.Partition}
 	l, written = s.known.logs[at], s.times[at]
 	l.End = min(l.End, history.EndOf(plan.Lineage, l.LeaderEpoch)) // an election has cut off the rest
-	if packs := s.packs[id]; len(packs) > 0 && packs[0].Epoch >= l.LeaderEpoch {
+	if packs := s.packs.Current(id); len(packs) > 0 && packs[0].Epoch >= l.LeaderEpoch {
 		last := packs[0] // earlier leaders have outdated bounds
 		if end := min(last.Log.End, history.EndOf(plan.Lineage, last.Epoch)); end > l.End {
 			l = backup.Log{LeaderEpoch: last.Epoch, Start: last.Log.Start, End: end}

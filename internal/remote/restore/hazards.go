@@ -101,7 +101,7 @@ func (s *source) tailHazard(topic *metadata.Topic, index int32, tail history.Ran
 	leader := topic.Partitions.At(index).Leader
 	packless := p.newest[leader] == 0
 	if leader == kafka.NoLeader {
-		packless = len(s.packs[topic.TopicPartition(index)]) == 0
+		packless = len(s.packs.Current(topic.TopicPartition(index))) == 0
 	}
 	if len(tail) > 0 {
 		splits := s.needsCut() && (packless || p.lacksNode())

@@ -97,7 +97,7 @@ func (s *Service) planOnce(ctx context.Context, b bucket.Bucket, q planRequest) 
 	if err := from.surveyPacks(ctx, c, copied, s.o.Clock.Now(), surveysAtOnce(s.o.Static)); err != nil {
 		return nil, err
 	}
-	r := from.result(directory, target{img: img, static: s.o.Static, kept: copied.Kept})
+	r := from.result(directory, target{img: img, static: s.o.Static, kept: copied.Kept, differing: copied.Differing})
 	r.Notes = append(r.Notes, from.surveyNotes()...)
 	if isStandby(img) { // a standby replaces conflicting topics and schemas
 		if len(r.Lost)+len(r.Hazards) > 0 {

@@ -85,7 +85,9 @@ type target struct {
 	// skipped and watched are those of the Outcome.
 	skipped map[kafka.TopicPartition]history.Ranges
 	watched map[kafka.TopicPartition]bool
-	kept    KeptLogs // of a standby
+	// kept and differing are those of a standby; see Copied.
+	kept      KeptLogs
+	differing map[kafka.TopicPartition]*backup.Log
 }
 
 // result returns the result of a restore, or of its dry run.
@@ -143,16 +145,17 @@ func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition
 	id := topic.TopicPartition(p.Index)
 	tier := s.img.TierOf(id)
 	restored := to.log(id)
-	plan := s.plan(id, restored)
+	plan := s.plan(id, cmp.Or(restored, to.differing[id]))
 	l, written := s.reached(id, plan)
-	end := plan.End
-	first := min(l.Start, end)
+	first, end := min(l.Start, plan.End), plan.End
 	gaps := s.gaps(id, missing, plan, max(tier.End, first), to)
 	if restored != nil {
 		tier, first, end = to.img.TierOf(id), restored.Start, restored.End
 		r.addEnd(id, *restored, gaps)
 	} else if own := to.kept[id]; own != nil {
 		first, end = own.Start, max(end, own.End)
+		gaps = gaps.Within(own.End, end)
+	} else if own := to.differing[id]; own != nil {
 		gaps = gaps.Within(own.End, end)
 	}
 	start := tier.Start
@@ -234,7 +237,7 @@ func withReplaced(tail history.Ranges, plan *history.Plan, end kafka.Offset, to 
 		return tail, tail
 	}
 	lost = tail.With(plan.Doubtful[0].Start, end)
-	if to.logs != nil && !to.img.Restores() {
+	if isStandby(to.img) {
 		return lost, tail
 	}
 	return lost, lost

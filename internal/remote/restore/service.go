@@ -50,6 +50,8 @@ type Copied struct {
 	Cut  *backup.Cut // the newest one that the controller's node has read; may be nil
 	Ends map[kafka.TopicPartition]kafka.Offset
 	Kept KeptLogs
+	// Differing are the logs with records that the followed cluster has lost.
+	Differing map[kafka.TopicPartition]*backup.Log
 	// Search makes a promotion's search for commits beyond a cut, in the logs up to Ends. It
 	// returns each log's hazard, if any, and why logs were not searched. It may be nil.
 	Search func(context.Context, *backup.Cut) (hazards map[kafka.TopicPartition]string, problems []string)

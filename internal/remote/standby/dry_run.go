@@ -58,6 +58,12 @@ func (s *Service) Copied(ctx context.Context) restore.Copied {
 	defer cancel()
 	nodes, problems := s.nodes(ctx, img)
 	copied.Kept = keptLogs(nodes)
+	copied.Differing = map[kafka.TopicPartition]*backup.Log{}
+	for id, p := range leaders(nodes) {
+		if p.Differs && len(p.Lineage) > 0 {
+			copied.Differing[id] = &backup.Log{LeaderEpoch: p.LeaderEpoch, End: p.End, Lineage: p.Lineage}
+		}
+	}
 	for _, n := range nodes {
 		if n.Partitions == nil {
 			problems = append(problems, "a node has not read the bucket since its start")

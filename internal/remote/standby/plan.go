@@ -43,7 +43,7 @@ func (r *reader) plan(p *led) *history.Plan {
 	if r.chosen != nil {
 		f = r.chosen.Facts(p.ID())
 	}
-	f.Packed = r.packed[p.ID()]
+	f.Packed = r.packed.Current(p.ID())
 	tier := r.s.o.Store.Image().TierOf(p.ID())
 	uploaded := history.Stored(p.uploaded, tier.End)
 	if !tier.Copy {
@@ -60,6 +60,16 @@ func (r *reader) plan(p *led) *history.Plan {
 		f.Base = history.Stored(history.Lineage{{Epoch: epoch, Offset: end - 1}}, end)
 	}
 	return history.Choose(f)
+}
+
+// lineage returns the leader epochs of a log's last record, and of those that no segment object
+// has; nil if the log cannot be read.
+func (r *reader) lineage(p *led) history.Lineage {
+	l, err := p.Log()
+	if err != nil {
+		return nil
+	}
+	return history.Since(l.EpochsIn(0, p.LogEnd()), r.s.o.Store.Image().TierOf(p.ID()).End)
 }
 
 // review compares a log with the newest packs. cluster has written p.claim.

@@ -343,6 +343,9 @@ func (r *reader) publish(all map[kafka.TopicPartition]*led, behind int64, err er
 			Complete: p.done, Watched: r.final && r.losses.watched[id], Unaccepted: p.unaccepted,
 			Lineage: p.lineage, Published: new(p.claim.LeaderEpoch)}
 		row.Waits, row.Differs = r.waitOf(p)
+		if row.Differs {
+			row.Lineage = r.lineage(p)
+		}
 		row.Unfilled = r.unfilled(p)
 		if r.usable(p) {
 			row.Start, row.LocalStart = min(p.claim.LogStart, row.HighWatermark), p.LocalStart()

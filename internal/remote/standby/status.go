@@ -74,7 +74,7 @@ type Partition struct {
 	Known kafka.Offset `json:"known"`
 	// Published is the leader epoch in which it has done so; nil from an older node.
 	Published *kafka.LeaderEpoch `json:"published,omitempty"`
-	// Lineage is that of the log, once it is Complete.
+	// Lineage is that of the log, once it is Complete or Differs.
 	Lineage history.Lineage `json:"lineage,omitempty"`
 	// Complete is true once the partition is ready for the promotion.
 	Complete bool   `json:"complete,omitempty"`

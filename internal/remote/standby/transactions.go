@@ -14,7 +14,6 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
-	"chronik/internal/remote/history"
 	"chronik/internal/storage/log"
 )
 
@@ -80,9 +79,7 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 		case err != nil:
 			r.s.o.Logger.Warn("not all replicas have the records of a partition", "topic", p.Topic(), "partition", id.Partition, "error", err)
 		}
-		if l, err := p.Log(); err == nil {
-			p.lineage = history.Since(l.EpochsIn(0, p.LogEnd()), r.s.o.Store.Image().TierOf(id).End)
-		}
+		p.lineage = r.lineage(p)
 		p.done = true
 	}
 	return nil

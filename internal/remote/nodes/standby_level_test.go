@@ -54,7 +54,7 @@ var copiedState = map[string]leveled{
 	},
 	"LatestTables": {compat.LatestTables, "chronik.table.latest (newest)",
 		func(c *copying) {
-			c.create("newest", "chronik.table.latest=true")
+			c.create("newest", "chronik.table=iceberg", "chronik.table.latest=true")
 			c.writeTen("newest")
 		},
 		func(c *copying) bool {

@@ -10,7 +10,7 @@ import (
 
 // Limits of the columns. Values beyond these limits stay in kafka.value.
 const (
-	LeavesMax    = 1000 // columns in a file
+	LeavesMax    = 1000 // columns in a file, apart from those that rewrites have replaced
 	depthMax     = 5    // levels of structs and lists; deeper ones are JSON text
 	nameMaxBytes = 200
 )

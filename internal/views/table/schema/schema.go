@@ -166,7 +166,8 @@ func lastID(fields []*Field) int {
 	return last
 }
 
-// Leaves returns the number of columns in a file.
+// Leaves returns the number of columns that count against LeavesMax. Of a rewritten field's copies
+// only the extra column does, so that a rewrite takes no room from new fields.
 func (s *Schema) Leaves() int { return leaves(s.Fields) }
 
 // Full reports whether the schema has reached its limit of columns.
@@ -175,9 +176,11 @@ func (s *Schema) Full() bool { return s.Leaves() >= LeavesMax }
 func leaves(fields []*Field) int {
 	n := 0
 	for _, f := range fields {
-		if f.Fields == nil {
+		switch {
+		case f.CopyOf != 0 && f.Next == 0:
+		case f.Fields == nil:
 			n++
-		} else {
+		default:
 			n += leaves(f.Fields)
 		}
 	}

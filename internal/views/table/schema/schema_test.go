@@ -141,6 +141,21 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+func TestReplacedColumnsLeaveRoom(t *testing.T) {
+	s := First()
+	for _, seen := range []int{int(LongType), int(DoubleType)} {
+		var shape Shape
+		for i := range LeavesMax / 3 {
+			shape.Field(fmt.Sprint("f", i)).Seen[seen]++
+		}
+		s = s.Evolve(&shape)
+	}
+	s = s.BeginRewrites(Rules{}).Rewritten().Final()
+	if len(s.Columns()) < LeavesMax-1 || s.Full() || s.Evolve(observe(t, `{"note":"new"}`)) == s {
+		t.Errorf("a new field gets no column beside %d others", len(s.Columns()))
+	}
+}
+
 func TestJSON(t *testing.T) {
 	s := First().Evolve(observe(t, `{"id":1,"ID":"x","":true,"l":[{"Q\"":1.5,"q\"":[1]}],"s":{"deep":{"a":"b"}}}`))
 	b, err := json.Marshal(s)

@@ -46,10 +46,10 @@ func Preview(columns *schema.Schema, before, after *config.Topic, rewrites bool)
 	evolved = evolved.BeginRewrites(rules)
 	earlierRules, _ := valuesOf(before).rules()
 	earlier := columns.BeginRewrites(earlierRules)
-	begun := earlier.Rewritten().Rewrites
-	for _, r := range evolved.Rewritten().Rewrites {
-		if !slices.ContainsFunc(begun, func(b schema.Rewrite) bool { return b.Path == r.Path }) {
-			notes = append(notes, describeRewrite(evolved, r, rewrites))
+	begun := describeRewrites(earlier, earlierRules, rewrites)
+	for _, note := range describeRewrites(evolved, rules, rewrites) {
+		if !slices.Contains(begun, note) {
+			notes = append(notes, note)
 		}
 	}
 	known := earlier.Splits(earlierRules.Declared)
@@ -58,6 +58,18 @@ func Preview(columns *schema.Schema, before, after *config.Topic, rewrites bool)
 		if s.Becomes == "" && !slices.ContainsFunc(known, same) {
 			notes = append(notes, fmt.Sprintf("the column %s keeps its type, and the field will be split over %s: %s",
 				s.Columns[0], strings.Join(s.Columns, ", "), s.Why))
+		}
+	}
+	return notes
+}
+
+// describeRewrites describes the rewrites that have begun, and those that wait for their end: a
+// column gets one new type at a time.
+func describeRewrites(columns *schema.Schema, rules schema.Rules, rewrites bool) (notes []string) {
+	first := columns.Rewritten()
+	for _, done := range []*schema.Schema{first, first.Final().BeginRewrites(rules).Rewritten()} {
+		for _, r := range done.Rewrites {
+			notes = append(notes, describeRewrite(done, r, rewrites))
 		}
 	}
 	return notes

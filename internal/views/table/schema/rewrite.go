@@ -106,7 +106,8 @@ func (p *planner) begin(first, successor *Field, fields []*Field) {
 	if successor.Replaces != first.ID { // the first column gets its values even without a rewrite
 		successor.Replaces, p.changed = first.ID, true
 	}
-	if !first.convertsTo(successor) {
+	// A time or a number has lost its text, but the string column that it has replaced has that.
+	if !first.convertsTo(successor) && successor.CopyOf != first.ID {
 		return
 	}
 	if leaf := successor.leaf(); leaf.Kind == Float { // it would not hold integers of eight digits

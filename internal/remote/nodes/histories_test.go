@@ -180,7 +180,8 @@ func TestAbsentStandbyFindsElection(t *testing.T) {
 			standby = startCopying(t, f.bucket, standby.Config)
 			time.Sleep(20 * time.Second)
 			want := "both 0-9, old 10-29"
-			if p := standby.stuck(); p == nil || standby.runs() != want {
+			p := standby.stuck()
+			if p == nil || !strings.Contains(fmt.Sprint(*p), "offsets 10 to 29") || standby.runs() != want {
 				t.Fatalf("the standby has %s, and the problem %+v", standby.runs(), p)
 			}
 			if discards {

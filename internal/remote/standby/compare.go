@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/format"
+	"chronik/internal/remote/history"
 )
 
 // compare returns FENCED_LEADER_EPOCH if the followed cluster has a different record at this log's
@@ -50,8 +51,7 @@ func (r *reader) compareEnds(ctx context.Context, all map[kafka.TopicPartition]*
 		}
 		last := p.LogEnd() - 1
 		if plan := r.plan(p); plan.Differs && plan.End == p.LogEnd() {
-			r.failed(p, divergence(fmt.Sprintf("the record at offset %d has leader epoch %d there, and %d here",
-				last, plan.Lineage.EpochForOffset(last), p.LastEpoch())))
+			r.failed(p, parted(p, plan.Lineage))
 			r.broken[id].byLineage = true
 			continue
 		}
@@ -92,6 +92,17 @@ func difference(offset kafka.Offset, there, here kafka.LeaderEpoch) error {
 	}
 	detail := fmt.Sprintf("the record at offset %d has leader epoch %d there, and %d here", offset, there, here)
 	return divergence(detail)
+}
+
+// parted returns the error for a log that ends outside the followed cluster's lineage. It names the
+// records that an operator may want to export; a short lineage can hide earlier ones.
+func parted(p *led, there history.Lineage) error {
+	last := p.LogEnd() - 1
+	from := last
+	if l, err := p.Log(); err == nil {
+		from = min(from, history.CommonEnd(there, l.EpochsIn(0, last+1)))
+	}
+	return divergence(fmt.Sprintf("at least those at the offsets %d to %d", from, last))
 }
 
 // divergence returns the error for a log that differs from the followed cluster's.

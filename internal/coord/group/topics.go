@@ -147,7 +147,9 @@ func (t imageTopics) Epochs(tp kafka.TopicPartition) (Epochs, bool) {
 		return Epochs{}, false
 	}
 	e := Epochs{Current: p.LeaderEpoch, Doubtful: max(p.LastLoss(), p.Past().Outside), Led: p.Leader != kafka.NoLeader}
-	if len(p.Replicas) == 1 { // it leads again whatever it has lost
+	// After a crash with records that were not fsynced, a replica is elected from outside the ISR.
+	// Only the sole broker of a cluster stays in it, and leads again whatever it has lost.
+	if t.img.BrokerCount() == 1 {
 		e.Doubtful = p.LeaderEpoch
 	}
 	return e, true

@@ -175,6 +175,27 @@ func TestOffsetsStayWithoutALoss(t *testing.T) {
 	}
 }
 
+// A coordinator without a replica cannot see that an offset is beyond the log. Restarts of the only
+// replica must not make it look like one whose records are lost.
+func TestOffsetsStayThroughRestartsOfTheOnlyReplica(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		s := newShortLog(t, 3)
+		s.produce(0, 50)
+		want := map[string]int64{}
+		for i := range 8 {
+			s.commit(fmt.Sprint("group-", i), 1000)
+			want[fmt.Sprint("group-", i)] = 1000
+		}
+		s.Stop(2)
+		s.Start(2)
+		s.produce(50, 60)
+		s.want("after a restart", want)
+		s.cutPower()
+		s.produce(60, 70)
+		s.want("after a crash", want)
+	})
+}
+
 // A member that knows no leader epochs has its old position until it hands the partition back.
 func TestMemberHandsBackALoweredPartition(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/lists"
 )
 
 // Topic is the resolved configuration of one topic: its overrides, then the broker's values, then
@@ -381,10 +382,8 @@ var TopicSections = []Section{
 }
 
 // topicKeys are all topic keys, sorted by name.
-var topicKeys = func() (keys []Key) {
-	for _, s := range TopicSections {
-		keys = append(keys, s.Keys...)
-	}
+var topicKeys = func() []Key {
+	keys := slices.Concat(lists.Map(TopicSections, func(s Section) []Key { return s.Keys })...)
 	slices.SortFunc(keys, func(a, b Key) int { return cmp.Compare(a.Name, b.Name) })
 	return keys
 }()

@@ -92,7 +92,7 @@ func TestPromotionOffersTheRaise(t *testing.T) {
 
 func TestDryRunKnowsAnUnfinishedRestore(t *testing.T) {
 	clitest.Prepare(t)
-	nodetest.Run(t, func(t *testing.T) {
+	nodetest.RunAlone(t, func(t *testing.T) {
 		b := buckettest.NewMem(clock.System{}, 0)
 		primary := startPaused(t, b)
 		img := primary.Image()

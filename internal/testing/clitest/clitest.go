@@ -61,9 +61,13 @@ func Bubble(t *testing.T, test func(testing.TB)) {
 
 // hideSettings removes the variables that configure commands and nodes until the end of the test.
 // They may be set for a real cluster.
+//
+// A test that changes the environment cannot be parallel. One variable is always hidden, so that
+// such a test fails on every machine, and not only where a variable is set.
 func hideSettings(t *testing.T) {
-	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "CHRONIK_") || strings.HasPrefix(name, "KAFKA_") {
+	for _, variable := range append(os.Environ(), "CHRONIK_BOOTSTRAP=") {
+		name, _, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, "CHRONIK_") || strings.HasPrefix(name, "KAFKA_") {
 			t.Setenv(name, "") // restores it
 			if err := os.Unsetenv(name); err != nil {
 				t.Fatal(err)

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"chronik/internal/base/contain"
@@ -25,33 +24,35 @@ type indexFile struct {
 	epoch      kafka.LeaderEpoch // the leader epoch of the record before end
 	blocks     int
 	older      bool // written by an older release, or outdated; see renew.go
-	previous   bool // an older file whose name has previousSuffix
+	rules      int  // for an older file, the version in its name; 0 if that has none
 }
 
 // indexSuffix puts the version of the indexing rules into file names, so that a release ignores
 // indexes that another release built differently.
-var indexSuffix = fmt.Sprintf("-v%d.index", index.Rules)
+var indexSuffix = suffixOf(index.Rules)
 
-const (
-	olderSuffix    = ".index"
-	previousSuffix = "-v2.index" // of releases up to level 17
-)
+func suffixOf(rules int) string {
+	if rules == 0 {
+		return ".index"
+	}
+	return fmt.Sprintf("-v%d.index", rules)
+}
 
 func (f indexFile) name() string {
 	suffix := indexSuffix
-	if f.previous {
-		suffix = previousSuffix
-	} else if f.older {
-		suffix = olderSuffix
+	if f.older {
+		suffix = suffixOf(f.rules)
 	}
 	return fmt.Sprintf("%020d-%020d-%d-%d%s", f.start, f.end, f.epoch, f.blocks, suffix)
 }
 
 func parseIndexName(name string) (f indexFile, ok bool) {
-	f.older = !strings.HasSuffix(name, indexSuffix)
-	f.previous = strings.HasSuffix(name, previousSuffix)
-	n, err := fmt.Sscanf(name, "%d-%d-%d-%d", &f.start, &f.end, &f.epoch, &f.blocks)
-	return f, err == nil && n == 4 && f.name() == name && f.start < f.end
+	// A name without a version ends the scan early. The comparison below rejects other errors.
+	n, _ := fmt.Sscanf(name, "%d-%d-%d-%d-v%d", &f.start, &f.end, &f.epoch, &f.blocks, &f.rules)
+	if f.older = f.rules < index.Rules; !f.older {
+		f.rules = 0
+	}
+	return f, n >= 4 && f.name() == name && f.start < f.end
 }
 
 // folder is the directory with the index of a partition.

@@ -45,7 +45,7 @@ func withOlderIndex(t *testing.T, suffix string) *world {
 
 // The index of an older release is not used. It is replaced, also for records in the bucket.
 func TestOlderIndex(t *testing.T) {
-	for _, suffix := range []string{olderSuffix, previousSuffix} {
+	for _, suffix := range []string{".index", "-v2.index", "-v3.index"} {
 		t.Run(suffix, func(t *testing.T) { replacesOlderIndex(t, suffix) })
 	}
 }

@@ -39,7 +39,7 @@ var le = binary.LittleEndian
 
 // Rules is the version of the rules that split records into words, fields and numbers. A file that
 // was built by other rules could exclude matching records.
-const Rules = 3
+const Rules = 4
 
 // rules is a checksum of Rules and the versions of the Unicode tables.
 var rules = crc32c.Sum(fmt.Appendf(nil, "%s %s %d", unicode.Version, norm.Version, Rules))

@@ -170,7 +170,7 @@ func TestFormat(t *testing.T) {
 		}
 		sum := crc32c.New()
 		_ = binary.Write(sum, le, f.bits)
-		if got := sum.Sum32(); got != want || Rules != 3 {
+		if got := sum.Sum32(); got != want || Rules != 4 {
 			t.Errorf("the filter has the checksum %#x, want %#x: raise Rules", got, want)
 		}
 	}

@@ -234,7 +234,11 @@ func (e *equal) expression(int32) index.Expression {
 	if e.words == nil {
 		return index.Blank(e.field, alone(e))
 	}
-	return index.In(e.field, e.words.words, "", alone(e))
+	words := e.words.words
+	if bytes.IndexByte(e.text, '\\') >= 0 && text.LooksLikeDocument(e.text) {
+		words = nil // the index has those of the decoded strings
+	}
+	return index.In(e.field, words, "", alone(e))
 }
 
 func (e *equal) fieldsOnly() bool { return true }
@@ -343,7 +347,10 @@ func (b *between) needles() []clause {
 
 // begins reports whether the JSON after a field's name may begin with a number within the bounds.
 func (b *between) begins(rest []byte) bool {
-	if rest = skipSpace(rest); len(rest) == 0 || rest[0] != ':' {
+	if len(rest) == 0 || rest[0] != '"' {
+		return len(rest) > 0 && rest[0] == '\\' // the name may be in a document inside a string
+	}
+	if rest = skipSpace(rest[1:]); len(rest) == 0 || rest[0] != ':' {
 		return false
 	}
 	if rest = skipSpace(rest[1:]); len(rest) == 0 {

@@ -174,8 +174,9 @@ func TestNumbersByValue(t *testing.T) {
 		values = append(values, `{"n":`+n+`}`)
 	}
 	expect(t, values, map[string]string{
-		"n:5": "0 4 5 6 7 8 9", "n:5.0": "0 4 5 9", "n:-5": "1 6 7 8", "n:12.50": "3", "n:25": "", "NOT n:5": "1 2 3 10",
-		"n=5": "0 4 5 8 9", `n="5"`: "0 8", `n:"5"`: "0 1 2 3 4 6 7 8", "n:(12.5 OR 5.25)": "2 3",
+		"n:5": "0 4 5 6 8 9", "n:5.0": "0 4 5 8 9", "n:-5": "1 6 7", "n:12.50": "3", "n:25": "",
+		"NOT n:5": "1 2 3 7 10",
+		"n=5":     "0 4 5 8 9", `n="5"`: "0 8", `n:"5"`: "0 1 2 3 4 6 7 8", "n:(12.5 OR 5.25)": "2 3",
 		"n:9007199254740992": "", "n:9007199254740993": "10",
 	})
 	// The block has too many texts to list them, and the number's words are in none of its records.
@@ -191,4 +192,49 @@ func TestDialectsOfJSON(t *testing.T) {
 	values := []string{`{"s":"paid","n":NaN}`, "\ufeff" + `{"s":"paid"}`, "\x00\x00\x00\x00\x09\ufeff" + `{"s":"p\u0061id"}`,
 		`{"n":[Infinity,-Infinity],"s":"paid"}`, `{"s":"paid","n":Nanny}`}
 	expect(t, values, map[string]string{"s:paid": "0 1 2 3", "n:NaN": "0", "n:>5": "3"})
+}
+
+func TestDecimalStrings(t *testing.T) {
+	var values []string
+	for _, n := range strings.Fields("5 -5 12.50 5.99 0.5 5.00 +4917 4917 01234 1234 1e5 5.1.2") {
+		values = append(values, `{"amount":"`+n+`"}`)
+	}
+	expect(t, values, map[string]string{
+		"amount:5": "0 5 11", "amount:12.5": "2", "amount:12": "", "amount:99": "", "amount:0.50": "4",
+		"amount:4917": "6 7", "amount:01234": "8", "amount:1234": "9", "amount:100000": "", "amount:1e5": "10",
+		`amount:"5"`: "0 1 3 4 5 11", "amount=5": "0", "amount=12.5": "", "99": "3",
+	})
+	expect(t, []string{`{"amount":"-5"}`}, map[string]string{"NOT amount:5": "0"})
+	expect(t, []string{"-5"}, map[string]string{"value:5": "0"})
+}
+
+func TestJSONInsideStrings(t *testing.T) {
+	inside := func(name, document string) string { return fmt.Sprintf(`{%q:%q,"op":"c"}`, name, document) }
+	const document = `{"id": 7, "note": "first line\ntimeout", "place": "caf\u00e9", "o": {"s": "\u006fpen"}}`
+	values := []string{
+		inside("after", document), inside("outer", inside("after", document)), fmt.Sprintf("%q", document),
+		inside("tags", `["a\tbee",{"n":1}]`), inside("after", `{"id": 8, "note": "C:\new`),
+	}
+	expect(t, values, map[string]string{
+		"timeout": "0 1 2", "ntimeout": "", "café": "0 1 2", `"line timeout"`: "0 1 2", "open": "0 1 2",
+		"after:timeout": "0", "after.o.s=open": "0", "after.id:7": "0", "after.id:>6": "0", "after.o:*": "0",
+		"outer.after.id:7.0": "1", "id:7": "2", "op:c": "0 1 3 4", "after=" + Quote(document): "0",
+		"tags:bee": "3", "tags.n:1": "3", "tags=" + Quote("a\tbee"): "", "after.id:8": "", "after:new": "4",
+	})
+	expect(t, []string{document}, map[string]string{"value=" + Quote(document): "0"})
+	expect(t, []string{inside("after", `{"id":7}`)}, map[string]string{"after.id:>6": "0"})
+}
+
+func TestEqualNumbersAreOneValue(t *testing.T) {
+	field, err := ParseField("n")
+	if err != nil {
+		t.Fatal(err)
+	}
+	v := record.View{Value: []byte(`{"n":[5.0,0.5e1,-0.0,-12.50,1E3,1e-3,9007199254740993,"1.10",-Infinity,1e-200,null]}`)}
+	s := Scanner{Query: &Query{}}
+	values := s.AppendValues(nil, field, &v)
+	const want = "[5 5 0 -12.5 1000 0.001 9007199254740993 1.10 -Infinity 1e-200 null]"
+	if got := fmt.Sprintf("%s", values); got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
 }

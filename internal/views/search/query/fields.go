@@ -133,6 +133,7 @@ func (p *parser) fieldValue(name fieldOf, prefix string) (condition, error) {
 // equalTo reads the exact text of a field.
 func (p *parser) equalTo(name *fieldOf) (condition, error) {
 	start, given := p.at, ""
+	asText := func(field text.FieldName) textCondition { return newEqual(field, given) }
 	if p.at < len(p.text) && p.text[p.at] == '"' {
 		var err error
 		if given, err = p.quoted(); err != nil {
@@ -140,7 +141,7 @@ func (p *parser) equalTo(name *fieldOf) (condition, error) {
 		}
 	} else if given = p.run(); given == "" {
 		return nil, p.fail(start, "a value is missing after the equals sign; for example key=4711, or key=\"\" for an empty key")
-	} else if c := name.number(given, func(field text.FieldName) textCondition { return newEqual(field, given) }); c != nil {
+	} else if c := name.number('=', given, asText); c != nil {
 		return c, nil
 	}
 	c := name.on(func(field text.FieldName) condition { return newEqual(field, given) })

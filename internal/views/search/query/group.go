@@ -47,16 +47,26 @@ func (f *Field) IsHeader() bool { return f.of.header }
 // Is reports whether the field has the given name.
 func (f *Field) Is(name text.FieldName) bool { return slices.Contains(f.of.forms, name) }
 
-// AppendValues appends the scalars of a JSON field, which has several within arrays. v must be the
-// record that has just matched, and the values are valid as long as it is.
+// AppendValues appends the scalars of a JSON field, which has several within arrays. Equal numbers
+// get the same spelling. v must be the record that has just matched, and the values are valid as
+// long as it is.
 func (s *Scanner) AppendValues(values [][]byte, f *Field, v *record.View) [][]byte {
 	if s.Query.root == nil { // otherwise matching has split the record
 		s.words.Split(v)
 	}
+	s.normal = s.normal[:0]
 	for i := range s.words.Fields {
-		if found := &s.words.Fields[i]; f.Is(found.Name) {
-			values = append(values, s.words.TextOf(found))
+		found := &s.words.Fields[i]
+		if !f.Is(found.Name) {
+			continue
 		}
+		value := s.words.TextOf(found)
+		if found.Bare {
+			start := len(s.normal)
+			s.normal = text.AppendNormal(s.normal, value)
+			value = s.normal[start:]
+		}
+		values = append(values, value)
 	}
 	return values
 }

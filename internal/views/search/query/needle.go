@@ -159,14 +159,14 @@ func lower(c byte) byte {
 	return c
 }
 
-// endOfName returns the needle for a field's name: the name in lower case with its closing quote;
-// nil if JSON can spell the name in several ways. The opening quote is left out, because the name
-// may be the end of a dotted name.
+// endOfName returns the needle for a field's name: the name in lower case; nil if JSON can spell
+// the name in several ways. The quotes are left out: the name may be the end of a dotted name, and
+// inside a string they are escaped.
 func endOfName(name string) []byte {
 	if strings.IndexFunc(name, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' || r == '/' }) >= 0 {
 		return nil
 	}
-	return append([]byte(strings.ToLower(name)), '"')
+	return []byte(strings.ToLower(name))
 }
 
 // caseBit is the bit in which the cases of an ASCII letter differ.

@@ -2,6 +2,7 @@ package query
 
 import (
 	"regexp"
+	"strings"
 	"sync"
 
 	"chronik/internal/views/search/index"
@@ -13,6 +14,10 @@ import (
 type byValue struct {
 	value  between
 	asText textCondition
+	// decimals makes strings such as "12.5" count as numbers, as the cells of an imported CSV file.
+	decimals bool
+	// padded is set if the query has leading zeros. The postcode 01234 is not the string "1234".
+	padded bool
 }
 
 // textCondition is a condition on the text of a field.
@@ -26,9 +31,9 @@ var decimalNumber = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d+)?$`)
 })
 
-// number returns the condition for a text without quotes, if that is a number and the field is
-// one of a JSON document. Otherwise it returns nil.
-func (f *fieldOf) number(given string, asText func(text.FieldName) textCondition) condition {
+// number returns the condition for a text without quotes after the operator : or =, if that is a
+// number and the field is one of a JSON document. Otherwise it returns nil.
+func (f *fieldOf) number(operator byte, given string, asText func(text.FieldName) textCondition) condition {
 	if !f.inDocument() || len(given) > text.NumberMax || !decimalNumber().MatchString(given) {
 		return nil
 	}
@@ -36,8 +41,11 @@ func (f *fieldOf) number(given string, asText func(text.FieldName) textCondition
 	if !ok {
 		return nil
 	}
+	digits := strings.TrimLeft(given, "+-")
+	padded := len(digits) > 1 && digits[0] == '0' && '0' <= digits[1] && digits[1] <= '9'
 	return f.on(func(field text.FieldName) condition {
-		return &byValue{value: between{field: field, name: f.name, low: b, high: b}, asText: asText(field)}
+		value := between{field: field, name: f.name, low: b, high: b}
+		return &byValue{value: value, asText: asText(field), decimals: operator == ':', padded: padded}
 	})
 }
 
@@ -51,8 +59,11 @@ func (n *byValue) matches(s *text.Splitter, _ int32) bool {
 }
 
 func (n *byValue) holds(s *text.Splitter, f *text.Field) bool {
-	if f.Bare {
-		return n.value.has(s.TextOf(f))
+	switch value := s.TextOf(f); {
+	case f.Bare:
+		return n.value.has(value)
+	case n.decimals && text.IsDecimal(value):
+		return !n.padded && n.value.has(value)
 	}
 	return n.asText.holds(s, f)
 }

@@ -303,7 +303,7 @@ func (p *parser) value() (condition, error) {
 		p.doubtPartial(given)
 	}
 	asWords := func(field text.FieldName) textCondition { return newPhrase(field, text.Words(given), false) }
-	if c := p.name.number(given, asWords); c != nil {
+	if c := p.name.number(':', given, asWords); c != nil {
 		return c, nil
 	}
 	return p.words(start, word, prefix)

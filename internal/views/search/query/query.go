@@ -62,8 +62,9 @@ type Scanner struct {
 
 	words  text.Splitter
 	view   record.View
-	next   []int // the next position of each text (needle) in the query's first clause
-	hidden int   // position of the next character, such as a JSON escape, that may disguise a needle
+	normal []byte // memory for AppendValues
+	next   []int  // the next position of each text (needle) in the query's first clause
+	hidden int    // position of the next character, such as a JSON escape, that may disguise a needle
 }
 
 // Scan calls visit for the matching records of a batch with offsets in [from, to), in order. data

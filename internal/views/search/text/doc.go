@@ -7,8 +7,9 @@
 //
 // A record has words in its key, its value and the values of its headers. If a key or value is
 // JSON, each of its scalars is also a [Field] with the words in it, and a string's escapes are
-// decoded. JSON may have a byte-order mark, NaN and Infinity. Bytes that are not UTF-8 separate
-// words, so that the readable parts of binary values are found.
+// decoded. So are those of JSON inside a string, whose fields count as nested in the string's. JSON
+// may have a byte-order mark, NaN and Infinity. Bytes that are not UTF-8 separate words, so that
+// the readable parts of binary values are found.
 //
 // Index files depend on these rules. A change of them needs a new index.Rules.
 //

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
+	"slices"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -26,7 +27,12 @@ type document struct {
 	word    int
 	depth   int // the number of open containers in s.open
 	names   int // the number of field names read so far
+	// A document inside a string has a level above 0. Its containers follow outer others in s.open.
+	level, outer int
 }
+
+// levelsMax limits documents inside strings, because each level reads the text again.
+const levelsMax = 4
 
 // namesKept is the number of field names that are cached from the previous document.
 const namesKept = 32
@@ -43,7 +49,10 @@ type knownName struct {
 // has escapes. It returns false if the text is not JSON. It does not check the digits of numbers.
 func (s *Splitter) document(text []byte, at int32, root FieldName, word int, escapes bool) bool {
 	d := document{s: s, text: text, at: at, word: word, escapes: escapes}
-	name := root
+	return d.read(root)
+}
+
+func (d *document) read(name FieldName) bool {
 	for d.p >= 0 {
 		if entered := d.value(name); !entered {
 			d.close()
@@ -51,10 +60,10 @@ func (s *Splitter) document(text []byte, at int32, root FieldName, word int, esc
 		if d.p < 0 {
 			break
 		}
-		if d.depth == 0 {
-			return d.space() == len(text)
+		if d.depth == d.outer {
+			return d.space() == len(d.text)
 		}
-		if top := &s.open[d.depth-1]; top.array {
+		if top := &d.s.open[d.depth-1]; top.array {
 			name = top.name
 		} else {
 			name = d.name(top.name)
@@ -77,7 +86,7 @@ func (d *document) value(name FieldName) (entered bool) {
 	case c == '{' || c == '[':
 		// Other containers take the name of the enclosing array, or of the record's key, value or
 		// header.
-		if d.depth > 0 && !d.s.open[d.depth-1].array {
+		if d.depth > d.outer && !d.s.open[d.depth-1].array {
 			d.s.Containers = append(d.s.Containers, name)
 		}
 		d.s.open = append(d.s.open[:d.depth], container{name, c == '['})
@@ -101,7 +110,7 @@ func (d *document) value(name FieldName) (entered bool) {
 
 // close reads the ends of containers, and the comma before the next value.
 func (d *document) close() {
-	for d.p >= 0 && d.depth > 0 {
+	for d.p >= 0 && d.depth > d.outer {
 		if d.space() == len(d.text) {
 			d.p = -1
 			return
@@ -156,13 +165,16 @@ func (d *document) scalar(name FieldName, from, to int, decoded []byte) {
 	s := d.s
 	f := Field{Name: name, start: d.at + int32(from), end: d.at + int32(to)}
 	if d.escapes {
-		if decoded == nil {
+		escaped := decoded != nil
+		if !escaped {
 			decoded = d.text[from:to]
 		}
 		f.start = s.add(decoded)
 		f.end = f.start + int32(len(decoded))
 		f.From = int32(len(s.Words))
-		s.words(decoded, f.start)
+		if !escaped || !d.inner(name, decoded) {
+			s.words(decoded, f.start)
+		}
 		f.To = int32(len(s.Words))
 	} else {
 		for d.word < len(s.Words) && s.Words[d.word].from < f.start {
@@ -175,6 +187,27 @@ func (d *document) scalar(name FieldName, from, to int, decoded []byte) {
 		f.To = int32(d.word)
 	}
 	s.Fields = append(s.Fields, f)
+}
+
+// inner appends the words and fields of the document inside a field's string, and returns false if
+// that is not JSON. Debezium writes MongoDB's documents so. Their escapes are escaped once more,
+// and as plain text, first\nsecond would have the word nsecond.
+func (d *document) inner(name FieldName, content []byte) bool {
+	text := documentOf(content)
+	if text == nil || content[0] == 0 || d.level == levelsMax { // a string has no prefix with a schema ID
+		return false
+	}
+	s := d.s
+	words, fields, containers := len(s.Words), len(s.Fields), len(s.Containers)
+	in := document{s: s, text: text, escapes: true, depth: d.depth, outer: d.depth, level: d.level + 1}
+	if !in.read(name) {
+		s.Words, s.Fields, s.Containers = s.Words[:words], s.Fields[:fields], s.Containers[:containers]
+		return false
+	}
+	// The field has one value, the string, even if that holds an array.
+	nested := slices.DeleteFunc(s.Fields[fields:], func(f Field) bool { return f.Name == name })
+	s.Fields = s.Fields[:fields+len(nested)]
+	return true
 }
 
 // quoted reads a string. decoded is nil if the string has no escapes; then it is text[start:end].

@@ -180,38 +180,79 @@ func decimalDigits(buf, number []byte) scientific {
 	return s
 }
 
-// IsPlain reports whether a number is written as [Plain] writes it, apart from its sign.
-func IsPlain(number []byte) bool {
-	number = bytes.TrimPrefix(number, []byte("-"))
+// IsDecimal reports whether a text is a number such as -12.50: without a plus sign, leading zeros
+// or an exponent. Texts such as +4917, 007 and 1e5 are more often identifiers than numbers.
+func IsDecimal(text []byte) bool {
+	if len(text) == 0 || len(text) > NumberMax {
+		return false
+	}
+	if text[0] == '-' {
+		text = text[1:]
+	}
 	point := -1
-	for i, c := range number {
-		if c == '.' {
+	for i, c := range text {
+		if c == '.' && point < 0 {
 			point = i
 		} else if c < '0' || c > '9' {
 			return false
 		}
 	}
-	last := len(number) - 1
-	if last < 0 || last > 0 && number[0] == '0' && point != 1 {
+	last := len(text) - 1
+	if last < 0 || last > 0 && text[0] == '0' && point != 1 {
 		return false
 	}
-	return point < 0 || point > 0 && point < last && number[last] != '0'
+	return point < 0 || point > 0 && point < last
+}
+
+// IsPlain reports whether a number is written as [Plain] writes it, apart from its sign.
+func IsPlain(number []byte) bool {
+	return IsDecimal(number) && (number[len(number)-1] != '0' || bytes.IndexByte(number, '.') < 0)
 }
 
 // Plain returns a decimal number without its sign, an exponent and needless zeros, such as 12.5 for
 // -1.250e1. The result is empty if it would be longer than any number that is compared.
 func Plain(number string) string {
-	s := decimalDigits(nil, []byte(number))
-	digits, whole := string(s.digits), int(s.exponent)
-	switch {
-	case digits == "":
-		return "0"
-	case max(s.exponent, -s.exponent) > NumberMax:
-		return ""
-	case whole <= 0:
-		return "0." + strings.Repeat("0", -whole) + digits
-	case whole < len(digits):
-		return digits[:whole] + "." + digits[whole:]
+	return string(decimalDigits(nil, []byte(number)).appendPlain(nil))
+}
+
+// AppendNormal appends the one spelling that equal JSON numbers share, such as -12.5 for -1.250e1.
+// It appends any other literal as it is.
+func AppendNormal(dst, literal []byte) []byte {
+	if _, ok := NumberOf(literal); !ok || literal[len(literal)-1] > '9' { // as in Infinity
+		return append(dst, literal...)
 	}
-	return digits + strings.Repeat("0", whole-len(digits))
+	var digits [NumberMax]byte
+	s := decimalDigits(digits[:0], literal)
+	if s.isHuge() {
+		return append(dst, literal...)
+	}
+	if s.sign < 0 {
+		dst = append(dst, '-')
+	}
+	return s.appendPlain(dst)
+}
+
+// isHuge reports whether a number is too long to be written without an exponent.
+func (s scientific) isHuge() bool { return max(s.exponent, -s.exponent) > NumberMax }
+
+var zeros = strings.Repeat("0", NumberMax)
+
+func (s scientific) appendPlain(dst []byte) []byte {
+	switch whole := int(s.exponent); {
+	case len(s.digits) == 0:
+		return append(dst, '0')
+	case s.isHuge():
+		return dst
+	case whole <= 0:
+		dst = append(dst, "0."...)
+		dst = append(dst, zeros[:-whole]...)
+		return append(dst, s.digits...)
+	case whole < len(s.digits):
+		dst = append(dst, s.digits[:whole]...)
+		dst = append(dst, '.')
+		return append(dst, s.digits[whole:]...)
+	default:
+		dst = append(dst, s.digits...)
+		return append(dst, zeros[:whole-len(s.digits)]...)
+	}
 }

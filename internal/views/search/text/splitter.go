@@ -2,6 +2,7 @@ package text
 
 import (
 	"bytes"
+	"sort"
 	"strings"
 
 	"chronik/internal/base/record"
@@ -116,12 +117,13 @@ func (s *Splitter) add(text []byte) (start int32) {
 }
 
 func (s *Splitter) text(from, to int32) []byte {
-	for i := len(s.texts) - 1; i >= 0; i-- {
-		if t := &s.texts[i]; t.start <= from {
-			return t.text[from-t.start : to-t.start]
-		}
+	// A document with escapes has a text for each name and scalar, which may be thousands.
+	after := sort.Search(len(s.texts), func(i int) bool { return s.texts[i].start > from })
+	if after == 0 {
+		return nil
 	}
-	return nil
+	t := &s.texts[after-1]
+	return t.text[from-t.start : to-t.start]
 }
 
 // TextOf returns the text of a field: the bytes of the key, the value or the header, or the decoded

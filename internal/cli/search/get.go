@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/http/api"
 )
@@ -57,6 +57,9 @@ Without a key, get prints the latest record of every key, in no fixed order.`,
 }
 
 func (g *getting) run(cmd *cobra.Command, args []string) (err error) {
+	if place, err := api.ParseRecordPlace(args[0]); err == nil {
+		return exit.Usagef("get finds records by their keys; `chronik consume %v` prints the one at that offset", place)
+	}
 	read := g.all
 	format := "key-value"
 	if len(args) > 1 {
@@ -130,7 +133,7 @@ func (g *getting) all(cmd *cobra.Command, args []string) error {
 		if err := g.printAll(cmd, v.Records); err != nil {
 			return err
 		}
-		hints = append(hints, slices.DeleteFunc(v.Hints, func(hint string) bool { return slices.Contains(hints, hint) })...)
+		hints = appendNew(hints, v.Hints)
 		if !v.More {
 			noteHints(cmd, hints)
 			return nil

@@ -127,7 +127,7 @@ func (s *searchFlags) add(cmd *cobra.Command, limit int) {
 	f := cmd.Flags()
 	f.StringVar(&s.since, "since", "", "only records since this `TIME`: 90s, 2h or 7d ago, 2026-12-24T08:00:00Z, or ms since 1970")
 	f.StringVar(&s.until, "until", "", "only records before this `TIME`")
-	f.IntVarP(&s.limit, "limit", "n", limit, "the maximum number of records, up to 10000")
+	f.IntVarP(&s.limit, "limit", "n", limit, "the maximum number of records, up to 10000; exports default to all")
 	s.format.Add(cmd, "line", "line, or a format of consume: value, key-value, json, csv or a pattern")
 	f.BoolVar(&s.raw, "raw", false, "print raw bytes instead of decoding with the schema")
 	s.decoders.Add(cmd)
@@ -146,9 +146,9 @@ func (s *searchFlags) printer(cmd *cobra.Command) (print func(io.Writer, output.
 	return s.decoders.Before(cmd, s.raw, print)
 }
 
-// beginExport writes the header of an export, if the output is one. It puts the records in the
-// order of the log, so that an import leaves each key at its latest value.
-func (s *searchFlags) beginExport(cmd *cobra.Command, found []api.FoundRecord, newestFirst bool) error {
+// prepareExport puts a page of an export in the order of the log, so that an import leaves each key
+// at its latest value. Before the first page, it writes the header.
+func (s *searchFlags) prepareExport(cmd *cobra.Command, found []api.FoundRecord, first, newestFirst bool) error {
 	if !s.format.IsExport() {
 		return nil
 	}
@@ -160,6 +160,9 @@ func (s *searchFlags) beginExport(cmd *cobra.Command, found []api.FoundRecord, n
 	}
 	if newestFirst {
 		slices.Reverse(found)
+	}
+	if !first {
+		return nil
 	}
 	return s.format.Begin(cmd.OutOrStdout())
 }
@@ -199,31 +202,52 @@ func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) err
 	}
 	ctx, stop := input.UntilInterrupted(cmd.Context())
 	defer stop()
+	// An export has all matches. It takes them in the order of the log, and so can print each page.
+	whole := s.format.IsExport() && !cmd.Flags().Changed("limit")
+	if whole {
+		query.Set("order", "oldest")
+		query.Set("limit", strconv.Itoa(exportPage))
+	}
+	newestFirst := path == "/v1/search" && query.Get("order") != "oldest"
+	sum := newSummary()
+	defer s.format.End()
+	for first := true; first || whole && query.Get("cursor") != ""; first = false {
+		v, err := s.page(ctx, path+"?"+query.Encode())
+		if err != nil {
+			return err
+		}
+		s.acceptUndecoded(v.Records)
+		if err := s.prepareExport(cmd, v.Records, first, newestFirst); err != nil {
+			return err
+		}
+		for i := range v.Records {
+			if err := print(output.Raw(cmd.OutOrStdout()), s.decoded(&v.Records[i])); err != nil {
+				return err
+			}
+		}
+		noteCut(cmd, v.Records)
+		sum.add(v)
+		query.Set("cursor", v.Next)
+	}
+	return sum.print(cmd)
+}
+
+// exportPage is the number of records that an export asks for at a time, and the most that it may.
+const exportPage = 10_000
+
+// page returns the response to one request, for which --timeout applies.
+func (s *searchFlags) page(ctx context.Context, path string) (*api.SearchView, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout+connect.NodeTimeout)
 	defer cancel()
 	nodes, err := s.Find(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	v, err := s.askWithDecoders(ctx, nodes, path+"?"+query.Encode())
+	v, err := s.askWithDecoders(ctx, nodes, path)
 	if errors.Is(err, context.Canceled) {
-		return errors.New("interrupted before the end")
+		return nil, errors.New("interrupted before the end")
 	}
-	if err != nil {
-		return err
-	}
-	s.acceptUndecoded(v.Records)
-	if err := s.beginExport(cmd, v.Records, path == "/v1/search" && !s.oldest); err != nil {
-		return err
-	}
-	defer s.format.End()
-	for i := range v.Records {
-		if err := print(output.Raw(cmd.OutOrStdout()), s.decoded(&v.Records[i])); err != nil {
-			return err
-		}
-	}
-	noteHints(cmd, v.Hints)
-	return summarize(cmd, v)
+	return v, err
 }
 
 // askWithDecoders is like ask, and lets the query match what the decoders print.
@@ -318,39 +342,6 @@ func escaped(b []byte) string {
 	return strings.ReplaceAll(strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`), `\\`, `\`)
 }
 
-// summarize says what was searched.
-func summarize(cmd *cobra.Command, v *api.SearchView) error {
-	var all, read int64
-	for _, c := range v.Covered {
-		all += int64(c.To - c.From)
-		read += c.Read
-	}
-	more := ""
-	if v.More {
-		more = ", there may be more (--limit)"
-	}
-	output.Note(cmd, "%s%s; searched %s in %v, read %s", human.Count(len(v.Records), "record"), more, human.Count(all, "offset"),
-		time.Duration(v.Milliseconds*float64(time.Millisecond)).Round(100*time.Microsecond), human.Count(read, "offset"))
-	if len(v.WithoutIndex) > 0 && time.Duration(v.Milliseconds)*time.Millisecond > time.Second {
-		output.Advise(cmd, "without an index: %s; to make searches faster: chronik topic alter %s --config chronik.search=true",
-			strings.Join(v.WithoutIndex, ", "), v.WithoutIndex[0])
-	} else if len(v.WithoutIndex) == 1 {
-		output.Advise(cmd, "%s has no search index (chronik.search=false)", v.WithoutIndex[0])
-	}
-	noteCut(cmd, v.Records)
-	if len(v.Missing) == 0 {
-		return nil
-	}
-	for _, m := range v.Missing {
-		offsets := ""
-		if m.To >= 0 {
-			offsets = fmt.Sprintf(", offsets %d to %d", m.From, m.To-1)
-		}
-		output.Note(cmd, "not searched: %s/%d%s: %s", m.Topic, m.Partition, offsets, m.Reason)
-	}
-	return errors.New("not everything could be searched")
-}
-
 // noteCut names the records whose values are truncated, and reports whether there are any.
 func noteCut(cmd *cobra.Command, records []api.FoundRecord) (some bool) {
 	for _, r := range records {
@@ -360,7 +351,7 @@ func noteCut(cmd *cobra.Command, records []api.FoundRecord) (some bool) {
 			if isUndecoded(&r) {
 				fault = "too large to decode here"
 			}
-			output.Note(cmd, "the value at %s/%d@%d is %s: 'chronik consume %s --partition %d --from %d -n 1' prints all of its %s",
+			output.Note(cmd, "the value at %s/%d@%d is %s: 'chronik consume %s/%d@%d' prints all of its %s",
 				r.Topic, r.Partition, r.Offset, fault, r.Topic, r.Partition, r.Offset,
 				human.Size(int64(r.ValueSize)))
 		}

@@ -20,7 +20,8 @@
 // The node that receives the request asks the leaders, in calls that end after a second. So a
 // search ends soon after its client has gone, and continues after an election. Each answer has the
 // matching records of partitions and the ranges that are left to search. Records that a leader
-// cannot read, and partitions without a leader, are in the result ([Missing]).
+// cannot read, and partitions without a leader, are in the result ([Missing]). So is a cursor with
+// the ranges that a limit has left unsearched (cursor.go).
 //
 // In each call, a leader first searches the local records of all partitions. Only then does it wait
 // for the bucket, without a reader (bucket.go).

@@ -43,13 +43,15 @@ type Search struct {
 	Time   time.Duration // after this time, the search returns the records found so far
 
 	Decoders Decoders
+	Cursor   string // Result.Next of the same search, to continue it; replaces Since and Until
 }
 
 // Result is the result of a search. Records are in the order of their offsets within a partition,
 // and of their timestamps otherwise.
 type Result struct {
 	Records []Record
-	More    bool // there may be more matching records: a limit was reached
+	More    bool   // there may be more matching records: a limit was reached
+	Next    string // with More, the cursor for those records
 	Covered []Covered
 	Missing []Missing // ranges that could not be searched
 	Hints   []string  // about the query (query.Query.HintsAfter), and about open transactions
@@ -96,6 +98,7 @@ type partition struct {
 	stalls   int       // calls in which this partition came first and nothing advanced
 
 	undecodable int64
+	dropped     kafka.Offset // the first match, in the order of the search, beyond the limits; -1 if none
 }
 
 // ErrBusy is returned if too many searches are in progress.
@@ -114,6 +117,9 @@ func (s *Service) Search(ctx context.Context, a *Search) (*Result, error) {
 	}
 	defer leave()
 	r := s.newRunning(a)
+	if err := r.resume(); err != nil {
+		return nil, err
+	}
 	err = r.run(ctx, func() error {
 		r.merge()
 		return nil
@@ -133,6 +139,7 @@ func (s *Service) newRunning(a *Search) *running {
 		for p := range t.Partitions {
 			r.parts = append(r.parts, &partition{
 				topic: t.Name, left: Part{Topic: topicID(t.ID), Partition: p, From: -1, To: -1}, from: -1, to: -1, heard: r.start,
+				dropped: -1,
 			})
 		}
 	}
@@ -386,12 +393,18 @@ func (r *running) merge() {
 
 // stop ends the search of a partition, and keeps only its first keep records.
 func (p *partition) stop(keep int) {
+	if keep < len(p.records) {
+		p.dropped = p.records[keep].Offset
+	}
 	p.records, p.done = slices.Clip(p.records[:keep]), true
 }
 
 // result returns the records in order, and the ranges that were searched.
 func (r *running) result(took time.Duration) *Result {
 	out := &Result{More: r.more, Time: took, Records: []Record{}}
+	if r.more {
+		out.Next = r.cursor()
+	}
 	all, _ := r.places()
 	for _, at := range all {
 		p := r.parts[at.part]

@@ -263,7 +263,9 @@ type ProducedRecord struct {
 // SearchView is the response to GET /v1/search and GET /v1/trace.
 type SearchView struct {
 	Records []FoundRecord `json:"records"`
-	More    bool          `json:"more"`    // there may be more matching records: the limit was reached
+	More    bool          `json:"more"` // there may be more matching records: the limit was reached
+	// Next is set with More. As the parameter cursor, it continues the search after these records.
+	Next    string        `json:"next,omitempty"`
 	Covered []CoveredView `json:"covered"` // the ranges that were searched
 	// Missing are the ranges that could not be searched.
 	Missing []MissingView `json:"missing"`

@@ -4,36 +4,30 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"chronik/internal/node/http/api"
 )
 
-// searchPagesMax is the number of pages of a search.
-const searchPagesMax = 20
-
 // search fills the list with the records that match the filter's query, and returns the command.
 func (l *recordList) search(r *request) (string, error) {
-	f := l.Filter
-	// A search has no cursor, so a page repeats the search and leaves out the pages before it.
-	number, _ := strconv.Atoi(r.param("page")) // an invalid value selects the first page
-	number = min(max(number, 1), searchPagesMax)
-	path, command, err := f.search(number * pageRows)
+	path, command, err := l.Filter.search(pageRows)
 	if err != nil {
 		return "", err
 	}
+	cursor := r.param("cursor")
 	var got api.SearchView
-	if err := r.get(l.Look.decoding(path), &got); err != nil {
+	if err := r.get(href(l.Look.decoding(path), "cursor", cursor), &got); err != nil {
 		return "", err
 	}
 	next := ""
-	if got.More && len(got.Records) == number*pageRows && number < searchPagesMax {
-		next = r.with("page", number+1, "open", "")
+	if got.Next != "" {
+		next = r.with("cursor", got.Next, "open", "")
 	}
 	l.show(&got, next)
-	if l.Rows = l.Rows[min((number-1)*pageRows, len(l.Rows)):]; number > 1 {
-		l.Pager.First, l.Pager.Previous = r.with("page", "", "open", ""), r.with("page", number-1, "open", "")
+	if cursor != "" {
+		l.Pager.First = r.with("cursor", "", "open", "")
+		l.Empty = newEmpty("No more records match", "The earlier pages have all matches.")
 	}
 	l.Exports = exportsOf(r, l.Look)
 	return command(l.Look.flags(l.Rows...)), nil
@@ -122,7 +116,7 @@ func (l *recordList) show(got *api.SearchView, next string) {
 	for _, c := range got.Covered {
 		offsets += int64(c.To - c.From)
 	}
-	l.Pager.Summary = fmt.Sprintf("%s found among %s in %s.",
+	l.Pager.Summary = fmt.Sprintf("%s on this page; searched %s for it in %s.",
 		counted(len(l.Rows), "record"), counted(offsets, "offset"), millis(got.Milliseconds))
 	if l.Pager.Next = next; got.More && next == "" {
 		l.Pager.Summary += " There may be more: narrow the query or the times."

@@ -100,21 +100,22 @@ func TestSearchAndTrace(t *testing.T) {
 
 func TestPagesOfSearch(t *testing.T) {
 	s := newSite(t, map[string]any{"GET /v1/search": http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		from, _ := strconv.Atoi(r.FormValue("cursor"))
 		limit, _ := strconv.Atoi(r.FormValue("limit"))
-		v := api.SearchView{More: limit < 120}
-		for i := range min(limit, 120) {
+		var v api.SearchView
+		for i := from; i < min(from+limit, 120); i++ {
 			v.Records = append(v.Records, api.FoundRecord{Topic: "orders", Value: new("match " + strconv.Itoa(i) + ".")})
+		}
+		if v.More = from+limit < 120; v.More {
+			v.Next = strconv.Itoa(from + limit)
 		}
 		_ = json.NewEncoder(w).Encode(v)
 	})})
-	for page, want := range map[string][3]string{
-		"": {"match 49.", "page=2", "match 50."}, "2": {"match 50.", "page=3", "match 49."}, "3": {"match 119.", "page=2", "page=4"},
-	} {
-		got := s.get("records?topic=orders&q=match&page="+page).want(200, want[0], want[1])
-		if strings.Contains(got.Body.String(), want[2]) {
-			t.Errorf("page %s has %s", page, want[2])
-		}
-	}
+	const list = "records?topic=orders&q=match&cursor="
+	s.get(list).want(200, "match 49.", "cursor=50", "50 records on this page").lacks("match 50.")
+	s.get(list+"50").want(200, "match 50.", "cursor=100", "50 records on this page").lacks("match 49.")
+	s.get(list+"100").want(200, "match 119.", "20 records on this page").lacks("cursor=150")
+	s.get(list+"120").want(200, "No more records match")
 }
 
 func TestExportOfSearch(t *testing.T) {

@@ -43,6 +43,7 @@ var searchParameters = []parameter{
 	{"until", "string", "Only records before this time."},
 	{"limit", "integer", "The maximum number of records, 1 to 10000; 100 by default."},
 	{"order", "string", "newest, or oldest to get the oldest records first."},
+	{"cursor", "string", "Continue the same search after a response, whose field next this is."},
 	{"timeout", "string", "The time after which the response has what was found, 20s by default."},
 	{"key_decoder", "string", "Also match keys as this decoder shows them, such as int16 or hex."},
 	{"value_decoder", "string", "Like key_decoder, for values."},
@@ -97,8 +98,8 @@ func recordOperations() map[string]operation {
 			response: object{}, complete: files("application/jsonl", "text/csv"), errors: failures, query: recordParameters(recordapi.ExportParameters, map[string]string{
 				"limit": "integer The maximum number of records; by default all.", "format": "string jsonl by default, or csv.",
 				"since":       "string Only records with this timestamp or a later one: a duration before now (2h), RFC 3339, or milliseconds since 1970.",
-				"until":       "string Only records with an earlier timestamp. A partition is read until its records are a day past it.",
-				"read_to_end": "boolean With until, read each partition to its end, to find records that are more than a day late."})},
+				"until":       "string Only records with an earlier timestamp.",
+				"read_to_end": "boolean With until, find late records also in more than 256 MiB of a partition in the bucket."})},
 		"GET " + topic + "count": {summary: "The exact number of matching records, also by a field and over time", response: api.CountView{},
 			errors: failures, query: recordParameters(recordapi.CountParameters, exactParameters)},
 		"GET " + topic + "latest": {summary: "The current value of a key, or a page of all keys", response: api.LatestView{},

@@ -2,6 +2,7 @@ package recordapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"net/url"
@@ -65,6 +66,9 @@ func (a *API) search(r *web.Request, trace bool) (any, error) {
 		}
 	}
 	found, err := a.Search.Search(r.Context(), s)
+	if errors.Is(err, search.ErrCursor) {
+		return nil, web.RefuseField("cursor", "%v", err)
+	}
 	if err != nil {
 		return nil, searchFailure(r, err)
 	}
@@ -88,6 +92,8 @@ func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error
 		}
 		switch name {
 		case "query", "topic":
+		case "cursor":
+			a.Cursor = value
 		case "since":
 			a.Since, err = api.ParseTimestamp(value, now)
 		case "until":
@@ -109,7 +115,8 @@ func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error
 				return nil, web.RefuseField(name, "want a duration of at most %v, such as 20s", searchTimeMax)
 			}
 		default:
-			return nil, web.RefuseField(name, "unknown parameter; want query, topic, since, until, limit, order, timeout, key_decoder or value_decoder")
+			return nil, web.RefuseField(name, "unknown parameter; want query, topic, since, until, limit, order, "+
+				"cursor, timeout, key_decoder or value_decoder")
 		}
 		if err != nil {
 			return nil, web.RefuseField(name, "%v", err)
@@ -125,7 +132,7 @@ func parseSearch(q url.Values, trace bool, now time.Time) (*search.Search, error
 }
 
 func searchView(found *search.Result, without []string) *api.SearchView {
-	v := &api.SearchView{Records: []api.FoundRecord{}, More: found.More, Covered: []api.CoveredView{},
+	v := &api.SearchView{Records: []api.FoundRecord{}, More: found.More, Next: found.Next, Covered: []api.CoveredView{},
 		Missing: []api.MissingView{}, WithoutIndex: without, Hints: found.Hints, Undecodable: found.Undecodable,
 		Milliseconds: math.Round(float64(found.Time)/float64(time.Microsecond)) / 1000}
 	for i := range found.Records {

@@ -111,6 +111,7 @@ func TestExamplesOfProduceAndConsume(t *testing.T) {
 		"chronik consume orders --from -10":         "1\n2\n",
 		"chronik consume orders --from @2026-11-22": "1\n2\n",
 		"chronik consume orders --from 42":          "chronik: there is no offset 42: orders/0 ends at 0\n",
+		"chronik consume orders/1@0":                "1\n",
 		"chronik consume orders --from @2h":         "1\n2\n",
 		"chronik consume orders --until @1h":        "key,customer.id\n",
 		"chronik consume orders --share":            "1\n2\n",

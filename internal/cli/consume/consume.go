@@ -42,8 +42,7 @@ type consumeFlags struct {
 	raw       bool
 	decoders  output.Decoders
 	registry  *connect.RegistryFlags
-
-	oldEndOffsets map[fetch.TopicPartition]int64 // see oldEnds
+	only      *api.RecordPlace // the one record that the argument asks for
 }
 
 const help = `Consume prints records, starting at --from. By default it waits for new records.
@@ -53,8 +52,12 @@ offsets, commits the offsets of printed records, and waits for new records.
 
 --until stops each partition before an offset or a time; --from then defaults to
 start. If consume exits at the end, it prints only records with timestamps in
-the range. To find late records, it reads on until a partition's records are a
-day past --until, or with --read-to-end to the partition's end.
+the range, however late they were written. Kafka cannot find those, nor does a
+node search much of the bucket for them. Consume then stops where a partition's
+records are a day past --until, unless --read-to-end is set.
+
+TOPIC/PARTITION@OFFSET prints that record, and fails if there is none. With -n,
+--until or --follow, it says where to start.
 
 With --share, the group is a share group, whose members read the topics as a
 queue. Consume accepts each record that it has printed, and releases the others.
@@ -98,6 +101,7 @@ func Command() *cobra.Command {
   chronik consume orders --from @2026-11-22T08:00:00Z    # records since a time
   chronik consume orders --from @2h    # records of the last two hours
   chronik consume orders --from 42 --partition 0 -n 1
+  chronik consume orders/1@0    # the record at offset 0 of partition 1
   chronik consume orders --until @1h --format csv --columns key,customer.id
   chronik consume orders --share --group workers -n 2    # read as a queue
   chronik consume orders --group billing --format '%t/%p@%o %k: %s\n'`,
@@ -112,7 +116,7 @@ func Command() *cobra.Command {
 	f.StringVar(&p.from, "from", "", "where to begin reading: start, end, an offset, "+
 		"-N for the last N records of each partition, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
 	f.StringVar(&p.until, "until", "", "where to stop reading: before an offset or @TIME, or at the current end")
-	f.BoolVar(&p.toEnd, "read-to-end", false, "with --until TIME, also find records that are more than a day late")
+	f.BoolVar(&p.toEnd, "read-to-end", false, "with --until TIME, find all late records, even in Kafka or the bucket")
 	f.Int32SliceVarP(&p.partition, "partition", "p", nil, "read only these `PARTITIONS`")
 	f.Int64VarP(&p.count, "count", "n", 0, "exit after this number of records")
 	f.BoolVarP(&p.follow, "follow", "f", false, "wait for new records at the end")
@@ -144,6 +148,9 @@ func (p *consumeFlags) options(topics []string, parts map[string]map[int32]kgo.O
 	case "uncommitted":
 	default:
 		return nil, exit.Usagef("--isolation %q: want committed or uncommitted", p.isolation)
+	}
+	if p.stopsByTimestamp() { // runByTime adds the partitions that it needs
+		return opts, nil
 	}
 	if p.group == "" {
 		return append(opts, kgo.ConsumePartitions(parts)), nil
@@ -189,6 +196,9 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	if err != nil {
 		return err
 	}
+	if topics, err = p.takePlace(cmd, topics); err != nil {
+		return err
+	}
 	if err := p.check(cmd, topics); err != nil {
 		return err
 	}
@@ -203,7 +213,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	defer p.format.End()
 	if p.bounded() {
 		if parts = rest.offsets(); len(parts) == 0 {
-			return nil
+			return p.checkPrinted(0)
 		}
 	}
 	opts, err := p.options(topics, parts)
@@ -236,16 +246,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 	if p.from == "" && p.group == "" && !p.bounded() {
 		output.Advise(cmd, "waiting for new records; --from start also prints the earlier ones")
 	}
-	err = r.run(ctx)
-	if errors.Is(err, errUndecoded) { // the earlier records are valid
-		if ctx.Err() != nil {
-			err = r.interrupted()
-		}
-		err = errors.Join(err, r.out.Flush())
-	}
-	if errors.Is(err, syscall.EPIPE) {
-		err = nil // the reader is gone, as with `| head`
-	}
+	err = r.printAll(ctx)
 	if ctx.Err() == nil {
 		stopSignals() // from now on, a signal ends the process
 	}
@@ -275,9 +276,6 @@ func (p *consumeFlags) starts(
 			return p.checkReach(ctx, admin.Over(client), parts)
 		}
 		rest, err = p.unread(ctx, admin.Over(client), parts, func(format string, args ...any) { output.Note(cmd, format, args...) })
-		if _, stops := p.times.Horizon(); err == nil && stops && p.last() == 0 {
-			p.oldEndOffsets = p.oldEnds(cmd.Context(), client, rest)
-		}
 		if err != nil || p.last() == 0 {
 			return err
 		}

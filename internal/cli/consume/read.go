@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -129,8 +130,9 @@ type reading struct {
 	printed int64
 	waits   bool // whether "waiting for the brokers" was printed
 
-	past       map[fetch.TopicPartition]export.Run
-	disordered bool // whether noteDisorder has warned
+	past          map[fetch.TopicPartition]export.Run
+	disordered    bool                           // whether noteDisorder has warned
+	oldEndOffsets map[fetch.TopicPartition]int64 // see oldEnds
 
 	ids        map[string]kadm.TopicID // topic IDs by name; set with --share
 	idsChecked time.Time
@@ -138,6 +140,26 @@ type reading struct {
 
 // pollMax is how long to wait for records before checking why none arrive.
 const pollMax = 500 * time.Millisecond
+
+// printAll prints what the flags ask for, and returns the command's error.
+func (r *reading) printAll(ctx context.Context) error {
+	run := r.run
+	if r.flags.stopsByTimestamp() {
+		run = r.runByTime
+	}
+	switch err := run(ctx); {
+	case errors.Is(err, syscall.EPIPE): // the reader is gone, as with `| head`
+		return nil
+	case errors.Is(err, errUndecoded): // the earlier records are valid
+		if ctx.Err() != nil {
+			err = r.interrupted()
+		}
+		return errors.Join(err, r.out.Flush())
+	case err != nil:
+		return err
+	}
+	return r.flags.checkPrinted(r.printed)
+}
 
 // run prints records until ctx ends, --count is reached, or all records are read.
 func (r *reading) run(ctx context.Context) error {
@@ -180,7 +202,7 @@ func (r *reading) run(ctx context.Context) error {
 			progress = time.Now()
 		}
 		if time.Since(progress) > r.timeout {
-			return r.missing(why)
+			return r.rest.missing(r.timeout, why)
 		}
 	}
 	return nil
@@ -415,11 +437,11 @@ func (r *reading) noteDeleted(p fetch.TopicPartition, from, to int64) {
 }
 
 // missing returns the error that lists the missing offsets.
-func (r *reading) missing(why map[fetch.TopicPartition]error) error {
+func (u unread) missing(timeout time.Duration, why map[fetch.TopicPartition]error) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "no records received within --timeout %v; missing offsets:", r.timeout)
-	for _, p := range r.rest.sorted() {
-		left := r.rest[p]
+	fmt.Fprintf(&b, "no records received within --timeout %v; missing offsets:", timeout)
+	for _, p := range u.sorted() {
+		left := u[p]
 		fmt.Fprintf(&b, "\n  %s/%d: %d to %d", p.Topic, p.Partition, left.Next, left.End-1)
 		if why[p] != nil {
 			fmt.Fprintf(&b, ": %v", why[p])

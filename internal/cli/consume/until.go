@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -130,15 +131,39 @@ func (p *consumeFlags) cutAtUntil(ctx context.Context, client *kgo.Client, rest 
 	if err != nil {
 		return err
 	}
-	var cursors []*fetch.Cursor
+	later := unread{}
 	for index, l := range logs {
 		at := fetch.TopicPartition{Topic: l.Topic, Partition: l.Index}
-		left := rest[at]
-		if listed[index] >= left.End {
-			continue
+		if left := rest[at]; listed[index] < left.End {
+			later[at] = &fetch.Stretch{Next: listed[index], End: left.End}
+			left.End = listed[index]
 		}
-		c := &fetch.Cursor{TopicPartition: at, Stretch: *left, Uncommitted: p.isolation == "uncommitted", Size: tailBytes}
-		c.Next, left.End = listed[index], listed[index]
+	}
+	err = choosing{client, p.times, patience}.run(ctx, later, func(answers []*chosen) error {
+		for _, a := range answers {
+			if n := len(a.Stretches); n > 0 {
+				rest[a.TopicPartition].End = int64(a.Stretches[n-1].To)
+			}
+			later[a.TopicPartition].Next = int64(a.Next)
+		}
+		return nil
+	})
+	if err == nil {
+		err = p.extendUnaided(ctx, client, rest, later, patience)
+	}
+	maps.DeleteFunc(rest, func(_ fetch.TopicPartition, left *fetch.Stretch) bool { return left.Next >= left.End })
+	return err
+}
+
+// extendUnaided reads the ranges in later, and extends those in rest to the records before --until.
+func (p *consumeFlags) extendUnaided(
+	ctx context.Context, client *kgo.Client, rest, later unread, patience time.Duration,
+) error {
+	var cursors []*fetch.Cursor
+	for _, at := range later.sorted() {
+		left := rest[at]
+		c := &fetch.Cursor{TopicPartition: at, Stretch: *later[at], Size: tailBytes}
+		c.Uncommitted = p.isolation == "uncommitted"
 		var past export.Run
 		c.Take = func(got *kmsg.FetchResponseTopicPartition, passed int64) error {
 			records, next, err := c.Records(got)
@@ -163,9 +188,6 @@ func (p *consumeFlags) cutAtUntil(ctx context.Context, client *kgo.Client, rest 
 	for _, c := range cursors {
 		if !c.Done {
 			return fmt.Errorf("find %s in %s/%d: %w", p.end.Given, c.Topic, c.Partition, cmp.Or(c.Err, ctx.Err(), context.DeadlineExceeded))
-		}
-		if left := rest[c.TopicPartition]; left.Next >= left.End {
-			delete(rest, c.TopicPartition)
 		}
 	}
 	return nil
@@ -208,7 +230,7 @@ func (p *consumeFlags) oldEnds(ctx context.Context, client *kgo.Client, rest unr
 func (r *reading) noteDisorder(unprinted []*kgo.Record) {
 	isOlder := func(record *kgo.Record) bool { return !record.Attrs.IsControl() && !r.flags.reachesUntil(record) }
 	stop := unprinted[0]
-	endsOld := r.flags.oldEndOffsets[fetch.TopicPartition{Topic: stop.Topic, Partition: stop.Partition}] > stop.Offset
+	endsOld := r.oldEndOffsets[fetch.TopicPartition{Topic: stop.Topic, Partition: stop.Partition}] > stop.Offset
 	if r.disordered || !endsOld && !slices.ContainsFunc(unprinted, isOlder) {
 		return
 	}

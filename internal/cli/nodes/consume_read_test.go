@@ -287,9 +287,12 @@ func TestConsumeWaitsForBucket(t *testing.T) {
 			t.Fatal(err)
 		}
 		harness.RunSteps(t, addr, []harness.Step{{Args: "consume orders --from start --timeout 2s", Code: 1, Want: "orders/0: 0 to 1: the records are in remote storage"}})
+		const export = "consume orders --until 2100-01-01"
+		harness.RunSteps(t, addr, []harness.Step{{Args: export + " --timeout 2s", Code: 1, Want: "orders/0"}})
 		if err := os.Rename(bucket+"-away", bucket); err != nil {
 			t.Fatal(err)
 		}
+		harness.RunSteps(t, addr, []harness.Step{{Args: export, Want: "=a\nb\n"}})
 		harness.RunSteps(t, addr, []harness.Step{{Args: "consume orders --from start", Want: "=a\nb\n"}})
 	})
 }

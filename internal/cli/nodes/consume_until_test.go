@@ -1,12 +1,16 @@
 package nodes
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/testing/clitest"
@@ -44,23 +48,130 @@ func TestUntilAndExports(t *testing.T) {
 	})
 }
 
+// lateRows has a record that is hours late, and one that is days late.
+var lateRows = "at,text\n1990-01-02,first\n1990-01-01,earlier\n1999-01-01,wrong clock\n" +
+	strings.Repeat("1990-01-03,next day\n", 1500) + "1990-01-02,late\n" +
+	strings.Repeat("1990-01-04,"+strings.Repeat("x", 5000)+"\n", 1500) + "1990-01-02,very late\n"
+
 func TestExportsHaveLateRecords(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, _, _ := harness.PlainNode(t)
-		rows := "at,text\n1990-01-02,first\n1990-01-01,earlier\n1999-01-01,wrong clock\n" +
-			strings.Repeat("1990-01-03,next day\n", 1500) + "1990-01-02,late\n" +
-			strings.Repeat("1990-01-04,"+strings.Repeat("x", 5000)+"\n", 1500) + "1990-01-02,very late\n"
 		const day = "consume t --until 1990-01-03 --columns text "
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "topic create t -c retention.ms=-1 -c compression.type=uncompressed"},
-			{Args: "produce t --format csv --timestamp-field at", Stdin: rows},
-			{Args: day + "--from 1990-01-02", Want: "=text\nfirst\nlate\n"},
-			{Args: day, Want: "t/0: stopped at offset 2503, a day past --until, but older records follow"},
+			{Args: "produce t --format csv --timestamp-field at", Stdin: lateRows},
+			{Args: day + "--from 1990-01-02", Want: "=text\nfirst\nlate\nvery late\n"},
+			{Args: day + "--from 1990-01-02 -n 2", Want: "=text\nfirst\nlate\n"},
 			{Args: day + "--from 1990-01-02 --read-to-end", Want: "=text\nfirst\nlate\nvery late\n"},
-			{Args: day + "--from -2", Want: "=text\nearlier\nlate\n"},
-			{Args: day + "--from -2 --read-to-end", Want: "=text\nlate\nvery late\n"},
+			{Args: day + "--from -2", Want: "=text\nlate\nvery late\n"},
 			{Args: "consume t --from 1990-01-02 -n 2 --columns text", Want: "=text\nfirst\nwrong clock\n"},
 			{Args: "consume t --from 1990-01-02 -n 2 --columns text --follow", Want: "=text\nfirst\nearlier\n"},
+		})
+	})
+}
+
+func TestExportFromKafkaStopsADayPast(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		kafka, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"),
+			kfake.ListenFn(clitest.Sandbox(t).Listen))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer kafka.Close()
+		const day = "consume t --until 1990-01-03 --columns text "
+		harness.RunSteps(t, kafka.ListenAddrs()[0], []harness.Step{
+			{Args: "produce t --format csv --timestamp-field at", Stdin: lateRows},
+			{Args: day, Want: "=text\nfirst\nearlier\nlate\n"},
+			{Args: day, Want: "t/0: stopped at offset 2503, a day past --until, but older records follow"},
+			{Args: day + "--read-to-end", Want: "=text\nfirst\nearlier\nlate\nvery late\n"},
+			{Args: day + "--from -2", Want: "=text\nearlier\nlate\n"},
+			{Args: day + "--from -2 --read-to-end", Want: "=text\nlate\nvery late\n"},
+		})
+	})
+}
+
+// metered counts the bytes that a client receives.
+type metered struct {
+	net.Conn
+	received *atomic.Int64
+}
+
+func (m metered) Read(p []byte) (int, error) {
+	n, err := m.Conn.Read(p)
+	m.received.Add(int64(n))
+	return n, err
+}
+
+func TestExportDownloadsLittleMore(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		harness.RunSteps(t, addr, []harness.Step{{Args: "topic create t -p 2 -c retention.ms=-1"}})
+		producer, err := harness.NewClient(t, kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.ProducerBatchCompression(kgo.NoCompression()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer producer.Close()
+		for i := range 100 {
+			at := time.Date(1990, 1, 1, i, 0, 0, 0, time.UTC)
+			if i == 90 || i == 91 { // a backfill
+				at = time.Date(1990, 1, 1, 2, 30, 0, 0, time.UTC)
+			}
+			r := &kgo.Record{Topic: "t", Partition: int32(i % 2), Timestamp: at, Value: make([]byte, 50_000)}
+			if err := producer.ProduceSync(t.Context(), r).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var received atomic.Int64
+		sandbox := clitest.Sandbox(t)
+		dial := sandbox.Dial
+		sandbox.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return metered{conn, &received}, nil
+		}
+		const hour = "consume t --from 1990-01-01T02:00Z --until 1990-01-01T03:00Z --format %p@%o, "
+		harness.RunSteps(clitest.With(t, sandbox), addr, []harness.Step{{Args: hour, Want: "=0@1,1@45,0@45,"}})
+		if n := received.Load(); n < 150_000 || n > 200_000 {
+			t.Errorf("the export of 150 kB has downloaded %d bytes", n)
+		}
+	})
+}
+
+func TestConsumeOneRecord(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create t -p 2"},
+			{Args: "produce t -p 1", Stdin: "a\nb\nc\nd\n"},
+			{Args: "consume t/1@1", Want: "=b\n"},
+			{Args: "consume t/1@1 -n 2", Want: "=b\nc\n"},
+			{Args: "consume t/1@2 --until end", Want: "=c\nd\n"},
+			{Args: "consume t/1@4", Code: 1, Want: "there is no record at t/1@4"},
+			{Args: "consume t/0@0", Code: 1, Want: "there is no record at t/0@0"},
+			{Args: "consume t@1", Code: 2, Want: "want TOPIC/PARTITION@OFFSET"},
+			{Args: "consume t/1@1 t", Code: 2, Want: "must be the only argument"},
+			{Args: "consume t/1@1 --from 0", Code: 2, Want: "excludes --from"},
+			{Args: "get t/1@1", Code: 2, Want: "chronik consume t/1@1"},
+		})
+	})
+}
+
+func TestExportOfSearchHasAllMatches(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		var rows, want strings.Builder
+		for i := range 10_050 { // more than a page
+			fmt.Fprintf(&rows, `{"n":%d}`+"\n", i)
+			fmt.Fprintln(&want, i)
+		}
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create t"},
+			{Args: "produce t", Stdin: rows.String()},
+			{Args: "search t n:* --columns n", Want: "=n\n" + want.String()},
+			{Args: "search t n:* --columns n --limit 2", Want: "=n\n10048\n10049\n"},
 		})
 	})
 }

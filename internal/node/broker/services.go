@@ -17,6 +17,7 @@ import (
 	"chronik/internal/node/observe/auditlog"
 	"chronik/internal/node/observe/refused"
 	"chronik/internal/node/observe/traffic"
+	"chronik/internal/node/records/stretch"
 )
 
 // abortLimit is the timeout of Close after a failed start.
@@ -170,6 +171,7 @@ func (b *Broker) newHandlers(audit *auditlog.Log) {
 	b.handlers.Intake.Followed = b.followedBytes
 	b.handlers.Intake.LagMax = b.cfg.ReplicaLagMax
 	b.handlers.Telemetry = b.handlers.NewTelemetry(b.codecs)
+	b.handlers.Stretches = stretch.NewFinder(b.codecs)
 	if b.cfg.HTTP != "" {
 		b.handlers.Traffic = traffic.NewMeter()
 	}

@@ -230,7 +230,9 @@ func (c *cluster) call(_ context.Context, node kafka.BrokerID, req kmsg.Request)
 		offset = l.offsetAt(asked.Timestamp, -1)
 	}
 	answer := kmsg.ListOffsetsResponseTopicPartition{Partition: asked.Partition, Offset: int64(offset)}
-	return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Partitions: []kmsg.ListOffsetsResponseTopicPartition{answer}}}}, nil
+	topic := kmsg.ListOffsetsResponseTopic{Topic: req.(*kmsg.ListOffsetsRequest).Topics[0].Topic}
+	topic.Partitions = append(topic.Partitions, answer)
+	return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{topic}}, nil
 }
 
 func (l *testLog) fetch(asked *kmsg.FetchRequestTopicPartition, committed bool) kmsg.FetchResponseTopicPartition {

@@ -7,5 +7,6 @@
 // last offset may be a marker or compacted. Memory does not grow with the number of partitions: a
 // page keeps only the records that may still end up on it.
 //
-// Start reading at page.go; scan.go walks over one partition in both directions.
+// Start reading at page.go; scan.go walks over one partition in both directions. each.go
+// reads a range for an export.
 package records

@@ -466,3 +466,24 @@ func TestCutAndTypes(t *testing.T) {
 		}
 	})
 }
+
+// The test's leaders choose no stretches, like those of earlier releases.
+func TestEachWithoutAidStopsADayPast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.add(0, record.None, 0, 0, 10)
+		c.add(0, record.None, 0, 0, slices.Repeat([]int64{2 * 86_400_000}, 1000)...)
+		c.add(0, record.None, 0, 0, 11)
+		for toEnd, want := range map[bool]int{false: 1, true: 2} {
+			g, r, count := c.whole(false), c.reader(), 0
+			g.Until, r.ToEnd = 20, toEnd
+			err := r.Each(t.Context(), g, func(int32, *record.View) bool {
+				count++
+				return true
+			})
+			if warnings := r.WarningsAfter(t.Context(), *g); err != nil || count != want || len(warnings) != 2-want {
+				t.Errorf("to the end %v: %d records, %v, %q", toEnd, count, err, warnings)
+			}
+		}
+	})
+}

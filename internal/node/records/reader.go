@@ -17,7 +17,6 @@ import (
 	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
-	"chronik/internal/node/records/export"
 )
 
 // Options configure a Service.
@@ -156,77 +155,6 @@ func (r *Reader) isolation() int8 {
 		return 0
 	}
 	return 1
-}
-
-// Each calls visit for the records that a range has now, one partition after the other, until visit
-// returns false. A record is valid during the call. Each fails if it cannot deliver all records; it
-// waits for elections first. A range of times is read as [export.Times] describes.
-func (r *Reader) Each(ctx context.Context, g *Range, visit func(partition int32, v *record.View) bool) error {
-	// Compare Until with the records. The offset that a leader lists for it can be too early: it
-	// may be a transaction marker, which is newer than the records around it.
-	untimed := *g
-	untimed.Until = NoTime
-	parts, err := r.resolve(ctx, &untimed, true)
-	if err != nil {
-		return err
-	}
-	for _, p := range parts {
-		if p.err != nil {
-			return fmt.Errorf("partition %d: %w", p.Partition, p.err)
-		}
-	}
-	r.patience = lasting
-	defer r.Release()
-	s, more := &scanner{Reader: r}, true
-	times := r.timesOf(g)
-	for _, p := range parts {
-		// Records that retention deletes before the first one is read are skipped. Later deletions
-		// would leave a hole, and are an error.
-		begun := false
-		var past export.Run
-		err := r.copying(ctx, func(mayCopy visitor) error {
-			return s.forward(ctx, p, func(v *record.View) bool {
-				if past.Ends(times, v.Timestamp) {
-					r.stopped = append(r.stopped, p)
-					return false
-				}
-				if !times.Has(v.Timestamp) {
-					return true
-				}
-				if !mayCopy(v) {
-					return false
-				}
-				if !begun {
-					begun, p.deleted = true, 0
-				}
-				more = p.deleted == 0 && visit(p.Partition, v)
-				r.Release()
-				return more
-			})
-		})
-		if err == nil && begun && p.deleted > 0 {
-			err = kafka.ErrOffsetOutOfRange.With("the offsets below %d were deleted while they were read", p.start)
-		}
-		if err != nil {
-			return fmt.Errorf("partition %d: %w", p.Partition, err)
-		}
-		if !more {
-			break
-		}
-	}
-	return nil
-}
-
-func (r *Reader) timesOf(g *Range) export.Times {
-	times := export.AllTimes
-	times.ToEnd = r.ToEnd
-	if g.Since != NoTime {
-		times.Since = g.Since
-	}
-	if g.Until != NoTime {
-		times.Until = g.Until
-	}
-	return times
 }
 
 // Describe returns the JSON form of a record.

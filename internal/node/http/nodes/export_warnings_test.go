@@ -111,7 +111,7 @@ func TestExportHasLateRecords(t *testing.T) {
 		add(1, 2, "very late")
 		nodetest.MustProduce(t, client, all...)
 		for query, want := range map[string]struct{ body, warning string }{
-			"":                  {"{\"n\":1}\n{\"n\":\"NaN\"}\n", "stopped at offset 2502, a day past until, but older records follow"},
+			"":                  {"{\"n\":1}\n{\"n\":\"NaN\"}\n{}\n", "1 record could not be decoded"},
 			"&read_to_end=true": {"{\"n\":1}\n{\"n\":\"NaN\"}\n{}\n", "1 record could not be decoded"},
 		} {
 			resp := n.Open(t, "/v1/topics/t/export?columns=n&since=1990-01-02&until=1990-01-03"+query)

@@ -26,6 +26,7 @@ import (
 	"chronik/internal/node/observe/refused"
 	"chronik/internal/node/observe/telemetry"
 	"chronik/internal/node/observe/traffic"
+	"chronik/internal/node/records/stretch"
 	"chronik/internal/remote/tier"
 	"chronik/internal/remote/undo"
 	"chronik/internal/storage/reclaim"
@@ -80,6 +81,8 @@ type Handlers struct {
 	Bucket *Bucket
 	// Retention tells which records are kept for share groups; nil if none are.
 	Retention *share.Retention
+	// Stretches finds the records of time ranges for exports. It may be nil.
+	Stretches *stretch.Finder
 	// ReloadStores reads the TLS files of a listener again, by its index in Static.Kafka.
 	ReloadStores func(listener int, validateOnly bool) error
 	// Validator checks the records of topics with schema validation.

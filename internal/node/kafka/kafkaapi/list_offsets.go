@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/replica"
+	"chronik/internal/node/records/stretch"
 )
 
 // listOffsets (key 2).
@@ -24,7 +25,7 @@ import (
 //	11  -6, the earliest offset that is not in the bucket yet (KIP-1023)
 func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOffsetsRequest, resp *kmsg.ListOffsetsResponse) {
 	l := listOffsets{h: h, access: &r.access, req: req, duplicate: duplicatePartitions(req)}
-	var starts, searches []func(context.Context)
+	var starts, searches, scans []func(context.Context)
 	for i := range req.Topics {
 		in := &req.Topics[i]
 		out := kmsg.ListOffsetsResponseTopic{Topic: in.Topic, Partitions: make([]kmsg.ListOffsetsResponseTopicPartition, 0, len(in.Partitions))}
@@ -36,7 +37,10 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOf
 			out.Partitions = append(out.Partitions, kmsg.ListOffsetsResponseTopicPartition{})
 			answer := &out.Partitions[len(out.Partitions)-1]
 			answerLater := func(ctx context.Context) { *answer = l.partition(ctx, in.Topic, p) }
-			switch {
+			switch q, asks := stretch.QuestionIn(p); {
+			case asks:
+				*answer = l.partition(ctx, in.Topic, p)
+				scans = append(scans, func(ctx context.Context) { l.addStretches(ctx, in.Topic, q, answer) })
 			case p.Timestamp == replica.TimestampLatest:
 				*answer = l.partition(ctx, in.Topic, p)
 			case p.Timestamp < 0:
@@ -49,8 +53,31 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOf
 	}
 	l.together(ctx, starts, startsMillis)
 	l.together(ctx, searches, l.searchMillis())
+	if len(scans) > 0 {
+		soon, cancel := context.WithTimeout(ctx, stretch.CallTime)
+		defer cancel()
+		concurrently(len(scans), func(i int) { scans[i](soon) })
+	}
 	if _, previews := tagged(&req.UnknownTags, heldTag); previews {
 		h.addForesight(r, resp)
+	}
+}
+
+// addStretches answers an export's question about a partition. That reads records, so it needs the
+// permission to read them.
+func (l *listOffsets) addStretches(
+	ctx context.Context, topic string, q stretch.Question, out *kmsg.ListOffsetsResponseTopicPartition,
+) {
+	if out.ErrorCode != 0 || l.h.Stretches == nil || !l.access.may(acl.Read, acl.Topic, topic) {
+		return
+	}
+	p, err := l.h.partition(topic, out.Partition)
+	var a stretch.Answer
+	if err == nil {
+		a, err = l.h.Stretches.Find(ctx, p, q)
+	}
+	if out.ErrorCode = kafka.CodeOf(err); err == nil {
+		a.AddTo(out)
 	}
 }
 

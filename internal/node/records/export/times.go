@@ -6,9 +6,9 @@ import (
 )
 
 // Timestamps need not be in order: a till that was offline sends yesterday's last sales today. So
-// an export of yesterday cannot stop at a partition's first record of today. It reads on until the
-// records are a day past its range. One record from a wrong clock does not prove that; a long run
-// of them does.
+// an export of yesterday cannot stop at a partition's first record of today. The leader finds such
+// records (package stretch). Without its aid, as from Kafka, an export reads on until the records
+// are a day past its range. One record from a wrong clock does not prove that; a long run does.
 const (
 	lateMax = 24 * time.Hour
 	pastRun = 1000
@@ -16,8 +16,9 @@ const (
 
 // Times is the range of timestamps that an export has, in milliseconds: Since <= timestamp < Until.
 type Times struct {
-	Since, Until int64
-	ToEnd        bool // read each partition to its end, however far its records are past the range
+	Since int64 `json:"since"`
+	Until int64 `json:"until"`
+	ToEnd bool  `json:"to_end"` // read each partition to its end, however far its records are past the range
 }
 
 // AllTimes has all records, even those without a timestamp.

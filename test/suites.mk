@@ -64,7 +64,7 @@ $(call members,$(STAGES) scheduled): export CHURN_SEED ?= 1
 endif
 
 # The tests that stand beside the code, but for the simulation of whole clusters and the matrix.
-UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... ./test/bench ./test/lib/lab | grep -vE '/testing/(sim|matrix)$$')
+UNITS = $$($(GO) list ./chroniktest/... ./cmd/... ./internal/... ./test/bench ./test/lib/lab ./test/lib/comparison | grep -vE '/testing/(sim|matrix)$$')
 # With the tag synctests, franz-go's client does not stop fake time. The tag integration adds the
 # tests that need the machine or real time, and the long ones.
 TAGS = -tags integration,synctests

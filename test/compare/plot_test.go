@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"chronik/internal/base/lists"
-	"chronik/internal/cli/bench/plot"
+	"chronik/test/lib/plot"
 )
 
 // Sizes of the plot, in pixels.

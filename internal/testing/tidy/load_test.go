@@ -50,7 +50,7 @@ func TestRealTestsAreTagged(t *testing.T) {
 
 // `go test ./...` needs only Go. The suites in test/ need programs, root, git or minutes.
 func TestSuitesAreTagged(t *testing.T) {
-	needOnlyGo := []string{"test/smoke", "test/report", "test/oracle", "test/lib/lab"}
+	needOnlyGo := []string{"test/smoke", "test/report", "test/oracle", "test/lib/lab", "test/lib/comparison"}
 	for _, s := range sources(t) {
 		if s.test && strings.HasPrefix(s.dir, "test/") && !slices.Contains(needOnlyGo, s.dir) && !s.isIntegration() {
 			t.Errorf("%s lacks the line //go:build integration", s.path)

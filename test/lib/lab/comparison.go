@@ -20,11 +20,12 @@ import (
 	"chronik/internal/cli/bench/sizing"
 	"chronik/internal/cli/bench/steady"
 	"chronik/internal/cli/exit"
+	"chronik/test/lib/comparison"
 )
 
 // comparisonOptions configure the comparison under steady load, in addition to SuiteOptions.
 type comparisonOptions struct {
-	steady.Plan
+	comparison.Plan
 	file    string   // for the results; "" to keep none
 	set     []string // keys and values for the nodes of chronik
 	spaceGB float64  // the most that the topics may take on the disk
@@ -35,14 +36,14 @@ type comparisonOptions struct {
 // that it has, also after an error.
 func compare(ctx context.Context, o *SuiteOptions, c comparisonOptions) (err error) {
 	defer debug.SetGCPercent(debug.SetGCPercent(sizing.ClientGCPercent))
-	began, results := time.Now(), &steady.Results{}
+	began, results := time.Now(), &comparison.Results{}
 	if c.file != "" {
 		unlock, err := lockResults(c.file)
 		if err != nil {
 			return err
 		}
 		defer unlock()
-		if results, err = steady.ReadResults(c.file); err != nil {
+		if results, err = comparison.ReadResults(c.file); err != nil {
 			return exit.Usagef("--results: %w", err)
 		}
 	}
@@ -79,7 +80,7 @@ func compare(ctx context.Context, o *SuiteOptions, c comparisonOptions) (err err
 		c.note("%s was not written, because no published row has a delay to draw", o.Plot)
 		return nil
 	}
-	run := &steady.Comparison{Plan: c.Plan, Space: s.space, Results: results, Measure: s.measure, Note: c.note}
+	run := &comparison.Comparison{Plan: c.Plan, Space: s.space, Results: results, Measure: s.measure, Note: c.note}
 	run.Saved = func() error {
 		if c.file == "" {
 			return nil
@@ -263,8 +264,8 @@ func (s *stage) awaitSpace(ctx context.Context, bytes int64) (err error) {
 	return s.settle(ctx)
 }
 
-// measure is [steady.Comparison.Measure].
-func (s *stage) measure(ctx context.Context, product int, k steady.Key, l steady.Load) (*steady.Result, error) {
+// measure is [comparison.Comparison.Measure].
+func (s *stage) measure(ctx context.Context, product int, k comparison.Key, l steady.Load) (*comparison.Result, error) {
 	a := s.actors[product]
 	if err := errors.Join(s.makeRoom(ctx, k.Partitions, l.Bytes(k.Nodes)), s.meter.Limit(k.Limited)); err != nil {
 		return nil, err
@@ -301,5 +302,5 @@ func (s *stage) measure(ctx context.Context, product int, k steady.Key, l steady
 	if busy(before, began) { // many idle partitions take CPU time, which would spoil each repetition
 		err = s.drop(ctx, idle)
 	}
-	return r, err
+	return (*comparison.Result)(r), err
 }

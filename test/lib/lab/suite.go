@@ -17,7 +17,7 @@ import (
 	"chronik/internal/base/certs"
 	"chronik/internal/cli/bench"
 	"chronik/internal/cli/bench/sizing"
-	"chronik/internal/cli/bench/steady"
+	"chronik/test/lib/comparison"
 )
 
 // SuiteOptions configure Suite.
@@ -71,7 +71,7 @@ func (o *SuiteOptions) selects(name string) bool {
 		return !bound
 	}
 	return slices.ContainsFunc(o.Only, func(text string) bool {
-		return steady.Matches(name, text) && (!bound || strings.HasPrefix(text, "bound"))
+		return comparison.Matches(name, text) && (!bound || strings.HasPrefix(text, "bound"))
 	})
 }
 

@@ -14,6 +14,12 @@ import (
 
 const cgroupRoot = "/sys/fs/cgroup"
 
+// The limited disk: what the usual volume of a cloud allows one node.
+const (
+	LimitedBytesPerSecond  = 125_000_000
+	LimitedWritesPerSecond = 3000
+)
+
 // Counter names the source of the bytes and writes of a node.
 type Counter string
 
@@ -105,7 +111,7 @@ func (g cgroups) limit(limited bool) (err error) {
 	}
 	rule := string(g.disk) + " wbps=max wiops=max"
 	if limited {
-		rule = fmt.Sprintf("%s wbps=%d wiops=%d", g.disk, limitedBytesPerSecond, limitedWritesPerSecond)
+		rule = fmt.Sprintf("%s wbps=%d wiops=%d", g.disk, LimitedBytesPerSecond, LimitedWritesPerSecond)
 	}
 	for _, c := range g.byPID {
 		err = errors.Join(err, control(c.dir, "io.max", rule))

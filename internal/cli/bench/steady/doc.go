@@ -4,6 +4,5 @@
 // The load is an open loop. Each record has a due time that does not depend on the brokers, and its
 // delay counts from that time, so a stall shows in all records that it holds up.
 //
-// Start reading at [Run], which measures one rate, and at [Comparison], which decides on the runs
-// and does no I/O itself. docs/internals/performance.md describes the method.
+// Start reading at [Run], which measures one rate. test/lib/comparison compares products with it.
 package steady

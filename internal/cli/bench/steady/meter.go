@@ -192,7 +192,7 @@ func (u *Usage) setDisk(c *Cluster, before, after diskReading) {
 	for pid, w := range after.nodes {
 		rest = rest.minus(w.minus(before.nodes[pid]))
 	}
-	if u.Counter != ProcIO && u.aloneOnDisk() {
+	if u.Counter != ProcIO && u.AloneOnDisk() {
 		u.Background = Written{max(0, rest.Bytes-u.ForeignBytes), rest.Writes}
 	}
 	for i, n := range c.Nodes {
@@ -201,8 +201,8 @@ func (u *Usage) setDisk(c *Cluster, before, after diskReading) {
 	}
 }
 
-// aloneOnDisk reports whether other programs have written no more than a few logs.
-func (u *Usage) aloneOnDisk() bool { return u.ForeignBytes <= 1<<20+u.Device.Bytes/100 }
+// AloneOnDisk reports whether other programs have written no more than a few logs.
+func (u *Usage) AloneOnDisk() bool { return u.ForeignBytes <= 1<<20+u.Device.Bytes/100 }
 
 // eachFile visits the regular files under dir. Files may vanish meanwhile.
 func eachFile(dir string, visit func(path string, info fs.FileInfo) error) error {
@@ -223,8 +223,8 @@ func eachFile(dir string, visit func(path string, info fs.FileInfo) error) error
 // Names in the data directory of chronik.
 const (
 	partitionsDir  = "partitions"
-	segmentSuffix  = ".log"
-	checkpointName = "checkpoint"
+	SegmentSuffix  = ".log"
+	CheckpointName = "checkpoint"
 )
 
 // countFiles counts the files under dir that were written since a time, by their extension, or
@@ -240,7 +240,7 @@ func (u *NodeUsage) countFiles(dir string, since time.Time) error {
 		}
 		kind := cmp.Or(filepath.Ext(path), info.Name())
 		u.Files[kind]++
-		if kind != segmentSuffix && filepath.Dir(filepath.Dir(path)) == filepath.Join(dir, partitionsDir) {
+		if kind != SegmentSuffix && filepath.Dir(filepath.Dir(path)) == filepath.Join(dir, partitionsDir) {
 			u.Beside++
 		}
 		return nil

@@ -101,14 +101,14 @@ func run(ctx context.Context, m *Meter, cluster *Cluster, t *bench.Target, l Loa
 	return r, nil
 }
 
-// total returns the sum of the nodes' usage, without their files.
-func (r *Result) total() (sum NodeUsage) {
-	for _, n := range r.Nodes {
+// Total returns the sum of the nodes' usage, without their files.
+func (u *Usage) Total() (sum NodeUsage) {
+	for _, n := range u.Nodes {
 		sum.CPU, sum.Compiling = sum.CPU+n.CPU, sum.Compiling+n.Compiling
 		sum.Bytes, sum.Writes = sum.Bytes+n.Bytes, sum.Writes+n.Writes
 	}
 	return sum
 }
 
-// share returns a CPU time as a share of the machine's.
-func (u *Usage) share(cpu time.Duration) float64 { return float64(cpu) / float64(max(u.Capacity, 1)) }
+// Share returns a CPU time as a share of the machine's.
+func (u *Usage) Share(cpu time.Duration) float64 { return float64(cpu) / float64(max(u.Capacity, 1)) }

@@ -1,15 +1,14 @@
-package steady
+package comparison
 
 import (
 	"fmt"
 	"math"
+
+	"chronik/internal/cli/bench/steady"
 )
 
-// The limited disk: what the usual volume of a cloud allows one node.
-const (
-	limitedBytesPerSecond  = 125_000_000
-	limitedWritesPerSecond = 3000
-)
+// Result is a run, with the methods that judge it.
+type Result steady.Result
 
 // maxCompiling is the share of a product's CPU time that its JIT compilers may take in a run.
 const maxCompiling = 0.1
@@ -22,10 +21,11 @@ const maxSteal = 0.15
 // diskLoad returns the share of the limited disk that the busiest node has needed.
 func (r *Result) diskLoad() (load float64) {
 	for _, n := range r.Nodes {
-		load = max(load, float64(n.Bytes)/limitedBytesPerSecond, float64(n.Writes)/limitedWritesPerSecond)
+		load = max(load, float64(n.Bytes)/steady.LimitedBytesPerSecond, float64(n.Writes)/steady.LimitedWritesPerSecond)
 	}
 	// A disk for the WAL has the same limits. As replicas, the nodes share its writes equally.
-	wal := max(float64(r.WALDevice.Bytes)/limitedBytesPerSecond, float64(r.WALDevice.Writes)/limitedWritesPerSecond)
+	wal := max(float64(r.WALDevice.Bytes)/steady.LimitedBytesPerSecond,
+		float64(r.WALDevice.Writes)/steady.LimitedWritesPerSecond)
 	load = max(load, wal/float64(max(len(r.Nodes), 1)))
 	return load / r.Elapsed.Seconds()
 }
@@ -49,7 +49,7 @@ func (r *Result) capacity(limited bool) float64 {
 }
 
 func (r *Result) compilingShare() float64 {
-	sum := r.total()
+	sum := r.Total()
 	return float64(sum.Compiling) / float64(max(sum.CPU+sum.Compiling, 1))
 }
 
@@ -59,10 +59,10 @@ func (r *Result) flaw(maxForeign float64) string {
 	switch {
 	case r.compilingShare() > maxCompiling:
 		return fmt.Sprintf("its compilers took %.0f%% of its CPU time", 100*r.compilingShare())
-	case r.share(r.Foreign) > maxForeign || r.share(r.Steal) > max(maxSteal, maxForeign):
+	case r.Share(r.Foreign) > maxForeign || r.Share(r.Steal) > max(maxSteal, maxForeign):
 		return fmt.Sprintf("other programs took %.1f%% of the machine's CPU time, and steal %.1f%%",
-			100*r.share(r.Foreign), 100*r.share(r.Steal))
-	case !r.aloneOnDisk():
+			100*r.Share(r.Foreign), 100*r.Share(r.Steal))
+	case !r.AloneOnDisk():
 		return fmt.Sprintf("other programs wrote %.1f MB", float64(r.ForeignBytes)/1e6)
 	}
 	return ""
@@ -74,12 +74,12 @@ func (r *Result) medianMillis() float64 { return r.P50.Seconds() * 1e3 }
 
 func (r *Result) p99Millis() float64 { return r.P99.Seconds() * 1e3 }
 
-func (r *Result) cpuMicros() float64 { return r.total().CPU.Seconds() * 1e6 / float64(r.Records) }
+func (r *Result) cpuMicros() float64 { return r.Total().CPU.Seconds() * 1e6 / float64(r.Records) }
 
 func (r *Result) perSecond() float64 { return float64(r.Rate) }
 
 func (r *Result) bytesPerStoredByte() float64 {
-	return float64(r.total().Bytes) / float64(r.StoredBytes) / float64(len(r.Nodes))
+	return float64(r.Total().Bytes) / float64(r.StoredBytes) / float64(len(r.Nodes))
 }
 
 func (r *Result) walBytesPerStoredByte() float64 {
@@ -95,5 +95,5 @@ func (r *Result) idlePercent() float64 {
 }
 
 func (r *Result) writesPerStoredMB() float64 {
-	return float64(r.total().Writes) * 1e6 / float64(r.StoredBytes) / float64(len(r.Nodes))
+	return float64(r.Total().Writes) * 1e6 / float64(r.StoredBytes) / float64(len(r.Nodes))
 }

@@ -1,4 +1,4 @@
-package steady
+package comparison
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 
 	"chronik/internal/base/lists"
 	"chronik/internal/cli/bench"
+	"chronik/internal/cli/bench/steady"
 )
 
 // Plan says which rows to measure.
@@ -26,7 +27,7 @@ type Plan struct {
 func (p *Plan) Keys() (keys []Key) {
 	for _, partitions := range p.Partitions {
 		for _, limited := range []bool{false, true} {
-			if limited && p.Counter == ProcIO {
+			if limited && p.Counter == steady.ProcIO {
 				continue
 			}
 			rates := []int{0}
@@ -52,7 +53,7 @@ type Comparison struct {
 	Space   int64 // bytes that the records of a run may take on the disk
 	Results *Results
 	// Measure runs a load on product 0, chronik, or 1, with the partitions and the disk of k.
-	Measure func(ctx context.Context, product int, k Key, l Load) (*Result, error)
+	Measure func(ctx context.Context, product int, k Key, l steady.Load) (*Result, error)
 	Saved   func() error // called after each new row
 	Note    func(format string, args ...any)
 
@@ -117,7 +118,7 @@ func (c *Comparison) warm(ctx context.Context, k Key) error {
 	c.warmed, k.Limited = k.Partitions, false
 	rates := [2]int{targetRate, 2000}
 	for i, idle, began := 0, 0, time.Now(); c.Peer != "" && idle < len(rates) && time.Since(began) < limit; i++ {
-		r, err := c.once(ctx, 1, k, Load{Rate: rates[i%len(rates)], Duration: probeDuration}, "warm-up")
+		r, err := c.once(ctx, 1, k, steady.Load{Rate: rates[i%len(rates)], Duration: probeDuration}, "warm-up")
 		if err != nil {
 			return err
 		}
@@ -125,19 +126,19 @@ func (c *Comparison) warm(ctx context.Context, k Key) error {
 			idle = 0
 		}
 	}
-	_, err := c.once(ctx, 0, k, Load{Rate: 2 * targetRate, Duration: 3 * probeDuration}, "warm-up")
+	_, err := c.once(ctx, 0, k, steady.Load{Rate: 2 * targetRate, Duration: 3 * probeDuration}, "warm-up")
 	return err
 }
 
 // once measures one run, and notes its result.
-func (c *Comparison) once(ctx context.Context, product int, k Key, l Load, purpose string) (*Result, error) {
+func (c *Comparison) once(ctx context.Context, product int, k Key, l steady.Load, purpose string) (*Result, error) {
 	r, err := c.Measure(ctx, product, k, l)
 	if err != nil {
 		return nil, err
 	}
 	outcome := fmt.Sprintf("median %s, p99 %s, %.2f bytes per stored byte", bench.Short(r.P50), bench.Short(r.P99), r.bytesPerStoredByte())
 	if !r.sustained(k.Limited) {
-		outcome = fmt.Sprintf("not sustained (%s/s arrived, %.0f%% of the limited disk)", thousands(r.Achieved), 100*r.diskLoad())
+		outcome = fmt.Sprintf("not sustained (%s/s arrived, %.0f%% of the limited disk)", steady.Thousands(r.Achieved), 100*r.diskLoad())
 	}
 	if r.IdleShare != nil {
 		outcome += fmt.Sprintf(", %.0f%% idle CPU", r.idlePercent())
@@ -145,13 +146,13 @@ func (c *Comparison) once(ctx context.Context, product int, k Key, l Load, purpo
 	if flaw := r.flaw(c.MaxForeign); flaw != "" {
 		outcome += "; " + flaw
 	}
-	c.Note("%s: %s, %s/s for %v: %s", purpose, c.products()[product], thousands(float64(l.Rate)), l.Duration, outcome)
+	c.Note("%s: %s, %s/s for %v: %s", purpose, c.products()[product], steady.Thousands(float64(l.Rate)), l.Duration, outcome)
 	return r, nil
 }
 
 // clean measures a run, and repeats it while it has a flaw. A probe that passes despite its flaw
 // has served its purpose.
-func (c *Comparison) clean(ctx context.Context, product int, k Key, l Load, probe bool) (*Result, string, error) {
+func (c *Comparison) clean(ctx context.Context, product int, k Key, l steady.Load, probe bool) (*Result, string, error) {
 	for i := 0; ; i++ {
 		r, err := c.once(ctx, product, k, l, k.String())
 		if err != nil {
@@ -173,7 +174,7 @@ func (c *Comparison) order() []int {
 
 // fixed measures a fixed rate. Of several rounds, the one with the middle median delay counts.
 func (c *Comparison) fixed(ctx context.Context, k Key) (sides []Side, err error) {
-	l := Load{Rate: k.Rate, Warmup: c.Duration / 10, Duration: c.Duration}
+	l := steady.Load{Rate: k.Rate, Warmup: c.Duration / 10, Duration: c.Duration}
 	if k.Rate == targetRate {
 		l.Duration *= 3 // its bytes have a target, so it spans at least two checkpoints
 	}
@@ -200,7 +201,7 @@ func (c *Comparison) fixed(ctx context.Context, k Key) (sides []Side, err error)
 // highest searches the highest sustained rate of each product.
 func (c *Comparison) highest(ctx context.Context, k Key) (sides []Side, err error) {
 	sides = make([]Side, len(c.products()))
-	most := float64(c.Space) / float64(Load{Rate: 1, Duration: time.Second}.Bytes(k.Nodes)) / max(c.Sustain, probeDuration).Seconds()
+	most := float64(c.Space) / float64(steady.Load{Rate: 1, Duration: time.Second}.Bytes(k.Nodes)) / max(c.Sustain, probeDuration).Seconds()
 	unlimited := c.Results.find(Key{Nodes: k.Nodes, Partitions: k.Partitions}, c.Setup)
 	for _, product := range c.order() {
 		first := most // saturates the brokers, which gives the first estimate
@@ -214,7 +215,7 @@ func (c *Comparison) highest(ctx context.Context, k Key) (sides []Side, err erro
 		}
 		s := &search{limited: k.Limited, most: int(most), duration: c.Sustain}
 		s.try = func(rate int, d time.Duration) (*Result, string, error) {
-			return c.clean(ctx, product, k, Load{Rate: rate, Duration: d}, d != c.Sustain)
+			return c.clean(ctx, product, k, steady.Load{Rate: rate, Duration: d}, d != c.Sustain)
 		}
 		if sides[product], err = s.run(first); err != nil {
 			return nil, err

@@ -1,4 +1,4 @@
-package steady
+package comparison
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/lists"
+	"chronik/internal/cli/bench/steady"
 )
 
 // WriteMarkdown prints the published rows of a number of nodes with their conditions, the rows that
@@ -51,7 +52,7 @@ func (s Setup) conditions() []string {
 	limited := "The limited disk is counted, not enforced: a rate is sustained only if each node's writes fit 125 MB/s and 3,000/s."
 	if s.enforced() {
 		limited = "The limited disk is cgroup's io.max, with 125 MB/s and 3,000 writes/s for each node; the counted writes must fit, too."
-	} else if s.Counter == ProcIO {
+	} else if s.Counter == steady.ProcIO {
 		limited = "The limited disk was not measured."
 	}
 	durability := "chronik syncs each record to the disk before it acknowledges the record"
@@ -92,7 +93,7 @@ func writeTables(b *strings.Builder, s Setup, rows []Row) {
 		if s.WALDisk != "" {
 			columns = append(columns, column{"the same on the WAL disk", (*Result).walBytesPerStoredByte, false})
 		}
-		if s.Counter != ProcIO {
+		if s.Counter != steady.ProcIO {
 			columns = append(columns, column{"writes per stored MB", (*Result).writesPerStoredMB, false},
 				column{"% of the limited disk", func(r *Result) float64 { return 100 * r.diskLoad() }, false})
 		}
@@ -145,7 +146,7 @@ func digits(v float64) string {
 	case v < 100:
 		return fmt.Sprintf("%.1f", v)
 	}
-	return thousands(v)
+	return steady.Thousands(v)
 }
 
 func (v Verdict) line() string {

@@ -1,4 +1,4 @@
-package steady
+package comparison
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"chronik/internal/base/human"
+	"chronik/internal/cli/bench/steady"
 )
 
 // Key identifies a row.
@@ -23,11 +24,11 @@ type Key struct {
 
 // String returns the name of the row.
 func (k Key) String() string {
-	name := fmt.Sprintf("%s, %s partitions, ", human.Count(k.Nodes, "node"), thousands(float64(k.Partitions)))
+	name := fmt.Sprintf("%s, %s partitions, ", human.Count(k.Nodes, "node"), steady.Thousands(float64(k.Partitions)))
 	if k.Rate == 0 {
 		name += "sustained"
 	} else {
-		name += thousands(float64(k.Rate)) + "/s"
+		name += steady.Thousands(float64(k.Rate)) + "/s"
 	}
 	if k.Limited {
 		name += ", limited disk"
@@ -37,15 +38,15 @@ func (k Key) String() string {
 
 // Setup has the conditions of a row. A run measures a saved row again if they have changed.
 type Setup struct {
-	Build      string        `json:"build"` // identifies the binary of chronik
-	Peer       string        `json:"peer"`  // the name of the other product; "" without one
-	Machine    string        `json:"machine"`
-	Disk       string        `json:"disk"` // identifies the file system; not printed
-	Counter    Counter       `json:"counter"`
-	Duration   time.Duration `json:"duration_ns"` // of a run at a fixed rate
-	Sustain    time.Duration `json:"sustain_ns"`  // of the run that confirms a sustained rate
-	Rounds     int           `json:"rounds"`      // of each fixed rate
-	MaxForeign float64       `json:"max_foreign"` // share of the machine's CPU time
+	Build      string         `json:"build"` // identifies the binary of chronik
+	Peer       string         `json:"peer"`  // the name of the other product; "" without one
+	Machine    string         `json:"machine"`
+	Disk       string         `json:"disk"` // identifies the file system; not printed
+	Counter    steady.Counter `json:"counter"`
+	Duration   time.Duration  `json:"duration_ns"` // of a run at a fixed rate
+	Sustain    time.Duration  `json:"sustain_ns"`  // of the run that confirms a sustained rate
+	Rounds     int            `json:"rounds"`      // of each fixed rate
+	MaxForeign float64        `json:"max_foreign"` // share of the machine's CPU time
 
 	Sync    string `json:"sync,omitempty"`     // log.sync of chronik; "" for the default
 	WALDisk string `json:"wal_disk,omitempty"` // the block device of chronik's WALs; "" unless they have their own
@@ -53,7 +54,7 @@ type Setup struct {
 
 // enforced reports whether the kernel can limit the disk of a node. Version 1 of cgroups does not
 // throttle background writeback, so it would slow down only a product that syncs.
-func (s Setup) enforced() bool { return s.Counter == CgroupV2 }
+func (s Setup) enforced() bool { return s.Counter == steady.CgroupV2 }
 
 func (s Setup) products() []string {
 	if s.Peer == "" {

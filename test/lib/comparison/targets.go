@@ -1,8 +1,10 @@
-package steady
+package comparison
 
 import (
 	"fmt"
 	"math"
+
+	"chronik/internal/cli/bench/steady"
 )
 
 // The load at which the bytes per stored byte have their own target: about 20 MB/s.
@@ -71,7 +73,7 @@ func filesBesideSegments(r Row) (perPartition float64, applies bool) {
 		return 0, false
 	}
 	for _, n := range r.Sides[0].Run.Nodes {
-		if n.Files[checkpointName] > 0 && n.Files[segmentSuffix] <= r.Partitions {
+		if n.Files[steady.CheckpointName] > 0 && n.Files[steady.SegmentSuffix] <= r.Partitions {
 			perPartition, applies = max(perPartition, float64(n.Beside)/float64(r.Partitions)), true
 		}
 	}

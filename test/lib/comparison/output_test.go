@@ -1,4 +1,4 @@
-package steady
+package comparison
 
 import (
 	"encoding/xml"
@@ -7,15 +7,17 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"chronik/internal/cli/bench/steady"
 )
 
 func TestTargetsAreJudged(t *testing.T) {
 	tr := newTrial()
 	tr.Partitions, tr.Rates = []int{16, 1000}, []int{2000, 20_000, 90_000}
 	tr.models[0].amplification, tr.models[0].delay = 1.4, 8*time.Millisecond
-	tr.disturb = func(_ int, l Load, r *Result) {
+	tr.disturb = func(_ int, l steady.Load, r *Result) {
 		if l.Rate == 20_000 {
-			r.Nodes[0].Files, r.Nodes[0].Beside = map[string]int{checkpointName: 1, segmentSuffix: 17}, 2000
+			r.Nodes[0].Files, r.Nodes[0].Beside = map[string]int{steady.CheckpointName: 1, steady.SegmentSuffix: 17}, 2000
 		}
 	}
 	wantAll(t, tr.run(t),
@@ -33,7 +35,7 @@ func TestTargetsAreJudged(t *testing.T) {
 // A saturated machine must not look like a result that was saved without its idle share.
 func TestSavedRowsShowIdleCPU(t *testing.T) {
 	tr := newTrial("2,000/s", "sustained$")
-	tr.disturb = func(product int, l Load, r *Result) {
+	tr.disturb = func(product int, l steady.Load, r *Result) {
 		if l.Rate == 2000 {
 			r.IdleShare = new([]float64{0.4, 0}[product])
 		}
@@ -58,7 +60,7 @@ func TestDurabilityAndWALDiskAreShown(t *testing.T) {
 	tr := newTrial("2,000/s")
 	tr.Sync = "interval"
 	tr.WALDisk = "7:0"
-	tr.disturb = func(product int, _ Load, r *Result) {
+	tr.disturb = func(product int, _ steady.Load, r *Result) {
 		if product == 0 {
 			r.WALDevice.Bytes = r.StoredBytes * 5 / 4
 		}

@@ -1,4 +1,4 @@
-package steady
+package comparison
 
 import (
 	"fmt"
@@ -7,7 +7,8 @@ import (
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/lists"
-	"chronik/internal/cli/bench/plot"
+	"chronik/internal/cli/bench/steady"
+	"chronik/test/lib/plot"
 )
 
 // Sizes of the plot, in pixels.
@@ -88,7 +89,7 @@ func (p *canvas) y(millis float64) float64 {
 }
 
 func (p *canvas) axes(partitions int, labelled bool) {
-	p.Text(p.left+p.width/2, panelTop-8, plot.Heading, thousands(float64(partitions))+" partitions")
+	p.Text(p.left+p.width/2, panelTop-8, plot.Heading, steady.Thousands(float64(partitions))+" partitions")
 	p.Text(p.left+p.width/2, panelTop+panelHeight+34, plot.Middle, "thousand records per second")
 	p.Grid(p.left, panelTop, p.width, panelHeight)
 	for ms := p.millis[0]; ms < p.millis[1]; ms *= 10 {

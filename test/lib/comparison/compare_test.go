@@ -1,4 +1,4 @@
-package steady
+package comparison
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"chronik/internal/base/lists"
+	"chronik/internal/cli/bench/steady"
 )
 
 // model is a product whose runs are computed.
@@ -21,17 +22,17 @@ type model struct {
 	delay           time.Duration
 }
 
-func (m model) run(l Load) *Result {
+func (m model) run(l steady.Load) *Result {
 	rate, capacity := float64(l.Rate), m.capacity
 	if l.Duration == probeDuration {
 		capacity = m.burst
 	}
-	r := &Result{Load: l, Usage: Usage{Counter: CgroupV1, Capacity: 2 * l.Duration}}
-	r.Delays = Delays{Elapsed: l.Duration, Achieved: min(rate, capacity), Stopped: rate > capacity, P50: m.delay, P99: 4 * m.delay}
+	r := &Result{Load: l, Usage: steady.Usage{Counter: steady.CgroupV1, Capacity: 2 * l.Duration}}
+	r.Delays = steady.Delays{Elapsed: l.Duration, Achieved: min(rate, capacity), Stopped: rate > capacity, P50: m.delay, P99: 4 * m.delay}
 	r.Records = int64(r.Achieved * l.Duration.Seconds())
 	r.StoredBytes = r.Records * 1000
-	written := Written{int64(float64(r.StoredBytes) * m.amplification), r.Records / 100}
-	r.Nodes = []NodeUsage{{CPU: time.Duration(r.Records) * m.delay / 1000, Written: written}}
+	written := steady.Written{Bytes: int64(float64(r.StoredBytes) * m.amplification), Writes: r.Records / 100}
+	r.Nodes = []steady.NodeUsage{{CPU: time.Duration(r.Records) * m.delay / 1000, Written: written}}
 	return r
 }
 
@@ -39,22 +40,22 @@ func (m model) run(l Load) *Result {
 type trial struct {
 	Comparison
 	models  [2]model
-	disturb func(product int, l Load, r *Result) // may be nil
+	disturb func(product int, l steady.Load, r *Result) // may be nil
 	runs    []call
 }
 
 type call struct {
 	product int
-	Load
+	steady.Load
 }
 
 func newTrial(only ...string) *trial {
 	t := &trial{models: [2]model{{110_000, 100_000, 2, 5 * time.Millisecond}, {120_000, 80_000, 1, 20 * time.Millisecond}}}
-	setup := Setup{Build: "b", Peer: "K", Counter: CgroupV1, Duration: 10 * time.Second, Sustain: time.Minute, Rounds: 1, MaxForeign: 0.05}
+	setup := Setup{Build: "b", Peer: "K", Counter: steady.CgroupV1, Duration: 10 * time.Second, Sustain: time.Minute, Rounds: 1, MaxForeign: 0.05}
 	t.Comparison = Comparison{
 		Plan:  Plan{Setup: setup, Nodes: 3, Partitions: []int{16}, Rates: []int{2000, 20_000}, Only: only},
 		Space: 100e9, Results: &Results{}, Saved: func() error { return nil }, Note: func(string, ...any) {},
-		Measure: func(_ context.Context, product int, _ Key, l Load) (*Result, error) {
+		Measure: func(_ context.Context, product int, _ Key, l steady.Load) (*Result, error) {
 			t.runs = append(t.runs, call{product, l})
 			r := t.models[product].run(l)
 			if t.disturb != nil {
@@ -72,7 +73,7 @@ func (tr *trial) run(t *testing.T) string {
 	tr.runs = nil
 	synctest.Test(t, func(t *testing.T) {
 		c := tr.Comparison
-		c.Measure = func(ctx context.Context, product int, k Key, l Load) (*Result, error) {
+		c.Measure = func(ctx context.Context, product int, k Key, l steady.Load) (*Result, error) {
 			time.Sleep(l.Warmup + l.Duration)
 			return tr.Measure(ctx, product, k, l)
 		}
@@ -125,7 +126,7 @@ func TestSearchFindsTheSustainedRate(t *testing.T) {
 			if d == time.Minute {
 				longRuns++
 			}
-			return c.run(Load{Rate: rate, Duration: d}), "", nil
+			return c.run(steady.Load{Rate: rate, Duration: d}), "", nil
 		}
 		side, err := s.run(c.first)
 		if err != nil || !side.Sustained || side.Run.Duration != time.Minute {
@@ -163,7 +164,7 @@ func TestLimitedDiskIsCounted(t *testing.T) {
 
 func TestEnforcedDiskHasItsOwnRuns(t *testing.T) {
 	tr := newTrial()
-	tr.Counter = CgroupV2
+	tr.Counter = steady.CgroupV2
 	wantAll(t, tr.run(t), "io.max", "| 3 nodes, 16 partitions, 2,000/s, limited disk |")
 	if rows := tr.Results.Rows; len(rows) != 6 || rows[3].Sides[1].Run == rows[0].Sides[1].Run {
 		t.Errorf("%+v", rows)
@@ -179,7 +180,7 @@ func TestRulesForPublishing(t *testing.T) {
 		"K: other programs wrote 30.0 MB":   func(r *Result) { r.ForeignBytes = 30e6 },
 	} {
 		tr := newTrial("2,000/s")
-		tr.disturb = func(product int, _ Load, r *Result) {
+		tr.disturb = func(product int, _ steady.Load, r *Result) {
 			if product == 1 {
 				disturb(r)
 			}
@@ -197,7 +198,7 @@ func TestRulesForPublishing(t *testing.T) {
 
 func TestDisturbedRunIsRepeated(t *testing.T) {
 	tr := newTrial("2,000/s")
-	tr.disturb = func(product int, l Load, r *Result) {
+	tr.disturb = func(product int, l steady.Load, r *Result) {
 		if product == 0 && tr.count(0, tr.Duration) == 1 {
 			r.Foreign, r.P50 = r.Capacity, time.Second
 		}
@@ -207,7 +208,7 @@ func TestDisturbedRunIsRepeated(t *testing.T) {
 
 func TestDisturbedFailureWithholdsALowerRate(t *testing.T) {
 	tr := newTrial("sustained")
-	tr.disturb = func(product int, l Load, r *Result) {
+	tr.disturb = func(product int, l steady.Load, r *Result) {
 		if product == 1 && l.Rate > 50_000 {
 			r.Foreign, r.Stopped = r.Capacity/2, true
 		}
@@ -220,7 +221,7 @@ func TestDisturbedFailureWithholdsALowerRate(t *testing.T) {
 
 func TestWarmUpWaitsForTheCompilers(t *testing.T) {
 	tr := newTrial("2,000/s")
-	tr.disturb = func(product int, _ Load, r *Result) {
+	tr.disturb = func(product int, _ steady.Load, r *Result) {
 		if n := len(tr.runs); product == 1 && n <= 30 && n != 10 {
 			r.Nodes[0].Compiling = r.Nodes[0].CPU
 		}
@@ -230,7 +231,9 @@ func TestWarmUpWaitsForTheCompilers(t *testing.T) {
 		t.Errorf("%d runs to warm up, want 32", got)
 	}
 	tr.Results = &Results{}
-	tr.disturb = func(product int, _ Load, r *Result) { r.Nodes[0].Compiling = r.Nodes[0].CPU * time.Duration(product) }
+	tr.disturb = func(product int, _ steady.Load, r *Result) {
+		r.Nodes[0].Compiling = r.Nodes[0].CPU * time.Duration(product)
+	}
 	wantAll(t, tr.run(t), "K: its compilers took 50%")
 	if got := time.Duration(tr.count(1, probeDuration)) * probeDuration; got != warmFirst {
 		t.Errorf("compilers that never end were awaited for %v", got)
@@ -240,7 +243,7 @@ func TestWarmUpWaitsForTheCompilers(t *testing.T) {
 func TestWithheldRowIsMeasuredAgainAtTheEnd(t *testing.T) {
 	tr := newTrial("/s")
 	late := false
-	tr.disturb = func(_ int, l Load, r *Result) {
+	tr.disturb = func(_ int, l steady.Load, r *Result) {
 		if late = late || l.Duration > tr.Duration && l.Rate == targetRate; !late && l.Duration == tr.Duration {
 			r.Foreign = r.Capacity
 		}
@@ -253,7 +256,7 @@ func TestWithheldRowIsMeasuredAgainAtTheEnd(t *testing.T) {
 func TestProductsAlternate(t *testing.T) {
 	tr := newTrial("2,000/s")
 	tr.Hasty, tr.Rounds = true, 3
-	tr.disturb = func(_ int, _ Load, r *Result) { r.P50 = time.Duration(len(tr.runs)) * time.Millisecond }
+	tr.disturb = func(_ int, _ steady.Load, r *Result) { r.P50 = time.Duration(len(tr.runs)) * time.Millisecond }
 	wantAll(t, tr.run(t), "2,000/s | 4.00 / 3.00 (1.33) |")
 	if !slices.EqualFunc(tr.runs, []int{0, 1, 1, 0, 0, 1}, func(c call, product int) bool { return c.product == product }) {
 		t.Errorf("%+v", tr.runs)
@@ -273,7 +276,7 @@ func TestRunIsContinued(t *testing.T) {
 	}
 	tr, broken := resume(), errors.New("broken")
 	measure := tr.Measure
-	tr.Measure = func(ctx context.Context, product int, k Key, l Load) (*Result, error) {
+	tr.Measure = func(ctx context.Context, product int, k Key, l steady.Load) (*Result, error) {
 		if len(tr.runs) == 3 {
 			return nil, broken
 		}
@@ -290,7 +293,7 @@ func TestRunIsContinued(t *testing.T) {
 		runs        int
 	}{{"the missing row", "b", time.Hour, 2}, {"the flawed row", "b", 0, 2}, {"nothing", "b", 0, 0}, {"another build", "c", 0, 4}} {
 		tr = resume()
-		tr.Build, tr.disturb = step.build, func(_ int, _ Load, r *Result) { r.Foreign = step.foreign }
+		tr.Build, tr.disturb = step.build, func(_ int, _ steady.Load, r *Result) { r.Foreign = step.foreign }
 		if tr.run(t); len(tr.runs) != step.runs || len(tr.Results.Rows) != 2 {
 			t.Errorf("%s: runs %+v, %d rows", step.name, tr.runs, len(tr.Results.Rows))
 		}
@@ -317,7 +320,7 @@ func TestDisturbedRunKeepsThePublishedRow(t *testing.T) {
 		foreign time.Duration
 		want    []string // the disks of the rows
 	}{{"a", 0, []string{"a"}}, {"b", time.Hour, []string{"a", "b"}}, {"c", time.Hour, []string{"a", "c"}}, {"d", 0, []string{"d"}}} {
-		tr.Disk, tr.disturb = step.disk, func(_ int, _ Load, r *Result) { r.Foreign = step.foreign }
+		tr.Disk, tr.disturb = step.disk, func(_ int, _ steady.Load, r *Result) { r.Foreign = step.foreign }
 		tr.run(t)
 		if got := lists.Map(tr.Results.Rows, func(r Row) string { return r.Setup.Disk }); !slices.Equal(got, step.want) {
 			t.Errorf("after a run on disk %s, the rows are of %q, want %q", step.disk, got, step.want)

@@ -32,6 +32,8 @@ var (
 
 	ColumnRewrites = from(19, "rewriting a table's column of any size when its type changes")
 	LatestTables   = from(19, "`chronik.table.latest`")
+
+	PasswordGenerations = from(19, "naming the users of whose two SCRAM passwords only one was changed")
 )
 
 // Features up to the floor. Every node that serves has them, so only these ask for one:

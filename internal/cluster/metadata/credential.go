@@ -52,6 +52,9 @@ type ScramCredential struct {
 	StoredKey  []byte
 	ServerKey  []byte
 	Iterations int32
+	// Generation compares the two credentials of a user: the one with the lower number has kept its
+	// password while the other's was replaced. Hashes cannot tell that, because their salts differ.
+	Generation uint32
 	// Since is the offset since which the user has had a credential for the mechanism without
 	// interruption, as far as this node knows. A new password does not change it. It is not stored,
 	// and can differ between nodes.
@@ -126,6 +129,22 @@ func (img *Image) ScramCredential(user, mechanism string) (ScramCredential, bool
 	return tree.Get(img.credentials, ScramUser{user, mechanism})
 }
 
+// OtherScram returns the mechanism of a user's other credential.
+func OtherScram(mechanism string) string {
+	if mechanism == ScramSHA256 {
+		return ScramSHA512
+	}
+	return ScramSHA256
+}
+
+// HasOldPassword reports whether a credential has stayed as it was when the user's password for the
+// other mechanism was replaced.
+func (img *Image) HasOldPassword(u ScramUser) bool {
+	own, exists := img.ScramCredential(u.Name, u.Mechanism)
+	other, _ := img.ScramCredential(u.Name, OtherScram(u.Mechanism))
+	return exists && own.Generation < other.Generation
+}
+
 // ScramCredentials yields all credentials, sorted by user and mechanism.
 func (img *Image) ScramCredentials() iter.Seq2[ScramUser, ScramCredential] {
 	return tree.All(img.credentials)
@@ -138,7 +157,8 @@ func (img *Image) ScramCredentialCount() int { return tree.Len(img.credentials) 
 // user's credential.
 func ScramMessage(u ScramUser, c ScramCredential) *pb.ScramCredential {
 	return &pb.ScramCredential{User: u.Name, Mechanism: int32(ScramNumber(u.Mechanism)), Salt: slices.Clone(c.Salt),
-		StoredKey: slices.Clone(c.StoredKey), ServerKey: slices.Clone(c.ServerKey), Iterations: c.Iterations}
+		StoredKey: slices.Clone(c.StoredKey), ServerKey: slices.Clone(c.ServerKey), Iterations: c.Iterations,
+		Generation: c.Generation}
 }
 
 // ScramOf is the inverse of ScramMessage. The mechanism is empty if this release does not know it.
@@ -148,7 +168,8 @@ func ScramOf(m *pb.ScramCredential) (ScramUser, ScramCredential) {
 		number = 0
 	}
 	return ScramUser{m.GetUser(), ScramMechanism(int8(number))}, ScramCredential{Salt: slices.Clone(m.GetSalt()),
-		StoredKey: slices.Clone(m.GetStoredKey()), ServerKey: slices.Clone(m.GetServerKey()), Iterations: m.GetIterations()}
+		StoredKey: slices.Clone(m.GetStoredKey()), ServerKey: slices.Clone(m.GetServerKey()), Iterations: m.GetIterations(),
+		Generation: m.GetGeneration()}
 }
 
 func checkScram(m *pb.ScramCredential) error {

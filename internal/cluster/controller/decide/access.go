@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
@@ -79,6 +80,10 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 	errs := make([]error, len(c.Changes))
 	var d Decision
 	count := s.Image.ScramCredentialCount()
+	changed := map[metadata.ScramUser]bool{}
+	for _, change := range c.Changes {
+		changed[change.User] = true
+	}
 	for i, change := range c.Changes {
 		_, exists := s.Image.ScramCredential(change.User.Name, change.User.Mechanism)
 		if errs[i] = checkCredential(change, exists); errs[i] == nil {
@@ -90,6 +95,7 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 			}
 		}
 		if errs[i] == nil {
+			change.Credential.Generation = s.generationOf(change, changed)
 			d.Records = append(d.Records, credentialRecord(change, c.Reason))
 		}
 	}
@@ -102,6 +108,24 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 	}
 	d.Answer = func(*metadata.Image) any { return errs }
 	return d, nil
+}
+
+// generationOf returns the Generation of a changed credential. Kafka's API changes one mechanism at
+// a time, so a new password gets ahead of the other one, or catches up with it. changed has all
+// credentials of the command: a restore sets both of a user, with the generations that they had.
+func (s State) generationOf(c metadata.ScramChange, changed map[metadata.ScramUser]bool) uint32 {
+	sibling := metadata.ScramUser{Name: c.User.Name, Mechanism: metadata.OtherScram(c.User.Mechanism)}
+	other, hasOther := s.Image.ScramCredential(sibling.Name, sibling.Mechanism)
+	old, replaces := s.Image.ScramCredential(c.User.Name, c.User.Mechanism)
+	switch {
+	case c.Credential.Iterations == 0, !s.Image.Has(compat.PasswordGenerations):
+		return 0
+	case changed[sibling]:
+		return c.Credential.Generation
+	case hasOther && replaces && old.Generation >= other.Generation:
+		return other.Generation + 1
+	}
+	return other.Generation
 }
 
 // endConnections returns records that remove all credentials of the users whose passwords the

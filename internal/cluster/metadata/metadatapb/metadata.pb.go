@@ -3494,6 +3494,7 @@ type ScramCredential struct {
 	StoredKey     []byte                 `protobuf:"bytes,4,opt,name=stored_key,json=storedKey,proto3" json:"stored_key,omitempty"`
 	ServerKey     []byte                 `protobuf:"bytes,5,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"`
 	Iterations    int32                  `protobuf:"varint,6,opt,name=iterations,proto3" json:"iterations,omitempty"`
+	Generation    uint32                 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"` // from level 19 on; see metadata.ScramCredential
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3566,6 +3567,13 @@ func (x *ScramCredential) GetServerKey() []byte {
 func (x *ScramCredential) GetIterations() int32 {
 	if x != nil {
 		return x.Iterations
+	}
+	return 0
+}
+
+func (x *ScramCredential) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
 	}
 	return 0
 }
@@ -5594,7 +5602,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x0fpermission_type\x18\a \x01(\x05R\x0epermissionType\"y\n" +
 	"\vAclsChanged\x126\n" +
 	"\aremoved\x18\x01 \x03(\v2\x1c.chronik.metadata.v1.AclRuleR\aremoved\x122\n" +
-	"\x05added\x18\x02 \x03(\v2\x1c.chronik.metadata.v1.AclRuleR\x05added\"\xb5\x01\n" +
+	"\x05added\x18\x02 \x03(\v2\x1c.chronik.metadata.v1.AclRuleR\x05added\"\xd5\x01\n" +
 	"\x0fScramCredential\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1c\n" +
 	"\tmechanism\x18\x02 \x01(\x05R\tmechanism\x12\x12\n" +
@@ -5605,7 +5613,10 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"server_key\x18\x05 \x01(\fR\tserverKey\x12\x1e\n" +
 	"\n" +
 	"iterations\x18\x06 \x01(\x05R\n" +
-	"iterations\"^\n" +
+	"iterations\x12\x1e\n" +
+	"\n" +
+	"generation\x18\a \x01(\rR\n" +
+	"generation\"^\n" +
 	"\x16ScramCredentialChanged\x12D\n" +
 	"\n" +
 	"credential\x18\x01 \x01(\v2$.chronik.metadata.v1.ScramCredentialR\n" +

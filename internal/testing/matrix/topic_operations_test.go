@@ -117,6 +117,7 @@ var recordOperations = []*operation{
 		},
 	),
 	onTopic("produce a batch", step{kafka: produce, adds: "value {topic}/0 new: fresh"}),
+	onTopic("check as at the REST Proxy", step{http: "GET /topics"}, step{http: "GET /topics/{topic}"}),
 	onTopic("produce as to the REST Proxy",
 		step{
 			http: `POST /topics/{topic} {"records": [{"key": "a", "value": 1, "partition": 0}]}`,

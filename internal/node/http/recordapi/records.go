@@ -69,6 +69,8 @@ func (a *API) Feature() web.Feature {
 		a.proxyWrite("POST /topics/{topic}/partitions/{partition}", restproxy.ProduceV2),
 		a.proxyWrite("POST /v3/clusters/{cluster}/topics/{topic}/records", restproxy.ProduceV3),
 		a.proxyWrite("POST /v3/clusters/{cluster}/topics/{topic}/records:batch", restproxy.ProduceBatch),
+		web.Filtered("GET /topics", a.proxyTopics),
+		web.Filtered("GET /topics/{topic}", a.proxyTopic).Needing(web.OnTopic(acl.Describe)),
 		{Pattern: "GET /v3/clusters", Access: web.PerResource, Stage: web.MetadataOpen, Handle: a.proxyClusters},
 		{Pattern: "GET /v3/clusters/{cluster}", Access: web.PerResource, Stage: web.MetadataOpen, Handle: a.proxyClusters},
 		{Pattern: "/v3/", Stage: web.Listening, Handle: noProxyRoute},

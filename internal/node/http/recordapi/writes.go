@@ -15,6 +15,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
@@ -194,6 +195,22 @@ func (a *API) proxyWrite(pattern string, serve func(http.ResponseWriter, *http.R
 // ID, so a permission on any topic is enough.
 func (a *API) proxyClusters(r *web.Request) (any, error) {
 	restproxy.Clusters(r.W, r.Request, a.Metadata.Image().ClusterID())
+	return nil, nil
+}
+
+func (a *API) proxyTopics(r *web.Request) (any, error) {
+	restproxy.Topics(r.W, a.Metadata.Image(), r.Describable(acl.Topic))
+	return nil, nil
+}
+
+func (a *API) proxyTopic(r *web.Request) (any, error) {
+	img := a.Metadata.Image()
+	topic := img.Topic(r.PathValue("topic"))
+	var settings []config.Entry
+	if topic != nil && r.Permissions(acl.Topic)(acl.DescribeConfigs, topic.Name) {
+		settings = a.Kafka.TopicConfig(img, topic)
+	}
+	restproxy.Topic(r.W, topic, settings)
 	return nil, nil
 }
 

@@ -48,7 +48,7 @@ type Body interface {
 
 // Serves reports whether a path belongs to the REST Proxy.
 func Serves(path string) bool {
-	return strings.HasPrefix(path, "/topics/") || strings.HasPrefix(path, "/v3/")
+	return path == "/topics" || strings.HasPrefix(path, "/topics/") || strings.HasPrefix(path, "/v3/")
 }
 
 // WithoutSlash returns a request without the slash at the end of its path, which Confluent's proxy

@@ -20,24 +20,52 @@ import (
 	"chronik/internal/node/kafka/kafkaapi"
 )
 
-// Mechanisms returns the SCRAM mechanisms for which a user has a password; none for an unknown
-// user.
-func (c Client) Mechanisms(ctx context.Context, user string) (mechanisms []int8, _ error) {
+// User is a user with a password.
+type User struct {
+	Name       string
+	Mechanisms []int8
+	// OldPassword is the mechanism whose password stayed when the other one's was replaced; 0 for
+	// none.
+	OldPassword int8
+}
+
+// Users returns those of the named users that exist, or all users, sorted by name.
+func (c Client) Users(ctx context.Context, names ...string) (users []User, _ error) {
 	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
-	req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: user}}
+	for _, name := range names {
+		req.Users = append(req.Users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
+	}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range resp.Results {
-		if r.ErrorCode != 0 && r.ErrorCode != kerr.ResourceNotFound.Code {
+		if r.ErrorCode == kerr.ResourceNotFound.Code {
+			continue
+		} else if r.ErrorCode != 0 {
 			return nil, Err(r.ErrorCode, r.ErrorMessage)
 		}
+		user := User{Name: r.User}
 		for _, info := range r.CredentialInfos {
-			mechanisms = append(mechanisms, info.Mechanism)
+			user.Mechanisms = append(user.Mechanisms, info.Mechanism)
+			if kafkaapi.HasOldPassword(info) {
+				user.OldPassword = info.Mechanism
+			}
 		}
+		users = append(users, user)
 	}
-	return mechanisms, Err(resp.ErrorCode, resp.ErrorMessage)
+	slices.SortFunc(users, func(a, b User) int { return strings.Compare(a.Name, b.Name) })
+	return users, Err(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// Mechanisms returns the SCRAM mechanisms for which a user has a password; none for an unknown
+// user.
+func (c Client) Mechanisms(ctx context.Context, user string) ([]int8, error) {
+	found, err := c.Users(ctx, user)
+	if len(found) == 0 {
+		return nil, err
+	}
+	return found[0].Mechanisms, err
 }
 
 // SetPassword adds a user or changes its password, for all mechanisms.
@@ -49,6 +77,18 @@ func (c Client) SetPassword(ctx context.Context, user, password string, endConne
 	upsertions, err := auth.Upsertions(user, password)
 	if err != nil {
 		return err
+	}
+	found, err := c.Users(ctx, user)
+	if err != nil {
+		return err
+	}
+	// The cluster takes both passwords for current once the one that lags has been set. A
+	// mechanism that the user lacks comes last for the same reason.
+	if len(found) > 0 {
+		first := upsertions[0].Mechanism
+		if found[0].OldPassword == first || !slices.Contains(found[0].Mechanisms, first) {
+			slices.Reverse(upsertions)
+		}
 	}
 	size := 1
 	if endConnections {
@@ -155,10 +195,22 @@ func (c Client) CreateACLs(ctx context.Context, added ...acl.Rule) ([]error, err
 	return lists.Map(resp.Results, func(r kmsg.CreateACLsResponseResult) error { return Err(r.ErrorCode, r.ErrorMessage) }), nil
 }
 
-// DeleteACLs deletes the ACLs that match any filter, and returns them. A dry run returns none.
+// matchingACLs returns the ACLs that DeleteACLs would delete.
+func (c Client) matchingACLs(ctx context.Context, filters []acl.Filter) ([]acl.Rule, error) {
+	all, err := c.ACLs(ctx)
+	return lists.Filter(all, func(rule acl.Rule) bool {
+		return slices.ContainsFunc(filters, func(f acl.Filter) bool { return f.Matches(rule) })
+	}), err
+}
+
+// DeleteACLs deletes the ACLs that match any filter, and returns them.
 func (c Client) DeleteACLs(ctx context.Context, filters ...acl.Filter) (deleted []acl.Rule, errs []error, _ error) {
 	if c.DryRun {
-		return nil, make([]error, len(filters)), c.checkACLs(ctx, nil)
+		err := c.checkACLs(ctx, nil)
+		if err == nil {
+			deleted, err = c.matchingACLs(ctx, filters)
+		}
+		return deleted, make([]error, len(filters)), err
 	}
 	req := kmsg.NewPtrDeleteACLsRequest()
 	req.Filters = lists.Map(filters, acl.Filter.Deletion)

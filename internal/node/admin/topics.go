@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strconv"
@@ -20,6 +21,8 @@ import (
 type (
 	// NewTopic is a topic to create.
 	NewTopic = kmsg.CreateTopicsRequestTopic
+	// DeletedTopic is the result of a topic's deletion.
+	DeletedTopic = kmsg.DeleteTopicsResponseTopic
 	// Growth is a request to raise the number of a topic's partitions.
 	Growth = kmsg.CreatePartitionsRequestTopic
 )
@@ -105,10 +108,10 @@ func (c Client) AddPartitions(ctx context.Context, topics ...Growth) ([]error, e
 }
 
 // DeleteTopics deletes topics, and with purge erases them from the bucket too. Each result has a
-// name. The request has no dry run, so DryRun must not be set.
-func (c Client) DeleteTopics(ctx context.Context, purge bool, names ...string) ([]kmsg.DeleteTopicsResponseTopic, error) {
+// name.
+func (c Client) DeleteTopics(ctx context.Context, purge bool, names ...string) ([]DeletedTopic, error) {
 	if c.DryRun {
-		return nil, errNoDryRun
+		return c.checkDeletions(ctx, purge, names)
 	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames, req.TimeoutMillis = names, c.timeoutMillis()
@@ -124,4 +127,30 @@ func (c Client) DeleteTopics(ctx context.Context, purge bool, names ...string) (
 		resp.Topics[i].Topic = new(kafka.OrEmpty(t.Topic))
 	}
 	return resp.Topics, nil
+}
+
+// checkDeletions is the dry run of DeleteTopics. With a broker that does not know it, the metadata
+// tell whether the topics exist and may be deleted.
+func (c Client) checkDeletions(ctx context.Context, purge bool, names []string) ([]DeletedTopic, error) {
+	req := kafkaapi.CheckNamedDeletions(names, purge)
+	req.TimeoutMillis = c.timeoutMillis()
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Topics) > 0 {
+		return resp.Topics, nil
+	}
+	var results []DeletedTopic
+	for _, name := range names {
+		result := DeletedTopic{Topic: &name}
+		_, err := c.deletable(ctx, name)
+		if refused, ok := errors.AsType[*Error](err); ok {
+			result.ErrorCode, result.ErrorMessage = refused.Code, &refused.Message
+		} else if err != nil {
+			return nil, err
+		}
+		results = append(results, result)
+	}
+	return results, nil
 }

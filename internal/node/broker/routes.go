@@ -68,7 +68,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 			b.checkRivals, b.checkExpected, b.checkVoters, b.checkForcedSyncs, b.checkInvariants, b.checkPanics,
 		},
 		CheckIntake:     b.checkIntake,
-		ClusterProblems: groups.ClusterProblems,
+		ClusterProblems: []diagnosis.ClusterCheck{groups.ClusterProblems, access.ClusterProblems},
 		Explainers:      []diagnosis.Explainer{bucket.Explain, racks.Explain, links.Explain},
 	}
 	others := []web.Feature{

@@ -247,13 +247,6 @@ func (a *API) deleteRules(ctx context.Context, r *web.Request, body *api.RuleSel
 	if err := admin.First(errs, err); err != nil {
 		return v, err
 	}
-	if r.DryRun {
-		for rule := range a.Metadata.Image().ACLs().Rules() {
-			if slices.ContainsFunc(filters, func(f acl.Filter) bool { return f.Matches(rule) }) {
-				removed = append(removed, rule)
-			}
-		}
-	}
 	if len(removed) == 0 {
 		return v, web.Refuse(http.StatusNotFound, kafka.ErrResourceNotFound.With("there is no such ACL"))
 	}
@@ -294,6 +287,9 @@ func (a *API) getUsers(r *web.Request) (any, error) {
 			superRole := slices.ContainsFunc(roles, func(role string) bool { return slices.Contains(super, acl.RolePrefix+role) })
 			v.Users = append(v.Users, api.UserView{Name: user.Name, Mechanisms: []string{user.Mechanism}, Roles: roles,
 				Super: superRole || slices.Contains(super, auth.Principal(user.Name))})
+		}
+		if n := len(v.Users); n > 0 && v.Users[n-1].Name == user.Name && a.Metadata.Image().HasOldPassword(user) {
+			v.Users[n-1].OldPassword = user.Mechanism
 		}
 	}
 	return v, nil

@@ -16,6 +16,9 @@ type UserView struct {
 	Name       string   `json:"name"`
 	Mechanisms []string `json:"mechanisms"`
 	Roles      []string `json:"roles,omitempty"` // the roles of which the user is a member
+	// OldPassword is the mechanism whose password stayed when the other one's was changed; absent
+	// if there is none.
+	OldPassword string `json:"old_password,omitempty"`
 	// Super marks a super user. It is missing unless the client may describe the cluster's
 	// configuration.
 	Super bool `json:"super,omitempty"`

@@ -37,9 +37,9 @@ type API struct {
 	Checks []Check
 	// CheckIntake needs no disk, so it also runs while each sync takes seconds. It may be nil.
 	CheckIntake Check
-	// ClusterProblems returns the problems that concern the whole cluster. Every node would find
-	// the same ones, so only the node that received the request calls it.
-	ClusterProblems func(*web.Request) []api.HealthProblem
+	// ClusterProblems return the problems that concern the whole cluster. Every node would find
+	// the same ones, so only the node that received the request calls them.
+	ClusterProblems []ClusterCheck
 	Explainers      []Explainer
 
 	checker health.Checker
@@ -55,6 +55,9 @@ func (a *API) Feature() web.Feature {
 
 // Check adds a feature's problems that only this node can detect.
 type Check func(*web.Request, *health.Builder)
+
+// ClusterCheck returns a feature's problems that every node would find.
+type ClusterCheck func(*web.Request) []api.HealthProblem
 
 // Explainer adds to the explanation of a partition. It is also called while the node starts.
 type Explainer func(*web.Request, *api.Explanation, *metadata.Image, *metadata.Topic, *metadata.Partition)
@@ -87,7 +90,9 @@ func (a *API) getHealth(r *web.Request) (any, error) {
 	reports, silent := web.AskLive(r, about.Path(), local)
 	comparing.Wait()
 	if own, ok := reports[a.NodeID]; ok && visible == nil { // all nodes see the same cluster problems, so add them only once
-		own.Problems = append(own.Problems, a.ClusterProblems(r)...)
+		for _, check := range a.ClusterProblems {
+			own.Problems = append(own.Problems, check(r)...)
+		}
 		reports[a.NodeID] = own
 	}
 	for id, report := range reports {

@@ -14,7 +14,6 @@ import (
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/node/retention"
-	"chronik/internal/remote/undo"
 )
 
 func (a *API) createTopic(ctx context.Context, r *web.Request, body *api.NewTopic) (v api.ResultView, err error) {
@@ -53,46 +52,6 @@ func (a *API) deleteTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v
 	name := r.PathValue("topic")
 	if a.Metadata.Image().Topic(name) != nil && r.Client.May(acl.Delete, acl.Topic, name) {
 		v.Loss = new(retention.Count(ctx, r.Admin(), map[string]retention.Change{name: {}}, a.Now())[name])
-	}
-	if r.DryRun {
-		img := a.Metadata.Image()
-		purged, ambiguous := undo.Purged(img, name)
-		if r.Flags["purge"] && purged != nil && r.Client.Require(acl.Describe, acl.Topic, purged.Name) == nil {
-			name = purged.Name
-		}
-		if err := r.Client.Require(acl.Delete, acl.Topic, name); err != nil {
-			return v, err
-		}
-		topic, err := web.FindTopic(a.Metadata.Image(), r.PathValue("topic"))
-		if r.Flags["purge"] && purged != nil {
-			err = ambiguous
-		}
-		if err != nil {
-			return v, err
-		}
-		if v.Deleted = new(api.TopicDeletionView); !r.Flags["purge"] {
-			*v.Deleted = kafkaapi.UndoOf(img, topic, wall.Now(a.Kafka.Clock))
-		}
-		if live := img.Topic(name); live != nil && (purged == nil || !r.Flags["purge"] || purged.ID == live.ID) {
-			v.Deleted.Notes = append(v.Deleted.Notes, a.Kafka.DeletionNotes(name, func(group string) bool {
-				return r.Client.May(acl.DescribeConfigs, acl.Group, group)
-			})...)
-		}
-		if r.Flags["purge"] {
-			v.Deleted.Notes = append(a.Kafka.PurgeNotes(ctx, r.PathValue("topic")), v.Deleted.Notes...)
-		} else {
-			v.Deleted.Notes = append(v.Deleted.Notes, kafkaapi.TableNotes(topic)...)
-		}
-		if !a.Kafka.Config.Load().DeleteTopics {
-			return v, kafka.ErrTopicDeletionDisabled.With("delete.topic.enable is false on this broker")
-		}
-		if topic != nil && (!r.Flags["purge"] || purged == nil || purged.ID == topic.ID) {
-			err = kafkaapi.RefusedDeletion(img, topic.ID)
-		}
-		if err == nil && !r.Flags["purge"] && kafkaapi.SavedBeforeDeletion(img, topic) {
-			err = a.Kafka.CheckBucket(ctx)
-		}
-		return v, err
 	}
 	results, err := r.Admin().DeleteTopics(ctx, r.Flags["purge"], name)
 	if err != nil {

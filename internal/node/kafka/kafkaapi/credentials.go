@@ -29,13 +29,17 @@ func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request,
 			names = append(names, u.Name)
 		}
 	}
-	credentials := map[string][]kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{}
-	for user, c := range h.Store.Image().ScramCredentials() {
+	credentials := map[string][]CredentialInfo{}
+	img := h.Store.Image()
+	for user, c := range img.ScramCredentials() {
 		if len(req.Users) == 0 && credentials[user.Name] == nil {
 			names = append(names, user.Name)
 		}
-		credentials[user.Name] = append(credentials[user.Name], kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo{
-			Mechanism: metadata.ScramNumber(user.Mechanism), Iterations: c.Iterations})
+		info := CredentialInfo{Mechanism: metadata.ScramNumber(user.Mechanism), Iterations: c.Iterations}
+		if img.HasOldPassword(user) {
+			info.UnknownTags.Set(oldPasswordTag, []byte{})
+		}
+		credentials[user.Name] = append(credentials[user.Name], info)
 	}
 	for _, name := range names {
 		row := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: name, CredentialInfos: credentials[name]}
@@ -51,6 +55,19 @@ func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request,
 		}
 		resp.Results = append(resp.Results, row)
 	}
+}
+
+// CredentialInfo describes a user's credential for one mechanism.
+type CredentialInfo = kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo
+
+// oldPasswordTag is the tagged field that [HasOldPassword] reads. It is chronik's own, and has no
+// content.
+const oldPasswordTag = 10_000
+
+// HasOldPassword is like [metadata.Image.HasOldPassword], for a credential in a response.
+func HasOldPassword(info CredentialInfo) (old bool) {
+	_, old = tagged(&info.UnknownTags, oldPasswordTag)
+	return old
 }
 
 // endConnectionsTag is the tagged field of AlterUserScramCredentials that [EndConnections] sets. It

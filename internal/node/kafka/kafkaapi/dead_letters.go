@@ -33,9 +33,9 @@ func DeadLetterTopics(img *metadata.Image) iter.Seq2[string, string] {
 	}
 }
 
-// DeletionNotes returns a warning for each group that writes dead letters to a topic that is to be
+// deletionNotes returns a warning for each group that writes dead letters to a topic that is to be
 // deleted. It names only the groups that visible accepts.
-func (h *Handlers) DeletionNotes(topic string, visible func(group string) bool) (notes []string) {
+func (h *Handlers) deletionNotes(topic string, visible func(group string) bool) (notes []string) {
 	effect := "keeps its dead records, and stops once they fill its window; create the topic again, or change " +
 		config.DeadLetterTopicKey + " with `chronik group config`"
 	if h.Config.Load().CheckDeadLetterTopic(topic, false, nil) == nil {

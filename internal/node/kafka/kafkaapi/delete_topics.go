@@ -2,6 +2,7 @@ package kafkaapi
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/wall"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
 	v1 "chronik/internal/node/http/api"
@@ -30,7 +32,7 @@ func (h *Handlers) deleteTopics(ctx context.Context, r *Request, req *kmsg.Delet
 	}
 	if enabled := h.Config.Load().DeleteTopics; enabled && checked != nil {
 		topics = h.resolveDeletions(ctx, &r.access, topics)
-		h.checkDeletions(ctx, topics)
+		h.checkDeletions(ctx, &r.access, topics)
 	} else if enabled {
 		for i := range topics {
 			topics[i].purge = purges(req)
@@ -39,13 +41,9 @@ func (h *Handlers) deleteTopics(ctx context.Context, r *Request, req *kmsg.Delet
 		h.chargeDeletions(r, topics)
 		before := h.Store.Image()
 		h.delete(ctx, topics, max(time.Duration(req.TimeoutMillis)*time.Millisecond, minWait))
-		visible := func(group string) bool { return r.access.may(acl.DescribeConfigs, acl.Group, group) }
 		for i := range topics {
 			if d := &topics[i]; d.valid && d.err == nil && h.Store.Image().Topic(*d.name) == nil {
-				d.result.Notes = append(d.result.Notes, h.DeletionNotes(*d.name, visible)...)
-				if !d.purge {
-					d.result.Notes = append(d.result.Notes, TableNotes(before.TopicByID(d.id))...)
-				}
+				h.noteEffects(&r.access, d, before.TopicByID(d.id))
 			}
 		}
 	} else {
@@ -68,6 +66,15 @@ func (h *Handlers) deleteTopics(ctx context.Context, r *Request, req *kmsg.Delet
 			t.UnknownTags.Set(resultTag, jsonOf(v))
 		}
 		resp.Topics = append(resp.Topics, t)
+	}
+}
+
+// noteEffects adds what the deletion of a topic does to groups and to its table.
+func (h *Handlers) noteEffects(a *access, d *deletion, topic *metadata.Topic) {
+	visible := func(group string) bool { return a.may(acl.DescribeConfigs, acl.Group, group) }
+	d.result.Notes = append(d.result.Notes, h.deletionNotes(*d.name, visible)...)
+	if !d.purge {
+		d.result.Notes = append(d.result.Notes, TableNotes(topic)...)
 	}
 }
 
@@ -290,8 +297,23 @@ func CheckDeletions(ids []kafka.TopicID) *kmsg.DeleteTopicsRequest {
 	return req
 }
 
-// checkedDeletions returns the topics in a dry-run request that CheckDeletions has built; nil for
-// an ordinary DeleteTopics request.
+// checkNamesTag is like checkTag, and has a namedDeletions as JSON.
+const checkNamesTag = 10_002
+
+type namedDeletions struct {
+	Names []string `json:"names"`
+	Purge bool     `json:"purge"`
+}
+
+// CheckNamedDeletions is like [CheckDeletions], for names. It can also check a purge.
+func CheckNamedDeletions(names []string, purge bool) *kmsg.DeleteTopicsRequest {
+	req := kmsg.NewPtrDeleteTopicsRequest()
+	req.UnknownTags.Set(checkNamesTag, jsonOf(namedDeletions{names, purge}))
+	return req
+}
+
+// checkedDeletions returns the topics in a dry-run request; nil for an ordinary DeleteTopics
+// request.
 func checkedDeletions(req *kmsg.DeleteTopicsRequest) (topics []deletion) {
 	value, _ := tagged(&req.UnknownTags, checkTag)
 	for id := range slices.Chunk(value, len(kafka.TopicID{})) {
@@ -299,31 +321,54 @@ func checkedDeletions(req *kmsg.DeleteTopicsRequest) (topics []deletion) {
 			topics = append(topics, deletion{id: kafka.TopicID(id)})
 		}
 	}
+	var named namedDeletions
+	if value, ok := tagged(&req.UnknownTags, checkNamesTag); ok && json.Unmarshal(value, &named) == nil {
+		for _, name := range named.Names {
+			topics = append(topics, deletion{name: &name, purge: named.Purge})
+		}
+	}
 	return topics
 }
 
-func (h *Handlers) checkDeletions(ctx context.Context, topics []deletion) {
+// checkDeletions is the dry run of [Handlers.delete].
+func (h *Handlers) checkDeletions(ctx context.Context, a *access, topics []deletion) {
 	h.refreshDeletions(ctx, topics)
 	probe := sync.OnceValue(func() error { return h.CheckBucket(ctx) })
 	for i := range topics {
-		if d, img := &topics[i], h.Store.Image(); d.valid {
-			err := RefusedDeletion(img, d.id)
-			if err == nil && SavedBeforeDeletion(img, img.TopicByID(d.id)) {
-				err = probe()
-			}
-			d.err = h.clientError("delete topic "+*d.name, err)
+		d, img := &topics[i], h.Store.Image()
+		if !d.valid {
+			continue
+		}
+		topic := img.TopicByID(d.id) // nil for the purge of a deleted topic
+		var err error
+		if topic != nil || !d.purge {
+			err = refusedDeletion(img, d.id)
+		}
+		if err == nil && !d.purge && savedBeforeDeletion(img, topic) {
+			err = probe()
+		}
+		if d.err = h.clientError("delete topic "+*d.name, err); err != nil {
+			continue
+		}
+		if d.purge {
+			d.result.Notes = h.purgeCopies(ctx, purgedWith(img, img.TopicOrRestorable(d.id), d.byName), true)
+		} else {
+			d.result = undoOf(img, topic, wall.Now(h.Clock))
+		}
+		if topic != nil {
+			h.noteEffects(a, d, topic)
 		}
 	}
 }
 
-// SavedBeforeDeletion reports whether a deletion of the topic, unless it is a purge, must first
-// write to the bucket. topic may be nil.
-func SavedBeforeDeletion(img *metadata.Image, topic *metadata.Topic) bool {
-	return topic != nil && img.Keeps(topic) && img.Follows() == "" && !topic.Loading()
+// savedBeforeDeletion reports whether a deletion of the topic, unless it is a purge, must first
+// write to the bucket.
+func savedBeforeDeletion(img *metadata.Image, topic *metadata.Topic) bool {
+	return img.Keeps(topic) && img.Follows() == "" && !topic.Loading()
 }
 
-// RefusedDeletion returns why the controller would not delete a topic, or nil.
-func RefusedDeletion(img *metadata.Image, id kafka.TopicID) error {
+// refusedDeletion returns why the controller would not delete a topic, or nil.
+func refusedDeletion(img *metadata.Image, id kafka.TopicID) error {
 	if followed := img.Follows(); followed != "" {
 		return kafka.ErrPolicyViolation.With("this cluster follows cluster %s: delete the topic there", followed)
 	}

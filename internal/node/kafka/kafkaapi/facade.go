@@ -36,9 +36,6 @@ type shared interface {
 
 	Setting(name string) string
 	TopicConfig(img *metadata.Image, topic *metadata.Topic) []config.Entry
-	DeletionNotes(topic string, visible func(group string) bool) []string
-	PurgeNotes(ctx context.Context, name string) []string
-	CheckBucket(ctx context.Context) error
 	CheckStopped(id kafka.BrokerID) error
 	AwaitsRestore() bool
 

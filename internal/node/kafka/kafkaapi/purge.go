@@ -35,14 +35,6 @@ func purgedWith(img *metadata.Image, topic *metadata.Topic, byName bool) []*meta
 	return undo.WithCutOffs(img, []*metadata.Topic{topic})
 }
 
-// PurgeNotes says what a purge would do to the other copies of a topic's records. name may be an
-// ID.
-func (h *Handlers) PurgeNotes(ctx context.Context, name string) []string {
-	img := h.Store.Image()
-	topic, _ := undo.Purged(img, name) // the caller reports an ambiguous name
-	return h.purgeCopies(ctx, purgedWith(img, topic, topic != nil && topic.Name == name), true)
-}
-
 // purgeCopies erases the table of a purged topic, and says where its records stay. purged is the
 // result of purgedWith.
 func (h *Handlers) purgeCopies(ctx context.Context, purged []*metadata.Topic, dryRun bool) (notes []string) {

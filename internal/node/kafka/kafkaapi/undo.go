@@ -179,7 +179,7 @@ func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic,
 	if kept.Restorable == nil {
 		return v, nil
 	}
-	v = UndoOf(img, kept.Restorable, kept.Since)
+	v = undoOf(img, kept.Restorable, kept.Since)
 	if o, _ := undo.Find(img, topic.Name, undo.Latest); o.Topic != nil && o.Topic.ID != topic.ID {
 		v.Notes = append(v.Notes,
 			"another topic has had this name; to restore this one, name its ID "+topic.ID.String())
@@ -187,8 +187,8 @@ func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic,
 	return v, nil
 }
 
-// UndoOf says what a restore brings back if a topic is deleted at a time, without a purge.
-func UndoOf(img *metadata.Image, topic *metadata.Topic, deleted time.Time) (v v1.TopicDeletionView) {
+// undoOf says what a restore brings back if a topic is deleted at a time, without a purge.
+func undoOf(img *metadata.Image, topic *metadata.Topic, deleted time.Time) (v v1.TopicDeletionView) {
 	if !img.Keeps(topic) {
 		return v
 	}

@@ -317,6 +317,11 @@ var (
 	// The cluster has ACLs, but a node does not enforce them.
 	IgnoresRules = Kind{"acls_ignored", warning, "Node {node} ignores the cluster's ACLs",
 		"Set acl=true on the node, and restart it.", ""}
+	// Only one of a user's two SCRAM passwords was changed, so the old one may still work. See
+	// security.md#manage-users.
+	OldPassword = Kind{"old_password", warning, "Only one of a user's two passwords was changed",
+		"Set both with chronik user password NAME. Until then, the old password works with the other mechanism.",
+		"chronik user list"}
 	// Everyone who signs in has full access, because no ACLs are enforced. See
 	// ../operate/sign-on.md.
 	OpenSignOn = Kind{"sign_on_without_acls", warning, "Everyone who signs in at node {node} has full access",

@@ -296,11 +296,9 @@ func (l *Logs) Offsets(v *group.View, now time.Time) []api.GroupOffset {
 		} else if topic := l.img.Topic(o.Topic); topic != nil {
 			if b, ok := l.bounds[topic.TopicPartition(o.Partition)]; ok {
 				s, _ := l.unread(v, &o)
-				row.Offset = api.Resolved(o.Offset, b.Start)
-				row.Start, row.End, row.Lag = b.Start, b.End, api.Lag(o.Offset, b.Start, b.End)-l.skipped[s]
-				if RetriesOf(v) != "" {
-					row.Lag = 0
-				} else {
+				Locate(&row, b.Start, b.End, RetriesOf(v) != "")
+				if RetriesOf(v) == "" {
+					row.Lag -= l.skipped[s]
 					row.Deleted = l.Tails.deleted(topic.TopicPartition(o.Partition), &row)
 				}
 				if row.Lag >= 0 {
@@ -349,5 +347,18 @@ func byTopic(offsets []group.OffsetView) iter.Seq2[string, []group.OffsetView] {
 			}
 			from = i
 		}
+	}
+}
+
+// Locate fills in a group's row for a partition from the bounds of the log. The lag then includes
+// markers and aborted records. A group that only stores which dead letters were retried has none.
+//
+// The routes and `chronik group` both start from this row. They differ in their sources: the
+// command must also work with other brokers, so it has only Kafka's API.
+func Locate(row *api.GroupOffset, start, end kafka.Offset, storesRetries bool) {
+	row.Offset = api.Resolved(row.Offset, start)
+	row.Start, row.End, row.Lag = start, end, 0
+	if !storesRetries {
+		row.Lag, row.Deleted = api.Lag(row.Offset, start, end), api.Deleted(row.Offset, start)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"chronik/internal/cli/input"
 	"chronik/internal/testing/clitest"
 	"chronik/internal/testing/clitest/harness"
 	"chronik/internal/testing/testkit"
@@ -111,5 +112,20 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 	var out strings.Builder
 	if code := harness.Execute(t.Context(), []string{"topic", "delete", "captured"}, program, &out, &out); code != 0 {
 		t.Errorf("with captured output: exit code %d\n%s", code, &out)
+	}
+}
+
+func TestNewUserAsksOnATerminal(t *testing.T) {
+	_, addr := harness.StartWithBucket(harness.OnRealSockets(t), t.TempDir(), openAccess...)
+	harness.RunSteps(t, addr, []harness.Step{{Args: "role add hr sam kim"}})
+	t.Setenv(input.EnvNewPassword, "secret")
+	for _, tc := range []struct {
+		args, answer string // no answer for no question
+		code         int
+	}{{"sam", "no", 1}, {"sam", "yes", 0}, {"sam", "", 1}, {"kim --yes", "", 0}, {"other", "", 0}} {
+		code, out := runOnTerminal(t, "user add "+tc.args, tc.answer)
+		if code != tc.code || strings.Contains(out, "Type yes") != (tc.answer != "") {
+			t.Errorf("%s: exit code %d\n%s", tc.args, code, out)
+		}
 	}
 }

@@ -76,6 +76,20 @@ If you pass a flag that has no effect, such as ´--key-separator´ with ´produc
 command prints a warning on standard error and continues. ´chronik bench´ exits with an error
 instead, so that you do not attribute a measurement to a flag that did nothing.
 
+## JSON and dry runs
+
+Each command that reports something has ´--json´, or ´--format json´ if it prints records. Notes and
+the progress of ´--wait´ then go to standard error. A command that fails prints JSON only if it has a
+result, such as the reasons of ´cluster may-stop´, or the topics that ´topic delete´ did delete.
+
+Each command that deletes or moves something has ´--dry-run´, which makes the checks of the real run,
+permissions included, and changes nothing. The exception is ´log reset-wal´, which loses no record
+without ´--accept-loss´.
+
+Name a record as ´chronik explain´ prints it, ´TOPIC/PARTITION@OFFSET´: in ´group skip´,
+´group reset-offsets --to´, ´queue skip´, ´queue retry --only´ and ´--skip´, ´topic empty --until´ and
+´txn abort´.
+
 ## Durations, sizes and times
 
 You write durations, sizes and times the same way in commands, configuration files, the files for
@@ -106,6 +120,7 @@ delete records: ´topic alter´, ´topic delete´, ´topic empty´, ´cluster co
 ´link delete´, ´region discard´ and ´region erase´, which needs ´--yes´ without a terminal.
 The commands ´group delete´ and ´group config´ also ask if the change would let retention delete
 records that a share group has not finished processing. Pass ´--yes´ to skip the prompt.
+´user add´ asks in the same way if ACLs or roles [name the user already](security.md#manage-users).
 ´chronik apply´ has [its own rules for confirming deletions](apply.md#deletions).
 
 ## Waiting in scripts

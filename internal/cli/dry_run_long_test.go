@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -122,6 +123,56 @@ var stages = []stage{
 		{before: lookOnly, args: "tier claim", refused: lacksAlterConfigs},
 		{args: "region discard", refused: "follows no other"},
 		{args: "region erase orders --yes", refused: "follows no other"},
+	}},
+	{"removals", func(t testing.TB) (addr, _ string) {
+		_, addr = permissiveNode(t, t.TempDir())
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create a b c"}, {Args: "backup on"}, {Args: "role add staff ann bob"},
+			{Stdin: "secret\n", Args: "user add ann"}, {Stdin: "secret\n", Args: "user add bob"},
+			{Stdin: "secret\n", Args: "user add root"}, {Args: "acl super add root bob"},
+			{Args: "acl allow ann read,write other"}, {Args: "quota set producer_byte_rate=1MiB --user ann"},
+			{Args: "telemetry subscribe one"}, {Args: "telemetry subscribe two"},
+		})
+		for _, id := range []string{"one", "two"} {
+			producer := harness.Connect(t, addr, kgo.TransactionalID(id), kgo.TransactionTimeout(10*time.Minute))
+			record := &kgo.Record{Topic: "c"}
+			if err := cmp.Or(producer.BeginTransaction(), producer.ProduceSync(t.Context(), record).FirstErr()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return addr, ""
+	}, []rehearsal{
+		{args: "txn abort one"},
+		{args: "txn abort one", refused: "no open transaction"},
+		{before: only("describe", "--transactional-id two"), args: "txn abort two", refused: "WRITE"},
+		{args: "topic delete a"},
+		{args: "topic delete a", refused: "UNKNOWN_TOPIC"},
+		{args: "topic delete a --purge"},
+		{args: "user remove ann"},
+		{args: "user remove ann", refused: "unknown user"},
+		{args: "user remove root", refused: "super user"},
+		{args: "acl super remove bob"},
+		{args: "acl super remove root", refused: "needs a super user"},
+		{args: "acl remove ann read other"},
+		{args: "acl remove ann read other", refused: "no such ACL"},
+		{args: "role remove staff ann"},
+		{args: "role remove staff ann", refused: "not a member"},
+		{args: "quota delete producer_byte_rate --user ann"},
+		{args: "telemetry unsubscribe one"},
+		{args: "cluster elect c/0"},
+		{args: "cluster elect c/9", refused: "UNKNOWN_TOPIC"},
+		{args: "cluster unregister 1 --lose-data", refused: "is live"},
+		{args: "cluster unregister 7", refused: "not currently registered"},
+		{before: only("describe", "b"), args: "backup off"},
+		{before: only("describe,describe-configs", "--cluster"), args: "user remove bob", refused: "ALTER"},
+		{args: "topic delete b --purge", refused: "DELETE"},
+		{args: "acl remove ann", refused: "ALTER"},
+		{args: "role remove staff bob", refused: "ALTER"},
+		{args: "quota delete producer_byte_rate --user ann", refused: "ALTER_CONFIGS"},
+		{args: "telemetry unsubscribe two", refused: "ALTER_CONFIGS"},
+		{args: "cluster unregister 7", refused: "ALTER"},
+		{args: "txn abort c/0@1", refused: "ALTER"},
+		{args: "backup off", refused: "ALTER_CONFIGS"},
 	}},
 	{"dead letters", deadLetter(), []rehearsal{
 		{before: []harness.Step{{Args: "topic alter jobs -c max.message.bytes=70"}}, args: "queue retry workers", refused: "MESSAGE_TOO_LARGE"},

@@ -113,6 +113,7 @@ var listing = []string{
 var acting = []string{
 	"cluster may-stop", "cluster upgrade", "topic alter", "topic empty", "restore", "log dump", "tier check",
 	"tier verify", "table list", "region status", "link status", "group list", "group lag", "txn list",
+	"user list",
 }
 
 func TestCommandsShowEachKindOfProblem(t *testing.T) {

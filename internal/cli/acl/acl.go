@@ -189,6 +189,7 @@ func firstOfEach(errs []error) error {
 
 func newRemove(c *connect.Flags) *cobra.Command {
 	var permission string
+	var dryRun bool
 	var r resourceFlags
 	cmd := &cobra.Command{
 		Use:   "remove USER [OPERATION,... [TOPIC...]]",
@@ -209,19 +210,23 @@ resources. Write names as 'chronik acl list' shows them.`,
 			if err != nil {
 				return usage(err)
 			}
-			return c.ChangeAccess(cmd, nil, func(ctx context.Context, a admin.Client) error { return removeACLs(ctx, cmd, a, filters) })
+			return c.ChangeOrCheckAccess(cmd, dryRun, nil, func(ctx context.Context, a admin.Client) error {
+				return removeACLs(ctx, cmd, a, filters)
+			})
 		},
 	}
 	cmd.Flags().StringVar(&permission, "permission", "", "only ACLs of this `KIND`: allow or deny")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list the ACLs, and remove none")
 	r.add(cmd)
 	r.addLiteral(cmd)
-	return cmd
+	return output.AddReport(cmd, "acls")
 }
 
 func removeACLs(ctx context.Context, cmd *cobra.Command, a admin.Client, filters []acl.Filter) error {
 	removed, errs, err := a.DeleteACLs(ctx, filters...)
 	for _, r := range removed {
-		errs = append(errs, output.Println(cmd, "removed:", r))
+		output.ReportItem(cmd, "acls", api.RuleOf(r))
+		errs = append(errs, output.Println(cmd, output.Did(a.DryRun, "removed:", "remove:"), r))
 	}
 	if err = firstOfEach(append(errs, err)); err == nil && len(removed) == 0 {
 		return errors.New("no such ACL: `chronik acl list` shows all ACLs")
@@ -298,15 +303,20 @@ func newSuperChange(c *connect.Flags, add bool) *cobra.Command {
 		Example: "  chronik acl super add alice",
 		Args:    cobra.MinimumNArgs(1),
 	}
+	var dryRun bool
 	op, did := kmsg.IncrementalAlterConfigOpAppend, "is a super user"
 	if !add {
 		cmd.Use, cmd.Short, cmd.Example = "remove USER...", "Remove users from the super users of the cluster", "  chronik acl super remove admin"
 		cmd.Long = `Remove users from the cluster's super users. ACLs then decide what they may do.
 At least one super user who can log in must remain.`
 		op, did = kmsg.IncrementalAlterConfigOpSubtract, "is no super user of the cluster any more"
+		cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the removal, and change nothing")
 	}
 	cmd.RunE = func(cmd *cobra.Command, users []string) error {
-		return c.ChangeAccess(cmd, nil, func(ctx context.Context, a admin.Client) error {
+		if dryRun {
+			did = "would no longer be a super user of the cluster"
+		}
+		return c.ChangeOrCheckAccess(cmd, dryRun, nil, func(ctx context.Context, a admin.Client) error {
 			known, err := a.SuperUsers(ctx)
 			if err != nil {
 				return err
@@ -383,6 +393,7 @@ configuration.`,
 			topics := slices.Clone(args[2:])
 			for i, topic := range topics { // a topic name cannot contain a slash
 				if name, partition, ok := strings.Cut(topic, "/"); ok {
+					partition, _, _ = strings.Cut(partition, "@")
 					if _, err := strconv.ParseUint(partition, 10, 31); err != nil {
 						return exit.Usagef("%s: want TOPIC or TOPIC/PARTITION", topic)
 					}

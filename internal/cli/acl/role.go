@@ -40,7 +40,7 @@ func newRoleAdd(c *connect.Flags) *cobra.Command {
 		Short:   "Add users to a role",
 		Example: "  chronik role add billing alice bob",
 		Args:    cobra.MinimumNArgs(2),
-		RunE: changeMembers(c, "added:", func(ctx context.Context, cmd *cobra.Command, a admin.Client, members []acl.Member) error {
+		RunE: changeMembers(c, "added:", "add:", func(ctx context.Context, cmd *cobra.Command, a admin.Client, members []acl.Member) error {
 			if err := admin.First(a.AddMembers(ctx, members...)); err != nil {
 				return err
 			}
@@ -54,7 +54,7 @@ func newRoleAdd(c *connect.Flags) *cobra.Command {
 }
 
 func newRoleRemove(c *connect.Flags) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "remove ROLE USER...",
 		Short: "Remove users from a role",
 		Long: `Remove users from a role. Its allow and deny rules no longer apply to them,
@@ -62,7 +62,7 @@ unless their OAuth tokens list the role. 'chronik acl remove Role:NAME' removes
 the role's ACLs.`,
 		Example: "  chronik role remove billing bob",
 		Args:    cobra.MinimumNArgs(2),
-		RunE: changeMembers(c, "removed:", func(ctx context.Context, cmd *cobra.Command, a admin.Client, members []acl.Member) error {
+		RunE: changeMembers(c, "removed:", "remove:", func(ctx context.Context, cmd *cobra.Command, a admin.Client, members []acl.Member) error {
 			if err := a.CheckMembers(ctx, members); err != nil {
 				return err
 			}
@@ -73,22 +73,25 @@ the role's ACLs.`,
 			return nil
 		}),
 	}
+	cmd.Flags().Bool("dry-run", false, "check the removal, and change nothing")
+	return cmd
 }
 
 // changeMembers returns the body of a command whose arguments are a role and users.
-func changeMembers(c *connect.Flags, did string,
+func changeMembers(c *connect.Flags, past, verb string,
 	change func(context.Context, *cobra.Command, admin.Client, []acl.Member) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		members, err := acl.MembersOf(args[0], args[1:]...)
 		if err != nil {
 			return exit.Usage(err)
 		}
-		return c.ChangeAccess(cmd, nil, func(ctx context.Context, a admin.Client) error {
+		dryRun, _ := cmd.Flags().GetBool("dry-run") // false for a command without the flag
+		return c.ChangeOrCheckAccess(cmd, dryRun, nil, func(ctx context.Context, a admin.Client) error {
 			if err := change(ctx, cmd, a, members); err != nil {
 				return err
 			}
 			for _, m := range members {
-				if err := output.Println(cmd, did, m); err != nil {
+				if err := output.Println(cmd, output.Did(dryRun, past, verb), m); err != nil {
 					return err
 				}
 			}

@@ -115,7 +115,8 @@ func keepText(seconds float64) string {
 }
 
 func newOff(c *connect.ClusterFlags) *cobra.Command {
-	return &cobra.Command{
+	var dryRun bool
+	cmd := &cobra.Command{
 		Use:   "off",
 		Short: "Stop and delete the backups of topics without tiered storage",
 		Long: `Stop backing up topics without tiered storage, and delete their backups from the
@@ -123,11 +124,14 @@ bucket. These topics lose their undo: records that were or will be deleted from
 them cannot be restored. Local records are not affected. Tiered topics, cluster
 metadata and consumer offsets stay in the bucket. Standby clusters keep their
 copy of these topics, but get no new records.`,
-		Example: "  chronik backup off",
+		Example: "  chronik backup off --dry-run\n  chronik backup off",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := barred(cmd, c); err != nil {
 				return err
+			}
+			if dryRun {
+				return checkOff(cmd, c)
 			}
 			if err := c.SetBrokers(cmd, metadata.BackupKey, "false"); err != nil {
 				return err
@@ -138,6 +142,17 @@ copy of these topics, but get no new records.`,
 				"standby clusters keep their copy of these topics, but get no new records\n")
 		},
 	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the change, and delete nothing")
+	return cmd
+}
+
+// checkOff is the dry run of `backup off`.
+func checkOff(cmd *cobra.Command, c *connect.ClusterFlags) error {
+	if err := c.CheckBrokers(cmd, metadata.BackupKey, "false"); err != nil {
+		return err
+	}
+	return output.Printf(cmd, "would delete the backups of the topics without tiered storage, and end their undo; "+
+		"nothing was changed\n")
 }
 
 func newStatus(c *connect.ClusterFlags) *cobra.Command {

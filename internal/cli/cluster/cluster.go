@@ -19,6 +19,7 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
+	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/kafka/kafkaapi"
 )
@@ -39,9 +40,14 @@ brokers for the HTTP addresses, unless --http gives them.`,
   chronik cluster upgrade --dry-run`,
 	}
 	c := connect.AddClusterFlags(cmd)
-	cmd.AddCommand(newStatus(c), newWatch(c), newElect(c), newUpgrade(c), newUnregister(c), newDrain(c), newUndrain(c),
-		newRebalance(c), newMove(c), newRelease(c), newMayStop(c), newMayShrink(c), newRemove(c), newReplace(c), newAdvertise(c),
-		newConfig(c))
+	cmd.AddCommand(newStatus(c), newWatch(c), newUnregister(c), newAdvertise(c), newConfig(c))
+	for _, sub := range []*cobra.Command{
+		newUpgrade(c), newDrain(c), newUndrain(c), newRebalance(c), newMove(c), newRelease(c),
+		newMayStop(c), newMayShrink(c), newRemove(c), newReplace(c),
+	} {
+		cmd.AddCommand(output.AddReport(sub))
+	}
+	cmd.AddCommand(output.AddReport(newElect(c), "partitions"))
 	connect.CompleteArguments(cmd, c.CompletePartitions(), "elect")
 	return cmd
 }
@@ -139,12 +145,16 @@ Kafka clients, so give the address of one with --http.`,
 			v, err := getStatus(cmd.Context(), c)
 			if err != nil { // HTTP may be off
 				output.Note(cmd, "the releases of the nodes are unknown: %v", err)
-			} else if err := printReleases(cmd.OutOrStdout(), v); err != nil {
-				return err
+			} else {
+				output.Report(cmd, "nodes", v.Brokers)
+				if err := printReleases(cmd.OutOrStdout(), v); err != nil {
+					return err
+				}
 			}
 			if err := RaiseLevel(cmd.Context(), c, compat.Newest, dryRun); err != nil {
 				return err
 			}
+			output.Report(cmd, "level", compat.Newest)
 			said := "the cluster is at level %d\n"
 			if dryRun && (v == nil || v.Level < compat.Newest) {
 				said = "the cluster can be raised to level %d; nothing was changed\n"
@@ -228,7 +238,7 @@ func RaiseLevel(ctx context.Context, c *connect.ClusterFlags, to compat.Level, d
 }
 
 func newUnregister(c *connect.ClusterFlags) *cobra.Command {
-	var loseData bool
+	var loseData, dryRun bool
 	cmd := &cobra.Command{
 		Use:   "unregister NODE",
 		Short: "Remove a permanently failed node from the cluster",
@@ -259,14 +269,44 @@ returns. The check covers the topics that you may describe.`,
 						"or stop it first and give up these records with --lose-data", id, human.List(alone, 5))
 				}
 			}
-			if err := unregister(cmd, c, id); err != nil {
+			run := unregister
+			if dryRun {
+				run = checkUnregistration
+			}
+			if err := run(cmd, c, id); err != nil {
 				return err
 			}
-			return output.Printf(cmd, "unregistered node %d\n", id)
+			return output.Printf(cmd, "%s node %d\n", output.Did(dryRun, "unregistered", "unregister"), id)
 		},
 	}
 	cmd.Flags().BoolVar(&loseData, "lose-data", false, "remove the node although it may have the only copy of partitions")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the removal, and change nothing")
 	return cmd
+}
+
+// checkUnregistration is the dry run of unregister, whose request has none.
+func checkUnregistration(cmd *cobra.Command, c *connect.ClusterFlags, id int32) error {
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+		if err := a.MayAlter(ctx); err != nil {
+			return err
+		}
+		req := kmsg.NewPtrDescribeClusterRequest()
+		req.IncludeFencedBrokers = true
+		resp, err := req.RequestWith(ctx, a)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == id })
+		switch {
+		case resp.ErrorCode != 0:
+			return admin.Err(resp.ErrorCode, resp.ErrorMessage)
+		case i < 0:
+			return fmt.Errorf("broker ID %d is not currently registered", id)
+		case !resp.Brokers[i].IsFenced:
+			return fmt.Errorf("broker %d is live: stop it first", id)
+		}
+		return nil
+	})
 }
 
 func unregister(cmd *cobra.Command, c *connect.ClusterFlags, id int32) error {

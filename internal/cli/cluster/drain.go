@@ -48,6 +48,7 @@ If a node that must take replicas is down, these replicas move once it returns.`
 			if err := setDrain(cmd, c, id, "true", ""); err != nil {
 				return err
 			}
+			output.Report(cmd, "plan", plan)
 			said := fmt.Sprintf("node %d is draining", id)
 			if n, nodes := delayed(plan); n > 0 {
 				said += fmt.Sprintf("; it keeps %s until node %s returns", human.Count(n, "replica"), strings.ReplaceAll(output.IDs(nodes), ",", " or "))
@@ -116,6 +117,7 @@ func undrain(cmd *cobra.Command, c *connect.ClusterFlags, id int32) error {
 	if err := setDrain(cmd, c, id, "", ""); err != nil {
 		return err
 	}
+	output.Report(cmd, "node", id)
 	said := fmt.Sprintf("node %d may have replicas", id)
 	if v, err := quickStatus(cmd, c); err == nil {
 		if node := v.Broker(kafka.BrokerID(id)); node != nil && node.Emptied {
@@ -164,6 +166,7 @@ func tellMayStop(cmd *cobra.Command, c *connect.ClusterFlags, id int32) error {
 	if err := patiently(cmd, c, func() error { return c.Get(cmd.Context(), fmt.Sprintf("/v1/may-stop/%d", id), &may) }); err != nil {
 		return err
 	}
+	reportMayStop(cmd, may)
 	said := fmt.Sprintf("node %d is empty and may be stopped", id)
 	if !may.MayStop {
 		said = fmt.Sprintf("node %d is empty, but must not be stopped now: %s", id, strings.Join(may.Reasons, "; "))

@@ -49,8 +49,11 @@ schemas, or the IDs of lost schemas may be reused.`,
 			if err != nil {
 				return exit.Usage(err)
 			}
-			if !unclean && (dryRun || cmd.Flags().Changed("yes")) {
-				return exit.Usagef("--dry-run and --yes work only with --unclean")
+			if !unclean && cmd.Flags().Changed("yes") {
+				return exit.Usagef("--yes works only with --unclean")
+			}
+			if !unclean && dryRun {
+				return checkPreferred(cmd, c, set)
 			}
 			if unclean && (all || dryRun || slices.ContainsFunc(args, namesTopic)) {
 				return electOffline(cmd, c, args, dryRun, question)
@@ -60,7 +63,7 @@ schemas, or the IDs of lost schemas may be reused.`,
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "elect leaders for all partitions that need one")
 	cmd.Flags().BoolVar(&unclean, "unclean", false, "elect the most complete live replica of offline partitions; can lose records")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "with --unclean, list the partitions and change nothing")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list the partitions and change nothing")
 	question = input.AddQuestion(cmd)
 	cmd.Flag("yes").Usage = "confirm an unclean election for whole topics or --all"
 	return cmd
@@ -76,8 +79,56 @@ func runElection(cmd *cobra.Command, c *connect.ClusterFlags, set kadm.TopicsSet
 		if err != nil {
 			return fmt.Errorf("elect leaders: %w", err)
 		}
-		return printElection(cmd, results, unclean)
+		return printElection(cmd, results, unclean, false)
 	})
+}
+
+// checkPreferred is the dry run of an election of preferred leaders. set is nil for all partitions.
+func checkPreferred(cmd *cobra.Command, c *connect.ClusterFlags, set kadm.TopicsSet) error {
+	return c.WithAdmin(cmd, func(ctx context.Context, client *kadm.Client) error {
+		if err := mayElect(ctx, client); err != nil {
+			return err
+		}
+		topics, err := client.ListTopicsWithInternal(ctx)
+		if err != nil {
+			return err
+		}
+		all := set == nil
+		if all {
+			set = topics.TopicsSet()
+		}
+		results := kadm.ElectLeadersResults{}
+		for topic, partitions := range set {
+			results[topic] = map[int32]kadm.ElectLeadersResult{}
+			for index := range partitions {
+				err := refusePreferred(topics[topic].Partitions[index])
+				if !all || !errors.Is(err, kerr.ElectionNotNeeded) {
+					results[topic][index] = kadm.ElectLeadersResult{Topic: topic, Partition: index, Err: err}
+				}
+			}
+		}
+		return printElection(cmd, results, false, true)
+	})
+}
+
+// refusePreferred returns why a partition's first replica would not be elected, or nil.
+func refusePreferred(p kadm.PartitionDetail) error {
+	switch {
+	case len(p.Replicas) == 0:
+		return kerr.UnknownTopicOrPartition
+	case p.Leader == p.Replicas[0]:
+		return kerr.ElectionNotNeeded
+	case !slices.Contains(p.ISR, p.Replicas[0]), slices.Contains(p.OfflineReplicas, p.Replicas[0]):
+		return kerr.PreferredLeaderNotAvailable
+	}
+	return nil
+}
+
+// electionJSON is a partition in the output of `cluster elect --json`.
+type electionJSON struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Elected   bool   `json:"elected"` // false if it needs no election
 }
 
 // electLeaders is like kadm's ElectLeaders, which takes a refusal to elect all leaders for success.
@@ -130,7 +181,7 @@ func electionOf(args []string, all, unclean bool) (kadm.TopicsSet, error) {
 	return set, nil
 }
 
-func printElection(cmd *cobra.Command, results kadm.ElectLeadersResults, unclean bool) error {
+func printElection(cmd *cobra.Command, results kadm.ElectLeadersResults, unclean, dryRun bool) error {
 	var list []kadm.ElectLeadersResult
 	for _, partitions := range results {
 		list = slices.AppendSeq(list, maps.Values(partitions))
@@ -141,7 +192,7 @@ func printElection(cmd *cobra.Command, results kadm.ElectLeadersResults, unclean
 	var errs []error
 	for _, r := range list {
 		name := fmt.Sprintf("%s/%d", r.Topic, r.Partition)
-		said := "elected a leader for " + name
+		said := output.Did(dryRun, "elected", "elect") + " a leader for " + name
 		switch {
 		case errors.Is(r.Err, kerr.ElectionNotNeeded):
 			said = name + " needs no election"
@@ -152,6 +203,7 @@ func printElection(cmd *cobra.Command, results kadm.ElectLeadersResults, unclean
 			output.Note(cmd, "the registry can reuse the IDs of lost schemas, and consumers would misread records; "+
 				"before clients register schemas, import one with a much higher ID into each context")
 		}
+		output.ReportItem(cmd, "partitions", electionJSON{r.Topic, r.Partition, r.Err == nil})
 		if err := output.Println(cmd, said); err != nil {
 			return err
 		}

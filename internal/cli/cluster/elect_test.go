@@ -24,7 +24,7 @@ func TestUncleanElectionOfSchemasWarns(t *testing.T) {
 		cmd := &cobra.Command{}
 		cmd.SetOut(&out)
 		cmd.SetErr(&out)
-		err := printElection(cmd, kadm.ElectLeadersResults{tc.topic: {0: {Topic: tc.topic, Err: tc.err}}}, tc.unclean)
+		err := printElection(cmd, kadm.ElectLeadersResults{tc.topic: {0: {Topic: tc.topic, Err: tc.err}}}, tc.unclean, false)
 		if err != nil || strings.Contains(out.String(), "IDs of lost schemas") != tc.warns {
 			t.Errorf("%+v: %v: %s", tc, err, &out)
 		}

@@ -142,7 +142,10 @@ func printOffline(cmd *cobra.Command, offline []kadm.PartitionDetail) error {
 		if len(live) == 0 {
 			why := fmt.Sprintf("none of its replicas %v is live", p.Replicas)
 			errs = append(errs, connect.TopicError("elect a leader for", name, kerr.EligibleLeadersNotAvailable, why))
-		} else if err := output.Println(cmd, fmt.Sprintf("would elect a leader for %s from the live replicas %v", name, live)); err != nil {
+			continue
+		}
+		output.ReportItem(cmd, "partitions", electionJSON{p.Topic, p.Partition, true})
+		if err := output.Printf(cmd, "would elect a leader for %s from the live replicas %v\n", name, live); err != nil {
 			return err
 		}
 	}

@@ -147,6 +147,9 @@ func startMove(cmd *cobra.Command, c *connect.ClusterFlags, topic string, partit
 		if err := reassign(ctx, adm, moves, nil); err != nil {
 			return err
 		}
+		output.Report(cmd, "topic", topic)
+		output.Report(cmd, "partition", partition)
+		output.Report(cmd, "to", to)
 		said := fmt.Sprintf("%s/%d moves to %v", topic, partition, to)
 		switch {
 		case len(to) == 0:

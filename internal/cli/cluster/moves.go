@@ -33,12 +33,13 @@ func watchMoves(cmd *cobra.Command, c *connect.ClusterFlags, done func(*api.Bala
 		if err != nil {
 			return err
 		}
+		output.Report(cmd, "plan", v)
 		if is, err := done(v); is || err != nil {
 			return err
 		}
 		if text := progressText(v); text != last {
 			last = text
-			if _, err := io.WriteString(cmd.OutOrStdout(), text); err != nil {
+			if _, err := io.WriteString(output.Progress(cmd), text); err != nil {
 				return err
 			}
 		}
@@ -206,6 +207,7 @@ func leftText(seconds int64) string {
 }
 
 func printPlan(cmd *cobra.Command, c *connect.ClusterFlags, v *api.BalanceView) error {
+	output.Report(cmd, "plan", v)
 	p := &output.Lines{W: cmd.OutOrStdout()}
 	var rows [][]string
 	for _, m := range v.Moving {

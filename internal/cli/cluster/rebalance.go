@@ -115,12 +115,18 @@ partitions that depend on it are failing already.`,
 			if err := c.Get(cmd.Context(), "/v1/may-stop/"+args[0], &v); err != nil {
 				return err
 			}
+			reportMayStop(cmd, v)
 			if !v.MayStop {
 				return fmt.Errorf("node %s must not be stopped now: %s", args[0], strings.Join(v.Reasons, "; "))
 			}
 			return output.Printf(cmd, "node %s may be stopped\n", args[0])
 		},
 	}
+}
+
+func reportMayStop(cmd *cobra.Command, v api.MayStopView) {
+	output.Report(cmd, "may_stop", v.MayStop)
+	output.Report(cmd, "reasons", api.OrEmpty(v.Reasons))
 }
 
 func nodeID(arg string) (int32, error) {
@@ -187,6 +193,7 @@ func stopMoves(cmd *cobra.Command, c *connect.ClusterFlags, dryRun bool) error {
 	if err != nil {
 		return err
 	}
+	output.Report(cmd, "cancelled", api.OrEmpty(cancelled))
 	said := human.Count(len(cancelled), "move") + " cancelled; 'chronik cluster rebalance --start' allows moves again"
 	if dryRun {
 		said = strings.Join(append(cancelled, human.Count(len(cancelled), "move")+" would be cancelled; nothing was changed"), "\n")
@@ -286,6 +293,7 @@ func release(cmd *cobra.Command, c *connect.ClusterFlags, plan *api.BalanceView,
 			return err
 		}
 	}
+	output.Report(cmd, "plan", plan)
 	p.Printf("released %s; %s planned", what, human.Count(len(plan.Planned), "move"))
 	return p.Err
 }

@@ -139,6 +139,7 @@ func (r *removal) run(cmd *cobra.Command) error {
 	if err := patiently(cmd, r.c, func() error { return r.unregister(cmd) }); err != nil {
 		return err
 	}
+	output.Report(cmd, "node", r.node)
 	return output.Printf(cmd, "removed node %d\n", r.node)
 }
 
@@ -157,6 +158,7 @@ func (r *removal) preview(cmd *cobra.Command, node *api.BrokerView) error {
 			but = fmt.Sprintf(", but %s would lack a replica until another node can take it: %s", human.Count(len(names), "partition"), human.List(names, 5))
 		}
 	}
+	output.Report(cmd, "node", r.node)
 	return output.Printf(cmd, "node %d can be removed%s; nothing was changed\n", r.node, but)
 }
 
@@ -314,7 +316,7 @@ func (r *removal) stopped(cmd *cobra.Command) error {
 		}
 		if text != said {
 			said = text
-			if err := output.Println(cmd, text); err != nil {
+			if _, err := fmt.Fprintln(output.Progress(cmd), output.Printable(text)); err != nil {
 				return err
 			}
 		}
@@ -345,13 +347,16 @@ the reasons and exits with 1.`,
 				return err
 			}
 			if cmd.Flags().Changed("from") && from <= uint(size) {
+				reportMayShrink(cmd, nil)
 				return output.Println(cmd, "the cluster does not shrink")
 			}
 			v, err := getStatus(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
-			if reasons := mayNotShrink(v, kafka.BrokerID(size)); len(reasons) > 0 {
+			reasons := mayNotShrink(v, kafka.BrokerID(size))
+			reportMayShrink(cmd, reasons)
+			if len(reasons) > 0 {
 				return fmt.Errorf("the cluster must not shrink to %s: %s", human.Count(int(size), "node"), strings.Join(reasons, "; "))
 			}
 			return output.Printf(cmd, "the cluster may shrink to %s\n", human.Count(int(size), "node"))
@@ -359,6 +364,11 @@ the reasons and exits with 1.`,
 	}
 	cmd.Flags().UintVar(&from, "from", 0, "the current number of nodes; if it is at most SIZE, succeed without asking the cluster")
 	return cmd
+}
+
+func reportMayShrink(cmd *cobra.Command, against []string) {
+	output.Report(cmd, "may_shrink", len(against) == 0)
+	output.Report(cmd, "reasons", api.OrEmpty(against))
 }
 
 // mayNotShrink returns the reasons against stopping all nodes whose ID is at least first.

@@ -38,6 +38,7 @@ func raiseWithout(cmd *cobra.Command, c *connect.ClusterFlags, without []string,
 	case err != nil: // the permission to alter the cluster is enough for the raise
 		output.Note(cmd, "the partitions that stay offline are unknown: %v", err)
 	case before.Level >= compat.Floor:
+		output.Report(cmd, "level", before.Level)
 		return output.Printf(cmd, "the cluster is at level %d\n", before.Level)
 	default:
 		if err := printOnlyCopies(cmd, before, change.Without); err != nil {
@@ -54,6 +55,7 @@ func raiseWithout(cmd *cobra.Command, c *connect.ClusterFlags, without []string,
 	if err != nil {
 		return err
 	}
+	output.Report(cmd, "level", compat.Floor)
 	if dryRun {
 		return output.Printf(cmd, "the cluster can be raised to level %d; nothing was changed\n", compat.Floor)
 	}
@@ -66,6 +68,7 @@ func printOnlyCopies(cmd *cobra.Command, v *api.ClusterView, without []kafka.Bro
 		if b.OnlyCopies == 0 || !slices.Contains(without, b.ID) {
 			continue
 		}
+		output.ReportItem(cmd, "only_copies", map[string]int{"node": int(b.ID), "partitions": b.OnlyCopies})
 		const text = "node %d has the only complete copy of %s, which can stay offline until it returns\n"
 		if err := output.Printf(cmd, text, b.ID, human.Count(b.OnlyCopies, "partition")); err != nil {
 			return err

@@ -32,3 +32,13 @@ func NoteUnconfirmed(ctx context.Context, cmd *cobra.Command, a admin.Client) {
 		output.Note(cmd, "%s", note)
 	}
 }
+
+// ChangeOrCheckAccess is [Flags.ChangeAccess], or its dry run.
+func (c *Flags) ChangeOrCheckAccess(
+	cmd *cobra.Command, dryRun bool, users []string, change func(context.Context, admin.Client) error,
+) error {
+	if !dryRun {
+		return c.ChangeAccess(cmd, users, change)
+	}
+	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error { return change(ctx, a.Dry(true)) })
+}

@@ -118,15 +118,12 @@ func (g *groupDescription) takeBacklogs(offsets []api.GroupOffset, starts kadm.L
 		o := known[fetch.TopicPartition{Topic: p.Topic, Partition: p.Partition}]
 		start, listed := starts.Lookup(p.Topic, p.Partition)
 		local := listed && start.Err == nil && start.Offset <= int64(max(o.Offset, o.Start))
-		if !local || o.LagSeconds == nil || int64(o.End) < p.End {
+		if !local || o.LagSeconds == nil || o.End < p.End {
 			continue
 		}
 		g.TotalLag += o.Lag - p.Lag
-		p.Committed = int64(o.Offset)
-		p.Start = int64(o.Start)
-		p.End = int64(o.End)
-		p.Lag = o.Lag
-		p.Deleted = api.Deleted(o.Offset, o.Start)
+		p.take(o)
+		p.LagSeconds = nil // see addAges
 		p.first = new(time.UnixMilli(now.UnixMilli() - int64(*o.LagSeconds*1000)))
 		p.asked = true
 	}
@@ -260,7 +257,7 @@ type place struct {
 
 func (r *committedRow) place() place {
 	partition := fetch.TopicPartition{Topic: r.Topic, Partition: r.Partition}
-	return place{partition, fetch.Stretch{Next: r.next(), End: r.End}}
+	return place{partition, fetch.Stretch{Next: r.next(), End: int64(r.End)}}
 }
 
 // readBacklogs takes markers and aborted records out of the lag, and notes the time of the first
@@ -278,7 +275,7 @@ func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescriptio
 	for i := range all {
 		for _, p := range all[i].unread() {
 			b := backlogs[p.place()]
-			lag := min(p.Lag, p.End-p.next()-b.tally.Skipped) // a share group may have finished some of these records
+			lag := min(p.Lag, int64(p.End)-p.next()-b.tally.Skipped) // a share group may have finished some of these records
 			all[i].TotalLag -= p.Lag - lag
 			p.Lag = lag
 			p.first = b.first

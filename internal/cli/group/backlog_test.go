@@ -104,7 +104,7 @@ func TestBacklogsShareResponses(t *testing.T) {
 func TestIncompleteAnswersAreLeftToKafka(t *testing.T) {
 	g := groupDescription{TotalLag: 50}
 	for p := range int32(5) {
-		g.Partitions = append(g.Partitions, committedRow{Partition: p, End: 10, Lag: 10})
+		g.Partitions = append(g.Partitions, committedRow{GroupOffset: api.GroupOffset{Partition: p, End: 10, Lag: 10}})
 	}
 	now := time.UnixMilli(100_000)
 	starts := kadm.ListedOffsets{"": {0: {Offset: 4}, 1: {}, 2: {}, 3: {Offset: 5}}}
@@ -115,7 +115,7 @@ func TestIncompleteAnswersAreLeftToKafka(t *testing.T) {
 		{Partition: 3, Offset: 4, End: 10, Lag: 6, LagSeconds: new(60.0)}, // tiered
 		{Partition: 4, Offset: 4, End: 10, Lag: 6, LagSeconds: new(60.0)}, // perhaps tiered
 	}, starts, now)
-	if p := g.Partitions[0]; g.TotalLag != 46 || p.Committed != 4 || now.Sub(*p.first) != time.Minute {
+	if p := g.Partitions[0]; g.TotalLag != 46 || p.Offset != 4 || now.Sub(*p.first) != time.Minute {
 		t.Errorf("total %d, first partition %+v", g.TotalLag, p)
 	}
 	if left := g.unread(); len(left) != 4 {

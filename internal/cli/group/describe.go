@@ -77,7 +77,7 @@ func printGroup(cmd *cobra.Command, g *groupDescription) error {
 	}
 	var rows [][]string
 	for _, p := range g.rows() {
-		rows = append(rows, output.Row(p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), output.Offset(p.Lag), p.Member))
+		rows = append(rows, output.Row(p.Topic, p.Partition, p.committed(), p.end(), output.Offset(p.Lag), p.Member))
 	}
 	p.Table(withDeleted([]groupDescription{*g}, true, []string{"TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"}, rows))
 	return p.Err
@@ -182,8 +182,8 @@ func lagTable(all []groupDescription, byPartition bool) (head []string, rows [][
 	}
 	for _, g := range all {
 		for _, p := range g.rows() {
-			cells := output.Row(g.Group, p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), g.lagIn(&p), output.Age(p.LagSeconds))
-			rows = append(rows, join(cells, g.queueCells(p.Committed >= 0, p.counts()), p.Member))
+			cells := output.Row(g.Group, p.Topic, p.Partition, p.committed(), p.end(), g.lagIn(&p), output.Age(p.LagSeconds))
+			rows = append(rows, join(cells, g.queueCells(p.Offset >= 0, p.counts()), p.Member))
 		}
 	}
 	return join([]string{"GROUP", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND"}, output.QueueHead(), "MEMBER"), rows
@@ -253,14 +253,17 @@ func (g *groupDescription) getQueue(ctx context.Context, node connect.Node, unkn
 		if o.Lag < 0 && p.End >= 0 { // an unknown end offset has already been reported
 			unknown.Add(p.Topic, p.Partition, kerr.LeaderNotAvailable)
 		}
-		p.Committed, p.Start, p.End = int64(o.Offset), int64(o.Start), int64(o.End)
-		p.Lag, p.LagSeconds, p.Queue = o.Lag, o.LagSeconds, o.Queue
+		p.take(o)
 		if r := o.Queue.Oldest; r != nil && r.Lock != nil {
 			p.Member = r.Lock.Member
 		}
 	}
 	return nil
 }
+
+func (r *committedRow) committed() string { return output.Offset(int64(r.Offset)) }
+
+func (r *committedRow) end() string { return output.Offset(int64(r.End)) }
 
 func (r *committedRow) counts() *api.QueueCounts {
 	if r.Queue == nil {
@@ -288,8 +291,8 @@ func (g *groupDescription) lagIn(p *committedRow) string {
 
 func queueTable(g *groupDescription) (head []string, rows [][]string) {
 	for _, p := range g.Partitions {
-		cells := output.Row(p.Topic, p.Partition, output.Offset(p.Committed), output.Offset(p.End), g.lagIn(&p), output.Age(p.LagSeconds))
-		rows = append(rows, slices.Concat(cells, g.queueCells(p.Committed >= 0, p.counts()), []string{p.Member}))
+		cells := output.Row(p.Topic, p.Partition, p.committed(), p.end(), g.lagIn(&p), output.Age(p.LagSeconds))
+		rows = append(rows, slices.Concat(cells, g.queueCells(p.Offset >= 0, p.counts()), []string{p.Member}))
 	}
 	head = []string{"TOPIC", "PARTITION", "START", "END", "LAG", "BEHIND"}
 	return slices.Concat(head, output.QueueHead(), []string{"OLDEST HELD BY"}), rows

@@ -168,6 +168,7 @@ command shows how many there are, and on a terminal asks for confirmation.`,
 						failed = append(failed, fmt.Errorf("delete group %s: %w", name, withMembers(name, g.Err)))
 						continue
 					}
+					output.ReportItem(cmd, "groups", name)
 					failed = append(failed, output.Printf(cmd, "deleted %s\n", name))
 				}
 				return errors.Join(failed...)
@@ -176,7 +177,7 @@ command shows how many there are, and on a terminal asks for confirmation.`,
 	}
 	question = input.AddQuestion(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the deletions without making them")
-	return cmd
+	return output.AddReport(cmd, "groups")
 }
 
 // checkDeletions is the dry run of `group delete`.
@@ -188,6 +189,7 @@ func checkDeletions(cmd *cobra.Command, c *connect.Flags, groups []string) error
 				failed = append(failed, fmt.Errorf("delete group %s: %w", name, withMembers(name, err)))
 				continue
 			}
+			output.ReportItem(cmd, "groups", name)
 			failed = append(failed, output.Printf(cmd, "would delete %s\n", name))
 		}
 		return errors.Join(failed...)

@@ -21,6 +21,7 @@ import (
 	"chronik/internal/node/admin"
 	"chronik/internal/node/deadletter/retry"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/observe/lag"
 )
 
 // groupDescription is a group, of any type, in the output of `group describe --json`.
@@ -60,23 +61,31 @@ type memberRow struct {
 	topics []string // those that a consumer subscribes to by name
 }
 
+// committedRow is a partition as the HTTP API describes it, but Offset is -1 without a committed
+// offset, and Lag too.
 type committedRow struct {
-	Topic      string   `json:"topic"`
-	Partition  int32    `json:"partition"`
-	Committed  int64    `json:"committed"` // -1 if none
-	Start      int64    `json:"start"`     // log start offset; Start and End are -1 if unknown, or if the topic was deleted
-	End        int64    `json:"end"`
-	Lag        int64    `json:"lag"` // records after the committed offset; -1 if there is none, or End is unknown
-	LagSeconds *float64 `json:"lag_seconds,omitempty"`
-	Deleted    int64    `json:"deleted_unread,omitempty"` // see [api.Deleted]
-	Member     string   `json:"member,omitempty"`
-	// Queue is set for a share group, unless it is unknown. Committed is then the first unfinished
-	// offset, and Member holds the oldest record.
-	Queue *api.QueuePartition `json:"queue,omitempty"`
+	api.GroupOffset
+	// Member has the partition, or holds the oldest record of a share group.
+	Member string `json:"member,omitempty"`
+	// NoTime hides the time of the commit, which Kafka's API does not report.
+	NoTime struct{} `json:"committed_at,omitzero"`
 
 	first   *time.Time // first timestamp after the committed offset; nil if it is unknown
 	untimed bool       // no timestamp was found among those records
 	asked   bool       // Lag and first come from a node's HTTP API
+}
+
+// rowOf returns the row of a partition whose log is still unknown.
+func rowOf(topic string, partition int32, committed int64) committedRow {
+	return committedRow{GroupOffset: api.GroupOffset{
+		Topic: topic, Partition: partition, Offset: kafka.Offset(committed),
+		Start: kafka.NoOffset, End: kafka.NoOffset, Lag: -1,
+	}}
+}
+
+// take replaces the row by a node's, without what only a node can tell of a consumer group.
+func (r *committedRow) take(o api.GroupOffset) {
+	r.GroupOffset, r.MayHoldEarlier = o, false
 }
 
 func compareRows(a, b committedRow) int {
@@ -84,7 +93,7 @@ func compareRows(a, b committedRow) int {
 }
 
 // next returns the next offset that the group reads.
-func (r *committedRow) next() int64 { return max(r.Committed, r.Start) }
+func (r *committedRow) next() int64 { return int64(max(r.Offset, r.Start)) }
 
 // committed reports whether the group has a committed offset. If not, its lag is unknown.
 func (g *groupDescription) committed() bool {
@@ -95,7 +104,7 @@ func (g *groupDescription) committed() bool {
 // out.
 func (r *committedRow) unknownLag() bool { return r.hasPosition() && r.Lag < 0 }
 
-func (r *committedRow) hasPosition() bool { return api.HasPosition(kafka.Offset(r.Committed)) }
+func (r *committedRow) hasPosition() bool { return api.HasPosition(r.Offset) }
 
 // lag formats the total lag for a table.
 func (g *groupDescription) lag() string {
@@ -245,14 +254,18 @@ func addOffsets(ctx context.Context, client *kgo.Client, all []groupDescription)
 		f.Fetched.Each(func(o kadm.OffsetResponse) {
 			at := fetch.TopicPartition{Topic: o.Topic, Partition: o.Partition}
 			if o.Err == nil {
-				g.Partitions = append(g.Partitions, committedRow{Topic: o.Topic, Partition: o.Partition, Committed: o.At, Member: assigned[at]})
+				row := rowOf(o.Topic, o.Partition, o.At)
+				row.Member = assigned[at]
+				g.Partitions = append(g.Partitions, row)
 			} else {
 				failed = append(failed, fmt.Errorf("offset of group %s in %s/%d: %w", g.Group, o.Topic, o.Partition, o.Err))
 			}
 			delete(assigned, at)
 		})
 		for at, member := range assigned { // sorted below
-			g.Partitions = append(g.Partitions, committedRow{Topic: at.Topic, Partition: at.Partition, Committed: -1, Member: member})
+			row := rowOf(at.Topic, at.Partition, -1)
+			row.Member = member
+			g.Partitions = append(g.Partitions, row)
 		}
 		slices.SortFunc(g.Partitions, compareRows)
 		for _, p := range g.Partitions {
@@ -268,7 +281,9 @@ func addOffsets(ctx context.Context, client *kgo.Client, all []groupDescription)
 	var unknown fetch.UnknownOffsets
 	for i := range all {
 		all[i].addQuiet(logs)
-		all[i].addLag(logs, err, &unknown)
+		if err == nil {
+			all[i].addLag(logs, &unknown)
+		}
 		if all[i].Type == shareType {
 			all[i].takeShareLag(shares[all[i].Group])
 		}
@@ -276,34 +291,27 @@ func addOffsets(ctx context.Context, client *kgo.Client, all []groupDescription)
 	return errors.Join(append(failed, err, unknown.Err())...)
 }
 
-// addLag adds the lag of each partition. If err is not nil, nothing is known about the logs.
-func (g *groupDescription) addLag(logs admin.Topics, err error, unknown *fetch.UnknownOffsets) {
+// addLag adds the lag of each partition.
+func (g *groupDescription) addLag(logs admin.Topics, unknown *fetch.UnknownOffsets) {
+	storesRetries := g.Type != shareType && retry.QueueOf(g.Group, len(g.Members)) != ""
 	started := map[string]bool{}
 	for _, p := range g.Partitions {
 		started[p.Topic] = started[p.Topic] || p.hasPosition()
 	}
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
-		p.Start, p.End, p.Lag = -1, -1, -1
-		if err != nil {
-			continue
-		}
 		switch l := logs.Log(p.Topic, p.Partition); {
 		case errors.Is(l.Err, kerr.UnknownTopicOrPartition): // the topic was deleted
 			p.Lag = 0
 		case l.Err != nil:
 			unknown.Add(p.Topic, p.Partition, l.Err)
 		default:
-			p.Start, p.End = l.Start, l.End
-			p.Committed = int64(api.Resolved(kafka.Offset(p.Committed), kafka.Offset(l.Start)))
-			p.Lag = api.Lag(kafka.Offset(p.Committed), kafka.Offset(l.Start), kafka.Offset(l.End))
-			if g.Type != shareType && retry.QueueOf(g.Group, len(g.Members)) != "" {
-				p.Lag = 0
-			} else if g.Type != shareType {
-				p.Deleted = api.Deleted(kafka.Offset(p.Committed), kafka.Offset(l.Start))
+			lag.Locate(&p.GroupOffset, kafka.Offset(l.Start), kafka.Offset(l.End), storesRetries)
+			if g.Type == shareType { // it counts them as dead
+				p.Deleted = 0
 			}
 			g.TotalLag += max(p.Lag, 0)
-			if p.Committed < 0 && (g.Type != shareType && p.Member != "" || g.Type == shareType && started[p.Topic]) {
+			if p.Offset < 0 && (g.Type != shareType && p.Member != "" || g.Type == shareType && started[p.Topic]) {
 				g.Uncommitted += l.End - l.Start
 			}
 		}

@@ -36,7 +36,7 @@ A member that still runs joins again, so stop it first.`,
 		},
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the members without removing them")
-	return cmd
+	return output.AddReport(cmd, "members")
 }
 
 func removeMembers(ctx context.Context, cmd *cobra.Command, client *kgo.Client, group string, names []string, dryRun bool) error {
@@ -55,10 +55,7 @@ func removeMembers(ctx context.Context, cmd *cobra.Command, client *kgo.Client, 
 			chosen = append(chosen, i)
 		}
 	}
-	did := "removed"
-	if dryRun {
-		did = "would remove"
-	}
+	did := output.Did(dryRun, "removed", "remove")
 	a := admin.Over(client).Dry(dryRun)
 	for _, i := range chosen {
 		m := g.Members[i]
@@ -66,6 +63,7 @@ func removeMembers(ctx context.Context, cmd *cobra.Command, client *kgo.Client, 
 		if err := a.RemoveMember(ctx, admin.Member{Group: group, GroupType: g.Type, ID: m.ID, Instance: m.Instance}); err != nil {
 			return fmt.Errorf("remove member %s: %w", name, err)
 		}
+		output.ReportItem(cmd, "members", m)
 		if err := output.Printf(cmd, "%s %s on %s, with %s\n", did, name, m.Host, human.Count(m.Partitions, "partition")); err != nil {
 			return err
 		}

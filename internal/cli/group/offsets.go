@@ -50,7 +50,7 @@ share group is that of its first unfinished record.`,
 	}
 	cmd.Flags().StringArrayVarP(&topics, "topic", "t", nil, "only this `TOPIC`; repeatable")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes without making them")
-	return cmd
+	return output.AddReport(cmd, "partitions")
 }
 
 func copyOffsets(ctx context.Context, cmd *cobra.Command, a admin.Client, source, target string, topics []string) (*admin.ResetPlan, error) {
@@ -105,7 +105,14 @@ The command prints the deleted offsets; reset-offsets can set them again.`,
 	}
 	cmd.Flags().StringArrayVarP(&topics, "topic", "t", nil, "the `TOPIC` whose offsets to delete")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the offsets without deleting them")
-	return cmd
+	return output.AddReport(cmd, "partitions")
+}
+
+// deletedJSON is a partition in the output of `delete-offsets --json`.
+type deletedJSON struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Deleted   int64  `json:"deleted"` // the committed offset
 }
 
 func deleteOffsets(ctx context.Context, cmd *cobra.Command, client *kgo.Client, group, topic string, dryRun bool) error {
@@ -129,6 +136,9 @@ func deleteOffsets(ctx context.Context, cmd *cobra.Command, client *kgo.Client, 
 	}
 	if g.Share {
 		output.Note(cmd, "without its offsets, the group no longer keeps retention from deleting its unfinished records in %s", topic)
+	}
+	for _, p := range partitions {
+		output.ReportItem(cmd, "partitions", deletedJSON{p.Topic, p.Index, g.Offsets[p]})
 	}
 	rows := lists.Map(partitions, func(p admin.Partition) []string { return output.Row(p.Topic, p.Index, g.Offsets[p]) })
 	if err := output.Table(cmd.OutOrStdout(), []string{"TOPIC", "PARTITION", "DELETED"}, rows); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"chronik/internal/base/human"
+	"chronik/internal/base/kafka"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/deadletter/retry"
@@ -27,8 +28,8 @@ func (g *groupDescription) addQuiet(logs admin.Topics) {
 	for topic, ok := range started { // sorted below
 		for _, l := range logs[topic] {
 			if ok && l.Err == nil && !listed[l.Partition] {
-				row := committedRow{Topic: topic, Partition: l.Index, Start: l.Start, End: l.End}
-				row.Committed, row.Lag = -1, -1
+				row := rowOf(topic, l.Index, -1)
+				row.Start, row.End = kafka.Offset(l.Start), kafka.Offset(l.End)
 				g.Quiet = append(g.Quiet, row)
 			}
 		}

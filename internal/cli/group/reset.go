@@ -35,6 +35,14 @@ time, it then asks for confirmation, or needs --yes.
 A share group delivers every record from the new offset on, including those that
 it had finished, and forgets their delivery counts and backoffs.`
 
+const resetExample = `  chronik group reset-offsets billing --topic orders --to start --dry-run
+  chronik group reset-offsets billing --topic orders/0 --topic orders/3 \
+    --to 1500
+  chronik group reset-offsets billing --to @2026-11-22T08:00:00Z
+  chronik group reset-offsets billing --to orders/0@17
+  chronik group reset-offsets billing --to @2h --running
+  chronik group reset-offsets workers --share --topic jobs --to start`
+
 func newReset(c *connect.Flags) *cobra.Command {
 	var topics []string
 	var to string
@@ -42,19 +50,21 @@ func newReset(c *connect.Flags) *cobra.Command {
 	var move *moveFlags
 	var question input.Question
 	cmd := &cobra.Command{
-		Use:   "reset-offsets GROUP",
-		Short: "Reset the committed offsets of a group",
-		Long:  resetHelp,
-		Example: `  chronik group reset-offsets billing --topic orders --to start --dry-run
-  chronik group reset-offsets billing --topic orders/0 --topic orders/3 \
-    --to 1500
-  chronik group reset-offsets billing --to @2026-11-22T08:00:00Z
-  chronik group reset-offsets billing --to @2h --running
-  chronik group reset-offsets workers --share --topic jobs --to start`,
-		Args: cobra.ExactArgs(1),
+		Use:     "reset-offsets GROUP",
+		Short:   "Reset the committed offsets of a group",
+		Long:    resetHelp,
+		Example: resetExample,
+		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, groups []string) error {
 			if to == "" {
 				return exit.Usagef("--to is required: want start, end, an offset, -N or @TIME")
+			}
+			if place, err := api.ParseRecordPlace(to); err == nil {
+				if len(topics) > 0 {
+					return exit.Usagef("--to %s names a partition already; leave out --topic", to)
+				}
+				topics = []string{fmt.Sprintf("%s/%d", place.Topic, place.Partition)}
+				to = fmt.Sprint(int64(place.Offset))
 			}
 			position, err := input.ParsePosition(cmd, "--to", to)
 			if err != nil {
@@ -91,14 +101,15 @@ func newReset(c *connect.Flags) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringArrayVarP(&topics, "topic", "t", nil, "`TOPIC` or TOPIC/PARTITION; repeatable (default all committed partitions)")
-	f.StringVar(&to, "to", "", "new position: start, end, an offset, -N for the last N offsets, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
+	f.StringVar(&to, "to", "", "new position: start, end, an offset, TOPIC/PARTITION@OFFSET, "+
+		"-N for the last N offsets, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
 	f.BoolVar(&dryRun, "dry-run", false, "show the changes without making them")
 	f.BoolVar(&share, "share", false, "if the group does not exist, create it as a share group")
 	f.BoolVar(&running, "running", false, "move a consumer group even if it has members")
 	move = addMoveFlags(cmd, c)
 	question = input.AddQuestion(cmd)
 	cmd.Flags().Lookup("yes").Usage = "let a reset to a time with --running give up unread records"
-	return cmd
+	return output.AddReport(cmd, "partitions")
 }
 
 func unlessRunning(share bool) string {
@@ -129,8 +140,9 @@ func resetOffsets(ctx context.Context, client *kgo.Client, group string, reset a
 func unreadOf(ctx context.Context, client *kgo.Client, plan *admin.ResetPlan) *api.ResetView {
 	passed := []groupDescription{{}}
 	for _, l := range plan.Logs {
-		row := committedRow{Topic: l.Topic, Partition: l.Index, Committed: plan.From(l), Start: l.Start, End: l.To}
-		if row.Lag = row.End - row.next(); row.Lag > 0 && plan.Exists {
+		row := rowOf(l.Topic, l.Index, plan.From(l))
+		row.Start, row.End = kafka.Offset(l.Start), kafka.Offset(l.To)
+		if row.Lag = l.To - row.next(); row.Lag > 0 && plan.Exists {
 			passed[0].Partitions = append(passed[0].Partitions, row)
 		}
 	}
@@ -138,7 +150,7 @@ func unreadOf(ctx context.Context, client *kgo.Client, plan *admin.ResetPlan) *a
 	return &api.ResetView{Partitions: lists.Map(passed[0].Partitions, func(p committedRow) api.PartitionReset {
 		return api.PartitionReset{
 			Topic: p.Topic, Partition: p.Partition, Skipped: p.Lag,
-			From: kafka.Offset(p.next()), To: kafka.Offset(p.End),
+			From: kafka.Offset(p.next()), To: p.End,
 		}
 	})}
 }
@@ -152,6 +164,11 @@ func noteUnread(cmd *cobra.Command, v *api.ResetView, share, dryRun bool) {
 	if share {
 		verb += " at most"
 	}
+	var skipped int64
+	for _, p := range v.Partitions {
+		skipped += p.Skipped
+	}
+	output.Report(cmd, "skipped", skipped)
 	if records != "" {
 		output.Note(cmd, "the reset %s %s", verb, records)
 	}
@@ -188,12 +205,24 @@ func withMembers(group string, err error) error {
 		"a member that has died stays until its session times out", err, shell.Word(group))
 }
 
+// resetJSON is a partition in the output of `reset-offsets --json` and `copy-offsets --json`.
+type resetJSON struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	From      int64  `json:"from"` // -1 without a committed offset
+	To        int64  `json:"to"`
+}
+
 func printReset(cmd *cobra.Command, plan *admin.ResetPlan, position input.Position, dryRun bool) error {
 	for _, p := range plan.Gone {
 		output.Note(cmd, "%v does not exist; its committed offset stays", p)
 	}
 	if outside := fetch.Outside(plan.Logs, position); outside != "" {
 		output.Note(cmd, "%s", outside)
+	}
+	output.Report(cmd, "group", plan.Group)
+	for _, l := range plan.Logs {
+		output.ReportItem(cmd, "partitions", resetJSON{l.Topic, l.Index, plan.From(l), l.To})
 	}
 	rows := lists.Map(plan.Logs, func(l *admin.Log) []string { return output.Row(l.Topic, l.Index, output.Offset(plan.From(l)), l.To) })
 	if err := output.Table(cmd.OutOrStdout(), []string{"TOPIC", "PARTITION", "FROM", "TO"}, rows); err != nil || !dryRun {

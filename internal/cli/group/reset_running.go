@@ -77,7 +77,7 @@ func (r *runningReset) send(body api.OffsetsChange, dryRun bool) (api.ResultView
 }
 
 func (r *runningReset) print(result api.ResultView, dryRun bool) error {
-	plan := &admin.ResetPlan{Progress: &admin.Progress{Offsets: map[admin.Partition]int64{}}}
+	plan := &admin.ResetPlan{Progress: &admin.Progress{Group: r.group, Offsets: map[admin.Partition]int64{}}}
 	for _, p := range result.Reset.Partitions {
 		at := admin.Partition{Topic: p.Topic, Index: p.Partition}
 		plan.Offsets[at] = int64(p.From)

@@ -27,6 +27,16 @@ import (
 // defaultPort is the port of an address without one.
 const defaultPort = "6092"
 
+const help = `Run a liveness or readiness check against one node, print the result, and exit
+with 0 if it passes or 1 if not. A node counts as alive as soon as it starts,
+even during log recovery. To list the cluster's problems, run
+'chronik cluster status'.
+
+ADDRESS is the node's HTTP address: [https://]host[:port]. It defaults to the
+http setting from the environment or the configuration file, which is
+` + input.PackageFile + ` unless you name another. The command sends no
+credentials and does not verify the node's certificate.`
+
 // Command returns `chronik health`.
 func Command() *cobra.Command {
 	var ready, inSync, applied bool
@@ -35,15 +45,7 @@ func Command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health [ADDRESS]",
 		Short: "Check whether a node is alive or ready",
-		Long: `Run a liveness or readiness check against one node, print the result, and exit
-with 0 if it passes or 1 if not. A node counts as alive as soon as it starts,
-even during log recovery. To list the cluster's problems, run
-'chronik cluster status'.
-
-ADDRESS is the node's HTTP address: [https://]host[:port]. It defaults to the
-http setting from the environment or the configuration file, which is
-` + input.PackageFile + ` unless you name another. The command sends no
-credentials and does not verify the node's certificate.`,
+		Long:  help,
 		Example: `  chronik health
   chronik health --ready https://10.0.0.1:6092
   chronik health --in-sync --config node-1.toml`,
@@ -71,11 +73,11 @@ credentials and does not verify the node's certificate.`,
 			} else if ready {
 				route = "/readyz"
 			}
-			return wait.Until(cmd, func() error {
+			var answer string
+			err = wait.Until(cmd, func() (err error) {
 				ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 				defer cancel()
-				answer, err := ask(ctx, base+route, from)
-				if err != nil {
+				if answer, err = ask(ctx, base+route, from); err != nil {
 					return err
 				}
 				if route == "/healthz" { // people take "healthy" for a verdict on the cluster
@@ -83,6 +85,8 @@ credentials and does not verify the node's certificate.`,
 				}
 				return output.Println(cmd, answer)
 			})
+			reportCheck(cmd, base+route, answer, err)
+			return err
 		},
 	}
 	wait.AddFlags(cmd, "the check passes")
@@ -91,7 +95,16 @@ credentials and does not verify the node's certificate.`,
 	cmd.Flags().BoolVar(&applied, "applied", false, "like --ready, and the node must have applied apply.file since it started")
 	cmd.Flags().DurationVar(&timeout, "timeout", 4*time.Second, "timeout for the response")
 	cmd.Flags().String("config", "", "read the address from configuration `FILE` (environment: "+config.EnvConfig+")")
-	return cmd
+	return output.AddReport(cmd)
+}
+
+func reportCheck(cmd *cobra.Command, target, answer string, err error) {
+	if err != nil {
+		answer = err.Error()
+	}
+	output.Report(cmd, "url", target)
+	output.Report(cmd, "passed", err == nil)
+	output.Report(cmd, "answer", answer)
 }
 
 // address returns the URL of the node, without a path, and where it is from.

@@ -208,16 +208,9 @@ being copied, but allows you to delete the topic here.`,
 		for _, problem := range result.Link.Problems {
 			output.Note(cmd, "%s", problem)
 		}
-		return output.Printf(cmd, "%s link %s\n", did(dryRun, "changed", "change"), l.Name)
+		return output.Printf(cmd, "%s link %s\n", output.Did(dryRun, "changed", "change"), l.Name)
 	}
 	return cmd
-}
-
-func did(dryRun bool, past, verb string) string {
-	if dryRun {
-		return "would " + verb
-	}
-	return past
 }
 
 func newDelete(c *connect.ClusterFlags) *cobra.Command {
@@ -248,14 +241,15 @@ requires --delete-topics.`,
 			return err
 		}
 		noteFindings(cmd, result.Link)
-		out, verb := output.Lines{W: cmd.OutOrStdout(), Err: printAccount(cmd.OutOrStdout(), result.Link.Account)}, did(dryRun, "deleted", "delete")
+		output.Report(cmd, "link", result.Link)
+		out, verb := output.Lines{W: cmd.OutOrStdout(), Err: printAccount(cmd.OutOrStdout(), result.Link.Account)}, output.Did(dryRun, "deleted", "delete")
 		for _, topic := range result.Link.Topics {
 			out.Printf("%s topic %s", verb, topic)
 		}
 		out.Printf("%s link %s", verb, args[0])
 		return out.Err
 	}
-	return cmd
+	return output.AddReport(cmd)
 }
 
 // sourceFlags say how the nodes log in at the source.

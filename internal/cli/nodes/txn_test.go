@@ -53,6 +53,7 @@ func txnCommands(t *testing.T, kind txntest.Kind) {
 			{Args: "explain --transaction nobody --http " + harness.FirstLine.FindStringSubmatch(line)[2], Code: 1, Want: "there is no transactional ID nobody"},
 			{Args: "txn describe payments-1", Want: "t/0  read_committed consumers wait at offset 0"},
 			{Args: "txn find-hanging --older 0s", Want: "=PARTITION  START OFFSET  PRODUCER ID  EPOCH  LAST RECORD\n"},
+			{Args: "txn abort payments-1 --dry-run", Want: "=would abort the transaction of payments-1\n"},
 			{Args: "txn abort payments-1", Want: "aborted the transaction of payments-1"},
 			{Args: "txn abort payments-1", Code: 1, Want: "no open transaction"},
 			{Args: "txn describe payments-1", Want: "took over this ID"},
@@ -82,6 +83,8 @@ func txnCommands(t *testing.T, kind txntest.Kind) {
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "txn find-hanging", Want: "t/0        2             77           0"},
 			{Args: "txn abort t/0 --start-offset 1", Code: 1, Want: "no transaction starts at offset 1"},
+			{Args: "txn abort t/0@1", Code: 1, Want: "no transaction starts at offset 1"},
+			{Args: "txn abort t/0@2 --dry-run --json", Want: `"producer_id": 77`},
 			{Args: "txn abort t/0 --start-offset 2", Want: "aborted the transaction of producer 77 in t/0"},
 			{Args: "txn find-hanging", Want: "=PARTITION  START OFFSET  PRODUCER ID  EPOCH  LAST RECORD\n"},
 		})

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/node/deadletter/retry"
+	"chronik/internal/node/http/api"
 )
 
 func newRetry(f *flags) *cobra.Command {
@@ -43,23 +45,33 @@ gets those, unless it has share.isolation.level=read_committed.
 
 Retry stops at the first dead letter that it cannot send, and reports it. Its
 position is kept in the consumer group GROUP.chronik-retry, which is also the
-transactional ID.`,
+transactional ID.
+
+For --only and --skip, name a letter as 'chronik queue dead' lists it: by its
+LETTER, or by its RECORD, as TOPIC/PARTITION@OFFSET.`,
 		Example: `  chronik queue retry workers --dry-run
   chronik queue retry workers
   chronik queue retry workers --only 0@17,0@20
+  chronik queue retry workers --only jobs/0@4711
   chronik queue retry workers --skip 0@17`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, names []string) (err error) {
-			const column = "as in the column LETTER of `chronik queue dead`"
-			if s.Skip, err = retry.ParsePlaces(skip); err != nil {
-				return exit.Usagef("--skip %v, %s", err, column)
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if err := cmp.Or(checkLetters("--skip", skip), checkLetters("--only", only)); err != nil {
+				return err
 			}
-			if s.Only, err = retry.ParsePlaces(only); err != nil {
-				return exit.Usagef("--only %v, %s", err, column)
-			} else if cmd.Flags().Changed("only") && s.Only == nil { // an empty --only, as from an unset shell variable, must not send everything
-				return exit.Usagef("--only: want at least one letter, %s", column)
+			// An empty --only, as from an unset shell variable, must not send everything.
+			if cmd.Flags().Changed("only") && len(only) == 0 {
+				return exit.Usagef("--only: want at least one letter, %s", inColumn)
 			}
-			return f.withLetters(cmd, names[0], func(ctx context.Context, q *retry.Letters) error { return runRetry(ctx, cmd, q, s) })
+			return f.withLetters(cmd, names[0], func(ctx context.Context, q *retry.Letters) (err error) {
+				if s.Skip, err = findLetters(ctx, q, "--skip", skip); err != nil {
+					return err
+				}
+				if s.Only, err = findLetters(ctx, q, "--only", only); err != nil {
+					return err
+				}
+				return runRetry(ctx, cmd, q, s)
+			})
 		},
 	}
 	set := cmd.Flags()
@@ -69,7 +81,52 @@ transactional ID.`,
 	set.BoolVar(&s.IncludeOutdated, "include-outdated", false, "also send the records whose key was deleted or overwritten since, or may have been")
 	set.BoolVar(&s.AllGroups, "all-groups", false, "where only a copy can be sent, send it even if other groups get it")
 	set.StringSliceVar(&skip, "skip", nil, "skip these dead letters permanently, `PARTITION@OFFSET,...`")
-	return cmd
+	return output.AddReport(cmd)
+}
+
+const inColumn = "as in the column LETTER or RECORD of `chronik queue dead`"
+
+// checkLetters checks the form of a flag's values.
+func checkLetters(flag string, texts []string) error {
+	for _, text := range texts {
+		_, notRecord := api.ParseRecordPlace(text)
+		if _, err := retry.ParsePlaces([]string{text}); err != nil && notRecord != nil {
+			return exit.Usagef("%s %v or TOPIC/PARTITION@OFFSET, %s", flag, err, inColumn)
+		}
+	}
+	return nil
+}
+
+// findLetters returns the letters that a flag names. TOPIC/PARTITION@OFFSET is a letter if it is in
+// the dead-letter topic, and otherwise stands for the pending letters of that record.
+func findLetters(ctx context.Context, q *retry.Letters, flag string, texts []string) ([]retry.Place, error) {
+	var letters, records []string
+	for _, text := range texts {
+		switch place, err := api.ParseRecordPlace(text); {
+		case err != nil:
+			letters = append(letters, text)
+		case place.Topic == q.Topic:
+			letters = append(letters, retry.Place{Partition: place.Partition, Offset: int64(place.Offset)}.String())
+		default:
+			records = append(records, place.String())
+		}
+	}
+	places, err := retry.ParsePlaces(letters)
+	if err != nil || records == nil {
+		return places, err
+	}
+	found := map[string]bool{}
+	err = q.Each(ctx, false, func(l *retry.Letter) error {
+		if source := l.Source(); slices.Contains(records, source) {
+			places, found[source] = append(places, l.Place()), true
+		}
+		return nil
+	})
+	if i := slices.IndexFunc(records, func(record string) bool { return !found[record] }); err == nil && i >= 0 {
+		err = fmt.Errorf("%s %s: the record has no pending dead letter; see `chronik queue dead %s`",
+			flag, records[i], shell.Word(q.Group))
+	}
+	return places, err
 }
 
 func runRetry(ctx context.Context, cmd *cobra.Command, q *retry.Letters, s retry.Selection) error {
@@ -77,6 +134,7 @@ func runRetry(ctx context.Context, cmd *cobra.Command, q *retry.Letters, s retry
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal ends the process
 	s.Would = func(l *retry.Letter) error {
+		output.ReportItem(cmd, "letters", map[string]string{"letter": l.Place().String(), "record": l.Source()})
 		return output.Println(cmd, fmt.Sprintf("would send letter %v of %s", l.Place(), l.Source()))
 	}
 	done, err := q.Retry(ctx, s)
@@ -93,6 +151,10 @@ func runRetry(ctx context.Context, cmd *cobra.Command, q *retry.Letters, s retry
 	} else if errors.Is(err, retry.ErrUnchecked) {
 		err = fmt.Errorf("%w\nTo send the records without this check, use --include-outdated", err)
 	}
+	output.Report(cmd, "sent", done.Sent)
+	output.Report(cmd, "skipped", done.Skipped)
+	output.Report(cmd, "copied", done.Copied)
+	output.Report(cmd, "pending", done.Pending)
 	text := fmt.Sprintf("sent %s back, skipped %d", human.Count(done.Sent, "record"), done.Skipped)
 	if s.DryRun {
 		text = fmt.Sprintf("would send %s back, and skip %d", human.Count(done.Sent, "record"), done.Skipped)

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
+	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
 )
@@ -55,12 +56,16 @@ func (e *quotaEntity) add(cmd *cobra.Command) {
 }
 
 // change sends changes of one entity's quotas.
-func (e *quotaEntity) change(cmd *cobra.Command, c *connect.Flags, ops []admin.LimitChange) error {
+func (e *quotaEntity) change(cmd *cobra.Command, c *connect.Flags, ops []admin.LimitChange, dryRun bool) error {
 	if *e == (quotaEntity{}) {
 		return exit.Usagef("--user, --client or --ip is required")
 	}
 	return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
-		return admin.First(a.AlterQuotas(ctx, admin.QuotaChange{Entity: admin.Entity(e.user, e.client, e.ip), Limits: ops}))
+		change := admin.QuotaChange{Entity: admin.Entity(e.user, e.client, e.ip), Limits: ops}
+		if err := admin.First(a.Dry(dryRun).AlterQuotas(ctx, change)); err != nil || !dryRun {
+			return err
+		}
+		return output.Printf(cmd, "the quotas of %v can be deleted; nothing was changed\n", change.Entity)
 	})
 }
 
@@ -86,7 +91,7 @@ func newSet(c *connect.Flags) *cobra.Command {
 				}
 				ops = append(ops, admin.LimitChange{Key: key, Value: value})
 			}
-			return e.change(cmd, c, ops)
+			return e.change(cmd, c, ops, false)
 		},
 	}
 	e.add(cmd)
@@ -94,6 +99,7 @@ func newSet(c *connect.Flags) *cobra.Command {
 }
 
 func newDelete(c *connect.Flags) *cobra.Command {
+	var dryRun bool
 	e := &quotaEntity{}
 	cmd := &cobra.Command{
 		Use:     "delete QUOTA...",
@@ -102,10 +108,11 @@ func newDelete(c *connect.Flags) *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ops := lists.Map(args, func(key string) admin.LimitChange { return admin.LimitChange{Key: key, Remove: true} })
-			return e.change(cmd, c, ops)
+			return e.change(cmd, c, ops, dryRun)
 		},
 	}
 	e.add(cmd)
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the deletion, and change nothing")
 	return cmd
 }
 

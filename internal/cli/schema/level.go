@@ -61,10 +61,12 @@ all earlier versions. INHERIT resets the subject to the registry's level.`,
 			if err := client.Do(ctx, http.MethodGet, path+"?defaultToGlobal=true", nil, &config); err != nil {
 				return err
 			}
+			output.Report(cmd, "subject", args[0])
+			output.Report(cmd, "compatibility", config.CompatibilityLevel)
 			return output.Println(cmd, config.CompatibilityLevel)
 		})
 	}
-	return cmd
+	return output.AddReport(cmd)
 }
 
 func newExample(c flags) *cobra.Command {

@@ -59,7 +59,7 @@ places in which they stay, such as dead-letter topics, forks and tables.`,
 	cmd.Flags().BoolVar(&d.allEncodings, "all-encodings", false, "delete all keys that look like KEY, such as those with other schema IDs")
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "check and print the tombstones, but write none")
 	cmd.ValidArgsFunction = d.CompleteTopicThen(cobra.ShellCompDirectiveNoFileComp)
-	return cmd
+	return output.AddReport(cmd, "partitions")
 }
 
 func (d *deleting) run(cmd *cobra.Command, topic, key string) error {
@@ -200,6 +200,7 @@ func (d *deleting) write(cmd *cobra.Command, client *kgo.Client, tombstones []*k
 				return d.Explain(fmt.Errorf("write to %s/%d: %w; run the command again", r.Topic, r.Partition, err))
 			}
 		}
+		output.ReportItem(cmd, "partitions", r.Partition)
 		if err := output.Printf(cmd, "%s a tombstone to %s/%d\n", verb, r.Topic, r.Partition); err != nil {
 			return err
 		}

@@ -60,7 +60,7 @@ Clients that started while the cluster had no subscription need a restart.`,
 				return err
 			}
 			return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error {
-				return alter(ctx, client, args[0], map[string]string{
+				return alter(ctx, admin.Over(client), args[0], map[string]string{
 					"metrics": strings.Join(metrics, ","), "match": strings.Join(match, ","),
 					"interval.ms": strconv.FormatInt(interval.Milliseconds(), 10),
 				})
@@ -102,7 +102,8 @@ func checkPrefixes(cmd *cobra.Command, prefixes []string) error {
 }
 
 func newUnsubscribe(c *connect.Flags) *cobra.Command {
-	return &cobra.Command{
+	var dryRun bool
+	cmd := &cobra.Command{
 		Use:     "unsubscribe NAME",
 		Short:   "Delete a client metrics subscription",
 		Example: "  chronik telemetry unsubscribe shop",
@@ -116,15 +117,21 @@ func newUnsubscribe(c *connect.Flags) *cobra.Command {
 				if !slices.Contains(all, args[0]) {
 					return fmt.Errorf("there is no subscription %q; see chronik telemetry list", args[0])
 				}
-				return alter(ctx, client, args[0], map[string]string{"metrics": "", "match": "", "interval.ms": ""})
+				none := map[string]string{"metrics": "", "match": "", "interval.ms": ""}
+				if err := alter(ctx, admin.Over(client).Dry(dryRun), args[0], none); err != nil || !dryRun {
+					return err
+				}
+				return output.Printf(cmd, "would delete subscription %s\n", args[0])
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the deletion, and change nothing")
+	return cmd
 }
 
 // alter sets the keys of a subscription, and removes those without a value.
-func alter(ctx context.Context, client *kgo.Client, name string, values map[string]string) error {
-	return admin.First(admin.Over(client).AlterConfigs(ctx, admin.Setting(resourceType, name, connect.NilIfEmpty(values))))
+func alter(ctx context.Context, a admin.Client, name string, values map[string]string) error {
+	return admin.First(a.AlterConfigs(ctx, admin.Setting(resourceType, name, connect.NilIfEmpty(values))))
 }
 
 type subscription struct {

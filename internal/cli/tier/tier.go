@@ -320,15 +320,30 @@ environment, as a node does.`,
 	cmd.Flags().StringArray("set", nil, "any setting, as `KEY=VALUE`; repeatable")
 	cmd.Flags().Int64Var(&megabytes, "size", 64, "size of the throughput test, in `MiB`")
 	input.WithUnit(cmd.Flags(), units.Mebibytes, "size")
-	return cmd
+	return output.AddReport(cmd, "checks")
+}
+
+// stepJSON is a step in the output of `tier check --json`.
+type stepJSON struct {
+	Name    string  `json:"name,omitempty"`
+	Error   string  `json:"error,omitempty"` // absent if the step has succeeded
+	Note    string  `json:"note,omitempty"`
+	Bytes   int64   `json:"bytes,omitempty"`
+	Seconds float64 `json:"seconds,omitempty"`
 }
 
 // checkBucket prints the result of each step.
 func checkBucket(cmd *cobra.Command, b bucket.Bucket, size int64) error {
 	out := cmd.OutOrStdout()
 	_, _ = fmt.Fprintln(out, b.Name())
+	output.Report(cmd, "bucket", b.Name())
 	failed := 0
 	bucket.Check(cmd.Context(), b, size, func(s bucket.Step) {
+		step := stepJSON{Name: s.Name, Note: s.Note, Bytes: s.Bytes, Seconds: s.Took.Seconds()}
+		if s.Err != nil {
+			step.Error = s.Err.Error()
+		}
+		output.ReportItem(cmd, "checks", step)
 		switch {
 		case s.Err != nil:
 			failed++

@@ -116,7 +116,7 @@ func newAlter(c *connect.Flags) *cobra.Command {
 	connect.LimitWait(cmd, &wait)
 	f.StringArrayVarP(&set, "config", "c", nil, "topic setting, as `KEY=VALUE` or KEY=@FILE; repeatable")
 	f.StringArrayVar(&unset, "delete-config", nil, "reset `KEY` to its default; repeatable")
-	return cmd
+	return output.AddReport(cmd)
 }
 
 func checkAlterFlags(cmd *cobra.Command, settings, partitions, replicas int, wait bool) error {
@@ -149,6 +149,7 @@ func showLoss(cmd *cobra.Command, c *connect.Flags, topic string, values map[str
 	if err != nil || loss == nil {
 		return err
 	}
+	output.Report(cmd, "loss", loss)
 	out := output.Lines{W: cmd.ErrOrStderr()} // scripts read the output of a real run
 	if dryRun {
 		out.W = cmd.OutOrStdout()

@@ -58,7 +58,8 @@ that its groups, transactions or schemas can be loaded again.`,
 		Args: cobra.ExactArgs(1),
 	}
 	f := cmd.Flags()
-	f.StringVar(&until, "until", "", "where to stop deleting: before an offset, before the last N offsets with -N, "+
+	f.StringVar(&until, "until", "", "where to stop deleting: before an offset or TOPIC/PARTITION@OFFSET, "+
+		"before the last N offsets with -N, "+
 		"or before @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
 	f.Int32SliceVarP(&partitions, "partition", "p", nil, "delete only from these `PARTITIONS`")
 	f.BoolVar(&dryRun, "dry-run", false, "count the records, and delete nothing")
@@ -93,7 +94,7 @@ that its groups, transactions or schemas can be loaded again.`,
 			return output.Printf(cmd, "emptied %s%s\n", e.name(), e.limit())
 		})
 	}
-	return cmd
+	return output.AddReport(cmd)
 }
 
 func parseEmptying(cmd *cobra.Command, arg string, partitions []int32, until string) (*emptying, error) {
@@ -109,6 +110,13 @@ func parseEmptying(cmd *cobra.Command, arg string, partitions []int32, until str
 	e := &emptying{topic: topic, partitions: lists.Set(partitions)}
 	if !cmd.Flags().Changed("until") {
 		return e, nil
+	}
+	if place, err := api.ParseRecordPlace(until); err == nil {
+		only := []int32{place.Partition}
+		if place.Topic != topic || len(e.partitions) > 0 && !slices.Equal(e.partitions, only) {
+			return nil, exit.Usagef("--until %s is not a record of %s", until, e.name())
+		}
+		e.partitions, until = only, fmt.Sprint(int64(place.Offset))
 	}
 	// An unset variable in a script must not delete everything, and neither must -0.
 	position, err := input.ParsePosition(cmd, "--until", until)
@@ -154,6 +162,10 @@ func (e *emptying) preview(ctx context.Context, cmd *cobra.Command, a admin.Clie
 		}
 	}
 	loss := retention.PreviewEmptying(ctx, a, e.topic, e.ends, time.Now())
+	output.Report(cmd, "loss", loss)
+	if undo != nil {
+		output.Report(cmd, "kept_until", undo.RestorableUntil)
+	}
 	output.Note(cmd, "%s: this %s", e.name(), loss.Amount(human.Size[int64]))
 	if undo != nil && loss.Deletes() {
 		output.Note(cmd, "%s: %s", e.name(), undoOfEmptying(e.topic, undo.RestorableUntil))
@@ -180,6 +192,7 @@ func (e *emptying) previewLosses(ctx context.Context, cmd *cobra.Command, a admi
 	}
 	for _, line := range e.losses.Describe(e.topic) {
 		output.Note(cmd, "%s", line)
+		output.ReportItem(cmd, "damage", line)
 	}
 	return nil
 }

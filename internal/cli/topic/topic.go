@@ -115,7 +115,7 @@ func kafkaID(id kadm.TopicID) string { return kafka.TopicID(id).String() }
 func brokerTimeout(c *connect.Flags) time.Duration { return c.Timeout * 2 / 3 }
 
 func newDelete(c *connect.Flags) *cobra.Command {
-	var purge bool
+	var purge, dryRun bool
 	var question input.Question
 	cmd := &cobra.Command{
 		Use:   "delete NAME...",
@@ -128,38 +128,44 @@ With --purge, the deletion is always permanent, and includes the topic's Iceberg
 table. --purge also erases a topic that is already deleted; if several topics
 have had its name, give the ID of one. After an undo, the name means both the
 restored topic and the deleted one.`,
-		Example: `  chronik topic delete orders payments
+		Example: `  chronik topic delete orders payments --dry-run
+  chronik topic delete orders payments
   chronik topic delete customers --purge`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			if err := askToDelete(cmd, c, question, names, purge); err != nil {
+			losses, err := previewDeletion(cmd, c, names, dryRun || question.Due())
+			if err == nil && !dryRun {
+				err = askToDelete(question, names, losses, purge)
+			}
+			if err != nil {
 				return err
 			}
 			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
 				a.Timeout = brokerTimeout(c)
-				results, err := a.DeleteTopics(ctx, purge, names...)
+				results, err := a.Dry(dryRun).DeleteTopics(ctx, purge, names...)
 				slices.SortFunc(results, func(a, b kmsg.DeleteTopicsResponseTopic) int { return strings.Compare(*a.Topic, *b.Topic) })
 				failed := []error{err}
 				for _, r := range results {
-					failed = append(failed, printDeleted(cmd, &r, purge))
+					failed = append(failed, printDeleted(cmd, &r, losses, purge, dryRun))
 				}
 				return errors.Join(failed...)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&purge, "purge", false, "erase the topic from the bucket, too, even if it is deleted already")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the deletion and count the records; delete nothing")
 	question = input.AddQuestion(cmd)
-	return cmd
+	return output.AddReport(cmd, "topics")
 }
 
-// askToDelete prints the topics' sizes, and asks unless all are empty or missing. The
-// bucket may keep more than the nodes show, so a purge always asks.
-func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, names []string, purge bool) error {
-	if !question.Due() {
-		return nil
+// previewDeletion prints and returns what the topics hold, if that is wanted.
+func previewDeletion(
+	cmd *cobra.Command, c *connect.Flags, names []string, wanted bool,
+) (losses map[string]api.Loss, err error) {
+	if !wanted {
+		return nil, nil
 	}
-	deletes := purge
-	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+	err = c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
 		changes := map[string]retention.Change{}
 		for _, name := range names {
 			// The deletion reports the topics that are missing, or that the user may not describe.
@@ -167,45 +173,64 @@ func askToDelete(cmd *cobra.Command, c *connect.Flags, question input.Question, 
 				changes[name] = retention.Change{}
 			}
 		}
-		losses := retention.Count(ctx, a, changes, time.Now())
-		for _, name := range slices.Sorted(maps.Keys(losses)) {
-			if loss := losses[name]; loss.Deletes() {
-				deletes = true
-				output.Note(cmd, "%s: this %s", name, loss.Amount(human.Size))
-			}
-		}
+		losses = retention.Count(ctx, a, changes, time.Now())
 		return nil
 	})
-	if err != nil || !deletes {
-		return err
+	for _, name := range slices.Sorted(maps.Keys(losses)) {
+		if loss := losses[name]; loss.Deletes() {
+			output.Note(cmd, "%s: this %s", name, loss.Amount(human.Size))
+		}
 	}
-	purpose := "delete " + human.List(names, 5)
-	if purge {
-		purpose += " for good"
-	}
-	return question.Ask(purpose)
+	return losses, err
 }
 
-func printDeleted(cmd *cobra.Command, r *kmsg.DeleteTopicsResponseTopic, purge bool) error {
-	name := *r.Topic
-	if err := admin.Err(r.ErrorCode, r.ErrorMessage); err != nil {
-		return fmt.Errorf("delete %s: %w", name, err)
+// askToDelete asks unless all topics are empty or missing. The bucket may keep more than the nodes
+// show, so a purge always asks.
+func askToDelete(question input.Question, names []string, losses map[string]api.Loss, purge bool) error {
+	purpose := "delete " + human.List(names, 5)
+	if purge {
+		return question.Ask(purpose + " for good")
 	}
-	text := "deleted " + name
-	if v := kafkaapi.ResultOf[api.TopicDeletionView](&r.UnknownTags); v == nil && purge {
+	for _, loss := range losses {
+		if loss.Deletes() {
+			return question.Ask(purpose)
+		}
+	}
+	return nil
+}
+
+// deletedJSON is a topic in the output of `topic delete --json`.
+type deletedJSON struct {
+	Name string `json:"name"`
+	api.TopicDeletionView
+	Loss *api.Loss `json:"loss,omitempty"` // only after a preview
+}
+
+func printDeleted(cmd *cobra.Command, r *admin.DeletedTopic, losses map[string]api.Loss, purge, dryRun bool) error {
+	d := deletedJSON{Name: *r.Topic}
+	if err := admin.Err(r.ErrorCode, r.ErrorMessage); err != nil {
+		return fmt.Errorf("delete %s: %w", d.Name, err)
+	}
+	if loss, counted := losses[d.Name]; counted {
+		d.Loss = &loss
+	}
+	text := output.Did(dryRun, "deleted", "delete") + " " + d.Name
+	if v := kafkaapi.ResultOf[api.TopicDeletionView](&r.UnknownTags); v != nil {
+		d.TopicDeletionView = *v
+	} else if purge {
 		text += " for good"
-	} else if v != nil {
+	}
+	if d.RestorableUntil != nil {
 		effect := "undoes that"
-		if v.Partial {
+		if d.Partial {
 			effect = "brings back only the records that were uploaded"
 		}
-		if v.RestorableUntil != nil {
-			text += "; until " + v.RestorableUntil.Format(time.RFC3339) + ", 'chronik topic restore " +
-				shell.Word(name) + "' " + effect
-		}
-		for _, note := range v.Notes {
-			output.Note(cmd, "%s: %s", name, note)
-		}
+		text += "; until " + d.RestorableUntil.Format(time.RFC3339) + ", 'chronik topic restore " +
+			shell.Word(d.Name) + "' " + effect
 	}
+	for _, note := range d.Notes {
+		output.Note(cmd, "%s: %s", d.Name, note)
+	}
+	output.ReportItem(cmd, "topics", d)
 	return output.Println(cmd, text)
 }

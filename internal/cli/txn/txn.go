@@ -17,13 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/fetch"
-	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/http/api"
@@ -362,95 +360,4 @@ func openPartitions(ctx context.Context, admin *kadm.Client) (map[int64]kadm.Top
 		open[t.ProducerID] = t.Topics
 	}
 	return open, err
-}
-
-func newAbort(c *connect.Flags) *cobra.Command {
-	start := int64(-1)
-	cmd := &cobra.Command{
-		Use:   "abort ID | TOPIC/PARTITION --start-offset OFFSET",
-		Short: "Abort an open or a hanging transaction",
-		Long: `Abort ends the open transaction of a transactional ID. Its producer is fenced:
-its next request fails, and it must be restarted.
-
-With --start-offset, abort writes an abort marker for a hanging transaction of a
-partition, as listed by chronik txn find-hanging.`,
-		Example: `  chronik txn abort payments-1
-  chronik txn abort orders/0 --start-offset 4711`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("start-offset") {
-				return c.WithClient(cmd, func(ctx context.Context, client *kgo.Client) error { return fence(ctx, cmd, client, args[0]) })
-			}
-			topic, partition, err := input.ParsePartition(args[0])
-			if err != nil {
-				return exit.Usage(err)
-			}
-			return c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
-				return abortHanging(ctx, cmd, admin, topic, partition, start)
-			})
-		},
-	}
-	cmd.Flags().Int64Var(&start, "start-offset", -1, "first offset of the transaction in the partition")
-	return cmd
-}
-
-// fence registers a new producer for the transactional ID, which aborts the open transaction.
-func fence(ctx context.Context, cmd *cobra.Command, client *kgo.Client, id string) error {
-	described, err := kadm.NewClient(client).DescribeTransactions(ctx, id)
-	if err != nil {
-		return err
-	}
-	switch t := described[id]; {
-	case errors.Is(t.Err, kerr.TransactionalIDNotFound):
-		return fmt.Errorf("transactional ID %s not found; `chronik txn list` shows all transactional IDs", id)
-	case t.Err != nil:
-		return t.Err
-	case t.State != "Ongoing":
-		return fmt.Errorf("transactional ID %s has no open transaction (state %s)", id, t.State)
-	}
-	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &id, 60_000
-	for {
-		resp, err := req.RequestWith(ctx, client)
-		if err == nil {
-			err = kerr.ErrorForCode(resp.ErrorCode)
-		}
-		switch {
-		case errors.Is(err, kerr.ConcurrentTransactions): // the markers are being written
-			if clock.Sleep(ctx, clock.System{}, 50*time.Millisecond) {
-				continue
-			}
-			return fmt.Errorf("abort of the transaction of %s started, but markers are still missing: %w", id, err)
-		case err != nil:
-			return err
-		}
-		return output.Printf(cmd, "aborted the transaction of %s\n", id)
-	}
-}
-
-func abortHanging(ctx context.Context, cmd *cobra.Command, admin *kadm.Client, topic string, partition int32, start int64) error {
-	var set kadm.TopicsSet
-	set.Add(topic, partition)
-	producers, err := admin.DescribeProducers(ctx, set)
-	if err != nil {
-		return err
-	}
-	if err := producers[topic].Partitions[partition].Err; err != nil {
-		return fmt.Errorf("%s/%d: %w", topic, partition, err)
-	}
-	for _, p := range producers.SortedProducers() {
-		if start < 0 || p.CurrentTxnStartOffset != start {
-			continue
-		}
-		written, err := admin.WriteTxnMarkers(ctx, kadm.TxnMarkers{ProducerID: p.ProducerID,
-			ProducerEpoch: p.ProducerEpoch, CoordinatorEpoch: max(0, p.CoordinatorEpoch), Topics: set})
-		if err != nil {
-			return err
-		}
-		if err := written[p.ProducerID].Topics[topic].Partitions[partition].Err; err != nil {
-			return fmt.Errorf("%s/%d: %w", topic, partition, err)
-		}
-		return output.Printf(cmd, "aborted the transaction of producer %d in %s/%d\n", p.ProducerID, topic, partition)
-	}
-	return fmt.Errorf("no transaction starts at offset %d of %s/%d; `chronik txn find-hanging` lists hanging transactions", start, topic, partition)
 }

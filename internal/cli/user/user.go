@@ -10,19 +10,21 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/config"
 	"chronik/internal/base/lists"
+	"chronik/internal/base/shell"
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/input"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/secure"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/auth"
+	"chronik/internal/node/http/api"
 )
 
 // Command returns `chronik user`.
@@ -48,6 +50,7 @@ permissions.`,
 func newSet(c *connect.Flags, add bool) *cobra.Command {
 	var file string
 	var end bool
+	var question input.Question
 	cmd := &cobra.Command{
 		Use:   "add NAME",
 		Short: "Add a user",
@@ -61,6 +64,8 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 		cmd.Long = strings.Replace(cmd.Long, "Add a user. ",
 			"Change a user's password. Open connections stay, unless --end-connections is\nset: use it if the old password has leaked.\n\n", 1)
 		cmd.Flags().BoolVar(&end, "end-connections", false, "close the user's open connections on all nodes")
+	} else {
+		question = addRightsQuestion(cmd)
 	}
 	cmd.Flags().StringVar(&file, "new-password-file", "", "read the user's password from the first line of this `FILE`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -70,6 +75,11 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 		password, err := input.NewPassword(cmd, file, "--new-password-file")
 		if err != nil {
 			return exit.Usage(err)
+		}
+		if add {
+			if err := askToHandOn(cmd, c, question, args[0]); err != nil {
+				return err
+			}
 		}
 		set := func(ctx context.Context, a admin.Client) error {
 			known, err := a.Mechanisms(ctx, args[0])
@@ -81,11 +91,8 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 			case !add && len(known) == 0:
 				return fmt.Errorf("unknown user %s: `chronik user list` shows all users", args[0])
 			}
-			if settings := cmp.Or(c.CommandConfig, os.Getenv(connect.EnvCommandConfig)); !add &&
-				args[0] == c.User && settings != "" && !cmd.Flags().Changed("user") {
-				output.Advise(cmd,
-					"%s needs the new password, too; for a file of --secure, write it to %s.password and restart the node",
-					settings, secure.FirstUser)
+			if !add && args[0] == c.User {
+				adviseOwnFile(cmd, c)
 			}
 			switch err := a.SetPassword(ctx, args[0], password, end); {
 			case end && errors.Is(err, kerr.DuplicateResource):
@@ -93,7 +100,6 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 			case err != nil:
 				return fmt.Errorf("user %s: %w", args[0], err)
 			case add:
-				noteRoles(ctx, cmd, a, args[0])
 				return output.Printf(cmd, "added user %s\n", args[0])
 			case end:
 				return output.Printf(cmd, "changed the password of user %s and ended its connections\n", args[0])
@@ -108,44 +114,53 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 	return cmd
 }
 
-func newRemove(c *connect.Flags) *cobra.Command {
-	return &cobra.Command{
-		Use:   "remove NAME...",
-		Short: "Remove users",
-		Long: `Remove users, and close their connections on all nodes. Their ACLs remain, and
-apply to a new user of the same name; 'chronik acl remove NAME' removes them.`,
-		Example: "  chronik user remove alice",
-		Args:    cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, names []string) error {
-			return c.ChangeAccess(cmd, names, func(ctx context.Context, a admin.Client) error {
-				var failed []error
-				for _, name := range names {
-					err := removeUser(ctx, c, a, name)
-					if err == nil {
-						if name != c.User { // a user that has removed itself cannot ask
-							noteRoles(ctx, cmd, a, name)
-						}
-						err = output.Printf(cmd, "removed user %s\n", name)
-					}
-					failed = append(failed, err)
-				}
-				return errors.Join(failed...)
-			})
-		},
+// adviseOwnFile reminds a user who changes its own password of the file with which it logs in.
+func adviseOwnFile(cmd *cobra.Command, c *connect.Flags) {
+	settings := cmp.Or(c.CommandConfig, os.Getenv(connect.EnvCommandConfig))
+	if settings != "" && !cmd.Flags().Changed("user") {
+		output.Advise(cmd,
+			"%s needs the new password, too; for a file of --secure, write it to %s.password and restart the node",
+			settings, secure.FirstUser)
 	}
 }
 
-// noteRoles names the memberships of a name, because they pass to the next user who gets it.
-func noteRoles(ctx context.Context, cmd *cobra.Command, a admin.Client, name string) {
-	members, err := a.Members(ctx, "")
-	if err != nil {
-		return // the user is changed, whether or not the roles can be listed
+// removedUser is a user in the output of `user remove --json`.
+type removedUser struct {
+	Name  string         `json:"name"`
+	Roles []string       `json:"roles"`
+	ACLs  []api.RuleView `json:"acls"` // those of the name, and of its roles
+}
+
+func newRemove(c *connect.Flags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "remove NAME...",
+		Short: "Remove users",
+		Long: `Remove users, and close their connections on all nodes. Their ACLs and roles
+remain, because a certificate or a token may have the same name. The command
+lists them; 'chronik acl remove' and 'chronik role remove' remove them.`,
+		Example: "  chronik user remove alice --dry-run\n  chronik user remove alice",
+		Args:    cobra.MinimumNArgs(1),
 	}
-	for _, m := range members {
-		if m.Principal == acl.Principal(name) {
-			output.Note(cmd, "the name %s has the role %s; `chronik role remove` ends that", name, m.Role)
-		}
+	dryRun := cmd.Flags().Bool("dry-run", false, "check the removal and list the users' permissions; remove nothing")
+	cmd.RunE = func(cmd *cobra.Command, names []string) error {
+		return c.ChangeOrCheckAccess(cmd, *dryRun, names, func(ctx context.Context, a admin.Client) error {
+			all := askRights(ctx, cmd, a) // a user that has removed itself cannot ask
+			var failed []error
+			for _, name := range names {
+				err := removeUser(ctx, c, a, name)
+				if err == nil {
+					r := all.of(name)
+					r.noteRemaining(cmd)
+					acls := api.OrEmpty(lists.Map(r.rules, api.RuleOf))
+					output.ReportItem(cmd, "users", removedUser{name, api.OrEmpty(r.roles), acls})
+					err = output.Printf(cmd, "%s user %s\n", output.Did(*dryRun, "removed", "remove"), name)
+				}
+				failed = append(failed, err)
+			}
+			return errors.Join(failed...)
+		})
 	}
+	return output.AddReport(cmd, "users")
 }
 
 func removeUser(ctx context.Context, c *connect.Flags, a admin.Client, name string) error {
@@ -173,8 +188,9 @@ func removeUser(ctx context.Context, c *connect.Flags, a admin.Client, name stri
 }
 
 type userRow struct {
-	Name       string   `json:"name"`
-	Mechanisms []string `json:"mechanisms"`
+	Name        string   `json:"name"`
+	Mechanisms  []string `json:"mechanisms"`
+	OldPassword string   `json:"old_password,omitempty"` // see [api.UserView]
 }
 
 func newList(c *connect.Flags) *cobra.Command {
@@ -184,22 +200,33 @@ func newList(c *connect.Flags) *cobra.Command {
 		Example: "  chronik user list --json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd, func(ctx context.Context, adm *kadm.Client) error {
-				described, err := adm.DescribeUserSCRAMs(ctx)
+			return c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
+				users, err := a.Users(ctx)
 				if err != nil {
 					return err
 				}
 				rows := []userRow{}
 				var table [][]string
-				for _, u := range described.Sorted() {
-					row := userRow{Name: u.User}
-					row.Mechanisms = lists.Map(u.CredInfos, func(info kadm.CredInfo) string { return info.Mechanism.String() })
-					rows, table = append(rows, row), append(table, []string{u.User, strings.Join(row.Mechanisms, ", ")})
+				for _, u := range users {
+					mechanisms := lists.Map(u.Mechanisms, metadata.ScramMechanism)
+					rows = append(rows, userRow{u.Name, mechanisms, metadata.ScramMechanism(u.OldPassword)})
+					table = append(table, []string{u.Name, strings.Join(mechanisms, ", ")})
 				}
+				defer noteOldPasswords(cmd, rows)
 				return c.PrintList(cmd, rows, []string{"USER", "MECHANISMS"}, table)
 			})
 		},
 	}
 	c.AddJSON(cmd)
 	return cmd
+}
+
+func noteOldPasswords(cmd *cobra.Command, users []userRow) {
+	for _, u := range users {
+		if u.OldPassword != "" {
+			output.Note(cmd, "only the %s password of user %s was changed, so the old one still works with %s; "+
+				"`chronik user password %s` sets both",
+				metadata.OtherScram(u.OldPassword), u.Name, u.OldPassword, shell.Word(u.Name))
+		}
+	}
 }

@@ -248,3 +248,30 @@ func TestDeliveryRemembersTheEndOfItsDelay(t *testing.T) {
 		r.equal(fmt.Sprint(r.status().Ready), fmt.Sprint([]Ready{{0, due}, {1, 0}}))
 	})
 }
+
+func TestSpellingsOfTimes(t *testing.T) {
+	eight := time.Date(2027, 1, 31, 8, 0, 0, 0, time.UTC)
+	for want, texts := range map[int64][]string{
+		eight.UnixMilli(): {
+			"2027-01-31T08:00:00Z", "2027-01-31 08:00:00+00:00", "2027-01-31T08:00Z", "2027-01-31T09:00:00+0100",
+			"2027-01-31T08:00:00", "2027-01-31 08:00", "1801382400000.0", "1801382400", "1.8013824E12",
+			"Sun, 31 Jan 2027 08:00:00 GMT", "2027-01-31T09:00+01:00[Europe/Berlin]", "2027-01-31T08:00Z[UTC]",
+			"2027-01-31 09:00:00 +0100 CET m=+0.5", "2027-01-31 12:00:00 +0400 +04",
+			"Sun Jan 31 2027 09:00:00 GMT+0100 (Central European Standard Time)",
+		},
+		eight.UnixMilli() + 1:                 {"1801382400000.25", "2027-01-31 08:00:00.000250"},
+		eight.Add(-8 * time.Hour).UnixMilli(): {"2027-01-31"},
+		minMillis:                             {"0001-01-01T00:00:00Z", "1970-01-01 00:00:00"},
+		0:                                     {"", " ", "0"},
+		invalidTime: {
+			"5000", "0.5", "-0.5", "30s", "PT5M", "00:30:00", "1 day, 0:00:00", "NaN", "Inf", "1e300",
+			"01/02/2027", "2027-01-31 08:00 CET", "2029-01-31 08:00", "1801382400000000",
+		},
+	} {
+		for _, text := range texts {
+			if got := parseTime([]byte(text), eight.Add(MaxDelay)); got != want {
+				t.Errorf("%q: got %d, want %d", text, got, want)
+			}
+		}
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/base/record/dates"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/storage/log"
 )
@@ -227,25 +228,46 @@ func maxDelay(rules *config.ShareGroups) time.Duration {
 // parseTime returns the time in a header in milliseconds since 1970, rounded up, or invalidTime.
 // An empty value and 0 mean no delay.
 func parseTime(value []byte, latest time.Time) int64 {
-	var millis int64
-	var err error
-	if value = bytes.TrimSpace(value); bytes.IndexByte(value, ':') >= 0 {
-		var t time.Time
-		err = t.UnmarshalText(value)
-		millis = max(minMillis, t.Add(time.Millisecond-1).UnixMilli())
-	} else if len(value) > 0 {
-		millis, err = parseUnixTime(string(value))
+	value = bytes.TrimSpace(value)
+	if len(value) == 0 {
+		return 0
 	}
-	if err != nil || millis != 0 && millis < minMillis || millis > latest.UnixMilli() {
-		return invalidTime
+	millis := parseAnyTime(value)
+	if millis == 0 || minMillis <= millis && millis <= float64(latest.UnixMilli()) {
+		return int64(millis)
 	}
-	return millis
+	return invalidTime
 }
 
-// parseUnixTime returns milliseconds. Seconds may have a fraction, as from Python's time.time().
-func parseUnixTime(text string) (int64, error) {
-	if seconds, err := strconv.ParseFloat(text, 64); err == nil && minSeconds <= seconds && seconds < minMillis {
-		return int64(math.Ceil(seconds * 1000)), nil
+// parseAnyTime is like parseTime, but does not check the range.
+func parseAnyTime(value []byte) (millis float64) {
+	const timeBytesMax = 100
+	if len(value) > timeBytesMax {
+		return invalidTime
 	}
-	return strconv.ParseInt(text, 10, 64)
+	if bytes.IndexByte(value, ':') < 0 {
+		// A number may have a fraction, as from Python's time.time().
+		number, err := strconv.ParseFloat(string(value), 64)
+		switch {
+		case err != nil: // perhaps a date
+		case number < 0:
+			return invalidTime
+		case minSeconds <= number && number < minMillis:
+			return math.Ceil(number * 1000)
+		default:
+			return math.Ceil(number)
+		}
+	}
+	// RFC 3339 comes first: it allocates nothing, and has the year 1 of a time that was never set.
+	var t time.Time
+	err := t.UnmarshalText(value)
+	if err != nil {
+		// An import refuses a time without a zone. Here, that would run the job at once.
+		notation := dates.Notation{Zone: time.UTC}
+		t, err = notation.Timestamp(string(value))
+	}
+	if err != nil {
+		return invalidTime
+	}
+	return float64(max(minMillis, t.Add(time.Millisecond-1).UnixMilli()))
 }

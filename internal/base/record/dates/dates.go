@@ -152,7 +152,23 @@ func cutClock(text string) (day, clock string) {
 	return strings.TrimRight(day, "Tt, "), text[len(day):]
 }
 
+// namedZone matches a time whose offset is followed by the name of its zone, as Java, JavaScript
+// and Go print it: +01:00[Europe/Berlin], GMT+0100 (Central European Time), +0100 CET m=+0.5.
+var namedZone = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^(.*?(?:[+-]\d\d:?\d\d|Z))(?:\[.+\]| \(.+\)| (?:[A-Z]{3,5}|[+-]\d+)(?: m=\S+)?)$`)
+})
+
 func parseClock(text string) (t time.Time, zoned, ok bool) {
+	if t, zoned, ok = parsePlainClock(text); ok {
+		return t, zoned, true
+	}
+	if parts := namedZone().FindStringSubmatch(text); parts != nil {
+		return parsePlainClock(strings.Replace(parts[1], "GMT", "", 1))
+	}
+	return t, false, false
+}
+
+func parsePlainClock(text string) (t time.Time, zoned, ok bool) {
 	text = strings.ToUpper(strings.Join(strings.Fields(text), ""))
 	layout := "15:04"
 	if strings.Count(text[:min(len(text), len("15:04:"))], ":") == 2 {
@@ -172,7 +188,10 @@ func parseClock(text string) (t time.Time, zoned, ok bool) {
 var (
 	dateSeparators = strings.NewReplacer(". ", "-", ", ", "-", ".", "-", "/", "-", " ", "-")
 	// dayLayouts have only one reading.
-	dayLayouts = []string{"2006-1-2", "2-Jan-2006", "2-January-2006", "Jan-2-2006", "January-2-2006", "Mon-2-Jan-2006", "Monday-January-2-2006"}
+	dayLayouts = []string{
+		"2006-1-2", "2-Jan-2006", "2-January-2006", "Jan-2-2006", "January-2-2006",
+		"Mon-2-Jan-2006", "Mon-Jan-2-2006", "Monday-January-2-2006",
+	}
 	dateOrders = map[string]string{"dmy": "2-1-2006", "mdy": "1-2-2006"}
 )
 

@@ -12,4 +12,5 @@
 // never mistaken for one of its batches.
 //
 // Start reading at producer.go. delivery.go has the retries, and encoder.go the schemas.
+// `chronik produce` shares partitioner.go and key_sample.go, which place keys.
 package producer

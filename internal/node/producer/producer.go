@@ -2,7 +2,6 @@ package producer
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -68,6 +67,8 @@ type Result struct {
 type Request struct {
 	Topic   string
 	Records []Record
+	// Partitioner places the records that have a key and AnyPartition. It must not be Auto.
+	Partitioner Partitioner
 	// Create asks to create the topic if it is missing, under the same conditions as for a Kafka
 	// producer with the client's permissions.
 	Create bool
@@ -109,7 +110,7 @@ func (p *Producer) Produce(ctx context.Context, c Cluster, req Request) ([]Resul
 	if err != nil {
 		return nil, err
 	}
-	results, err := assign(topic, req.Records)
+	results, err := assign(topic, req.Records, req.Partitioner)
 	if err != nil || len(results) == 0 {
 		return results, err
 	}
@@ -148,7 +149,7 @@ func findTopic(ctx context.Context, c Cluster, req Request) (*metadata.Topic, er
 
 // assign chooses each record's partition, and returns the initial results. Records without a key
 // share one partition, which keeps them in one batch and in order.
-func assign(topic *metadata.Topic, records []Record) ([]Result, error) {
+func assign(topic *metadata.Topic, records []Record, partitioner Partitioner) ([]Result, error) {
 	count := int32(topic.Partitions.Len())
 	results := make([]Result, len(records))
 	keyless := rand.Int32N(count)
@@ -165,7 +166,7 @@ func assign(topic *metadata.Topic, records []Record) ([]Result, error) {
 		case partition == AnyPartition && r.Key == nil:
 			partition = keyless
 		case partition == AnyPartition:
-			partition = partitionOf(r.Key, count)
+			partition = partitioner.Partition(r.Key, count)
 		case partition < 0 || partition >= count:
 			return nil, &PartitionError{Topic: topic.Name, Partition: partition, Count: count}
 		}
@@ -248,26 +249,4 @@ func Summary(results []Result, dryRun bool) error {
 		text += fmt.Sprintf(", and %d may have been", unknown)
 	}
 	return cause.With("%s; record %d: %s", text, first+1, *kafka.Message(cause))
-}
-
-// partitionOf returns the partition to which Java's producer sends a key.
-func partitionOf(key []byte, partitions int32) int32 {
-	return int32(murmur2(key)&0x7fffffff) % partitions
-}
-
-// murmur2 is the 32-bit MurmurHash2, with Kafka's seed.
-func murmur2(data []byte) uint32 {
-	const seed, m = 0x9747b28c, 0x5bd1e995
-	h := seed ^ uint32(len(data))
-	for ; len(data) >= 4; data = data[4:] {
-		k := binary.LittleEndian.Uint32(data) * m
-		h = h*m ^ (k^k>>24)*m
-	}
-	if len(data) > 0 {
-		var tail [4]byte
-		copy(tail[:], data)
-		h = (h ^ binary.LittleEndian.Uint32(tail[:])) * m
-	}
-	h = (h ^ h>>13) * m
-	return h ^ h>>15
 }

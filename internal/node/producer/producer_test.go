@@ -296,7 +296,7 @@ func TestProducerIDsAreReused(t *testing.T) {
 func TestPartitionerIsKafkas(t *testing.T) {
 	reference, key := kgo.StickyKeyPartitioner(nil).ForTopic("t"), []byte{}
 	for i := range 300 {
-		if got, want := partitionOf(key, 997), reference.Partition(&kgo.Record{Key: key}, 997); int(got) != want {
+		if got, want := Murmur2.Partition(key, 997), reference.Partition(&kgo.Record{Key: key}, 997); int(got) != want {
 			t.Fatalf("key %x: partition %d, want %d", key, got, want)
 		}
 		key = append(key, byte(i*i*31+200))

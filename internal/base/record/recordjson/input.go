@@ -38,7 +38,10 @@ type Input struct {
 	KeyJSON   json.RawMessage `json:"key_json"`
 	ValueJSON json.RawMessage `json:"value_json"`
 
-	// The origin of the record, which is ignored.
+	// NewestFirst marks the output of `chronik search`; see [OldestFirst].
+	NewestFirst bool `json:"newest_first"`
+
+	// The origin of the record, which is not produced.
 	Topic  json.RawMessage `json:"topic"`
 	Offset json.RawMessage `json:"offset"`
 	Broker json.RawMessage `json:"broker"` // printed by kcat

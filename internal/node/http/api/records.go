@@ -139,6 +139,9 @@ type CopyRequest struct {
 	EndOffset *int64 `json:"end_offset,omitempty"`
 	// ToPartition is the partition that gets the copies. By default their keys decide.
 	ToPartition *int32 `json:"to_partition,omitempty"`
+	// Partitioner hashes the keys: murmur2 (the default), crc32, fnv1a, or auto for the one that
+	// has placed the keys of the topic To.
+	Partitioner string `json:"partitioner,omitempty"`
 	// KeepTimestamps gives the copies the timestamps of the originals instead of the current time.
 	// Retention then counts from the original timestamps.
 	KeepTimestamps bool `json:"keep_timestamps,omitempty"`
@@ -245,7 +248,7 @@ type ProducedView struct {
 	// refused, in which case nothing was written.
 	Records []ProducedRecord `json:"records,omitempty"`
 	// Warnings name timestamps that look like seconds, or for which retention will soon delete the
-	// records, and fields that were ignored.
+	// records, fields that were ignored, and the choice of partitioner=auto unless it is murmur2.
 	Warnings []string `json:"warnings,omitempty"`
 }
 

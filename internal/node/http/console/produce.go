@@ -63,8 +63,24 @@ func produceFields(topic string, usual map[string]string) []field {
 		},
 		{Name: "headers", Label: "Headers", Kind: "textarea", Placeholder: "name=value", Help: `One on each line. For bytes or null: {"name": "a", "value_base64": "AP8="}.`},
 		{Name: "partition", Label: "Partition", Kind: "number", Help: "Leave it empty to let the key decide."},
+		partitionerField(),
 	}
 }
+
+// autoPartitioner makes /v1 sample the topic's keys.
+const autoPartitioner = "auto"
+
+func partitionerField() field {
+	return field{
+		Name: "partitioner", Label: "Partitioner", Kind: "select", Help: "How a key decides its partition.",
+		Options: []option{
+			{autoPartitioner, "Like the keys in the topic, or else murmur2"}, {"murmur2", "murmur2, as in Java"},
+			{"crc32", "crc32, as in librdkafka"}, {"fnv1a", "fnv1a, as in Sarama"},
+		},
+	}
+}
+
+func partitionerOf(r *request) string { return cmp.Or(r.param("partitioner"), autoPartitioner) }
 
 // produced is the data of the template "produce-details".
 type produced struct {
@@ -107,6 +123,12 @@ func planProduce(r *request, topic string, originals map[string][]byte) (c chang
 	}
 	if body.Partition, err = number[int32](r, "partition"); err != nil {
 		return c, err
+	}
+	if body.Partition == nil && (body.Key != nil || body.KeyBase64 != "") {
+		path = href(path, "partitioner", partitionerOf(r))
+		if partitionerOf(r) != autoPartitioner {
+			flags = append(flags, "--partitioner", partitionerOf(r))
+		}
 	}
 	result := &produced{Topic: topic, Again: href("produce", "topic", topic)}
 	c = change{

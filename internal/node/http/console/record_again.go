@@ -55,7 +55,8 @@ func produceAgain(r *request) (*form, error) {
 		case each.Name == "key" && strings.ContainsAny(each.Value, "\r\n"):
 			each.Kind = "textarea"
 		case each.Name == "partition":
-			each.Help = "Leave it empty for that of the original. With another key or topic, the key then decides."
+			each.Help = "Leave it empty for that of the original. " +
+				"With another key, topic or partitioner, the key decides."
 		case each.Name == "schema":
 			each.Help = "Only for a value that is encoded: SUBJECT, SUBJECT@VERSION or an ID. " +
 				`Another Protobuf schema drops unknown fields, and needs "@type" in the value for any message but its first.`
@@ -163,7 +164,7 @@ func planAgain(r *request, at place, filled map[string]string) (change, error) {
 	originals := map[string][]byte{
 		"key": api.Bytes(original.Key, original.KeyBase64), "value": api.Bytes(original.Value, original.ValueBase64),
 	}
-	if unchanged("key", "key_format") && to == at.topic {
+	if unchanged("key", "key_format") && to == at.topic && partitionerOf(r) == autoPartitioner {
 		values.Set("partition", cmp.Or(strings.TrimSpace(r.param("partition")), fmt.Sprint(original.Partition)))
 	}
 	values.Set("key_schema", original.KeyInfo.SchemaID)

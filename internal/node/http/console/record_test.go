@@ -268,7 +268,8 @@ func TestProduceAgain(t *testing.T) {
 		}
 	}
 	got, path := sendAgain(t, encoded, "key", "72057594037927938", "value", `{"id":1}`, "to", "retry")
-	if string(got.Key) != bigKey[:7]+"\x02" || string(got.Value) != string(encoded.Value)+`{"id":1}` || path != "retry/records?schema=7" {
+	const again = "retry/records?partitioner=auto&schema=7"
+	if string(got.Key) != bigKey[:7]+"\x02" || string(got.Value) != string(encoded.Value)+`{"id":1}` || path != again {
 		t.Errorf("%s gets %q", path, fmt.Sprint(got))
 	}
 }

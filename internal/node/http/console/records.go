@@ -350,6 +350,7 @@ func copyRecords(r *request) (*form, error) {
 			{Name: "last", Label: "Last offset", Kind: "number", Help: "Leave it empty to copy one record."},
 			{Name: "to", Label: "To the topic", Required: true},
 			{Name: "to_partition", Label: "To the partition", Kind: "number", Help: "Leave it empty to let the keys decide."},
+			partitionerField(),
 			{
 				Name: "keep_timestamps", Label: "Keep the timestamps", Kind: "checkbox",
 				Help: "Retention then counts from the time of the originals.",
@@ -365,6 +366,7 @@ func topicCrumbs(topic string) []anchor {
 
 func planCopy(r *request, topic string) (change, error) {
 	body := api.CopyRequest{To: strings.TrimSpace(r.param("to")), KeepTimestamps: r.param("keep_timestamps") == "true"}
+	body.Partitioner = partitionerOf(r)
 	var failed [4]error
 	body.Partition, failed[0] = number[int32](r, "partition")
 	body.Offset, failed[1] = number[int64](r, "offset")

@@ -144,9 +144,11 @@ func TestProduceForm(t *testing.T) {
 	for want, fields := range map[string][]string{
 		` {"key":"k","value":"{\"id\": 73314510714175488}\n","headers":[{"name":"a","value":"1=2"},{"name":"a","value":""}],"partition":2}`: {
 			"key", "k", "value", "{\"id\": 73314510714175488}\r\n", "headers", "a=1=2\r\n\r\na=", "partition", "2"},
-		` {"value":""}`:                       {},
-		` {"key_base64":"AP8=","value":null}`: {"key", "00 ff", "key_format", "hex", "value_format", "null"},
-		`?schema=orders-value {"value":"{}"}`: {"value", "{}", "value_format", "schema"},
+		` {"value":""}`: {},
+		`?partitioner=auto {"key_base64":"AP8=","value":null}`: {
+			"key", "00 ff", "key_format", "hex", "value_format", "null"},
+		`?partitioner=crc32 {"key":"k","value":""}`: {"key", "k", "partitioner", "crc32"},
+		`?schema=orders-value {"value":"{}"}`:       {"value", "{}", "value_format", "schema"},
 	} {
 		s.post("produce?topic=orders", append(fields, "step", "apply")...).want(200, "record?offset=7&partition=2&topic=orders", "| chronik produce orders --format json")
 		if got := s.changes(); !slices.Equal(got, []string{"POST /v1/topics/orders/records" + want}) {
@@ -166,7 +168,8 @@ func TestProduceForm(t *testing.T) {
 func TestCopyForm(t *testing.T) {
 	s := newSite(t, map[string]any{"POST /v1/topics/orders/copy": api.CopyView{Records: 1234}})
 	s.post("records-copy?topic=orders", "partition", "1", "offset", "5", "last", "9", "to", "retry", "step", "preview").want(200, "1,234", "curl ")
-	want := `POST /v1/topics/orders/copy?dry_run=true {"to":"retry","partition":1,"offset":5,"end_offset":10}`
+	want := `POST /v1/topics/orders/copy?dry_run=true {"to":"retry","partition":1,"offset":5,"end_offset":10,` +
+		`"partitioner":"auto"}`
 	if got := s.changes(); !slices.Equal(got, []string{want}) {
 		t.Errorf("%q", got)
 	}

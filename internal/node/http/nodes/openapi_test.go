@@ -238,6 +238,7 @@ var operations = map[string]operation{
 			{"key", "string", "The key of all records."},
 			{"header", "string", "A header NAME=VALUE for all records; repeatable."},
 			{"partition", "integer", "The partition of all records; with -1 their keys decide."},
+			{"partitioner", "string", "The hash of keys: murmur2 (default), crc32, fnv1a, or auto for the topic's."},
 			{"schema", "string", "Encode values with this schema: SUBJECT, SUBJECT@VERSION, an ID or a GUID."},
 			{"key_schema", "string", "Encode keys with this schema."},
 			{"message", "string", "The Protobuf message of values; by default the first."},

@@ -106,6 +106,8 @@ func TestProduceOverHTTP(t *testing.T) {
 			{"forms", `"partitions": 1`, producing.forms},
 			{"refusals", `"partitions": 1`, producing.refusals},
 			{"keys", `"partitions": 6`, producing.keys},
+			{"hashes", `"partitions": 7`, producing.partitioners},
+			{"search", `"partitions": 1`, producing.searchLines},
 			{"rules", `"partitions": 1, "config": {"cleanup.policy": "compact", "max.message.bytes": "500"}`, producing.rules},
 			{"schemas", `"partitions": 1, "config": {"confluent.value.schema.validation": "true"}`, producing.withSchemas},
 			{"v2", `"partitions": 1`, producing.v2},

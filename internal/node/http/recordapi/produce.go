@@ -39,6 +39,9 @@ type produceOptions struct {
 	schemas   [2]producer.SchemaRef // the schemas of the key and of the value
 	encoders  [2]*producer.Encoder
 	unused    [2]bool // a record had key_json or value_json, but no schema to encode it with
+
+	partitioner producer.Partitioner
+	marked      []recordjson.Origin // of the records with newest_first
 }
 
 // schemaParameters are the names of the parameters for each part of a record.
@@ -47,10 +50,12 @@ var schemaParameters = [2]struct{ schema, message string }{
 }
 
 func postRecords(q *writeRequest) (any, error) {
-	req, warnings, err := q.produceRequest()
+	req, o, err := q.produceRequest()
 	var results []producer.Result
+	var warnings []string
 	if err == nil {
-		results, err = q.Produce(req)
+		warnings = append(o.warnings(), choosePartitioner(q.r, &req)...)
+		results, err = q.produceOldestFirst(req, o.marked)
 	}
 	if err != nil {
 		refused := web.RefusalOf(err)
@@ -116,7 +121,7 @@ func producedView(results []producer.Result, dryRun bool) (status int, view api.
 }
 
 // produceRequest reads the parameters and the body.
-func (q *writeRequest) produceRequest() (req producer.Request, warnings []string, err error) {
+func (q *writeRequest) produceRequest() (req producer.Request, _ *produceOptions, err error) {
 	req = producer.Request{Topic: q.r.PathValue("topic"), Create: true}
 	o, err := parseProduceOptions(q.r.URL.RawQuery)
 	if err != nil {
@@ -145,7 +150,8 @@ func (q *writeRequest) produceRequest() (req producer.Request, warnings []string
 		return req, nil, web.Invalid("%v", err)
 	}
 	req.DryRun = o.dryRun
-	return req, o.warnings(), nil
+	req.Partitioner = o.partitioner
+	return req, o, nil
 }
 
 // warnings names the fields that had no effect. Whoever masks a secret in the value_json of an
@@ -188,6 +194,9 @@ func parseProduceOptions(rawQuery string) (*produceOptions, error) {
 			}
 		}
 	}
+	if o.partition == nil && o.partitioner != "" && o.partitioner != producer.Auto {
+		o.partition = new(int32(producer.AnyPartition))
+	}
 	for part, names := range schemaParameters {
 		if o.schemas[part].Message != "" && !query.Has(names.schema) {
 			return nil, web.RefuseField(names.message, "needs the parameter %s", names.schema)
@@ -213,6 +222,9 @@ func (o *produceOptions) set(name, value string) (want string) {
 	case "partition":
 		n, err := strconv.ParseInt(value, 10, 32)
 		o.partition, valid, want = new(int32(n)), err == nil && n >= -1, "want a partition, or -1 to let the keys decide"
+	case "partitioner":
+		o.partitioner = producer.Partitioner(value)
+		valid, want = o.partitioner.Valid(), producer.WantPartitioner
 	case "schema":
 		valid, want = setSchema(&o.schemas[serde.Value], value), wantSchema
 	case "key_schema":
@@ -222,7 +234,8 @@ func (o *produceOptions) set(name, value string) (want string) {
 	case "key_message":
 		o.schemas[serde.Key].Message = value
 	default:
-		return "unknown parameter; want format, key, header, partition, schema, key_schema, message, key_message or dry_run"
+		return "unknown parameter; want format, key, header, partition, partitioner, " +
+			"schema, key_schema, message, key_message or dry_run"
 	}
 	if valid {
 		return ""
@@ -313,6 +326,9 @@ func (o *produceOptions) decode(
 	}
 	if input.Empty() {
 		return r, errors.New("it has no key, value or headers; " + rawHint)
+	}
+	if input.NewestFirst {
+		o.marked = append(o.marked, input.Origin())
 	}
 	in, err := input.Record(recordjson.Verbatim)
 	if err != nil {

@@ -239,6 +239,8 @@ func (a *API) copyRecords(r *web.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	req.Partitioner = producer.Partitioner(body.Partitioner)
+	warnings := choosePartitioner(r, &req)
 	results, err := a.writes.producer.Produce(r.Context(), r.Client, req)
 	if _, ok := errors.AsType[*producer.PartitionError](err); ok {
 		return nil, web.RefuseField("to_partition", "%s", *kafka.Message(err))
@@ -249,7 +251,7 @@ func (a *API) copyRecords(r *web.Request) (any, error) {
 	}
 	status, produced := producedView(results, r.DryRun)
 	r.Status, view.DryRun, view.Error, view.Code = status, r.DryRun, produced.Error, produced.Code
-	view.Warnings = a.timestampWarnings(req.Topic, results)
+	view.Warnings = append(warnings, a.timestampWarnings(req.Topic, results)...)
 	view.First, view.Last = &originals[0], &originals[len(originals)-1]
 	for i, result := range results {
 		if result.Err != nil {
@@ -276,6 +278,8 @@ func spanOf(body *api.CopyRequest) (records.Span, error) {
 		return records.Span{}, web.RefuseField("end_offset", "want an offset above the first one")
 	case body.ToPartition != nil && *body.ToPartition < 0:
 		return records.Span{}, web.RefuseField("to_partition", "want 0 or more")
+	case body.Partitioner != "" && !producer.Partitioner(body.Partitioner).Valid():
+		return records.Span{}, web.RefuseField("partitioner", "%s", producer.WantPartitioner)
 	}
 	span := records.Span{Partition: *body.Partition, From: kafka.Offset(*body.Offset), To: kafka.Offset(*body.Offset + 1)}
 	if body.EndOffset != nil {

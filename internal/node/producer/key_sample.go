@@ -1,0 +1,110 @@
+package producer
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/acl"
+	"chronik/internal/node/admin"
+)
+
+const (
+	sampleWait    = 2 * time.Second
+	sampleKeysMax = 1000
+	// fitPercent is the share of the keys that a partitioner must explain. It is below 100, or one
+	// record that someone has sent to the wrong partition would hide the partitioner.
+	fitPercent = 90
+)
+
+// KeySample has the partitions of some keys of a topic, which show how its producers hash keys.
+type KeySample struct {
+	Topic      string
+	Partitions int32 // 0 if the topic does not exist, or may not be described
+
+	keys map[placedKey]bool
+	err  error // why keys may be missing
+}
+
+type placedKey struct {
+	hashes    [len(partitioners)]uint32
+	partition int32
+}
+
+// SampleKeys reads some of a topic's newest keys, for at most two seconds. The sample is empty if
+// the client may not read the topic, or if there is only one partition.
+func SampleKeys(ctx context.Context, c admin.Client, topic string) *KeySample {
+	ctx, cancel := context.WithTimeout(ctx, sampleWait)
+	defer cancel()
+	s := &KeySample{Topic: topic}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	req.IncludeTopicAuthorizedOperations = true // a refused fetch would appear in the audit log
+	resp, err := req.RequestWith(ctx, c)
+	if err != nil || len(resp.Topics) != 1 {
+		s.err = err
+		return s
+	}
+	t := &resp.Topics[0]
+	s.Partitions = int32(len(t.Partitions))
+	unknown := t.AuthorizedOperations < 0
+	if s.Partitions > 1 && (unknown || t.AuthorizedOperations&(1<<acl.Read) != 0) {
+		s.err = c.SampleKeys(ctx, t, sampleWait, s.Add)
+	}
+	return s
+}
+
+// Add adds a key, unless the sample is full.
+func (s *KeySample) Add(partition int32, key []byte) {
+	if len(key) == 0 || len(s.keys) == sampleKeysMax { // librdkafka places empty keys at random
+		return
+	}
+	placed := placedKey{partition: partition}
+	for i, p := range partitioners {
+		placed.hashes[i] = p.hash(key)
+	}
+	if s.keys == nil {
+		s.keys = map[placedKey]bool{}
+	}
+	s.keys[placed] = true
+}
+
+// Empty reports whether the sample has no key.
+func (s *KeySample) Empty() bool { return len(s.keys) == 0 }
+
+// Fitting returns the partitioners that put the keys where they are, in a topic with that many
+// partitions. An empty sample fits none.
+func (s *KeySample) Fitting(partitions int32) (fitting []Partitioner) {
+	if s.Empty() || partitions == 0 {
+		return nil
+	}
+	for i, p := range partitioners {
+		explained := 0
+		for key := range s.keys {
+			if key.hashes[i]%uint32(partitions) == uint32(key.partition) {
+				explained++
+			}
+		}
+		if 100*explained >= fitPercent*len(s.keys) {
+			fitting = append(fitting, p)
+		}
+	}
+	return fitting
+}
+
+// Partitioner returns the only partitioner that fits the sample, and otherwise Murmur2. The note is
+// for the user; it is empty if there is nothing to say.
+func (s *KeySample) Partitioner() (_ Partitioner, note string) {
+	fitting := s.Fitting(s.Partitions)
+	switch {
+	case s.Empty() && s.err != nil:
+		return Murmur2, fmt.Sprintf("using the partitioner murmur2, because the keys of topic %s cannot be read: %v",
+			s.Topic, s.err)
+	case len(fitting) != 1 || fitting[0] == Murmur2:
+		return Murmur2, ""
+	}
+	p := fitting[0]
+	return p, fmt.Sprintf("using the partitioner %s, which has placed the keys of topic %s", p, s.Topic)
+}

@@ -144,7 +144,8 @@ func TestChoresWarn(t *testing.T) {
 			}
 		}
 		_, copied, _ := harness.Run(t, "consume", "keyed", "--from", "start", "--format", "json")
-		check(copied, "produce wide --format json", "leaves the others empty", true)
+		check(copied, "produce wide --format json", "so keys decide the partitions", true)
+		check(`{"key":"a","partition":0}`, "produce wide --format json", "leaves the others empty", true)
 		check(copied, "produce wide --format json --partition -1", "empty", false)
 		check(copied, "produce keyed --format json", "empty", false)
 

@@ -78,6 +78,7 @@ func TestImportLosesNoRowSilently(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, _, _ := harness.PlainNode(t)
 		const csv, headless = "produce t --format csv", "Ada;11.99\nBo;12.99\n"
+		const titled = "Sales,Spring\nname,price\nAda,1\nBo,2\n"
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: csv, Stdin: headless, Code: 1, Want: `line 1: "11.99" looks like data, not like the name of a column: name the columns with --columns`},
 			{Args: csv + " --columns name", Stdin: "Ada,11.99\n", Code: 1, Want: "line 1: the row has 2 cells"},
@@ -99,6 +100,11 @@ func TestImportLosesNoRowSilently(t *testing.T) {
 			{Args: csv, Stdin: "id,note\n1,\"big\n2,small\n3,5\"\n", Want: "line 2: one record has several lines that look like rows"},
 			{Args: csv, Stdin: "id\n1\r2\n", Want: "line 2: one record has several lines"},
 			{Args: csv, Stdin: "id\n1\n\n2\n", Want: "line 3: skipped this empty row"},
+			{Args: csv, Stdin: "id,n\n1,2\n,\n", Want: "line 3: skipped this empty row"},
+			{Args: csv, Stdin: titled, Code: 1, Want: "line 1: this line could be a title above the header in line 2"},
+			{Args: csv + " --header-line 2", Stdin: titled, Want: "2 records"},
+			{Args: csv + " --key-field Sales", Stdin: titled, Want: "3 records"},
+			{Args: csv, Stdin: "name,age\nAda,unknown\nBo,3\nCy,4\n", Want: "3 records"},
 		})
 	})
 }

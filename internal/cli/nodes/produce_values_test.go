@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -21,10 +22,14 @@ func TestImportOfExpiredRows(t *testing.T) {
 			{Args: "topic create t"},
 			{Args: "produce t" + csv + old, Code: 1, Want: "--allow-expired"},
 			{Args: "produce t --format json " + fileWith(t, "old.json", `{"value":"a","timestamp":"1990-01-01"}`), Code: 1, Want: "topic alter t"},
+			{Args: "produce t" + csv, Stdin: rows, Code: 1, Want: "standard input: the retention of topic t"},
 			{Args: "consume t --from start", Want: "="},
 
 			{Args: "produce t --allow-expired" + csv + old, Want: "3 records to t"},
-			{Args: "produce t" + csv, Stdin: rows, Want: "3 records to t"},
+			{Args: "produce t" + csv, Stdin: rows, Want: "3 records to t"}, // now it has an unexpired record
+			{Args: "produce t" + csv + old, Want: "3 records to t"},
+			{Args: "produce t" + csv, Stdin: rows + strings.Repeat("1990-01-03\n", 98), Code: 1, Want: "100 of 101"},
+			{Args: "produce stream --format json", Stdin: `{"value":"a","timestamp":"1990-01-01"}`, Want: "minutes"},
 			{Args: "produce t --format csv " + old, Want: "3 records to t"},
 			{Args: "produce t" + csv + fileWith(t, "half.csv", half), Want: "may be deleted within minutes"},
 			{Args: "topic create kept -c retention.ms=-1"},

@@ -53,7 +53,7 @@ func TestDecoderFlagsOfSearch(t *testing.T) {
 			steps = append(steps, []harness.Step{
 				{Args: command + "--key-decoder auto --value-decoder auto", Want: "  72057594037927937  ok\n"},
 				{Args: command + "--format key-value --key-decoder hex --value-decoder int16", Want: "=0100000000000001\t28523\n"},
-				{Args: command + "--format json --key-decoder int64 --value-decoder hex", Want: `"key_json":72057594037927937,"value_json":"6f6b"}`},
+				{Args: command + "--format json --key-decoder int64 --value-decoder hex", Want: `"key_json":72057594037927937,"value_json":"6f6b"`},
 				{Args: command + "--value-decoder int64", Want: "int64 needs 8 bytes, not 2"},
 				{Args: command + "--key-decoder long", Code: 2, Want: "want one of auto registry text hex int16"},
 				{Args: command + "--raw --value-decoder hex", Code: 2, Want: "--raw and --value-decoder exclude each other"},

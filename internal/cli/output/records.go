@@ -23,6 +23,7 @@ func RecordPrinter(format string) (func(io.Writer, Decoded) error, error) {
 			e.SetEscapeHTML(false) // so that people and grep find <, > and &
 			j := RecordOf(r.Record)
 			j.KeyJSON, j.ValueJSON = r.KeyJSON, r.ValueJSON
+			j.NewestFirst = r.NewestFirst
 			return e.Encode(j)
 		}, nil
 	case "value":
@@ -115,12 +116,14 @@ type Record struct {
 	KeyJSON     json.RawMessage   `json:"key_json,omitempty"`
 	ValueJSON   json.RawMessage   `json:"value_json,omitempty"`
 	Headers     []api.FoundHeader `json:"headers,omitempty"`
+	NewestFirst bool              `json:"newest_first,omitempty"` // tells produce to reverse the lines
 }
 
 // Decoded is a record with its key and value as JSON. Each is nil unless it has a schema.
 type Decoded struct {
 	*kgo.Record
 	KeyJSON, ValueJSON []byte
+	NewestFirst        bool // the record is printed before older ones
 
 	keyText, valueText       []byte          // set by [Decoders]; plain text, without the quotes of the JSON form
 	keyReading, valueReading decoder.Reading // set by [Decoders]

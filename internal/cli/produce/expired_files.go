@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
@@ -12,14 +11,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/human"
+	"chronik/internal/node/admin"
 )
 
-// expiredFiles finds a file whose import would succeed, only for retention to delete most of it at
-// its next check. A few expired rows get the warning of [expiry], and so do pipes: a copy of a
+// fewRows is the number of expired rows below which a topic with unexpired records takes them.
+// Retention deletes a log from its start, so they stay as long as the records before them.
+const fewRows = 100
+
+// expiredFiles finds an input whose import would succeed, only for retention to delete most of it
+// at its next check. Fewer expired rows get the warning of [expiry], and so do streams: a copy of a
 // topic has the oldest records first.
 type expiredFiles struct {
 	delivery *delivery
-	inputs   map[string]*ages // only the inputs that are files
+	inputs   map[string]*ages // nil with --allow-expired
 	asked    bool             // retentionMillis is set
 
 	retentionMillis int64 // -1 if there is no limit, or if it is unknown
@@ -27,28 +31,22 @@ type expiredFiles struct {
 
 type ages struct{ rows, expired int }
 
-func (l *pipeline) newExpiredFiles(files []string) *expiredFiles {
-	e := &expiredFiles{delivery: l.delivery, inputs: map[string]*ages{}}
-	if l.flags.allowExpired {
-		return e
-	}
-	for _, name := range files {
-		if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
-			e.inputs[name] = &ages{}
-		}
-	}
-	if in, ok := l.cmd.InOrStdin().(*os.File); ok {
-		if info, err := in.Stat(); err == nil && info.Mode().IsRegular() {
-			e.inputs[stdinLabel] = &ages{}
-		}
+func (l *pipeline) newExpiredFiles() *expiredFiles {
+	e := &expiredFiles{delivery: l.delivery}
+	if !l.flags.allowExpired {
+		e.inputs = map[string]*ages{}
 	}
 	return e
 }
 
 func (e *expiredFiles) add(r *kgo.Record, from place) {
+	if e.inputs == nil {
+		return
+	}
 	file := e.inputs[from.input]
 	if file == nil {
-		return
+		file = &ages{}
+		e.inputs[from.input] = file
 	}
 	file.rows++
 	timestamp := r.Timestamp.UnixMilli()
@@ -67,7 +65,7 @@ func (e *expiredFiles) add(r *kgo.Record, from place) {
 func (e *expiredFiles) check() error {
 	for _, name := range slices.Sorted(maps.Keys(e.inputs)) {
 		file := e.inputs[name]
-		if 2*file.expired <= file.rows {
+		if 2*file.expired <= file.rows || file.expired < fewRows && e.delivery.hasUnexpired(e.retentionMillis) {
 			continue
 		}
 		verb := "alter"
@@ -81,6 +79,19 @@ func (e *expiredFiles) check() error {
 			name, e.delivery.topic, e.retentionMillis, file.expired, human.Count(file.rows, "row"), verb)
 	}
 	return nil
+}
+
+// hasUnexpired reports whether the topic is known to have a record that its retention keeps.
+func (d *delivery) hasUnexpired(retentionMillis int64) bool {
+	if d.missing {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(d.cmd.Context(), d.flags.Timeout)
+	defer cancel()
+	client := admin.Over(d.client)
+	topics, _ := client.Topics(ctx, d.topic) // after an error there are no partitions
+	first := client.List(ctx, topics[d.topic], time.Now().UnixMilli()-retentionMillis, false)
+	return slices.ContainsFunc(first, func(l admin.Listed) bool { return l.Err == nil && l.Offset >= 0 })
 }
 
 // retention returns the retention that the topic has, or would get from the cluster's defaults, in

@@ -48,7 +48,7 @@ func (p *importFlags) add(cmd *cobra.Command) {
 	f.StringSliceVar(&p.columns, "columns", nil, "`NAMES` of the columns of a CSV file without a header: id,price,date")
 	f.StringVar(&p.notation.Decimal, "decimal", "", "decimal `SEPARATOR` of CSV numbers, with --schema: point or comma")
 	f.BoolVar(&p.keepApostrophes, "keep-apostrophes", false, "keep the ' that exports put before CSV cells such as =1+1")
-	f.BoolVar(&p.allowExpired, "allow-expired", false, "import a file although most of its rows are older than the topic's retention")
+	f.BoolVar(&p.allowExpired, "allow-expired", false, "import rows although most are older than the topic's retention")
 }
 
 func (p *produceFlags) readsTables() bool { return p.format == "csv" || p.format == "tsv" }

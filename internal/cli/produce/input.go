@@ -239,12 +239,19 @@ func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name 
 	records.text.fills = !isStream(name)
 	doubted, hinted := false, false
 	noteIgnored := p.ignoredJSON(cmd)
+	pass := func(r jsonRecord) error {
+		p.printed = r.printed
+		p.origin = r.origin
+		noteIgnored(r.at)
+		return send(r.Record, r.at)
+	}
+	var search searchLines
 	for {
 		wasReversed := records.order.reversed
 		r, line, err := records.next()
 		at := place{name, line}
 		if errors.Is(err, io.EOF) {
-			return nil
+			return search.flush(pass)
 		}
 		if err != nil {
 			return p.explain(err, at)
@@ -260,14 +267,29 @@ func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name 
 			output.Note(cmd, "%v has no key and no value, so its record is empty. %s", at, plainJSONHint)
 		}
 		if records.order.reversed && !wasReversed {
-			output.Note(cmd, "%v: the offsets go backwards, so keys may end up with old values; export a search with --oldest or --format csv", at)
+			output.Note(cmd, "%v: the offsets go backwards, so keys may end up with old values; "+
+				"if the lines are from a search, keep their field newest_first", at)
 		}
-		p.printed = records.printed
-		noteIgnored(at)
-		if err := send(r, at); err != nil {
+		next := jsonRecord{r, at, records.printed, origin{records.topic, records.input.NewestFirst}}
+		if next.origin.newestFirst {
+			search.add(next, &records.input)
+			continue
+		}
+		if err := search.flush(pass); err != nil {
+			return err
+		}
+		if err := pass(next); err != nil {
 			return err
 		}
 	}
+}
+
+// jsonRecord is a record of --format json, with what else its object says.
+type jsonRecord struct {
+	*kgo.Record
+	at      place
+	printed printed
+	origin  origin
 }
 
 var schemaFlags = [2]string{serde.Key: "--key-schema", serde.Value: "--schema"}
@@ -310,7 +332,8 @@ type jsonRecords struct {
 	inArray bool
 	order   exportOrder
 	dates   *dates.Notation
-	empty   bool // the last object has no key, value or headers
+	topic   string // that the last object names
+	empty   bool   // the last object has no key, value or headers
 
 	encodesKeys, encodesValues bool    // whether keys, and values, are encoded with a schema
 	printed                    printed // the last object's key and value, if it has key_json or value_json
@@ -345,6 +368,9 @@ func (j *jsonRecords) next() (*kgo.Record, int, error) {
 	r, err := clientRecord(input)
 	if err == nil {
 		j.order.add(input, r.Partition)
+		if name := bytes.Trim(input.Topic, `"`); string(name) != j.topic { // a topic's name has no escapes
+			j.topic = string(name)
+		}
 		j.printed = printed{serde.Key: {input.KeyJSON != nil, r.Key}, serde.Value: {input.ValueJSON != nil, r.Value}}
 		err = errors.Join(recordjson.PreferJSON(&r.Key, input.KeyJSON, j.encodesKeys, "key_json needs --key-schema"),
 			recordjson.PreferJSON(&r.Value, input.ValueJSON, j.encodesValues, "value_json needs --schema"))

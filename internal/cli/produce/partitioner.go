@@ -1,24 +1,6 @@
 package produce
 
-import (
-	"hash/crc32"
-	"hash/fnv"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-)
-
-// hashers are the values of --partitioner: the default partitioners of the common clients.
-var hashers = map[string]kgo.PartitionerHasher{
-	"murmur2": nil, // Java's, and the default of our Kafka client
-	"crc32": func(key []byte, partitions int) int { // librdkafka's
-		return int(crc32.ChecksumIEEE(key) % uint32(partitions))
-	},
-	"fnv1a": kgo.SaramaCompatHasher(func(key []byte) uint32 {
-		h := fnv.New32a()
-		_, _ = h.Write(key) // a hash never fails
-		return h.Sum32()
-	}),
-}
+import "github.com/twmb/franz-go/pkg/kgo"
 
 // namedPartition is a partitioner that uses the record's Partition, or the key if that is -1.
 type namedPartition struct{ hasher kgo.PartitionerHasher }

@@ -21,13 +21,12 @@ import (
 
 // pipeline takes records from the input to the delivery.
 type pipeline struct {
-	flags    *produceFlags
-	cmd      *cobra.Command
-	headers  []kgo.RecordHeader // those of --header
-	delivery *delivery
-	checked  atomic.Int64 // records that were checked before any was sent
-	named    int32        // 1 more than the highest partition that the input names
-	unnamed  bool         // a record of the input names no partition
+	flags     *produceFlags
+	cmd       *cobra.Command
+	headers   []kgo.RecordHeader // those of --header
+	delivery  *delivery
+	checked   atomic.Int64 // records that were checked before any was sent
+	placement placement
 }
 
 // run sends the records of all inputs. Lines, and JSON records from a pipe, may be a stream without
@@ -35,36 +34,56 @@ type pipeline struct {
 func (l *pipeline) run(files []string) error {
 	p := l.flags
 	exports := p.format == "json" && !p.whole && len(files) > 0 && !slices.ContainsFunc(files, isStream)
-	if !p.imports() && !exports {
-		return p.readAll(l.cmd, files, l.completing(l.delivery.send))
-	}
 	var kept spool
 	if exports {
 		kept.blocksMax = exportBlocksMax
 	}
 	defer kept.close()
-	if err := l.check(files, kept.add); err != nil {
+	expired := l.newExpiredFiles()
+	whole, begun := p.imports() || exports, false
+	err := p.readAll(l.cmd, files, l.completing(func(r *kgo.Record, from place) error {
+		if !begun && p.origin.newestFirst { // the lines of a search were read to their end anyway
+			whole = true
+		}
+		begun = true
+		l.placement.observe(r, whole)
+		if !whole {
+			return l.send(r, from)
+		}
+		if err := l.check(r, from); err != nil {
+			return err
+		}
+		expired.add(r, from)
+		return kept.add(r, from)
+	}))
+	if !whole || errors.Is(err, errStopped) {
 		return err
 	}
-	if l.checked.Load() == 0 && p.imports() {
+	if err == nil {
+		err = expired.check()
+	}
+	if err != nil {
+		return fmt.Errorf("%w\nNo records were produced", err)
+	}
+	l.placement.infer()
+	return l.sendChecked(files, &kept)
+}
+
+func (l *pipeline) sendChecked(files []string, kept *spool) error {
+	if l.checked.Load() == 0 && l.flags.imports() {
 		output.Note(l.cmd, "the input has no records")
 	}
 	if kept.dropped { // the export of a large topic must not need room for a second copy
 		quiet := &cobra.Command{}
 		quiet.SetErr(io.Discard)
-		return p.readAll(quiet, files, l.completing(l.delivery.send))
+		return l.flags.readAll(quiet, files, l.completing(l.send))
 	}
-	return kept.replay(l.delivery.send)
+	return kept.replay(l.send)
 }
 
-// noteUnusedPartitions warns after a copy from a topic with fewer partitions.
-func (l *pipeline) noteUnusedPartitions() {
-	d := l.delivery
-	if l.named == 0 || l.unnamed || int(l.named) >= d.partitions {
-		return
-	}
-	output.Note(l.cmd, "topic %s has %d partitions, but the input names none above %d, so this leaves the others empty. "+
-		"Producers may send these keys to other partitions; --partition -1 spreads the records by key", d.topic, d.partitions, l.named-1)
+func (l *pipeline) send(r *kgo.Record, from place) error {
+	l.placement.prepare(r)
+	return l.delivery.send(r, from)
 }
 
 func isStream(name string) bool {
@@ -72,27 +91,17 @@ func isStream(name string) bool {
 	return name == stdinName || err != nil || !info.Mode().IsRegular()
 }
 
-// check reads all input, and passes the records that the topic would accept to keep.
-func (l *pipeline) check(files []string, keep sender) error {
-	expired := l.newExpiredFiles(files)
-	err := l.flags.readAll(l.cmd, files, l.completing(func(r *kgo.Record, from place) error {
-		if err := l.delivery.check(r, from); err != nil {
-			return err
-		}
-		if err := l.delivery.checkSettings(r, l.flags.compression != "none"); err != nil {
-			return fmt.Errorf("%v: %w", from, err)
-		}
-		expired.add(r, from)
-		l.checked.Add(1)
-		return keep(r, from)
-	}))
-	if err == nil {
-		err = expired.check()
+// check returns an error unless the topic would accept a record.
+func (l *pipeline) check(r *kgo.Record, from place) error {
+	l.placement.release(r)
+	if err := l.delivery.check(r, from); err != nil {
+		return err
 	}
-	if err != nil && !errors.Is(err, errStopped) {
-		return fmt.Errorf("%w\nNo records were produced", err)
+	if err := l.delivery.checkSettings(r, l.flags.compression != "none"); err != nil {
+		return fmt.Errorf("%v: %w", from, err)
 	}
-	return err
+	l.checked.Add(1)
+	return nil
 }
 
 // completing returns a sender that applies the flags and the schemas to each record before next.
@@ -106,8 +115,6 @@ func (l *pipeline) completing(next sender) sender {
 		r.Headers = append(r.Headers, l.headers...)
 		if p.partition >= 0 || p.anyPartition {
 			r.Partition = p.partition
-		} else {
-			l.named, l.unnamed = max(l.named, r.Partition+1), l.unnamed || r.Partition < 0
 		}
 		if skip, err := p.encode(r, from); skip || err != nil {
 			return err

@@ -17,7 +17,6 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
-	"chronik/internal/base/record/dates"
 	"chronik/internal/base/textfile"
 	"chronik/internal/base/units"
 	"chronik/internal/cli/connect"
@@ -28,6 +27,7 @@ import (
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/coord/schemas/serde"
+	"chronik/internal/node/producer"
 )
 
 type produceFlags struct {
@@ -35,7 +35,7 @@ type produceFlags struct {
 	key, keySeparator string
 	headers           []string
 	partition         int32
-	partitioner       string
+	partitioner       producer.Partitioner // Auto until the first record that is partitioned by key
 	acks              string
 	compression       string
 	format            string
@@ -47,6 +47,7 @@ type produceFlags struct {
 
 	anyPartition bool    // --partition -1 or --partitioner: ignore the partitions of the input
 	printed      printed // the current record's key and value, if its input has key_json or value_json
+	origin       origin  // of the current record
 }
 
 const help = `Produce sends each line of standard input, or of the given files, as a record.
@@ -70,7 +71,10 @@ With --format json, each JSON object has the parts of a record:
 All fields are optional. A missing or null key or value is null. The timestamp
 is a date or milliseconds since 1970. With --partition -1, the key determines
 the partition even if the input has one. The JSON output of chronik consume, rpk
-and kcat is accepted, and so are arrays of objects.
+and kcat is accepted, and so are arrays of objects. The output of chronik search
+is sent the oldest record first.
+
+Keys are hashed like those that the topic already has, or else as in Java.
 
 With --schema, each value is JSON, and is encoded as Confluent's serializers do;
 likewise keys with --key-schema. With --format json, the fields value_json and
@@ -91,7 +95,7 @@ func Command() *cobra.Command {
   chronik produce images --whole --key cat --header type=image/png cat.png
   echo '{"id": 1}' | chronik produce events --schema events-value
 
-  # Copy a topic to one with the same number of partitions.
+  # Copy a topic. With the same number of partitions, the copy is exact.
   # In scripts, use "set -o pipefail" to detect an incomplete copy.
   chronik topic create copy --partitions 3
   chronik consume orders --from start --format json \
@@ -107,7 +111,8 @@ func Command() *cobra.Command {
 	f.StringVarP(&p.keySeparator, "key-separator", "K", "", `separator of key and value in each line; \t for a tab`)
 	f.StringArrayVarP(&p.headers, "header", "H", nil, "add the header `NAME=VALUE` to all records; repeatable")
 	f.Int32VarP(&p.partition, "partition", "p", -1, "partition of all records; -1 to select it by key")
-	f.StringVar(&p.partitioner, "partitioner", "murmur2", "`HASH` of keys: murmur2 (as in Java), crc32 (librdkafka) or fnv1a (Sarama)")
+	f.StringVar((*string)(&p.partitioner), "partitioner", string(producer.Auto),
+		"`HASH` of keys: murmur2 (Java), crc32 (librdkafka), fnv1a (Sarama), or auto for the topic's")
 	f.StringVar(&p.acks, "acks", "all", "required acknowledgements: 0, 1 or all")
 	f.StringVarP(&p.compression, "compression", "z", "none", "compression: none, gzip, snappy, lz4 or zstd")
 	f.StringVar(&p.format, "format", "line", "input format: line, csv, tsv, objects (JSON values) or json (whole records)")
@@ -117,7 +122,7 @@ func Command() *cobra.Command {
 	f.IntVar(&p.maxRecord, "max-line-bytes", 16<<20, "maximum length of a line")
 	input.WithUnit(f, units.Bytes, "max-line-bytes")
 	key, value := &p.schemas[serde.Key], &p.schemas[serde.Value]
-	key.dates, value.dates = &p.notation.Dates, &p.notation.Dates
+	key.encoding.Dates, value.encoding.Dates = &p.notation.Dates, &p.notation.Dates
 	f.StringVar(&value.name, "schema", "", "encode values, which are JSON, with this `SCHEMA`")
 	f.StringVar(&key.name, "key-schema", "", "encode keys with this `SCHEMA`")
 	f.StringVar(&value.message, "message", "", "`NAME` of the values' Protobuf message; by default the first")
@@ -127,7 +132,7 @@ func Command() *cobra.Command {
 
 // check validates the flags and returns the headers of --header.
 func (p *produceFlags) check(cmd *cobra.Command) ([]kgo.RecordHeader, error) {
-	p.anyPartition = p.partition < 0 && (cmd.Flags().Changed("partition") || cmd.Flags().Changed("partitioner"))
+	p.anyPartition = p.partition < 0 && (cmd.Flags().Changed("partition") || p.partitioner != producer.Auto)
 	p.keySeparator = strings.ReplaceAll(p.keySeparator, `\t`, "\t")
 	switch {
 	case p.format != "line" && p.format != "json" && !p.imports():
@@ -168,10 +173,10 @@ func (p *produceFlags) check(cmd *cobra.Command) ([]kgo.RecordHeader, error) {
 // options returns the options of a client with batches of at most batchBytes.
 func (p *produceFlags) options(batchBytes int) ([]kgo.Opt, error) {
 	batchBytes = min(max(batchBytes, 1<<10), 1<<29) // the range that the Kafka client accepts
-	hasher, ok := hashers[p.partitioner]
-	if !ok {
-		return nil, exit.Usagef("--partitioner %q: want murmur2 (as in Java), crc32 (librdkafka) or fnv1a (Sarama)", p.partitioner)
+	if !p.partitioner.Valid() {
+		return nil, exit.Usagef("--partitioner %q: %s", p.partitioner, producer.WantPartitioner)
 	}
+	hasher := func(key []byte, partitions int) int { return int(p.partitioner.Partition(key, int32(partitions))) }
 	opts := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), kgo.RecordPartitioner(namedPartition{hasher}), kgo.AllowIdempotentProduceCancellation(),
 		kgo.ProducerBatchMaxBytes(int32(batchBytes)), kgo.BrokerMaxWriteBytes(int32(max(2*batchBytes-1, 100<<20))),
@@ -217,7 +222,7 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 	if len(files) == 0 && output.IsTerminal(cmd.InOrStdin()) {
 		output.Note(cmd, "each line that you enter is a record; Ctrl-D ends the input")
 	}
-	l := &pipeline{flags: p, cmd: cmd, headers: headers, delivery: d}
+	l := &pipeline{flags: p, cmd: cmd, headers: headers, delivery: d, placement: placement{flags: p, delivery: d}}
 	stop := l.showProgress()
 	read := make(chan error, 1)
 	go func() { read <- l.run(files) }()
@@ -227,7 +232,7 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 	select {
 	case err = <-read:
 		if err == nil {
-			l.noteUnusedPartitions()
+			l.placement.noteUnusedPartitions()
 		}
 	case <-d.broken: // do not wait for more input, which may never come
 	case <-ctx.Done():
@@ -261,7 +266,9 @@ type encoder struct {
 	file   subject.Version
 	id     serde.ID
 	schema schema.Schema
-	dates  *dates.Notation
+
+	encoding serde.Encoding
+	reuses   bool // each result may overwrite the previous one, which the spool has copied
 }
 
 // loadSchemas gets the schemas of the flags, and registers those in files.
@@ -291,6 +298,7 @@ func (p *produceFlags) loadSchemas(cmd *cobra.Command, topic string) (err error)
 	defer client.Close()
 	for part := range serde.Part(len(p.schemas)) {
 		if e := &p.schemas[part]; e.name != "" {
+			e.reuses = p.imports()
 			if err := e.load(cmd, client, part.Subject(topic)); err != nil {
 				return fmt.Errorf("schema %s: %w", e.name, subject.Explain(err))
 			}
@@ -412,11 +420,13 @@ func opensJSON(line []byte) bool {
 }
 
 func (e *encoder) encode(r *record.Record, part serde.Part, text []byte) error {
-	err := serde.EncodeIn(e.dates, r, part, e.id, e.schema, text, e.message)
-	if err == nil {
-		return nil
+	if err := e.encoding.Encode(r, part, e.id, e.schema, text, e.message); err != nil {
+		return &mismatchError{part, e.name, err}
 	}
-	return &mismatchError{part, e.name, err}
+	if e.reuses {
+		e.encoding.Buffer = [2][]byte{serde.Key: r.Key, serde.Value: r.Value}[part]
+	}
+	return nil
 }
 
 // mismatchError builds its text only on demand, because each unquoted key causes such an error.

@@ -221,7 +221,9 @@ func (s *searchFlags) run(cmd *cobra.Command, path string, query url.Values) err
 			return err
 		}
 		for i := range v.Records {
-			if err := print(output.Raw(cmd.OutOrStdout()), s.decoded(&v.Records[i])); err != nil {
+			r := s.decoded(&v.Records[i])
+			r.NewestFirst = newestFirst && !s.format.IsExport()
+			if err := print(output.Raw(cmd.OutOrStdout()), r); err != nil {
 				return err
 			}
 		}

@@ -19,11 +19,12 @@ type Table struct {
 	Title  string   // the first line that was skipped above the header; "" for none
 
 	MayBeTitle bool // the row below the detected header looks like a header too
+	RivalAt    int  // the line of that row, if only it is confirmed by the rows below; 0 for none
 	Evidence        // whether the first row is a header; empty if the caller has named its line
 
 	// What may have cost rows, with the first line of each; 0 for none.
 	MergedAt int // a cell has line breaks, and each of its lines could be a row
-	EmptyAt  int // an empty row was skipped, and data followed it
+	EmptyAt  int // an empty row was skipped
 
 	window
 	dialect
@@ -52,6 +53,9 @@ func (t *Table) ReadHeader(delimiter string, line int) error {
 	}
 	i := s.header()
 	t.MayBeTitle = line == 0 && (s.startsBlock(i+1) || s.namesNumbers(i+1))
+	if line == 0 && s.hasRival(i) {
+		t.RivalAt = t.passed + 1 + strings.Count(t.text[:s.rows[i+1].start], string(t.newline()))
+	}
 	if i > 0 && line == 0 {
 		t.Title, _, _ = strings.Cut(t.text[s.rows[0].start:], t.lineEnd)
 		t.pass(s.rows[i].start)
@@ -200,7 +204,6 @@ func repeatsName(c Cell, name string) bool {
 
 // read reads the next row that is not empty into t.cells.
 func (t *Table) read() error {
-	emptyAt := 0
 	for t.text != "" || !t.atEnd() {
 		t.Line = t.passed + 1
 		cells, rest, err := t.row(t.cells[:0], t.text, t.atEnd())
@@ -220,11 +223,10 @@ func (t *Table) read() error {
 		t.pass(size)
 		t.undoHabits()
 		if !t.isEmpty(cells) {
-			t.EmptyAt = cmp.Or(t.EmptyAt, emptyAt)
 			return t.checkSize(size)
 		}
 		if len(cells) == len(t.Header) { // unlike a blank line, it could be a row of nulls
-			emptyAt = cmp.Or(emptyAt, t.Line)
+			t.EmptyAt = cmp.Or(t.EmptyAt, t.Line)
 		}
 	}
 	return io.EOF

@@ -29,13 +29,19 @@ func NewCodec(r Registry, c clock.Clock, retryAfter time.Duration) *Codec {
 // is empty, the text may name one, or else the first one is used. After an error the record is
 // unchanged. Times may be in any form that package dates reads without a notation.
 func Encode(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string) error {
-	return EncodeIn(nil, r, p, id, s, text, message)
+	return Encoding{}.Encode(r, p, id, s, text, message)
 }
 
-// EncodeIn is like Encode, for a text whose times are in a notation. With nil, the user cannot
-// choose one, so that errors about times come from the schema, and name no flags.
-func EncodeIn(n *dates.Notation, r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string) error {
-	encoded, err := s.AppendPayload(id.prefix(len(text)), text, message)
+// Encoding has the options of Encode.
+type Encoding struct {
+	Dates  *dates.Notation // of the times in the text; nil if the user cannot choose one
+	Buffer []byte          // memory that the encoded key or value may overwrite
+}
+
+// Encode is the function [Encode] with these options.
+func (e Encoding) Encode(r *record.Record, p Part, id ID, s schema.Schema, text []byte, message string) error {
+	n := e.Dates
+	encoded, err := s.AppendPayload(id.prefixIn(e.Buffer, len(text)), text, message)
 	if err != nil {
 		respelled, unclear := respell(s, text, message, cmp.Or(n, &dates.Notation{}))
 		if respelled != nil {
@@ -136,8 +142,14 @@ func sameJSON(a, b []byte) bool {
 }
 
 // prefix returns the bytes that precede a payload, with capacity for a payload of that size.
-func (id ID) prefix(size int) []byte {
-	b := make([]byte, 0, prefixBytes+size)
+func (id ID) prefix(size int) []byte { return id.prefixIn(nil, size) }
+
+// prefixIn is like prefix, and overwrites buffer if that is large enough.
+func (id ID) prefixIn(buffer []byte, size int) []byte {
+	b := buffer[:0]
+	if cap(b) < prefixBytes+size {
+		b = make([]byte, 0, prefixBytes+size)
+	}
 	if id.IsGUID() {
 		return b
 	}

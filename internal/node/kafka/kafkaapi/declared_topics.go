@@ -11,18 +11,38 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/undo"
 )
 
-// asDeclared gives a topic that is being auto-created the settings that apply.file declares for it.
-// Those that the cluster refuses take their defaults. A mistake in the file thus keeps no client
-// waiting, and leaves no compacted topic to the default retention. An error means that the
-// topic cannot be created now, whatever its settings.
-func (h *Handlers) asDeclared(ctx context.Context, r *Request, plain metadata.CreateTopic) (metadata.CreateTopic, error) {
-	if h.DeclaredTopic == nil || plain.Internal {
-		return plain, nil
+// wantedTopic returns the settings of a topic that is being auto-created; ok is false for the
+// defaults. Unless apply.file declares the topic, it is like the deleted one of that name that can
+// still be restored. The clients of a topic that was deleted by mistake create it again within
+// seconds, and rely on its compaction and on the partitions of their keys.
+func (h *Handlers) wantedTopic(name string) (want kmsg.CreateTopicsRequestTopic, ok bool) {
+	if h.DeclaredTopic != nil {
+		if want, ok = h.DeclaredTopic(name); ok {
+			return want, true
+		}
 	}
-	want, declared := h.DeclaredTopic(plain.Name)
-	if !declared {
+	kept := undo.Named(h.Store.Image(), name)
+	if len(kept) == 0 || kept[0].Topic.Name != name { // the name may look like the ID of another topic
+		return want, false
+	}
+	old := kept[0].Topic
+	want = kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: int32(old.Partitions.Len()), ReplicationFactor: -1}
+	if policy, set := old.Config["cleanup.policy"]; set {
+		want.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: &policy}}
+	}
+	return want, true
+}
+
+// asWanted gives a topic that is being auto-created the settings of wantedTopic. Those that the
+// cluster refuses take their defaults. A mistake in apply.file thus keeps no client waiting, and
+// leaves no compacted topic to the default retention. An error means that the topic cannot be
+// created now, whatever its settings.
+func (h *Handlers) asWanted(ctx context.Context, r *Request, plain metadata.CreateTopic) (metadata.CreateTopic, error) {
+	want, ok := h.wantedTopic(plain.Name)
+	if !ok || plain.Internal {
 		return plain, nil
 	}
 	check := func(t kmsg.CreateTopicsRequestTopic) (metadata.CreateTopic, error) {
@@ -36,7 +56,7 @@ func (h *Handlers) asDeclared(ctx context.Context, r *Request, plain metadata.Cr
 	}
 	accepted := kmsg.CreateTopicsRequestTopic{Topic: want.Topic, NumPartitions: -1, ReplicationFactor: -1}
 	cmd, err := check(accepted)
-	if err != nil { // the refusal is not about the file
+	if err != nil { // the refusal is not about the settings
 		return cmd, err
 	}
 	// A setting may need a later one, so go through the refused ones until no more is accepted.
@@ -57,7 +77,8 @@ func (h *Handlers) asDeclared(ctx context.Context, r *Request, plain metadata.Cr
 			return cmd, err
 		}
 	}
-	h.Logger.Warn("auto-creating a topic without some of its settings in apply.file", "topic", want.Topic, "error", refusal)
+	h.Logger.Warn("auto-creating a topic without some of its settings in apply.file, or of the deleted topic",
+		"topic", want.Topic, "error", refusal)
 	return cmd, nil
 }
 

@@ -287,7 +287,7 @@ func (h *Handlers) autoCreate(ctx context.Context, r *Request, names []string) (
 		if name == kafka.OffsetsTopic {
 			cmd = group.OffsetsTopic(cfg, h.Store.Image().BrokerCount(), cmd.Reason)
 		}
-		cmd, err := h.asDeclared(ctx, r, cmd)
+		cmd, err := h.asWanted(ctx, r, cmd)
 		if err != nil {
 			h.Logger.Info("topic not created", "topic", name, "error", err)
 			if errors.Is(err, kafka.ErrRequestTimedOut) {

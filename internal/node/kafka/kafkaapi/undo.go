@@ -108,6 +108,11 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 		return nil, kafka.ErrUnknownTopicOrPartition.With("no topic %s exists or is kept; `chronik backup status` lists the deleted topics", name)
 	case origin.Deleted.IsZero() && !img.Keeps(origin.Topic) && !undo.HasCutOffs(img, origin.Topic):
 		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in the bucket; `chronik backup status` says why", name)
+	case img.Topic(t.Topic) != nil && t.Topic == name && origin.Whole():
+		return nil, kafka.ErrTopicAlreadyExists.With("topic %s has been created again, and a restore overwrites "+
+			"nothing. To get the deleted topic back under this name, stop its clients, run `chronik topic delete "+
+			"%[1]s`, and then `chronik topic restore %[2]s --as %[1]s`. Otherwise, %[3]s",
+			name, origin.Topic.ID, ChooseName)
 	case img.Topic(t.Topic) != nil:
 		return nil, kafka.ErrTopicAlreadyExists.With("topic %s already exists, and a restore overwrites nothing; %s", t.Topic, ChooseName)
 	case t.Topic == origin.Topic.ID.String():

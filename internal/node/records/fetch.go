@@ -11,14 +11,21 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
+	"chronik/internal/node/http/api"
 )
+
+// batch is a batch of records, with what is known of its transaction.
+type batch struct {
+	record.Batch
+	state string // see api.Record.TransactionState
+}
 
 // fetched is the result of one Fetch.
 type fetched struct {
-	batches []record.Batch // without markers and aborted transactions
-	next    kafka.Offset   // where to continue; always above the requested offset
-	bytes   int            // size of all batches in the response
-	gone    bool           // the requested offset was deleted; the partition now starts at next
+	batches []batch      // without markers; without aborted transactions unless Reader.Uncommitted
+	next    kafka.Offset // where to continue; always above the requested offset
+	bytes   int          // size of all batches in the response
+	gone    bool         // the requested offset was deleted; the partition now starts at next
 }
 
 // fetch reads the batches from an offset that is known to be below the partition's end. Each
@@ -35,8 +42,15 @@ func (r *Reader) fetchOn(
 	ctx context.Context, node kafka.BrokerID, partition int32, from kafka.Offset, maxBytes int,
 ) (fetched, error) {
 	at := rangeread.Position{Topic: r.topic.Name, ID: r.topic.ID, Partition: partition, Offset: from, MaxBytes: int32(maxBytes)}
-	req := rangeread.Request{From: []rangeread.Position{at}, Uncommitted: r.Uncommitted, MaxBytes: at.MaxBytes}
-	results, err := req.Send(ctx, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) { return r.call(ctx, node, req) })
+	req := rangeread.Request{From: []rangeread.Position{at}, MaxBytes: at.MaxBytes}
+	call := func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) { return r.call(ctx, node, req) }
+	results, err := req.Send(ctx, call)
+	// Only a response to read_committed says which of its batches were aborted, so read_uncommitted
+	// is used only from the last stable offset on.
+	if err == nil && r.Uncommitted && results[0].Err == nil && results[0].End <= from {
+		req.Uncommitted = true
+		results, err = req.Send(ctx, call)
+	}
 	if err != nil {
 		return fetched{}, err
 	}
@@ -53,7 +67,7 @@ func (r *Reader) fetchOn(
 	if err != nil {
 		return fetched{}, fmt.Errorf("offset %d: %w", from, err)
 	}
-	f, err := visible(answer, from)
+	f, err := r.visible(answer, from, req.Uncommitted)
 	if err != nil || f.next > from {
 		return f, err
 	}
@@ -63,17 +77,26 @@ func (r *Reader) fetchOn(
 	return fetched{next: answer.End}, nil // compaction has left nothing below the end
 }
 
-// visible returns the batches of a response that a consumer would deliver.
-func visible(answer *rangeread.Result, from kafka.Offset) (fetched, error) {
+// visible returns the batches of a response that a consumer would deliver. unstable says that the
+// response begins at or after the last stable offset.
+func (r *Reader) visible(answer *rangeread.Result, from kafka.Offset, unstable bool) (fetched, error) {
 	f, w := fetched{next: from, bytes: len(answer.RecordBatches)}, answer.Batches()
 	for w.Next() {
 		if !w.VerifyCRC() {
 			w.Err = kafka.ErrCorruptMessage
 			break
 		}
-		if f.next = max(f.next, w.NextOffset()); w.Committed() && w.Count() > 0 {
-			f.batches = append(f.batches, w.Batch)
+		f.next = max(f.next, w.NextOffset())
+		b := batch{Batch: w.Batch}
+		switch {
+		case w.Control(), w.Count() == 0, w.Aborted && !r.Uncommitted:
+			continue
+		case w.Aborted:
+			b.state = api.RecordAborted
+		case unstable && w.Transactional():
+			b.state = api.RecordPending
 		}
+		f.batches = append(f.batches, b)
 	}
 	if w.Err == nil || errors.Is(w.Err, record.ErrPartial) && f.next > from {
 		return f, nil

@@ -134,6 +134,7 @@ func (f *follower) read(ctx context.Context, p *part) (err error) {
 				return false
 			}
 			one, size := f.describe(ctx, p.Partition, v)
+			one.TransactionState = f.state
 			f.event.Records, p.From = append(f.event.Records, one), v.Offset+1
 			if f.bytes += size; f.bytes >= eventBytes {
 				err = f.flush()

@@ -127,6 +127,7 @@ func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *
 						}
 						c := &candidate{rank: at}
 						c.record, c.size = r.describe(ctx, p.Partition, v)
+						c.record.TransactionState = s.state
 						best.add(c)
 						return true
 					})

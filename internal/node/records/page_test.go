@@ -32,6 +32,13 @@ func (c *cluster) pages(r *Reader, g *Range, limits Limits) (names []string) {
 			t.Fatal(err)
 		}
 		names = append(names, namesOf(t, page.Records)...)
+		for _, r := range page.Records {
+			all := c.logs[r.Partition].records
+			i := slices.IndexFunc(all, func(s stored) bool { return s.offset == r.Offset })
+			if all[i].aborted != (r.TransactionState == api.RecordAborted) {
+				t.Fatalf("%v has the transaction state %q", all[i], r.TransactionState)
+			}
+		}
 		for _, p := range page.Partitions {
 			near, far := p.From, p.To
 			if g.Newest {

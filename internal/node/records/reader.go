@@ -70,7 +70,8 @@ type Reader struct {
 	// ToEnd makes Each look for the records of a time range up to the end of each partition.
 	ToEnd bool
 
-	stopped []*part // the partitions that Each has left before their end, at part.from
+	stopped    []*part // the partitions that Each has left before their end, at part.from
+	foundState string  // the transaction state of the record that One has found
 	*Service
 	topic    Topic
 	patience patience
@@ -160,6 +161,7 @@ func (r *Reader) isolation() int8 {
 // Describe returns the JSON form of a record.
 func (r *Reader) Describe(ctx context.Context, partition int32, v *record.View) api.Record {
 	out, _ := r.describe(ctx, partition, v)
+	out.TransactionState = r.foundState
 	return out
 }
 
@@ -177,9 +179,11 @@ func (r *Reader) One(ctx context.Context, partition int32, offset kafka.Offset, 
 	}
 	p, found := parts[0], false
 	if p.err == nil {
+		s := &scanner{Reader: r}
 		p.err = r.copying(ctx, func(mayCopy visitor) error {
-			return (&scanner{Reader: r}).forward(ctx, p, func(v *record.View) bool {
+			return s.forward(ctx, p, func(v *record.View) bool {
 				if found = mayCopy(v); found {
+					r.foundState = s.state
 					visit(v)
 				}
 				return found

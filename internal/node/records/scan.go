@@ -26,10 +26,12 @@ type scanner struct {
 	*Reader
 	plain record.Buffer
 	views []record.View
+	state string // the transaction state of the batch that is being visited
 }
 
 // each calls visit for the records of a batch in [from, to).
-func (s *scanner) each(b record.Batch, data []byte, from, to kafka.Offset, visit visitor) error {
+func (s *scanner) each(b batch, data []byte, from, to kafka.Offset, visit visitor) error {
+	s.state = b.state
 	err := b.Views(data, func(v *record.View) bool { return v.Offset < from || v.Offset < to && visit(v) })
 	if err != nil {
 		return fmt.Errorf("the batch at offset %d: %w", b.BaseOffset(), err)
@@ -38,8 +40,8 @@ func (s *scanner) each(b record.Batch, data []byte, from, to kafka.Offset, visit
 }
 
 // decompress returns the records of a batch. They are valid until the next call, or until release.
-func (s *scanner) decompress(ctx context.Context, b record.Batch) (data []byte, err error) {
-	if data, err = s.o.Codecs.Borrow(ctx, &s.plain, b, 0); err != nil {
+func (s *scanner) decompress(ctx context.Context, b batch) (data []byte, err error) {
+	if data, err = s.o.Codecs.Borrow(ctx, &s.plain, b.Batch, 0); err != nil {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -110,7 +112,7 @@ func (s *scanner) step(ctx context.Context, p *part, size int, visit visitor) (m
 // that a large batch is not fetched again.
 func (s *scanner) backward(ctx context.Context, p *part, visit visitor) error {
 	width, size, dense := kafka.Offset(1), fetchMin, kafka.NoOffset
-	var aside []record.Batch // the batches of the window that ends at dense
+	var aside []batch // the batches of the window that ends at dense
 	for p.from < p.to {
 		if p.to == dense {
 			if more, err := s.reversedAll(ctx, aside, p, visit); err != nil || !more {
@@ -162,7 +164,7 @@ func (s *scanner) window(ctx context.Context, p *part, from kafka.Offset, size i
 		}
 		for _, b := range f.batches {
 			if b.BaseOffset() < p.to {
-				w.batches, w.bytes = append(w.batches, b), w.bytes+len(b)
+				w.batches, w.bytes = append(w.batches, b), w.bytes+len(b.Batch)
 			}
 		}
 		w.next = f.next
@@ -171,7 +173,7 @@ func (s *scanner) window(ctx context.Context, p *part, from kafka.Offset, size i
 }
 
 // reversedAll calls reversed for each batch, the last one first.
-func (s *scanner) reversedAll(ctx context.Context, batches []record.Batch, p *part, visit visitor) (more bool, err error) {
+func (s *scanner) reversedAll(ctx context.Context, batches []batch, p *part, visit visitor) (more bool, err error) {
 	for _, b := range slices.Backward(batches) {
 		if more, err := s.reversed(ctx, b, p, visit); err != nil || !more {
 			return false, err
@@ -181,7 +183,7 @@ func (s *scanner) reversedAll(ctx context.Context, batches []record.Batch, p *pa
 }
 
 // reversed visits the records of a batch with offsets in [p.from, p.to), the last one first.
-func (s *scanner) reversed(ctx context.Context, b record.Batch, p *part, visit visitor) (more bool, err error) {
+func (s *scanner) reversed(ctx context.Context, b batch, p *part, visit visitor) (more bool, err error) {
 	defer s.release()
 	data, err := s.decompress(ctx, b)
 	for all := false; err == nil && !all; {

@@ -53,6 +53,8 @@ type Input struct {
 	Cut        bool            `json:"cut"`
 	HeadersCut bool            `json:"headers_cut"`
 
+	TransactionState json.RawMessage `json:"transaction_state"` // likewise; it is ignored
+
 	// Dates reads a timestamp that is not a number; nil if the user cannot choose a notation.
 	Dates *dates.Notation `json:"-"`
 }

@@ -35,12 +35,21 @@ type Record struct {
 	Cut bool `json:"cut,omitempty"`
 	// HeadersCut is true if headers, or the ends of their names or values, are left out.
 	HeadersCut bool `json:"headers_cut,omitempty"`
+	// TransactionState is aborted, or pending while the record's transaction or an earlier one in
+	// its partition is open. It is absent for other records, and so without read_uncommitted.
+	TransactionState string `json:"transaction_state,omitempty"`
 
 	// KeyFields and ValueFields keep the JSON of a schema that [Record.Decode] has set aside for
 	// another decoder, because columns still name its fields.
 	KeyFields   json.RawMessage `json:"-"`
 	ValueFields json.RawMessage `json:"-"`
 }
+
+// The values of Record.TransactionState.
+const (
+	RecordAborted = "aborted"
+	RecordPending = "pending"
+)
 
 // The types of keys and values.
 const (

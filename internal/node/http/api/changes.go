@@ -28,6 +28,9 @@ type ResultView struct {
 	// Notes has warnings about the change, such as that it moves keys, or that a node has not
 	// confirmed new permissions.
 	Notes []string `json:"notes,omitempty"`
+	// Refused is true if a dry run shows a change that would itself be refused. The first note says
+	// why.
+	Refused bool `json:"refused,omitempty"`
 	// Registered is the version of a schema that was registered.
 	Registered *RegisteredView `json:"registered,omitempty"`
 	// Audit identifies the started audit. The audit is complete on a node once completed_request in

@@ -169,7 +169,7 @@ func (a *API) resetOffsets(ctx context.Context, r *web.Request, body *api.Offset
 		if !plan.Share {
 			note += ", or you move the group while it runs"
 		}
-		return api.ResultView{Reset: view, Notes: []string{note}}, nil
+		return api.ResultView{Reset: view, Notes: []string{note}, Refused: true}, nil
 	}
 	if !r.DryRun {
 		err = commitWhenLoaded(ctx, a.adminOf(r, name), plan.ResetPlan)

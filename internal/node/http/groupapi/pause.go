@@ -158,7 +158,7 @@ func (a *API) resumeGroup(ctx context.Context, r *web.Request, _ *web.NoBody) (a
 	} else {
 		a.prepareResume(ctx, r, v)
 	}
-	err = a.Kafka.Store.SetConfig(ctx, metadata.ResumeGroup(name, "an operator's request"), r.DryRun)
+	err = a.Kafka.Store.SetConfig(ctx, metadata.ResumeGroup(name, "a request of "+pausedBy(r)), r.DryRun)
 	if !r.DryRun {
 		r.Client.Audit("resume group "+web.Clip(name), err)
 	}

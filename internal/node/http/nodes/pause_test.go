@@ -141,7 +141,9 @@ func TestPauseEndsByItself(t *testing.T) {
 			t.Fatal("the pause has not ended")
 		}
 		_, timeline := n.Request(t, "GET /v1/timeline?category=configuration", "")
-		for _, want := range []string{"Group g paused until", "Group g resumed", "the time of its pause is over"} {
+		for _, want := range []string{
+			"Group g paused until", " UTC by " + longer.Pause.By, "Group g resumed", "the time of its pause is over",
+		} {
 			if !strings.Contains(timeline, want) {
 				t.Errorf("the timeline lacks %q: %s", want, timeline)
 			}
@@ -167,7 +169,7 @@ func TestPausedGroupIsExplained(t *testing.T) {
 			t.Error(why)
 		}
 		browser := nodetest.VisitTab(t, n).Login("", nodetest.AliceToken)
-		browser.Want("groups", 200, ">paused</span>")
+		browser.Want("groups", 200, ">Paused</span>")
 		browser.Want("group-resume?group=g", 200, "was paused by User:alice")
 		browser.Want("group-resume?group=g", 200, "Done", confirmation(browser, "group-resume?group=g")...)
 		n.AwaitProblems(t)

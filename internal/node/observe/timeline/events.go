@@ -166,7 +166,7 @@ func stateKind(b *metadata.Broker) *kind {
 	return &nodeRecovered
 }
 
-// pauseChanged describes a pause or its end. Only the audit log and the group itself name the user.
+// pauseChanged describes a pause or its end. The cause of the end names who has resumed the group.
 func (e *event) pauseChanged(after *metadata.Image, group string) {
 	e.kind = &groupResumed
 	e.detail = clip(group)
@@ -179,6 +179,7 @@ func (e *event) pauseChanged(after *metadata.Image, group string) {
 	if !p.Until.IsZero() {
 		e.detail += " until " + p.Until.Format(time.DateTime) + " UTC"
 	}
+	e.detail += " by " + clip(p.By)
 }
 
 // configChanged describes a change of configuration, unless all values are the same.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -47,7 +48,7 @@ func (r ruleRow) Remove() string {
 	if r.Resource == "cluster" && name == acl.ClusterName {
 		param, name = "cluster", "true"
 	}
-	if param == "" || acl.Principal(r.Principal) != r.Principal || param == "topics" && strings.ContainsAny(name, ", ") {
+	if param == "" || acl.Principal(r.Principal) != r.Principal || param == "topics" && !slices.Equal(words(name), []string{name}) {
 		return ""
 	}
 	user, literal := r.User(), ""
@@ -71,11 +72,12 @@ func ruleRows(rules []api.RuleView) (rows []ruleRow) {
 	return rows
 }
 
-func ruleTabs(r *request) []anchor {
+// ruleTabs returns the tabs of the pages about ACLs, for a user or "".
+func ruleTabs(r *request, user string) []anchor {
 	return []anchor{
-		{Label: "ACL list", URL: href("acls", "user", r.param("user")), Current: r.path == "acls"},
+		{Label: "ACL list", URL: href("acls", "user", user), Current: r.path == "acls"},
 		{Label: "Roles", URL: "roles", Current: r.path == "roles"},
-		{Label: "Check a permission", URL: href("acl-why", "user", r.param("user")), Current: r.path == "acl-why"},
+		{Label: "Check a permission", URL: href("acl-why", "user", fieldText(user)), Current: r.path == "acl-why"},
 	}
 }
 
@@ -102,13 +104,13 @@ func rulesPage(r *request) (*page, error) {
 	}
 	p := &page{
 		Title: "ACLs", Subtitle: "A client may do only what an ACL allows. A denial is stronger than any permission.",
-		Tabs: ruleTabs(r), Command: command("acl", "list"), Template: "acls", Data: view,
+		Tabs: ruleTabs(r, user), Command: command("acl", "list"), Template: "acls", Data: view,
 	}
 	if user != "" {
 		p.Title, p.Crumbs, p.Command = "ACLs of "+user, []anchor{{Label: "ACLs", URL: "acls"}}, commandOn("acl list", user)
 	}
 	if view.Enabled {
-		p.Buttons = []anchor{{Label: "Add ACLs", URL: href("acl-add", "user", user), Tone: "primary"}}
+		p.Buttons = []anchor{{Label: "Add ACLs", URL: href("acl-add", "user", fieldText(user)), Tone: "primary"}}
 		if user != "" && view.Total > 0 {
 			p.Buttons = append(p.Buttons, anchor{Label: "Remove all ACLs", URL: href("acl-remove", "user", user), Tone: "danger"})
 		}
@@ -116,22 +118,13 @@ func rulesPage(r *request) (*page, error) {
 	return p, nil
 }
 
-// selectedRules returns the ACLs that the fields or parameters of a request name.
+// selectedRules returns the ACLs that a request names, without their user, groups and transactional
+// IDs. A form has lists of those, and a link one exact name.
 func selectedRules(r *request) api.RuleSelection {
-	list := func(name string) []string {
-		return strings.FieldsFunc(r.param(name), func(c rune) bool { return c == ',' || c == ' ' })
-	}
-	s := api.RuleSelection{
-		User: r.param("user"), Permission: r.param("permission"), Operations: list("operations"), Topics: list("topics"),
+	return api.RuleSelection{
+		Permission: r.param("permission"), Operations: words(r.param("operations")), Topics: words(r.param("topics")),
 		Cluster: r.param("cluster") == "true", Literal: r.param("literal") == "true", Host: r.param("host"),
 	}
-	if group := r.param("group"); group != "" {
-		s.Groups = []string{group}
-	}
-	if id := r.param("transactional_id"); id != "" {
-		s.TransactionalIDs = []string{id}
-	}
-	return s
 }
 
 // ruleCommand returns the subcommand of `chronik acl` with the arguments for a selection.
@@ -173,29 +166,64 @@ func operationOptions() (options []option) {
 }
 
 func addRules(r *request) (*form, error) {
+	const listHelp = `Here and below, separate names by commas, and quote a name that has one: "a,b".`
 	return &form{
 		Title: "Add ACLs", Verb: "Add the ACLs", Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
 		Intro: "A consumer needs read on its topics and its group, a producer write on its topics.",
 		Fields: []field{
-			{Name: "user", Label: "User", Required: true, Help: "* is everyone, and Role:NAME a role."},
+			{Name: "user", Label: "User", Required: true, Help: "* is everyone, and Role:NAME a role. " + listHelp},
 			{Name: "permission", Label: "Permission", Kind: "select", Required: true, Options: []option{{"allow", "Allow"}, {"deny", "Deny"}}},
 			{Name: "operations", Label: "Operations", Required: true, Placeholder: "read, write", Options: operationOptions()},
 			{Name: "topics", Label: "Topics", Placeholder: "orders, payments-*",
 				Help: "Here and below, a * at the end stands for all names that begin with the rest."},
-			{Name: "group", Label: "Consumer group"},
-			{Name: "transactional_id", Label: "Transactional ID"},
+			{Name: "group", Label: "Consumer groups", Placeholder: "billing, audit-*"},
+			{Name: "transactional_id", Label: "Transactional IDs"},
 			{Name: "cluster", Label: "The cluster itself", Kind: "checkbox", Help: "Its nodes, users, ACLs and quotas."},
 			{Name: "host", Label: "Only from this IP address"},
 		},
-		Change: func() (change, error) {
-			s := selectedRules(r)
-			return change{
-				Method: http.MethodPost, Path: v1("acls"), Body: s, Result: new(changedRules), Details: "acl-changes",
-				Command: ruleCommand(s.Permission, s), Will: "These ACLs will apply at once.", Did: "These ACLs apply now.",
-				Next: anchor{Label: "Show the user's ACLs", URL: href("acls", "user", s.User)},
-			}, nil
-		},
+		Change: func() (change, error) { return newRules(r) },
 	}, nil
+}
+
+// newRules returns the change for the form of addRules. /v1 takes one user at a time.
+func newRules(r *request) (change, error) {
+	users, s := userNames(r.param("user")), selectedRules(r)
+	if len(users) == 0 {
+		return change{}, badField("user", "required")
+	}
+	s.Groups, s.TransactionalIDs = names(r.param("group")), names(r.param("transactional_id"))
+	result := new(changedRules)
+	c := change{
+		Result: result, Details: "acl-changes", Outcome: accessOutcome(&result.ResultView),
+		Will: "These ACLs will apply at once.", Did: "These ACLs apply now.",
+		Next: anchor{Label: "Show the user's ACLs", URL: href("acls", "user", users[0])},
+	}
+	if len(users) > 1 {
+		c.Next = anchor{Label: "Show all ACLs", URL: "acls"}
+	}
+	var commands []string
+	for _, s.User = range users {
+		commands = append(commands, ruleCommand(s.Permission, s))
+	}
+	if !slices.Contains(commands, "") {
+		c.Command = strings.Join(commands, " && ")
+	}
+	c.Run = func(dryRun bool) error {
+		for i, user := range users {
+			s.User = user
+			var one api.ResultView
+			err := change{Method: http.MethodPost, Path: v1("acls"), Body: s, Result: &one}.run(r, dryRun)
+			if err != nil && i > 0 && !dryRun {
+				return fmt.Errorf("%w; only the ACLs of %s were added", err, join(users[:i]))
+			} else if err != nil {
+				return err
+			}
+			result.Rules = append(result.Rules, one.Rules...)
+			result.Notes = slices.Compact(append(result.Notes, one.Notes...))
+		}
+		return nil
+	}
+	return c, nil
 }
 
 func removeRules(r *request) (*form, error) {
@@ -203,6 +231,13 @@ func removeRules(r *request) (*form, error) {
 		Title: "Remove ACLs", Verb: "Remove the ACLs", Danger: true, Crumbs: []anchor{{Label: "ACLs", URL: "acls"}},
 		Change: func() (change, error) {
 			s := selectedRules(r)
+			s.User = r.param("user")
+			if group := r.param("group"); group != "" {
+				s.Groups = []string{group}
+			}
+			if id := r.param("transactional_id"); id != "" {
+				s.TransactionalIDs = []string{id}
+			}
 			if len(s.Operations) == 0 && len(s.Topics) > 0 { // the command line cannot express this selection
 				return change{}, badField("operations", "required with topics")
 			}
@@ -210,8 +245,10 @@ func removeRules(r *request) (*form, error) {
 			if s.Permission != "" {
 				flags = []string{"--permission", s.Permission}
 			}
+			result := new(changedRules)
 			return change{
-				Method: http.MethodDelete, Path: v1("acls"), Body: s, Result: new(changedRules), Details: "acl-changes",
+				Method: http.MethodDelete, Path: v1("acls"), Body: s, Result: result, Details: "acl-changes",
+				Shown: func() any { return result.Rules }, Outcome: accessOutcome(&result.ResultView),
 				Command: ruleCommand("remove", s, flags...), Will: "These ACLs will be removed.", Did: "These ACLs were removed.",
 			}, nil
 		},
@@ -243,16 +280,18 @@ func whyPage(r *request) (*page, error) {
 		{Name: "host", Label: "From the IP address", Placeholder: "any"},
 		{Name: "role", Label: "Role in the token", Placeholder: "none"},
 	}}
-	for i := range view.Fields {
-		view.Fields[i].Value = r.param(view.Fields[i].Name)
+	given, labels := map[string]string{}, map[string]string{}
+	for i, each := range view.Fields {
+		view.Fields[i].Value = r.param(each.Name)
+		given[each.Name], labels[each.Name] = unquoted(r.param(each.Name)), each.Label
 	}
 	p := &page{Title: "ACLs", Subtitle: "Find out whether a user may do something, and which ACL decides.",
-		Tabs: ruleTabs(r), Template: "acl-why", Data: &view}
-	if r.param("user") == "" || r.param("operation") == "" {
+		Tabs: ruleTabs(r, given["user"]), Template: "acl-why", Data: &view}
+	if given["user"] == "" || given["operation"] == "" {
 		return p, nil
 	}
-	s := api.RuleSelection{User: r.param("user"), Operations: []string{r.param("operation")}, Host: r.param("host")}
-	resource, name := cmp.Or(r.param("resource"), "topic"), r.param("name")
+	s := api.RuleSelection{User: given["user"], Operations: []string{given["operation"]}, Host: given["host"]}
+	resource, name := cmp.Or(r.param("resource"), "topic"), given["name"]
 	switch resource {
 	case "topic":
 		s.Topics = []string{name}
@@ -266,13 +305,13 @@ func whyPage(r *request) (*page, error) {
 		return nil, badField("resource", "want topic, group, transactional_id or cluster")
 	}
 	answer := load[api.DecisionsView](r, href(v1("acls", "why"), "user", s.User, "operation", s.Operations[0], resource, name,
-		"host", s.Host, "role", r.param("role")))
-	if view.Err = answer.Err; view.Err != nil {
+		"host", s.Host, "role", given["role"]))
+	if view.Err = labelled(answer.Err, labels); view.Err != nil {
 		p.Status = statusOf(view.Err)
 		return p, nil
 	}
 	var flags []string
-	if role := r.param("role"); role != "" {
+	if role := given["role"]; role != "" {
 		flags = []string{"--role", role}
 	}
 	view.Decision, p.Command = &answer.Value.Decisions[0], ruleCommand("why", s, flags...)

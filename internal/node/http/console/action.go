@@ -3,14 +3,10 @@ package console
 import (
 	"cmp"
 	"crypto/rand"
-	"crypto/sha256"
-	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
-	"chronik/internal/base/contain"
 	"chronik/internal/base/shell"
 	"chronik/internal/node/http/api"
 )
@@ -44,6 +40,7 @@ type field struct {
 	Placeholder string
 	Help        string
 	Required    bool
+	Exact       bool // keep the white space around a text of one line
 	Invalid     bool // set by runAction
 }
 
@@ -60,6 +57,12 @@ type change struct {
 	Run func(dryRun bool) error
 	// Previewed holds values from the dry run. Run sets them, and the confirmation posts them back.
 	Previewed map[string]string
+	// Shown returns the facts in a dry run's Result on which the visitor's decision rests. A
+	// confirmation repeats the dry run, and is applied only if they are the same. Leave out what
+	// changes all the time, such as numbers of records. form.Change must return a new Result.
+	Shown func() any
+	// Outcome judges Result. It returns nil if Will or Did is true of it.
+	Outcome func(dryRun bool) *outcome
 
 	Command   string // the equivalent command line; see command
 	Will, Did string // one sentence each, for the dry run and for the result
@@ -81,6 +84,7 @@ type actionView struct {
 	ReadOnly string
 	Err      error
 	Planned  change
+	Outcome  *outcome
 	Topic    api.TopicView // the topic that the action applies to, if any
 	// Basis and Once are hidden fields of the confirmation; see checkConfirmation.
 	Basis, Once string
@@ -109,36 +113,68 @@ func runAction(r *request, describe func(*request) (*form, error)) (*page, error
 		}
 		return p, nil // the page still shows the command, which the visitor may be able to run
 	}
-	var unconfirmed error
 	if view.Err == nil {
 		view.Topic = subjectOf(r, f)
-		if view.Basis = basisOf(f, view.Planned, view.Topic); step == stepApply {
-			unconfirmed = checkConfirmation(r, view)
-		}
-		if unconfirmed != nil {
-			step = stepPreview
-		}
-		if view.Err = unconfirmed; unconfirmed == nil || !f.Direct {
-			view.Err = view.Planned.run(r, step != stepApply)
-		}
+		step = view.perform(r, step)
+	} else {
+		step = stepForm
 	}
 	if view.Err != nil {
-		p.Status = statusOf(view.Err)
-		for i := range f.Fields {
-			f.Fields[i].Invalid = f.Fields[i].Name == fieldOf(view.Err)
-		}
+		p.Status, view.Err = statusOf(view.Err), f.explain(view.Err)
+	}
+	if step == stepForm {
 		return p, nil
+	}
+	if view.Planned.Outcome != nil {
+		view.Outcome = view.Planned.Outcome(step == stepPreview)
 	}
 	end := "action-next"
 	p.Subtitle, p.Template = "", "action-result"
 	if step == stepPreview {
 		p.Template, end = "action-preview", "action-confirm"
 	}
-	if view.Err = unconfirmed; unconfirmed != nil {
-		p.Status = statusOf(unconfirmed)
-	}
 	p.more = []fragment{{view.Planned.Details, view.Planned.Result}, {end, view}}
 	return p, nil
+}
+
+// perform makes the dry run or the change, and returns the step to show: the form after a failure,
+// and a new dry run after a confirmation that must not be applied. v.Err then says why.
+func (v *actionView) perform(r *request, step string) string {
+	// Whether a dry run is out of date may show only in its result, so repeat it first.
+	rehearse := step == stepPreview || v.Planned.Shown != nil && r.PostForm.Has("basis")
+	if rehearse {
+		if v.Err = v.Planned.run(r, true); v.Err != nil {
+			return stepForm
+		}
+	}
+	v.Basis = v.basis(rehearse)
+	if step == stepPreview {
+		return stepPreview
+	}
+	if v.Err = checkConfirmation(r, v); v.Err != nil {
+		if v.Direct {
+			return stepForm
+		}
+		if rehearse {
+			return stepPreview
+		}
+		if err := v.Planned.run(r, true); err != nil {
+			v.Err = err
+			return stepForm
+		}
+		v.Basis = v.basis(true)
+		return stepPreview
+	}
+	if rehearse { // start with an empty result
+		v.Planned, v.Err = v.plan(r)
+	}
+	if v.Err == nil {
+		v.Err = v.Planned.run(r, false)
+	}
+	if v.Err != nil {
+		return stepForm
+	}
+	return stepApply
 }
 
 // fill sets the form's fields to the values in the request.
@@ -150,6 +186,9 @@ func (f *form) fill(r *request) {
 			f.Direct = true
 		case r.Method == http.MethodPost:
 			field.Value = r.PostForm.Get(field.Name)
+			if field.Kind != "textarea" && !field.Exact {
+				field.Value = trimmed(field.Value)
+			}
 			r.Form[field.Name] = []string{field.Value} // an unchecked box overrides the URL
 		case r.Form.Has(field.Name):
 			field.Value = r.param(field.Name)
@@ -186,22 +225,6 @@ func (c change) run(r *request, dryRun bool) error {
 	return r.send(c.Method, c.Path, c.Body, c.Result)
 }
 
-// number returns the integer in a field or a parameter; nil if the value is empty.
-func number[T ~int | ~int16 | ~int32 | ~int64](r *request, name string) (*T, error) {
-	text := strings.TrimSpace(r.param(name))
-	if text == "" {
-		return nil, nil
-	}
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil {
-		return nil, badField(name, "%q is not a whole number", text)
-	}
-	if int64(T(n)) != n {
-		return nil, badField(name, "%d is out of range", n)
-	}
-	return new(T(n)), nil
-}
-
 // command returns a command line of chronik that can be pasted into a shell; "" if there is
 // none for the arguments.
 func command(args ...string) string {
@@ -222,59 +245,4 @@ func commandOn(subcommand, name string, flags ...string) string {
 		return command(slices.Concat(strings.Fields(subcommand), flags, []string{"--", name})...)
 	}
 	return command(slices.Concat(strings.Fields(subcommand), []string{name}, flags)...)
-}
-
-// A browser can confirm an action long after its dry run, and more than once. The functions below
-// refuse a confirmation whose dry run is out of date, or that was sent before. A POST without the
-// hidden fields "basis" and "once" is not from a page, and is not checked.
-
-// subjectOf returns the topic that an action applies to; the zero value if there is none.
-func subjectOf(r *request, f *form) api.TopicView {
-	if f.Direct || r.param("topic") == "" {
-		return api.TopicView{}
-	}
-	return load[api.TopicView](r, v1("topics", r.param("topic"))).Value // ignore errors: the action itself reports them
-}
-
-// basisOf returns a digest of a dry run's text, and of the identity of its topic.
-func basisOf(f *form, c change, topic api.TopicView) string {
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q", f.Intro, c.Will, topic.ID)))
-}
-
-// checkConfirmation returns why a confirmation must not be applied.
-func checkConfirmation(r *request, view *actionView) error {
-	switch posted := r.PostForm; {
-	case posted.Get("retyped") != view.Retype:
-		return statusError(http.StatusBadRequest, "nothing was changed: type %s to confirm", view.Retype)
-	case posted.Has("once") && !r.console.sent.add(r.with()+" "+posted.Encode()):
-		return statusError(http.StatusConflict,
-			"this form was sent before, and was not applied again: check the result before you repeat it")
-	case posted.Has("basis") && posted.Get("basis") != view.Basis:
-		return statusError(http.StatusConflict,
-			"nothing was changed, because the dry run is out of date: check this new one")
-	}
-	return nil
-}
-
-// sentMax is the number of confirmations that a node remembers.
-const sentMax = 1024
-
-// sentForms has the digests of the latest confirmations. The zero value is ready.
-type sentForms struct {
-	mu struct {
-		contain.Mutex
-		digests [][sha256.Size]byte // the oldest first
-	}
-}
-
-// add remembers a form, and reports whether the form is new.
-func (s *sentForms) add(form string) bool {
-	digest := sha256.Sum256([]byte(form))
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if slices.Contains(s.mu.digests, digest) {
-		return false
-	}
-	s.mu.digests = append(s.mu.digests[max(0, len(s.mu.digests)+1-sentMax):], digest)
-	return true
 }

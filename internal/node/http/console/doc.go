@@ -1,7 +1,7 @@
 // Package console is the web console at /console/. The console is a client of /v1 inside the
 // process: each fact on a page and each action is a documented route, called with the visitor's
 // identity (see [Visitor]). The package therefore checks no permissions. Its only state is the list
-// of recent confirmations in action.go. Start reading at console.go.
+// of recent confirmations in action_confirm.go. Start reading at console.go.
 //
 // # URLs
 //
@@ -64,6 +64,10 @@
 //			},
 //		}, nil
 //	}
+//
+// Fields of one line arrive trimmed; field_values.go splits lists. Errors name a field by its
+// label; see field_errors.go. If the dry run shows facts that can change, set change.Shown. If the
+// request can succeed without doing what Did says, set change.Outcome.
 //
 // # Offering only what works
 //

@@ -90,7 +90,7 @@ func explainGroupPage(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	view := &groupDetail{GroupView: g, Badge: groupBadge(g.State), Rebalances: slices.Clone(g.History)}
+	view := &groupDetail{GroupView: g, Badge: groupBadge(g.GroupRow), Rebalances: slices.Clone(g.History)}
 	slices.Reverse(view.Rebalances)
 	p.Data, p.Command = view, commandOn("explain", g.ExactName(), "--group")
 	return p, nil

@@ -39,6 +39,8 @@ func functions() template.FuncMap {
 		"bar":       newBar,    // bar VALUE TOTAL TONE, for the template "bar"
 		"empty":     newEmpty,  // empty TITLE TEXT [COMMAND], for the template "empty"
 		"refused":   refused,   // whether an error is a lack of permission
+
+		"groupBadge": groupBadge, // the state of an api.GroupRow, for the template "badge"
 	}
 }
 

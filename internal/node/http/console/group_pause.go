@@ -65,7 +65,7 @@ func pauseGroup(r *request) (*form, error) {
 		body := api.PauseChange{Uncommitted: r.param("uncommitted")}
 		flags := moveFlags(body.Uncommitted, false)
 		will := "The group will be paused until it is resumed."
-		if text := strings.TrimSpace(r.param("for_ms")); text != "" {
+		if text := r.param("for_ms"); text != "" {
 			length, err := units.ParseDuration(text)
 			if err != nil {
 				return change{}, badField("for_ms", "%v", err)
@@ -74,8 +74,16 @@ func pauseGroup(r *request) (*form, error) {
 			flags = append(flags, "--for="+text)
 			will = fmt.Sprintf("The group will be paused for %s.", text)
 		}
+		result := new(api.ResultView)
 		return change{
-			Method: http.MethodPut, Path: v1("group-pauses", name), Body: body, Details: "group-pause",
+			Method: http.MethodPut, Path: v1("group-pauses", name), Body: body, Result: result, Details: "group-pause",
+			Shown: func() any { return result.Pause.Before },
+			Outcome: func(dryRun bool) *outcome {
+				if result.Pause.Stopped() {
+					return nil
+				}
+				return doneBut(dryRun, "Not all members have stopped yet.", "The pause is stored.")
+			},
 			Command: commandOn("group pause", name, flags...), Will: will, Did: "The group is paused.",
 			Next: anchor{Label: "Show the group", URL: f.Back},
 		}, nil
@@ -93,14 +101,39 @@ func resumeGroup(r *request) (*form, error) {
 	}
 	return &form{
 		Title: "Resume the group", Verb: "Resume the group", Crumbs: groupCrumbs(name), Back: c.Next.URL,
-		Change: func() (change, error) { return c, nil },
+		Change: func() (change, error) {
+			result := new(api.ResultView)
+			c.Result = result
+			c.Shown = func() any { return result.Pause.Before }
+			c.Outcome = func(dryRun bool) *outcome { return resumeOutcome(result.Pause, dryRun) }
+			return c, nil
+		},
 	}, nil
+}
+
+func resumeOutcome(v *api.PauseState, dryRun bool) *outcome {
+	switch {
+	case v.Before == nil:
+		return unchanged(dryRun, "The group is not paused.")
+	case len(v.Overtaken) > 0:
+		return doneBut(dryRun, "Resumed, but records were lost.", "The members get records again within a few seconds.")
+	}
+	return nil
+}
+
+// moveOutcome judges a reset or a skip; m is nil unless it was made while the group runs.
+func moveOutcome(m *api.GroupMove, dryRun bool) *outcome {
+	if m == nil || m.Paused || m.Unjoined == "" {
+		return nil
+	}
+	return doneBut(dryRun, "Done, but perhaps without effect.", "The offsets were moved.")
 }
 
 // runningSkip is the data of the template "running-skip".
 type runningSkip struct {
 	Place recordPlace
 	Notes []string
+	move  *api.GroupMove
 	// Other is the other record at which the member may be stuck; nil if there is none.
 	Other    *recordPlace
 	OtherURL string // the page that skips it
@@ -143,12 +176,14 @@ func skipWhileRunning(r *request, g *api.GroupView, place recordPlace) *form {
 				"the group has passed %v and is at offset %d, so there is nothing to skip", place, s.From)
 		}
 		details.Notes = append(result.GroupSkip.Effects(name), result.Move.Effects(dryRun)...)
+		details.move = result.Move
 		return nil
 	}
 	c := change{
 		Run: run, Result: details, Details: "running-skip", Command: skipCommand(name, body),
-		Will: "The group will never get this record." + abortedBefore(r, place),
-		Did:  "The group continues after the record.", Next: anchor{Label: "Show the group", URL: f.Back},
+		Outcome: func(dryRun bool) *outcome { return moveOutcome(details.move, dryRun) },
+		Will:    "The group will never get this record." + abortedBefore(r, place),
+		Did:     "The group continues after the record.", Next: anchor{Label: "Show the group", URL: f.Back},
 	}
 	if details.Other != nil && details.Other.Offset > place.Offset {
 		f.Verb = "Continue at the committed offset"

@@ -6,9 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
-	"unicode"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/node/http/api"
@@ -41,7 +39,7 @@ func resetGroup(r *request) (*form, error) {
 
 // resetPosition returns the position of the form as `chronik group reset-offsets --to` takes it.
 func resetPosition(r *request) (string, error) {
-	kind, value := r.param("position"), strings.TrimSpace(r.param("value"))
+	kind, value := r.param("position"), r.param("value")
 	switch p, err := api.ParsePosition(value, time.Now()); {
 	case !slices.Contains([]string{"start", "end", "time", "offset", "last"}, kind):
 		return "", badField("position", "choose a position")
@@ -85,10 +83,7 @@ func resetChange(r *request, group string) (change, error) {
 		To: to, Running: r.param("running") == "true",
 		Uncommitted: r.param("uncommitted"), Force: r.param("force") == "true",
 	}
-	separates := func(c rune) bool { return c == ',' || unicode.IsSpace(c) }
-	for topic := range strings.FieldsFuncSeq(r.param("topics"), separates) {
-		body.Topics = append(body.Topics, topic)
-	}
+	body.Topics = words(r.param("topics"))
 	return resetTo(r, group, body, new(resetDetails)), err
 }
 
@@ -104,6 +99,7 @@ func resetTo(r *request, group string, body api.OffsetsChange, details *resetDet
 	body.WithUnread = body.Running // the dry run shows these records, and the visitor confirms it
 	flags = append(flags, moveFlags(body.Uncommitted, body.Force)...)
 	previewed := map[string]string{}
+	var judged *outcome
 	run := func(dryRun bool) error {
 		path := v1("offsets", group)
 		if dryRun {
@@ -126,12 +122,17 @@ func resetTo(r *request, group string, body api.OffsetsChange, details *resetDet
 		if result.Move != nil {
 			details.Notes = append(details.Notes, result.Move.Effects(dryRun)...)
 		}
+		judged = moveOutcome(result.Move, dryRun)
+		if result.Refused {
+			judged, details.Notes = wouldBeRefused(result.Notes[0]), result.Notes[1:]
+		}
 		exact, err := json.Marshal(exactOffsets(body, result.Reset))
 		previewed["previewed"] = string(exact)
 		return err
 	}
 	return change{
 		Run: run, Result: details, Previewed: previewed, Details: "group-reset",
+		Outcome: func(bool) *outcome { return judged },
 		Command: commandOn("group reset-offsets", group, flags...),
 		Will:    "The group will continue at exactly these offsets.", Did: "The group continues at these offsets.",
 		Next: anchor{Label: "Show the group", URL: href("group", "group", group)},

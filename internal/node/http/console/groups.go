@@ -79,20 +79,25 @@ func loadGroups(r *request) *groupList {
 	var found api.GroupPage
 	list.Err = r.get(list.Filter.path(r, "consumer-groups"), &found)
 	for _, g := range found.Groups {
-		list.Rows, list.Largest = append(list.Rows, groupListRow{g, groupBadge(g.State)}), max(list.Largest, g.Lag)
+		list.Rows, list.Largest = append(list.Rows, groupListRow{g, groupBadge(g.GroupRow)}), max(list.Largest, g.Lag)
 	}
 	list.Missing, list.Pager = found.Missing, r.pagerAfter(found.Next, counted(found.Total, "group"))
 	return list
 }
 
-func groupBadge(state string) badge {
-	switch state {
-	case "Stable":
-		return badge{"ok", state}
-	case "Empty":
-		return badge{"", state}
+// groupBadge returns the state of a group. To its coordinator, a paused group is stable.
+func groupBadge(g api.GroupRow) badge {
+	switch {
+	case g.Pause != nil && g.Pause.Runs != "":
+		return badge{"bad", "Paused, but runs"}
+	case g.Pause != nil:
+		return badge{"warn", "Paused"}
+	case g.State == "Stable":
+		return badge{"ok", g.State}
+	case g.State == "Empty":
+		return badge{"", g.State}
 	}
-	return badge{"warn", state}
+	return badge{"warn", g.State}
 }
 
 func groupsPage(r *request) (*page, error) {
@@ -178,7 +183,7 @@ func groupPage(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	view := &groupDetail{GroupView: g, Badge: groupBadge(g.State), ByLag: r.param("sort") == "lag"}
+	view := &groupDetail{GroupView: g, Badge: groupBadge(g.GroupRow), ByLag: r.param("sort") == "lag"}
 	view.History = load[api.LagHistory](r, v1("lag", g.ExactName()))
 	if view.History.Err == nil {
 		view.Charts = lagCharts(&view.History.Value, time.Now())
@@ -260,7 +265,7 @@ func groupMembersPage(r *request) (*page, error) {
 		}
 	}
 	members, pages := paginate(r, g.MemberRows)
-	view := &groupDetail{GroupView: g, Badge: groupBadge(g.State), Pager: pages}
+	view := &groupDetail{GroupView: g, Badge: groupBadge(g.GroupRow), Pager: pages}
 	for _, m := range members {
 		row := memberAssignment{GroupMember: m, Lag: lags[m.ID], MoreTopics: max(0, len(m.Partitions)-memberTopicsMax)}
 		row.Uncommitted = uncommitted[m.ID]
@@ -343,8 +348,10 @@ func deleteGroup(r *request) (*form, error) {
 		Title: "Delete the group", Verb: "Delete the group", Danger: true,
 		Crumbs: groupCrumbs(name), Back: href("group", "group", name),
 		Change: func() (change, error) {
+			result := new(api.ResultView)
 			return change{
-				Method: http.MethodDelete, Path: v1("consumer-groups", name), Details: "group-delete",
+				Method: http.MethodDelete, Path: v1("consumer-groups", name), Result: result, Details: "group-delete",
+				Shown:   func() any { return []any{result.Group.Offsets, result.Group.Topics} },
 				Command: commandOn("group delete", name), Next: anchor{Label: "Show all groups", URL: "groups"},
 				Will: "The group and its committed offsets will be deleted. " +
 					"Consumers that join it later begin where their auto.offset.reset says, " +

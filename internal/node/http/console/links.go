@@ -152,7 +152,9 @@ func resumeLinkedTopic(r *request) (*form, error) {
 			if i > 0 {
 				flags = []string{"--" + actions[i].Value}
 			}
+			result := new(api.ResultView)
 			return change{
+				Result: result, Shown: func() any { return result.Link }, Details: "link-resumed",
 				Method: http.MethodPost, Path: v1("links", name, "resume"), Body: api.LinkResumption{Topic: topic, Action: actions[i].Value},
 				Command: commandOn("link resume", topic, flags...), Will: actions[i].Label + ".", Did: "The topic " + topic + " follows its source again.",
 			}, nil

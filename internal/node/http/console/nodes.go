@@ -239,14 +239,17 @@ func headOf[T any](rows []T) head[T] {
 
 type movesView struct {
 	part[api.BalanceView]
-	Moving        []api.MovingView // the moves on this page
-	Pager         pager
-	Bytes, Copied int64 // totals over all moves in progress
-	Rate          int64
-	PlannedBytes  int64
-	Planned       head[api.MoveView]
-	Unmet         head[api.UnmetView]
-	Placed        head[api.PlacedTopicView]
+	Moving []api.MovingView // the moves on this page
+	Pager  pager
+	// Left and LeftBytes are the moves that are in progress or will start, and what they have yet
+	// to copy. A sum of the copied bytes would fall whenever a move ends.
+	Left         int
+	LeftBytes    int64
+	Rate         int64
+	PlannedBytes int64
+	Planned      head[api.MoveView]
+	Unmet        head[api.UnmetView]
+	Placed       head[api.PlacedTopicView]
 }
 
 func movesPage(r *request) (*page, error) {
@@ -267,10 +270,16 @@ func movesPage(r *request) (*page, error) {
 	v.Planned, v.Unmet = headOf(plan.Planned), headOf(plan.Unmet)
 	v.Placed = headOf(plan.Placed.Topics)
 	for _, m := range plan.Moving {
-		v.Bytes, v.Copied, v.Rate = v.Bytes+m.Bytes, v.Copied+m.Copied, v.Rate+m.Rate
+		v.Left++
+		v.LeftBytes += m.Bytes - m.Copied
+		v.Rate += m.Rate
 	}
 	for _, m := range plan.Planned {
 		v.PlannedBytes += m.Bytes
+		if m.Postponed != api.PostponedDisabled {
+			v.Left++
+			v.LeftBytes += m.Bytes
+		}
 	}
 	toggle := anchor{Label: "Stop rebalancing", URL: "moves-stop"}
 	if plan.Disabled {
@@ -293,7 +302,7 @@ func moveForm(title, verb, intro string) *form {
 // partitionParameter returns the partition that the parameters name, as TOPIC/PARTITION and as the
 // path of its move.
 func partitionParameter(r *request) (name, path string, err error) {
-	topic := strings.TrimSpace(r.param("topic"))
+	topic := r.param("topic")
 	if topic == "" {
 		return "", "", badField("topic", "required")
 	}
@@ -317,7 +326,7 @@ func startMove(r *request) (*form, error) {
 			return change{}, err
 		}
 		var to []kafka.BrokerID
-		for word := range strings.FieldsSeq(strings.ReplaceAll(r.param("to"), ",", " ")) {
+		for _, word := range words(r.param("to")) {
 			id, err := strconv.ParseInt(word, 10, 32)
 			if err != nil {
 				return change{}, badField("to", "%q is not the ID of a node", word)
@@ -406,7 +415,15 @@ func releasePlaced(r *request) (*form, error) {
 	}
 	f := moveForm("Release "+what, "Release", "")
 	f.Change = func() (change, error) {
+		result := new(api.ResultView)
 		return change{
+			Result: result, Shown: func() any { return result.Released }, Details: "move-released",
+			Outcome: func(dryRun bool) *outcome {
+				if v := result.Released; v == nil || len(v.Topics)+len(v.Emptied) > 0 {
+					return nil
+				}
+				return unchanged(dryRun, "No operator has placed these partitions.")
+			},
 			Method: "PATCH", Path: v1("rebalance"), Body: api.RebalanceChange{Release: &release}, Command: equal,
 			Will: "The cluster will be free to move " + what + ".", Did: "The cluster may move " + what + " again.",
 		}, nil

@@ -121,7 +121,8 @@ func TestMovesPage(t *testing.T) {
 		Placed:  api.PlacedView{Topics: []api.PlacedTopicView{{Name: "pinned"}}},
 	}
 	page := newSite(t, map[string]any{"GET /v1/rebalance": plan}).get("moves").want(200,
-		"1, 2 → 1, 3", "1 KiB of 2 KiB", "move-cancel?partition=0&topic=orders", "and 9,980 more", "no space", "4 → 2", "10,000 → 0",
+		"1, 2 → 1, 3", "1 KiB of 2 KiB", "for 20,000 partitions",
+		"move-cancel?partition=0&topic=orders", "and 9,980 more", "no space", "4 → 2", "10,000 → 0",
 		"moves-release?topic=pinned", "Start rebalancing")
 	if page.Body.Len() > 300_000 {
 		t.Errorf("the page has %d bytes", page.Body.Len())

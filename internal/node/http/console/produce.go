@@ -50,7 +50,7 @@ func produceFields(topic string, usual map[string]string) []field {
 		return options
 	}
 	return []field{
-		{Name: "key", Label: "Key", Help: "Leave it empty for a null key."},
+		{Name: "key", Label: "Key", Exact: true, Help: "Leave it empty for a null key."},
 		{Name: "key_format", Label: "The key is", Kind: "select", Value: usual["key"], Options: formats("Text")},
 		{Name: "value", Label: "Value", Kind: "textarea", Placeholder: `{"id": 4711}`},
 		{

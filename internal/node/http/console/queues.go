@@ -158,10 +158,33 @@ func retryLetters(r *request) (*form, error) {
 	c.Command = commandOn("queue retry", name, flags...)
 	c.Result = result
 	c.Details = "dead-retry"
+	c.Outcome = func(dryRun bool) *outcome { return retryOutcome(result.Retry, do == "skip", dryRun) }
 	c.Previewed = map[string]string{}
 	c.Run = func(dryRun bool) error { return result.run(r, body, dryRun, c.Previewed) }
 	f.Change = func() (change, error) { return c, nil }
 	return f, nil
+}
+
+// retryOutcome judges a retry, or with skip a request that only skips letters.
+func retryOutcome(v *api.RetryView, skip, dryRun bool) *outcome {
+	switch {
+	case v.Sent+v.Skipped == 0 && v.Pending > 0:
+		return unchanged(dryRun, "No record can be sent, so the letters stay pending.")
+	case v.Sent+v.Skipped == 0:
+		return unchanged(dryRun, "No letter is pending.")
+	case skip, v.Skipped+v.Pending == 0:
+		return nil
+	}
+	o := &outcome{Tone: "warn", Headline: "Partly done.", Text: "Only some of the records are in the queue again."}
+	switch {
+	case dryRun && v.Sent == 0:
+		o.Headline, o.Text = "Dry run: no record would be sent.", "Letters would only be skipped, for good."
+	case dryRun:
+		o.Headline, o.Text = "Dry run: nothing has changed yet.", "The group will get only some of the records."
+	case v.Sent == 0:
+		o.Headline, o.Text = "No record was sent.", "Letters were only skipped."
+	}
+	return o
 }
 
 // retried is the data of the template "dead-retry".
@@ -206,6 +229,12 @@ func skipInQueue(r *request, name string, place recordPlace) *form {
 		Command: command("queue", "skip", name, place.String()), Result: result, Details: "queue-skip",
 		Will: "The group will give this record up. Its members keep running, and no other record is affected.",
 		Did:  "The group has given the record up.", Next: anchor{Label: "Show the group", URL: href("group", "group", name)},
+		Outcome: func(dryRun bool) *outcome {
+			if result.Skipped == nil || !result.Skipped.DeadLettersFail {
+				return nil
+			}
+			return doneBut(dryRun, "Not finished.", "The group gives the record up, but cannot write its dead letter.")
+		},
 		Run: func(dryRun bool) error {
 			return r.send(http.MethodPatch, href(v1("queues", name), "dry_run", dryRun), api.QueueChange{Skip: place.String()}, &result.ResultView)
 		},

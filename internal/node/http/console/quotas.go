@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"net/http"
@@ -59,6 +60,9 @@ func (q quotaRow) Exact() string { return strconv.FormatFloat(q.Value, 'f', -1, 
 
 // Link returns the URL of an action on the quota.
 func (q quotaRow) Link(action string) string {
+	if action == "quota-set" { // the names fill the fields of a form
+		q.User, q.Client = fieldText(q.User), fieldText(q.Client)
+	}
 	return href(action, "user", q.User, "client_id", q.Client, "ip", q.IP, "quota", q.Name, "value", q.Exact())
 }
 
@@ -87,9 +91,10 @@ func quotasPage(r *request) (*page, error) {
 	}, nil
 }
 
-// quotaChange sets the quota that the request names, or removes it if value is nil.
-func quotaChange(r *request, value *float64) (c change, whose string) {
-	body := api.QuotaChange{User: r.param("user"), Client: r.param("client_id"), IP: r.param("ip"),
+// quotaChange sets the quota that the request names for a user and a client ID, or removes it if
+// value is nil.
+func quotaChange(r *request, user, client string, value *float64) (c change, whose string) {
+	body := api.QuotaChange{User: user, Client: client, IP: r.param("ip"),
 		Quotas: map[string]*float64{r.param("quota"): value}}
 	args := []string{"quota", "delete", r.param("quota")}
 	if value != nil {
@@ -117,7 +122,7 @@ func setQuota(r *request) (*form, error) {
 			{Name: "value", Label: "Limit on each node", Placeholder: "1MiB", Required: true},
 		},
 		Change: func() (change, error) {
-			text, err := units.Plain(r.param("quota"), strings.TrimSpace(r.param("value")))
+			text, err := units.Plain(r.param("quota"), r.param("value"))
 			if err != nil {
 				return change{}, badField("value", "%v", err)
 			}
@@ -125,7 +130,12 @@ func setQuota(r *request) (*form, error) {
 			if err != nil || math.IsNaN(value) || math.IsInf(value, 0) {
 				return change{}, badField("value", "%q is not a number", r.param("value"))
 			}
-			c, whose := quotaChange(r, &value)
+			user, userErr := oneName(r, "user", userNames)
+			client, clientErr := oneName(r, "client_id", names)
+			if err := cmp.Or(userErr, clientErr); err != nil {
+				return change{}, err
+			}
+			c, whose := quotaChange(r, user, client, &value)
 			limit := quotaRow{Name: r.param("quota"), Value: value}.Limit()
 			c.Will, c.Did = "The quota "+whose+" will be "+limit+".", "The quota "+whose+" is "+limit+"."
 			return c, nil
@@ -137,7 +147,7 @@ func deleteQuota(r *request) (*form, error) {
 	return &form{
 		Title: "Delete a quota", Verb: "Delete the quota", Danger: true, Crumbs: []anchor{{Label: "Quotas", URL: "quotas"}},
 		Change: func() (change, error) {
-			c, whose := quotaChange(r, nil)
+			c, whose := quotaChange(r, r.param("user"), r.param("client_id"), nil)
 			c.Will, c.Did = "The quota "+whose+" will be deleted.", "The quota "+whose+" was deleted."
 			return c, nil
 		},

@@ -34,6 +34,7 @@ type recordRow struct {
 	URL        string
 	Key, Value shown
 	Cells      []cell
+	State      string      // see api.Record.TransactionState
 	Opened     *openRecord // the record's details, shown below the row; nil if it is not opened
 }
 
@@ -71,7 +72,7 @@ func rowOf(r *api.Record) recordRow { return look{}.row(r, false, rowRoom) }
 func (l look) row(r *api.Record, uncommitted bool, room int) recordRow {
 	key, value := partsOf(r, l)
 	row := recordRow{
-		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp,
+		Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp, State: r.TransactionState,
 		URL: look{Key: l.Key, Value: l.Value}.on(recordURL(r.Topic, r.Partition, r.Offset, uncommitted)),
 		Key: key.revealed().brief(room / 5), Value: value.brief(room * 4 / 5), Cells: l.cells(r, room*2/5),
 	}

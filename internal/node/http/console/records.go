@@ -49,20 +49,20 @@ type recordFilter struct {
 }
 
 func filterOf(r *request) recordFilter {
-	trimmed := func(name string) string { return strings.TrimSpace(r.param(name)) }
 	from := r.when("from")
 	if from == "start" {
 		from = "0"
 	}
 	return recordFilter{
-		Topic: r.param("topic"), Query: trimmed("q"), Partition: trimmed("partition"), From: from,
+		Topic: r.param("topic"), Query: r.param("q"), Partition: trimmed(r.param("partition")), From: from,
 		Before: r.when("before"), Uncommitted: r.param("uncommitted") == "true", Live: r.param("live") == "true",
 	}
 }
 
-// toolbarNames maps the parameters of /v1 to the labels of the corresponding toolbar fields.
-var toolbarNames = map[string]string{
+// toolbarLabels maps the parameters of /v1 to the labels of the corresponding toolbar fields.
+var toolbarLabels = map[string]string{
 	"offset": "From", "since": "From", "end_offset": "Before", "until": "Before", "query": "Search",
+	"partition": "Partitions", "group_by": "Most frequent values of",
 }
 
 // path returns a path of /v1 below the topic, with the filter's parameters.
@@ -187,8 +187,9 @@ func recordsPage(r *request) (*page, error) {
 	if api.Status(view.Err) == http.StatusNotFound && f.Partition == "" {
 		return nil, view.Err
 	}
-	if name := fieldOf(view.Err); toolbarNames[name] != "" {
-		view.Err = badField(toolbarNames[name], "%s", strings.TrimPrefix(view.Err.Error(), name+": "))
+	view.Err = labelled(view.Err, toolbarLabels)
+	if view.Counts != nil {
+		view.Counts.Err = labelled(view.Counts.Err, toolbarLabels)
 	}
 	if view.Err != nil {
 		p.Status, p.Command = statusOf(view.Err), ""
@@ -213,6 +214,7 @@ func (l *recordList) read(r *request) error {
 		l.Rows = append(l.Rows, l.Look.row(&got.Records[i], f.Uncommitted, rowRoom))
 	}
 	l.describe(&got, cursor != "")
+	l.Exports = exportsOf(r, l.Look)
 	if f.Live {
 		l.Stream = l.Look.on(href("records-live", "topic", f.Topic, "uncommitted", r.param("uncommitted"), "cursor", got.Newer))
 		l.Covered = nil
@@ -231,7 +233,6 @@ func (l *recordList) read(r *request) error {
 	if got.More {
 		l.Pager.Next = r.with("cursor", got.Next, "open", "")
 	}
-	l.Exports = exportsOf(r, l.Look)
 	l.Copy = href("records-copy", "topic", f.Topic)
 	if len(got.Partitions) == 1 && len(l.Rows) > 0 {
 		only := got.Partitions[0]
@@ -365,7 +366,7 @@ func topicCrumbs(topic string) []anchor {
 }
 
 func planCopy(r *request, topic string) (change, error) {
-	body := api.CopyRequest{To: strings.TrimSpace(r.param("to")), KeepTimestamps: r.param("keep_timestamps") == "true"}
+	body := api.CopyRequest{To: r.param("to"), KeepTimestamps: r.param("keep_timestamps") == "true"}
 	body.Partitioner = partitionerOf(r)
 	var failed [4]error
 	body.Partition, failed[0] = number[int32](r, "partition")

@@ -30,7 +30,7 @@ func latestPage(r *request) (*page, error) {
 		return nil, view.Err
 	}
 	if view.Err != nil {
-		p.Status = statusOf(view.Err)
+		p.Status, view.Err = statusOf(view.Err), labelled(view.Err, map[string]string{"key": "Key"})
 		return p, nil
 	}
 	view.open(r, inListRoom)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -33,6 +32,9 @@ func (r *request) parseForm(w http.ResponseWriter, maxBytes int64) error {
 	r.Body = http.MaxBytesReader(w, r.Body, maxBytes)
 	if err := r.ParseForm(); err != nil {
 		return statusError(http.StatusBadRequest, "cannot read the request: %v", err)
+	}
+	if r.Form.Has("q") { // the text of a filter or a search
+		r.Form.Set("q", trimmed(r.param("q")))
 	}
 	return nil
 }
@@ -166,27 +168,6 @@ func (w *recorder) refusal() error {
 		p.Error = "the node responded with " + http.StatusText(w.status)
 	}
 	return &fieldError{p.Field, &api.StatusError{Status: w.status, Text: p.Error}}
-}
-
-// fieldError is an error that may concern one field of a form.
-type fieldError struct {
-	field string
-	error
-}
-
-func (e *fieldError) Unwrap() error { return e.error }
-
-// badField refuses the value of a field or a parameter.
-func badField(name, format string, args ...any) error {
-	return &fieldError{name, statusError(http.StatusBadRequest, "%s: %s", name, fmt.Sprintf(format, args...))}
-}
-
-// fieldOf returns the field that an error concerns; "" for none.
-func fieldOf(err error) string {
-	if e, ok := errors.AsType[*fieldError](err); ok {
-		return e.field
-	}
-	return ""
 }
 
 func statusError(status int, format string, args ...any) error {

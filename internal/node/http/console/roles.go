@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 
 	"chronik/internal/base/acl"
@@ -45,7 +46,7 @@ func rolesPage(r *request) (*page, error) {
 	view.Rows, view.Pager = paginate(r, view.Rows)
 	p := &page{
 		Title: "Roles", Subtitle: "The ACLs of a role apply to its members, and to clients whose OAuth token names it.",
-		Tabs: ruleTabs(r), Command: command("role", "list"), Template: "roles", Data: view,
+		Tabs: ruleTabs(r, ""), Command: command("role", "list"), Template: "roles", Data: view,
 	}
 	if view.Enabled {
 		p.Buttons = []anchor{{Label: "Add a member", URL: "role-add", Tone: "primary"}}
@@ -53,19 +54,29 @@ func rolesPage(r *request) (*page, error) {
 	return p, nil
 }
 
-// memberChange adds or removes the member that the request names.
-func memberChange(r *request, method, subcommand, will, did string) change {
-	role, user := r.param("role"), r.param("user")
+// memberChange adds or removes members of a role, with the method POST or DELETE.
+func memberChange(method, role string, users ...string) change {
+	who := "The user " + users[0]
+	if len(users) > 1 {
+		who = "Each of the users " + join(users)
+	}
+	subcommand, will, did := "add", "will get", "is"
+	if method == http.MethodDelete {
+		subcommand, will, did = "remove", "will lose", "is no longer"
+	}
 	args := []string{"role", subcommand}
-	if strings.HasPrefix(role, "-") || strings.HasPrefix(user, "-") {
+	named := append([]string{role}, users...)
+	if slices.ContainsFunc(named, func(name string) bool { return strings.HasPrefix(name, "-") }) {
 		args = append(args, "--")
 	}
 	principal := acl.RolePrefix + acl.RoleName(role)
+	result := new(api.ResultView)
 	return change{
-		Method: method, Path: v1("roles"), Body: api.RoleMembers{Role: role, Users: []string{user}}, Details: "access-notes",
-		Command: command(append(args, role, user)...),
-		Will:    "The user " + user + " " + will + " the permissions and denials of " + principal + ".",
-		Did:     "The user " + user + " " + did + " a member of " + principal + ".",
+		Method: method, Path: v1("roles"), Body: api.RoleMembers{Role: role, Users: users},
+		Result: result, Details: "access-notes", Outcome: accessOutcome(result),
+		Command: command(append(args, named...)...),
+		Will:    who + " " + will + " the permissions and denials of " + principal + ".",
+		Did:     who + " " + did + " a member of " + principal + ".",
 		Next:    anchor{Label: "Show the role's ACLs", URL: href("acls", "user", principal)},
 	}
 }
@@ -75,9 +86,16 @@ func addMember(r *request) (*form, error) {
 		Title: "Add a member to a role", Verb: "Add the member", Crumbs: []anchor{{Label: "Roles", URL: "roles"}},
 		Fields: []field{
 			{Name: "role", Label: "Role", Required: true, Help: "A new name creates the role."},
-			{Name: "user", Label: "User", Required: true},
+			{Name: "user", Label: "User", Required: true, Help: "Separate several by commas."},
 		},
-		Change: func() (change, error) { return memberChange(r, http.MethodPost, "add", "will get", "is"), nil },
+		Change: func() (change, error) {
+			users := userNames(r.param("user"))
+			if len(users) == 0 {
+				return change{}, badField("user", "required")
+			}
+			role, err := oneName(r, "role", names)
+			return memberChange(http.MethodPost, role, users...), err
+		},
 	}, nil
 }
 
@@ -85,7 +103,7 @@ func removeMember(r *request) (*form, error) {
 	return &form{
 		Title: "Remove a member from a role", Verb: "Remove the member", Danger: true, Crumbs: []anchor{{Label: "Roles", URL: "roles"}},
 		Change: func() (change, error) {
-			return memberChange(r, http.MethodDelete, "remove", "will lose", "is no longer"), nil
+			return memberChange(http.MethodDelete, r.param("role"), r.param("user")), nil
 		},
 	}, nil
 }

@@ -96,7 +96,7 @@ func createSchema(r *request) (*form, error) {
 	return &form{
 		Title: "Register a schema", Verb: "Register", Crumbs: []anchor{{Label: "Schemas", URL: "schemas"}},
 		Fields: append([]field{name}, schemaFields(api.SubjectDetail{})...),
-		Change: func() (change, error) { return registration(r, strings.TrimSpace(r.param("subject"))) },
+		Change: func() (change, error) { return registration(r, r.param("subject")) },
 	}, nil
 }
 
@@ -111,7 +111,16 @@ func editSchema(r *request) (*form, error) {
 	}
 	f.Intro = fmt.Sprintf("This is a copy of version %d. The preview checks it by the level %s: %s.",
 		s.Selected.Version, s.Compatibility, levelRule(s.Compatibility))
-	f.Fields, f.Change = schemaFields(s), func() (change, error) { return registration(r, s.Subject) }
+	f.Fields = schemaFields(s)
+	f.Change = func() (change, error) {
+		c, err := registration(r, s.Subject)
+		if s.Latest.Version > s.Selected.Version {
+			c.Will += fmt.Sprintf(" You have edited version %d, but the latest is version %d: "+
+				"check below that you drop nothing that was added since.", s.Selected.Version, s.Latest.Version)
+			f.Danger = true
+		}
+		return c, err
+	}
 	return f, nil
 }
 
@@ -151,6 +160,13 @@ func registration(r *request, subject string) (change, error) {
 			return err
 		},
 		Result: result, Details: "schema-registered", Command: registerCommand(subject, body.Schema, flags),
+		Shown: func() any { return result.Registered },
+		Outcome: func(dryRun bool) *outcome {
+			if v := result.Registered; v != nil && !v.Added {
+				return unchanged(dryRun, fmt.Sprintf("The subject already has this schema as version %d.", v.Version))
+			}
+			return nil
+		},
 		Will: "The registry accepts the schema.", Did: "The schema is registered.",
 		Next: anchor{Label: "Open the subject", URL: href("schema", "subject", subject)},
 	}, nil

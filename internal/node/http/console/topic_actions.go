@@ -25,7 +25,7 @@ func newTopicFields() []field {
 
 // newTopic reads the name and newTopicFields, and returns the equivalent flags.
 func newTopic(r *request) (body api.NewTopic, flags []string, err error) {
-	body = api.NewTopic{Name: strings.TrimSpace(r.param("name")), Config: map[string]string{}}
+	body = api.NewTopic{Name: r.param("name"), Config: map[string]string{}}
 	if body.Replicas, err = number[int16](r, "replicas"); err != nil {
 		return body, nil, err
 	}
@@ -133,7 +133,9 @@ func restoreTopic(r *request) (*form, error) {
 				flags = append([]string{"--at", commandTime(body.At)}, flags...)
 			}
 			c := creation(body, commandOn("topic restore", topic, append([]string{"--as=" + body.Name}, flags...)...))
-			c.Result, c.Details = new(api.ResultView), "topic-restored"
+			result := new(api.ResultView)
+			c.Result, c.Details = result, "topic-restored"
+			c.Shown = func() any { return cmp.Or(result.Restored, new(api.RestoredTopicView)).SourceID }
 			return c, err
 		},
 	}, nil
@@ -163,7 +165,7 @@ func growTopic(r *request) (*form, error) {
 			n, err := number[int32](r, "partitions")
 			return change{
 				Method: http.MethodPatch, Path: v1("topics", topic), Body: api.TopicChange{Partitions: n},
-				Command: commandOn("topic alter", topic, "--partitions", strings.TrimSpace(r.param("partitions"))),
+				Command: commandOn("topic alter", topic, "--partitions", r.param("partitions")),
 				Will: "The topic will have " + counted(n, "partition") + ". Producers will then send most keys to other " +
 					"partitions than before, so consumers may see a key's new records before its old ones.",
 				Did: "The topic has " + counted(n, "partition") + ".",
@@ -189,12 +191,19 @@ func resizeTopic(r *request) (*form, error) {
 		Fields: []field{{Name: "replicas", Label: "New number of replicas", Kind: "number", Required: true}},
 		Change: func() (change, error) {
 			n, err := number[int16](r, "replicas")
+			result := new(plannedResize)
 			return change{
 				Method: http.MethodPatch, Path: v1("topics", topic), Body: api.TopicChange{Replicas: n},
-				Command: commandOn("topic alter", topic, "--replicas", strings.TrimSpace(r.param("replicas"))),
+				Command: commandOn("topic alter", topic, "--replicas", r.param("replicas")),
 				Will:    "Each partition will have " + counted(n, "replica") + ".",
 				Did:     "The partitions are changing to " + counted(n, "replica") + ".",
-				Result:  new(plannedResize), Details: "topic-resized",
+				Result:  result, Details: "topic-resized",
+				Outcome: func(dryRun bool) *outcome {
+					if len(result.Moves) > 0 {
+						return nil
+					}
+					return unchanged(dryRun, "No replica has to move.")
+				},
 			}, err
 		},
 	}, nil
@@ -219,17 +228,24 @@ func (loss *topicLoss) delete(r *request, path string, dryRun bool) error {
 	return nil
 }
 
+// restorable returns how much of the loss can be undone, for change.Shown.
+func (loss *topicLoss) restorable() any {
+	v := cmp.Or(loss.Result.Deleted, loss.Result.Emptied, new(api.TopicDeletionView))
+	return []bool{v.RestorableUntil != nil, v.Partial}
+}
+
 func deleteTopic(r *request) (*form, error) {
 	topic, err := topicParam(r)
 	if err != nil {
 		return nil, err
 	}
-	loss := new(topicLoss)
 	return &form{
 		Title: "Delete " + topic, Verb: "Delete topic", Danger: true, Harms: true, Retype: topic,
 		Crumbs: topicCrumbs(topic), Back: href("topic", "topic", topic),
 		Change: func() (change, error) {
+			loss := new(topicLoss)
 			return change{
+				Shown:  loss.restorable,
 				Run:    func(dryRun bool) error { return loss.delete(r, v1("topics", topic), dryRun) },
 				Result: loss, Details: "topic-loss", Command: commandOn("topic delete", topic),
 				Will: "The topic and all its records will be deleted.",

@@ -83,10 +83,10 @@ func retentionChange(r *request, topic string, config api.TopicConfig) (change, 
 	var flags, will, did []string
 	for _, l := range retentionLimits {
 		name, given := l.field, r.param(l.field)
-		refuse := func(why any) error { // badField would show the field's name, such as other_time
+		refuse := func(why any) error {
 			return &fieldError{name, statusError(http.StatusBadRequest, "the %s is not valid: %v", l.field, why)}
 		}
-		if other := strings.TrimSpace(r.param("other_" + name)); other != "" {
+		if other := r.param("other_" + name); other != "" {
 			if name = "other_" + name; given != "" {
 				return change{}, refuse(`choose "As now" in the list above, or leave this field empty`)
 			}
@@ -122,12 +122,13 @@ func emptyTopic(r *request) (*form, error) {
 	if err != nil {
 		return nil, err
 	}
-	loss := new(topicLoss)
 	return &form{
 		Title: "Empty " + topic, Verb: "Delete all records", Danger: true, Retype: topic,
 		Crumbs: topicCrumbs(topic), Back: href("topic", "topic", topic),
 		Change: func() (change, error) {
+			loss := new(topicLoss)
 			return change{
+				Shown:  loss.restorable,
 				Run:    func(dryRun bool) error { return loss.delete(r, v1("topics", topic, "records"), dryRun) },
 				Result: loss, Details: "topic-loss", Command: commandOn("topic empty", topic),
 				Will: "All records will be deleted, including those that arrive until you confirm. " +

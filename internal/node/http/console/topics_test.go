@@ -69,7 +69,7 @@ func TestActions(t *testing.T) {
 	wantChanges("POST /v1/topics" + body)
 	s.post("topic-create", "step", "apply", "name", "x", "replicas", "65537").want(400, "65537 is out of range", `name="replicas" aria-invalid`)
 	s.post("topic-create", "step", "apply", "name", "x", "config", "a=1\na=2").want(400, "each key once")
-	s.post("topic-grow?topic=x", "step", "apply", "partitions", " ").want(400, "partitions: required")
+	s.post("topic-grow?topic=x", "step", "apply", "partitions", " ").want(400, "New number of partitions: required")
 	wantChanges()
 
 	s.post("topic-fork?topic=-a", "step", "preview", "name", "b", "at", "2h").want(200, "chronik topic fork --at 2h -- -a b")

@@ -26,7 +26,7 @@ func tracePage(r *request) (*page, error) {
 		Key, Query, Since, Until string
 		Asked                    bool
 	}{
-		recordList: newRecordList(r), Key: r.param("key"), Query: strings.TrimSpace(r.param("q")),
+		recordList: newRecordList(r), Key: r.param("key"), Query: r.param("q"),
 		Since: r.when("since"), Until: r.when("until"),
 	}
 	view.ShowTopic = true
@@ -45,6 +45,7 @@ func tracePage(r *request) (*page, error) {
 		return p, nil
 	}
 	view.Err = view.trace(r, href(v1("trace"), "query", query, "since", view.Since, "until", view.Until))
+	view.Err = labelled(view.Err, map[string]string{"query": "Query", "since": "Since", "until": "Before"})
 	if view.open(r, inTraceRoom); view.Err != nil {
 		p.Status = statusOf(view.Err)
 	} else {

@@ -2,7 +2,6 @@ package console
 
 import (
 	"net/http"
-	"strings"
 
 	"chronik/internal/node/http/api"
 )
@@ -47,7 +46,7 @@ func addUser(r *request) (*form, error) {
 		Intro:  "With access control, a new user may do nothing until an ACL allows it.",
 		Fields: append([]field{{Name: "name", Label: "Name", Required: true}}, passwordFields()...),
 		Change: func() (change, error) {
-			name := strings.TrimSpace(r.param("name"))
+			name := r.param("name")
 			password, err := newPassword(r)
 			return change{
 				Method: http.MethodPost, Path: v1("users"), Body: api.NewUser{Name: name, Password: password},
@@ -72,7 +71,9 @@ func changePassword(r *request) (*form, error) {
 			if body.EndConnections {
 				flags = append(flags, "--end-connections")
 			}
+			result := new(api.ResultView)
 			return change{
+				Result: result, Outcome: accessOutcome(result),
 				Method: http.MethodPatch, Path: v1("users", name), Body: body, Details: "access-notes",
 				Command: commandOn("user password", name, flags...), Did: "The password of " + name + " was changed.",
 			}, err
@@ -85,7 +86,9 @@ func deleteUser(r *request) (*form, error) {
 	return &form{
 		Title: "Delete the user " + name, Verb: "Delete the user", Danger: true, Crumbs: []anchor{{Label: "Users", URL: "users"}},
 		Change: func() (change, error) {
+			result := new(api.ResultView)
 			return change{
+				Result: result, Outcome: accessOutcome(result),
 				Method: http.MethodDelete, Path: v1("users", name), Command: commandOn("user remove", name), Details: "access-notes",
 				Will: "All connections and sessions of " + name + " will end. The user's ACLs and roles stay, and apply to a new user of that name.",
 				Did:  "The user " + name + " was deleted.",

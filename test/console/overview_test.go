@@ -3,6 +3,7 @@
 package console
 
 import (
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -181,6 +182,45 @@ func TestMovesOfDrain(t *testing.T) {
 	b.submit("Cancel the move")
 	b.click("Continue")
 	b.await("Nothing is moving")
+}
+
+// One move ends while the other stands still.
+func TestProgressOfDrain(t *testing.T) {
+	emptyCluster(t)
+	b := asAdmin(t)
+	b.site.v1(t, "PATCH /v1/rebalance", `{"enabled": false}`)
+	b.site.v1(t, "PATCH /v1/cluster/config", `{"config": {"follower.replication.throttled.rate": "1"}}`)
+	throttle := func(topic, replicas string) {
+		b.site.v1(t, "PATCH /v1/topics/"+topic, `{"config": {"follower.replication.throttled.replicas": `+replicas+`}}`)
+	}
+	for _, topic := range []string{"first", "second"} {
+		b.site.v1(t, "POST /v1/topics", `{"name": "`+topic+`", "partitions": 1, "replicas": 3}`)
+		b.site.v1(t, "PUT /v1/moves/"+topic+"/0", `{"to": [2]}`)
+	}
+	b.open("moves")
+	b.await("Nothing is moving")
+	b.site.v1(t, "PATCH /v1/rebalance", `{"release": {"all": true}}`)
+	for _, topic := range []string{"first", "second"} {
+		throttle(topic, `"*"`)
+		for range 20 {
+			b.site.v1(t, "POST /v1/topics/"+topic+"/records?format=raw", strings.Repeat("x", 900_000))
+		}
+	}
+	b.site.v1(t, "PUT /v1/nodes/2/drain", "{}")
+	left := func(partitions string) (size float64) {
+		t.Helper()
+		b.await(partitions)
+		text := b.text(".stats > :first-child")
+		if _, err := fmt.Sscanf(text, "Left to copy %f MiB", &size); err != nil {
+			t.Fatalf("%q: %v", text, err)
+		}
+		return size
+	}
+	before := left("for 2 partitions")
+	throttle("first", "null")
+	if after := left("for 1 partition"); after >= before {
+		t.Errorf("%v MiB were left to copy, and now %v", before, after)
+	}
 }
 
 func TestDrainAndRemove(t *testing.T) {

@@ -3,6 +3,7 @@
 package console
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -42,6 +43,14 @@ func TestOperateARunningGroup(t *testing.T) {
 	b.want("Done.", "1 member handed back all partitions")
 	b.click("Show the group")
 	b.reloadUntil("it was paused by User:admin")
+	if state := b.text(".stats .warn dd"); !strings.HasPrefix(state, "Paused") || !strings.Contains(state, "User:admin") {
+		t.Errorf("the state is %q", state)
+	}
+	for _, list := range []string{"groups?q=-pause", "topic-groups?topic=" + topic, "topic-delete?topic=" + topic} {
+		if b.visit(b.base + list); b.text("td .badge.warn") != "Paused" || b.text("td .badge.ok") != "" {
+			t.Errorf("%s shows the group as %q", list, b.text("td .badge"))
+		}
+	}
 
 	b.open("group-skip", "group", group, "topic", topic, "partition", "0", "offset", "1")
 	b.want("has not committed 1 record")
@@ -55,8 +64,13 @@ func TestOperateARunningGroup(t *testing.T) {
 	b.submit("Resume the group")
 	b.want("Done.")
 	continuesWith("later")
+	b.open("group-resume", "group", group)
+	b.want("The group is not paused")
+	b.wantNoConfirmation()
+	b.open("timeline", "category", "configuration")
+	b.want(" UTC by User:admin", "request of User:admin")
 
-	b.click("Show the group")
+	b.open("group", "group", group)
 	b.click("Reset offsets")
 	b.fill("running", "true")
 	b.submit("Preview")

@@ -3,6 +3,8 @@ package jsonscan
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -176,4 +178,37 @@ func TestDecoderDoesNotWaitNeedlessly(t *testing.T) {
 			t.Errorf("%.40q: %v; waited: %v", text, err, source.ended)
 		}
 	}
+}
+
+// BenchmarkRecords reads the body of an HTTP request. If encoding/json/v2 comes within a tenth,
+// unmarshal.go and decoder.go should go.
+func BenchmarkRecords(b *testing.B) {
+	type record struct {
+		Key   json.RawMessage `json:"key"`
+		Value json.RawMessage `json:"value"`
+	}
+	const one = `{"key":"o-0004711","value":{"event_id":"cd613e30-d8f1-6adf-91b7-584a2265b1f5","order":"o-0004711",` +
+		`"at":"2026-12-23T04:26:40.000Z","status":"paid","amount":41.27,"customer":{"id":32468,"name":"Zoë Okafor",` +
+		`"country":"JP"},"items":[{"sku":"SKU-1537","qty":4}],"coupon":null,"note":"leave at the door"}}`
+	body := []byte(strings.Repeat(one, 1000))
+	run := func(name string, open func() func(*record) error) {
+		b.Run(name, func(b *testing.B) {
+			b.SetBytes(int64(len(body)))
+			for b.Loop() {
+				decode, r := open(), new(record)
+				for range 1000 {
+					*r = record{}
+					if err := decode(r); err != nil {
+						b.Fatal(err)
+					}
+				}
+			}
+		})
+	}
+	run("jsonscan", func() func(*record) error { return NewTextDecoder[record](body).Decode })
+	run("v2", func() func(*record) error {
+		d := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowDuplicateNames(true),
+			jsontext.AllowInvalidUTF8(true), jsonv2.RejectUnknownMembers(true))
+		return func(r *record) error { return jsonv2.UnmarshalDecode(d, r) }
+	})
 }

@@ -17,16 +17,35 @@ const DepthMax = 10_000
 // Text is the type of a text.
 type Text interface{ ~string | ~[]byte }
 
-// view returns a text as a string, without a copy, because jsonlite reads only strings. Both types
-// begin with a pointer and a length. The result must not outlive the call that got the text.
+// view returns a text as a string, without a copy. Both types begin with a pointer and a length.
+// The result must not outlive the call that got the text.
 func view[T Text](text T) string { return *(*string)(unsafe.Pointer(&text)) }
 
 // Valid reports whether a text is one JSON value. Like [json.Valid], it does not check for UTF-8.
-func Valid[T Text](text T) bool { return validWithin(view(text), DepthMax) }
+func Valid[T Text](text T) bool {
+	s := view(text)
+	end := validEnd(s, skipSpace(s, 0), DepthMax)
+	return end != failed && skipSpace(s, end) == len(s)
+}
 
-// validWithin checks the depth first, because jsonlite recurses without a limit.
-func validWithin(text string, depthMax int) bool {
-	return !Deeper(text, depthMax) && jsonlite.Valid(text)
+// ValuesAtMost returns an upper bound of the number of values in a text, which may be invalid. It
+// reads only long texts.
+func ValuesAtMost[T Text](text T) int {
+	const short = 4 << 10
+	s := view(text)
+	if len(s) <= short {
+		return len(s)/2 + 1
+	}
+	values := 1
+	for i := 0; i < len(s); i++ {
+		switch s[i] {
+		case '"':
+			i += StringLength(s[i:]) - 1
+		case ',', '[', '{':
+			values++
+		}
+	}
+	return values
 }
 
 // Deeper reports whether the brackets of a text, which may be invalid, nest more than levels deep.

@@ -97,6 +97,11 @@ func TestTextsAreReadAsByTheLibrary(t *testing.T) {
 			continue
 		}
 		valid++
+		long := "[" + strings.Repeat(string(text)+",", 1+5000/len(text)) + "0]"
+		var parsed Tree
+		if !parsed.ParseString(long) || ValuesAtMost(long) < parsed.Len() || ValuesAtMost(long) > 2*parsed.Len() {
+			t.Fatalf("%q repeated has %d values, not at most %d", text, parsed.Len(), ValuesAtMost(long))
+		}
 		if got := Compact(string(text)); got != compact.String() {
 			t.Fatalf("%q is compacted to %q", text, got)
 		}

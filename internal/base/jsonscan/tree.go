@@ -2,6 +2,8 @@ package jsonscan
 
 import (
 	"math"
+	"slices"
+	"strings"
 	"unicode/utf8"
 	"unsafe"
 )
@@ -19,13 +21,22 @@ type Tree struct {
 	escapes bool // a string has a backslash
 	wide    bool // a string has bytes beyond ASCII
 	utf8    bool
+	bare    bool // the text is only checked, and gets no nodes
 }
+
+// ValueBytes is the memory of a value in a tree.
+const ValueBytes = int(unsafe.Sizeof(node{}))
+
+// Grow makes room for a text with that many values. Growing step by step would take several times
+// the memory.
+func (t *Tree) Grow(values int) { t.nodes = slices.Grow(t.nodes[:0], values) }
 
 // node is a value, which is followed by the nodes inside it.
 type node struct {
 	start, end         uint32 // in Tree.text
 	nameStart, nameEnd uint32 // of an object's member, with the quotes
 	after              uint32 // the index of the next node that is not inside this one
+	items              uint32
 	kind               Kind
 	escaped            bool
 	nameEscaped        bool
@@ -83,8 +94,11 @@ type Value struct {
 
 func (v Value) node() *node { return &v.tree.nodes[v.index] }
 
-// Absent reports whether v is the zero value, which has no other methods.
+// Absent reports whether v is the zero value, whose only other method is Is.
 func (v Value) Absent() bool { return v.tree == nil }
+
+// Is reports whether the value is present, and of a kind.
+func (v Value) Is(k Kind) bool { return !v.Absent() && v.Kind() == k }
 
 // Kind returns the value's type.
 func (v Value) Kind() Kind { return v.node().kind }
@@ -128,12 +142,42 @@ func (v Value) Cut() bool { return v.node().cut }
 // Empty reports whether the value has no items.
 func (v Value) Empty() bool { return v.node().after == v.index+1 }
 
-// Len counts the items.
-func (v Value) Len() (n int) {
-	for range v.Items {
-		n++
+// Len returns the number of items.
+func (v Value) Len() int { return int(v.node().items) }
+
+// First returns the first item of a value that is not empty.
+func (v Value) First() Value { return Value{v.tree, v.index + 1} }
+
+// Member returns the last member with a name. It is absent if there is none, or v is no object.
+func (v Value) Member(name string) (last Value) {
+	if v.Kind() != Object {
+		return last
 	}
-	return n
+	for m := range v.Items {
+		if m.Name() == name {
+			last = m
+		}
+	}
+	return last
+}
+
+// MemberText returns the member with a name if it is a string.
+func (v Value) MemberText(name string) (string, bool) {
+	if m := v.Member(name); m.Is(String) {
+		return m.Text(), true
+	}
+	return "", false
+}
+
+// String returns the start of the value, for an error.
+func (v Value) String() string {
+	const shownMax, readMax = 60, 4 << 10
+	raw := v.Raw()
+	text := Compact(raw[:min(len(raw), readMax)])
+	if len(text) > shownMax || len(raw) > readMax {
+		return strings.ToValidUTF8(text[:min(len(text), shownMax)], "") + "..."
+	}
+	return text
 }
 
 // Items yields the elements of an array, or the members of an object, in order and with

@@ -18,6 +18,12 @@ func skipSpace(s string, i int) int {
 	return i
 }
 
+// validEnd checks the value at position i, without noting it.
+func validEnd(text string, i, levels int) int {
+	t := Tree{text: text, bare: true}
+	return t.value(i, levels)
+}
+
 // value adds a node, and those inside it. levels is the deepest nesting that it may have.
 func (t *Tree) value(i, levels int) int {
 	s, self := t.text, len(t.nodes)
@@ -25,17 +31,19 @@ func (t *Tree) value(i, levels int) int {
 		return failed
 	}
 	n := node{start: uint32(i)}
-	t.nodes = append(t.nodes, n)
+	if !t.bare {
+		t.nodes = append(t.nodes, n)
+	}
 	switch s[i] {
 	case '"':
 		n.kind = String
 		i, n.escaped = t.quoted(i)
 	case '{':
 		n.kind = Object
-		i, n.cut = t.items(i, '}', levels)
+		i, n.items, n.cut = t.items(i, '}', levels)
 	case '[':
 		n.kind = Array
-		i, n.cut = t.items(i, ']', levels)
+		i, n.items, n.cut = t.items(i, ']', levels)
 	case 'n':
 		i = literal(s, i, "null")
 	case 't':
@@ -45,19 +53,21 @@ func (t *Tree) value(i, levels int) int {
 	default:
 		n.kind, i = Number, number(s, i)
 	}
-	n.end, n.after = uint32(i), uint32(len(t.nodes))
-	t.nodes[self] = n
+	if !t.bare {
+		n.end, n.after = uint32(i), uint32(len(t.nodes))
+		t.nodes[self] = n
+	}
 	return i
 }
 
 // items adds the content of an object or array, whose own node is the last one.
-func (t *Tree) items(i int, closing byte, levels int) (end int, cut bool) {
+func (t *Tree) items(i int, closing byte, levels int) (end int, count uint32, cut bool) {
 	s, first := t.text, len(t.nodes)
 	if i = skipSpace(s, i+1); levels == 0 || i == len(s) {
-		return failed, false
+		return failed, 0, false
 	}
 	if s[i] == closing {
-		return i + 1, false
+		return i + 1, 0, false
 	}
 	for {
 		if closing == '}' {
@@ -66,18 +76,19 @@ func (t *Tree) items(i int, closing byte, levels int) (end int, cut bool) {
 			i = t.value(i, levels-1)
 		}
 		if i == failed {
-			return failed, false
+			return failed, 0, false
 		}
+		count++
 		if cut = cut || len(t.nodes) > t.limit; cut {
-			t.nodes = t.nodes[:first]
+			t.nodes, count = t.nodes[:first], 0
 		}
 		switch i = skipSpace(s, i); {
 		case i < len(s) && s[i] == ',':
 			i = skipSpace(s, i+1)
 		case i < len(s) && s[i] == closing:
-			return i + 1, cut
+			return i + 1, count, cut
 		default:
-			return failed, false
+			return failed, 0, false
 		}
 	}
 }
@@ -95,7 +106,7 @@ func (t *Tree) member(start, levels int) int {
 	if i == len(s) || s[i] != ':' {
 		return failed
 	}
-	if i = t.value(skipSpace(s, i+1), levels); i != failed {
+	if i = t.value(skipSpace(s, i+1), levels); i != failed && !t.bare {
 		n := &t.nodes[self]
 		n.nameStart, n.nameEnd, n.nameEscaped = uint32(start), uint32(end), escaped
 	}

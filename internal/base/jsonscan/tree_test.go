@@ -98,3 +98,24 @@ func TestTreeCutsOnlyTheLongList(t *testing.T) {
 		t.Errorf("%d members", tree.Root().Len())
 	}
 }
+
+func TestMembers(t *testing.T) {
+	var tree Tree
+	if !tree.ParseString(`{"a": 1, "list": [[1, 2], "x"], "\u0061": "last", "long": "` + strings.Repeat("é", 40) + `"}`) {
+		t.Fatal("the text is refused")
+	}
+	root := tree.Root()
+	list := root.Member("list")
+	if text, ok := root.MemberText("a"); !ok || text != "last" || root.Len() != 4 {
+		t.Errorf("a is %q, of %d members", text, root.Len())
+	}
+	if _, ok := root.MemberText("list"); ok || !list.Member("").Absent() || root.Member("b").Is(Null) {
+		t.Error("a member was found that does not exist, or is no string")
+	}
+	if list.Len() != 2 || list.First().String() != "[1,2]" {
+		t.Errorf("%v has %d items, and begins with %v", list, list.Len(), list.First())
+	}
+	if got, want := root.Member("long").String(), `"`+strings.Repeat("é", 29)+"..."; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

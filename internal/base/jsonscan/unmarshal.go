@@ -80,16 +80,13 @@ func (in *input) take(c byte) bool {
 // value reads the next value; nil if it is not valid. It also refuses one that is nearly too deep,
 // because the levels around it count too.
 func (in *input) value() []byte {
-	if in.peek() == 0 {
+	start := skipSpace(view(in.text), in.at)
+	end := validEnd(view(in.text), start, DepthMax/2)
+	if end == failed {
 		return nil
 	}
-	end := in.at + Length(in.text[in.at:])
-	value := in.text[in.at:end:end]
 	in.at = end
-	if !validWithin(view(value), DepthMax/2) {
-		return nil
-	}
-	return value
+	return in.text[start:end:end]
 }
 
 // quoted reads the next value if it is a valid string.

@@ -101,7 +101,8 @@ func TestTreeCutsOnlyTheLongList(t *testing.T) {
 
 func TestMembers(t *testing.T) {
 	var tree Tree
-	if !tree.ParseString(`{"a": 1, "list": [[1, 2], "x"], "\u0061": "last", "long": "` + strings.Repeat("é", 40) + `"}`) {
+	long := strings.Repeat("é", 40)
+	if !tree.ParseString(`{"a": 1, "list": [[1, 2], "x"], "\u0061": "last", "long": "` + long + `"}`) {
 		t.Fatal("the text is refused")
 	}
 	root := tree.Root()

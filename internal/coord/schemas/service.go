@@ -57,6 +57,7 @@ type Service struct {
 	paused  atomic.Int32      // requests that have given up their slot in parsing for a while; see giveWay
 	locks   []chans.Semaphore // by the hash of a subject: held while a registration is checked
 
+	memory  *schema.Memory // for all schemas that the node parses from a Source
 	budget  *budget.Budget
 	charged usage // the view's part of the budget; guarded by view
 	view    view
@@ -67,7 +68,8 @@ type Service struct {
 
 // New returns a service that answers other nodes, and does nothing before Run.
 func New(o Options) *Service {
-	s := &Service{opts: o, budget: newBudget(o.Config.Load().Memory)}
+	limit := o.Config.Load().Memory
+	s := &Service{opts: o, budget: newBudget(limit), memory: schema.NewMemory(limit)}
 	s.Writer.s = s
 	if o.Peers != nil {
 		readRPC().Handle(o.Peers, func(ctx context.Context, _ peer.Identity, r *readRequest) (*page, error) {

@@ -155,7 +155,12 @@ func (r *resolver) resolve(subject string, s *Schema) (*schema.Source, error) {
 func (s *Service) Source(v Version) (*schema.Source, error) {
 	state := View{s}.lock()
 	defer View{s}.unlock()
-	return state.source(v.Subject, v.Schema)
+	source, err := state.source(v.Subject, v.Schema)
+	if err != nil {
+		return nil, err
+	}
+	source.Memory = s.memory
+	return source, nil
 }
 
 // parse parses a stored version. The caller must hold a slot of Service.parsing.

@@ -68,6 +68,8 @@ type checker struct {
 	cursor.Cursor
 	values int      // how many more values may follow
 	fields []string // the names of the fields that enclose the error
+	// onUnion, if set, is called for each value of a union.
+	onUnion func(branch)
 }
 
 func (c *checker) value(n *node, depth int) {
@@ -104,11 +106,18 @@ func (c *checker) value(n *node, depth int) {
 		if i := c.Varint(); uint64(i) >= uint64(len(n.branches)) {
 			c.Fail(fmt.Errorf("the union has no branch with the index %d", i))
 		} else {
-			c.value(n.branches[i], depth)
+			c.branch(branch{n, int(i)}, depth)
 		}
 	case kindRecord, kindArray, kindMap:
 		c.nested(n, depth+1)
 	}
+}
+
+func (c *checker) branch(b branch, depth int) {
+	if c.onUnion != nil {
+		c.onUnion(b)
+	}
+	c.value(b.node(), depth)
 }
 
 func checkDecimal(n *node, b []byte) error {

@@ -24,14 +24,21 @@ func (s *Schema) appendJSON(dst, payload []byte, wraps bool) ([]byte, error) {
 	if err := s.Check(payload); err != nil {
 		return dst, err
 	}
-	if s.root.kind == kindBytes {
-		return s.root.logical.appendBytes(dst, payload), nil
-	}
-	d := decoder{Cursor: cursor.LittleEndian(payload), end: len(dst) + schema.JSONBytesMax, wraps: wraps}
-	d.trial.steps = schema.StepsMax + valuesMax(len(payload))
-	out := d.value(dst, s.root)
-	if len(out) > d.end {
-		return dst, schema.Limit("the value has more than %d bytes as JSON", schema.JSONBytesMax)
+	// A string is written whole, and each of its bytes may become an escape.
+	const escapeBytes, usualGrowth, slack = len(`\u0000`), 8, 4 << 10
+	var out []byte
+	err := s.memory.WriteJSON(escapeBytes*len(payload), usualGrowth*len(payload)+slack, func(most int) bool {
+		d := decoder{Cursor: cursor.LittleEndian(payload), end: len(dst) + most, wraps: wraps}
+		d.trial.steps = schema.StepsMax + valuesMax(len(payload))
+		if s.root.kind == kindBytes {
+			out = s.root.logical.appendBytes(dst, payload)
+		} else {
+			out = d.value(dst, s.root)
+		}
+		return len(out) <= d.end
+	})
+	if err != nil {
+		return dst, err
 	}
 	return out, nil
 }
@@ -42,8 +49,6 @@ type decoder struct {
 	end   int // the output length at which decoding gives up
 	wraps bool
 	trial encoder // encodes the JSON again, to find out whether a union's value needs a wrapper
-	// onUnion, if set, is called for each value of a union.
-	onUnion func(branch)
 }
 
 func (d *decoder) value(dst []byte, n *node) []byte {
@@ -80,9 +85,6 @@ func (d *decoder) value(dst []byte, n *node) []byte {
 
 func (d *decoder) union(dst []byte, n *node) []byte {
 	i := int(d.Varint())
-	if d.onUnion != nil {
-		d.onUnion(branch{n, i})
-	}
 	out := d.value(dst, n.branches[i])
 	if !d.wraps || len(out) > d.end {
 		return out

@@ -2,7 +2,6 @@ package avro
 
 import (
 	"fmt"
-	"slices"
 
 	"chronik/internal/base/cursor"
 	"chronik/internal/coord/schemas/schema"
@@ -18,18 +17,23 @@ func (b branch) node() *node { return b.union.branches[b.index] }
 
 // namedIn reports whether a JSON value contains the wrapper of the branch.
 func (b branch) namedIn(v value) bool {
-	return b.union.wrapped(&v, false) == b.index || slices.ContainsFunc(v.Items, b.namedIn)
+	for item := range v.Items {
+		if b.namedIn(item) {
+			return true
+		}
+	}
+	return b.union.wrapped(v, false) == b.index
 }
 
 // Edit encodes the edited JSON of a payload. In JSON, only its fields tell which record of a union
 // a value is: a Refunded without its optional reason may look just like a Paid. So Edit refuses a
 // text in which one record replaces another, unless a wrapper names the new type.
 func (s *Schema) Edit(original, text []byte) ([]byte, error) {
-	t, err := parseValue(text)
-	if err != nil {
-		return nil, err
-	}
-	edited, err := s.encode(nil, &t.Root, encoder{}, len(text))
+	return s.convert(nil, text, func(v value, e encoder) ([]byte, error) { return s.edit(original, v, e) })
+}
+
+func (s *Schema) edit(original []byte, v value, e encoder) ([]byte, error) {
+	edited, err := s.encode(nil, v, e)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +54,7 @@ func (s *Schema) Edit(original, text []byte) ([]byte, error) {
 			if gained[branch{b.union, i}] >= 0 {
 				continue
 			}
-			if b.namedIn(t.Root) {
+			if b.namedIn(v) {
 				break
 			}
 			return nil, fmt.Errorf("%w: the edit would turn %s into %s; name the type that you mean, as in {%[2]q: ...}",
@@ -65,11 +69,11 @@ func (s *Schema) eachRecordBranch(payload []byte, visit func(branch)) {
 	if s.root.primitive() || s.Check(payload) != nil {
 		return
 	}
-	d := decoder{Cursor: cursor.LittleEndian(payload), end: schema.JSONBytesMax}
-	d.onUnion = func(b branch) {
+	c := checker{Cursor: cursor.LittleEndian(payload), values: valuesMax(len(payload))}
+	c.onUnion = func(b branch) {
 		if b.node().kind == kindRecord {
 			visit(b)
 		}
 	}
-	d.value(nil, s.root)
+	c.value(s.root, 0)
 }

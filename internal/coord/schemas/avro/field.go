@@ -2,6 +2,9 @@ package avro
 
 import "chronik/internal/coord/schemas/schema"
 
+// Memory implements schema.Typed.
+func (s *Schema) Memory() *schema.Memory { return s.memory }
+
 // Field implements schema.Typed.
 func (s *Schema) Field(path []string, _ string) (f schema.Field) {
 	s.root.describe(&f, path)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/coord/schemas/jsontree"
 )
 
@@ -35,7 +36,7 @@ const (
 	digitsMax = 2000
 )
 
-func logicalOf(n *node, v *value) logical {
+func logicalOf(n *node, v value) logical {
 	name, _ := v.MemberText("logicalType")
 	l := logical{name: name}
 	cut := strings.LastIndexByte(name, '-') + 1
@@ -53,7 +54,7 @@ func logicalOf(n *node, v *value) logical {
 		var hasScale bool
 		l.precision, _ = integer(v.Member("precision"))
 		l.scale, hasScale = integer(v.Member("scale"))
-		valid = l.precision > 0 && l.scale <= l.precision && (hasScale || v.Member("scale") == nil) &&
+		valid = l.precision > 0 && l.scale <= l.precision && (hasScale || v.Member("scale").Absent()) &&
 			(n.kind == kindBytes || n.kind == kindFixed && float64(l.precision) <= float64(8*n.size-1)*math.Log10(2))
 	case name == "uuid":
 		valid = n.kind == kindString || n.kind == kindFixed && n.size == 16
@@ -143,32 +144,35 @@ func (l *logical) appendBytes(dst, b []byte) []byte {
 }
 
 // parseBytes is the inverse of appendBytes. size is the length of a fixed, or 0.
-func (l *logical) parseBytes(v *value, size int) (b []byte, ok bool) {
+func (l *logical) parseBytes(v *scalar, size int) (b []byte, ok bool) {
 	switch {
 	case l.isDecimal():
 		return l.parseDecimal(v.Text, size)
 	case l.name == "uuid":
 		b, err := hex.DecodeString(strings.ReplaceAll(v.Text, "-", ""))
-		return b, err == nil && v.Kind == jsontree.String
+		return b, err == nil && v.Kind == jsonscan.String
 	case l.name == "duration":
+		if v.Kind != jsonscan.Object || v.object.Len() != 3 {
+			return nil, false
+		}
 		for _, key := range []string{"months", "days", "milliseconds"} {
-			m := v.Member(key)
-			if m == nil {
+			m := v.object.Member(key)
+			if m.Absent() {
 				return nil, false
 			}
-			i, err := strconv.ParseUint(m.Text, 10, 32)
+			i, err := strconv.ParseUint(m.Text(), 10, 32)
 			if b = binary.LittleEndian.AppendUint32(b, uint32(i)); err != nil {
 				return nil, false
 			}
 		}
-		return b, len(v.Items) == 3
+		return b, true
 	}
 	for _, r := range v.Text {
 		if b = append(b, byte(r)); r > math.MaxUint8 {
 			return nil, false
 		}
 	}
-	return b, v.Kind == jsontree.String
+	return b, v.Kind == jsonscan.String
 }
 
 func (l *logical) appendDecimal(dst, b []byte) []byte {

@@ -17,7 +17,7 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-type value = jsontree.Value
+type value = jsonscan.Value
 
 type kind uint8
 
@@ -51,14 +51,14 @@ type node struct {
 	props   []value
 
 	name    string // the full name, with the namespace; empty unless the node is a record, enum or fixed
-	doc     *value
+	doc     value
 	aliases []string // full names, with their namespaces
 	isError bool     // a record that is declared as "error"
 	text    int      // which of the parsed texts defines the name
 
 	fields        []field
 	symbols       []string
-	defaultSymbol *value
+	defaultSymbol value
 	index         map[string]int // the position of each field or symbol, by name
 	size          int
 	element       *node // the type of an array's items or a map's values
@@ -68,12 +68,12 @@ type node struct {
 type field struct {
 	name    string
 	node    *node
-	doc     *value
+	doc     value
 	order   string
 	aliases []string
 	props   []value
-	written *value // the default as the schema states it
-	usable  bool   // the default is a value of the type
+	written value // the default as the schema states it
+	usable  bool  // the default is a value of the type
 }
 
 // typeName returns the name of a named type, or else the type's kind.
@@ -100,6 +100,7 @@ type Schema struct {
 	library    *avro.Schema
 	canonical  string
 	records    []string
+	memory     *schema.Memory
 }
 
 // Records implements schema.Schema.
@@ -112,7 +113,7 @@ func Parse(source *schema.Source) (_ schema.Schema, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s, p := &Schema{}, parser{names: map[string]*node{}}
+	s, p := &Schema{memory: source.Memory}, parser{names: map[string]*node{}}
 	for _, r := range references {
 		root, err := p.parse(r.Source.Text, true)
 		if err != nil {
@@ -159,7 +160,7 @@ func (p *parser) parse(text string, stored bool) (*node, error) {
 		return nil, err
 	}
 	*p = parser{names: p.names, text: p.text + 1}
-	root, err := p.node(&v, "")
+	root, err := p.node(v, "")
 	if err != nil {
 		return nil, err
 	}
@@ -177,11 +178,11 @@ func (p *parser) parse(text string, stored bool) (*node, error) {
 }
 
 func (p *parser) checkDefaults(stored bool) error {
-	e := encoder{steps: schema.StepsMax, defaults: true}
+	e := encoder{steps: schema.StepsMax, end: schema.JSONBytesMax, defaults: true}
 	for _, r := range p.records {
 		for i := range r.fields {
 			f := &r.fields[i]
-			if f.written == nil {
+			if f.written.Absent() {
 				continue
 			}
 			_, bad := e.value(nil, f.node, f.written, 0)
@@ -198,16 +199,20 @@ func (p *parser) checkDefaults(stored bool) error {
 	return nil
 }
 
-func (p *parser) node(v *value, namespace string) (n *node, err error) {
-	switch v.Kind {
-	case jsontree.String:
-		return p.byName(v.Text, namespace), nil
-	case jsontree.Array:
-		n = &node{kind: kindUnion, branches: make([]*node, len(v.Items))}
-		for i := 0; i < len(v.Items) && err == nil; i++ {
-			n.branches[i], err = p.node(&v.Items[i], namespace)
+func (p *parser) node(v value, namespace string) (n *node, err error) {
+	switch v.Kind() {
+	case jsonscan.String:
+		return p.byName(v.Text(), namespace), nil
+	case jsonscan.Array:
+		n = &node{kind: kindUnion}
+		for item := range v.Items {
+			branch, err := p.node(item, namespace)
+			if err != nil {
+				return nil, err
+			}
+			n.branches = append(n.branches, branch)
 		}
-		return n, err
+		return n, nil
 	}
 	name, ok := v.MemberText("type")
 	if !ok {
@@ -219,7 +224,7 @@ func (p *parser) node(v *value, namespace string) (n *node, err error) {
 	case "array", "map":
 		n = &node{kind: kindOf(name)}
 		element := v.Member(n.elementKey())
-		if element == nil {
+		if element.Absent() {
 			return nil, fmt.Errorf("the %s has no %q", name, n.elementKey())
 		}
 		n.element, err = p.node(element, namespace)
@@ -255,7 +260,7 @@ func (p *parser) byName(name, namespace string) *node {
 }
 
 // define parses the definition of a named type.
-func (p *parser) define(v *value, typ, namespace string) (_ *node, err error) {
+func (p *parser) define(v value, typ, namespace string) (_ *node, err error) {
 	name, _ := v.MemberText("name")
 	if err := avro.JavaNaming(shortName(name)); err != nil {
 		return nil, fmt.Errorf("the name %q of the %s: %w", name, typ, err)
@@ -290,7 +295,7 @@ func (p *parser) define(v *value, typ, namespace string) (_ *node, err error) {
 		if n.symbols, err = stringsOf(v, "symbols"); n.symbols == nil && err == nil {
 			err = fmt.Errorf(`the enum %s has no "symbols"`, name)
 		}
-		if d := v.Member("default"); d != nil && d.Kind == jsontree.String {
+		if d := v.Member("default"); d.Is(jsonscan.String) {
 			n.defaultSymbol = d
 		}
 		n.index = make(map[string]int, len(n.symbols))
@@ -309,21 +314,21 @@ func (p *parser) define(v *value, typ, namespace string) (_ *node, err error) {
 	return known, err
 }
 
-func (p *parser) fields(n *node, list *value, namespace string) error {
-	if list == nil || list.Kind != jsontree.Array {
+func (p *parser) fields(n *node, list value, namespace string) error {
+	if !list.Is(jsonscan.Array) {
 		return fmt.Errorf(`the record %s needs an array "fields"`, n.name)
 	}
 	p.records = append(p.records, n)
-	n.fields, n.index = make([]field, len(list.Items)), make(map[string]int, len(list.Items))
-	for i := range list.Items {
-		v, f := &list.Items[i], &n.fields[i]
+	n.fields, n.index = make([]field, list.Len()), make(map[string]int, list.Len())
+	for i, v := range slices.Collect(list.Items) {
+		f := &n.fields[i]
 		f.name, _ = v.MemberText("name")
 		err := checkName(f.name)
 		if err != nil {
 			return fmt.Errorf("the name %.200q of a field of %s: %w", f.name, n.name, err)
 		}
 		typ := v.Member("type")
-		if typ == nil {
+		if typ.Absent() {
 			return fmt.Errorf(`the field %s.%s has no "type"`, n.name, f.name)
 		}
 		if f.node, err = p.node(typ, namespace); err != nil {
@@ -341,50 +346,52 @@ func (p *parser) fields(n *node, list *value, namespace string) error {
 	return nil
 }
 
-// defaultOf returns the default of a field, or nil. As in Java, a float's default may be quoted.
-func defaultOf(field *value, n *node) *value {
+// defaultOf returns the default of a field, if any. As in Java, a float's default may be quoted.
+func defaultOf(field value, n *node) value {
 	d := field.Member("default")
-	if d != nil && d.Kind == jsontree.String && (n.kind == kindFloat || n.kind == kindDouble) {
-		if f, err := strconv.ParseFloat(d.Text, 64); err == nil && !math.IsNaN(f) && !math.IsInf(f, 0) {
-			return &value{Kind: jsontree.Number, Text: strconv.FormatFloat(f, 'e', -1, 64)}
+	if d.Is(jsonscan.String) && (n.kind == kindFloat || n.kind == kindDouble) {
+		if f, err := strconv.ParseFloat(d.Text(), 64); err == nil && !math.IsNaN(f) && !math.IsInf(f, 0) {
+			return jsontree.Scan(strconv.FormatFloat(f, 'e', -1, 64))
 		}
 	}
 	return d
 }
 
-func doc(v *value) *value {
-	if d := v.Member("doc"); d != nil && d.Kind == jsontree.String {
+func doc(v value) value {
+	if d := v.Member("doc"); d.Is(jsonscan.String) {
 		return d
 	}
-	return nil
+	return value{}
 }
 
 // integer returns a number that is not negative.
-func integer(v *value) (int, bool) {
-	if v == nil || v.Kind != jsontree.Number {
+func integer(v value) (int, bool) {
+	if !v.Is(jsonscan.Number) {
 		return 0, false
 	}
-	i, err := strconv.ParseUint(v.Text, 10, 31)
+	i, err := strconv.ParseUint(v.Text(), 10, 31)
 	return int(i), err == nil
 }
 
 // stringsOf returns the strings of a member, or nil if it is absent.
-func stringsOf(v *value, key string) ([]string, error) {
+func stringsOf(v value, key string) ([]string, error) {
 	list := v.Member(key)
-	if list == nil {
+	if list.Absent() {
 		return nil, nil
 	}
-	if list.Kind != jsontree.Array || slices.ContainsFunc(list.Items, func(v value) bool { return v.Kind != jsontree.String }) {
-		return nil, fmt.Errorf("%q must be an array of strings, not %v", key, list)
+	all := make([]string, 0, list.Len())
+	for item := range list.Items {
+		if item.Is(jsonscan.String) {
+			all = append(all, item.Text())
+		}
 	}
-	all := make([]string, len(list.Items))
-	for i, item := range list.Items {
-		all[i] = item.Text
+	if !list.Is(jsonscan.Array) || len(all) < list.Len() {
+		return nil, fmt.Errorf("%q must be an array of strings, not %v", key, list)
 	}
 	return all, nil
 }
 
-func aliases(v *value, namespace string) (all []string, err error) {
+func aliases(v value, namespace string) (all []string, err error) {
 	written, err := stringsOf(v, "aliases")
 	seen := map[string]bool{}
 	for _, alias := range written {
@@ -395,7 +402,7 @@ func aliases(v *value, namespace string) (all []string, err error) {
 	return all, err
 }
 
-func (n *node) setProps(v *value) {
+func (n *node) setProps(v value) {
 	reserved := []string{"default", "type", "name", "namespace", "doc", "aliases",
 		"fields", "symbols", "size", "items", "values"}
 	if n.kind != kindEnum {
@@ -406,8 +413,8 @@ func (n *node) setProps(v *value) {
 }
 
 // props returns the members that are not reserved.
-func props(v *value, reserved ...string) []value {
-	return slices.DeleteFunc(v.Distinct(), func(m value) bool { return slices.Contains(reserved, m.Key) })
+func props(v value, reserved ...string) []value {
+	return slices.DeleteFunc(jsontree.Distinct(v), func(m value) bool { return slices.Contains(reserved, m.Name()) })
 }
 
 // blankComments overwrites the comments that Java's parser allows with spaces.

@@ -116,7 +116,8 @@ func misreads(r, w *node) bool {
 // treated as plain bytes.
 func (n *node) meaning() string {
 	const big = "big-decimal"
-	if n.kind == kindBytes && slices.ContainsFunc(n.props, func(v value) bool { return v.Key == "logicalType" && v.Text == big }) {
+	isBig := func(v value) bool { return v.Name() == "logicalType" && v.Text() == big }
+	if n.kind == kindBytes && slices.ContainsFunc(n.props, isBig) {
 		return big
 	}
 	return n.logical.name
@@ -211,7 +212,7 @@ func (c *comparison) named(r, w *node) {
 func (c *comparison) symbols(r, w *node) {
 	var missing []string
 	for _, symbol := range w.symbols {
-		if _, ok := r.index[symbol]; !ok && r.defaultSymbol == nil {
+		if _, ok := r.index[symbol]; !ok && r.defaultSymbol.Absent() {
 			missing = append(missing, symbol)
 		}
 	}
@@ -242,7 +243,7 @@ func (c *comparison) field(f *field, w *node) {
 	const rule = "READER_FIELD_MISSING_DEFAULT_VALUE"
 	c.path = append(c.path, "."+f.name)
 	lacking := "default"
-	if f.written != nil {
+	if !f.written.Absent() {
 		lacking = fmt.Sprintf("default of its type (%v is none)", f.written)
 	}
 	if c.forward {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
@@ -64,14 +65,14 @@ func (p *printer) string(key, text string) {
 	p.out = jsontree.AppendString(p.out, text)
 }
 
-func (p *printer) value(key string, v *value) {
-	if v != nil {
+func (p *printer) value(key string, v value) {
+	if !v.Absent() {
 		p.key(key)
 		var style jsontree.Style
 		if p.normalize {
 			style.Order = strings.Compare
 		}
-		p.out = v.Append(p.out, style)
+		p.out = style.Append(p.out, v)
 	}
 }
 
@@ -130,7 +131,7 @@ func (p *printer) definition(n *node, outer string) {
 	if namespace != outer {
 		p.string("namespace", namespace)
 	}
-	if n.doc != nil && !p.essential && (n.doc.Text != "" || !p.normalize) {
+	if !n.doc.Absent() && !p.essential && (n.doc.Text() != "" || !p.normalize) {
 		p.value("doc", n.doc)
 	}
 	switch n.kind {
@@ -174,9 +175,10 @@ func (p *printer) field(f *field, namespace string) {
 	}
 	switch {
 	case p.essential && !f.usable:
-	case p.normalize && f.usable && f.written.Kind == jsontree.Number && (first.kind == kindFloat || first.kind == kindDouble):
+	case p.normalize && f.usable && f.written.Is(jsonscan.Number) &&
+		(first.kind == kindFloat || first.kind == kindDouble):
 		p.key("default")
-		p.out = jsontree.AppendDouble(p.out, f.written.Text)
+		p.out = jsontree.AppendDouble(p.out, f.written.Text())
 	default:
 		p.value("default", f.written)
 	}
@@ -212,18 +214,20 @@ func (p *printer) props(props []value, l logical) {
 		// A valid logical type comes first.
 		rank := func(v value) int {
 			switch {
-			case l.name != "" && v.Key == "logicalType":
+			case l.name != "" && v.Name() == "logicalType":
 				return 0
-			case l.name == "decimal" && v.Key == "precision":
+			case l.name == "decimal" && v.Name() == "precision":
 				return 1
-			case l.name == "decimal" && v.Key == "scale" && l.scale != 0:
+			case l.name == "decimal" && v.Name() == "scale" && l.scale != 0:
 				return 2
 			}
 			return 3
 		}
-		props = slices.SortedFunc(slices.Values(props), func(a, b value) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Key, b.Key)) })
+		props = slices.SortedFunc(slices.Values(props), func(a, b value) int {
+			return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name(), b.Name()))
+		})
 	}
-	for i := range props {
-		p.value(props[i].Key, &props[i])
+	for _, v := range props {
+		p.value(v.Name(), v)
 	}
 }

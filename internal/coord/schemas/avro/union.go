@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
@@ -18,10 +19,10 @@ import (
 // "long"], and the long is printed as {"long": 5}. Named types and objects have no such convention:
 // of two records with the same fields, each needs its wrapper.
 
-func (e *encoder) union(dst []byte, n *node, v *value, depth int) ([]byte, *valueError) {
+func (e *encoder) union(dst []byte, n *node, v value, depth int) ([]byte, *valueError) {
 	i := n.wrapped(v, e.standard)
 	if e.standard {
-		if v.Kind == jsontree.Null {
+		if v.Kind() == jsonscan.Null {
 			return e.bare(dst, n, v, depth)
 		}
 		if i < 0 {
@@ -59,22 +60,25 @@ func (e *valueError) final() bool {
 }
 
 // unwrap encodes the content of a union wrapper, such as {"long": 5}, as the branch i.
-func (e *encoder) unwrap(dst []byte, n *node, i int, v *value, depth int) ([]byte, *valueError) {
+func (e *encoder) unwrap(dst []byte, n *node, i int, v value, depth int) ([]byte, *valueError) {
 	defer func(was bool) { e.wrapped = was }(e.wrapped)
 	e.wrapped = true
-	return e.value(binary.AppendVarint(dst, int64(i)), n.branches[i], &v.Items[0], depth)
+	return e.value(binary.AppendVarint(dst, int64(i)), n.branches[i], v.First(), depth)
 }
 
 // bare encodes a union's value that does not name its branch with a wrapper such as {"long": 5}.
-func (e *encoder) bare(dst []byte, n *node, v *value, depth int) (_ []byte, bad *valueError) {
+func (e *encoder) bare(dst []byte, n *node, v value, depth int) (_ []byte, bad *valueError) {
 	defer func(was bool) { e.choosing = was }(e.choosing)
 	e.choosing = e.choosing || n.hasChoice()
 	start, before := len(dst), e.inexact
 	var best, rival *node // best is the branch whose encoding is at the end of dst
 	bestInexact := 0
 	for i, b := range n.branches {
-		if best != nil && bestInexact == 0 && b.kind == kindRecord && len(b.fields) != len(v.Items) {
+		if best != nil && bestInexact == 0 && b.kind == kindRecord && len(b.fields) != v.Len() {
 			continue // this branch cannot be exact, and trying it would double the work at each level of a tree
+		}
+		if (b.kind == kindNull) != v.Is(jsonscan.Null) {
+			continue // trying it would allocate an error
 		}
 		e.inexact = before
 		out, failed := e.value(binary.AppendVarint(dst, int64(i)), b, v, depth)
@@ -120,11 +124,11 @@ func (n *node) hasChoice() bool {
 
 // wrapped returns the branch that a value such as {"string": "a"} names, or -1. Unless full is set,
 // the name may lack its namespace if only one branch has it.
-func (n *node) wrapped(v *value, full bool) int {
-	if v.Kind != jsontree.Object || len(v.Items) != 1 {
+func (n *node) wrapped(v value, full bool) int {
+	if v.Kind() != jsonscan.Object || v.Len() != 1 {
 		return -1
 	}
-	return n.named(v.Items[0].Key, full)
+	return n.named(v.First().Name(), full)
 }
 
 func (n *node) named(name string, full bool) int {
@@ -151,7 +155,8 @@ func (e *encoder) needsWrapper(n *node, index int, text []byte) bool {
 		return false
 	}
 	v := jsontree.Scan(string(text))
-	out, bad := e.bare(nil, n, &v, 0)
+	e.end = len(text) + trialBytesMax
+	out, bad := e.bare(nil, n, v, 0)
 	chosen, _ := binary.Varint(out)
 	return bad != nil || chosen != int64(index)
 }
@@ -185,7 +190,12 @@ func (n *node) sharesKeys(other *node) bool {
 	})
 }
 
-// looksWrapped reports whether the text of a branch is also a valid wrapper.
+// trialBytesMax limits the JSON that is parsed again to see whether it needs a wrapper, and the
+// output of that trial.
+const trialBytesMax = 128 << 10
+
+// looksWrapped reports whether the text of a branch is also a valid wrapper, or is too long to
+// find that out.
 func (e *encoder) looksWrapped(n, b *node, text []byte) bool {
 	if len(b.fields) > 1 || len(text) == len("{}") {
 		return false
@@ -193,14 +203,15 @@ func (e *encoder) looksWrapped(n, b *node, text []byte) bool {
 	if key, _, _ := bytes.Cut(text[len(`{"`):], []byte(`"`)); n.named(string(key), false) < 0 {
 		return false
 	}
-	if e.steps -= len(text) / 4; e.steps < 0 {
+	if e.steps -= len(text) / 4; e.steps < 0 || len(text) > trialBytesMax {
 		return true
 	}
 	v := jsontree.Scan(string(text))
-	i := n.wrapped(&v, false)
+	i := n.wrapped(v, false)
 	if i < 0 {
 		return false
 	}
-	_, bad := e.unwrap(nil, n, i, &v, 0)
+	e.end = len(text) + trialBytesMax
+	_, bad := e.unwrap(nil, n, i, v, 0)
 	return bad == nil || bad.final()
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -32,18 +33,25 @@ func (s *Schema) CheckWithin(payload []byte, shared *schema.Budget) (err error) 
 	if err := cmp.Or(checkSize(payload), shared.Spend(decodeSteps+len(payload))); err != nil {
 		return err
 	}
-	v, err := decodePayload(payload)
-	if err != nil {
-		return err
-	}
 	limit := min(schema.Budget(schema.StepsMax+stepsPerByte*len(payload)), *shared)
 	b := budget{task: "validating the payload", limit: int(limit)}
 	defer func() { err = cmp.Or(shared.Spend(b.steps+int(b.backtracking/stepTime)), err) }()
-	if f := b.check(s.root, v, nil); f != nil {
-		return f
-	}
-	return nil
+	refused := s.memory.Run(jsonscan.ValuesAtMost(payload)*valueBytes+len(payload), func() {
+		invalid := jsontree.Visit(payload, schema.ValueDepthMax, func(v jsonscan.Value) {
+			if f := b.check(s.root, v, nil); f != nil {
+				err = errors.New(f.Error()) // f shares the payload's memory
+			}
+		})
+		if invalid != nil {
+			_, err = decode(payload, schema.ValueDepthMax) // for its message
+		}
+	})
+	return cmp.Or(refused, err)
 }
+
+// valueBytes is the memory for checking one value: its node, and its place in a list of members or
+// in a set.
+const valueBytes = jsonscan.ValueBytes + 36
 
 // AppendJSON implements schema.Schema. The payload need only be JSON, since Java's serializer does
 // not validate by default, and it may be in a dialect that [decoder.StandardJSON] knows.
@@ -112,8 +120,18 @@ func (e evaluated) addIndex(i int) {
 	}
 }
 
+// checkDecoded is like check for a value in a schema.
+func (b *budget) checkDecoded(n *node, v any) *failure {
+	if n == nil {
+		return nil
+	}
+	parsed := treeOf(v)
+	b.spend(len(parsed.Raw()) / 64)
+	return b.check(n, parsed, nil)
+}
+
 // check validates v and, if v is valid, adds what n has evaluated to outer.
-func (b *budget) check(n *node, v any, outer evaluated) *failure {
+func (b *budget) check(n *node, v jsonscan.Value, outer evaluated) *failure {
 	if n == nil {
 		return nil
 	}
@@ -127,10 +145,10 @@ func (b *budget) check(n *node, v any, outer evaluated) *failure {
 		seen = evaluated{}
 	}
 	f := b.checkInPlace(n, v, seen)
-	if object, ok := asObject(v); ok && f == nil {
-		f = b.checkObject(n, object, seen)
-	} else if array, ok := v.([]any); ok && f == nil {
-		f = b.checkArray(n, array, seen)
+	if f == nil && v.Is(jsonscan.Object) {
+		f = b.checkObject(n, v, seen)
+	} else if f == nil && v.Is(jsonscan.Array) {
+		f = b.checkArray(n, v, seen)
 	}
 	if f == nil && outer != nil {
 		b.spend(len(seen))
@@ -139,17 +157,20 @@ func (b *budget) check(n *node, v any, outer evaluated) *failure {
 	return f
 }
 
-func (b *budget) identity(v any) string {
-	id := identity(v)
+func (b *budget) identity(v jsonscan.Value) string {
+	id := string(identical.Append(nil, v))
 	b.spend(1 + len(id)/8)
 	return id
 }
 
 // checkValue checks the keywords that have no schemas.
-func (b *budget) checkValue(n *node, v any) *failure {
-	number, isNumber := v.(json.Number)
+func (b *budget) checkValue(n *node, v jsonscan.Value) *failure {
+	var number json.Number
+	if v.Is(jsonscan.Number) {
+		number = json.Number(v.Raw())
+	}
 	b.spend(len(number) / 32)
-	t := typeOf(v)
+	t := typeOfValue(v)
 	if n.excluded == typeAny {
 		return fail("is not allowed")
 	} else if n.excluded&t != 0 {
@@ -166,12 +187,12 @@ func (b *budget) checkValue(n *node, v any) *failure {
 			return fail("violates %s %.40s", bound.keyword, bound.text)
 		}
 	}
-	if isNumber && n.multipleOf != "" {
+	if number != "" && n.multipleOf != "" {
 		if b.spend(len(n.multipleOf) / 32); !toDecimal(number).multipleOf(toDecimal(n.multipleOf), b) {
 			return fail("must be a multiple of %.40s", n.multipleOf)
 		}
 	}
-	if s, ok := v.(string); ok && n.pattern != nil && !n.pattern.matches(s, b) {
+	if t == typeString && n.pattern != nil && !n.pattern.matches(b.text(v), b) {
 		return fail("must match the pattern %.100q", n.pattern.text)
 	}
 	return nil
@@ -179,22 +200,25 @@ func (b *budget) checkValue(n *node, v any) *failure {
 
 // measure returns the quantity that bounds apply to: the number itself, or the size of another
 // value.
-func (b *budget) measure(v any) decimal {
-	switch v := v.(type) {
-	case string:
-		b.spend(len(v) / 128)
-		return fromInt(utf8.RuneCountInString(v))
-	case []any:
-		return fromInt(len(v))
-	case map[string]any:
-		return fromInt(len(v))
-	case members:
-		return fromInt(len(v))
+func (b *budget) measure(v jsonscan.Value) decimal {
+	switch v.Kind() {
+	case jsonscan.String:
+		return fromInt(utf8.RuneCountInString(b.text(v)))
+	case jsonscan.Array:
+		return fromInt(v.Len())
+	case jsonscan.Object:
+		return fromInt(len(b.members(nil, v)))
 	}
-	return toDecimal(v.(json.Number))
+	return toDecimal(json.Number(v.Raw()))
 }
 
-func (b *budget) checkInPlace(n *node, v any, seen evaluated) *failure {
+// text returns the content of a string, whose escapes are decoded each time.
+func (b *budget) text(v jsonscan.Value) string {
+	b.spend(len(v.Raw()) / 128)
+	return v.Text()
+}
+
+func (b *budget) checkInPlace(n *node, v jsonscan.Value, seen evaluated) *failure {
 	if n.branches != nil {
 		return b.checkUnion(n, v, seen)
 	}
@@ -215,14 +239,14 @@ func (b *budget) checkInPlace(n *node, v any, seen evaluated) *failure {
 	return b.check(n.otherwise, v, seen)
 }
 
-func (b *budget) checkUnion(n *node, v any, seen evaluated) *failure {
+func (b *budget) checkUnion(n *node, v jsonscan.Value, seen evaluated) *failure {
 	var deepest *failure // most likely the failure of the branch that the producer meant
 	match := -1
 	for i, branch := range n.branches {
 		switch f := b.check(branch, v, seen); {
 		case f != nil:
 			if deepest == nil || len(f.path) > len(deepest.path) ||
-				len(f.path) == len(deepest.path) && branch.excluded&typeOf(v) == 0 {
+				len(f.path) == len(deepest.path) && branch.excluded&typeOfValue(v) == 0 {
 				deepest = f
 			}
 		case n.exactlyOne && match >= 0:
@@ -243,20 +267,25 @@ func (b *budget) checkUnion(n *node, v any, seen evaluated) *failure {
 	return deepest
 }
 
-func (b *budget) checkObject(n *node, object members, seen evaluated) *failure {
+func (b *budget) checkObject(n *node, v jsonscan.Value, seen evaluated) *failure {
+	visits := n.properties != nil || n.patternProperties != nil || n.additionalProperties != nil ||
+		n.propertyNames != nil || n.dependentRequired != nil || n.unevaluatedProperties != nil
+	if !visits && n.required == nil {
+		return nil
+	}
+	var room [16]member
+	object := b.members(room[:], v)
 	for _, name := range n.required {
 		b.spend(1 + len(name)/256)
 		if !object.has(name) {
 			return fail("is required").within(name)
 		}
 	}
-	if n.properties == nil && n.patternProperties == nil && n.additionalProperties == nil &&
-		n.propertyNames == nil && n.dependentRequired == nil && n.unevaluatedProperties == nil {
+	if !visits {
 		return nil
 	}
-	b.spend(len(object))
 	for _, m := range object {
-		if f := b.checkProperty(n, object, m, seen); f != nil {
+		if f := b.checkProperty(n, v, object, m, seen); f != nil {
 			return f
 		}
 	}
@@ -271,9 +300,9 @@ func (b *budget) checkObject(n *node, object members, seen evaluated) *failure {
 	return nil
 }
 
-func (b *budget) checkProperty(n *node, object members, property member, seen evaluated) *failure {
+func (b *budget) checkProperty(n *node, v jsonscan.Value, object members, property member, seen evaluated) *failure {
 	name := property.name
-	if n.propertyNames != nil && b.check(n.propertyNames, name, nil) != nil {
+	if n.propertyNames != nil && b.checkDecoded(n.propertyNames, name) != nil {
 		return fail("has a name that propertyNames does not allow").within(name)
 	}
 	var room [2]*node
@@ -292,21 +321,24 @@ func (b *budget) checkProperty(n *node, object members, property member, seen ev
 		}
 	}
 	if dependent := n.dependentSchemas[name]; dependent != nil {
-		return b.check(dependent, object, seen)
+		return b.check(dependent, v, seen)
 	}
 	return nil
 }
 
-func (b *budget) checkArray(n *node, array []any, seen evaluated) *failure {
-	for i := 0; i < len(array) && n.item(i) != nil; i++ {
-		if f := b.check(n.item(i), array[i], nil); f != nil {
+func (b *budget) checkArray(n *node, array jsonscan.Value, seen evaluated) *failure {
+	for i, item := range indexed(array) {
+		if n.item(i) == nil {
+			break
+		}
+		if f := b.check(n.item(i), item, nil); f != nil {
 			return f.within(strconv.Itoa(i))
 		}
 		seen.addIndex(i)
 	}
 	if n.uniqueItems {
 		first := map[string]int{}
-		for i, item := range array {
+		for i, item := range indexed(array) {
 			id := b.identity(item)
 			if j, ok := first[id]; ok {
 				return fail("equals item %d, but the items must be unique", j).within(strconv.Itoa(i))
@@ -316,7 +348,7 @@ func (b *budget) checkArray(n *node, array []any, seen evaluated) *failure {
 	}
 	if n.contains != nil {
 		count := 0
-		for i, item := range array {
+		for i, item := range indexed(array) {
 			if b.check(n.contains, item, nil) == nil {
 				if count++; n.containsEvaluates {
 					seen.addIndex(i)
@@ -329,9 +361,12 @@ func (b *budget) checkArray(n *node, array []any, seen evaluated) *failure {
 			return fail("has %d items that match contains, more than %d", count, n.maxContains)
 		}
 	}
-	for i := 0; i < len(array) && n.unevaluatedItems != nil; i++ {
+	if n.unevaluatedItems == nil {
+		return nil
+	}
+	for i, item := range indexed(array) {
 		if index := strconv.Itoa(i); !seen[index] {
-			if f := b.check(n.unevaluatedItems, array[i], nil); f != nil {
+			if f := b.check(n.unevaluatedItems, item, nil); f != nil {
 				return f.within(index)
 			}
 			seen[index] = true

@@ -123,7 +123,7 @@ func (c *comparison) values(w *conjunction) (values []any, listed bool) {
 }
 
 func (c *comparison) accepts(w *conjunction, v any) bool {
-	return w.types&typeOf(v) != 0 && !c.some(w, func(n *node) bool { return c.check(n, v, nil) != nil })
+	return w.types&typeOf(v) != 0 && !c.some(w, func(n *node) bool { return c.checkDecoded(n, v) != nil })
 }
 
 // closure expresses the unevaluatedProperties and unevaluatedItems of n as additionalProperties and

@@ -79,7 +79,7 @@ func (e *exampler) value(nodes []*node, depth int) (any, bool) {
 			all = e.gather(all, n)
 		}
 		v, ok := e.guess(all, depth)
-		if ok && !slices.ContainsFunc(nodes, func(n *node) bool { return e.check(n, v, nil) != nil }) {
+		if ok && !slices.ContainsFunc(nodes, func(n *node) bool { return e.checkDecoded(n, v) != nil }) {
 			return v, true
 		}
 		e.varies = true

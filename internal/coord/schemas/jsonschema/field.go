@@ -6,6 +6,9 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
+// Memory implements schema.Typed.
+func (s *Schema) Memory() *schema.Memory { return s.memory }
+
 // Field implements schema.Typed. It ignores conditions and patterns of names, which only Check
 // applies.
 func (s *Schema) Field(path []string, _ string) schema.Field {

@@ -74,7 +74,7 @@ func (d *pending) keywords() {
 		if d.resource.draft >= firstDraft(key) && (d.applicator(key, v) || d.structure(key, v)) {
 			continue
 		}
-		d.text = appendIdentity(d.text, v)
+		d.text = append(d.text, identity(v)...)
 		if d.resource.draft < firstDraft(key) || !d.assertion(key, v) {
 			if d.text = append(d.text, '?'); d.opaque == nil {
 				d.opaque = map[string]string{}
@@ -182,7 +182,7 @@ func (d *pending) applicator(key string, v any) bool {
 		d.members(key, v, func(name, step string, v any) {
 			if _, isList := v.([]any); key == "dependentRequired" || isList && key == "dependencies" {
 				d.dependentRequired[name] = append(d.dependentRequired[name], d.strings(step, v)...)
-				d.text = appendIdentity(jsontree.AppendString(d.text, step), v)
+				d.text = append(jsontree.AppendString(d.text, step), identity(v)...)
 			} else if n := d.child(step, v); d.dependentSchemas[name] == nil {
 				d.dependentSchemas[name] = n
 			} else {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/base/lists"
 )
 
@@ -136,7 +137,7 @@ func typeOf(v any) types {
 	switch v := v.(type) {
 	case bool:
 		return typeBoolean
-	case map[string]any, members:
+	case map[string]any:
 		return typeObject
 	case []any:
 		return typeArray
@@ -149,6 +150,19 @@ func typeOf(v any) types {
 		return typeInteger
 	}
 	return typeNull
+}
+
+var typeOfKind = [...]types{
+	jsonscan.Null: typeNull, jsonscan.Boolean: typeBoolean, jsonscan.Number: typeInteger, jsonscan.String: typeString,
+	jsonscan.Array: typeArray, jsonscan.Object: typeObject,
+}
+
+// typeOfValue is like typeOf for a value in a tree.
+func typeOfValue(v jsonscan.Value) types {
+	if v.Is(jsonscan.Number) && hasFraction(json.Number(v.Raw())) {
+		return typeFraction
+	}
+	return typeOfKind[v.Kind()]
 }
 
 // boundKind is a keyword that limits a number, or the size of another value.

@@ -17,6 +17,7 @@ type Schema struct {
 	root      *node
 	canonical string
 	records   []string
+	memory    *schema.Memory
 }
 
 // Records implements schema.Schema.
@@ -57,7 +58,7 @@ func Parse(source *schema.Source) (_ schema.Schema, err error) {
 		}
 	}
 	p.link(p.root.node)
-	s := &Schema{root: p.root.node, canonical: rewrite(source.Text, nil)}
+	s := &Schema{root: p.root.node, canonical: rewrite(source.Text, nil), memory: source.Memory}
 	object, _ := p.root.value.(map[string]any)
 	if title, _ := object["title"].(string); title != "" {
 		s.records = []string{title}

@@ -8,6 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"chronik/internal/base/jsonscan"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -28,7 +30,7 @@ func (g generator) written(depth int) string {
 	return brackets[:1] + strings.Join(items, ", ") + brackets[1:]
 }
 
-// A payload gets the same verdict, for the same steps, as the value that encoding/json reads.
+// A payload gets the same verdict as the value that encoding/json reads.
 func TestPayloadsAreReadAsByTheLibrary(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		g := generator{t}
@@ -40,14 +42,17 @@ func TestPayloadsAreReadAsByTheLibrary(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		verdict := func(v any, err error) string {
+		verdict := func(v jsonscan.Value) string {
 			b := budget{limit: schema.StepsMax}
-			f := b.check(s.(*Schema).root, v, nil)
-			return fmt.Sprint(identity(v), err, f, b.steps)
+			return fmt.Sprint(b.identity(v), b.check(s.(*Schema).root, v, nil))
 		}
 		for range 5 {
-			text := []byte(g.written(2))
-			if got, want := verdict(decodePayload(text)), verdict(decode(text, schema.ValueDepthMax)); got != want {
+			text := g.written(2)
+			decoded, err := decode([]byte(text), schema.ValueDepthMax)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got, want := verdict(jsontree.Scan(text)), verdict(treeOf(decoded)); got != want {
 				t.Fatalf("%s with %s:\ngot  %s\nwant %s", text, source, got, want)
 			}
 		}

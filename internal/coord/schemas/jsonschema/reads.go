@@ -171,7 +171,7 @@ func (c *comparison) compareValues(w *conjunction, values []any, r *node) (list 
 	var present types
 	for _, v := range values {
 		present |= typeOf(v)
-		f := c.check(r, v, nil)
+		f := c.checkDecoded(r, v)
 		if f == nil {
 			continue
 		}
@@ -318,7 +318,7 @@ func (c *comparison) compareKeywords(w *conjunction, r *node) (list problems) {
 // enumerates reports whether the enum of r lists all values of the types of w.
 func (c *comparison) enumerates(w *conjunction, r *node) bool {
 	return w.types&^(typeNull|typeBoolean) == 0 && !slices.ContainsFunc([]any{nil, true, false}, func(v any) bool {
-		return c.accepts(w, v) && c.check(r, v, nil) != nil
+		return c.accepts(w, v) && c.checkDecoded(r, v) != nil
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf16"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 )
@@ -49,9 +50,8 @@ func decode(text []byte, depthMax int) (v any, err error) {
 
 // rewrite returns the canonical form of a valid JSON text. order sorts the keys, and may be nil.
 func rewrite(text string, order func(a, b string) int) string {
-	v := jsontree.Scan(text)
 	number := func(dst []byte, text string) []byte { return appendNumber(dst, json.Number(text)) }
-	return string(v.Append(nil, jsontree.Style{Order: order, Number: number, Distinct: true}))
+	return string(jsontree.Style{Order: order, Number: number, Distinct: true}.Append(nil, jsontree.Scan(text)))
 }
 
 // compareUTF16 orders strings as Java does.
@@ -59,40 +59,29 @@ func compareUTF16(a, b string) int {
 	return slices.Compare(utf16.Encode([]rune(a)), utf16.Encode([]rune(b)))
 }
 
-// identity returns a JSON text that is the same for equal values, such as 1 and 1.0.
-func identity(v any) string { return string(appendIdentity(nil, v)) }
-
-func appendIdentity(dst []byte, v any) []byte {
-	switch v := v.(type) {
-	case bool:
-		return strconv.AppendBool(dst, v)
-	case string:
-		return jsontree.AppendString(dst, v)
-	case json.Number:
-		d := toDecimal(v)
-		if d.sign < 0 {
-			dst = append(dst, '-')
-		}
-		if d.sign != 0 && d.exponent >= 0 && d.exponent < 20 {
-			return append(dst, d.digits+strings.Repeat("0", int(d.exponent))...)
-		}
-		return appendNumber(dst, json.Number(d.digits+"e"+strconv.FormatInt(d.exponent, 10)))
-	case []any:
-		dst = append(dst, '[')
-		for i, item := range v {
-			dst = appendIdentity(jsontree.Comma(dst, i), item)
-		}
-		return append(dst, ']')
-	case map[string]any:
-		return appendIdentity(dst, membersOf(v))
-	case members:
-		dst = append(dst, '{')
-		for i, m := range v {
-			dst = appendIdentity(append(jsontree.AppendString(jsontree.Comma(dst, i), m.name), ':'), m.value)
-		}
-		return append(dst, '}')
+// treeOf returns a result of decode as a tree.
+func treeOf(v any) jsonscan.Value {
+	text, err := json.Marshal(v)
+	if err != nil {
+		stop(err)
 	}
-	return append(dst, "null"...)
+	return jsontree.Scan(string(text))
+}
+
+// identity returns a JSON text that is the same for equal values, such as 1 and 1.0.
+func identity(v any) string { return string(identical.Append(nil, treeOf(v))) }
+
+var identical = jsontree.Style{Order: strings.Compare, Number: appendIdentity, Distinct: true}
+
+func appendIdentity(dst []byte, number string) []byte {
+	d := toDecimal(json.Number(number))
+	if d.sign < 0 {
+		dst = append(dst, '-')
+	}
+	if d.sign != 0 && d.exponent >= 0 && d.exponent < 20 {
+		return append(dst, d.digits+strings.Repeat("0", int(d.exponent))...)
+	}
+	return appendNumber(dst, json.Number(d.digits+"e"+strconv.FormatInt(d.exponent, 10)))
 }
 
 func sortedKeys[V any](m map[string]V) []string {

@@ -11,108 +11,66 @@ import (
 	"chronik/internal/base/jsonscan"
 )
 
-// Value is a JSON value.
-type Value struct {
-	Kind  Kind
-	Key   string  // set if the value is a member of an object
-	Text  string  // the content of a string, or another scalar as it was written
-	Items []Value // the elements of an array, or the members of an object
-}
-
-// Kind is the type of a JSON value.
-type Kind = jsonscan.Kind
-
-// The kinds of values.
-const (
-	Null    = jsonscan.Null
-	Boolean = jsonscan.Boolean
-	Number  = jsonscan.Number
-	String  = jsonscan.String
-	Array   = jsonscan.Array
-	Object  = jsonscan.Object
-)
-
-// Member returns the last member with that key, or nil.
-func (v *Value) Member(key string) *Value {
-	for i := len(v.Items) - 1; i >= 0 && v.Kind == Object; i-- {
-		if v.Items[i].Key == key {
-			return &v.Items[i]
-		}
-	}
-	return nil
-}
-
-// MemberText returns the member with that key if it is a string.
-func (v *Value) MemberText(key string) (string, bool) {
-	if m := v.Member(key); m != nil && m.Kind == String {
-		return m.Text, true
-	}
-	return "", false
-}
-
-// Distinct returns the members without repetitions. A repeated key keeps the position of its first
-// occurrence, and the value of its last.
-func (v *Value) Distinct() (members []Value) {
+// Distinct returns the members of an object without repetitions. A repeated name keeps the position
+// of its first occurrence, and the value of its last.
+func Distinct(object jsonscan.Value) (members []jsonscan.Value) {
 	places := map[string]int{}
-	for _, m := range v.Items {
-		if i, ok := places[m.Key]; ok {
+	for m := range object.Items {
+		if i, ok := places[m.Name()]; ok {
 			members[i] = m
 		} else {
-			places[m.Key], members = len(members), append(members, m)
+			places[m.Name()], members = len(members), append(members, m)
 		}
 	}
 	return members
-}
-
-// String describes the value in an error.
-func (v *Value) String() string {
-	text := string(v.Append(nil, Style{}))
-	if len(text) > 60 {
-		return strings.ToValidUTF8(text[:60], "") + "..."
-	}
-	return text
 }
 
 // Style says how a value is written. The zero style is that of Java's Avro library.
 type Style struct {
 	Order    func(a, b string) int                // sorts the keys of objects; nil keeps their order
 	Number   func(dst []byte, text string) []byte // nil keeps integers, and writes others as doubles
-	Distinct bool                                 // see [Value.Distinct]
+	Distinct bool                                 // see [Distinct]
 }
 
-// Append appends the value without white space.
-func (v *Value) Append(dst []byte, s Style) []byte {
-	switch {
-	case v.Kind == String:
-		return AppendString(dst, v.Text)
-	case v.Kind == Number && s.Number != nil:
-		return s.Number(dst, v.Text)
-	case v.Kind == Number && strings.ContainsAny(v.Text, ".eE"):
-		return AppendDouble(dst, v.Text)
-	case v.Kind == Array:
+// Append appends a value without white space.
+func (s Style) Append(dst []byte, v jsonscan.Value) []byte {
+	switch kind := v.Kind(); {
+	case kind == jsonscan.String:
+		return AppendString(dst, v.Text())
+	case kind == jsonscan.Number && s.Number != nil:
+		return s.Number(dst, v.Raw())
+	case kind == jsonscan.Number && strings.ContainsAny(v.Raw(), ".eE"):
+		return AppendDouble(dst, v.Raw())
+	case kind == jsonscan.Array:
 		dst = append(dst, '[')
-		for i := range v.Items {
-			dst = v.Items[i].Append(Comma(dst, i), s)
+		start := len(dst)
+		for item := range v.Items {
+			dst = s.Append(Comma(dst, len(dst)-start), item)
 		}
 		return append(dst, ']')
-	case v.Kind == Object:
-		members := v.Items
-		if s.Distinct {
-			members = v.Distinct()
-		}
-		if s.Order != nil {
-			members = slices.SortedStableFunc(slices.Values(members), func(a, b Value) int { return s.Order(a.Key, b.Key) })
-		}
+	case kind == jsonscan.Object:
 		dst = append(dst, '{')
-		for i, m := range members {
-			dst = m.Append(append(AppendString(Comma(dst, i), m.Key), ':'), s)
+		for i, m := range s.members(v) {
+			dst = s.Append(append(AppendString(Comma(dst, i), m.Name()), ':'), m)
 		}
 		return append(dst, '}')
 	}
-	return append(dst, v.Text...)
+	return append(dst, v.Raw()...)
 }
 
-// Comma appends the separator before the element with index i.
+func (s Style) members(object jsonscan.Value) (members []jsonscan.Value) {
+	if s.Distinct {
+		members = Distinct(object)
+	} else {
+		members = slices.Collect(object.Items)
+	}
+	if s.Order != nil {
+		slices.SortStableFunc(members, func(a, b jsonscan.Value) int { return s.Order(a.Name(), b.Name()) })
+	}
+	return members
+}
+
+// Comma appends the separator before the element with index i, or after i bytes of elements.
 func Comma(dst []byte, i int) []byte {
 	if i > 0 {
 		return append(dst, ',')

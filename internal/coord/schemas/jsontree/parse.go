@@ -3,7 +3,6 @@ package jsontree
 import (
 	"encoding/json"
 	"errors"
-	"slices"
 	"sync"
 	"unicode/utf8"
 
@@ -12,25 +11,20 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
-// Parse reads one JSON value that is nested at most depthMax levels deep.
-func Parse(text []byte, depthMax int) (Value, error) {
-	var t Tree
-	if err := t.read(text, depthMax); err != nil {
-		return Value{}, err
-	}
-	t.build()
-	return t.Root, nil
+// Parse reads one JSON value that is nested at most depthMax levels deep. The value shares the
+// text's memory.
+func Parse(text []byte, depthMax int) (jsonscan.Value, error) {
+	return read(new(jsonscan.Tree), text, depthMax)
 }
 
 // Scan reads a text that is known to be valid JSON.
-func Scan(text string) Value {
-	var t Tree
-	if t.parsed.ParseString(text) {
-		t.build()
-	} else {
+func Scan(text string) jsonscan.Value {
+	t := new(jsonscan.Tree)
+	if !t.ParseString(text) {
 		invariant.Report("a JSON text was read before it was validated")
+		t.ParseString("null")
 	}
-	return t.Root
+	return t.Root()
 }
 
 // CheckText checks the nesting and the encoding of a JSON text, but not its syntax.
@@ -44,74 +38,37 @@ func CheckText(text []byte, depthMax int) error {
 	return nil
 }
 
-// Tree is a value in memory that can be reused, for the JSON of records. Unlike the values of a
-// [jsonscan.Tree], from which it is built, its values can be changed.
-type Tree struct {
-	Root Value
+var trees = sync.Pool{New: func() any { return new(jsonscan.Tree) }}
 
-	parsed jsonscan.Tree
-	block  []Value // holds the items of all arrays and objects
-}
+// reusedBytes is the size of the longest text whose tree is reused.
+const reusedBytes = 32 << 10
 
-var trees = sync.Pool{New: func() any { return new(Tree) }}
-
-// Borrow is like Parse, for a value that is needed only until [Tree.Release].
-func Borrow(text []byte, depthMax int) (*Tree, error) {
-	t := trees.Get().(*Tree)
-	if err := t.read(text, depthMax); err != nil {
-		return nil, err
+// Visit is like Parse, for a value that is needed only while f runs.
+func Visit(text []byte, depthMax int, f func(jsonscan.Value)) error {
+	t := trees.Get().(*jsonscan.Tree)
+	v, err := read(t, text, depthMax)
+	if err == nil {
+		f(v)
 	}
-	t.build()
-	return t, nil
-}
-
-// reusedMax is the number of values in the largest tree that is reused.
-const reusedMax = 1 << 14
-
-// Release lets another call of Borrow overwrite the tree. It need not be called.
-func (t *Tree) Release() {
-	if t.parsed.Len() <= reusedMax {
+	if len(text) <= reusedBytes {
+		t.ParseString("") // the pool must not keep the text
 		trees.Put(t)
 	}
+	return err
 }
 
-// Visit is like Borrow, but calls f with the value as it was parsed. The strings in it stay valid.
-func Visit(text []byte, depthMax int, f func(jsonscan.Value)) error {
-	t := trees.Get().(*Tree)
-	if err := t.read(text, depthMax); err != nil {
-		return err
-	}
-	f(t.parsed.Root())
-	t.Release()
-	return nil
-}
+// TreeBytes returns an upper bound of the memory that Parse or Visit needs for a text.
+func TreeBytes(text []byte) int { return jsonscan.ValuesAtMost(text) * jsonscan.ValueBytes }
 
-func (t *Tree) read(text []byte, depthMax int) error {
-	if err := CheckText(text, depthMax); err != nil || t.parsed.ParseString(string(text)) {
-		return err
+func read(t *jsonscan.Tree, text []byte, depthMax int) (jsonscan.Value, error) {
+	if len(text) > reusedBytes {
+		t.Grow(jsonscan.ValuesAtMost(text))
 	}
-	return json.Unmarshal(text, new(json.RawMessage)) // for its error
-}
-
-func (t *Tree) build() {
-	t.block = slices.Grow(t.block[:0], t.parsed.Len()-1)
-	t.Root = t.value(t.parsed.Root())
-}
-
-func (t *Tree) value(v jsonscan.Value) Value {
-	kind := v.Kind()
-	if kind != Array && kind != Object {
-		return Value{Kind: kind, Text: v.Text()}
+	if !jsonscan.Deeper(text, depthMax) && t.Parse(text) && t.IsUTF8() {
+		return t.Root(), nil
 	}
-	start := len(t.block)
-	t.block = t.block[:start+v.Len()]
-	items := t.block[start:start:len(t.block)]
-	for item := range v.Items {
-		built := t.value(item)
-		if kind == Object {
-			built.Key = item.Name()
-		}
-		items = append(items, built)
+	if err := CheckText(text, depthMax); err != nil {
+		return jsonscan.Value{}, err
 	}
-	return Value{Kind: kind, Items: items}
+	return jsonscan.Value{}, json.Unmarshal(text, new(json.RawMessage)) // for its error
 }

@@ -87,7 +87,7 @@ type checker struct {
 	root      protoreflect.MessageDescriptor
 	layout    *layout // of root
 	jsonBytes int     // an estimate of the bytes that JSON adds to the message
-	foreign   bool    // an Any has a type that the schema lacks
+	size      size
 }
 
 func wireError(code int) error {
@@ -100,6 +100,7 @@ func (c *checker) message(l *layout, b []byte, group protowire.Number, depth int
 		return nil, schema.Limit("the value is nested deeper than %d levels", schema.ValueDepthMax)
 	}
 	c.jsonBytes += l.jsonBytes
+	c.size.addMessage(len(b) == 0)
 	present := append(make([]bool, 0, 64), make([]bool, len(l.required))...)
 	known, unknown := depth > 1, protowire.Number(0)
 	for len(b) > 0 || group != 0 {
@@ -113,6 +114,7 @@ func (c *checker) message(l *layout, b []byte, group protowire.Number, depth int
 		f := l.field(number)
 		switch {
 		case f != nil:
+			c.size.addField(f)
 			if b, err = c.field(f, b, number, wire, depth); err != nil {
 				if len(c.path) < 20 {
 					c.path = append(c.path, string(f.name))
@@ -174,6 +176,7 @@ func (c *checker) number(f *fieldLayout, b []byte) ([]byte, error) {
 		return nil, wireError(n)
 	}
 	c.jsonBytes += f.jsonBytes
+	c.size.numbers++
 	return b[n:], nil
 }
 
@@ -196,9 +199,9 @@ func (c *checker) whole(l *layout, b []byte, depth int) error {
 	}
 	inner := c.layouts.byURL(url)
 	if inner == nil {
-		c.foreign = true
 		return nil
 	}
 	c.jsonBytes += len(content) // each level of nesting copies the content
+	c.size.copied += len(content)
 	return c.whole(inner, content, depth+1)
 }

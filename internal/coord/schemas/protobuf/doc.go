@@ -6,6 +6,7 @@
 // which it came (text.go), the rules of compatibility (reads.go), and payloads (check.go, json.go).
 // A payload begins with message indexes (indexes.go). Most payloads are converted straight between
 // their bytes and JSON (from_wire.go, to_wire.go); the library parses the others (fields.go).
+// size.go estimates the memory of both ways.
 //
 // The folder imports has the files that schema registries know without being told: google/type and
 // confluent. They are the work of Google and of Confluent, under the Apache License 2.0.

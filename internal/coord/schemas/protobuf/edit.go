@@ -2,6 +2,8 @@ package protobuf
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -24,6 +26,9 @@ import (
 func (s *Schema) Edit(indexes, message, text []byte, name string) (edited []byte, ok bool, err error) {
 	defer contain.Recover(&err)
 	printed, err := s.AppendMessageJSON(nil, indexes, message, false)
+	if errors.Is(err, schema.ErrLimit) { // encoding the text afresh would lose the unknown fields
+		return nil, true, err
+	}
 	if err != nil || name != "" && !s.IsMessage(indexes, message, name) {
 		return nil, false, nil
 	}
@@ -35,17 +40,23 @@ func (s *Schema) Edit(indexes, message, text []byte, name string) (edited []byte
 	if err != nil {
 		return nil, false, nil
 	}
-	before, after := dynamicpb.NewMessage(c.root), dynamicpb.NewMessage(c.root)
+	work := s.parsedJSONBytes(text) + s.parsedJSONBytes(printed) + c.size.parsedBytes(len(message))
+	refused := s.memory.Run(work, func() { edited, err = s.editJSON(c.root, message, printed, text) })
+	return edited, true, cmp.Or(refused, err)
+}
+
+// editJSON applies the differences between the texts printed and edited to a message.
+func (s *Schema) editJSON(d protoreflect.MessageDescriptor, message, printed, edited []byte) ([]byte, error) {
+	before, after := dynamicpb.NewMessage(d), dynamicpb.NewMessage(d)
 	o := protojson.UnmarshalOptions{Resolver: bytesIfForeign{s.types}, RecursionLimit: schema.ValueDepthMax}
-	if err := o.Unmarshal(text, after); err != nil {
-		return nil, true, err
+	if err := o.Unmarshal(edited, after); err != nil {
+		return nil, err
 	}
 	o.AllowPartial = true
 	if err := o.Unmarshal(printed, before); err != nil {
-		return nil, true, err
+		return nil, err
 	}
-	edited, err = s.editEncoded(message, before, after)
-	return edited, true, err
+	return s.editEncoded(message, before, after)
 }
 
 // CheckType is for the JSON of a message that was written with another schema, such as an earlier
@@ -206,7 +217,7 @@ func (s *Schema) editAny(m, before, after protoreflect.Message) error {
 		before = after.New()
 	}
 	kind, err := s.types.FindMessageByURL(after.Get(url).String())
-	if err != nil { // see wrapForeign
+	if err != nil { // see bytesIfForeign
 		var wrapper wrapperspb.BytesValue
 		err := proto.Unmarshal(after.Get(content).Bytes(), &wrapper)
 		m.Set(content, protoreflect.ValueOfBytes(wrapper.Value))

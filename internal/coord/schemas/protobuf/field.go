@@ -9,6 +9,9 @@ import (
 	"chronik/internal/coord/schemas/schema"
 )
 
+// Memory implements schema.Typed.
+func (s *Schema) Memory() *schema.Memory { return s.memory }
+
 // Field implements schema.Typed.
 func (s *Schema) Field(path []string, message string) schema.Field {
 	m, err := s.file.Message(message)

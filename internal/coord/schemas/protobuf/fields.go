@@ -15,24 +15,25 @@ import (
 	"chronik/internal/coord/schemas/jsontree"
 )
 
-// fieldWriter writes a message in Protobuf's JSON mapping, for the two uses for which protojson has
-// no options.
+// fieldWriter writes a message in Protobuf's JSON mapping, as protojson would.
 //
-// protojson refuses a whole message for one value that the mapping cannot express, such as a
+// But protojson refuses a whole message for one value that the mapping cannot express, such as a
 // Timestamp with negative nanos, although all libraries parse such a message. And queries must tell
 // numbers from text, but the mapping has 64-bit integers as strings, and decimals in base64.
+// Nor can its output be limited.
 type fieldWriter struct {
 	schema *Schema
 	// numbers writes integers without quotes, and a decimal as the array of its number and its
 	// fields. Queries look into arrays, so they find both price:12.5 and price.scale:2.
 	numbers bool
 	out     []byte
+	end     int // the length of out after which no more values are written
 }
 
 func (w *fieldWriter) write(text string) { w.out = append(w.out, text...) }
 
 func (w *fieldWriter) quote(text string) {
-	w.out = jsontree.AppendString(w.out, strings.ToValidUTF8(text, "\ufffd"))
+	w.out = appendString(w.out, strings.ToValidUTF8(text, "\ufffd"), w.numbers)
 }
 
 // name begins a member of an object.
@@ -76,7 +77,7 @@ func (w *fieldWriter) members(m protoreflect.Message) {
 }
 
 func (w *fieldWriter) member(m protoreflect.Message, f protoreflect.FieldDescriptor) {
-	if !f.HasPresence() || m.Has(f) {
+	if len(w.out) <= w.end && (!f.HasPresence() || m.Has(f)) {
 		w.name(f.TextName())
 		w.field(f, m.Get(f))
 	}
@@ -228,6 +229,9 @@ func sortedKeys(m protoreflect.Map) (keys []protoreflect.MapKey) {
 }
 
 func (w *fieldWriter) value(f protoreflect.FieldDescriptor, v protoreflect.Value) {
+	if len(w.out) > w.end {
+		return
+	}
 	switch value := v.Interface().(type) {
 	case protoreflect.Message:
 		w.message(value)

@@ -89,8 +89,8 @@ func TestDecimalsRoundTrip(t *testing.T) {
 		got := ""
 		if object, ok := DecimalJSON(tc.number, tc.declared); ok {
 			fields := jsontree.Scan(object)
-			value, _ := base64.StdEncoding.DecodeString(fields.Member("value").Text)
-			scale, _ := strconv.ParseInt(fields.Member("scale").Text, 10, 32)
+			value, _ := base64.StdEncoding.DecodeString(fields.Member("value").Text())
+			scale, _ := strconv.ParseInt(fields.Member("scale").Text(), 10, 32)
 			got = DecimalText(value, scale)
 		}
 		if got != tc.want {

@@ -26,6 +26,7 @@ type wireWriter struct {
 	layouts layouts
 	numbers bool // see fieldWriter
 	out     []byte
+	end     int // the length of out at which it gives up
 	gaveUp  bool
 	values  []wireValue // a stack with the values of the messages that are being written
 	entries []mapEntry  // likewise for maps
@@ -47,13 +48,14 @@ var wireWriters = sync.Pool{New: func() any { return new(wireWriter) }}
 const stackMax = 1 << 14
 
 // appendFromWire appends a message that c has checked, or reports that the library must do that.
-// numbers is as in fieldWriter.
-func appendFromWire(dst []byte, c *checker, message []byte, numbers bool) (_ []byte, ok bool) {
+// It also gives up soon after most bytes. numbers is as in fieldWriter.
+func appendFromWire(dst []byte, c *checker, message []byte, numbers bool, most int) (_ []byte, ok bool) {
 	if c.lenient { // strings may not be UTF-8
 		return dst, false
 	}
 	w := wireWriters.Get().(*wireWriter)
 	*w = wireWriter{layouts: c.layouts, numbers: numbers, out: dst, values: w.values, entries: w.entries}
+	w.end = len(dst) + most
 	w.message(c.layout, message)
 	out, ok := w.out, !w.gaveUp
 	if cap(w.values)+cap(w.entries) <= stackMax {
@@ -182,7 +184,7 @@ func (w *wireWriter) members(l *layout, values []wireValue) {
 		for n < len(values) && int(values[n].index) == i {
 			n++
 		}
-		if n > 0 || !f.presence {
+		if !w.gaveUp && (n > 0 || !f.presence) {
 			w.separate()
 			w.write(f.label)
 			w.field(f, values[:n])
@@ -294,6 +296,9 @@ func isSigned(k protoreflect.Kind) bool {
 }
 
 func (w *wireWriter) value(f *fieldLayout, v wireValue) {
+	if w.gaveUp = w.gaveUp || len(w.out) > w.end; w.gaveUp {
+		return
+	}
 	switch f.kind {
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		w.message(f.message, v.content)
@@ -314,13 +319,14 @@ func (w *wireWriter) value(f *fieldLayout, v wireValue) {
 	}
 }
 
-// quote writes a string. Queries have the escape \u001B where protojson has \u001b.
-func (w *wireWriter) quote(text []byte) {
-	if w.numbers {
-		w.out = jsontree.AppendString(w.out, text)
-	} else {
-		w.out = jsonscan.AppendString(w.out, text)
+func (w *wireWriter) quote(text []byte) { w.out = appendString(w.out, text, w.numbers) }
+
+// appendString appends a string. Queries have the escape \u001B where protojson has \u001b.
+func appendString[T string | []byte](dst []byte, text T, forQueries bool) []byte {
+	if forQueries {
+		return jsontree.AppendString(dst, text)
 	}
+	return jsonscan.AppendString(dst, text)
 }
 
 func (w *wireWriter) bytes(data []byte) {

@@ -7,8 +7,12 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"chronik/internal/base/jsonscan"
+	"chronik/internal/coord/schemas/schema"
 )
 
 // generator draws schemas, and messages that no serializer need write.
@@ -151,36 +155,46 @@ func (g generator) message(s *Schema, m protoreflect.MessageDescriptor, depth in
 	return b
 }
 
-// compareWithLibrary reports whether wireWriter has written a message, and checks its JSON if so.
-func compareWithLibrary(t *testing.T, s *Schema, c *checker, message []byte) bool {
+// libraryJSON returns what protojson writes; nil for a message that it refuses.
+func libraryJSON(s *Schema, m protoreflect.Message) []byte {
+	o := protojson.MarshalOptions{AllowPartial: true, UseProtoNames: true, EmitDefaultValues: true, Resolver: s.types}
+	text, err := o.Marshal(m.Interface())
+	if err != nil {
+		return nil
+	}
+	return jsonscan.Compact(text) // protojson adds spaces at random
+}
+
+// compareWriters checks that fieldWriter writes the same as protojson, and wireWriter the same as
+// fieldWriter, unless they refuse the message. It reports who has written it.
+func compareWriters(t *testing.T, s *Schema, c *checker, message []byte) (direct, library bool) {
 	t.Helper()
-	printed, ok := appendFromWire([]byte("["), c, message, false)
-	fields, fieldsOK := appendFromWire([]byte("["), c, message, true)
-	if !ok || !fieldsOK {
-		return false
-	}
-	want, m, err := s.appendParsed([]byte("["), c, message)
-	if err != nil || string(printed) != string(want) {
-		t.Fatalf("%s\n%x:\ngot  %s\nwant %s, %v", s.canonical, message, printed, want, err)
-	}
-	for f := range each(c.root.Fields()) {
-		if f.HasPresence() && hasField(message, f.Number()) != m.Has(f) {
-			t.Fatalf("%s\n%x: %s is set: %v", s.canonical, message, f.Name(), m.Has(f))
+	for _, numbers := range []bool{false, true} {
+		want, m, err := s.appendParsed([]byte("["), c, message, numbers, schema.JSONBytesMax)
+		var got []byte
+		if got, direct = appendFromWire([]byte("["), c, message, numbers, schema.JSONBytesMax); direct &&
+			(err != nil || string(got) != string(want)) {
+			t.Fatalf("%s\n%x:\ngot  %s\nwant %s, %v", s.canonical, message, got, want, err)
+		}
+		if err != nil || numbers {
+			continue
+		}
+		standard := libraryJSON(s, m)
+		if library = standard != nil; library && string(standard) != string(want[1:]) {
+			t.Fatalf("%s\n%x:\ngot       %s\nprotojson %s", s.canonical, message, want[1:], standard)
+		}
+		for f := range each(c.root.Fields()) {
+			if direct && f.HasPresence() && hasField(message, f.Number()) != m.Has(f) {
+				t.Fatalf("%s\n%x: %s is set: %v", s.canonical, message, f.Name(), m.Has(f))
+			}
 		}
 	}
-	if err := s.unmarshal(message, m); err != nil {
-		t.Fatal(err)
-	}
-	w := fieldWriter{schema: s, numbers: true, out: []byte("[")}
-	if w.message(m); string(fields) != string(w.out) {
-		t.Fatalf("%s\n%x for queries:\ngot  %s\nwant %s", s.canonical, message, fields, w.out)
-	}
-	return true
+	return direct, library
 }
 
 func TestJSONFromTheWireIsTheLibrarys(t *testing.T) {
 	g := generator{rand.New(rand.NewPCG(1, 2))}
-	valid, direct := 0, 0
+	valid, direct, compared := 0, 0, 0
 	for range 150 {
 		s := mustParse(t, g.schema())
 		for range 40 {
@@ -193,13 +207,17 @@ func TestJSONFromTheWireIsTheLibrarys(t *testing.T) {
 				continue
 			}
 			valid++
-			if compareWithLibrary(t, s, &c, message) {
+			switch fromWire, library := compareWriters(t, s, &c, message); {
+			case fromWire:
 				direct++
+			case library:
+				compared++
 			}
 		}
 	}
-	if direct < 2000 || direct == valid {
-		t.Errorf("%d of %d valid messages were written without the library", direct, valid)
+	if direct < 2000 || compared < 100 {
+		t.Errorf("of %d valid messages, %d were written from the wire, and %d others by protojson",
+			valid, direct, compared)
 	}
 }
 

@@ -10,13 +10,12 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protopath"
-	"google.golang.org/protobuf/reflect/protorange"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"chronik/internal/base/contain"
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -41,19 +40,15 @@ func (s *Schema) AppendMessageJSON(dst, indexes, message []byte, typed bool) (ou
 	if err != nil {
 		return dst, err
 	}
-	var has func(protoreflect.FieldDescriptor) bool
-	text, ok := appendFromWire(dst, &c, message, false)
-	if ok {
-		has = func(f protoreflect.FieldDescriptor) bool { return hasField(message, f.Number()) }
-	} else {
-		var m protoreflect.Message
-		if text, m, err = s.appendParsed(dst, &c, message); err != nil {
-			return dst, err
+	text, parsed, err := s.appendChecked(dst, &c, message, false)
+	has := func(f protoreflect.FieldDescriptor) bool {
+		if parsed != nil {
+			return parsed.Has(f)
 		}
-		has = func(f protoreflect.FieldDescriptor) bool { return m.Has(f) }
+		return hasField(message, f.Number())
 	}
-	if !typed || !s.needsType(c.root, has) {
-		return text, nil
+	if err != nil || !typed || !s.needsType(c.root, has) {
+		return text, err
 	}
 	member := fmt.Appendf(nil, "%q:%q", typeKey, typePrefix+c.root.FullName())
 	if len(text)-len(dst) > len("{}") {
@@ -62,21 +57,41 @@ func (s *Schema) AppendMessageJSON(dst, indexes, message []byte, typed bool) (ou
 	return slices.Insert(text, len(dst)+1, member...), nil
 }
 
-// appendParsed writes the JSON of a message that appendFromWire leaves to the library, and also
-// returns the message.
-func (s *Schema) appendParsed(dst []byte, c *checker, message []byte) ([]byte, protoreflect.Message, error) {
+// appendChecked appends the JSON of a message that c has checked. If the library had to parse the
+// message, it also returns the result. numbers is as in fieldWriter.
+func (s *Schema) appendChecked(
+	dst []byte, c *checker, message []byte, numbers bool,
+) (text []byte, parsed protoreflect.Message, err error) {
+	// A string is written whole, and each of its bytes may become an escape.
+	const escapeBytes, usualGrowth = len(`\u0000`), 4
+	work, guess := escapeBytes*len(message), c.jsonBytes+usualGrowth*len(message)+64
+	var direct bool
+	refused := s.memory.WriteJSON(work+c.size.stackBytes(), guess, func(most int) bool {
+		text, direct = appendFromWire(dst, c, message, numbers, most)
+		return len(text)-len(dst) <= most
+	})
+	if refused == nil && !direct {
+		refused = s.memory.WriteJSON(work+c.size.parsedBytes(len(message)), guess, func(most int) bool {
+			text, parsed, err = s.appendParsed(dst, c, message, numbers, most)
+			return len(text)-len(dst) <= most
+		})
+	}
+	if err = cmp.Or(refused, err); err != nil {
+		return dst, nil, err
+	}
+	return text, parsed, nil
+}
+
+// appendParsed writes a message that appendFromWire leaves to the library, and also returns the
+// message. It stops soon after most bytes.
+func (s *Schema) appendParsed(
+	dst []byte, c *checker, message []byte, numbers bool, most int,
+) ([]byte, protoreflect.Message, error) {
 	m := dynamicpb.NewMessage(c.root)
 	if err := s.unmarshal(message, m); err != nil {
-		return nil, nil, err
+		return dst, nil, err
 	}
-	if text, err := s.appendStandard(dst, m, c.foreign); err == nil {
-		return text, m, nil
-	}
-	// The mapping cannot express one of the values, and appendStandard has changed m.
-	if err := s.unmarshal(message, m); err != nil {
-		return nil, nil, err
-	}
-	w := fieldWriter{schema: s, out: dst}
+	w := fieldWriter{schema: s, numbers: numbers, out: dst, end: len(dst) + most}
 	w.message(m)
 	return w.out, m, nil
 }
@@ -90,42 +105,17 @@ func (s *Schema) AppendFields(dst, indexes, message []byte) (out []byte, err err
 	if err != nil {
 		return dst, err
 	}
-	if text, ok := appendFromWire(dst, &c, message, true); ok {
-		return text, nil
-	}
-	m := dynamicpb.NewMessage(c.root)
-	if err := s.unmarshal(message, m); err != nil {
-		return dst, err
-	}
-	w := fieldWriter{schema: s, numbers: true, out: dst}
-	w.message(m)
-	return w.out, nil
+	out, _, err = s.appendChecked(dst, &c, message, true)
+	return out, err
 }
 
 // checkForJSON checks a message, and the size that it would have as JSON.
 func (s *Schema) checkForJSON(indexes, message []byte) (checker, error) {
 	c, err := s.file.check(indexes, message, true)
 	if err == nil && c.jsonBytes+len(message) > schema.JSONBytesMax {
-		err = schema.Limit("the value has more than %d bytes as JSON", schema.JSONBytesMax)
+		err = schema.Limit("the value has more than %d MiB as JSON", schema.JSONBytesMax>>20)
 	}
 	return c, err
-}
-
-func (s *Schema) appendStandard(dst []byte, m protoreflect.Message, foreign bool) ([]byte, error) {
-	o := protojson.MarshalOptions{AllowPartial: true, UseProtoNames: true, EmitDefaultValues: true, Resolver: s.types}
-	if foreign {
-		if err := (protorange.Options{Resolver: s.types}).Range(m, s.wrapForeign, nil); err != nil {
-			return nil, err
-		}
-		o.Resolver = bytesIfForeign{s.types}
-	}
-	text, err := o.Marshal(m.Interface())
-	if err != nil {
-		return nil, err
-	}
-	compact := bytes.NewBuffer(dst) // protojson adds spaces at random
-	err = json.Compact(compact, text)
-	return compact.Bytes(), err
 }
 
 const typeKey, typePrefix = "@type", "type.googleapis.com/"
@@ -174,6 +164,18 @@ func (s *Schema) typed(text []byte, name string) (protoreflect.MessageDescriptor
 	if err != nil || !isOrdinary(m) || !bytes.Contains(text, []byte(typeKey)) {
 		return m, text, err
 	}
+	const memberBytes = 128
+	refused := s.memory.Run(bytes.Count(text, []byte(":"))*memberBytes+3*len(text), func() {
+		m, text, err = s.withoutType(m, text, name != "")
+	})
+	return m, text, cmp.Or(refused, err)
+}
+
+// withoutType is the part of typed that reads the text. m is the message for a text that names
+// none, and with fixed the only one that it may name.
+func (s *Schema) withoutType(
+	m protoreflect.MessageDescriptor, text []byte, fixed bool,
+) (protoreflect.MessageDescriptor, []byte, error) {
 	var members map[string]json.RawMessage
 	var url string
 	if json.Unmarshal(text, &members) != nil || json.Unmarshal(members[typeKey], &url) != nil ||
@@ -184,7 +186,7 @@ func (s *Schema) typed(text []byte, name string) (protoreflect.MessageDescriptor
 	if err != nil {
 		return nil, nil, err
 	}
-	if name != "" && named != m {
+	if fixed && named != m {
 		return nil, nil, fmt.Errorf("the JSON says that it is a %s, not a %s", named.FullName(), m.FullName())
 	}
 	delete(members, typeKey)
@@ -197,21 +199,6 @@ func (s *Schema) IsMessage(indexes, message []byte, name string) bool {
 	want, err := s.file.Message(name)
 	c, failed := s.file.check(indexes, message, true)
 	return err == nil && failed == nil && c.root == want
-}
-
-// wrapForeign puts the content of an Any whose type the schema lacks into a BytesValue.
-func (s *Schema) wrapForeign(path protopath.Values) error {
-	m, ok := path.Index(-1).Value.Interface().(protoreflect.Message)
-	if !ok || m.Descriptor().FullName() != anyName {
-		return nil
-	}
-	url, content := m.Descriptor().Fields().ByNumber(1), m.Descriptor().Fields().ByNumber(2)
-	if _, err := s.types.FindMessageByURL(m.Get(url).String()); err == nil || !m.Has(content) {
-		return nil
-	}
-	wrapped, err := proto.Marshal(wrapperspb.Bytes(m.Get(content).Bytes()))
-	m.Set(content, protoreflect.ValueOfBytes(wrapped))
-	return err
 }
 
 // bytesIfForeign resolves the types that the schema lacks to BytesValue.
@@ -236,11 +223,17 @@ func (s *Schema) AppendPayload(dst, json []byte, message string) (out []byte, er
 		return dst, fmt.Errorf("%s is a group, which message indexes cannot name", descriptor.FullName())
 	}
 	payload, unnamed := s.file.appendIndexes(dst, descriptor)
-	encoded, ok := s.appendToWire(payload, descriptor, json)
-	if !ok {
-		encoded, err = s.appendMarshaled(payload, descriptor, json)
+	var encoded []byte
+	var direct bool
+	refused := s.memory.Run(jsonscan.ValuesAtMost(json)*encodedValueBytes+3*len(json), func() {
+		encoded, direct = s.appendToWire(payload, descriptor, json)
+	})
+	if refused == nil && !direct {
+		refused = s.memory.Run(s.parsedJSONBytes(json), func() {
+			encoded, err = s.appendMarshaled(payload, descriptor, json)
+		})
 	}
-	if err = cmp.Or(err, unnamed); err != nil {
+	if err = cmp.Or(refused, err, unnamed); err != nil {
 		return dst, err
 	}
 	return encoded, nil

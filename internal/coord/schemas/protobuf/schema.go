@@ -27,7 +27,10 @@ type Schema struct {
 	records   []string
 	generated bool                           // the schema came as a descriptor, not as source text
 	first     protoreflect.MessageDescriptor // the file's first message; nil if it has none
+	memory    *schema.Memory
 	twins     func() map[protoreflect.FullName]bool
+
+	bareMessages func() bareMessages
 }
 
 // Parse parses the source of a .proto file, or a descriptor in base64.
@@ -58,6 +61,7 @@ func Parse(source *schema.Source) (_ schema.Schema, err error) {
 	if err != nil {
 		return nil, err
 	}
+	s.memory = source.Memory
 	s.generated, s.file.pinned = len(descriptors(text)) > 0, strings.HasSuffix(text, pin)
 	return s, nil
 }
@@ -82,6 +86,7 @@ func parse(text string, references map[string]string, stored bool) (_ *Schema, e
 	s.types = dynamicpb.NewTypes(s.files)
 	s.first, _ = file.Message("") // any error is reported when a payload needs the message
 	s.twins = sync.OnceValue(file.twins)
+	s.bareMessages = sync.OnceValue(file.bareMessages)
 	p := printer{schema: s}
 	if s.canonical = p.print(); p.err != nil {
 		return nil, fmt.Errorf("read the Protobuf schema: %w", p.err)

@@ -29,16 +29,15 @@ type wireEncoder struct {
 // encodedDepthMax keeps wireEncoder far from the depth at which the library refuses a message.
 const encodedDepthMax = 100
 
+// marshaledBytesMax limits the JSON of a well-known type that wireEncoder hands to the library, for
+// which it has reserved no memory.
+const marshaledBytesMax = 4 << 10
+
 // appendToWire appends the encoding of a message's JSON, or reports that the library must do that.
 func (s *Schema) appendToWire(dst []byte, d protoreflect.MessageDescriptor, json []byte) (_ []byte, ok bool) {
-	tree, err := jsontree.Borrow(json, encodedDepthMax)
-	if err != nil {
-		return dst, false
-	}
-	e := wireEncoder{schema: s, out: dst}
-	e.message(s.file.layouts()[d.FullName()], &tree.Root)
-	tree.Release()
-	return e.out, !e.gaveUp
+	e, l := wireEncoder{schema: s, out: dst}, s.file.layouts()[d.FullName()]
+	err := jsontree.Visit(json, encodedDepthMax, func(v jsonscan.Value) { e.message(l, v) })
+	return e.out, err == nil && !e.gaveUp
 }
 
 // need gives up unless a condition holds, and reports whether the encoder goes on.
@@ -47,7 +46,7 @@ func (e *wireEncoder) need(condition bool) bool {
 	return !e.gaveUp
 }
 
-func (e *wireEncoder) message(l *layout, v *jsontree.Value) {
+func (e *wireEncoder) message(l *layout, v jsonscan.Value) {
 	switch {
 	case !e.need(!l.unusual):
 	case l.form == objectForm || l.form == decimalForm:
@@ -55,31 +54,29 @@ func (e *wireEncoder) message(l *layout, v *jsontree.Value) {
 	case l.form == wrapperForm:
 		e.field(l.declared[0], v)
 	case l.form == valueForm:
-		e.field(l.field(valueFields[v.Kind]), v)
+		e.field(l.field(valueFields[v.Kind()]), v)
 	case l.form == timestampForm:
 		e.timestamp(l, v)
-	default:
-		verbatim := jsontree.Style{Number: func(dst []byte, text string) []byte { return append(dst, text...) }}
-		text := v.Append(nil, verbatim)
+	case e.need(len(v.Raw()) <= marshaledBytesMax):
 		var err error
-		e.out, err = e.schema.appendMarshaled(e.out, l.descriptor, text)
-		e.need(err == nil && isWhole(string(text)))
+		e.out, err = e.schema.appendMarshaled(e.out, l.descriptor, []byte(v.Raw()))
+		e.need(err == nil)
 	}
 }
 
 // valueFields has the field of google.protobuf.Value for each kind of JSON.
 var valueFields = [...]protowire.Number{
-	jsontree.Null: 1, jsontree.Number: 2, jsontree.String: 3, jsontree.Boolean: 4, jsontree.Object: 5,
-	jsontree.Array: 6,
+	jsonscan.Null: 1, jsonscan.Number: 2, jsonscan.String: 3, jsonscan.Boolean: 4, jsonscan.Object: 5,
+	jsonscan.Array: 6,
 }
 
 // isWhole reports whether a string cannot have had half of a surrogate pair, which the library
 // refuses.
 func isWhole(text string) bool { return !strings.Contains(text, "\ufffd") }
 
-func (e *wireEncoder) timestamp(l *layout, v *jsontree.Value) {
-	at, err := time.Parse(time.RFC3339Nano, v.Text)
-	_, fraction, _ := strings.Cut(v.Text, ".")
+func (e *wireEncoder) timestamp(l *layout, v jsonscan.Value) {
+	at, err := time.Parse(time.RFC3339Nano, v.Text())
+	_, fraction, _ := strings.Cut(v.Text(), ".")
 	digits := len(fraction) - len(strings.TrimLeft(fraction, "0123456789"))
 	if e.need(err == nil && digits <= 9 && timestamppb.New(at).IsValid()) {
 		e.unlessDefault(l.declared[0], scalar{number: uint64(at.Unix())})
@@ -87,20 +84,22 @@ func (e *wireEncoder) timestamp(l *layout, v *jsontree.Value) {
 	}
 }
 
-func (e *wireEncoder) object(l *layout, v *jsontree.Value) {
-	given := append(make([]*jsontree.Value, 0, 32), make([]*jsontree.Value, len(l.declared))...) // usually on the stack
-	e.need(v.Kind == jsontree.Object)
-	for i := range v.Items {
-		f := l.byName[v.Items[i].Key]
-		if !e.need(f != nil && given[f.index] == nil) {
+func (e *wireEncoder) object(l *layout, v jsonscan.Value) {
+	given := append(make([]jsonscan.Value, 0, 32), make([]jsonscan.Value, len(l.declared))...) // usually on the stack
+	if !e.need(v.Is(jsonscan.Object)) {
+		return
+	}
+	for member := range v.Items {
+		f := l.byName[member.Name()]
+		if !e.need(f != nil && given[f.index].Absent()) {
 			return
 		}
-		given[f.index] = &v.Items[i]
+		given[f.index] = member
 	}
 	var oneofs uint64
 	for _, f := range l.onWire {
 		member := given[f.index]
-		if member == nil || member.Kind == jsontree.Null && !f.takesNull() {
+		if member.Absent() || member.Is(jsonscan.Null) && !f.takesNull() {
 			e.need(f.required < 0)
 		} else if e.need(oneofs&f.oneof == 0) {
 			oneofs |= f.oneof
@@ -114,7 +113,7 @@ func (f *fieldLayout) takesNull() bool {
 	return f.message != nil && f.message.form == valueForm || f.enum != nil && f.enum.isNull
 }
 
-func (e *wireEncoder) field(f *fieldLayout, v *jsontree.Value) {
+func (e *wireEncoder) field(f *fieldLayout, v jsonscan.Value) {
 	switch {
 	case f.isMap:
 		e.mapField(f, v)
@@ -123,43 +122,43 @@ func (e *wireEncoder) field(f *fieldLayout, v *jsontree.Value) {
 	case f.message != nil:
 		e.value(f, v)
 	default:
-		e.unlessDefault(f, e.parse(f, v))
+		e.unlessDefault(f, e.parse(f, tokenOf(v)))
 	}
 }
 
-func (e *wireEncoder) list(f *fieldLayout, v *jsontree.Value) {
-	if !e.need(v.Kind == jsontree.Array) || len(v.Items) == 0 {
+func (e *wireEncoder) list(f *fieldLayout, v jsonscan.Value) {
+	if !e.need(v.Is(jsonscan.Array)) || v.Empty() {
 		return
 	}
 	if !f.packed {
-		for i := range v.Items {
-			e.value(f, &v.Items[i])
+		for item := range v.Items {
+			e.value(f, item)
 		}
 		return
 	}
 	start := e.begin(f)
-	for i := range v.Items {
-		e.scalar(f, e.parse(f, &v.Items[i]))
+	for item := range v.Items {
+		e.scalar(f, e.parse(f, tokenOf(item)))
 	}
 	e.end(start)
 }
 
-func (e *wireEncoder) mapField(f *fieldLayout, v *jsontree.Value) {
-	if !e.need(v.Kind == jsontree.Object && !f.message.unusual) {
+func (e *wireEncoder) mapField(f *fieldLayout, v jsonscan.Value) {
+	if !e.need(v.Is(jsonscan.Object) && !f.message.unusual) {
 		return
 	}
 	type entry struct {
 		key   scalar
-		value *jsontree.Value
+		value jsonscan.Value
 	}
 	key, value := f.message.declared[0], f.message.declared[1]
-	entries := make([]entry, 0, 16)
-	for i := range v.Items {
-		name := jsontree.Value{Kind: jsontree.String, Text: v.Items[i].Key}
+	entries := slices.Grow(make([]entry, 0, 16), v.Len())
+	for item := range v.Items {
+		name := token{jsonscan.String, item.Name()}
 		if key.kind == protoreflect.BoolKind && (name.Text == "true" || name.Text == "false") {
-			name.Kind = jsontree.Boolean
+			name.Kind = jsonscan.Boolean
 		}
-		entries = append(entries, entry{e.parse(key, &name), &v.Items[i]})
+		entries = append(entries, entry{e.parse(key, name), item})
 	}
 	compare := func(a, b entry) int {
 		return cmp.Or(compareNumbers(key.kind, a.key.number, b.key.number), strings.Compare(a.key.text, b.key.text))
@@ -175,7 +174,7 @@ func (e *wireEncoder) mapField(f *fieldLayout, v *jsontree.Value) {
 }
 
 // value writes one value with its tag.
-func (e *wireEncoder) value(f *fieldLayout, v *jsontree.Value) {
+func (e *wireEncoder) value(f *fieldLayout, v jsonscan.Value) {
 	switch f.kind {
 	case protoreflect.MessageKind:
 		start := e.begin(f)
@@ -186,7 +185,7 @@ func (e *wireEncoder) value(f *fieldLayout, v *jsontree.Value) {
 		e.message(f.message, v)
 		e.out = protowire.AppendTag(e.out, f.number, protowire.EndGroupType)
 	default:
-		e.tagged(f, e.parse(f, v))
+		e.tagged(f, e.parse(f, tokenOf(v)))
 	}
 }
 
@@ -233,26 +232,34 @@ func (e *wireEncoder) scalar(f *fieldLayout, s scalar) {
 	}
 }
 
+// token is a value of JSON, or the name of a member.
+type token struct {
+	Kind jsonscan.Kind
+	Text string
+}
+
+func tokenOf(v jsonscan.Value) token { return token{v.Kind(), v.Text()} }
+
 // parse reads the JSON of a field that is not a message.
-func (e *wireEncoder) parse(f *fieldLayout, v *jsontree.Value) (s scalar) {
+func (e *wireEncoder) parse(f *fieldLayout, v token) (s scalar) {
 	switch f.kind {
 	case protoreflect.StringKind:
-		e.need(v.Kind == jsontree.String && isWhole(v.Text))
+		e.need(v.Kind == jsonscan.String && isWhole(v.Text))
 		s.text = v.Text
 	case protoreflect.BytesKind:
 		data, err := base64.StdEncoding.DecodeString(v.Text)
-		e.need(v.Kind == jsontree.String && err == nil && len(v.Text)%4 == 0)
+		e.need(v.Kind == jsonscan.String && err == nil && len(v.Text)%4 == 0)
 		s.text = string(data)
 	case protoreflect.BoolKind:
-		e.need(v.Kind == jsontree.Boolean)
+		e.need(v.Kind == jsonscan.Boolean)
 		s.number = protowire.EncodeBool(v.Text == "true")
 	case protoreflect.FloatKind:
 		number, err := strconv.ParseFloat(v.Text, 32)
-		e.need(v.Kind == jsontree.Number && err == nil)
+		e.need(v.Kind == jsonscan.Number && err == nil)
 		s.number = uint64(math.Float32bits(float32(number)))
 	case protoreflect.DoubleKind:
 		number, err := strconv.ParseFloat(v.Text, 64)
-		e.need(v.Kind == jsontree.Number && err == nil)
+		e.need(v.Kind == jsonscan.Number && err == nil)
 		s.number = math.Float64bits(number)
 	case protoreflect.EnumKind:
 		s.number = e.enum(f.enum, v)
@@ -262,20 +269,20 @@ func (e *wireEncoder) parse(f *fieldLayout, v *jsontree.Value) (s scalar) {
 	return s
 }
 
-func (e *wireEncoder) enum(l *enumLayout, v *jsontree.Value) uint64 {
+func (e *wireEncoder) enum(l *enumLayout, v token) uint64 {
 	switch {
-	case v.Kind == jsontree.String:
+	case v.Kind == jsonscan.String:
 		number, known := l.numbers[v.Text]
 		e.need(known)
 		return uint64(number)
-	case v.Kind == jsontree.Null && l.isNull:
+	case v.Kind == jsonscan.Null && l.isNull:
 		return 0
 	}
 	return e.integer(protoreflect.Int32Kind, v)
 }
 
 // integer reads digits, which may be in quotes.
-func (e *wireEncoder) integer(k protoreflect.Kind, v *jsontree.Value) uint64 {
+func (e *wireEncoder) integer(k protoreflect.Kind, v token) uint64 {
 	bits := 32
 	if isWide(k) {
 		bits = 64
@@ -289,6 +296,6 @@ func (e *wireEncoder) integer(k protoreflect.Kind, v *jsontree.Value) uint64 {
 	} else {
 		number, err = strconv.ParseUint(v.Text, 10, bits)
 	}
-	e.need(err == nil && (v.Kind == jsontree.Number || jsonscan.Valid(v.Text))) // not "+1" or "01"
+	e.need(err == nil && (v.Kind == jsonscan.Number || jsonscan.Valid(v.Text))) // not "+1" or "01"
 	return number
 }

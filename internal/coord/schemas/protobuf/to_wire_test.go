@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/coord/schemas/jsontree"
 )
 
@@ -16,32 +17,46 @@ var spellings = strings.Fields(`null true 0 -0 1 -1 1.0 1e2 1e39 2147483648 1844
 	"\ud83d\ude00" "1s" "2026-12-24T08:00:00.5+01:00" "2026-12-24T08:00:00.1234567890Z" "0000-01-01T00:00:00Z"`)
 
 // respell changes some values, and repeats, drops, renames and moves some members.
-func (g generator) respell(v *jsontree.Value) {
-	for i := range v.Items {
-		g.respell(&v.Items[i])
+func (g generator) respell(v jsonscan.Value) string {
+	how := g.IntN(60)
+	if how < 3 {
+		return pick(g, spellings...)
 	}
-	switch how := g.IntN(60); {
-	case how < 3: // as a number, the text is written verbatim
-		*v = jsontree.Value{Kind: jsontree.Number, Key: v.Key, Text: pick(g, spellings...)}
-	case how < 6:
-		v.Key = strings.ReplaceAll(v.Key, "_", "")
-	case how == 6:
-		v.Key = strings.Replace(v.Key, "a", "b", 1)
-	case len(v.Items) == 0:
+	if v.Empty() {
+		return v.Raw()
+	}
+	var items []string
+	for item := range v.Items {
+		items = append(items, g.label(v, item)+g.respell(item))
+	}
+	switch {
 	case how == 7:
-		twin := pick(g, v.Items...)
-		twin.Key = strings.Replace(twin.Key, "a", pick(g, "a", "b"), 1)
-		v.Items = append(v.Items, twin)
-	case how < 12:
-		v.Items = v.Items[1:]
+		items = append(items, strings.Replace(pick(g, items...), `"a`, pick(g, `"a`, `"b`), 1))
+	case how > 7 && how < 12:
+		items = items[1:]
 	case how < 30:
-		g.Shuffle(len(v.Items), func(i, j int) { v.Items[i], v.Items[j] = v.Items[j], v.Items[i] })
+		g.Shuffle(len(items), func(i, j int) { items[i], items[j] = items[j], items[i] })
 	}
+	raw := v.Raw()
+	return raw[:1] + strings.Join(items, ",") + raw[len(raw)-1:]
+}
+
+// label returns what comes before an item of v.
+func (g generator) label(v, item jsonscan.Value) string {
+	if !v.Is(jsonscan.Object) {
+		return ""
+	}
+	name := item.Name()
+	if how := g.IntN(60); how < 3 {
+		name = strings.ReplaceAll(name, "_", "")
+	} else if how == 3 {
+		name = strings.Replace(name, "a", "b", 1)
+	}
+	return string(jsonscan.AppendString(nil, name)) + ":"
 }
 
 func TestBytesFromJSONAreTheLibrarys(t *testing.T) {
 	g := generator{rand.New(rand.NewPCG(3, 4))}
-	verbatim := jsontree.Style{Number: func(dst []byte, text string) []byte { return append(dst, text...) }}
 	direct, refused := 0, 0
 	for range 100 {
 		s := mustParse(t, g.schema())
@@ -50,9 +65,7 @@ func TestBytesFromJSONAreTheLibrarys(t *testing.T) {
 			if err != nil {
 				continue
 			}
-			tree := jsontree.Scan(string(printed))
-			g.respell(&tree)
-			text := tree.Append(nil, verbatim)
+			text := []byte(g.respell(jsontree.Scan(string(printed))))
 			want, err := s.appendMarshaled([]byte{0}, s.first, text)
 			got, ok := s.appendToWire([]byte{0}, s.first, text)
 			switch {

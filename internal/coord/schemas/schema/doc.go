@@ -3,5 +3,6 @@
 // payloads and JSON.
 //
 // The packages avro, protobuf and jsonschema each parse a [Source] into a Schema; package serde
-// chooses among them. All are pure: a schema never causes a request or the reading of a file.
+// chooses among them. All are pure: a schema never causes a request or the reading of a file. On a
+// node, they convert payloads within its [Memory].
 package schema

@@ -25,4 +25,6 @@ const Element = "\xff"
 type Typed interface {
 	// Field returns the field at a path of names. message is as for [Schema.AppendPayload].
 	Field(path []string, message string) Field
+	// Memory returns [Source.Memory], for those who rewrite a text by the types of its fields.
+	Memory() *Memory
 }

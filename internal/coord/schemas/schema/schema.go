@@ -22,6 +22,8 @@ type Source struct {
 	// the wrong type, and Protobuf options that no import declares. In a stored schema these count
 	// as absent, as do such defaults in any reference.
 	Stored bool
+	// Memory is the budget within which the schema converts and checks payloads; nil for none.
+	Memory *Memory
 }
 
 // Reference is a schema under the name by which another one refers to it. References to the same

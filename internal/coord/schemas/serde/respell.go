@@ -1,10 +1,12 @@
 package serde
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/base/record/dates"
 	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/protobuf"
@@ -18,6 +20,8 @@ type speller struct {
 	message  string
 	notation *dates.Notation
 	changed  bool
+	out      []byte
+	end      int // the length of out at which it gives up
 }
 
 // respell returns a text with its values in the forms that the schema reads; nil if none differs.
@@ -26,56 +30,71 @@ func respell(s schema.Schema, text []byte, message string, n *dates.Notation) ([
 	if !ok {
 		return nil, nil
 	}
-	tree, err := jsontree.Parse(text, schema.ValueDepthMax)
-	if err != nil {
-		return nil, nil // the schema has explained it
-	}
-	if _, isProtobuf := s.(*protobuf.Schema); isProtobuf && message == "" {
-		url, _ := tree.MemberText("@type")
-		message = url[strings.LastIndexByte(url, '/')+1:]
-	}
-	w := speller{schema: typed, message: message, notation: n}
-	if err := w.visit(&tree, nil); err != nil || !w.changed {
+	const usualGrowth = 2
+	var w speller
+	var err error
+	refused := typed.Memory().WriteJSON(jsontree.TreeBytes(text), usualGrowth*len(text), func(most int) bool {
+		w = speller{schema: typed, message: message, notation: n, end: most}
+		// The schema has explained why a text is invalid.
+		_ = jsontree.Visit(text, schema.ValueDepthMax, func(v jsonscan.Value) {
+			if _, isProtobuf := s.(*protobuf.Schema); isProtobuf && message == "" {
+				url, _ := v.MemberText("@type")
+				w.message = url[strings.LastIndexByte(url, '/')+1:]
+			}
+			err = w.write(v, nil)
+		})
+		return len(w.out) <= most
+	})
+	if err = cmp.Or(refused, err); err != nil || !w.changed {
 		return nil, err
 	}
-	asWritten := func(dst []byte, number string) []byte { return append(dst, number...) }
-	return tree.Append(nil, jsontree.Style{Number: asWritten}), nil
+	return w.out, nil
 }
 
-func (w *speller) visit(v *jsontree.Value, path []string) error {
-	if v.Kind == jsontree.String || v.Kind == jsontree.Number {
+func (w *speller) write(v jsonscan.Value, path []string) error {
+	raw := v.Raw()
+	switch {
+	case len(w.out) > w.end:
+		return nil
+	case v.Is(jsonscan.String) || v.Is(jsonscan.Number):
 		return w.scalar(v, w.schema.Field(path, w.message))
+	case v.Empty():
+		w.out = append(w.out, raw...)
+		return nil
 	}
-	for i := range v.Items {
-		item := &v.Items[i]
-		name := item.Key
-		if v.Kind == jsontree.Array {
-			name = schema.Element
+	w.out = append(w.out, raw[0])
+	start := len(w.out)
+	path = append(path, schema.Element)
+	for item := range v.Items {
+		w.out = jsontree.Comma(w.out, len(w.out)-start)
+		if v.Is(jsonscan.Object) {
+			path[len(path)-1] = item.Name()
+			w.out = append(jsontree.AppendString(w.out, item.Name()), ':')
 		}
-		if err := w.visit(item, append(path, name)); err != nil && v.Kind == jsontree.Object {
-			return fmt.Errorf("%s: %w", name, err)
+		if err := w.write(item, path); err != nil && v.Is(jsonscan.Object) {
+			return fmt.Errorf("%s: %w", item.Name(), err)
 		} else if err != nil {
 			return err
 		}
 	}
+	w.out = append(w.out, raw[len(raw)-1])
 	return nil
 }
 
-func (w *speller) scalar(v *jsontree.Value, f schema.Field) error {
-	switch {
+func (w *speller) scalar(v jsonscan.Value, f schema.Field) error {
+	switch text := v.Text(); {
 	case f.Decimal:
-		object, ok := protobuf.DecimalJSON(v.Text, f.Scale)
+		object, ok := protobuf.DecimalJSON(text, f.Scale)
 		if !ok {
 			return errors.New("want a decimal number such as 12.50, not " + v.String())
 		}
-		key := v.Key
-		*v = jsontree.Scan(object)
-		v.Key, w.changed = key, true
-	case f.TimeLayout != "" && !f.Text && v.Kind == jsontree.String && !dates.IsInteger(v.Text):
-		formatted, err := w.notation.Field(f.TimeLayout, v.Text)
-		w.changed = w.changed || formatted != v.Text
-		v.Text = formatted
+		w.out, w.changed = append(w.out, object...), true
+	case f.TimeLayout != "" && !f.Text && v.Is(jsonscan.String) && !dates.IsInteger(text):
+		formatted, err := w.notation.Field(f.TimeLayout, strings.Clone(text)) // a notation may keep it
+		w.out, w.changed = jsontree.AppendString(w.out, formatted), w.changed || formatted != text
 		return err
+	default:
+		w.out = append(w.out, v.Raw()...)
 	}
 	return nil
 }

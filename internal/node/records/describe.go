@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/record"
 	"chronik/internal/base/record/decoder"
 	"chronik/internal/coord/schemas"
+	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/http/api"
 )
@@ -31,7 +32,6 @@ type Registry interface {
 
 const (
 	catchUpMax = 2 * time.Second // time limit for the registry to catch up; records are then shown as bytes
-	jsonMax    = 16 << 20        // maximum size of a decoded key or value
 	// recordBytes and headerBytes estimate the JSON overhead of a record and of a header.
 	recordBytes, headerBytes = 200, 24
 )
@@ -61,7 +61,8 @@ func (r *Reader) attempt(ctx context.Context) func() error {
 }
 
 // describe returns the JSON form of a record, which shares no memory with it, and roughly its size.
-func (r *Reader) describe(ctx context.Context, partition int32, v *record.View) (out api.Record, size int) {
+// If ok is false, the caller must end its scan; see [Reader.copying].
+func (r *Reader) describe(ctx context.Context, partition int32, v *record.View) (out api.Record, size int, ok bool) {
 	out = api.Record{Topic: r.topic.Name, Partition: partition, Offset: v.Offset, Timestamp: v.Timestamp}
 	keyFrame, _ := serde.UnframeView(v, serde.Key)
 	valueFrame, _ := serde.UnframeView(v, serde.Value)
@@ -82,7 +83,12 @@ func (r *Reader) describe(ctx context.Context, partition int32, v *record.View) 
 		}
 	}
 	out.Cut = key.Cut || value.Cut || out.HeadersCut
-	return out, recordBytes + key.bytes + value.bytes + len(out.KeyJSON) + len(out.ValueJSON) + used
+	size = recordBytes + key.bytes + value.bytes + used +
+		len(out.KeyJSON) + len(out.ValueJSON) + len(out.KeyFields) + len(out.ValueFields)
+	if len(key.json)+len(value.json) > 0 && !r.mayKeep(size) {
+		return api.Record{}, 0, false
+	}
+	return out, size, true
 }
 
 // DescribeParts sets the key and the value of out, for a record of the topic that the caller has
@@ -190,11 +196,15 @@ func (r *Reader) decode(ctx context.Context, f serde.Frame, p serde.Part) (id st
 	if err == nil {
 		text, err = f.AppendJSON(nil, s)
 	}
+	most := int64(schema.NodeJSONBytesMax)
+	if r.Cut == 0 {
+		most = min(most, r.recordMax())
+	}
 	switch {
 	case err != nil:
 		return id, nil, err
-	case len(text) > jsonMax:
-		return id, nil, fmt.Errorf("the JSON has more than %d MiB", jsonMax>>20)
+	case int64(len(text)) > most:
+		return id, nil, fmt.Errorf("the JSON has more than %d MiB", most>>20)
 	case jsonscan.Deeper(text, nestingMax) || !jsonscan.Valid(text):
 		return id, nil, errors.New("the JSON is nested too deeply")
 	}

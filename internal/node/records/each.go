@@ -41,6 +41,7 @@ func (r *Reader) Each(ctx context.Context, g *Range, visit func(partition int32,
 		// would leave a hole, and are an error.
 		begun := false
 		err := r.copying(ctx, func(mayCopy visitor) error {
+			more = true // visit may have ended the last scan only to wait for the turn
 			return s.forwardWithin(ctx, p, times, func(v *record.View) bool {
 				if !mayCopy(v) {
 					return false

@@ -133,7 +133,10 @@ func (f *follower) read(ctx context.Context, p *part) (err error) {
 			if !mayCopy(v) {
 				return false
 			}
-			one, size := f.describe(ctx, p.Partition, v)
+			one, size, ok := f.describe(ctx, p.Partition, v)
+			if !ok {
+				return false
+			}
 			one.TransactionState = f.state
 			f.event.Records, p.From = append(f.event.Records, one), v.Offset+1
 			if f.bytes += size; f.bytes >= eventBytes {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"sync/atomic"
 
 	"chronik/internal/base/kafka"
@@ -17,7 +18,8 @@ import (
 //
 // A reader waits for that turn with empty hands: it ends its scan before the record, and continues
 // there afterwards. If it kept the decompressed batch, the reader that has the turn might wait for
-// that memory.
+// that memory. A small record whose schema makes it large shows that only once it is decoded. Its
+// JSON is then dropped, and decoded again after the wait.
 const (
 	largeBytes = 4 << 20 // shrinks with the memory limit, down to largeLeast
 	largeLeast = 1 << 20
@@ -33,6 +35,7 @@ var errNoTurn = errors.New("another reader copies a large record")
 // turn is a reader's claim to copy large records. The scanners of a page share it.
 type turn struct {
 	held   atomic.Bool
+	missed atomic.Int64 // counts the decoded records that were dropped for lack of the turn
 	asking *wire.Budget // admits one scanner at a time to the node's queue
 }
 
@@ -61,14 +64,19 @@ func (r *Reader) Release() {
 }
 
 // copying calls scan, which must ask mayCopy before it copies a record, and after false must end
-// with the record unread. If the record needs the turn, copying waits and calls scan again.
+// with the record unread. The same holds for a record that describe does not return. If the record
+// needs the turn, copying waits and calls scan again.
 func (r *Reader) copying(ctx context.Context, scan func(mayCopy visitor) error) error {
 	for {
 		var refused error
+		missed := r.turn.missed.Load()
 		err := scan(func(v *record.View) bool {
 			refused = r.admit(v)
 			return refused == nil
 		})
+		if refused == nil && r.turn.missed.Load() != missed { // if another scanner has missed it, this one ends again
+			refused = errNoTurn
+		}
 		if err != nil || refused != errNoTurn {
 			return cmp.Or(err, refused)
 		}
@@ -80,20 +88,46 @@ func (r *Reader) copying(ctx context.Context, scan func(mayCopy visitor) error) 
 
 // admit returns an error if the reader may not copy a record now. It does not wait.
 func (r *Reader) admit(v *record.View) error {
-	limit, size := r.o.Memory, r.copyBytes(v)
-	if r.InPlace || size <= max(limit.Scale(largeBytes), largeLeast) {
+	size := r.copyBytes(v)
+	if r.InPlace || !r.isLarge(size) {
 		return nil
 	}
-	if most := int64(max(limit, memory.Least)) / recordShare; limit > 0 && size > most {
+	if most := r.recordMax(); size > most {
 		return kafka.ErrMessageTooLarge.With("the record at offset %d exceeds the %d MiB that the node's memory limit allows in a response; "+
 			"read its start with the parameter cut, or all of it with chronik consume", v.Offset, most>>20)
 	}
-	now := make(chan struct{})
-	close(now)
-	if !r.takeTurn(now) {
+	if !r.tryTurn() {
 		return errNoTurn
 	}
 	return nil
+}
+
+// tryTurn is like takeTurn, but does not wait.
+func (r *Reader) tryTurn() bool {
+	now := make(chan struct{})
+	close(now)
+	return r.takeTurn(now)
+}
+
+// mayKeep reports whether the reader may keep a described record of that size. It does not wait.
+func (r *Reader) mayKeep(size int) bool {
+	if !r.isLarge(int64(size)) || r.tryTurn() {
+		return true
+	}
+	r.turn.missed.Add(1)
+	return false
+}
+
+func (r *Reader) isLarge(size int64) bool {
+	return size > max(r.o.Memory.Scale(largeBytes), largeLeast)
+}
+
+// recordMax returns the size of the largest record in a response.
+func (r *Reader) recordMax() int64 {
+	if r.o.Memory <= 0 {
+		return math.MaxInt64
+	}
+	return int64(max(r.o.Memory, memory.Least)) / recordShare
 }
 
 // copyBytes returns roughly how much of a record the reader copies.

@@ -125,11 +125,12 @@ func (r *Reader) collect(ctx context.Context, parts []*part, newest bool, best *
 						if !best.wants(at) || !mayCopy(v) {
 							return false
 						}
-						c := &candidate{rank: at}
-						c.record, c.size = r.describe(ctx, p.Partition, v)
-						c.record.TransactionState = s.state
-						best.add(c)
-						return true
+						described, size, ok := r.describe(ctx, p.Partition, v)
+						if ok {
+							described.TransactionState = s.state
+							best.add(&candidate{rank: at, record: described, size: size})
+						}
+						return ok
 					})
 				})
 			}

@@ -446,7 +446,7 @@ func TestCutAndTypes(t *testing.T) {
 			b := record.NewBuilder()
 			b.Add(0, nil, value, headers...)
 			batch := record.Batch(b.Build())
-			if err := batch.Views(batch.Records(), func(v *record.View) bool { out = r.Describe(t.Context(), 0, v); return true }); err != nil {
+			if err := batch.Views(batch.Records(), func(v *record.View) bool { out, _ = r.Describe(t.Context(), 0, v); return true }); err != nil {
 				t.Fatal(err)
 			}
 			return out

@@ -158,11 +158,13 @@ func (r *Reader) isolation() int8 {
 	return 1
 }
 
-// Describe returns the JSON form of a record.
-func (r *Reader) Describe(ctx context.Context, partition int32, v *record.View) api.Record {
-	out, _ := r.describe(ctx, partition, v)
+// Describe returns the JSON form of a record, within the function visit of [Reader.Each] or
+// [Reader.One]. If ok is false, visit must return at once, with false; it gets the record again
+// when there is memory for it.
+func (r *Reader) Describe(ctx context.Context, partition int32, v *record.View) (_ api.Record, ok bool) {
+	out, _, ok := r.describe(ctx, partition, v)
 	out.TransactionState = r.foundState
-	return out
+	return out, ok
 }
 
 // AbsentError says why a partition has no record at an offset.
@@ -181,12 +183,13 @@ func (r *Reader) One(ctx context.Context, partition int32, offset kafka.Offset, 
 	if p.err == nil {
 		s := &scanner{Reader: r}
 		p.err = r.copying(ctx, func(mayCopy visitor) error {
+			found = false
 			return s.forward(ctx, p, func(v *record.View) bool {
 				if found = mayCopy(v); found {
 					r.foundState = s.state
 					visit(v)
 				}
-				return found
+				return false // so that the next scan, if there is one, begins at the record
 			})
 		})
 	}

@@ -273,7 +273,7 @@ func (q *recordsRequest) at(ctx context.Context, visit func(partition int32, v *
 
 func (q *recordsRequest) one(ctx context.Context) error {
 	var found api.Record
-	if err := q.at(ctx, func(p int32, v *record.View) { found = q.reader.Describe(ctx, p, v) }); err != nil {
+	if err := q.at(ctx, func(p int32, v *record.View) { found, _ = q.reader.Describe(ctx, p, v) }); err != nil {
 		return err
 	}
 	return q.replyJSON(found)

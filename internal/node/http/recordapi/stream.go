@@ -155,7 +155,10 @@ func (q *recordsRequest) export(ctx context.Context) error {
 	var count int64
 	var unsent error
 	err = q.reader.Each(ctx, g, func(partition int32, v *record.View) bool {
-		described := q.reader.Describe(ctx, partition, v)
+		described, ok := q.reader.Describe(ctx, partition, v)
+		if !ok {
+			return false
+		}
 		file.remarks.Add(&described)
 		file.buffer = file.Append(file.buffer, described)
 		if len(file.buffer) >= web.FlushBytes {

@@ -61,10 +61,12 @@ func (c *scan) compareParts(b record.Batch, data []byte, from, to kafka.Offset, 
 		if c.decoder.misfit && c.ask.Query != "" {
 			c.noteUndecodable(v)
 		}
-		if c.matches(&decoded) && c.hasKey(v) {
-			visit(v, &decoded)
-		}
-		return true
+		err = c.decoder.splitting(&c.r.scan, func() {
+			if c.matches(&decoded) && c.hasKey(v) {
+				visit(v, &decoded)
+			}
+		})
+		return err == nil
 	})
 	return errors.Join(err, invalid)
 }

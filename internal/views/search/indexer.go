@@ -266,11 +266,14 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 			if decoded, undecoded = d.decode(ctx, r, keyAndValue); undecoded != nil {
 				return false
 			}
-			x.words.Split(&decoded)
-			if b.Add(&decoded, &x.words); full() {
+			undecoded = d.splitting(&x.words, func() {
+				x.words.Split(&decoded)
+				b.Add(&decoded, &x.words)
+			})
+			if full() {
 				to = r.Offset + 1
 			}
-			return !full()
+			return undecoded == nil && !full()
 		})
 		return invalid == nil && undecoded == nil && !full() && x.pacer.pause(ctx)
 	})

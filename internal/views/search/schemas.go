@@ -54,7 +54,7 @@ const (
 	usesMax = 1 << 16
 	// jsonMax is the largest decoded key or value, in bytes of JSON. Larger ones are searched as
 	// raw bytes.
-	jsonMax = 16 << 20
+	jsonMax = schema.NodeJSONBytesMax
 )
 
 var (
@@ -86,6 +86,8 @@ type decoder struct {
 	frames  [2]serde.Frame
 	schemas [2]schema.Schema
 	misfit  bool // the last record has a known schema, but could not be decoded with it
+
+	splitBytes int // the memory for splitting json; see split.go
 }
 
 func (s *Service) newDecoder(topic kafka.TopicID) *decoder {
@@ -206,7 +208,7 @@ var (
 func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part) (record.View, error) {
 	decoded := *v
 	d.json = [2][]byte{}
-	d.misfit = false
+	d.misfit, d.splitBytes = false, 0
 	if d.state == RegistryUnsupported {
 		return decoded, nil
 	}
@@ -226,11 +228,13 @@ func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part
 		if err != nil {
 			return decoded, fmt.Errorf("%w: schema %v: %w", errRegistry, f.ID, err)
 		}
-		if text, err := f.AppendFields(d.buffers[p][:0], s); err == nil && len(text) <= jsonMax {
-			d.buffers[p], d.json[p], d.frames[p], d.schemas[p] = text, text, f, s
-		} else {
+		text, err := f.AppendFields(d.buffers[p][:0], s)
+		split := d.splitBytes + splitBytes(text)
+		if err != nil || len(text) > jsonMax || d.s.splitting.Admit(split) != nil {
 			d.misfit = true
+			continue
 		}
+		d.buffers[p], d.json[p], d.frames[p], d.schemas[p], d.splitBytes = text, text, f, s, split
 	}
 	if text := d.json[serde.Key]; text != nil {
 		decoded.Key = text
@@ -245,7 +249,9 @@ func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part
 // names of types where they are needed. The JSON for queries and the index has only the fields.
 func (d *decoder) printed() (texts [2][]byte) {
 	for p, text := range d.json {
-		if text != nil {
+		if len(text) > 2*ValueMax { // no answer has it, so only its length matters
+			texts[p] = text
+		} else if text != nil {
 			texts[p], _ = d.frames[p].AppendJSON(nil, d.schemas[p]) // nil if the names exceed a limit
 		}
 	}

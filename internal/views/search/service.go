@@ -22,6 +22,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/coord/schemas"
+	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/storage/space"
 	"chronik/internal/storage/store"
@@ -96,6 +97,8 @@ type Service struct {
 	callBytes    int // limits the records in an answer, because connections between nodes also carry heartbeats
 	callTime     time.Duration
 
+	splitting *schema.Memory // see split.go
+
 	stopped chan struct{} // closed when Run returns
 }
 
@@ -124,6 +127,7 @@ func New(o Options) *Service {
 	}
 	s.folders.byID = map[kafka.TopicPartition]*folder{}
 	s.outages.byID = map[kafka.TopicPartition]outage{}
+	s.splitting = schema.NewMemory(limit)
 	s.stopped = make(chan struct{})
 	s.codec = serde.NewCodec(o.Registry, o.Clock, buildRetry)
 	if o.Peers != nil {

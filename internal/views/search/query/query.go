@@ -67,6 +67,9 @@ type Scanner struct {
 	hidden int    // position of the next character, such as a JSON escape, that may disguise a needle
 }
 
+// Shrink drops the memory that a large record has left.
+func (s *Scanner) Shrink() { s.words.Shrink() }
+
 // Scan calls visit for the matching records of a batch with offsets in [from, to), in order. data
 // has the batch's decompressed records. The record is valid during the call. Errors are those of
 // Batch.Views.

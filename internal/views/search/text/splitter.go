@@ -73,6 +73,9 @@ func (s *Splitter) reset() {
 	s.Opaque = s.Opaque[:0]
 }
 
+// Shrink drops the memory that a large record has left.
+func (s *Splitter) Shrink() { *s = Splitter{FieldsOnly: s.FieldsOnly} }
+
 // One is like Split for a record that has a single field. The text is not parsed as JSON.
 func (s *Splitter) One(name FieldName, text []byte) {
 	s.reset()

@@ -28,10 +28,25 @@ const bytesMax = 64 << 20
 // request, because query parameters and schema defaults are repeated in each record.
 type Size struct {
 	Memory memory.Limit // lowers bytesMax
+	Claim  Claim
 	bytes  int64
+	count  int64
 }
 
-// Add adds a record. It returns MESSAGE_TOO_LARGE once the records are too large for one request.
+// Claim is a request's share of the node's memory for records.
+type Claim interface {
+	// Grow may wait until the request can have that many bytes in all.
+	Grow(totalBytes int64)
+	// Release gives all of them back.
+	Release()
+}
+
+// overheadBytes is the memory for a record beside its content: its place in lists that grow, its
+// result, and that result in a response.
+const overheadBytes = 500
+
+// Add adds a record, and may wait for memory. It returns MESSAGE_TOO_LARGE once the records are too
+// large for one request.
 func (s *Size) Add(r *Record) error {
 	const headerBytes = 40 // of a record.Header
 	s.bytes += int64(sizeOf(r) + headerBytes*len(r.Headers))
@@ -39,6 +54,8 @@ func (s *Size) Add(r *Record) error {
 		return kafka.ErrMessageTooLarge.With(
 			"the records have more than %d MiB as they would be stored; send them in several requests", most>>20)
 	}
+	s.count++
+	s.Claim.Grow(s.bytes + s.count*overheadBytes)
 	return nil
 }
 

@@ -81,8 +81,8 @@ func postRecords(q *writeRequest) (any, error) {
 	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
 		q.r.W.Header().Set("Retry-After", "1")
 	}
-	q.r.Status = status
-	return view, nil
+	q.replyProduced(status, &view)
+	return nil, nil
 }
 
 // producedView returns the response to a request whose records were sent. Among the error statuses,
@@ -383,7 +383,7 @@ func (o *produceOptions) complete(r *producer.Record, was printed) error {
 		if !done && err == nil {
 			err = e.Encode(&r.Record, text)
 		}
-		if err != nil && !was[part].json && !errors.Is(err, schema.ErrAmbiguous) && utf8.Valid(text) { // the text may be a string without its quotes
+		if err != nil && !was[part].json && mayLackQuotes(text, err) {
 			if quoted, _ := json.Marshal(string(text)); e.Encode(&r.Record, quoted) == nil {
 				continue
 			}
@@ -393,4 +393,12 @@ func (o *produceOptions) complete(r *producer.Record, was printed) error {
 		}
 	}
 	return nil
+}
+
+// mayLackQuotes reports whether a text that a schema has refused may be meant as a string. JSON
+// that is only too large for the node must not become one.
+func mayLackQuotes(text []byte, refusal error) bool {
+	tooLarge := errors.Is(refusal, schema.ErrLimit) && jsonscan.Valid(text) &&
+		!jsonscan.Deeper(text, schema.ValueDepthMax)
+	return !tooLarge && !errors.Is(refusal, schema.ErrAmbiguous) && utf8.Valid(text)
 }

@@ -40,6 +40,7 @@ type writes struct {
 	bytes    atomic.Int64 // bytes read so far from the bodies of requests in progress
 	bytesMax int64        // writingBytesMax, scaled to the node's memory limit
 	bodyMax  int64        // writeBytesMax, scaled to the node's memory limit
+	built    *builtMemory
 	producer producer.Producer
 
 	once     sync.Once
@@ -49,6 +50,7 @@ type writes struct {
 func (w *writes) init(limit memory.Limit) {
 	w.producer.Clock = clock.System{}
 	w.bytesMax = limit.Scale(writingBytesMax)
+	w.built = newBuiltMemory(limit)
 	w.bodyMax = min(writeBytesMax, w.bytesMax/2)
 }
 
@@ -56,8 +58,9 @@ func (w *writes) init(limit memory.Limit) {
 // restproxy.Client.
 type writeRequest struct {
 	*API
-	r    *web.Request
-	body *countedBody
+	r     *web.Request
+	body  *countedBody
+	built *builtClaim
 }
 
 // write returns a route that produces records.
@@ -74,7 +77,9 @@ func (a *API) write(pattern string, serve func(*writeRequest) (any, error)) web.
 		}
 		body := &countedBody{in: r.Body, all: &a.writes}
 		defer body.Release()
-		return serve(&writeRequest{a, r, body})
+		built := &builtClaim{from: a.writes.built}
+		defer built.Release()
+		return serve(&writeRequest{a, r, body, built})
 	}}
 }
 
@@ -135,7 +140,8 @@ func (c registrant) Registered(v schemas.Version) {
 	c.Audit(fmt.Sprintf("register version %d of subject %s with the ID %d", v.Version, web.Clip(v.Subject), v.ID), nil)
 }
 
-func (q *writeRequest) Size() producer.Size           { return producer.Size{Memory: q.Memory} }
+func (q *writeRequest) Size() producer.Size { return producer.Size{Memory: q.Memory, Claim: q.built} }
+
 func (q *writeRequest) Body() restproxy.Body          { return q.body }
 func (q *writeRequest) ClusterID() string             { return q.Metadata.Image().ClusterID() }
 func (q *writeRequest) Closing() <-chan struct{}      { return q.Node.Closing().Done() }

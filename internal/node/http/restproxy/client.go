@@ -179,11 +179,15 @@ func respell(text []byte) (out []byte) {
 }
 
 func reply(w http.ResponseWriter, contentType string, status int, v any) {
+	begin(w, contentType, status)
+	_ = json.NewEncoder(w).Encode(v) // an error means that the client has disconnected
+}
+
+func begin(w http.ResponseWriter, contentType string, status int) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
 		w.Header().Set("Retry-After", "1")
 	}
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(v) // an error means that the client has disconnected
 }

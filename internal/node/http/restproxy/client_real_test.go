@@ -21,7 +21,8 @@ type sender struct {
 
 func (s sender) Timestamp() time.Time { return time.Now() }
 
-func (s sender) Size() producer.Size { return producer.Size{} }
+func (s sender) Size() producer.Size { return producer.Size{Claim: s} }
+func (s sender) Grow(int64)          {}
 func (s sender) ClusterID() string   { return "" }
 func (s sender) Body() Body          { return s }
 func (s sender) Release()            {}

@@ -3,12 +3,14 @@ package restproxy
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"mime"
 	"net/http"
 	"strconv"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/coord/schemas/jsontree"
 	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/node/producer"
@@ -43,17 +45,10 @@ type requestV2 struct {
 
 func (req requestV2) count() int { return len(req.Records) }
 
+// responseV2 has the members of a response that follow "offsets".
 type responseV2 struct {
-	Offsets       []offsetV2 `json:"offsets"`
-	KeySchemaID   *int32     `json:"key_schema_id"`
-	ValueSchemaID *int32     `json:"value_schema_id"`
-}
-
-type offsetV2 struct {
-	Partition *int32  `json:"partition"`
-	Offset    *int64  `json:"offset"`
-	ErrorCode *code   `json:"error_code"`
-	Error     *string `json:"error"`
+	KeySchemaID   *int32 `json:"key_schema_id"`
+	ValueSchemaID *int32 `json:"value_schema_id"`
 }
 
 // ProduceV2 serves POST /topics/{topic} and POST /topics/{topic}/partitions/{partition}.
@@ -69,13 +64,16 @@ func ProduceV2(w http.ResponseWriter, r *http.Request, c Client) {
 		return
 	}
 	status := http.StatusOK
-	resp.Offsets = make([]offsetV2, len(results))
-	for i := range results {
-		result := &results[i]
-		e := failure(c, *result)
+	const usualOffsetBytes = 72
+	body := append(make([]byte, 0, usualOffsetBytes*(len(results)+1)), `{"offsets":[`...)
+	for i, result := range results { // by hand, because reflection would take a tenth of the request's time
+		body = jsontree.Comma(body, i)
+		e := failure(c, result)
 		switch {
 		case e == nil:
-			resp.Offsets[i] = offsetV2{Partition: &result.Partition, Offset: (*int64)(&result.Offset)}
+			body = strconv.AppendInt(append(body, `{"partition":`...), int64(result.Partition), 10)
+			body = strconv.AppendInt(append(body, `,"offset":`...), int64(result.Offset), 10)
+			body = append(body, `,"error_code":null,"error":null}`...)
 			continue
 		case e.Code == unauthorized:
 			status = http.StatusForbidden
@@ -85,9 +83,12 @@ func ProduceV2(w http.ResponseWriter, r *http.Request, c Client) {
 		case e.Code != kafkaRetriable:
 			e.Code = kafkaError
 		}
-		resp.Offsets[i] = offsetV2{ErrorCode: &e.Code, Error: &e.Message}
+		message, _ := json.Marshal(e.Message) // a string always encodes
+		body = fmt.Appendf(body, `{"partition":null,"offset":null,"error_code":%d,"error":%s}`, int(e.Code), message)
 	}
-	reply(w, typeV2, status, resp)
+	rest, _ := json.Marshal(resp) // a plain struct always encodes
+	begin(w, typeV2, status)
+	_, _ = w.Write(fmt.Appendf(body, "],%s\n", rest[1:])) // an error means that the client has disconnected
 }
 
 // recordsV2 returns the records of a request, and sets the IDs of their schemas in resp.

@@ -130,6 +130,7 @@ func (s *stream) serve(w io.Writer, c Client, topic string) (reported bool, err 
 		for i := range reports {
 			writeLine(w, &reports[i])
 		}
+		b.size.Claim.Release()
 		if err := s.control.Flush(); err != nil {
 			return true, err
 		}

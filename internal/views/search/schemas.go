@@ -87,7 +87,7 @@ type decoder struct {
 	schemas [2]schema.Schema
 	misfit  bool // the last record has a known schema, but could not be decoded with it
 
-	splitBytes int // the memory for splitting json; see split.go
+	split splitSize // of json
 }
 
 func (s *Service) newDecoder(topic kafka.TopicID) *decoder {
@@ -208,7 +208,7 @@ var (
 func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part) (record.View, error) {
 	decoded := *v
 	d.json = [2][]byte{}
-	d.misfit, d.splitBytes = false, 0
+	d.misfit, d.split = false, splitSize{}
 	if d.state == RegistryUnsupported {
 		return decoded, nil
 	}
@@ -229,12 +229,12 @@ func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part
 			return decoded, fmt.Errorf("%w: schema %v: %w", errRegistry, f.ID, err)
 		}
 		text, err := f.AppendFields(d.buffers[p][:0], s)
-		split := d.splitBytes + splitBytes(text)
-		if err != nil || len(text) > jsonMax || d.s.splitting.Admit(split) != nil {
+		split := d.split.plus(text)
+		if err != nil || len(text) > jsonMax || d.s.splitting.Admit(split.bytes()) != nil {
 			d.misfit = true
 			continue
 		}
-		d.buffers[p], d.json[p], d.frames[p], d.schemas[p], d.splitBytes = text, text, f, s, split
+		d.buffers[p], d.json[p], d.frames[p], d.schemas[p], d.split = text, text, f, s, split
 	}
 	if text := d.json[serde.Key]; text != nil {
 		decoded.Key = text

@@ -2,6 +2,7 @@ package search
 
 import (
 	"bytes"
+	"runtime"
 	"unicode/utf8"
 
 	"chronik/internal/base/jsonscan"
@@ -13,45 +14,64 @@ import (
 
 const (
 	// The memory for a word, for a field, and for the texts of a member if the JSON has escapes.
-	splitWordBytes, splitFieldBytes, splitEscapedBytes = 24, 32, 64
-	// splitCopies covers the old and the new array of a list that grows.
-	splitCopies = 2
+	splitWordBytes, splitFieldBytes, splitEscapedBytes = 24, 32, 128
 	// splitKeptBytes is the memory that a splitter may take at once, and keep.
 	splitKeptBytes = 8 << 20
+	// collectShare is the part of the memory limit that does not fit on top of the garbage.
+	collectShare = 8
 	// splitShortBytes is the size of JSON that is not worth counting.
 	splitShortBytes = 64 << 10
 )
 
-// splitBytes estimates the memory for splitting a decoded key or value; 0 if that is little.
-func splitBytes(json []byte) int {
+// splitSize estimates what splitting a record yields. It is zero for a small record.
+type splitSize struct{ words, fields, escaped int }
+
+// bytes adds a quarter, because the JSON is in memory too.
+func (s splitSize) bytes() int {
+	return (s.words*splitWordBytes + s.fields*splitFieldBytes + s.escaped*splitEscapedBytes) / 4 * 5
+}
+
+// plus returns the size with one more decoded key or value.
+func (s splitSize) plus(json []byte) splitSize {
 	if len(json) <= splitShortBytes {
-		return 0
+		return s
 	}
-	words, inWord := 0, false
+	inWord := false
 	for _, c := range json {
 		isPart := c-'0' < 10 || (c|0x20)-'a' < 26 || c >= utf8.RuneSelf
 		if isPart && !inWord || c >= 0xE0 { // a Chinese character is a word
-			words++
+			s.words++
 		}
 		inWord = isPart
 	}
-	valueBytes := splitFieldBytes
+	values := jsonscan.ValuesAtMost(json)
+	s.fields += values
 	if bytes.IndexByte(json, '\\') >= 0 {
-		valueBytes += splitEscapedBytes
+		s.escaped += values
 	}
-	return splitCopies * (words*splitWordBytes + jsonscan.ValuesAtMost(json)*valueBytes)
+	return s
 }
 
 // splitter is implemented by text.Splitter and by query.Scanner.
-type splitter interface{ Shrink() }
+type splitter interface {
+	Grow(words, fields int)
+	Shrink()
+}
 
 // splitting calls use, which may split the record that was decoded last with s. use may decode
 // again, because that has another budget, whose holders wait for nothing.
 func (d *decoder) splitting(s splitter, use func()) error {
-	if d.splitBytes <= splitKeptBytes {
+	if d.split.bytes() <= splitKeptBytes {
 		use()
 		return nil
 	}
-	defer s.Shrink()
-	return d.s.splitting.Run(d.splitBytes, use)
+	return d.s.splitting.Run(d.split.bytes(), func() {
+		const others = 16 << 10 // of headers, and of a part that was not counted
+		if limit := int(d.s.o.Memory); limit > 0 && d.split.bytes() > limit/collectShare {
+			runtime.GC() // the collector would begin only after the allocation
+		}
+		s.Grow(d.split.words+others, d.split.fields+others)
+		defer s.Shrink()
+		use()
+	})
 }

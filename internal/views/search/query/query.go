@@ -67,6 +67,9 @@ type Scanner struct {
 	hidden int    // position of the next character, such as a JSON escape, that may disguise a needle
 }
 
+// Grow makes room for splitting the next record.
+func (s *Scanner) Grow(words, fields int) { s.words.Grow(words, fields) }
+
 // Shrink drops the memory that a large record has left.
 func (s *Scanner) Shrink() { s.words.Shrink() }
 

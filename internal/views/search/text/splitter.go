@@ -2,6 +2,7 @@ package text
 
 import (
 	"bytes"
+	"slices"
 	"sort"
 	"strings"
 
@@ -71,6 +72,11 @@ func (s *Splitter) reset() {
 	s.Words, s.Fields, s.texts, s.spare, s.length = s.Words[:0], s.Fields[:0], s.texts[:0], s.spare[:0], 0
 	s.Containers = s.Containers[:0]
 	s.Opaque = s.Opaque[:0]
+}
+
+// Grow makes room for the next record. Growing step by step would take twice the memory.
+func (s *Splitter) Grow(words, fields int) {
+	s.Words, s.Fields = slices.Grow(s.Words[:0], words), slices.Grow(s.Fields[:0], fields)
 }
 
 // Shrink drops the memory that a large record has left.

@@ -3,6 +3,8 @@
 package console
 
 import (
+	"fmt"
+	"hash/crc32"
 	"strings"
 	"testing"
 	"time"
@@ -68,4 +70,51 @@ func TestExportOfALiveList(t *testing.T) {
 			t.Errorf("%s has %q", link, file)
 		}
 	}
+}
+
+func TestNextPageOfASearchWhileTheTopicGrows(t *testing.T) {
+	b := asAdmin(t)
+	b.site.v1(t, "POST /v1/topics", `{"name": "growing", "partitions": 3}`)
+	write := func(word string, n int) {
+		var records strings.Builder
+		for i := range n {
+			fmt.Fprintf(&records, `{"partition": %d, "value": "match %s-%d"}`, i%3, word, i)
+		}
+		b.site.v1(t, "POST /v1/topics/growing/records", records.String())
+	}
+	write("old", 70)
+	b.open("records", "topic", "growing", "q", "match")
+	b.want("50 records on this page")
+	rows := b.text("td.value")
+	write("new", 10)
+	b.click("Next")
+	b.want("20 records on this page")
+	rows += " " + b.text("td.value") + " "
+	for i := range 70 {
+		if n := strings.Count(rows, fmt.Sprintf(" old-%d ", i)); n != 1 {
+			t.Errorf("record %d is on the pages %d times", i, n)
+		}
+	}
+}
+
+func TestPartitionerOfTheProduceForm(t *testing.T) {
+	b := asAdmin(t)
+	b.site.v1(t, "POST /v1/topics", `{"name": "hashed", "partitions": 7}`)
+	var records strings.Builder
+	for i := range 60 {
+		fmt.Fprintf(&records, `{"key": "key-%d", "value": "v"}`, i)
+	}
+	b.site.v1(t, "POST /v1/topics/hashed/records?partitioner=crc32", records.String())
+	b.open("produce", "topic", "hashed")
+	b.fill("key", "key-1")
+	b.submit("Produce")
+	b.want(fmt.Sprintf("in partition %d.", crc32.ChecksumIEEE([]byte("key-1"))%7), "crc32")
+
+	hasher := kgo.StickyKeyPartitioner(nil).ForTopic("hashed") // murmur2
+	b.open("produce", "topic", "hashed")
+	b.fill("key", " key-1 ") // a key keeps its spaces
+	b.fill("partitioner", "murmur2")
+	b.submit("Produce")
+	b.want(fmt.Sprintf("in partition %d.", hasher.Partition(&kgo.Record{Key: []byte(" key-1 ")}, 7)),
+		`"key":" key-1 "`, "--partitioner murmur2")
 }

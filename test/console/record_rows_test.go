@@ -46,7 +46,7 @@ func TestRowsOpenInPlace(t *testing.T) {
 	b.eval(nil, `window.left = true; setTimeout(() => document.forms.open.requestSubmit(document.querySelectorAll(".opener")[1]))`)
 	b.loaded()
 	b.click(`css:.by[name=and][value="to.city=Bern"]`)
-	b.want("1 record found", "to.city")
+	b.want("1 record on this page", "to.city")
 
 	b.openRow()
 	b.click("Produce again")

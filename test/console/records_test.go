@@ -64,7 +64,7 @@ func TestBrowseRecords(t *testing.T) {
 	b.open("records", "topic", "carts")
 	b.fill("q", "step:number42")
 	b.submit("Show")
-	b.want("number42", "1 record found")
+	b.want("number42", "1 record on this page")
 	b.eval(&links, `Array.from(document.querySelectorAll("a[href^=records-export]"), (a) => a.getAttribute("href"))`)
 	if lines := b.fetch(links[0]); strings.Count(lines, "\n") != 1 || !strings.Contains(lines, "number42") {
 		t.Errorf("the export of a search:\n%s", lines)

@@ -61,7 +61,7 @@ func TestTraceKeyWithSchema(t *testing.T) {
 		withSchemas(t, b.site, topic, c.schema, c.key, c.other, c.key)
 		b.open("record", "topic", topic, "partition", "0", "offset", "0")
 		b.click("Trace the key")
-		b.want(topic+"-0", topic+"-2", "2 records found")
+		b.want(topic+"-0", topic+"-2", "2 records on this page")
 	}
 }
 

@@ -313,7 +313,8 @@ var TopicSections = []Section{
 				"merged later.").own().inRestore(Skipped),
 		boolean(TableLatestKey, false, func(c *Config) *bool { return &c.Topic.TableLatest },
 			"Whether the catalog also has a table with the latest row of each key, in the namespace latest. A "+
-				"tombstone removes the row. It needs chronik.table=iceberg. Setting it to false deletes only this table.").
+				"tombstone removes the row. It needs chronik.table=iceberg. Setting it to false deletes "+
+				"only this table.").
 			own().needs(compat.LatestTables, "false"),
 		text("chronik.table.message", "", func(c *Config) *string { return &c.Topic.TableMessage }, nil,
 			"With chronik.table.value=protobuf, the message type of the record values. By default it is the "+

@@ -53,7 +53,8 @@ the result.`,
 	takeover.AddNoWait(cmd, &noWait)
 	p := &promotion{cmd: cmd, cluster: c, consent: takeover.AddConsent(cmd)}
 	cmd.Flags().BoolVar(&p.withoutSettings, "accept-missing-settings", false, "go on although the nodes lack security settings of the primary")
-	cmd.Flags().BoolVar(&p.keepsLevel, "keep-level", false, "do not raise the cluster level; give up the state that needs it")
+	cmd.Flags().BoolVar(&p.keepsLevel, "keep-level", false,
+		"do not raise the cluster level; give up the state that needs it")
 	p.question = input.AddQuestion(cmd)
 	cmd.Flags().Lookup("yes").Usage = "on a terminal, do not ask before raising the cluster level"
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

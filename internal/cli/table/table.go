@@ -114,7 +114,8 @@ func lagText(records int64, seconds float64) string {
 	if seconds == 0 {
 		return "none"
 	}
-	return fmt.Sprintf("%s, %s", human.Count(records, "record"), output.Duration(time.Duration(seconds*float64(time.Second))))
+	age := time.Duration(seconds * float64(time.Second))
+	return fmt.Sprintf("%s, %s", human.Count(records, "record"), output.Duration(age))
 }
 
 func printTableDetail(w io.Writer, v *api.TableDetail) error {
@@ -153,7 +154,8 @@ func printTableDetail(w io.Writer, v *api.TableDetail) error {
 		p.Printf("  rewrite   %s", v.Rewriting)
 	}
 	if v.ColumnLimit > 0 {
-		p.Printf("  limit     the table has reached its limit of %d columns; new fields stay in kafka.value", v.ColumnLimit)
+		p.Printf("  limit     the table has reached its limit of %d columns; new fields stay in kafka.value",
+			v.ColumnLimit)
 	}
 	if v.Committed == nil {
 		p.Printf("  no records have been written yet")

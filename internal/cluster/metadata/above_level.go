@@ -112,5 +112,8 @@ func (s *Sieve) Image(img *Image) {
 // Updates reports whether the entry of another cluster has something for the restorable entry own:
 // a further partition, or what a lower level had held back.
 func (d DroppedTier) Updates(own DroppedTier) bool {
-	return d.CutOff && !own.CutOff || !d.Since.Equal(own.Since) || !maps.Equal(d.Restorable.Config, own.Restorable.Config)
+	if d.CutOff && !own.CutOff {
+		return true
+	}
+	return !d.Since.Equal(own.Since) || !maps.Equal(d.Restorable.Config, own.Restorable.Config)
 }

@@ -231,7 +231,8 @@ func (m *Machine) lower(tx *coordinator.Tx, group string, all []lowering) {
 		m.writeOffset(tx, group, l.topic, l.Position)
 		m.offset(group, l.topic, l.Partition.Partition).lowered = l.hadEpoch
 		done = append(done, l)
-		places = append(places, fmt.Sprintf("%s/%d from offset %d to %d", l.topic, l.Partition.Partition, from, l.Offset))
+		place := fmt.Sprintf("%s/%d from offset %d to %d", l.topic, l.Partition.Partition, from, l.Offset)
+		places = append(places, place)
 	}
 	if len(done) == 0 {
 		return

@@ -131,7 +131,8 @@ func (m *Machine) assignAdded(mb *member, added []string) {
 			t.Partitions = append(t.Partitions, p)
 		}
 		// An assignor may list a topic without partitions.
-		a.Topics = slices.DeleteFunc(a.Topics, func(o kmsg.ConsumerMemberAssignmentTopic) bool { return o.Topic == name })
+		named := func(o kmsg.ConsumerMemberAssignmentTopic) bool { return o.Topic == name }
+		a.Topics = slices.DeleteFunc(a.Topics, named)
 		a.Topics = append(a.Topics, t)
 	}
 	mb.assignment = a.AppendTo(nil)

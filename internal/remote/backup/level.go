@@ -26,7 +26,8 @@ func (g Group) Through(s *metadata.Sieve) Group {
 
 func (o *Offset) sift(s *metadata.Sieve, id Text) {
 	const retries = "the retries of dead letters (%s)"
-	o.Marked = o.Marked && s.Passes(compat.MarkedOffsets.Level, "the marks on offsets that no member has committed (%s)", id)
+	const marks = "the marks on offsets that no member has committed (%s)"
+	o.Marked = o.Marked && s.Passes(compat.MarkedOffsets.Level, marks, id)
 	// The letters from a position's first range on count as pending again.
 	if queue, ok := strings.CutSuffix(string(id), group.RetrySuffix); ok {
 		before, _, ranges := strings.Cut(string(o.Metadata), "+")

@@ -13,7 +13,9 @@ import (
 
 // PackSource is the log from which batches are added to a pack. store.Reader documents the method.
 type PackSource interface {
-	ReadCopy(dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool) (b []byte, next kafka.Offset, err error)
+	ReadCopy(
+		dst []byte, from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastOne bool,
+	) (b []byte, next kafka.Offset, err error)
 }
 
 // PackWriter builds a pack in memory. The zero value is ready to use; Reset prepares a used writer
@@ -36,14 +38,18 @@ func (w *PackWriter) Cap() int { return cap(w.buf) }
 // Add adds the batches of a partition from an offset on, about maxBytes at most but at least one,
 // and returns the offset to continue from. It returns from if the log has no batch below limit.
 // Calls for the same partition follow one another, in the order of the offsets.
-func (w *PackWriter) Add(log PackSource, p kafka.TopicPartition, epoch kafka.LeaderEpoch, from, limit kafka.Offset, maxBytes int) (kafka.Offset, error) {
+func (w *PackWriter) Add(
+	log PackSource, p kafka.TopicPartition, epoch kafka.LeaderEpoch, from, limit kafka.Offset, maxBytes int,
+) (kafka.Offset, error) {
 	at := len(w.buf)
 	b, next, err := log.ReadCopy(w.buf, from, min(maxBytes, PackEntryBytes), limit, true)
 	if err != nil || len(b) == at {
 		return from, err
 	}
-	e := PackEntry{Partition: p, LeaderEpoch: epoch, Start: from, End: next, Position: int64(at), Length: int64(len(b) - at),
-		CRC: crc32c.Sum(b[at:]), MaxTimestamp: record.NoTimestamp}
+	e := PackEntry{
+		Partition: p, LeaderEpoch: epoch, Start: from, End: next, Position: int64(at), Length: int64(len(b) - at),
+		CRC: crc32c.Sum(b[at:]), MaxTimestamp: record.NoTimestamp,
+	}
 	if err := w.include(&e, b[at:]); err != nil {
 		return from, err
 	}
@@ -61,7 +67,8 @@ func (w *PackWriter) include(e *PackEntry, b []byte) error {
 		if first { // DeleteRecords may have moved the start of the log into a batch
 			e.Start = min(e.Start, batch.BaseOffset())
 		}
-		if !batch.VerifyCRC() || batch.LastOffsetDelta() < 0 || batch.BaseOffset() < e.Start || batch.NextOffset() > e.End {
+		outside := batch.BaseOffset() < e.Start || batch.NextOffset() > e.End
+		if !batch.VerifyCRC() || batch.LastOffsetDelta() < 0 || outside {
 			return kafka.ErrCorruptMessage.With("damaged record batch at offset %d", batch.BaseOffset())
 		}
 		if batch.Count() > 0 {

@@ -113,7 +113,9 @@ func (r *Publisher) Await(ctx context.Context, id kafka.TopicPartition, before t
 
 // answerStatus lists the partitions that this node has published.
 func (r *Publisher) answerStatus(ctx context.Context) *answer {
-	a := &answer{Partitions: map[string][]int32{}, Ages: map[string]int64{}, Obstacles: r.losses(ctx), Error: r.recordsProblem()}
+	a := &answer{
+		Partitions: map[string][]int32{}, Ages: map[string]int64{}, Obstacles: r.losses(ctx), Error: r.recordsProblem(),
+	}
 	if err := r.Failure(); err != nil {
 		a.Error = err.Error()
 	}

@@ -108,7 +108,8 @@ func (s *source) withStarts(group backup.Text, offsets []backup.Offset) []backup
 			if at, known := topic.Partitions.At(index).Created(); !known || at <= r.Shards.Metadata {
 				break
 			}
-			starts = append(starts, backup.Offset{Topic: o.Topic, Partition: index, Committed: o.Committed, Marked: true})
+			start := backup.Offset{Topic: o.Topic, Partition: index, Committed: o.Committed, Marked: true}
+			starts = append(starts, start)
 		}
 	}
 	has := func(start backup.Offset) bool {

@@ -31,7 +31,10 @@ func (s *source) completeFound(ctx context.Context, c *ownership.Chain, found *F
 				latest = p
 			}
 		}
-		t := FoundTier{Topic: id.Topic.Hex(), Name: s.known.names[id.Topic.Hex()], Partition: id.Partition, LeaderEpoch: latest.Epoch}
+		t := FoundTier{
+			Topic: id.Topic.Hex(), Name: s.known.names[id.Topic.Hex()], Partition: id.Partition,
+			LeaderEpoch: latest.Epoch,
+		}
 		switch topic := s.img.TopicByID(id.Topic); {
 		case latest.Promised.End == 0 || latest.Written < s.saved.Written || s.pinned[id]:
 		case s.img.Copies(topic) && latest.Promised.Start > max(s.img.TierOf(id).End, latest.Log.Start):

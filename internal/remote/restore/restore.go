@@ -39,7 +39,8 @@ type source struct {
 	limited   bool                          // only the group offsets of the transactions in cut are restored
 	cut       *backup.Cut                   // the transactions that are completely in the bucket; nil if unknown
 	uncut     bool                          // the cluster was not writing cuts (see Cut) when it was lost
-	silent    bool                          // at that time, some node was not publishing, and uploaded without waiting for cuts
+	// At that time, some node was not publishing, and uploaded without waiting for cuts.
+	silent bool
 
 	damaged        string      // the key of a newer backup than saved, which is damaged; or empty
 	damagedReports []string    // see backup.ReportReader

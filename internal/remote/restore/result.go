@@ -141,7 +141,9 @@ func (s *source) result(directory string, to target) *Result {
 
 // account adds a partition's restored and lost records to r, and returns the partition's end.
 // missing are the offsets of its segment objects that cannot be read.
-func (s *source) account(r *Result, topic *metadata.Topic, p *metadata.Partition, to target, missing history.Ranges) kafka.Offset {
+func (s *source) account(
+	r *Result, topic *metadata.Topic, p *metadata.Partition, to target, missing history.Ranges,
+) kafka.Offset {
 	id := topic.TopicPartition(p.Index)
 	tier := s.img.TierOf(id)
 	restored := to.log(id)

@@ -81,7 +81,9 @@ func (s *source) surveyUnwatched(ctx context.Context, f *Follower, done Outcome)
 }
 
 // surveyPacks sets s.inPacks, and adds all packs to s.packs.
-func (s *source) surveyPacks(ctx context.Context, c *ownership.Chain, copied Copied, now time.Time, atOnce int) (err error) {
+func (s *source) surveyPacks(
+	ctx context.Context, c *ownership.Chain, copied Copied, now time.Time, atOnce int,
+) (err error) {
 	final := s.final
 	if err := final.chooseCut(ctx, c.Bucket, s.saved.Owner(), copied.Cut, now); err != nil {
 		return err
@@ -310,7 +312,8 @@ func (s *source) transactsAfter(c *backup.Cut) bool {
 	}
 	states := ownership.ParseTopicID(s.saved.Transactions)
 	for id, packs := range s.packs {
-		if id.Topic == states && slices.ContainsFunc(packs, func(p *history.Source) bool { return p.Log.End > ends[id.Partition] }) {
+		longer := func(p *history.Source) bool { return p.Log.End > ends[id.Partition] }
+		if id.Topic == states && slices.ContainsFunc(packs, longer) {
 			return true
 		}
 	}

@@ -70,7 +70,8 @@ func (r *reader) failed(p *led, err error) {
 	}
 	if errors.Is(err, kafka.ErrFencedLeaderEpoch) {
 		r.broken[p.ID()] = &brokenLog{epoch: p.epoch, err: err}
-		r.s.o.Logger.Error("a partition cannot follow the other cluster", "topic", p.Topic(), "partition", p.ID().Partition, "error", err)
+		r.s.o.Logger.Error("a partition cannot follow the other cluster",
+			"topic", p.Topic(), "partition", p.ID().Partition, "error", err)
 	}
 	if errors.Is(err, kafka.ErrKafkaStorageError) { // the records are not missing, so a promotion must not give them up
 		delete(r.late, p.ID())

@@ -260,7 +260,8 @@ func (l *leader) status(img *metadata.Image, nodes []*NodeStatus) *Status {
 			if there != nil {
 				id.Topic = there.ID
 			}
-			if b.Waits == "" && status.Published && img.Uploads(topic) && mayDiffer(here, l.from.Image().Partition(id)) {
+			published := status.Published && img.Uploads(topic)
+			if b.Waits == "" && published && mayDiffer(here, l.from.Image().Partition(id)) {
 				b.Waits = "an election in the followed cluster may have lost records that this one has; " +
 					"the new leader has not published its log yet"
 			}

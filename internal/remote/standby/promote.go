@@ -134,8 +134,10 @@ func damagedPacks(nodes []*NodeStatus) (failed []string) {
 
 // finish saves the result, and the first complete backup of this cluster.
 func (l *leader) finish(ctx context.Context, img *metadata.Image, nodes []*NodeStatus) error {
-	done := restore.Outcome{Logs: map[kafka.TopicPartition]backup.Log{}, Failed: slices.Concat(l.failed, damagedPacks(nodes)),
-		Finished: l.s.o.Clock.Now().UnixMilli()}
+	done := restore.Outcome{
+		Logs: map[kafka.TopicPartition]backup.Log{}, Failed: slices.Concat(l.failed, damagedPacks(nodes)),
+		Finished: l.s.o.Clock.Now().UnixMilli(),
+	}
 	done.Skipped = map[kafka.TopicPartition]history.Ranges{}
 	done.Watched = map[kafka.TopicPartition]bool{}
 	for id, p := range leaders(nodes) {

@@ -50,15 +50,15 @@ type reader struct {
 	own      ownership.Record                       // who owned the directory when that was last read
 	gap      gap                                    // the missing records that keep applied from advancing
 	waiting  map[kafka.TopicPartition]time.Time     // for each log, since when its next records have been missing
-	late     map[kafka.TopicPartition]time.Time     // for each log, since when a promotion has waited for the missing records
+	late     map[kafka.TopicPartition]time.Time     // since when a promotion has waited for the missing records
 	broken   map[kafka.TopicPartition]*brokenLog    // logs that cannot continue
 	compared map[kafka.TopicPartition]comparedEnd   // log ends that compareEnds has already verified
 	decided  *decisions                             // decides which transactions may commit
 	held     map[kafka.TopicPartition]record.Marker // logs that wait for the other partitions of a transaction
 	loads    map[kafka.TopicPartition]*load         // the progress of each log that ends before its copy in the bucket
-	final    bool                                   // the followed cluster publishes no more, because this cluster owns the directory
-	aborted  map[string]bool                        // topics in which this node has replaced a commit marker with an abort
-	partial  map[string]bool                        // topics whose transactions may be committed in only some partitions
+	final    bool                                   // no more packs come: this cluster owns the directory
+	aborted  map[string]bool                        // topics in which this node has turned a commit into an abort
+	partial  map[string]bool                        // topics whose transactions may be committed only in part
 	chosen   *restore.FinalPacks                    // the packs that the promotion uses; nil until they are read
 	tiered   bool                                   // learnTiered has run for the final packs
 	losses   losses

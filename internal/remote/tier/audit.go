@@ -50,7 +50,8 @@ func (m *Manager) needs(ctx context.Context, l loss) bool {
 		return false
 	}
 	listed, err := m.objectsIn(ctx, l.id, tier, from, from+1)
-	return err != nil || slices.ContainsFunc(listed.Objects, func(o format.Object) bool { return o.Key == l.object.Key })
+	isLost := func(o format.Object) bool { return o.Key == l.object.Key }
+	return err != nil || slices.ContainsFunc(listed.Objects, isLost)
 }
 
 // lacks asks the store whether an object is gone or damaged.

@@ -39,7 +39,7 @@ type savedOffset struct {
 	Partition int32        `json:"partition"`
 	Offset    kafka.Offset `json:"offset"`
 	Metadata  []byte       `json:"metadata,omitempty"`
-	State     []byte       `json:"state,omitempty"`  // an encoded share.State, of which only the part below Offset applies
+	State     []byte       `json:"state,omitempty"`  // an encoded share.State; only the part below Offset applies
 	Marked    bool         `json:"marked,omitempty"` // see group.OffsetView.Marked; from level 19 on
 }
 

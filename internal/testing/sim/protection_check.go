@@ -153,7 +153,8 @@ func (p *protection) checkRestore() {
 	rescue := p.startRescue(p.bucket.Clone())
 	defer rescue.end()
 	defer rescue.killNodes()
-	if !p.passing() || !p.setBrokerKey(rescue, metadata.BucketDirectoryKey, p.directory) || p.awaitTakeover(rescue) == nil {
+	if !p.passing() || !p.setBrokerKey(rescue, metadata.BucketDirectoryKey, p.directory) ||
+		p.awaitTakeover(rescue) == nil {
 		return
 	}
 	for _, t := range p.backedUp() {

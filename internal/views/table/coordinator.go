@@ -301,7 +301,8 @@ func (c *coordinator) finish(answers []*answer, files []iceberg.DataFile, column
 	}
 	// Notes on columns must not wait until the records expire, nor a rewrite for the next record.
 	noted := columns.ID != c.table.Meta.CurrentSchemaID && (columns.HasOrigin() || c.rewrites())
-	if len(files)+len(seen.gaps) > 0 || seen.skipped > 0 || noted || c.table.Version == 0 { // engines can also read a table without records
+	isNew := c.table.Version == 0 // engines can also read a table without records
+	if len(files)+len(seen.gaps) > 0 || seen.skipped > 0 || noted || isNew {
 		if err := c.commit(ctx, files, columns, next, seen); err != nil {
 			c.table = nil // the table's last version is unknown, so load it again
 			return false, err

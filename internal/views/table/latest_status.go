@@ -81,7 +81,8 @@ func (d *deriver) lagLocked() (lag int64) {
 // reset forgets the second table.
 func (d *deriver) reset() {
 	now := d.s.o.Clock.Now()
-	d.followed, d.roundAt, d.failures, d.tidyFailures, d.damaged = goal{}, now, 0, 0, 0
+	d.followed, d.roundAt = goal{}, now
+	d.failures, d.tidyFailures, d.damaged = 0, 0, 0
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.mu.status, d.mu.read = LatestStatus{}, nil

@@ -77,7 +77,8 @@ func (c *coordinator) merge(ctx context.Context) error {
 	}
 	columns := c.table.Meta.Schema().Rewritten()
 	// Leave stale files to the rewrite, which may be converting them now.
-	if m.Small = slices.DeleteFunc(m.Small, func(f iceberg.DataFile) bool { return stale(&f, columns) }); len(m.Small) < 2 {
+	m.Small = slices.DeleteFunc(m.Small, func(f iceberg.DataFile) bool { return stale(&f, columns) })
+	if len(m.Small) < 2 {
 		m.Small = nil
 	}
 	slot, err := c.s.building.takeLarge(ctx)

@@ -41,7 +41,8 @@ func Preview(columns *schema.Schema, before, after *config.Topic, rewrites bool)
 	rules, _ := v.rules() // format has parsed the declaration
 	evolved := columns.Evolve(&needs)
 	for _, p := range columns.Promotions(evolved) {
-		notes = append(notes, fmt.Sprintf("the column %s changes from %s to %s, also for earlier rows", p.Path, p.From, p.To))
+		note := fmt.Sprintf("the column %s changes from %s to %s, also for earlier rows", p.Path, p.From, p.To)
+		notes = append(notes, note)
 	}
 	evolved = evolved.BeginRewrites(rules)
 	earlierRules, _ := valuesOf(before).rules()
@@ -81,8 +82,8 @@ func describeRewrite(columns *schema.Schema, r schema.Rewrite, rewrites bool) st
 		when = "at cluster level 19, " + when
 	}
 	if r.Twin == r.Old.ID {
-		return fmt.Sprintf("%s, and the column %s gets the values of its field's other columns, if they all convert exactly",
-			when, r.Path)
+		return fmt.Sprintf("%s, and the column %s gets the values of its field's other columns, "+
+			"if they all convert exactly", when, r.Path)
 	}
 	return fmt.Sprintf("%s, and the column %s changes from %s to %s if all its values convert exactly; "+
 		"the present column stays as %s. Until then, or otherwise, new values are in %s",

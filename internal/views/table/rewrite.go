@@ -254,7 +254,8 @@ func (c *coordinator) commitStep(ctx context.Context, converted map[string][]ice
 // rewriteFirst commits columns that begin a rewrite of a small table, and waits a while for its
 // end. It returns the columns for the new rows, or nil if their files must be written again.
 func (c *coordinator) rewriteFirst(columns *schema.Schema) (*schema.Schema, error) {
-	if !columns.Rewriting() || c.table.Meta.Schema().Rewriting() || c.table.Meta.Total("total-files-size") >= holdBytes {
+	begins := columns.Rewriting() && !c.table.Meta.Schema().Rewriting()
+	if !begins || c.table.Meta.Total("total-files-size") >= holdBytes {
 		return columns, nil
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, cycleMax)

@@ -44,7 +44,8 @@ func noCatalogRoute(r *web.Request) (any, error) {
 		status, message = http.StatusNotAcceptable, "the catalog is read-only: chronik writes the tables"
 	}
 	r.Status = status
-	return api.CatalogProblem{Error: api.CatalogError{Message: message, Type: "UnsupportedOperationException", Code: status}}, nil
+	problem := api.CatalogError{Message: message, Type: "UnsupportedOperationException", Code: status}
+	return api.CatalogProblem{Error: problem}, nil
 }
 
 func (a *API) getCatalogConfig(*web.Request) (any, error) {
@@ -125,5 +126,7 @@ func (a *API) getCatalogTable(r *web.Request) (any, error) {
 	case err != nil:
 		return nil, web.Errorf(http.StatusServiceUnavailable, "cannot load the table: %s", r.ShownFailure(err.Error()))
 	}
-	return api.CatalogLoaded{MetadataLocation: last.MetadataLocation(), Metadata: last.Meta, Config: map[string]string{}}, nil
+	return api.CatalogLoaded{
+		MetadataLocation: last.MetadataLocation(), Metadata: last.Meta, Config: map[string]string{},
+	}, nil
 }

@@ -197,7 +197,8 @@ func checkQueries(r *web.Request, b *health.Builder, s *table.Status) {
 	if r.MayReadRecords(s.Topic) == nil { // the names of fields come from the records
 		why = append(slices.Clip(s.Rewrite.Splits), why...)
 	}
-	b.Add(health.Finding{Kind: &health.TableSplit, Topic: s.Topic, Why: "table " + s.Topic + ": " + strings.Join(why, "; ")})
+	text := "table " + s.Topic + ": " + strings.Join(why, "; ")
+	b.Add(health.Finding{Kind: &health.TableSplit, Topic: s.Topic, Why: text})
 }
 
 // CheckHealth adds the problems of the tables that this node writes.

@@ -178,7 +178,8 @@ func (l *layout) arrange(columns []*column) *sources {
 	l.link(columns)
 	// The copies of a field's first column come before its other extra columns.
 	rank := func(c *column) int { return cmp.Or(c.main, c).position }
-	return newSources(slices.SortedStableFunc(slices.Values(columns), func(a, b *column) int { return rank(a) - rank(b) }))
+	byRank := func(a, b *column) int { return rank(a) - rank(b) }
+	return newSources(slices.SortedStableFunc(slices.Values(columns), byRank))
 }
 
 // miss returns this column's part of top, the schema.Shape that collects the values that fit no

@@ -20,7 +20,10 @@ const depthMax = 6
 // that columns could not store exactly.
 func (w *Writer) parseObject(value []byte) bool {
 	t := &w.tree
-	return t.Parse(value) && t.Root().Kind() == jsonscan.Object && t.IsUTF8() && !(t.HasEscapes() && loneSurrogate(value))
+	if !t.Parse(value) || t.Root().Kind() != jsonscan.Object || !t.IsUTF8() {
+		return false
+	}
+	return !t.HasEscapes() || !loneSurrogate(value)
 }
 
 // loneSurrogate reports whether a value has a \u escape for half a surrogate pair, which UTF-8

@@ -311,7 +311,7 @@ type Format struct {
 	Objects  bool            // fields of JSON objects become columns
 	Stated   []*schema.Field // the JSON fields that have types that the user has declared
 	Source   typed.Source    // decodes values that have schemas; nil if they have none
-	Final    bool            // values whose schema needs more columns are kept whole in kafka.value, instead of causing ErrColumns
+	Final    bool            // values that need more columns stay whole in kafka.value, without ErrColumns
 	Codecs   *record.Codecs  // the budget for compressing pages; may be nil
 	Exact    bool            // the cluster has compat.ExactColumns
 	Rewrites bool            // the cluster has compat.ColumnRewrites

@@ -148,7 +148,9 @@ func (m *Metadata) thin(now time.Time) {
 		left--
 		age := now.Sub(time.UnixMilli(s.TimestampMS))
 		minute, hour := s.TimestampMS/time.Minute.Milliseconds(), s.TimestampMS/time.Hour.Milliseconds()
-		keep := m.tagged(s.SnapshotID) || left < keepNewest && age <= keepMinutes || !minutes[minute] && age <= keepMinutes || !hours[hour] && age <= keepHours
+		recent := age <= keepMinutes && (left < keepNewest || !minutes[minute])
+		hourly := age <= keepHours && !hours[hour]
+		keep := m.tagged(s.SnapshotID) || recent || hourly
 		minutes[minute], hours[hour] = true, true
 		return !keep
 	})

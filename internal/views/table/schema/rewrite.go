@@ -126,7 +126,8 @@ func (f *Field) convertsTo(to *Field) bool {
 	case List:
 		return to.Kind == List && f.Fields[0].convertsTo(to.Fields[0])
 	case Map:
-		return to.Kind == Map && f.Fields[0].TypeName() == to.Fields[0].TypeName() && f.Fields[1].convertsTo(to.Fields[1])
+		return to.Kind == Map && f.Fields[0].TypeName() == to.Fields[0].TypeName() &&
+			f.Fields[1].convertsTo(to.Fields[1])
 	case String:
 		return slices.Contains([]Kind{Decimal, Date, Time, Timestamp, LocalTimestamp, UUID}, to.Kind)
 	}
@@ -197,7 +198,8 @@ func (r *rewriter) replace(prefix string, fields []*Field, twin *Field) []*Field
 	}
 	for _, f := range fields {
 		if slices.Contains(rewrite.Sources, f.ID) || f.CopyOf == old.ID {
-			f.CopyOf, f.Replaces, f.Pending, f.Inexact = main.ID, 0, false, false
+			f.CopyOf, f.Replaces = main.ID, 0
+			f.Pending, f.Inexact = false, false
 		} else if f.Replaces == old.ID {
 			f.Replaces = main.ID
 		}

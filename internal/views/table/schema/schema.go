@@ -63,7 +63,7 @@ type Field struct {
 
 	// The following are for fields whose type changes, and need compat.ColumnRewrites; see
 	// rewrite.go. They are IDs of columns beside this one.
-	Replaces int `json:"replaces,omitempty"` // the field's first column, which should get this one's type; may be itself
+	Replaces int `json:"replaces,omitempty"` // the field's first column, which should get this type; may be itself
 	CopyOf   int `json:"copy_of,omitempty"`  // the field's first column, whose values this one gets too
 	// Next is the first ID of the column that a rewrite makes. It stays reserved after a failure,
 	// because files have it.

@@ -76,9 +76,13 @@ func (c *compiler) single(name string, f protoreflect.FieldDescriptor) typed.Par
 	case protoreflect.BoolKind:
 		return one(schema.Boolean, func(v value) parquet.Value { return parquet.BooleanValue(v.Number != 0) })
 	case protoreflect.FloatKind:
-		return one(schema.Float, func(v value) parquet.Value { return parquet.FloatValue(math.Float32frombits(uint32(v.Number))) })
+		return one(schema.Float, func(v value) parquet.Value {
+			return parquet.FloatValue(math.Float32frombits(uint32(v.Number)))
+		})
 	case protoreflect.DoubleKind:
-		return one(schema.Double, func(v value) parquet.Value { return parquet.DoubleValue(math.Float64frombits(v.Number)) })
+		return one(schema.Double, func(v value) parquet.Value {
+			return parquet.DoubleValue(math.Float64frombits(v.Number))
+		})
 	case protoreflect.Uint64Kind, protoreflect.Fixed64Kind:
 		return typed.Scalar(&c.budget, name, schema.Field{Kind: schema.Decimal, Precision: 20}, func(v value) (parquet.Value, bool) {
 			return parquet.ByteArrayValue(schema.Unsigned(v.Number)), true

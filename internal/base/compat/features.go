@@ -7,7 +7,6 @@ var (
 	UploadProgress = from(18, "followers that wait for a slow upload before they delete other records early")
 
 	MissingObjects = from(18, "restores that tell lost packs from the last seconds")
-	EarlierPacks   = from(18, "restores that take what a restored cluster had not saved from its predecessor's packs")
 	CutOffs        = from(18, "restoring the records that an unclean election has cut off")
 	Refills        = from(18, "standbys that copy a topic again after its tiered storage ends, and `region erase`")
 

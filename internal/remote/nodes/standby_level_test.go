@@ -113,7 +113,7 @@ var copiedState = map[string]leveled{
 // notCopied has the features of which a standby stores no state of its primary, by the reason.
 var notCopied = map[string]string{
 	"only for a cluster's own disks and nodes": "RecentSnapshots UploadProgress SpanHeads Refills LastingPurges",
-	"only in the bucket":                       "MissingObjects EarlierPacks ConcurrentPacks Lineages ExactColumns ColumnRewrites",
+	"only in the bucket":                       "MissingObjects ConcurrentPacks Lineages ExactColumns ColumnRewrites",
 	"about members, which reports lack":        "RunningMoves LoweredOffsets LastingMoves Departures",
 }
 

@@ -150,7 +150,7 @@ func runNode(ctx context.Context, cfg *config.Config, files *secure.Node, deps b
 	deps.ResetFirstUser = files != nil && files.Changed
 	deps.Apply = apply.OnNode
 	deps.Fatal = func(err error) { fatal <- err }
-	node := broker.New(cfg, deps)
+	node := broker.NewNode(cfg, deps)
 
 	starting, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -221,7 +221,7 @@ func ownProcess(cfg *config.Config, deps *broker.Deps, logger *slog.Logger) *con
 // startNode starts the node. If that fails before the node has recorded its security settings in
 // the data directory, startNode removes the files that --secure has created. An interrupted start
 // keeps them, because the cluster may have the first user already.
-func startNode(ctx context.Context, node *broker.Broker, files *secure.Node) error {
+func startNode(ctx context.Context, node broker.Node, files *secure.Node) error {
 	err := node.Start(ctx)
 	if err != nil && ctx.Err() == nil && !node.RecordedProtection() {
 		return files.Undo(err)
@@ -235,7 +235,7 @@ const interruptLimit = 5 * time.Second
 
 // awaitInterrupted waits until an interrupted start has closed the data directory, or for a second
 // signal.
-func awaitInterrupted(node *broker.Broker, started <-chan error, signals <-chan os.Signal) {
+func awaitInterrupted(node broker.Node, started <-chan error, signals <-chan os.Signal) {
 	ctx, cancel := context.WithTimeout(context.Background(), interruptLimit)
 	defer cancel()
 	go func() {
@@ -262,7 +262,7 @@ func checkDirectory(dir string) error {
 		"running Kafka cluster with `chronik link` (docs/features/migration.md)", dir)
 }
 
-func announce(stdout io.Writer, version string, cfg *config.Config, node *broker.Broker, files *secure.Node) {
+func announce(stdout io.Writer, version string, cfg *config.Config, node broker.Node, files *secure.Node) {
 	addrs, http := node.Serves()
 	http = cmp.Or(http, "off")
 	_, _ = fmt.Fprintf(stdout, "chronik %s serves Kafka on %s (HTTP %s, data %s)\n", version, strings.Join(addrs, ", "), http, cfg.DataDir)
@@ -330,7 +330,7 @@ func newLogger(cfg *config.Config, stderr io.Writer) *slog.Logger {
 	return slog.New(loglevel.New(level).Handler(out))
 }
 
-// stopper is the part of a broker.Broker that stops it.
+// stopper is the part of a broker.Node that stops it.
 type stopper interface {
 	BeginStop(context.Context)
 	Close(context.Context) error

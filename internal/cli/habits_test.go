@@ -23,8 +23,7 @@ var withoutJSON = exceptions{
 	"its text is for developers, and may change":  "log dump, bench scale",
 	"it only confirms what its arguments say": "add, allow, deny, set, password, on, off, flush, claim, " +
 		"advertise, unregister, telemetry subscribe, telemetry unsubscribe, acl super remove, role remove, " +
-		"quota delete, link update, link resume, log reset-wal",
-	"`region status --json` has what it shows": "region discard, region erase, region follow, region publish",
+		"quota delete, link update, link resume, log reset-wal, region erase, region publish",
 }
 
 var withoutDryRun = exceptions{

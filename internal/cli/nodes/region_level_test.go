@@ -74,10 +74,12 @@ func TestPromotionOffersTheRaise(t *testing.T) {
 			primary := startPaused(t, b)
 			startSite(t, b, dir, 17).Stop(t)
 			standby := startSite(t, b, dir, row.release)
+			standby.want("region follow --dry-run --json", exit.OK, `"topics": 1`)
 			standby.want("region follow", exit.OK, "")
 			time.Sleep(20 * time.Second)
 			standby.want("cluster status", exit.OK, "needs level 18 for pausing groups and queues (workers)")
 			primary.Stop(t)
+			standby.want("region discard --json", exit.OK, `"partitions": []`)
 			standby.want("region promote --dry-run "+row.flags, exit.OK, row.planned)
 			if level := standby.Image().Level(); level != 17 {
 				t.Errorf("the dry run has raised the level to %d", level)

@@ -81,6 +81,7 @@ and accepts no writes until it is promoted. Only its super users
 		if err != nil {
 			return err
 		}
+		output.Report(cmd, "plan", plan)
 		if err := output.Printf(cmd, "cluster %s, saved at %s: %s with %s in the bucket, and the offsets of %s\n",
 			chosen.Cluster, output.Time(plan.Saved),
 			human.Count(plan.Topics, "topic"), takeover.Records(plan), human.Count(plan.Groups, "group")); err != nil {
@@ -100,7 +101,7 @@ and accepts no writes until it is promoted. Only its super users
 		}
 		return output.Println(cmd, "this cluster follows it from now on; 'chronik region status' shows the lag")
 	}
-	return cmd
+	return output.AddReport(cmd)
 }
 
 func newStatus(c *connect.ClusterFlags) *cobra.Command {
@@ -300,10 +301,13 @@ with the primary's records.`,
 		if err != nil {
 			return err
 		}
+		for _, p := range differ {
+			output.ReportItem(cmd, "partitions", p)
+		}
 		if len(differ) == 0 {
 			return output.Println(cmd, "no partition has records that the followed cluster has lost")
 		}
-		if err := printDiffering(cmd.OutOrStdout(), differ); err != nil {
+		if err := printDiffering(output.Progress(cmd), differ); err != nil {
 			return err
 		}
 		if dryRun {
@@ -329,7 +333,7 @@ with the primary's records.`,
 			}
 		}
 	}
-	return cmd
+	return output.AddReport(cmd, "partitions")
 }
 
 // differing returns the partitions with records that the followed cluster has lost.

@@ -140,6 +140,32 @@ func TestRestoreAfterUncleanElection(t *testing.T) {
 	})
 }
 
+// Only a pack of the cluster's last second says that the bucket had the records. A new leader's
+// first report does not.
+func TestPackOfTheLastSecondProvesALoss(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCopying(t, nil, "backup.enable=true")
+		c.create("orders", "segment.ms=86400000")
+		c.create("news", "segment.ms=86400000")
+		put := func(topic, value string) {
+			client := c.Client(t, kgo.ProducerBatchCompression(kgo.NoCompression()))
+			defer client.Close()
+			nodetest.MustProduce(t, client, &kgo.Record{Topic: topic, Value: []byte(value)})
+		}
+		put("orders", "<kept 0>")
+		time.Sleep(15 * time.Second)
+		earlier := c.remains()
+		put("orders", "<lost 1>")
+		time.Sleep(15 * time.Second)
+		put("news", "<last 0>")
+		for len(c.bucket.Holding("<last 0>")) == 0 {
+			time.Sleep(100 * time.Millisecond)
+		}
+		r := c.remains().withOlder(earlier, "/nodes/").without("/packs/", "<lost 1>")
+		r.wantRestore(t, "kept 0-0", "[1-1]", "[]")
+	})
+}
+
 // Cut-off records that were kept are not the last copy, and purged ones are gone for good.
 func TestRestoreLeavesKeptCutOffOut(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {

@@ -279,7 +279,9 @@ func (f *Follower) Finish(ctx context.Context, done Outcome) error {
 	if err := from.readPacks(ctx, f.chain); err != nil {
 		return err
 	}
-	from.takenOver = last.Written
+	if err := from.readChosen(ctx, f.chain, f.store.Image().ClusterID()); err != nil {
+		return err
+	}
 	from.offline = f.Cut.OfflineLogs()
 	if f.store.Image().Restores() && len(done.Watched) < len(done.Logs) {
 		if err := from.surveyUnwatched(ctx, f, done); err != nil {

@@ -2,8 +2,8 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"slices"
-	"time"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
@@ -17,15 +17,42 @@ import (
 // the backup itself is at fault, and a restore says so with its exit code. A gap in a log proves
 // that. For a log that merely ends early, the proof is its leader's report.
 
-// packInFlight is how long before a takeover a running cluster may have begun a pack that arrived
-// too late to be used. Such a pack has only the last seconds.
-const packInFlight = 5 * time.Second
+// readChosen reads what the packs of a cluster's takeover promise. A running cluster may add packs
+// after those were chosen. They have only the last seconds, so their records are not missing.
+func (s *source) readChosen(ctx context.Context, c *ownership.Chain, cluster string) error {
+	final, err := ReadFinal(ctx, c.Bucket, c.Directory, cluster)
+	if errors.Is(err, ErrNotListed) { // the list is lost; all packs count, as in a plan
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	s.chosen, err = final.published(ctx, c.Bucket)
+	return err
+}
 
 // miss adds lost offsets to r.Missing.
 func (r *Result) miss(topic string, partition int32, x metadata.OffsetRange, reported int64) {
 	if x.End > x.Start {
 		r.Missing = append(r.Missing, Lost{topic, partition, x.Start, x.End, reported})
 	}
+}
+
+// joined sorts ranges, and merges those that touch: a restore finds them in other pieces than its
+// dry run.
+func joined(all []Lost) (merged []Lost) {
+	slices.SortStableFunc(all, compareLost)
+	for _, l := range all {
+		if n := len(merged); n > 0 {
+			last := &merged[n-1]
+			if last.Topic == l.Topic && last.Partition == l.Partition && l.From <= last.To {
+				last.To = max(last.To, l.To)
+				continue
+			}
+		}
+		merged = append(merged, l)
+	}
+	return merged
 }
 
 // uploadedPart returns those offsets of tail, which follows the restored log, that the bucket once
@@ -46,14 +73,16 @@ func (s *source) uploadedPart(
 	offline, reported := s.offline[id], s.known.logs[place{id.Topic.Hex(), id.Partition}]
 	stated(offline.LeaderEpoch, offline.End)
 	stated(reported.LeaderEpoch, reported.Saved)
-	for _, pack := range s.packs[id] {
-		if s.takenOver == 0 || pack.Written < s.takenOver-packInFlight.Milliseconds() {
-			end := pack.Promised.End
-			if taken, replaced := s.final.Facts(id).Takeovers[pack.Cluster]; replaced {
-				end = min(end, taken.End)
-			}
-			stated(pack.Epoch, end)
+	packs := s.packs
+	if s.chosen != nil {
+		packs = s.chosen
+	}
+	for _, pack := range packs[id] {
+		end := pack.Promised.End
+		if taken, replaced := s.final.Facts(id).Takeovers[pack.Cluster]; replaced {
+			end = min(end, taken.End)
 		}
+		stated(pack.Epoch, end)
 	}
 	// Older reports do not say how far the packs went. But a cluster that has lost only seconds
 	// nearly always has earlier packs.

@@ -33,6 +33,7 @@ type source struct {
 	reporters map[kafka.BrokerID]int64 // when each of the cluster's nodes wrote its report
 	final     *FinalPacks              // see readPacks
 	packs     history.Packs
+	chosen    history.Packs                 // those that the takeover has used; nil in a plan
 	pinned    map[kafka.TopicPartition]bool // img has these partitions' uploads only up to their metadata.Pin
 	found     *Found                        // the objects that img was extended with; nil until it is extended
 	notes     []string                      // remarks about found
@@ -44,7 +45,6 @@ type source struct {
 
 	damaged        string      // the key of a newer backup than saved, which is damaged; or empty
 	damagedReports []string    // see backup.ReportReader
-	takenOver      int64       // when this cluster took the directory, in milliseconds since 1970; 0 for a plan
 	inPacks        *packSurvey // nil unless surveyPacks was called
 	heldOffsets    []string    // see heldOffsetNotes
 	gapped         bool        // the saved cluster was itself restored, with Result.Gaps

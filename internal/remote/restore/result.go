@@ -133,10 +133,13 @@ func (s *source) result(directory string, to target) *Result {
 		s.forecastAborts(r)
 	}
 	slices.Sort(r.Empty)
-	slices.SortStableFunc(r.Lost, func(a, b Lost) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.From, b.From))
-	})
+	slices.SortStableFunc(r.Lost, compareLost)
+	r.Missing = joined(r.Missing)
 	return r
+}
+
+func compareLost(a, b Lost) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.From, b.From))
 }
 
 // account adds a partition's restored and lost records to r, and returns the partition's end.

@@ -194,8 +194,8 @@ func (n *node) sharesKeys(other *node) bool {
 // output of that trial.
 const trialBytesMax = 128 << 10
 
-// looksWrapped reports whether the text of a branch is also a valid wrapper, or is too long to
-// find that out.
+// looksWrapped reports whether the text of a branch is also a valid wrapper. For a text that is too
+// long for a trial, the form of one is enough.
 func (e *encoder) looksWrapped(n, b *node, text []byte) bool {
 	if len(b.fields) > 1 || len(text) == len("{}") {
 		return false
@@ -203,8 +203,11 @@ func (e *encoder) looksWrapped(n, b *node, text []byte) bool {
 	if key, _, _ := bytes.Cut(text[len(`{"`):], []byte(`"`)); n.named(string(key), false) < 0 {
 		return false
 	}
-	if e.steps -= len(text) / 4; e.steps < 0 || len(text) > trialBytesMax {
+	if e.steps -= len(text) / 4; e.steps < 0 {
 		return true
+	}
+	if len(text) > trialBytesMax {
+		return n.resemblesWrapper(text)
 	}
 	v := jsontree.Scan(string(text))
 	i := n.wrapped(v, false)
@@ -214,4 +217,35 @@ func (e *encoder) looksWrapped(n, b *node, text []byte) bool {
 	e.end = len(text) + trialBytesMax
 	_, bad := e.unwrap(nil, n, i, v, 0)
 	return bad == nil || bad.final()
+}
+
+// resemblesWrapper reports whether a large object has only a member that names a branch of the
+// union, and whose outermost value fits that branch. It builds no tree.
+func (n *node) resemblesWrapper(object []byte) bool {
+	members := 0
+	for name, content := range jsonscan.Members(object) {
+		i := n.named(name, false)
+		if members++; members > 1 || i < 0 || !n.branches[i].takesOutermost(content) {
+			return false
+		}
+	}
+	return true
+}
+
+// takesOutermost reports whether a large JSON text may have the type, whatever is inside it.
+func (n *node) takesOutermost(text []byte) bool {
+	switch {
+	case text[0] == '[':
+		return n.kind == kindArray
+	case text[0] != '{':
+		return n.takes(text[0] == '"')
+	case n.kind != kindRecord:
+		return n.kind == kindMap
+	}
+	for name := range jsonscan.Members(text) {
+		if _, known := n.index[name]; !known {
+			return false
+		}
+	}
+	return true
 }

@@ -141,3 +141,32 @@ func TestTrialsShareOneLimit(t *testing.T) {
 		t.Errorf("with %d steps left: %s", d.trial.steps, out)
 	}
 }
+
+// A value that is too large for a trial gets a wrapper only where a small one does.
+func TestWrappersDoNotDependOnSize(t *testing.T) {
+	const (
+		texts = `['null','string',{'type':'map','values':'string'}]`
+		note  = `['null',{'type':'record','name':'Note','fields':[{'name':'Note','type':%s}]}]`
+		body  = `{'type':'record','name':'Body','fields':[{'name':'text','type':'string'}]}`
+	)
+	for _, tc := range []struct{ schema, text string }{
+		{texts, `{"string":"…","b":"c"}`},
+		{texts, `{"map":"…"}`},
+		{texts, `{"map":{"string":"…"}}`},
+		{fmt.Sprintf(note, `'string'`), `{"Note":"…"}`},
+		{fmt.Sprintf(note, `{'type':'array','items':'string'}`), `{"Note":["…"]}`},
+		{fmt.Sprintf(note, body), `{"Note":{"text":"…"}}`},
+	} {
+		s := mustParse(t, tc.schema)
+		for _, size := range []int{1, trialBytesMax} {
+			text := strings.Replace(tc.text, "…", strings.Repeat("x", size), 1)
+			payload, err := s.AppendPayload(nil, []byte(text), "")
+			if err != nil {
+				t.Fatalf("%s with %d bytes: %v", tc.text, size, err)
+			}
+			if got, err := s.AppendJSON(nil, payload); err != nil || string(got) != text {
+				t.Errorf("%s with %d bytes became %.40s: %v", tc.text, size, got, err)
+			}
+		}
+	}
+}

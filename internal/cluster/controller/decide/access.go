@@ -122,6 +122,8 @@ func (s State) generationOf(c metadata.ScramChange, changed map[metadata.ScramUs
 		return 0
 	case changed[sibling]:
 		return c.Credential.Generation
+	case replaces && bytes.Equal(old.StoredKey, c.Credential.StoredKey):
+		return old.Generation // the same salt and password, as in a retry or from Strimzi's operator
 	case hasOther && replaces && old.Generation >= other.Generation:
 		return other.Generation + 1
 	}

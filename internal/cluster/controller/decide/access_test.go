@@ -13,7 +13,7 @@ import (
 )
 
 // parseAccess parses the commands acls (a rule per line, with + or -), users (name, mechanism,
-// iterations) and quotas (entity, key=value or key).
+// iterations, and perhaps a key) and quotas (entity, key=value or key).
 func parseAccess(t *testing.T, d *datadriven.TestData) any {
 	var acls metadata.ChangeACLs
 	users := metadata.ChangeScramCredentials{EndConnections: d.HasArg("end-connections")}
@@ -39,6 +39,9 @@ func parseAccess(t *testing.T, d *datadriven.TestData) any {
 			c := metadata.ScramChange{User: metadata.ScramUser{Name: strings.Trim(f[0], `"`), Mechanism: f[1]}}
 			if n := number(t, f[2]); n != 0 {
 				c.Credential = metadata.ScramCredential{Salt: []byte("s"), StoredKey: []byte("k"), ServerKey: []byte("v"), Iterations: int32(n)}
+			}
+			if len(f) > 3 {
+				c.Credential.StoredKey = []byte(f[3])
 			}
 			users.Changes = append(users.Changes, c)
 		case "quotas":
@@ -92,7 +95,13 @@ func accessLine(r *pb.Record) string {
 		return line
 	case *pb.Record_ScramCredentialChanged:
 		c := k.ScramCredentialChanged.GetCredential()
-		return fmt.Sprintf("scram-credential-changed %s %s iterations=%d", c.GetUser(), metadata.ScramMechanism(int8(c.GetMechanism())), c.GetIterations())
+		user, _ := metadata.ScramOf(c)
+		line := fmt.Sprintf("scram-credential-changed %s %s iterations=%d",
+			user.Name, user.Mechanism, c.GetIterations())
+		if c.GetGeneration() > 0 {
+			line += fmt.Sprintf(" generation=%d", c.GetGeneration())
+		}
+		return line
 	case *pb.Record_QuotaChanged:
 		e, _ := metadata.QuotaOf(k.QuotaChanged)
 		line := fmt.Sprintf("quota-changed %s:", e)

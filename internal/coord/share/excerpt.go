@@ -229,6 +229,9 @@ func maxDelay(rules *config.ShareGroups) time.Duration {
 // An empty value and 0 mean no delay.
 func parseTime(value []byte, latest time.Time) int64 {
 	value = bytes.TrimSpace(value)
+	if last := len(value) - 1; last > 0 && value[0] == '"' && value[last] == '"' { // as JSON
+		value = value[1:last]
+	}
 	if len(value) == 0 {
 		return 0
 	}

@@ -122,7 +122,12 @@ func (n *Notation) date(text string, zone *time.Location) (time.Time, error) {
 			return t, nil
 		}
 	}
-	day, clock := cutClock(text)
+	if strings.IndexByte(text, 'T') == len("20060102") { // the basic format of ISO 8601
+		if t, err := time.Parse("20060102T150405Z0700", text); err == nil {
+			return t, nil
+		}
+	}
+	day, clock := cutClock(withYearBeforeClock(text))
 	wall, err := n.day(day)
 	if err != nil || clock == "" && zone == nil {
 		return wall, err
@@ -141,6 +146,19 @@ func (n *Notation) date(text string, zone *time.Location) (time.Time, error) {
 		return wall, fmt.Errorf("%.40q has no time zone: set --timezone, for example to UTC, Local or Europe/Berlin", text)
 	}
 	return inZone(wall, zone)
+}
+
+// lateYear matches a time whose year follows the clock, as Java's Date, Python's ctime and the date
+// command print it: Sun Jan 31 08:00:00 UTC 2027.
+var lateYear = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([A-Z][a-z]{2} [A-Z][a-z]{2}) +(\d\d?) (\d\d:\d\d:.+) (\d{4})( \S+)?$`)
+})
+
+func withYearBeforeClock(text string) string {
+	if parts := lateYear().FindStringSubmatch(text); parts != nil {
+		return strings.Join([]string{parts[1], parts[2], parts[4], parts[3] + parts[5]}, " ")
+	}
+	return text
 }
 
 func cutClock(text string) (day, clock string) {

@@ -70,7 +70,7 @@ type Request struct {
 	OverQuota error
 
 	// Worked may be set by the server. The reply of a Fetch adds its working time, which excludes
-	// waits.
+	// waits. That of ListOffsets adds the time in which it searches records for an export.
 	Worked *time.Duration
 
 	access  access

@@ -3,6 +3,7 @@ package kafkaapi
 import (
 	"context"
 	"math"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -53,13 +54,24 @@ func (h *Handlers) listOffsets(ctx context.Context, r *Request, req *kmsg.ListOf
 	}
 	l.together(ctx, starts, startsMillis)
 	l.together(ctx, searches, l.searchMillis())
-	if len(scans) > 0 {
-		soon, cancel := context.WithTimeout(ctx, stretch.CallTime)
-		defer cancel()
-		concurrently(len(scans), func(i int) { scans[i](soon) })
-	}
+	l.scan(ctx, scans, r.Worked)
 	if _, previews := tagged(&req.UnknownTags, heldTag); previews {
 		h.addForesight(r, resp)
+	}
+}
+
+// scan answers the questions of an export. That reads records but sends none, so the only quota
+// that can limit it is that of processing time, to which worked belongs unless it is nil.
+func (l *listOffsets) scan(ctx context.Context, scans []func(context.Context), worked *time.Duration) {
+	if len(scans) == 0 {
+		return
+	}
+	began := l.h.Clock.Now()
+	ctx, cancel := context.WithTimeout(ctx, stretch.CallTime)
+	defer cancel()
+	concurrently(len(scans), func(i int) { scans[i](ctx) })
+	if worked != nil {
+		*worked += l.h.Clock.Now().Sub(began)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 const (
 	produceKey               = 0
 	fetchKey                 = 1
+	listOffsetsKey           = 2
 	metadataKey              = 3
 	apiVersionsKey           = 18
 	alterCredentialsKey      = 51

@@ -67,7 +67,7 @@ func (c *connection) charge(it *inflight, size int) {
 	case fetches(it.key) && c.quotas.Limited(quota.Fetch):
 		it.request.Fetchable = c.limitFetch(it)
 	}
-	if fetches(it.key) && c.quotas.Limited(quota.Requests) {
+	if (fetches(it.key) || it.key == listOffsetsKey) && c.quotas.Limited(quota.Requests) {
 		it.request.Worked = &c.work.total
 	}
 }

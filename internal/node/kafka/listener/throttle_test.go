@@ -211,6 +211,7 @@ func TestRequestTime(t *testing.T) {
 		{heartbeat("g"), 0, 0, 20 * time.Second, 0},
 		{minimalFetch(), 0, 20 * time.Second, 0, 1000},
 		{minimalFetch(), 0, 0, 20 * time.Second, 0},
+		{&kmsg.ListOffsetsRequest{Version: 6}, 0, 20 * time.Second, 0, 1000},
 	} {
 		onPipes(t, func(ctx context.Context, r *kafkaapi.Request) kafkaapi.Reply {
 			time.Sleep(tc.read) // of one thread
@@ -230,10 +231,8 @@ func TestRequestTime(t *testing.T) {
 }
 
 func throttleOf(m kmsg.Response) int32 {
-	if h, ok := m.(*kmsg.HeartbeatResponse); ok {
-		return h.ThrottleMillis
-	}
-	return m.(*kmsg.FetchResponse).ThrottleMillis
+	millis, _ := m.(kmsg.ThrottleResponse).Throttle()
+	return millis
 }
 
 // Sending a response counts as well, with the next one. The time in which the client does not read

@@ -38,7 +38,8 @@ func TestTableIsSafeWithSemicolons(t *testing.T) {
 func TestColumns(t *testing.T) {
 	key := `{"id": 7}`
 	value := `{"n": 18446744073709551617, "debt": -1.50, "a": {"b": "x\"}", "c": [1, 2]}, "log.level": "=1", "e": "", "z": null,
-	"items": [{"name": "tea"}, {}, [], {"name": "é"}], "offset": "own", "p, q": true, "\u006b": "'tis"}`
+	"items": [{"name": "tea"}, {}, [], {"name": "é"}], "offset": "own", "p, q": true, "\u006b": "'tis",
+	"after": " {\"status\": \"open\", \"n\": \"[{\\\"x\\\": 1}]\"}", "cut": "{\"status\": 1"}`
 	info := &api.PartInfo{Type: api.TypeJSON}
 	r := api.Record{Topic: "t", Offset: 3, Key: &key, Value: &value, KeyInfo: info, ValueInfo: info, Headers: []api.FoundHeader{
 		api.HeaderOf([]byte("h.1"), []byte{0xff}), api.HeaderOf([]byte("h"), []byte("a")), api.HeaderOf([]byte("h"), nil),
@@ -49,6 +50,7 @@ func TestColumns(t *testing.T) {
 		{`log.level,"a.b","p, q",k`, "'=1,,true,'tis", `{"log.level":"=1","p, q":true,"k":"'tis"}`},
 		{"none,e,z,n.x", `,"",,`, `{"e":"","z":null}`},
 		{"items.name", `"[""tea"",""é""]"`, `{"items.name":["tea","é"]}`},
+		{"after.status,after.n.x,cut.status", "open,[1],", `{"after.status":"open","after.n.x":[1]}`},
 		{"offset,value.offset,key.id", "3,own,7", `{"offset":3,"value.offset":"own","key.id":7}`},
 		{"key,timestamp", `"{""id"":7}",1970-01-01T00:00:00.000Z`, `{"key":{"id":7},"timestamp":"1970-01-01T00:00:00.000Z"}`},
 		{"header.h.1,header.h", `/w==,"[""a"",null]"`, `{"header.h.1":"/w==","header.h":["a",null]}`},

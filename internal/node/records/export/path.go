@@ -46,18 +46,32 @@ func (p Path) Find(document string) string { return p.find(document, 0) }
 // depthMax bounds the work for a document, which find scans once for each level.
 const depthMax = 100
 
+// stringDepth is the levels that a string counts for. Each one is copied, so only four fit.
+const stringDepth = depthMax / 5
+
 func (p Path) find(document string, depth int) string {
 	switch {
 	case len(p) == 0:
 		return document
-	case depth == depthMax:
+	case depth >= depthMax:
 		return ""
 	case document[0] == '{':
 		return p.inObject(document, depth+1)
 	case document[0] == '[':
 		return p.inArray(document, depth+1)
+	case document[0] == '"' && strings.Contains(document, "{"):
+		return p.inString(document, depth+stringDepth)
 	}
 	return ""
+}
+
+// inString looks into JSON inside a string, as a search does.
+func (p Path) inString(quoted string, depth int) string {
+	inner := strings.TrimSpace(Text(quoted))
+	if !jsonscan.Valid(inner) {
+		return ""
+	}
+	return p.find(inner, depth)
 }
 
 func (p Path) inObject(object string, depth int) string {

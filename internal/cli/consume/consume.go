@@ -275,12 +275,13 @@ func (p *consumeFlags) starts(
 		if !p.bounded() && p.last() == 0 {
 			return p.checkReach(ctx, admin.Over(client), parts)
 		}
-		rest, err = p.unread(ctx, admin.Over(client), parts, func(format string, args ...any) { output.Note(cmd, format, args...) })
+		note := func(format string, args ...any) { output.Note(cmd, format, args...) }
+		rest, err = p.unread(ctx, admin.Over(client), parts, note)
 		if err != nil || p.last() == 0 {
 			return err
 		}
 		if p.stopsByTimestamp() && len(rest) > 0 {
-			if err := p.cutAtUntil(cmd.Context(), client, rest, c.Timeout); err != nil {
+			if err := p.cutAtUntil(cmd.Context(), client, rest, c.Timeout, note); err != nil {
 				return err
 			}
 		}

@@ -15,7 +15,7 @@ import (
 // takePlace turns an argument TOPIC/PARTITION@OFFSET into flags, and returns the topics to read.
 // Only that record is read, unless a flag says how far to go on.
 func (p *consumeFlags) takePlace(cmd *cobra.Command, args []string) (topics []string, _ error) {
-	if !strings.Contains(strings.Join(args, ""), "@") { // no topic's name has one
+	if !strings.ContainsAny(strings.Join(args, ""), "/@") { // no topic's name has them
 		return args, nil
 	}
 	if len(args) > 1 {

@@ -26,6 +26,7 @@ type choosing struct {
 	client  *kgo.Client
 	times   export.Times
 	timeout time.Duration // how long it may go without progress
+	note    func(format string, args ...any)
 }
 
 // chosen is a leader's answer about a partition.
@@ -54,6 +55,10 @@ func (c choosing) run(ctx context.Context, rest unread, use func([]*chosen) erro
 			at := a.TopicPartition
 			switch left := rest[at]; {
 			case left.Next >= left.End:
+				delete(rest, at)
+				delete(asking, at)
+			case a.Err == nil && a.Damaged && left.Next >= int64(a.Next):
+				c.note("%s", export.StoppedAtDamage(a.Topic, a.Partition, left.Next))
 				delete(rest, at)
 				delete(asking, at)
 			case a.Err == nil && a.Unaided:
@@ -108,7 +113,7 @@ var errCountReached = errors.New("--count is reached")
 // runByTime is like run for a range that ends at a time. It downloads the stretches that the
 // leaders choose, and consumes only the partitions whose leaders cannot choose.
 func (r *reading) runByTime(ctx context.Context) error {
-	c := choosing{r.client, r.flags.times, r.timeout}
+	c := choosing{r.client, r.flags.times, r.timeout, r.note}
 	err := c.run(ctx, r.rest, func(answers []*chosen) error { return r.printChosen(ctx, answers) })
 	switch {
 	case ctx.Err() != nil && len(r.rest) > 0:

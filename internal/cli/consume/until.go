@@ -120,7 +120,9 @@ func (p *consumeFlags) ends(ctx context.Context, a admin.Client, logs []*admin.L
 
 // cutAtUntil ends each range after its last record before --until, so that --from -N can count
 // back from there. All records below the offset that the brokers list for the time are older.
-func (p *consumeFlags) cutAtUntil(ctx context.Context, client *kgo.Client, rest unread, patience time.Duration) error {
+func (p *consumeFlags) cutAtUntil(
+	ctx context.Context, client *kgo.Client, rest unread, patience time.Duration, note func(string, ...any),
+) error {
 	listing, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	logs, err := resolve(listing, admin.Over(client), rest.offsets(), input.Position{Position: api.Position{Kind: api.AtStart}})
@@ -139,7 +141,7 @@ func (p *consumeFlags) cutAtUntil(ctx context.Context, client *kgo.Client, rest 
 			left.End = listed[index]
 		}
 	}
-	err = choosing{client, p.times, patience}.run(ctx, later, func(answers []*chosen) error {
+	err = choosing{client, p.times, patience, note}.run(ctx, later, func(answers []*chosen) error {
 		for _, a := range answers {
 			if n := len(a.Stretches); n > 0 {
 				rest[a.TopicPartition].End = int64(a.Stretches[n-1].To)

@@ -80,7 +80,7 @@ func TestExportFromKafkaStopsADayPast(t *testing.T) {
 		defer kafka.Close()
 		const day = "consume t --until 1990-01-03 --columns text "
 		harness.RunSteps(t, kafka.ListenAddrs()[0], []harness.Step{
-			{Args: "produce t --format csv --timestamp-field at", Stdin: lateRows},
+			{Args: "produce t --format csv --timestamp-field at --allow-expired", Stdin: lateRows},
 			{Args: day, Want: "=text\nfirst\nearlier\nlate\n"},
 			{Args: day, Want: "t/0: stopped at offset 2503, a day past --until, but older records follow"},
 			{Args: day + "--read-to-end", Want: "=text\nfirst\nearlier\nlate\nvery late\n"},

@@ -102,6 +102,10 @@ func (s *scanner) forwardWithin(ctx context.Context, p *part, times export.Times
 			}
 		}
 		p.from, aided = a.Next, !a.Unaided
+		if a.Damaged {
+			s.damaged = append(s.damaged, p)
+			return nil
+		}
 	}
 	p.to = end
 	var past export.Run
@@ -115,7 +119,7 @@ func (s *scanner) forwardWithin(ctx context.Context, p *part, times export.Times
 }
 
 // stretches asks the leader about the offsets from p.from to end. The answer covers some of them,
-// or is Unaided.
+// or is Unaided or Damaged.
 func (r *Reader) stretches(
 	ctx context.Context, p *part, end kafka.Offset, times export.Times,
 ) (a stretch.Answer, err error) {
@@ -127,7 +131,7 @@ func (r *Reader) stretches(
 		if refusal, ok := errors.AsType[*kerr.Error](a.Err); ok {
 			return answered(node, refusal.Code)
 		}
-		if a.Err == nil && a.Next == p.from && !a.Unaided {
+		if a.Err == nil && a.Next == p.from && !a.Unaided && !a.Damaged {
 			return errBucket
 		}
 		return a.Err

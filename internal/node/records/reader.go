@@ -71,6 +71,7 @@ type Reader struct {
 	ToEnd bool
 
 	stopped    []*part // the partitions that Each has left before their end, at part.from
+	damaged    []*part // those that it has left at damaged records, at part.from
 	foundState string  // the transaction state of the record that One has found
 	*Service
 	topic    Topic

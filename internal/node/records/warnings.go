@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/node/records/export"
 )
 
 const (
@@ -40,17 +41,21 @@ func (r *Reader) WarningsBefore(ctx context.Context, g Range) []string {
 	return all
 }
 
-// WarningsAfter says if Each has stopped before records that are older than the end of its range.
-func (r *Reader) WarningsAfter(ctx context.Context, g Range) []string {
+// WarningsAfter says if Each has stopped at damaged records, or before records that are older than
+// the end of its range.
+func (r *Reader) WarningsAfter(ctx context.Context, g Range) (all []string) {
+	for _, p := range r.damaged[:min(len(r.damaged), namedMax)] {
+		all = append(all, export.StoppedAtDamage(r.topic.Name, p.Partition, int64(p.from)))
+	}
 	for _, p := range r.stopped {
 		p.to = p.from
 	}
 	p := r.alike().findDisorder(ctx, r.stopped, g.Until)
 	if p == nil {
-		return nil
+		return all
 	}
-	return []string{fmt.Sprintf("%s/%d: stopped at offset %d, a day past until, but older records follow it; "+
-		"read_to_end=true finds them all", r.topic.Name, p.Partition, p.to)}
+	return append(all, fmt.Sprintf("%s/%d: stopped at offset %d, a day past until, but older records follow it; "+
+		"read_to_end=true finds them all", r.topic.Name, p.Partition, p.to))
 }
 
 // alike returns a new reader that sees the same records.

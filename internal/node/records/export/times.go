@@ -1,6 +1,7 @@
 package export
 
 import (
+	"fmt"
 	"math"
 	"time"
 )
@@ -36,6 +37,13 @@ func (t Times) Horizon() (timestamp int64, ok bool) {
 		return 0, false
 	}
 	return t.Until + lateMax.Milliseconds(), true
+}
+
+// StoppedAtDamage is the warning of an export that has met damaged records past its horizon.
+func StoppedAtDamage(topic string, partition int32, offset int64) string {
+	return fmt.Sprintf("%s/%d: stopped at offset %d, which is damaged and over a day past the range; "+
+		"late records from there on are missing, if any. `chronik cluster status` shows the damage",
+		topic, partition, offset)
 }
 
 // Run counts a partition's latest consecutive records at or after the horizon.

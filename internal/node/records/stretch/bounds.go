@@ -1,6 +1,7 @@
 package stretch
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sort"
@@ -14,7 +15,7 @@ const (
 	// spanBytes is the size at which a span ends. A question reads the spans again whose bounds
 	// overlap its range.
 	spanBytes = 16 << 20
-	spansMax  = 1 << 15 // of all partitions: 1.25 MiB, for 512 GiB of batches
+	spansMax  = 1 << 15 // of all partitions: 1.5 MiB, for 512 GiB of batches
 )
 
 // bounds are the lowest and the highest of some timestamps.
@@ -39,6 +40,7 @@ type span struct {
 	from, to kafka.Offset
 	bounds
 	bytes int
+	last  int64 // the lowest timestamp of its last batch with records; 0 without one
 }
 
 // history identifies a partition's committed records. Other records can get their offsets only
@@ -89,7 +91,7 @@ func (c *cache) add(h history, s span) {
 	case i < len(spans) && spans[i].from < s.to: // another question has read these offsets meanwhile
 	case i > 0 && spans[i-1].to == s.from && spans[i-1].bytes < spanBytes:
 		last := &spans[i-1]
-		*last = span{last.from, s.to, last.with(s.bounds), last.bytes + s.bytes}
+		*last = span{last.from, s.to, last.with(s.bounds), last.bytes + s.bytes, cmp.Or(s.last, last.last)}
 	default:
 		c.mu.spans[h] = slices.Insert(spans, i, s)
 		c.mu.count++

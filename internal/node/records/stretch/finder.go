@@ -99,6 +99,9 @@ func (f *Finder) find(ctx context.Context, p partition, h history, q Question) A
 			case <-w.wake:
 			case <-ctx.Done():
 			}
+		case errors.Is(err, kafka.ErrCorruptMessage) && w.pastHorizon(h):
+			a.Damaged = true
+			return *a
 		default:
 			end := min(max(a.Next+1, p.LogStart()), q.To)
 			a.Stretches = append(a.Stretches, Stretch{From: a.Next, To: end})
@@ -107,6 +110,14 @@ func (f *Finder) find(ctx context.Context, p partition, h history, q Question) A
 		}
 	}
 	return *a
+}
+
+// pastHorizon reports whether the batch before the answer's end is past the horizon. Damage that
+// follows it may never be repaired, and must not fail the exports of all earlier days.
+func (w *finding) pastHorizon(h history) bool {
+	horizon, stops := w.q.Times.Horizon()
+	before, known := w.cache.at(h, w.answer.Next-1)
+	return stops && known && before.to == w.answer.Next && before.last >= horizon
 }
 
 func (w *finding) full() bool {
@@ -143,6 +154,9 @@ func (w *finding) read(ctx context.Context, to kafka.Offset) (span, error) {
 		}
 		s.bounds = s.with(of)
 		s.bytes += len(b)
+		if of != noRecords {
+			s.last = of.lowest
+		}
 		w.pass(Stretch{max(b.BaseOffset(), w.answer.Next), min(b.NextOffset(), s.to), len(b)}, wanted)
 	}
 	w.answer.Next = s.to

@@ -34,7 +34,10 @@ type Answer struct {
 	Stretches []Stretch    `json:"stretches"`
 	Next      kafka.Offset `json:"next"`
 	Unaided   bool         `json:"unaided"` // the client must look through the offsets from Next on by itself
-	Err       error        `json:"-"`
+	// Damaged ends the export of the partition: the offsets from Next on cannot be read, and the
+	// records before them are past the horizon.
+	Damaged bool  `json:"damaged,omitzero"`
+	Err     error `json:"-"`
 }
 
 // Stretch is the offsets [From, To) of a partition.

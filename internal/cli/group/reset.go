@@ -92,6 +92,7 @@ func newReset(c *connect.Flags) *cobra.Command {
 					return resetError(groups[0], position, err)
 				}
 				if plan.Busy {
+					output.Report(cmd, "refused", true)
 					output.Note(cmd, "the group has members, so a real reset is refused%s", unlessRunning(plan.Share))
 				}
 				noteUnread(cmd, unreadOf(ctx, client, plan), plan.Share, dryRun)

@@ -33,6 +33,7 @@ func TestCommandsForARunningGroup(t *testing.T) {
 			{Args: "group reset-offsets g --to 0 --force", Code: 2, Want: "need --running"},
 			{Args: "group reset-offsets g --to 0", Code: 1, Want: "--running moves"},
 			{Args: "group reset-offsets g --to 0 --dry-run", Want: "t      0          1     0\n"},
+			{Args: "group reset-offsets g --to 0 --dry-run --json", Want: `"refused": true`},
 			{Args: "group skip g t/0@0 --uncommitted end --dry-run", Want: "continues at the committed offset, 1"},
 			{Args: "group reset-offsets gg --topic t --to 0 --running", Code: 1, Want: "there is no group gg"},
 			{Args: "group skip g t/0@1", Code: 1, Want: "add --uncommitted start"},

@@ -101,9 +101,10 @@ func TestImportLosesNoRowSilently(t *testing.T) {
 			{Args: csv, Stdin: "id\n1\r2\n", Want: "line 2: one record has several lines"},
 			{Args: csv, Stdin: "id\n1\n\n2\n", Want: "line 3: skipped this empty row"},
 			{Args: csv, Stdin: "id,n\n1,2\n,\n", Want: "line 3: skipped this empty row"},
-			{Args: csv, Stdin: titled, Code: 1, Want: "line 1: this line could be a title above the header in line 2"},
+			{Args: csv, Stdin: titled, Want: "line 1 is used as the header; if it is a title, set --header-line"},
 			{Args: csv + " --header-line 2", Stdin: titled, Want: "2 records"},
-			{Args: csv + " --key-field Sales", Stdin: titled, Want: "3 records"},
+			{Args: csv, Stdin: "time,temp\ns,C\n1,20.5\n2,21\n", Want: "3 records"},
+			{Args: csv, Stdin: "region,sales\nwest,pending\nnorth,3\nsouth,4\n", Want: "3 records"},
 			{Args: csv, Stdin: "name,age\nAda,unknown\nBo,3\nCy,4\n", Want: "3 records"},
 		})
 	})

@@ -113,6 +113,7 @@ func TestExportIntoOtherPartitions(t *testing.T) {
 		copies("piped", 6, "--format json", lines, moved, "six")
 		copies("narrow", 2, "--format json", lines, moved, "two")
 		copies("same", 3, "--format json", custom, "", "custom")
+		copies("by-hand", 6, "--format json", custom, "leaves the others empty", "custom")
 
 		// Records that go back into a topic that has grown replace those in the old partitions.
 		file := "--format json " + fileWith(t, "export.json", lines)
@@ -130,6 +131,18 @@ func TestExportIntoOtherPartitions(t *testing.T) {
 			t.Errorf("an import has created its source:\n%s", topics)
 		}
 		copies("source", 6, file, "", moved, "six")
+
+		// An unrelated topic has the source's name, and the same keys.
+		harness.RunSteps(t, addr, []harness.Step{{Args: "topic delete source --yes"}})
+		time.Sleep(time.Second)
+		fill(t, addr, "source", 1, "")
+		copies("unrelated", 3, file, "", "", "before")
+		copies("unrelated-piped", 3, "--format json", lines, "", "before")
+		copies("unrelated-table", 6, "--format csv", table, moved, "six")
+
+		fill(t, addr, "single", 1, "")
+		fill(t, addr, "java", 6, "")
+		copies("spread", 6, "--format json", printedBy(t, "consume single --from start --format json"), moved, "java")
 	})
 }
 
@@ -186,6 +199,17 @@ func TestPartitionerWithoutRead(t *testing.T) {
 		audit, err := os.ReadFile(filepath.Join(filepath.Dir(dir), "audit.log"))
 		if err != nil || strings.Contains(string(audit), "Fetch") {
 			t.Errorf("the audit log has %s, %v", audit, err)
+		}
+	})
+}
+
+func TestRefusalNamesNoDefaultLimit(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		harness.RunSteps(t, addr, []harness.Step{{Args: "topic create t -c cleanup.policy=compact"}})
+		code, _, errs := harness.RunWith(t, "no key\n", "produce", "t")
+		if code != 1 || !strings.Contains(errs, "needs keys") || strings.Contains(errs, "compressed") {
+			t.Errorf("exit code %d, %q", code, errs)
 		}
 	})
 }

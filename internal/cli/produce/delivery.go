@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
@@ -75,7 +76,7 @@ func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic s
 			if config.Key == "cleanup.policy" {
 				d.compacted = strings.Contains(config.MaybeValue(), "compact")
 			}
-			if config.Key == recordLimitKey { // listed only if it is set
+			if config.Key == recordLimitKey && config.Source != kmsg.ConfigSourceDefaultConfig {
 				d.recordLimit = config.MaybeValue()
 			}
 			if strings.HasSuffix(config.Key, ".schema.validation") && !strings.EqualFold(config.MaybeValue(), "false") {

@@ -80,10 +80,6 @@ func (t *tableRecords) readHeader() error {
 	if t.table.Title != "" {
 		output.Note(t.cmd, "%v is the header; skipped the title %.40q above it (--header-line)", t.place(), t.table.Title)
 	}
-	if line := t.table.RivalAt; line > 0 && !t.expectsHeader() {
-		return fmt.Errorf("this line could be a title above the header in line %d: "+
-			"set --header-line %[1]d to skip it, or --header-line %d if it is the header", line, t.table.Line)
-	}
 	if t.table.MayBeTitle {
 		output.Note(t.cmd, "%v is used as the header; if it is a title, set --header-line", t.place())
 	}
@@ -248,7 +244,7 @@ func (t *tableRecords) restore(cells []rows.Cell) (*kgo.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.origin.topic = cell("topic")
+	t.origin = origin{topic: cell("topic"), offset: cell("offset")}
 	if text := cell("partition"); text != "" {
 		partition, err := strconv.ParseUint(text, 10, 31)
 		if err != nil {

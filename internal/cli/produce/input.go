@@ -270,7 +270,8 @@ func (p *produceFlags) readJSON(cmd *cobra.Command, text *textfile.Reader, name 
 			output.Note(cmd, "%v: the offsets go backwards, so keys may end up with old values; "+
 				"if the lines are from a search, keep their field newest_first", at)
 		}
-		next := jsonRecord{r, at, records.printed, origin{records.topic, records.input.NewestFirst}}
+		from := origin{records.topic, string(records.input.Offset), records.input.NewestFirst}
+		next := jsonRecord{r, at, records.printed, from}
 		if next.origin.newestFirst {
 			search.add(next, &records.input)
 			continue

@@ -1,6 +1,8 @@
 package produce
 
 import (
+	"strconv"
+
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/human"
@@ -12,6 +14,7 @@ import (
 // origin says where a record of an export is from.
 type origin struct {
 	topic       string // "" unless the input names it
+	offset      string // as the input has written it
 	newestFirst bool   // the record is a line of a search
 }
 
@@ -55,7 +58,7 @@ func (p *placement) observe(r *kgo.Record, whole bool) {
 		return
 	}
 	if p.source == nil {
-		p.findSource(p.flags.origin.topic)
+		p.findSource(r, p.flags.origin)
 	}
 	if !p.inferred || !whole {
 		return
@@ -66,17 +69,24 @@ func (p *placement) observe(r *kgo.Record, whole bool) {
 	}
 }
 
-func (p *placement) findSource(topic string) {
-	p.source = &producer.KeySample{Topic: topic}
-	if topic != p.delivery.topic { // otherwise it may have been created again since the export
-		p.source = p.sample(topic)
-	}
-	p.inferred = p.source.Partitions == 0
-	if p.inferred {
-		p.source = &producer.KeySample{Topic: topic} // without the error of the sample
+// findSource looks for the topic that a record was exported from. The name alone proves nothing:
+// another cluster may have a topic of that name, too.
+func (p *placement) findSource(r *kgo.Record, from origin) {
+	p.source, p.inferred = &producer.KeySample{Topic: from.topic}, true
+	offset, err := strconv.ParseUint(from.offset, 10, 63)
+	if err != nil || from.topic == p.delivery.topic { // its own topic may have grown since the export
 		return
 	}
-	if partitions := p.targetKeys().Partitions; partitions > 0 && partitions != p.source.Partitions {
+	local := p.sample(from.topic)
+	if !local.Has(p.delivery.cmd.Context(), admin.Over(p.delivery.client), r, int64(offset)) {
+		return
+	}
+	p.source, p.inferred = local, false
+	target := p.targetKeys()
+	byHand := !local.Empty() && !local.Hashed() && !target.Hashed()
+	switch {
+	case target.Partitions == 0, target.Partitions == local.Partitions:
+	case target.Partitions < local.Partitions || !byHand:
 		p.useKeys()
 	}
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -64,7 +65,32 @@ func (c Client) SampleKeys(
 	return failure
 }
 
-// tail is the newest records of a partition.
+// RecordAt calls visit with the record at an offset, if there is one. It is valid during the call.
+func (c Client) RecordAt(
+	ctx context.Context, t *kmsg.MetadataResponseTopic, partition int32, offset int64, visit func(*record.Record),
+) error {
+	i := slices.IndexFunc(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Partition == partition
+	})
+	if i < 0 {
+		return nil
+	}
+	l := &Log{Partition: Partition{kafka.OrEmpty(t.Topic), partition}}
+	l.ID.Topic = t.TopicID
+	fetched := &tail{log: l, from: offset}
+	if fetched.fetch(ctx, c.On(kafka.BrokerID(t.Partitions[i].Leader))); fetched.Err != nil {
+		return fetched.Err
+	}
+	_, err := c.EachRecord(&fetched.Result, offset, func(r *record.Record) bool {
+		if int64(r.Offset) == offset {
+			visit(r)
+		}
+		return false
+	})
+	return err
+}
+
+// tail is the records of a partition from an offset on.
 type tail struct {
 	rangeread.Result
 	log  *Log

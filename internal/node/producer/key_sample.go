@@ -1,13 +1,16 @@
 package producer
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
+	"chronik/internal/base/record"
 	"chronik/internal/node/admin"
 )
 
@@ -24,8 +27,9 @@ type KeySample struct {
 	Topic      string
 	Partitions int32 // 0 if the topic does not exist, or may not be described
 
-	keys map[placedKey]bool
-	err  error // why keys may be missing
+	keys     map[placedKey]bool
+	err      error                       // why keys may be missing
+	readable *kmsg.MetadataResponseTopic // nil if the client may not read the topic
 }
 
 type placedKey struct {
@@ -50,10 +54,29 @@ func SampleKeys(ctx context.Context, c admin.Client, topic string) *KeySample {
 	t := &resp.Topics[0]
 	s.Partitions = int32(len(t.Partitions))
 	unknown := t.AuthorizedOperations < 0
-	if s.Partitions > 1 && (unknown || t.AuthorizedOperations&(1<<acl.Read) != 0) {
+	if !unknown && t.AuthorizedOperations&(1<<acl.Read) == 0 {
+		return s
+	}
+	s.readable = t
+	if s.Partitions > 1 {
 		s.err = c.SampleKeys(ctx, t, sampleWait, s.Add)
 	}
 	return s
+}
+
+// Has reports whether the topic has a record at its partition and offset, by its key and timestamp.
+// A record without a timestamp is recognized by its key. What cannot be read counts as missing.
+func (s *KeySample) Has(ctx context.Context, c admin.Client, want *kgo.Record, offset int64) (found bool) {
+	if s.readable == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, sampleWait)
+	defer cancel()
+	timestamp := want.Timestamp.UnixMilli()
+	err := c.RecordAt(ctx, s.readable, want.Partition, offset, func(r *record.Record) {
+		found = bytes.Equal(r.Key, want.Key) && (timestamp < 0 || timestamp == r.Timestamp)
+	})
+	return found && err == nil
 }
 
 // Add adds a key, unless the sample is full.
@@ -93,6 +116,9 @@ func (s *KeySample) Fitting(partitions int32) (fitting []Partitioner) {
 	}
 	return fitting
 }
+
+// Hashed reports whether some partitioner fits the sample.
+func (s *KeySample) Hashed() bool { return len(s.Fitting(s.Partitions)) > 0 }
 
 // Partitioner returns the only partitioner that fits the sample, and otherwise Murmur2. The note is
 // for the user; it is empty if there is nothing to say.

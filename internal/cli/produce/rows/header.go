@@ -46,19 +46,6 @@ func (s *sample) weigh(i int) (e Evidence) {
 	return e
 }
 
-// hasRival reports whether the rows below confirm row i+1 as the header, and not row i. Row i is
-// then a title as wide as the table, or else a header above a row of units.
-func (s *sample) hasRival(i int) bool {
-	const rowsMin = 2 // a single row says little about its columns
-	if i+1+rowsMin >= len(s.rows) || !s.couldBeHeader(i+1) {
-		return false
-	}
-	hasMissing := slices.ContainsFunc(s.rows[i+1].cells[:extent(s.rows[i+1].cells)], func(c Cell) bool {
-		return isMissing(c.Text)
-	})
-	return !hasMissing && s.weigh(i+1).Confirmed && !s.weigh(i).Confirmed
-}
-
 // valuesOf returns the cells of a column that have a value.
 func valuesOf(rows []sampleRow, column int) (values []string) {
 	for _, r := range rows {

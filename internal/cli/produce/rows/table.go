@@ -19,7 +19,6 @@ type Table struct {
 	Title  string   // the first line that was skipped above the header; "" for none
 
 	MayBeTitle bool // the row below the detected header looks like a header too
-	RivalAt    int  // the line of that row, if only it is confirmed by the rows below; 0 for none
 	Evidence        // whether the first row is a header; empty if the caller has named its line
 
 	// What may have cost rows, with the first line of each; 0 for none.
@@ -53,9 +52,6 @@ func (t *Table) ReadHeader(delimiter string, line int) error {
 	}
 	i := s.header()
 	t.MayBeTitle = line == 0 && (s.startsBlock(i+1) || s.namesNumbers(i+1))
-	if line == 0 && s.hasRival(i) {
-		t.RivalAt = t.passed + 1 + strings.Count(t.text[:s.rows[i+1].start], string(t.newline()))
-	}
 	if i > 0 && line == 0 {
 		t.Title, _, _ = strings.Cut(t.text[s.rows[0].start:], t.lineEnd)
 		t.pass(s.rows[i].start)

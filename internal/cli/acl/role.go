@@ -40,7 +40,9 @@ func newRoleAdd(c *connect.Flags) *cobra.Command {
 		Short:   "Add users to a role",
 		Example: "  chronik role add billing alice bob",
 		Args:    cobra.MinimumNArgs(2),
-		RunE: changeMembers(c, "added:", "add:", func(ctx context.Context, cmd *cobra.Command, a admin.Client, members []acl.Member) error {
+		RunE: changeMembers(c, "added:", "add:", func(
+			ctx context.Context, cmd *cobra.Command, a admin.Client, members []acl.Member,
+		) error {
 			if err := admin.First(a.AddMembers(ctx, members...)); err != nil {
 				return err
 			}
@@ -62,7 +64,9 @@ unless their OAuth tokens list the role. 'chronik acl remove Role:NAME' removes
 the role's ACLs.`,
 		Example: "  chronik role remove billing bob",
 		Args:    cobra.MinimumNArgs(2),
-		RunE: changeMembers(c, "removed:", "remove:", func(ctx context.Context, cmd *cobra.Command, a admin.Client, members []acl.Member) error {
+		RunE: changeMembers(c, "removed:", "remove:", func(
+			ctx context.Context, cmd *cobra.Command, a admin.Client, members []acl.Member,
+		) error {
 			if err := a.CheckMembers(ctx, members); err != nil {
 				return err
 			}

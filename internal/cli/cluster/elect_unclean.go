@@ -145,7 +145,8 @@ func printOffline(cmd *cobra.Command, offline []kadm.PartitionDetail) error {
 			continue
 		}
 		output.ReportItem(cmd, "partitions", electionJSON{p.Topic, p.Partition, true})
-		if err := output.Printf(cmd, "would elect a leader for %s from the live replicas %v\n", name, live); err != nil {
+		err := output.Printf(cmd, "would elect a leader for %s from the live replicas %v\n", name, live)
+		if err != nil {
 			return err
 		}
 	}

@@ -275,7 +275,8 @@ func readBacklogs(ctx context.Context, client *kgo.Client, all []groupDescriptio
 	for i := range all {
 		for _, p := range all[i].unread() {
 			b := backlogs[p.place()]
-			lag := min(p.Lag, int64(p.End)-p.next()-b.tally.Skipped) // a share group may have finished some of these records
+			// A share group may have finished some of these records.
+			lag := min(p.Lag, int64(p.End)-p.next()-b.tally.Skipped)
 			all[i].TotalLag -= p.Lag - lag
 			p.Lag = lag
 			p.first = b.first

@@ -242,7 +242,8 @@ requires --delete-topics.`,
 		}
 		noteFindings(cmd, result.Link)
 		output.Report(cmd, "link", result.Link)
-		out, verb := output.Lines{W: cmd.OutOrStdout(), Err: printAccount(cmd.OutOrStdout(), result.Link.Account)}, output.Did(dryRun, "deleted", "delete")
+		out := output.Lines{W: cmd.OutOrStdout(), Err: printAccount(cmd.OutOrStdout(), result.Link.Account)}
+		verb := output.Did(dryRun, "deleted", "delete")
 		for _, topic := range result.Link.Topics {
 			out.Printf("%s topic %s", verb, topic)
 		}

@@ -277,9 +277,11 @@ Without a flag, the partitions stop again if the cause remains.`,
 			return err
 		}
 		if noteFindings(cmd, result.Link); *actions["recopy"] {
-			return output.Printf(cmd, "%s topic %s, which link %s then copies anew\n", output.Did(*dryRun, "deleted", "delete"), body.Topic, status.Link.Name)
+			return output.Printf(cmd, "%s topic %s, which link %s then copies anew\n",
+				output.Did(*dryRun, "deleted", "delete"), body.Topic, status.Link.Name)
 		}
-		return output.Printf(cmd, "%s %s of topic %s\n", output.Did(*dryRun, "resumed", "resume"), human.Count(len(result.Link.Resumed), "partition"), body.Topic)
+		return output.Printf(cmd, "%s %s of topic %s\n", output.Did(*dryRun, "resumed", "resume"),
+			human.Count(len(result.Link.Resumed), "partition"), body.Topic)
 	}
 	return cmd
 }

@@ -48,7 +48,8 @@ func (r ruleRow) Remove() string {
 	if r.Resource == "cluster" && name == acl.ClusterName {
 		param, name = "cluster", "true"
 	}
-	if param == "" || acl.Principal(r.Principal) != r.Principal || param == "topics" && !slices.Equal(words(name), []string{name}) {
+	isList := param == "topics" && !slices.Equal(words(name), []string{name})
+	if param == "" || acl.Principal(r.Principal) != r.Principal || isList {
 		return ""
 	}
 	user, literal := r.User(), ""

@@ -38,6 +38,12 @@ func (r *Result) miss(topic string, partition int32, x metadata.OffsetRange, rep
 	}
 }
 
+func (r *Result) missAll(topic string, partition int32, all history.Ranges, reported int64) {
+	for _, x := range all {
+		r.miss(topic, partition, x, reported)
+	}
+}
+
 // joined sorts ranges, and merges those that touch: a restore finds them in other pieces than its
 // dry run.
 func joined(all []Lost) (merged []Lost) {

@@ -180,13 +180,10 @@ func (s *source) account(
 	r.Records += int64(max(0, end-start))
 	r.Records -= int64(max(0, unfilled.End-max(unfilled.Start, start)))
 	if !s.img.Uploads(topic) && end > tier.End && to.kept[id] == nil {
-		r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: those from offset %d on will be only on the disks of this cluster",
-			topic.Name, p.Index, max(start, tier.End)))
+		r.noteLocal(topic.Name, p.Index, max(start, tier.End))
 	}
 	lost, missed := withReplaced(history.Ranges(nil).With(max(end, l.Start), l.End), plan, l.End, to)
-	for _, x := range s.uploadedPart(topic, p, plan, missed) {
-		r.miss(topic.Name, p.Index, x, written)
-	}
+	r.missAll(topic.Name, p.Index, s.uploadedPart(topic, p, plan, missed), written)
 	for _, x := range plan.Doubtful.Within(start, end).Without(gaps) {
 		r.doubt(Lost{topic.Name, p.Index, x.Start, x.End, written})
 	}
@@ -204,9 +201,7 @@ func (s *source) account(
 		} else { // those markers may have taken the offsets of the last seconds
 			missed = s.uploadedPart(topic, p, plan, missed)
 		}
-		for _, x := range missed {
-			r.miss(topic.Name, p.Index, x, written)
-		}
+		r.missAll(topic.Name, p.Index, missed, written)
 	}
 	if !tier.Copy {
 		lost = r.accountHoles(topic.Name, p.Index, missing.Within(start, tier.End), lost, written)
@@ -266,6 +261,11 @@ func (r *Result) doubt(l Lost) {
 		"the replaced cluster may have lost them, as in an unclean election. "+
 		"They are kept, because they may be the last copy",
 		l.Topic, l.Partition, l.From, l.To-1))
+}
+
+func (r *Result) noteLocal(topic string, partition int32, from kafka.Offset) {
+	r.Notes = append(r.Notes, fmt.Sprintf("%s/%d does not upload its records: "+
+		"those from offset %d on will be only on the disks of this cluster", topic, partition, from))
 }
 
 func (r *Result) noteMissing(topic string, partition int32, x metadata.OffsetRange, effect string) {

@@ -266,6 +266,9 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 			if decoded, undecoded = d.decode(ctx, r, keyAndValue); undecoded != nil {
 				return false
 			}
+			if d.tooLarge {
+				b.Incomplete()
+			}
 			undecoded = d.splitting(&x.words, func() {
 				x.words.Split(&decoded)
 				b.Add(&decoded, &x.words)

@@ -83,9 +83,10 @@ type decoder struct {
 	// that was not decoded.
 	json [2][]byte
 	// frames and schemas are the inputs from which json was decoded.
-	frames  [2]serde.Frame
-	schemas [2]schema.Schema
-	misfit  bool // the last record has a known schema, but could not be decoded with it
+	frames   [2]serde.Frame
+	schemas  [2]schema.Schema
+	misfit   bool // the last record has a known schema, but could not be decoded with it
+	tooLarge bool // the reason is a limit, such as that of the node's memory
 
 	split splitSize // of json
 }
@@ -155,17 +156,22 @@ func (d *decoder) inSubjectOf(topic []byte, u SchemaUse) bool {
 
 // unsure verifies an index file, and returns the records that must be read whatever it says. If a
 // schema is not in the topic's subject, decoding can depend on the user's choice or on the subject
-// of another topic (serde.Frame.Trusted), and the file records neither.
+// of another topic (serde.Frame.Trusted), and the file records neither. A record that was too large
+// to decode is either reported or, with more memory, searched.
 func (d *decoder) unsure(ctx context.Context, r *index.Range) (index.Expression, error) {
 	var foreign, chosen bool
+	large := index.None
 	err := d.verify(ctx, r, func(u SchemaUse, m meaning) {
+		if m != (meaning{}) {
+			large = index.Incomplete
+		}
 		if m != (meaning{}) && !m.inSubject && !u.ID.IsGUID() {
 			foreign = true
 			chosen = chosen || u.Part.Chosen(d.chosen)
 		}
 	})
 	if !foreign {
-		return index.None, err
+		return large, err
 	}
 	if chosen {
 		return index.Every, err
@@ -174,7 +180,7 @@ func (d *decoder) unsure(ctx context.Context, r *index.Range) (index.Expression,
 	for _, name := range serde.OriginHeaders {
 		letters = append(letters, index.Exists(text.Header([]byte(name))))
 	}
-	return index.Or(letters...), err
+	return index.Or(append(letters, large)...), err
 }
 
 // concerns reports whether a batch has a record with a schema in one of these parts. It does not
@@ -208,7 +214,7 @@ var (
 func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part) (record.View, error) {
 	decoded := *v
 	d.json = [2][]byte{}
-	d.misfit, d.split = false, splitSize{}
+	d.misfit, d.tooLarge, d.split = false, false, splitSize{}
 	if d.state == RegistryUnsupported {
 		return decoded, nil
 	}
@@ -232,6 +238,7 @@ func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part
 		split := d.split.plus(text)
 		if err != nil || len(text) > jsonMax || d.s.splitting.Admit(split.bytes()) != nil {
 			d.misfit = true
+			d.tooLarge = d.tooLarge || err == nil || errors.Is(err, schema.ErrLimit)
 			continue
 		}
 		d.buffers[p], d.json[p], d.frames[p], d.schemas[p], d.split = text, text, f, s, split

@@ -36,7 +36,8 @@ func (r *running) undecodable() (n int64) {
 	return n
 }
 
-const undecodableCauses = "the data is not a JSON document, or its schema is unknown or does not fit"
+const undecodableCauses = "the data is not a JSON document, its schema is unknown or does not fit, " +
+	"or it is too large for the node"
 
 func undecodableHints(n int64) []string {
 	if n == 0 {

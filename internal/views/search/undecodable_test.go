@@ -1,11 +1,13 @@
 package search
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
+	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
 )
 
@@ -47,6 +49,33 @@ func TestUndecodableRecordsAreCounted(t *testing.T) {
 		late.Since = 28
 		if got := o.count(late, "", 0); got.Undecodable != 10 || got.Records != 4 {
 			t.Errorf("in a range of times: %d undecodable, %d matches", got.Undecodable, got.Records)
+		}
+	})
+}
+
+// The index lacks the words of such a record, so it must not rule the record out.
+func TestRecordTooLargeForTheNodeIsReportedAndLaterFound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newOrdered(t, RegistryEmpty)
+		o.nodes[0].o.Memory = memory.Least
+		o.restart()
+		o.registry.register(1, `{"type":"array","items":"int"}`)
+		const items = 1_000_000
+		b := record.NewBuilder()
+		b.Add(0, nil, append(framed(1, items), append(bytes.Repeat([]byte{2 * 42}, items), 0)...))
+		o.logs[0].append(b, &o.codecs)
+		o.index()
+		b = record.NewBuilder()
+		b.Add(0, nil, framed(1, 0))
+		o.logs[0].append(b, &o.codecs)
+		o.index() // merges the two files
+		if found := o.find("42", 0); found.Undecodable != 1 || found.Covered[0].Read != 1 {
+			t.Errorf("%d undecodable records among %d that were read", found.Undecodable, found.Covered[0].Read)
+		}
+		o.nodes[0].o.Memory = 4 * memory.Least
+		o.restart()
+		if counted := o.count(o.whole("42", 1), "", 0); counted.Records != 1 {
+			t.Errorf("with more memory, %d records match", counted.Records)
 		}
 	})
 }

@@ -42,6 +42,7 @@ type Builder struct {
 	fields values
 	block  Block
 	filled bool // the last block has records
+	lacks  bool // the last block has a record whose words are unknown
 	size   int  // the size of the keys and values in the last block
 	batch  int32
 }
@@ -58,7 +59,7 @@ func (b *Builder) Reset(start kafka.Offset) {
 func (b *Builder) next() {
 	b.open = Filter{}
 	b.fields.next()
-	b.block, b.filled, b.size = Block{Bytes: b.batch}, false, 0
+	b.block, b.filled, b.lacks, b.size = Block{Bytes: b.batch}, false, false, 0
 }
 
 // Batch announces that the next records belong to a batch of this size.
@@ -73,6 +74,9 @@ func (b *Builder) Blocks() int { return len(b.blocks) }
 
 // Full reports whether the range has as many blocks as it can have. Then it must end.
 func (b *Builder) Full() bool { return len(b.blocks) == BlocksMax }
+
+// Incomplete announces that the next record has other words than those that Add will get.
+func (b *Builder) Incomplete() { b.lacks = true }
 
 // Add adds a record, which the caller has split into words.
 func (b *Builder) Add(r *record.View, words *text.Splitter) {
@@ -94,6 +98,9 @@ func (b *Builder) end(next kafka.Offset) {
 	b.values[n] = appendMark(b.fields.appendTo(b.values[n]), longPrefixes)
 	if b.open.hasPairs() {
 		b.values[n] = appendMark(b.values[n], allPairs)
+	}
+	if b.lacks {
+		b.values[n] = appendMark(b.values[n], lacksWords)
 	}
 	b.next()
 }

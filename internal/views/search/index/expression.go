@@ -35,6 +35,7 @@ const (
 	none
 	has       // blocks whose filter has term, and that may have word
 	hasMarked // like has, but only blocks flagged with field are sure to have the term
+	incomplete
 	and
 	or
 	not
@@ -53,6 +54,9 @@ var (
 	Every = Expression{kind: every}
 	None  = Expression{kind: none}
 )
+
+// Incomplete matches the records whose words the index lacks; see [Builder.Incomplete].
+var Incomplete = Expression{kind: incomplete}
 
 // IsNone reports whether no block matches, whatever its records are.
 func (e Expression) IsNone() bool { return e.kind == none }
@@ -288,6 +292,11 @@ func (r *Range) find(e Expression, all bool) (blocks []byte, err error) {
 		if !all {
 			return r.marked(e.term, e.field)
 		}
+	case incomplete:
+		if !all {
+			blocks = r.fill(false)
+			return blocks, r.column(lacksWords, func(block int, _ []byte) { blocks[block/8] |= 1 << (block % 8) })
+		}
 	case some:
 		if !all {
 			return r.find(e.of[0], false)
@@ -349,6 +358,9 @@ const (
 	longPrefixes text.FieldName = 5
 	allPairs     text.FieldName = 7
 )
+
+// lacksWords is the pseudo field that flags the blocks which match Incomplete.
+const lacksWords text.FieldName = 6
 
 // marked returns the blocks whose filter has a term, plus the blocks that lack the flag mark and so
 // may have left the term out.

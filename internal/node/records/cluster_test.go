@@ -34,6 +34,7 @@ type testLog struct {
 	start, end kafka.Offset
 	tieredTo   kafka.Offset // exclusive
 	pending    int          // fetches of tiered offsets that time out
+	inDoubt    bool         // damage hides the outcome of a transaction
 	batches    []record.Batch
 	aborted    []abortedRange
 	records    []stored
@@ -240,6 +241,10 @@ func (l *testLog) fetch(asked *kmsg.FetchRequestTopicPartition, committed bool) 
 	from, next := kafka.Offset(asked.FetchOffset), kafka.NoOffset
 	if from < l.start || from > l.end {
 		answer.ErrorCode = kafka.ErrOffsetOutOfRange.Code
+		return answer
+	}
+	if committed && l.inDoubt {
+		answer.ErrorCode = kafka.ErrCorruptMessage.Code
 		return answer
 	}
 	if from < l.tieredTo && l.pending > 0 {

@@ -45,9 +45,7 @@ func (r *Reader) fetchOn(
 	req := rangeread.Request{From: []rangeread.Position{at}, MaxBytes: at.MaxBytes}
 	call := func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) { return r.call(ctx, node, req) }
 	results, err := req.Send(ctx, call)
-	// Only a response to read_committed says which of its batches were aborted, so read_uncommitted
-	// is used only from the last stable offset on.
-	if err == nil && r.Uncommitted && results[0].Err == nil && results[0].End <= from {
+	if err == nil && r.Uncommitted && undecided(&results[0], from) {
 		req.Uncommitted = true
 		results, err = req.Send(ctx, call)
 	}
@@ -77,8 +75,15 @@ func (r *Reader) fetchOn(
 	return fetched{next: answer.End}, nil // compaction has left nothing below the end
 }
 
+// undecided reports whether read_committed has withheld the records at an offset, because the
+// outcome of a transaction is open, or hidden by damage. Only then is read_uncommitted used, whose
+// response does not say which batches were aborted.
+func undecided(committed *rangeread.Result, from kafka.Offset) bool {
+	return committed.Err == nil && committed.End <= from || committed.ErrorCode == kafka.ErrCorruptMessage.Code
+}
+
 // visible returns the batches of a response that a consumer would deliver. unstable says that the
-// response begins at or after the last stable offset.
+// outcomes of its transactions are unknown.
 func (r *Reader) visible(answer *rangeread.Result, from kafka.Offset, unstable bool) (fetched, error) {
 	f, w := fetched{next: from, bytes: len(answer.RecordBatches)}, answer.Batches()
 	for w.Next() {

@@ -494,3 +494,21 @@ func TestEachWithoutAidStopsADayPast(t *testing.T) {
 		}
 	})
 }
+
+// Damage that may hide a transaction's marker fails read_committed, also for the intact records.
+func TestUncommittedReadNeedsNoMarker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.add(0, record.None, 1, 0, 10)
+		c.logs[0].inDoubt = true
+		r := c.reader()
+		if _, err := r.Page(t.Context(), c.whole(false), roomy); !errors.Is(err, kafka.ErrCorruptMessage) {
+			t.Errorf("read_committed: %v", err)
+		}
+		r.Uncommitted = true
+		page, err := r.Page(t.Context(), c.whole(false), roomy)
+		if err != nil || len(page.Records) != 1 || page.Records[0].TransactionState != api.RecordPending {
+			t.Errorf("read_uncommitted: %+v, %v", page, err)
+		}
+	})
+}

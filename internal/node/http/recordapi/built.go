@@ -17,7 +17,8 @@ import (
 //
 // A request learns its size only as it builds, so it reserves in steps. If all requests waited for
 // their next step, none would finish. So one that finds the budget empty waits for the overdraft,
-// which lets one request at a time finish without any further wait.
+// which lets one request at a time finish without any further wait. That request leaves the budget
+// to the others, because it may then wait long for a leader or for its client.
 type builtMemory struct {
 	budget    *wire.Budget
 	overdraft chans.Semaphore
@@ -47,7 +48,8 @@ func (c *builtClaim) Grow(totalBytes int64) {
 		return
 	}
 	c.from.overdraft.Take() // its holder has deadlines for the leaders and for its client
-	c.overdrawn = true
+	c.from.budget.Release(c.reserved)
+	c.reserved, c.overdrawn = 0, true
 }
 
 func (c *builtClaim) Release() {

@@ -45,6 +45,27 @@ func TestRequestsThatOutgrowTheBudgetFinishInTurn(t *testing.T) {
 	})
 }
 
+// A huge request may wait half a minute for a leader, or for its client.
+func TestOverdrawnRequestLeavesTheBudgetToOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const budgetBytes = 8 << 20
+		shared := newBuiltMemory(16 * budgetBytes)
+		huge, other := builtClaim{from: shared}, builtClaim{from: shared}
+		huge.Grow(budgetBytes)
+		huge.Grow(2 * budgetBytes)
+		began := time.Now()
+		time.AfterFunc(time.Minute, huge.Release)
+		if other.Grow(budgetBytes / 2); time.Since(began) > 0 {
+			t.Error("a request has waited for the huge one")
+		}
+		other.Release()
+		time.Sleep(2 * time.Minute)
+		if used := shared.budget.Used(); used != 0 {
+			t.Errorf("%d bytes are still reserved", used)
+		}
+	})
+}
+
 func TestOutcomesAreWrittenAsByTheLibrary(t *testing.T) {
 	if reflect.TypeFor[api.ProducedView]().NumField() != 5 || reflect.TypeFor[api.ProducedRecord]().NumField() != 6 {
 		t.Error("appendProduced must write the new field")

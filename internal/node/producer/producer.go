@@ -45,18 +45,31 @@ type Claim interface {
 // result, and that result in a response.
 const overheadBytes = 500
 
+// headerBytes is the size of a record.Header.
+const headerBytes = 40
+
 // Add adds a record, and may wait for memory. It returns MESSAGE_TOO_LARGE once the records are too
 // large for one request.
 func (s *Size) Add(r *Record) error {
-	const headerBytes = 40 // of a record.Header
 	s.bytes += int64(sizeOf(r) + headerBytes*len(r.Headers))
-	if most := s.Memory.Scale(bytesMax); s.bytes > most {
+	s.count++
+	return s.Admit(0)
+}
+
+// Admit is like Add for a record that is still being read, and has that many headers so far.
+func (s *Size) Admit(headers int) error {
+	if most := s.Memory.Scale(bytesMax); s.bytes+int64(headerBytes*headers) > most {
 		return kafka.ErrMessageTooLarge.With(
 			"the records have more than %d MiB as they would be stored; send them in several requests", most>>20)
 	}
-	s.count++
-	s.Claim.Grow(s.bytes + s.count*overheadBytes)
+	s.Expect(headers)
 	return nil
+}
+
+// Expect is like Admit, without the limit.
+func (s *Size) Expect(headers int) {
+	const copies = 2 // of a list that grows
+	s.Claim.Grow(s.bytes + s.count*overheadBytes + int64(copies*headerBytes*headers))
 }
 
 // With the partition AnyPartition, a record's key decides where it goes.

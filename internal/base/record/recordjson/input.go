@@ -11,7 +11,6 @@ import (
 	"math"
 	"math/big"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -154,7 +153,7 @@ const (
 
 // Empty reports whether the input mentions no key, value or header.
 func (j *Input) Empty() bool {
-	return !j.Key.given && !j.Value.given && !j.Payload.given && len(j.Headers) == 0 &&
+	return !j.Key.given && !j.Value.given && !j.Payload.given && len(j.Headers.list) == 0 &&
 		j.KeyBase64 == "" && j.ValueBase64 == "" && j.KeyJSON == nil && j.ValueJSON == nil
 }
 
@@ -163,7 +162,7 @@ func (j *Input) Record(spacing Spacing) (r Record, err error) {
 	if j.Cut || j.HeadersCut {
 		return r, errors.New("the record was cut short by the request that read it: read it again without the parameter cut")
 	}
-	r.Partition, r.Headers = -1, j.Headers
+	r.Partition, r.Headers = -1, j.Headers.list
 	if r.Key, err = j.Key.or("key", j.KeyBase64, spacing); err != nil {
 		return r, err
 	}
@@ -225,7 +224,11 @@ func (j *Input) millis(field string, w wholeNumber) (ms int64, given bool, err e
 //	[{"key": "a", "value": "1"}]       rpk
 //	["a", "1", "b", "2"]               kcat -J
 //	{"a": "1", "b": ["2", "3"]}        a list is several headers with one name
-type jsonHeaders []record.Header
+type jsonHeaders struct {
+	list []record.Header
+	// Admit may be nil. It gets the number of headers as they are decoded, and can end that.
+	Admit func(count int) error
+}
 
 func (h *jsonHeaders) UnmarshalJSON(raw []byte) error {
 	switch raw[0] {
@@ -237,18 +240,27 @@ func (h *jsonHeaders) UnmarshalJSON(raw []byte) error {
 	default:
 		return fmt.Errorf("headers: want a list or an object, not %s", raw)
 	}
-	list := slices.Collect(jsonscan.Elements(raw))
-	if len(list) > 0 && list[0][0] == '"' {
-		return h.flat(list)
+	if bytes.HasPrefix(bytes.TrimSpace(raw[1:]), []byte(`"`)) {
+		return h.flat(raw)
 	}
-	for _, item := range list {
+	for item := range jsonscan.Elements(raw) {
 		header, err := headerOf(item)
 		if err != nil {
 			return fmt.Errorf("headers: %w", err)
 		}
-		*h = append(*h, header)
+		if err := h.put(header); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+func (h *jsonHeaders) put(header record.Header) error {
+	h.list = append(h.list, header)
+	if h.Admit == nil {
+		return nil
+	}
+	return h.Admit(len(h.list))
 }
 
 func headerOf(item []byte) (record.Header, error) {
@@ -279,41 +291,52 @@ func headerOf(item []byte) (record.Header, error) {
 	return record.Header{Key: string(name), Value: value}, nil
 }
 
-func (h *jsonHeaders) flat(list [][]byte) error {
-	if len(list)%2 != 0 {
-		return fmt.Errorf("headers: %d items: want a value after each name", len(list))
-	}
-	for i := 0; i < len(list); i += 2 {
-		var name string
-		if err := jsonscan.Unmarshal(list[i], &name); err != nil {
-			return fmt.Errorf("headers: want a name, not %s", list[i])
+func (h *jsonHeaders) flat(raw []byte) (err error) {
+	var name string
+	items := 0
+	for item := range jsonscan.Elements(raw) {
+		switch items++; {
+		case err != nil: // an odd number of items is the likelier mistake, so count on
+		case items%2 == 0:
+			err = h.add(name, item)
+		default:
+			name, err = headerName(item)
 		}
-		if err := h.add(name, list[i+1]); err != nil {
-			return err
-		}
 	}
-	return nil
+	if items%2 != 0 {
+		return fmt.Errorf("headers: %d items: want a value after each name", items)
+	}
+	return err
+}
+
+func headerName(item []byte) (name string, _ error) {
+	if err := jsonscan.Unmarshal(item, &name); err != nil {
+		return "", fmt.Errorf("headers: want a name, not %s", item)
+	}
+	return name, nil
 }
 
 func (h *jsonHeaders) add(name string, raw []byte) error {
 	var value jsonBytes
-	err := value.UnmarshalJSON(raw)
-	*h = append(*h, record.Header{Key: name, Value: value.with(Compact)})
-	return err
+	if err := value.UnmarshalJSON(raw); err != nil {
+		return err
+	}
+	return h.put(record.Header{Key: name, Value: value.with(Compact)})
 }
 
 // object reads {"a": "1"} in order, including repeated names.
-func (h *jsonHeaders) object(raw []byte) (err error) {
+func (h *jsonHeaders) object(raw []byte) error {
 	for name, value := range jsonscan.Members(raw) {
-		several := [][]byte{value}
-		if value[0] == '[' {
-			several = slices.Collect(jsonscan.Elements(value))
+		if value[0] != '[' {
+			if err := h.add(name, value); err != nil {
+				return err
+			}
+			continue
 		}
-		for _, one := range several {
-			err = errors.Join(err, h.add(name, one))
-		}
-		if err != nil {
-			return err
+		for one := range jsonscan.Elements(value) {
+			if err := h.add(name, one); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -281,7 +281,8 @@ func (o *produceOptions) records(body []byte, now int64) (records []producer.Rec
 	}
 	body = textfile.TrimMark(body)
 	d := jsonscan.NewTextDecoder[recordjson.Input](body)
-	var input recordjson.Input
+	var blank, input recordjson.Input
+	blank.Headers.Admit = o.size.Admit // two bytes of a body can be a header
 	inArray := bytes.HasPrefix(bytes.TrimSpace(body), []byte("["))
 	if inArray {
 		_, _ = d.Token() // consume the opening bracket
@@ -290,6 +291,7 @@ func (o *produceOptions) records(body []byte, now int64) (records []producer.Rec
 		if len(records) == producer.RecordsMax {
 			return nil, fmt.Errorf("the body has more than %d records; send them in several requests", producer.RecordsMax)
 		}
+		input = blank
 		r, err := o.decode(d, &input, now)
 		if inArray && (errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)) {
 			return nil, errNoEnd
@@ -316,11 +318,10 @@ func (o *produceOptions) records(body []byte, now int64) (records []producer.Rec
 	return records, nil
 }
 
-// decode reads the next record. input is memory that it may reuse.
+// decode reads the next record, by way of an empty input.
 func (o *produceOptions) decode(
 	d *jsonscan.Decoder[recordjson.Input], input *recordjson.Input, now int64,
 ) (r producer.Record, err error) {
-	*input = recordjson.Input{}
 	if err := d.Decode(input); err != nil {
 		return r, fmt.Errorf("%w; %s", recordjson.Explain(err), rawHint)
 	}

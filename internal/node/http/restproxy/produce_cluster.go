@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"chronik/internal/base/jsonscan"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/schemas/schema"
@@ -59,14 +60,16 @@ func checkV3(r *http.Request, c Client) error {
 }
 
 type recordV3 struct {
-	Partition *number `json:"partition_id"`
-	Headers   []struct {
-		Name  *string `json:"name"`
-		Value []byte  `json:"value"`
-	} `json:"headers"`
+	Partition *number         `json:"partition_id"`
+	Headers   json.RawMessage `json:"headers"` // of headerV3, which take up to 16 times their text
 	Key       *dataV3         `json:"key"`
 	Value     *dataV3         `json:"value"`
 	Timestamp json.RawMessage `json:"timestamp"`
+}
+
+type headerV3 struct {
+	Name  *string `json:"name"`
+	Value []byte  `json:"value"`
 }
 
 type dataV3 struct {
@@ -149,16 +152,35 @@ func (b *batch) record(in *recordV3, out *report) (r producer.Record, err error)
 	if r.Timestamp, err = timestampOf(in.Timestamp, b.client.Timestamp()); err != nil {
 		return r, err
 	}
-	for _, h := range in.Headers {
-		if h.Name == nil {
-			return r, badRequest.with("a header has no name")
+	if !isNull(in.Headers) {
+		if r.Headers, err = b.headers(in.Headers); err != nil {
+			return r, err
 		}
-		r.Headers = append(r.Headers, record.Header{Key: *h.Name, Value: h.Value})
 	}
 	if out.Key, err = b.part(&r.Record, serde.Key, in.Key); err == nil {
 		out.Value, err = b.part(&r.Record, serde.Value, in.Value)
 	}
 	return r, err
+}
+
+// headers decodes a list of headers.
+func (b *batch) headers(list []byte) (all []record.Header, _ error) {
+	if list[0] != '[' {
+		return nil, badRequest.with(`want a list in the field "headers"`)
+	}
+	var h headerV3
+	for item := range jsonscan.Elements(list) {
+		h = headerV3{}
+		if err := decode(item, &h, badRequest); err != nil {
+			return nil, err
+		}
+		if h.Name == nil {
+			return nil, badRequest.with("a header has no name")
+		}
+		all = append(all, record.Header{Key: *h.Name, Value: h.Value})
+		b.size.Expect(len(all))
+	}
+	return all, nil
 }
 
 // timestampOf parses a record's timestamp and returns it in milliseconds. The input is a time as

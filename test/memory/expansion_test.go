@@ -83,12 +83,11 @@ func expanders() []expander {
 		{"protobuf-values", "PROTOBUF", proto3 + "message All { google.protobuf.ListValue items = 1; int32 n = 2; }",
 			`{"n":1.0,` + list("1", 190_000)[1:], nil, survives},
 		{"protobuf-sparse", "PROTOBUF", sparse, list("{}", 300_000), message("", "\x0a\x00", 24_000), serves},
-		{"protobuf-words", "PROTOBUF", sparse, "", message("", "\x0a\x00", 19_000), searches},
 		{"protobuf-sparser", "PROTOBUF", sparse, "", message("", "\x0a\x00", 180_000), survives},
 		{"protobuf-pieces", "PROTOBUF", strings.ReplaceAll(sparse, "int32", "optional int32"),
 			"", message(inPieces, "\x0a\x02\x08\x01", 100_000), searches},
 		{"avro-numbers", "AVRO", avroList(`"int"`), digits, avroItems(900_000, "\x02"), searches},
-		{"avro-sparse", "AVRO", wide, "", avroItems(19_000, strings.Repeat("\x00", 50)), serves},
+		{"avro-sparse", "AVRO", wide, "", avroItems(19_000, strings.Repeat("\x00", 50)), searches},
 		{"avro-nulls", "AVRO", avroList(`{"type":"array","items":"null"}`), "", avroItems(100_000, "\x3e\x00"), serves},
 		{"avro-defaults", "AVRO", defaults, list("{}", 300_000), nil, survives},
 		{"json-numbers", "JSON", `{"properties":{"items":{"items":{"type":"integer"}}}}`,
@@ -191,6 +190,13 @@ func (s single) write(e expander, id uint32) {
 	format := map[string]string{"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "jsonschema"}[e.kind]
 	s.ask("POST", "/topics/t", "application/vnd.kafka."+format+".v2+json",
 		fmt.Sprintf(`{"value_schema_id":%d,"records":[{"value":%s}]}`, id, e.text), ifServed(`"error":null`))
+	path, value := s.proxyPath(), `"value":{"data":`+e.text+`}`
+	s.ask("POST", path, plain, "{"+value+"}", ifServed(`"offset"`))
+	s.ask("POST", path+":batch", plain, `{"entries":[{"id":"a",`+value+`}]}`, ifServed(`"offset"`))
+}
+
+// proxyPath returns the path of the topic's records in version 3 of the REST Proxy.
+func (s single) proxyPath() string {
 	_, text, err := s.http("GET", "/v3/clusters", nil)
 	must(s.t, err)
 	var all struct {
@@ -199,9 +205,7 @@ func (s single) write(e expander, id uint32) {
 		}
 	}
 	must(s.t, json.Unmarshal([]byte(text), &all))
-	path, value := "/v3/clusters/"+all.Data[0].ID+"/topics/t/records", `"value":{"data":`+e.text+`}`
-	s.ask("POST", path, plain, "{"+value+"}", ifServed(`"offset"`))
-	s.ask("POST", path+":batch", plain, `{"entries":[{"id":"a",`+value+`}]}`, ifServed(`"offset"`))
+	return "/v3/clusters/" + all.Data[0].ID + "/topics/t/records"
 }
 
 func (s single) read(e expander, id uint32) {
@@ -261,4 +265,16 @@ func TestManySmallRecordsOverHTTP(t *testing.T) {
 	s.request(clients, "POST", "/v1/topics/t/records", []byte(strings.Repeat(`{"value":1}`, 100_000)))
 	s.wantRecords("t", clients*100_000)
 	s.checkPeaks("requests of 100,000 records")
+}
+
+// Two bytes of a body can be a header, which takes forty.
+func TestMillionsOfHeadersOverHTTP(t *testing.T) {
+	const plain, bodyBytes, refused = "application/json", 3_900_000, "send them in several requests"
+	items := func(item string) string { return "[" + strings.Repeat(item+",", bodyBytes/(len(item)+1)) + item + "]" }
+	s := startSingle(t)
+	s.request(1, "POST", "/v1/topics", []byte(`{"name":"t","partitions":1}`))
+	s.ask("POST", "/v1/topics/t/records", plain, `{"headers":{"a":`+items("1")+`}}`, refused)
+	s.ask("POST", "/v1/topics/t/records", plain, `{"Headers":`+items(`"",1`)+`}`, refused)
+	s.ask("POST", s.proxyPath(), plain, `{"headers":`+items(`{"name":""}`)+`}`, `"offset"`)
+	s.ask("POST", s.proxyPath()+":batch", plain, `{"entries":[{"id":"a","headers":`+items("{}")+`}]}`, "has no name")
 }

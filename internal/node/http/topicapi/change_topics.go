@@ -59,7 +59,12 @@ func (a *API) deleteTopic(ctx context.Context, r *web.Request, _ *web.NoBody) (v
 	}
 	deleted := results[0]
 	v.Deleted = cmp.Or(kafkaapi.ResultOf[api.TopicDeletionView](&deleted.UnknownTags), new(api.TopicDeletionView))
-	return v, admin.Err(deleted.ErrorCode, deleted.ErrorMessage)
+	err = admin.Err(deleted.ErrorCode, deleted.ErrorMessage)
+	if r.DryRun && deleted.ErrorCode == kafka.ErrTopicAuthorizationFailed.Code {
+		// Kafka's API audits no dry run, but the refusals of HTTP requests are recorded.
+		err = cmp.Or(r.Client.Require(acl.Delete, acl.Topic, name), err)
+	}
+	return v, err
 }
 
 func (a *API) changeTopic(ctx context.Context, r *web.Request, body *api.TopicChange) (v api.ResultView, err error) {

@@ -41,7 +41,7 @@ func TestUncleanElectionOfManyPartitions(t *testing.T) {
 			{Args: "explain a/0", Want: "broker 2 is live; its log ends at offset 2, in leader epoch "},
 			{Args: "explain b/0", Want: "broker 2 is live; its log ends at offset 0\n"},
 			{Args: "cluster elect a", Code: 2, Want: "want TOPIC/PARTITION"},
-			{Args: "cluster elect --all --dry-run", Code: 2, Want: "only with --unclean"},
+			{Args: "cluster elect --all --dry-run", Code: 1, Want: "PREFERRED_LEADER_NOT_AVAILABLE"},
 			{Args: "cluster elect --unclean a c --yes", Code: 1, Want: "elect a leader for c"},
 			{Args: "cluster elect --unclean --all --dry-run", Want: "would elect a leader for b/0 from the live replicas [2]"},
 			{Args: "cluster elect --unclean --all", Code: 2, Want: "add --yes to elect leaders that may lack records for 2 partitions"},

@@ -65,7 +65,7 @@ func TestOutdatedDryRun(t *testing.T) {
 		want(200, "curl -u alice --json")
 	s.post(copying, page.confirmation()...).want(200, "Done.")
 	s.post(copying, page.confirmation()...).want(409, "sent before")
-	s.wantApplied(`POST /v1/topics/t/copy {"to":"u","partition":0,"offset":2,"end_offset":10}`)
+	s.wantApplied(`POST /v1/topics/t/copy {"to":"u","partition":0,"offset":2,"end_offset":10,"partitioner":"auto"}`)
 
 	topic.Internal = true
 	s.get(remove).want(200, "t is an internal topic")

@@ -133,7 +133,7 @@ restored topic and the deleted one.`,
   chronik topic delete customers --purge`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			losses, err := previewDeletion(cmd, c, names, dryRun || question.Due())
+			losses, err := previewDeletion(cmd, c, names, question, dryRun)
 			if err == nil && !dryRun {
 				err = askToDelete(question, names, losses, purge)
 			}
@@ -158,11 +158,11 @@ restored topic and the deleted one.`,
 	return output.AddReport(cmd, "topics")
 }
 
-// previewDeletion prints and returns what the topics hold, if that is wanted.
+// previewDeletion prints and returns what the topics hold, for a question or a dry run.
 func previewDeletion(
-	cmd *cobra.Command, c *connect.Flags, names []string, wanted bool,
+	cmd *cobra.Command, c *connect.Flags, names []string, question input.Question, dryRun bool,
 ) (losses map[string]api.Loss, err error) {
-	if !wanted {
+	if !dryRun && !question.Due() {
 		return nil, nil
 	}
 	err = c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
@@ -177,7 +177,7 @@ func previewDeletion(
 		return nil
 	})
 	for _, name := range slices.Sorted(maps.Keys(losses)) {
-		if loss := losses[name]; loss.Deletes() {
+		if loss := losses[name]; dryRun || loss.Deletes() {
 			output.Note(cmd, "%s: this %s", name, loss.Amount(human.Size))
 		}
 	}

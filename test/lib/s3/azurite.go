@@ -18,6 +18,10 @@ const (
 
 // StartAzurite is Start for the emulator of Azure Blob Storage. With TLS it also accepts tokens, of
 // which it checks the issuer, the audience and the times, but not the signature.
+//
+// It keeps the blobs in memory, so they do not survive Kill. On disk, Azurite closes the file of a
+// cancelled upload while writes to it are pending. Their bytes then go to whatever gets that file
+// descriptor next, such as a new connection, whose TLS handshake fails.
 func StartAzurite(t testing.TB, withTLS bool) *Server {
 	t.Helper()
 	s := prepare(t)
@@ -25,7 +29,7 @@ func StartAzurite(t testing.TB, withTLS bool) *Server {
 	s.env = []string{"AZURITE_ACCOUNTS=" + Account + ":" + AccountKey}
 	s.args = []string{Installed(t, "azurite/node_modules/.bin/azurite-blob"), "--disableTelemetry", "--silent",
 		"--skipApiVersionCheck", // the readers of tables are newer than Azurite
-		"--blobHost", host, "--blobPort", port, "--location", s.Dir}
+		"--blobHost", host, "--blobPort", port, "--inMemoryPersistence"}
 	if withTLS {
 		s.args = append(append(s.args, s.secure()...), "--oauth", "basic")
 	}

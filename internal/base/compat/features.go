@@ -33,6 +33,7 @@ var (
 	LatestTables   = from(19, "`chronik.table.latest`")
 
 	PasswordGenerations = from(19, "naming the users of whose two SCRAM passwords only one was changed")
+	CredentialOrigins   = from(19, "standbys that close a user's connections when the primary has")
 )
 
 // Features up to the floor. Every node that serves has them, so only these ask for one:

@@ -55,9 +55,13 @@ type ScramCredential struct {
 	// Generation compares the two credentials of a user: the one with the lower number has kept its
 	// password while the other's was replaced. Hashes cannot tell that, because their salts differ.
 	Generation uint32
+	// Origin identifies the change that has created the credential or ended its connections. Other
+	// new passwords keep it. A standby sees only the states of its primary, not the changes between
+	// them, and tells by it whether connections must end. It is 0 if that change is unknown.
+	Origin uint64
 	// Since is the offset since which the user has had a credential for the mechanism without
-	// interruption, as far as this node knows. A new password does not change it. It is not stored,
-	// and can differ between nodes.
+	// interruption, as far as this node knows. A new password changes it only with Origin. It is
+	// not stored, and can differ between nodes.
 	Since Offset
 }
 
@@ -89,7 +93,7 @@ func (img *Image) setCredential(u ScramUser, c ScramCredential) {
 		return
 	}
 	c.Since = img.offset
-	if old, ok := tree.Get(img.credentials, u); ok {
+	if old, ok := tree.Get(img.credentials, u); ok && old.Origin == c.Origin {
 		c.Since = old.Since
 	}
 	img.credentials = tree.With(img.credentials, u, c)
@@ -158,7 +162,7 @@ func (img *Image) ScramCredentialCount() int { return tree.Len(img.credentials) 
 func ScramMessage(u ScramUser, c ScramCredential) *pb.ScramCredential {
 	return &pb.ScramCredential{User: u.Name, Mechanism: int32(ScramNumber(u.Mechanism)), Salt: slices.Clone(c.Salt),
 		StoredKey: slices.Clone(c.StoredKey), ServerKey: slices.Clone(c.ServerKey), Iterations: c.Iterations,
-		Generation: c.Generation}
+		Generation: c.Generation, Origin: c.Origin}
 }
 
 // ScramOf is the inverse of ScramMessage. The mechanism is empty if this release does not know it.
@@ -169,7 +173,7 @@ func ScramOf(m *pb.ScramCredential) (ScramUser, ScramCredential) {
 	}
 	return ScramUser{m.GetUser(), ScramMechanism(int8(number))}, ScramCredential{Salt: slices.Clone(m.GetSalt()),
 		StoredKey: slices.Clone(m.GetStoredKey()), ServerKey: slices.Clone(m.GetServerKey()), Iterations: m.GetIterations(),
-		Generation: m.GetGeneration()}
+		Generation: m.GetGeneration(), Origin: m.GetOrigin()}
 }
 
 func checkScram(m *pb.ScramCredential) error {

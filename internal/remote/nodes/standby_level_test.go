@@ -115,7 +115,7 @@ var notCopied = map[string]string{
 	"only for a cluster's own disks and nodes": "RecentSnapshots UploadProgress SpanHeads Refills LastingPurges",
 	"only in the bucket":                       "MissingObjects ConcurrentPacks Lineages ExactColumns ColumnRewrites",
 	"about members, which reports lack":        "RunningMoves LoweredOffsets LastingMoves Departures",
-	"the controller drops it below its level":  "PasswordGenerations",
+	"the controller drops it below its level":  "PasswordGenerations CredentialOrigins",
 }
 
 // A new feature needs a row in copiedState, and a metadata.Sieve that holds its state back, unless

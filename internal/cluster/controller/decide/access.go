@@ -2,6 +2,9 @@ package decide
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
 	"math"
 	"net/netip"
 	"slices"
@@ -96,6 +99,7 @@ func (s State) changeScram(c metadata.ChangeScramCredentials) (Decision, error) 
 		}
 		if errs[i] == nil {
 			change.Credential.Generation = s.generationOf(change, changed)
+			change.Credential.Origin = s.originOf(change, c.EndConnections)
 			d.Records = append(d.Records, credentialRecord(change, c.Reason))
 		}
 	}
@@ -128,6 +132,25 @@ func (s State) generationOf(c metadata.ScramChange, changed map[metadata.ScramUs
 		return other.Generation + 1
 	}
 	return other.Generation
+}
+
+// originOf returns the Origin of a changed credential. Only a copy of another cluster's credential
+// comes with one.
+func (s State) originOf(c metadata.ScramChange, endsConnections bool) uint64 {
+	old, replaces := s.Image.ScramCredential(c.User.Name, c.User.Mechanism)
+	switch {
+	case c.Credential.Iterations == 0, !s.Image.Has(compat.CredentialOrigins):
+		return 0
+	case c.Credential.Origin != 0:
+		return c.Credential.Origin
+	case replaces && !endsConnections:
+		return old.Origin
+	case s.Image.Follows() != "":
+		return 0 // the standbys of one primary must agree, because one may come to follow another
+	}
+	// The offset alone could recur in a promoted standby.
+	sum := sha256.Sum256(fmt.Append(nil, s.Image.ClusterID(), " ", int64(s.Image.Offset())))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // endConnections returns records that remove all credentials of the users whose passwords the

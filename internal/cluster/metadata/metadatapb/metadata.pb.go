@@ -3495,6 +3495,7 @@ type ScramCredential struct {
 	ServerKey     []byte                 `protobuf:"bytes,5,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"`
 	Iterations    int32                  `protobuf:"varint,6,opt,name=iterations,proto3" json:"iterations,omitempty"`
 	Generation    uint32                 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"` // from level 19 on; see metadata.ScramCredential
+	Origin        uint64                 `protobuf:"varint,8,opt,name=origin,proto3" json:"origin,omitempty"`         // from level 19 on; see metadata.ScramCredential
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3574,6 +3575,13 @@ func (x *ScramCredential) GetIterations() int32 {
 func (x *ScramCredential) GetGeneration() uint32 {
 	if x != nil {
 		return x.Generation
+	}
+	return 0
+}
+
+func (x *ScramCredential) GetOrigin() uint64 {
+	if x != nil {
+		return x.Origin
 	}
 	return 0
 }
@@ -5602,7 +5610,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x0fpermission_type\x18\a \x01(\x05R\x0epermissionType\"y\n" +
 	"\vAclsChanged\x126\n" +
 	"\aremoved\x18\x01 \x03(\v2\x1c.chronik.metadata.v1.AclRuleR\aremoved\x122\n" +
-	"\x05added\x18\x02 \x03(\v2\x1c.chronik.metadata.v1.AclRuleR\x05added\"\xd5\x01\n" +
+	"\x05added\x18\x02 \x03(\v2\x1c.chronik.metadata.v1.AclRuleR\x05added\"\xed\x01\n" +
 	"\x0fScramCredential\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1c\n" +
 	"\tmechanism\x18\x02 \x01(\x05R\tmechanism\x12\x12\n" +
@@ -5616,7 +5624,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"iterations\x12\x1e\n" +
 	"\n" +
 	"generation\x18\a \x01(\rR\n" +
-	"generation\"^\n" +
+	"generation\x12\x16\n" +
+	"\x06origin\x18\b \x01(\x04R\x06origin\"^\n" +
 	"\x16ScramCredentialChanged\x12D\n" +
 	"\n" +
 	"credential\x18\x01 \x01(\v2$.chronik.metadata.v1.ScramCredentialR\n" +

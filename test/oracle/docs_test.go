@@ -182,7 +182,7 @@ var notCompared = []string{
 		"user revokes the tokens that the user owns or created. Changing `delegation.token.secret.key` invalidates " +
 		"existing tokens; Apache Kafka gives them new HMACs.",
 	"**Delegation token owners** must be principals of type User. `allow.everyone.if.no.acl.found` does not give a " +
-		"user access to other users' tokens.",
+		"user access to other users' tokens. Without ACLs, those are described without their HMACs.",
 	"**CreateDelegationToken**: chronik [limits](security.md#delegation-tokens) the number and size of tokens.",
 	"**An overloaded node** [refuses batches](sizing.md#when-a-batch-is-refused) that it cannot store before " +
 		"their client times out; Apache Kafka stores them late, and then again when they are retried. The error is " +

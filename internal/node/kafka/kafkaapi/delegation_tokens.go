@@ -176,10 +176,17 @@ func (h *Handlers) describeDelegationToken(ctx context.Context, r *Request,
 		if !asked(t.Owner) && !asked(t.Requester) && !slices.ContainsFunc(t.Renewers, asked) {
 			continue
 		}
-		if t.Names(user) || r.access.may(acl.Describe, acl.DelegationToken, id) ||
-			r.access.may(acl.DescribeTokens, acl.User, auth.Principal(t.Owner)) {
-			resp.TokenDetails = append(resp.TokenDetails, h.tokenDetail(t))
+		if !t.Names(user) && !r.access.may(acl.Describe, acl.DelegationToken, id) &&
+			!r.access.may(acl.DescribeTokens, acl.User, auth.Principal(t.Owner)) {
+			continue
 		}
+		detail := h.tokenDetail(t)
+		if !t.Names(user) && h.Authorizer == nil {
+			// Nobody has granted this. The user cannot renew or expire the token, so the HMAC would
+			// serve only to log in as its owner.
+			detail.HMAC = nil
+		}
+		resp.TokenDetails = append(resp.TokenDetails, detail)
 	}
 }
 

@@ -62,7 +62,8 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 	if !add {
 		cmd.Use, cmd.Short, cmd.Example = "password NAME", "Change a user's password", "  chronik user password alice --new-password-file alice.txt"
 		cmd.Long = strings.Replace(cmd.Long, "Add a user. ",
-			"Change a user's password. Open connections stay, unless --end-connections is\nset: use it if the old password has leaked.\n\n", 1)
+			"Change a user's password. Open connections and delegation tokens stay, unless\n"+
+				"--end-connections is set: use it if the old password has leaked.\n\n", 1)
 		cmd.Flags().BoolVar(&end, "end-connections", false, "close the user's open connections on all nodes")
 	} else {
 		question = addRightsQuestion(cmd)
@@ -82,19 +83,17 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 			}
 		}
 		set := func(ctx context.Context, a admin.Client) error {
-			known, err := a.Mechanisms(ctx, args[0])
-			switch {
-			case err != nil:
+			if err := checkExists(ctx, a, args[0], !add); err != nil {
 				return err
-			case add && len(known) > 0:
-				return fmt.Errorf("user %s exists: change the password with `chronik user password %s`", args[0], args[0])
-			case !add && len(known) == 0:
-				return fmt.Errorf("unknown user %s: `chronik user list` shows all users", args[0])
 			}
 			if !add && args[0] == c.User {
 				adviseOwnFile(cmd, c)
 			}
-			switch err := a.SetPassword(ctx, args[0], password, end); {
+			note, err := a.SetPassword(ctx, args[0], password, end)
+			if note != "" {
+				output.Note(cmd, "%s", note)
+			}
+			switch {
 			case end && errors.Is(err, kerr.DuplicateResource):
 				return errors.New("the password is unchanged: the broker does not support --end-connections; upgrade all nodes")
 			case err != nil:
@@ -112,6 +111,20 @@ standard input, or the value of ` + input.EnvNewPassword + `.`,
 		return c.ChangeAccess(cmd, args, set)
 	}
 	return cmd
+}
+
+// checkExists returns an error unless the user exists or, if want is false, does not.
+func checkExists(ctx context.Context, a admin.Client, name string, want bool) error {
+	known, err := a.Mechanisms(ctx, name)
+	switch {
+	case err != nil:
+		return err
+	case !want && len(known) > 0:
+		return fmt.Errorf("user %s exists: change the password with `chronik user password %s`", name, name)
+	case want && len(known) == 0:
+		return fmt.Errorf("unknown user %s: `chronik user list` shows all users", name)
+	}
+	return nil
 }
 
 // adviseOwnFile reminds a user who changes its own password of the file with which it logs in.

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/base/shell"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
 	"chronik/internal/node/http/api"
@@ -27,6 +28,7 @@ type User struct {
 	// OldPassword is the mechanism whose password stayed when the other one's was replaced; 0 for
 	// none.
 	OldPassword int8
+	HasTokens   bool // the user owns or has created a valid delegation token
 }
 
 // Users returns those of the named users that exist, or all users, sorted by name.
@@ -45,7 +47,7 @@ func (c Client) Users(ctx context.Context, names ...string) (users []User, _ err
 		} else if r.ErrorCode != 0 {
 			return nil, Err(r.ErrorCode, r.ErrorMessage)
 		}
-		user := User{Name: r.User}
+		user := User{Name: r.User, HasTokens: kafkaapi.HasTokens(r)}
 		for _, info := range r.CredentialInfos {
 			user.Mechanisms = append(user.Mechanisms, info.Mechanism)
 			if kafkaapi.HasOldPassword(info) {
@@ -68,19 +70,20 @@ func (c Client) Mechanisms(ctx context.Context, user string) ([]int8, error) {
 	return found[0].Mechanisms, err
 }
 
-// SetPassword adds a user or changes its password, for all mechanisms.
+// SetPassword adds a user or changes its password, for all mechanisms. It returns a note if the
+// user's delegation tokens stay valid. They must, because running jobs outlast a rotation.
 //
 // Kafka allows only one change per user in a request, so each mechanism needs its own request. With
 // endConnections, all go into one request, because that request may end the caller's own
 // connection. A broker that cannot end connections refuses that request with DUPLICATE_RESOURCE.
-func (c Client) SetPassword(ctx context.Context, user, password string, endConnections bool) error {
+func (c Client) SetPassword(ctx context.Context, user, password string, endConnections bool) (note string, _ error) {
 	upsertions, err := auth.Upsertions(user, password)
 	if err != nil {
-		return err
+		return "", err
 	}
 	found, err := c.Users(ctx, user)
 	if err != nil {
-		return err
+		return "", err
 	}
 	// The cluster takes both passwords for current once the one that lags has been set. A
 	// mechanism that the user lacks comes last for the same reason.
@@ -100,10 +103,14 @@ func (c Client) SetPassword(ctx context.Context, user, password string, endConne
 			kafkaapi.EndConnections(req)
 		}
 		if err := c.alterCredentials(ctx, req); err != nil {
-			return err
+			return "", err
 		}
 	}
-	return nil
+	if len(found) > 0 && found[0].HasTokens && !endConnections {
+		note = fmt.Sprintf("the delegation tokens of user %s stay valid; if the old password has leaked, "+
+			"revoke them with `chronik user password %s --end-connections`", user, shell.Word(user))
+	}
+	return note, nil
 }
 
 // DeleteUser deletes a user's credentials, in the order of mechanisms.

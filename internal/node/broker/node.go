@@ -15,6 +15,7 @@ type Node interface {
 
 	Serves() (kafkaAddrs []string, httpAddr string)
 	ConsoleURL() string
+	TrustsLocalClients() bool
 	SchemasURL() string
 	NewData() bool
 	RecordedProtection() bool

@@ -65,6 +65,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 		Checks: []diagnosis.Check{
 			bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth,
 			groups.CheckBehind, b.clockCheck(), b.checkLostMetadata,
+			b.checkClusterPort, b.checkOpenMetrics, b.checkTokensOfOthers,
 			b.checkRivals, b.checkExpected, b.checkVoters, b.checkForcedSyncs, b.checkInvariants, b.checkPanics,
 		},
 		CheckIntake:     b.checkIntake,

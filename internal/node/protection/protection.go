@@ -88,7 +88,7 @@ func (n Node) Check() error {
 			errs = append(errs, fmt.Errorf("the node of %s last ran with %s; %w", n.Config.DataDir, p.missing, ErrUnprotected))
 		}
 	}
-	if len(errs) > 0 || !n.Config.OmitsClusterTLS() || !n.restrictsClients() || config.Loopback(n.Config.ClusterAddr()) {
+	if len(errs) > 0 || !n.LeavesClusterPortOpen() {
 		return errors.Join(errs...)
 	}
 	// Only a new node is refused. An existing member must start, or its cluster could not be
@@ -97,6 +97,12 @@ func (n Node) Check() error {
 		return fmt.Errorf("clients need authentication or permissions, but %s; %w", n.openClusterPort(), ErrUnprotected)
 	}
 	return nil
+}
+
+// LeavesClusterPortOpen reports whether the node restricts its clients, but admits other hosts
+// as nodes because cluster.tls is not set.
+func (n Node) LeavesClusterPortOpen() bool {
+	return n.restrictsClients() && n.Config.OmitsClusterTLS() && !config.Loopback(n.Config.ClusterAddr())
 }
 
 // restrictsClients reports whether the configuration has authentication or access control.

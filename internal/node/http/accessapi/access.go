@@ -304,17 +304,17 @@ func (a *API) createUser(ctx context.Context, r *web.Request, body *api.NewUser)
 	case len(known) > 0:
 		err = web.Refuse(http.StatusConflict, kafka.ErrDuplicateResource.With("user %s exists; change its password instead", body.Name))
 	default:
-		err = a.setPassword(ctx, r, body.Name, api.UserChange{Password: body.Password})
+		return a.setPassword(ctx, r, body.Name, api.UserChange{Password: body.Password})
 	}
 	return api.ResultView{}, err
 }
 
 func (a *API) changeUser(ctx context.Context, r *web.Request, body *api.UserChange) (api.ResultView, error) {
 	name, _, err := a.user(ctx, r)
-	if err == nil {
-		err = a.setPassword(ctx, r, name, *body)
+	if err != nil {
+		return api.ResultView{}, err
 	}
-	return api.ResultView{}, err
+	return a.setPassword(ctx, r, name, *body)
 }
 
 func (a *API) deleteUser(ctx context.Context, r *web.Request, _ *web.NoBody) (api.ResultView, error) {
@@ -347,13 +347,17 @@ func (a *API) mechanismsOf(ctx context.Context, r *web.Request, name string) (me
 	return r.Admin().Mechanisms(ctx, name)
 }
 
-func (a *API) setPassword(ctx context.Context, r *web.Request, name string, to api.UserChange) error {
+func (a *API) setPassword(ctx context.Context, r *web.Request, name string, to api.UserChange) (api.ResultView, error) {
 	if to.Password == "" || strings.ContainsAny(to.Password, "\x00\r\n") {
-		return web.RefuseField("password", "want one line that is not empty")
+		return api.ResultView{}, web.RefuseField("password", "want one line that is not empty")
 	}
 	ctx, cancel := uninterrupted(ctx)
 	defer cancel()
-	return r.Admin().SetPassword(ctx, name, to.Password, to.EndConnections)
+	note, err := r.Admin().SetPassword(ctx, name, to.Password, to.EndConnections)
+	if note == "" {
+		return api.ResultView{}, err
+	}
+	return api.ResultView{Notes: []string{note}}, err
 }
 
 // uninterrupted returns a context that only a timeout ends. A client that disconnects must not

@@ -82,6 +82,13 @@ func (s *Server) checkAnonymousChange(r *http.Request) error {
 	return s.foreignHost(r)
 }
 
+// AllowsLocalChanges reports whether clients without credentials may make changes if they are
+// local, and only then.
+func (s *Server) AllowsLocalChanges() bool {
+	local := &http.Request{RemoteAddr: "127.0.0.1:0", Host: "localhost", ProtoMajor: 1, ProtoMinor: 1}
+	return s.opts.Changes == config.ChangesAuto && !s.hasAdministrators() && s.checkAnonymousChange(local) == nil
+}
+
 // byNetworkAlias reports whether a program in another container has sent a change to a name such as
 // "kafka". A node cannot learn its container's aliases, so the host check would refuse them. That
 // check is against browsers, which send Origin with every change, and against public names, which

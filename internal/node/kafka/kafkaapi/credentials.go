@@ -2,11 +2,13 @@ package kafkaapi
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -41,6 +43,7 @@ func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request,
 		}
 		credentials[user.Name] = append(credentials[user.Name], info)
 	}
+	withTokens := usersWithTokens(img, wall.Now(h.Clock))
 	for _, name := range names {
 		row := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: name, CredentialInfos: credentials[name]}
 		var err error
@@ -52,9 +55,31 @@ func (h *Handlers) describeUserScramCredentials(ctx context.Context, r *Request,
 		}
 		if err != nil {
 			row.CredentialInfos, row.ErrorCode, row.ErrorMessage = nil, kafka.CodeOf(err), kafka.Message(err)
+		} else if withTokens[name] {
+			row.UnknownTags.Set(hasTokensTag, []byte{})
 		}
 		resp.Results = append(resp.Results, row)
 	}
+}
+
+// usersWithTokens returns the users who own or have created a valid delegation token.
+func usersWithTokens(img *metadata.Image, now time.Time) map[string]bool {
+	users := map[string]bool{}
+	for _, t := range img.Tokens() {
+		if !t.Expired(now) {
+			users[t.Owner], users[t.Requester] = true, true
+		}
+	}
+	return users
+}
+
+// hasTokensTag is the tagged field that [HasTokens] reads. It is chronik's own, and has no content.
+const hasTokensTag = 10_000
+
+// HasTokens reports whether the user in a response owns or has created a valid delegation token.
+func HasTokens(user kmsg.DescribeUserSCRAMCredentialsResponseResult) (has bool) {
+	_, has = tagged(&user.UnknownTags, hasTokensTag)
+	return has
 }
 
 // CredentialInfo describes a user's credential for one mechanism.

@@ -326,6 +326,21 @@ var (
 	// ../operate/sign-on.md.
 	OpenSignOn = Kind{"sign_on_without_acls", warning, "Everyone who signs in at node {node} has full access",
 		"Set acl=true on all nodes, restart them, and give users or their roles permissions with chronik acl.", ""}
+	// A node restricts its clients, but its cluster port admits everyone. See
+	// security.md#between-nodes.
+	OpenClusterPort = Kind{"cluster_port_open", warning, "The cluster port of node {node} bypasses logins and ACLs",
+		"Create certificates with chronik cert cluster, and roll out cluster.tls=prefer and then cluster.tls=required " +
+			"(docs/operate/tls.md). If the network admits only the nodes, set cluster.tls=off.", ""}
+	// Kafka clients must log in, but other hosts can read the metrics without a login. See
+	// security.md#metrics-and-status.
+	OpenMetrics = Kind{"metrics_open", warning, "The metrics of node {node} name topics and groups to everyone",
+		"Give Prometheus a login, and then set http.reads.authorize=true. " +
+			"To leave metrics and metadata open on purpose, set it to false.", ""}
+	// A user has created another user's delegation token, which needs no permission without ACLs.
+	// See security.md#who-may-manage-tokens.
+	OpenTokens = Kind{"tokens_without_acls", warning, "Node {node} lets each user create delegation tokens of others",
+		"Revoke unwanted tokens with chronik user password NAME --end-connections, and set acl=true. " +
+			"If all users are trusted, set acl=false.", ""}
 	// The node [keeps Kafka clients waiting](recovery.md#clients-during-a-restore) until the
 	// cluster is restored.
 	AwaitsRestore = Kind{"awaits_restore", warning, "Node {node} keeps Kafka clients waiting until the cluster is restored",

@@ -24,6 +24,7 @@ type placement struct {
 	flags    *produceFlags
 	delivery *delivery
 	target   *producer.KeySample // nil until it is needed
+	choice   *producer.Choice    // nil until it is needed, and if the flags name a partitioner
 
 	named   int32 // 1 more than the highest partition that the input names
 	unnamed bool  // a record of the input names no partition
@@ -126,17 +127,26 @@ func (p *placement) release(r *kgo.Record) {
 // prepare makes a record ready to be sent. The first one that needs the partitioner chooses it.
 func (p *placement) prepare(r *kgo.Record) {
 	p.release(r)
-	if p.flags.partitioner != producer.Auto || r.Key == nil || r.Partition >= 0 {
+	if r.Key == nil || r.Partition >= 0 {
 		return
 	}
+	if p.flags.partitioner == producer.Auto {
+		p.choose()
+	}
+	if p.choice != nil {
+		r.Partition = p.choice.Exception(r.Key, p.target.Partitions)
+	}
+}
+
+func (p *placement) choose() {
 	keys := p.targetKeys()
 	if p.byKey && keys.Empty() { // the producers of the source will probably move to the copy
 		keys = p.source
 	}
-	partitioner, note := keys.Partitioner()
-	p.flags.partitioner = partitioner
-	if note != "" {
-		output.Note(p.delivery.cmd, "%s (--partitioner)", note)
+	p.choice = new(keys.Choose())
+	p.flags.partitioner = p.choice.Partitioner
+	if p.choice.Note != "" {
+		output.Note(p.delivery.cmd, "%s (--partitioner)", p.choice.Note)
 	}
 }
 

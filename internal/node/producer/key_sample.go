@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,6 +22,9 @@ const (
 	// fitPercent is the share of the keys that a partitioner must explain. It is below 100, or one
 	// record that someone has sent to the wrong partition would hide the partitioner.
 	fitPercent = 90
+	// chanceMax is how likely it may be that keys which were placed otherwise fit a partitioner.
+	// That takes ten keys with two partitions, and four with six.
+	chanceMax = 0.001
 )
 
 // KeySample has the partitions of some keys of a topic, which show how its producers hash keys.
@@ -35,6 +40,14 @@ type KeySample struct {
 type placedKey struct {
 	hashes    [len(partitioners)]uint32
 	partition int32
+}
+
+func placed(key []byte, partition int32) placedKey {
+	k := placedKey{partition: partition}
+	for i, p := range partitioners {
+		k.hashes[i] = p.hash(key)
+	}
+	return k
 }
 
 // SampleKeys reads some of a topic's newest keys, for at most two seconds. The sample is empty if
@@ -84,14 +97,10 @@ func (s *KeySample) Add(partition int32, key []byte) {
 	if len(key) == 0 || len(s.keys) == sampleKeysMax { // librdkafka places empty keys at random
 		return
 	}
-	placed := placedKey{partition: partition}
-	for i, p := range partitioners {
-		placed.hashes[i] = p.hash(key)
-	}
 	if s.keys == nil {
 		s.keys = map[placedKey]bool{}
 	}
-	s.keys[placed] = true
+	s.keys[placed(key, partition)] = true
 }
 
 // Empty reports whether the sample has no key.
@@ -103,34 +112,74 @@ func (s *KeySample) Fitting(partitions int32) (fitting []Partitioner) {
 	if s.Empty() || partitions == 0 {
 		return nil
 	}
-	for i, p := range partitioners {
-		explained := 0
-		for key := range s.keys {
-			if key.hashes[i]%uint32(partitions) == uint32(key.partition) {
-				explained++
-			}
-		}
-		if 100*explained >= fitPercent*len(s.keys) {
+	for _, p := range partitioners {
+		if 100*s.explained(p, partitions) >= fitPercent*len(s.keys) {
 			fitting = append(fitting, p)
 		}
 	}
 	return fitting
 }
 
+// explained returns the number of keys that a partitioner puts where they are.
+func (s *KeySample) explained(p Partitioner, partitions int32) (n int) {
+	i := slices.Index(partitioners[:], p)
+	for key := range s.keys {
+		if key.hashes[i]%uint32(partitions) == uint32(key.partition) {
+			n++
+		}
+	}
+	return n
+}
+
+// chance returns an upper bound of the probability that a partitioner explains as many keys in
+// random partitions.
+func (s *KeySample) chance(p Partitioner) float64 {
+	explained := s.explained(p, s.Partitions)
+	chance := math.Pow(float64(s.Partitions), -float64(explained))
+	for i := range len(s.keys) - explained { // any of the keys could be the exceptions
+		chance *= float64(len(s.keys)-i) / float64(i+1)
+	}
+	return chance
+}
+
 // Hashed reports whether some partitioner fits the sample.
 func (s *KeySample) Hashed() bool { return len(s.Fitting(s.Partitions)) > 0 }
 
-// Partitioner returns the only partitioner that fits the sample, and otherwise Murmur2. The note is
-// for the user; it is empty if there is nothing to say.
-func (s *KeySample) Partitioner() (_ Partitioner, note string) {
-	fitting := s.Fitting(s.Partitions)
-	switch {
+// Choice is the way to place keys that a sample suggests.
+type Choice struct {
+	Partitioner Partitioner
+	Note        string // for the user; empty if there is nothing to say
+
+	// guess fits the keys of sample, but they are too few to prove it. It applies only to them.
+	guess  Partitioner
+	sample *KeySample
+}
+
+// Choose returns the only partitioner that fits the sample, and otherwise Murmur2.
+func (s *KeySample) Choose() Choice {
+	c := Choice{Partitioner: Murmur2}
+	switch fitting := s.Fitting(s.Partitions); {
 	case s.Empty() && s.err != nil:
-		return Murmur2, fmt.Sprintf("using the partitioner murmur2, because the keys of topic %s cannot be read: %v",
+		c.Note = fmt.Sprintf("using the partitioner murmur2, because the keys of topic %s cannot be read: %v",
 			s.Topic, s.err)
 	case len(fitting) != 1 || fitting[0] == Murmur2:
-		return Murmur2, ""
+	case s.chance(fitting[0]) > chanceMax:
+		c.guess = fitting[0]
+		c.sample = s
+		c.Note = fmt.Sprintf("topic %s has too few keys to prove the partitioner %s; "+
+			"using that for its keys, and murmur2 for new ones", s.Topic, c.guess)
+	default:
+		c.Partitioner = fitting[0]
+		c.Note = fmt.Sprintf("using the partitioner %s, which has placed the keys of topic %s", fitting[0], s.Topic)
 	}
-	p := fitting[0]
-	return p, fmt.Sprintf("using the partitioner %s, which has placed the keys of topic %s", p, s.Topic)
+	return c
+}
+
+// Exception returns the partition of a key to which c.Partitioner does not apply, in a topic with
+// that many partitions; AnyPartition for other keys.
+func (c Choice) Exception(key []byte, partitions int32) int32 {
+	if c.sample == nil || !c.sample.keys[placed(key, c.guess.Partition(key, c.sample.Partitions))] {
+		return AnyPartition
+	}
+	return c.guess.Partition(key, partitions)
 }

@@ -23,12 +23,18 @@ func choosePartitioner(r *web.Request, req *producer.Request) (warnings []string
 	if r.Client.Principal == auth.Anonymous && r.CheckKafkaLogin(web.ReadingRecords) != nil {
 		return nil
 	}
-	partitioner, note := producer.SampleKeys(r.Context(), r.Admin(), req.Topic).Partitioner()
-	req.Partitioner = partitioner
-	if note == "" {
+	sample := producer.SampleKeys(r.Context(), r.Admin(), req.Topic)
+	choice := sample.Choose()
+	req.Partitioner = choice.Partitioner
+	for i, record := range req.Records {
+		if byKey(record) {
+			req.Records[i].Partition = choice.Exception(record.Key, sample.Partitions)
+		}
+	}
+	if choice.Note == "" {
 		return nil
 	}
-	return []string{note}
+	return []string{choice.Note}
 }
 
 // produceOldestFirst is like Produce, but writes the lines of a search in the order of the log.

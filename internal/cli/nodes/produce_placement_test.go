@@ -91,6 +91,39 @@ func TestProduceSamplesThePartitioner(t *testing.T) {
 	})
 }
 
+// The keys of a small topic may fit a partitioner by chance. They stay where they are, and decide
+// nothing for other keys.
+func TestFewKeysProveNoPartitioner(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, _ := harness.PlainNode(t)
+		fill(t, addr, "java", 6, "")
+		fill(t, addr, "librdkafka", 6, "--partitioner crc32")
+		places := func(topic string) []string {
+			return strings.Fields(printedBy(t, "consume "+topic+` --from start --format %k=%p\n`))
+		}
+		java, librdkafka := places("java"), places("librdkafka")
+		const known = "c0:old\nc1:old\nc2:old\n"
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create few -p 6"},
+			{Args: "produce few -K : --partitioner crc32", Stdin: known},
+			{Args: "produce few -K :", Stdin: customers("new"), Want: "too few keys"},
+			{Args: "topic create enough -p 6"},
+			{Args: "produce enough -K : --partitioner crc32", Stdin: known + "c3:old\n"},
+			{Args: "produce enough -K :", Stdin: customers("new"), Want: "using the partitioner crc32"},
+		})
+		wantPlacedLike(t, "enough", "librdkafka")
+		for _, place := range places("few") {
+			model := java
+			if key, _, _ := strings.Cut(place, "="); strings.Contains(known, key+":") {
+				model = librdkafka
+			}
+			if !slices.Contains(model, place) {
+				t.Errorf("%s is in the wrong partition", place)
+			}
+		}
+	})
+}
+
 func TestExportIntoOtherPartitions(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr, _, _ := harness.PlainNode(t)
@@ -171,7 +204,7 @@ func TestImportOfASearch(t *testing.T) {
 		time.Sleep(time.Minute)
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "topic create brief -c retention.ms=30000"},
-			{Args: "produce brief --format json", Stdin: found, Code: 1, Want: "already expired for 3 of 3 rows"},
+			{Args: "produce brief --format json", Stdin: strings.Repeat(found, 4), Code: 1, Want: "12 of 12 rows"},
 			{Args: "produce brief --format json", Stdin: found + "{", Code: 1, Want: "line 4"},
 			{Args: "consume brief --from start", Want: "="},
 		})

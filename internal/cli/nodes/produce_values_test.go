@@ -16,14 +16,18 @@ func TestImportOfExpiredRows(t *testing.T) {
 		half := "at\n1990-01-01\n" + time.Now().UTC().Format(time.RFC3339) + "\n"
 		rows := half + "1990-01-02\n"
 		old := fileWith(t, "old.csv", rows)
+		dated := func(n int) string { return "at\n" + strings.Repeat("1990-01-01\n", n) }
 		harness.RunSteps(t, addr, []harness.Step{
 			{Args: "produce t" + csv + old, Code: 1, Want: "has already expired for 2 of 3 rows"},
 			{Args: "produce t" + csv + old, Code: 1, Want: "`chronik topic create t --config retention.ms=-1`"},
 			{Args: "topic create t"},
 			{Args: "produce t" + csv + old, Code: 1, Want: "--allow-expired"},
 			{Args: "produce t --format json " + fileWith(t, "old.json", `{"value":"a","timestamp":"1990-01-01"}`), Code: 1, Want: "topic alter t"},
-			{Args: "produce t" + csv, Stdin: rows, Code: 1, Want: "standard input: the retention of topic t"},
+			{Args: "produce t" + csv, Stdin: dated(11), Code: 1, Want: "standard input: the retention of topic t"},
 			{Args: "consume t --from start", Want: "="},
+			{Args: "topic create empty"},
+			{Args: "produce empty" + csv, Stdin: dated(10), Want: "may be deleted within minutes"},
+			{Args: "produce missing" + csv, Stdin: dated(1), Want: "may be deleted within minutes"},
 
 			{Args: "produce t --allow-expired" + csv + old, Want: "3 records to t"},
 			{Args: "produce t" + csv, Stdin: rows, Want: "3 records to t"}, // now it has an unexpired record
@@ -104,7 +108,7 @@ func TestFieldsOfOddRecords(t *testing.T) {
 
 			{Args: "produce j --format json", Stdin: odd},
 			{Args: "search j s:paid --count", Want: "=2\n"},
-			{Args: "search j s:paid --count", Want: "1 record that the search read could not be decoded"},
+			{Args: "search j s:paid --count", Want: "1 record could not be decoded"},
 			{Args: "consume j --from start --columns s,n", Want: "=s,n\npaid,NaN\npaid,\n,\n"},
 			{Args: "consume j --from start --columns s", Want: "--columns: 1 record could not be decoded"},
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -17,6 +18,10 @@ import (
 // fewRows is the number of expired rows below which a topic with unexpired records takes them.
 // Retention deletes a log from its start, so they stay as long as the records before them.
 const fewRows = 100
+
+// typedRows is the number of expired rows in a pipe that any topic takes with a warning. So few are
+// an attempt by hand or a test, not an import.
+const typedRows = 10
 
 // expiredFiles finds an input whose import would succeed, only for retention to delete most of it
 // at its next check. Fewer expired rows get the warning of [expiry], and so do streams: a copy of a
@@ -65,7 +70,10 @@ func (e *expiredFiles) add(r *kgo.Record, from place) {
 func (e *expiredFiles) check() error {
 	for _, name := range slices.Sorted(maps.Keys(e.inputs)) {
 		file := e.inputs[name]
-		if 2*file.expired <= file.rows || file.expired < fewRows && e.delivery.hasUnexpired(e.retentionMillis) {
+		if 2*file.expired <= file.rows || file.expired <= typedRows && e.isPipe(name) {
+			continue
+		}
+		if file.expired < fewRows && e.delivery.hasUnexpired(e.retentionMillis) {
 			continue
 		}
 		verb := "alter"
@@ -79,6 +87,20 @@ func (e *expiredFiles) check() error {
 			name, e.delivery.topic, e.retentionMillis, file.expired, human.Count(file.rows, "row"), verb)
 	}
 	return nil
+}
+
+// isPipe reports whether an input is anything but a regular file.
+func (e *expiredFiles) isPipe(name string) bool {
+	stat := func() (os.FileInfo, error) { return os.Stat(name) }
+	if name == stdinLabel {
+		in, ok := e.delivery.cmd.InOrStdin().(*os.File)
+		if !ok {
+			return true
+		}
+		stat = in.Stat
+	}
+	info, err := stat()
+	return err == nil && !info.Mode().IsRegular()
 }
 
 // hasUnexpired reports whether the topic is known to have a record that its retention keeps.

@@ -102,11 +102,24 @@ func TestImportLosesNoRowSilently(t *testing.T) {
 			{Args: csv, Stdin: "id\n1\n\n2\n", Want: "line 3: skipped this empty row"},
 			{Args: csv, Stdin: "id,n\n1,2\n,\n", Want: "line 3: skipped this empty row"},
 			{Args: csv, Stdin: titled, Want: "line 1 is used as the header; if it is a title, set --header-line"},
+			{Args: csv, Stdin: "Sales,by,year\nregion,2025,2026\nwest,1,2\n", Want: "if it is a title"},
+			{Args: csv, Stdin: "Sales,in,spring\n,name,price\n0,Ada,$1\n1,Bo,\n", Want: "if it is a title"},
+			{Args: csv, Stdin: "Staff,Spring\nname,city\nAda,London\n", Want: "if it is a title"},
+			{Args: csv, Stdin: "id,\"note\n1,big\n2,5\"\n3,small\n", Want: "line 1: one record has several lines"},
+			{Args: csv, Stdin: "id,n,\n1,2,\n,,\n", Want: "line 3: skipped this empty row"},
 			{Args: csv + " --header-line 2", Stdin: titled, Want: "2 records"},
 			{Args: csv, Stdin: "time,temp\ns,C\n1,20.5\n2,21\n", Want: "3 records"},
 			{Args: csv, Stdin: "region,sales\nwest,pending\nnorth,3\nsouth,4\n", Want: "3 records"},
 			{Args: csv, Stdin: "name,age\nAda,unknown\nBo,3\nCy,4\n", Want: "3 records"},
 		})
+		for _, clean := range []string{
+			"name,born,died\nAda,1915,1952\nBo,1920,2001\n", "name,age\nAda,\nBo,3\n", "id,\"net\nprice\"\n1,2\n\n",
+		} {
+			code, _, errs := harness.RunWith(t, clean, strings.Fields(csv)...)
+			if code != 0 || strings.Contains(errs, "line") {
+				t.Errorf("%q: exit code %d, %s", clean, code, errs)
+			}
+		}
 	})
 }
 

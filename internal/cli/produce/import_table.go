@@ -88,9 +88,9 @@ func (t *tableRecords) readHeader() error {
 	case t.table.Data != "":
 		return fmt.Errorf("%.40q looks like data, not like the name of a column: name the columns with --columns NAME,..., "+
 			"or confirm this header with --header-line %d", t.table.Data, t.table.Line)
-	default:
-		output.Note(t.cmd, "%v is used as the header (%s); if the file has none, name the columns with --columns",
-			t.place(), output.Printable(human.List(t.table.Header, 5)))
+	case !t.table.MayBeTitle:
+		output.Note(t.cmd, "%v is used as the header (%s); if the file has none, name the columns with --columns; "+
+			"if it is a title, set --header-line", t.place(), output.Printable(human.List(t.table.Header, 5)))
 	}
 	return nil
 }

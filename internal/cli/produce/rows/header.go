@@ -46,6 +46,15 @@ func (s *sample) weigh(i int) (e Evidence) {
 	return e
 }
 
+// looksLikeHeader reports whether the rows below row i support it as their header.
+func (s *sample) looksLikeHeader(i int) bool {
+	if i+1 >= len(s.rows) {
+		return false
+	}
+	e := s.weigh(i)
+	return e.Data == "" && (e.Confirmed || s.rows[i].hasOnlyYears())
+}
+
 // valuesOf returns the cells of a column that have a value.
 func valuesOf(rows []sampleRow, column int) (values []string) {
 	for _, r := range rows {

@@ -51,7 +51,7 @@ func (t *Table) ReadHeader(delimiter string, line int) error {
 		return err
 	}
 	i := s.header()
-	t.MayBeTitle = line == 0 && (s.startsBlock(i+1) || s.namesNumbers(i+1))
+	t.MayBeTitle = line == 0 && (s.startsBlock(i+1) || s.looksLikeHeader(i+1))
 	if i > 0 && line == 0 {
 		t.Title, _, _ = strings.Cut(t.text[s.rows[0].start:], t.lineEnd)
 		t.pass(s.rows[i].start)
@@ -212,7 +212,7 @@ func (t *Table) read() error {
 			return err
 		}
 		size := len(t.text) - len(rest)
-		if t.MergedAt == 0 && t.Header != nil && t.spansRows(t.text[:size]) {
+		if t.MergedAt == 0 && t.spansRows(t.text[:size], cmp.Or(len(t.Header), len(cells))) {
 			t.MergedAt = t.Line
 		}
 		t.cells = cells
@@ -221,7 +221,7 @@ func (t *Table) read() error {
 		if !t.isEmpty(cells) {
 			return t.checkSize(size)
 		}
-		if len(cells) == len(t.Header) { // unlike a blank line, it could be a row of nulls
+		if t.Header != nil && len(cells) >= len(t.Header) { // unlike a blank line, it could be a row of nulls
 			t.EmptyAt = cmp.Or(t.EmptyAt, t.Line)
 		}
 	}
@@ -231,13 +231,13 @@ func (t *Table) read() error {
 // spansRows reports whether the text of a row has several lines that could each be a row. Suppose
 // that one cell starts with a stray quote, and a cell of a later row ends with one. That is valid
 // CSV, in which the rows between them are a part of one cell.
-func (t *Table) spansRows(text string) bool {
+func (t *Table) spansRows(text string, width int) bool {
 	text = strings.TrimRight(text, "\r\n")
 	if strings.IndexByte(text, '\n') < 0 && strings.IndexByte(text, '\r') < 0 {
 		return false
 	}
 	for line := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\r' || r == '\n' }) {
-		if strings.Count(line, string(t.delimiter)) < len(t.Header)-1 {
+		if strings.Count(line, string(t.delimiter)) < width-1 {
 			return false
 		}
 	}

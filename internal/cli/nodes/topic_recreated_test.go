@@ -48,3 +48,40 @@ func TestAutoCreationOfAKeptTopic(t *testing.T) {
 		})
 	})
 }
+
+// A name can get a new purpose. The first record shows that, unless someone has chosen the policy.
+func TestKeylessProducerOfARecreatedTopic(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		_, addr := harness.StartWithBucket(t, t.TempDir(), "--data", t.TempDir())
+		harness.RunSteps(t, addr, []harness.Step{{Args: "backup on"}})
+		compacted := map[string]bool{"keyless": false, "keyed": true, "explicit": true, "altered": true}
+		const settings = " -p 6 -c cleanup.policy=compact"
+		for topic := range compacted {
+			harness.RunSteps(t, addr, []harness.Step{
+				{Args: "topic create " + topic + settings},
+				{Args: "produce " + topic + " -k a", Stdin: "old\n"},
+			})
+		}
+		time.Sleep(10 * time.Second)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic delete keyless keyed explicit altered --yes"},
+			{Args: "produce keyless", Stdin: "1\n2\n"},
+			{Args: "consume keyless --from start", Want: "=1\n2\n"},
+
+			{Args: "produce keyed -k a -p 0", Stdin: "new\n"},
+			{Args: "produce keyed -p 1", Stdin: "stray\n", Code: 1, Want: "needs keys"},
+
+			{Args: "topic create explicit" + settings},
+			{Args: "produce explicit", Stdin: "stray\n", Code: 1, Want: "needs keys"},
+
+			{Args: "produce altered -k a", Stdin: strings.Repeat("x", 2<<20), Code: 1, Want: "max.message.bytes"},
+			{Args: "topic alter altered -c min.compaction.lag.ms=1000"},
+			{Args: "produce altered", Stdin: "stray\n", Code: 1, Want: "needs keys"},
+		})
+		for topic, want := range compacted {
+			if described := printedBy(t, "topic describe "+topic); strings.Contains(described, "compact") != want {
+				t.Errorf("%s should be compacted: %v\n%s", topic, want, described)
+			}
+		}
+	})
+}

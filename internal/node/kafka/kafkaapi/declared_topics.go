@@ -36,6 +36,13 @@ func (h *Handlers) wantedTopic(name string) (want kmsg.CreateTopicsRequestTopic,
 	return want, true
 }
 
+func (h *Handlers) isDeclared(name string) (declared bool) {
+	if h.DeclaredTopic != nil {
+		_, declared = h.DeclaredTopic(name)
+	}
+	return declared
+}
+
 // asWanted gives a topic that is being auto-created the settings of wantedTopic. Those that the
 // cluster refuses take their defaults. A mistake in apply.file thus keeps no client waiting, and
 // leaves no compacted topic to the default retention. An error means that the topic cannot be
@@ -48,6 +55,9 @@ func (h *Handlers) asWanted(ctx context.Context, r *Request, plain metadata.Crea
 	check := func(t kmsg.CreateTopicsRequestTopic) (metadata.CreateTopic, error) {
 		cmd, err := h.checkCreation(ctx, r, &t)
 		cmd.Reason = plain.Reason
+		if len(t.Configs) > 0 && !h.isDeclared(t.Topic) {
+			markHeir(&cmd.ID)
+		}
 		return cmd, err
 	}
 	cmd, refusal := check(want)

@@ -48,7 +48,7 @@ func (p *produce) countDeferred() {
 // deferred reports whether some of the request's appends were postponed to its reply, where waiting
 // is allowed.
 func (p *produce) deferred() bool {
-	return p.queued || len(p.stale) > 0 || len(p.begins) > 0 || len(p.unsure) > 0
+	return p.queued || p.keyless || len(p.stale) > 0 || len(p.begins) > 0 || len(p.unsure) > 0
 }
 
 // appendDeferred appends the batches that the request's handler has postponed, because it may not
@@ -63,6 +63,9 @@ func (p *produce) appendDeferred(ctx context.Context) {
 	}
 	if len(p.begins) > 0 {
 		p.beginTransaction(ctx)
+	}
+	if p.keyless {
+		p.appendKeyless(ctx)
 	}
 	if len(p.unsure) > 0 {
 		p.appendUnsure(ctx)

@@ -53,8 +53,8 @@ offsets, commits the offsets of printed records, and waits for new records.
 --until stops each partition before an offset or a time; --from then defaults to
 start. If consume exits at the end, it prints only records with timestamps in
 the range, however late they were written. Kafka cannot find those, nor does a
-node search much of the bucket for them. Consume then stops where a partition's
-records are a day past --until, unless --read-to-end is set.
+node search gigabytes for them. Consume then stops where a partition's records
+are a day past --until, unless --read-to-end is set.
 
 TOPIC/PARTITION@OFFSET prints that record, and fails if there is none. With -n,
 --until or --follow, it says where to start.
@@ -116,7 +116,7 @@ func Command() *cobra.Command {
 	f.StringVar(&p.from, "from", "", "where to begin reading: start, end, an offset, "+
 		"-N for the last N records of each partition, or @TIME (2h or 7d ago, RFC 3339, or ms since 1970)")
 	f.StringVar(&p.until, "until", "", "where to stop reading: before an offset or @TIME, or at the current end")
-	f.BoolVar(&p.toEnd, "read-to-end", false, "with --until TIME, find all late records, even in Kafka or the bucket")
+	f.BoolVar(&p.toEnd, "read-to-end", false, "with --until TIME, find all late records, even in Kafka or a huge topic")
 	f.Int32SliceVarP(&p.partition, "partition", "p", nil, "read only these `PARTITIONS`")
 	f.Int64VarP(&p.count, "count", "n", 0, "exit after this number of records")
 	f.BoolVarP(&p.follow, "follow", "f", false, "wait for new records at the end")

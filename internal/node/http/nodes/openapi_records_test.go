@@ -99,7 +99,7 @@ func recordOperations() map[string]operation {
 				"limit": "integer The maximum number of records; by default all.", "format": "string jsonl by default, or csv.",
 				"since":       "string Only records with this timestamp or a later one: a duration before now (2h), RFC 3339, or milliseconds since 1970.",
 				"until":       "string Only records with an earlier timestamp.",
-				"read_to_end": "boolean With until, find late records also in more than 256 MiB of a partition in the bucket."})},
+				"read_to_end": "boolean With until, find late records also if more than 256 MiB of a partition follow."})},
 		"GET " + topic + "count": {summary: "The exact number of matching records, also by a field and over time", response: api.CountView{},
 			errors: failures, query: recordParameters(recordapi.CountParameters, exactParameters)},
 		"GET " + topic + "latest": {summary: "The current value of a key, or a page of all keys", response: api.LatestView{},

@@ -86,7 +86,11 @@ func (l *listOffsets) addStretches(
 	p, err := l.h.partition(topic, out.Partition)
 	var a stretch.Answer
 	if err == nil {
-		a, err = l.h.Stretches.Find(ctx, p, q)
+		partitions := 1
+		if t := l.h.Store.Image().Topic(topic); t != nil {
+			partitions = t.Partitions.Len()
+		}
+		a, err = l.h.Stretches.Find(ctx, p, partitions, q)
 	}
 	if out.ErrorCode = kafka.CodeOf(err); err == nil {
 		a.AddTo(out)

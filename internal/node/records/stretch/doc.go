@@ -5,7 +5,8 @@
 // highest timestamp so far, which says where a range begins, but not where it ends. The lowest one
 // is not even in a batch's header. So the leader reads the records themselves, and remembers the
 // lowest and highest timestamp of each span that it has read. Nothing is stored, and appends cost
-// nothing more.
+// nothing more. If far more records follow than a client would read by itself, the leader leaves
+// them to the client, as Kafka does.
 //
 // A client asks in a tagged field of ListOffsets (message.go). A leader works on a [Question] for a
 // moment, and says how far it came (finder.go). Kafka and earlier releases ignore the field. The

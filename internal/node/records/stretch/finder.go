@@ -24,9 +24,9 @@ const (
 	answerStretches = 256
 	// gapBytes is the size of the largest gap within a stretch. It costs less than another fetch.
 	gapBytes = 32 << 10
-	// bucketBytes limits what a leader downloads of a partition, beyond the point where a client
-	// would stop by itself. The export of a minute must not read years of tiered records.
-	bucketBytes = 256 << 20
+	// A leader reads so much of a partition, and all leaders of a topic, beyond the point where a
+	// client would stop by itself. The export of a minute must not read years of records.
+	laterPartitionBytes, laterTopicBytes = 256 << 20, 1 << 30
 )
 
 // Finder answers the questions about the partitions that a node leads.
@@ -44,8 +44,8 @@ func NewFinder(codecs *record.Codecs) *Finder {
 	return f
 }
 
-// Find answers as much of a question as it can until ctx ends.
-func (f *Finder) Find(ctx context.Context, p *replica.Partition, q Question) (Answer, error) {
+// Find answers as much of a question as it can until ctx ends. p's topic has that many partitions.
+func (f *Finder) Find(ctx context.Context, p *replica.Partition, partitions int, q Question) (Answer, error) {
 	s, err := p.Snapshot(kafka.NoLeaderEpoch)
 	if err != nil {
 		return Answer{}, err
@@ -54,7 +54,7 @@ func (f *Finder) Find(ctx context.Context, p *replica.Partition, q Question) (An
 	if err != nil {
 		return Answer{}, err
 	}
-	return f.find(ctx, p, history{p.ID(), s.LeaderEpoch, disk.Generation()}, q), nil
+	return f.find(ctx, p, partitions, history{p.ID(), s.LeaderEpoch, disk.Generation()}, q), nil
 }
 
 // partition is a *[replica.Partition].
@@ -72,6 +72,8 @@ type finding struct {
 	chosen int // the size of the answer's stretches
 	gap    int // the bytes after the last of them
 	wake   chan struct{}
+
+	laterMax float64 // the bytes past the horizon that it may read
 }
 
 var (
@@ -79,8 +81,9 @@ var (
 	errUnreadable = errors.New("the leader has no records at this offset yet")
 )
 
-func (f *Finder) find(ctx context.Context, p partition, h history, q Question) Answer {
+func (f *Finder) find(ctx context.Context, p partition, partitions int, h history, q Question) Answer {
 	w := finding{Finder: f, p: p, q: q, answer: Answer{Next: q.From}, wake: make(chan struct{}, 1)}
+	w.laterMax = min(laterPartitionBytes, laterTopicBytes/float64(partitions))
 	a := &w.answer
 	for a.Next < q.To && ctx.Err() == nil && !w.full() {
 		s, known := f.cache.at(h, a.Next)
@@ -160,7 +163,7 @@ func (w *finding) read(ctx context.Context, to kafka.Offset) (span, error) {
 		w.pass(Stretch{max(b.BaseOffset(), w.answer.Next), min(b.NextOffset(), s.to), len(b)}, wanted)
 	}
 	w.answer.Next = s.to
-	w.answer.Unaided = w.tooFar(s, res.LocalStart)
+	w.answer.Unaided = w.tooFar(s, &res)
 	return s, nil
 }
 
@@ -227,11 +230,13 @@ func (w *finding) pass(batch Stretch, wanted bool) {
 	w.gap = 0
 }
 
-// tooFar reports whether a span is past the horizon of an export, and more than bucketBytes follow
-// it that are only in the bucket. It takes the later records to be as large as the span's.
-func (w *finding) tooFar(s span, localStart kafka.Offset) bool {
+// tooFar reports whether a span is past the horizon of an export, and more than laterMax follow it.
+// It takes the later records to be as large as the span's, unless the disk has fewer bytes.
+func (w *finding) tooFar(s span, fetched *replica.FetchResult) bool {
 	horizon, stops := w.q.Times.Horizon()
-	tiered := min(localStart, w.q.To) - s.to
-	size := float64(tiered) * float64(s.bytes) / float64(s.to-s.from)
-	return stops && s.bounds != noRecords && s.lowest >= horizon && size > bucketBytes
+	size := float64(w.q.To-s.to) * float64(s.bytes) / float64(s.to-s.from)
+	if s.from >= fetched.LocalStart {
+		size = min(size, float64(fetched.Behind))
+	}
+	return stops && s.bounds != noRecords && s.lowest >= horizon && size > w.laterMax
 }

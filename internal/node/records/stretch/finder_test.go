@@ -20,6 +20,8 @@ type fakeLog struct {
 	batches      []record.Batch
 	start, local kafka.Offset
 	end          kafka.Offset
+	behind       int64
+	others       int // the other partitions of the topic
 	pending      bool
 	fetches      int
 }
@@ -39,7 +41,7 @@ func (l *fakeLog) LogStart() kafka.Offset { return l.start }
 
 func (l *fakeLog) Fetch(r replica.FetchRequest) (replica.FetchResult, error) {
 	l.fetches++
-	res := replica.FetchResult{Next: r.From, Pending: l.pending}
+	res := replica.FetchResult{Next: r.From, Pending: l.pending, Behind: l.behind}
 	res.LocalStart = l.local
 	if r.From < l.start {
 		return res, kafka.ErrOffsetOutOfRange
@@ -53,7 +55,7 @@ func (l *fakeLog) Fetch(r replica.FetchRequest) (replica.FetchResult, error) {
 func (l *fakeLog) ask(t *testing.T, f *Finder, h history, times export.Times) string {
 	ctx, cancel := context.WithTimeout(t.Context(), CallTime)
 	defer cancel()
-	a := f.find(ctx, l, h, Question{To: l.end, Times: times})
+	a := f.find(ctx, l, l.others+1, h, Question{To: l.end, Times: times})
 	text := ""
 	for _, s := range a.Stretches {
 		text += fmt.Sprintf("%d-%d ", s.From, s.To)
@@ -77,6 +79,12 @@ func TestFind(t *testing.T) {
 		"large tier, to the end": { // offset 10 is not readable
 			change: func(l *fakeLog) { l.local, l.end = 1e6, 1e6 }, toEnd: true,
 			want: "0-2 6-9 10-11 next 11, unaided false"},
+		"large disk": {
+			change: func(l *fakeLog) { l.behind, l.end = 1e11, 1e6 }, want: "0-2 next 6, unaided true"},
+		"many small records": {
+			change: func(l *fakeLog) { l.behind, l.end = 1e8, 1e6 }, want: "0-2 6-9 10-11 next 11, unaided false"},
+		"many partitions": {
+			change: func(l *fakeLog) { l.behind, l.end, l.others = 1e8, 1e6, 99 }, want: "0-2 next 6, unaided true"},
 		"undecodable": {
 			change: func(l *fakeLog) { l.batches[5][record.HeaderSize] = 1 }, want: "0-2 6-10 next 10, unaided false"},
 	} {

@@ -208,6 +208,17 @@ func TestDecimalStrings(t *testing.T) {
 	expect(t, []string{"-5"}, map[string]string{"value:5": "0"})
 }
 
+func TestVersionsAreNoDecimals(t *testing.T) {
+	var values []string
+	for _, n := range []string{`"1.1"`, `"1.10"`, `"2.0"`, `"1.2"`, `1.10`} {
+		values = append(values, fmt.Sprintf(`{"version":%s,"appVersion":%[1]s,"conversion":%[1]s}`, n))
+	}
+	expect(t, values, map[string]string{
+		"version:1.1": "0 4", "version:1.10": "1 4", "version:2": "2", "NOT version:1.1": "1 2 3",
+		"appVersion:1.1": "0 4", "conversion:1.1": "0 1 4",
+	})
+}
+
 func TestJSONInsideStrings(t *testing.T) {
 	inside := func(name, document string) string { return fmt.Sprintf(`{%q:%q,"op":"c"}`, name, document) }
 	const document = `{"id": 7, "note": "first line\ntimeout", "place": "caf\u00e9", "o": {"s": "\u006fpen"}}`

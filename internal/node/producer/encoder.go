@@ -62,6 +62,9 @@ func (e *Encoder) Edit(r *record.Record, json, printed []byte) (done bool, err e
 	return serde.Edit(r, e.ref.Part, e.id(), e.parsed, json, e.ref.Message, printed)
 }
 
+// Until makes the encoder stop waiting for memory once done is closed.
+func (e *Encoder) Until(done <-chan struct{}) { e.parsed = e.parsed.Until(done) }
+
 func (e *Encoder) id() serde.ID {
 	return cmp.Or(serde.ID{GUID: e.ref.GUID}, serde.ID{Number: uint32(e.ID)})
 }

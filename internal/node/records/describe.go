@@ -194,7 +194,7 @@ func (r *Reader) decode(ctx context.Context, f serde.Frame, p serde.Part) (id st
 	}
 	s, err := r.schemas.Get(ctx, serde.ID{GUID: guid})
 	if err == nil {
-		text, err = f.AppendJSON(nil, s)
+		text, err = f.AppendJSON(nil, s.Until(r.Gone))
 	}
 	most := int64(schema.NodeJSONBytesMax)
 	if r.Cut == 0 {

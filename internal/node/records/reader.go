@@ -69,6 +69,9 @@ type Reader struct {
 	InPlace bool
 	// ToEnd makes Each look for the records of a time range up to the end of each partition.
 	ToEnd bool
+	// Gone is closed when the client no longer waits for the response; it may be nil. Unlike the time
+	// limit of a page, it ends the wait for the memory to decode a record.
+	Gone <-chan struct{}
 
 	stopped    []*part // the partitions that Each has left before their end, at part.from
 	damaged    []*part // those that it has left at damaged records, at part.from

@@ -5,6 +5,13 @@ import "chronik/internal/coord/schemas/schema"
 // Memory implements schema.Typed.
 func (s *Schema) Memory() *schema.Memory { return s.memory }
 
+// Until implements schema.Schema.
+func (s *Schema) Until(done <-chan struct{}) schema.Schema {
+	same := *s
+	same.memory = s.memory.Until(done)
+	return &same
+}
+
 // Field implements schema.Typed.
 func (s *Schema) Field(path []string, _ string) (f schema.Field) {
 	s.root.describe(&f, path)

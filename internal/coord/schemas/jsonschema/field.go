@@ -9,6 +9,13 @@ import (
 // Memory implements schema.Typed.
 func (s *Schema) Memory() *schema.Memory { return s.memory }
 
+// Until implements schema.Schema.
+func (s *Schema) Until(done <-chan struct{}) schema.Schema {
+	same := *s
+	same.memory = s.memory.Until(done)
+	return &same
+}
+
 // Field implements schema.Typed. It ignores conditions and patterns of names, which only Check
 // applies.
 func (s *Schema) Field(path []string, _ string) schema.Field {

@@ -40,7 +40,14 @@ func (s *Schema) Edit(indexes, message, text []byte, name string) (edited []byte
 	if err != nil {
 		return nil, false, nil
 	}
-	work := s.parsedJSONBytes(text) + s.parsedJSONBytes(printed) + c.size.parsedBytes(len(message))
+	work := c.size.parsedBytes(len(message))
+	for _, json := range [][]byte{text, printed} {
+		bytes, err := s.parsedJSONBytes(c.root, json)
+		if err != nil {
+			return nil, true, err
+		}
+		work += bytes
+	}
 	refused := s.memory.Run(work, func() { edited, err = s.editJSON(c.root, message, printed, text) })
 	return edited, true, cmp.Or(refused, err)
 }

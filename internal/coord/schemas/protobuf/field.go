@@ -12,6 +12,13 @@ import (
 // Memory implements schema.Typed.
 func (s *Schema) Memory() *schema.Memory { return s.memory }
 
+// Until implements schema.Schema.
+func (s *Schema) Until(done <-chan struct{}) schema.Schema {
+	same := *s
+	same.memory = s.memory.Until(done)
+	return &same
+}
+
 // Field implements schema.Typed.
 func (s *Schema) Field(path []string, message string) schema.Field {
 	m, err := s.file.Message(message)

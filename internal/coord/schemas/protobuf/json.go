@@ -228,8 +228,12 @@ func (s *Schema) AppendPayload(dst, json []byte, message string) (out []byte, er
 	refused := s.memory.Run(jsonscan.ValuesAtMost(json)*encodedValueBytes+3*len(json), func() {
 		encoded, direct = s.appendToWire(payload, descriptor, json)
 	})
+	var work int
 	if refused == nil && !direct {
-		refused = s.memory.Run(s.parsedJSONBytes(json), func() {
+		work, refused = s.parsedJSONBytes(descriptor, json)
+	}
+	if refused == nil && !direct {
+		refused = s.memory.Run(work, func() {
 			encoded, err = s.appendMarshaled(payload, descriptor, json)
 		})
 	}

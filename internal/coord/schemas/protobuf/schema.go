@@ -29,8 +29,6 @@ type Schema struct {
 	first     protoreflect.MessageDescriptor // the file's first message; nil if it has none
 	memory    *schema.Memory
 	twins     func() map[protoreflect.FullName]bool
-
-	bareMessages func() bareMessages
 }
 
 // Parse parses the source of a .proto file, or a descriptor in base64.
@@ -86,7 +84,6 @@ func parse(text string, references map[string]string, stored bool) (_ *Schema, e
 	s.types = dynamicpb.NewTypes(s.files)
 	s.first, _ = file.Message("") // any error is reported when a payload needs the message
 	s.twins = sync.OnceValue(file.twins)
-	s.bareMessages = sync.OnceValue(file.bareMessages)
 	p := printer{schema: s}
 	if s.canonical = p.print(); p.err != nil {
 		return nil, fmt.Errorf("read the Protobuf schema: %w", p.err)

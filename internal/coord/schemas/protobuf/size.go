@@ -1,12 +1,13 @@
 package protobuf
 
 import (
-	"bytes"
-	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"chronik/internal/base/jsonscan"
+	"chronik/internal/coord/schemas/jsontree"
+	"chronik/internal/coord/schemas/schema"
 )
 
 // The memory that conversions need for each part of a message, with the copies that growing makes.
@@ -55,42 +56,57 @@ func (s *size) parsedBytes(length int) int {
 }
 
 // parsedJSONBytes returns the memory in which the library parses the JSON of a message.
-func (s *Schema) parsedJSONBytes(text []byte) int {
+func (s *Schema) parsedJSONBytes(d protoreflect.MessageDescriptor, text []byte) (int, error) {
+	const countedFrom = 512 // values; fewer need no reservation
 	values := jsonscan.ValuesAtMost(text)
-	messages := bytes.Count(text, []byte("{"))
-	switch s.bareMessages() {
-	case inMembers:
-		messages += bytes.Count(text, []byte(":"))
-	case anywhere:
-		messages = values
+	counted := size{messages: values, filled: values, fields: values}
+	if values < countedFrom {
+		return counted.parsedBytes(2 * len(text)), nil
 	}
-	return min(messages, values)*(parsedEmptyBytes+parsedGroupBytes) + values*parsedFieldBytes + 2*len(text)
+	all := s.file.layouts()
+	err := s.memory.Run(jsontree.TreeBytes(text), func() {
+		// An invalid text keeps the worst case. Lists double the depth.
+		_ = jsontree.Visit(text, 2*schema.ValueDepthMax, func(v jsonscan.Value) {
+			counted = size{}
+			counted.addJSON(all, all[d.FullName()], v)
+		})
+	})
+	return counted.parsedBytes(2 * len(text)), err
 }
 
-// bareMessages says which values of JSON can be messages without being objects, as a Timestamp is.
-type bareMessages int
-
-const (
-	nowhere bareMessages = iota
-	inMembers
-	anywhere // also in arrays
-)
-
-func (f *File) bareMessages() (where bareMessages) {
-	for _, l := range f.layouts() {
-		if !isOrdinary(l.descriptor) {
-			continue // counts only if a field has its type
+// addJSON counts the JSON of a message. If its layout is nil or has no plain fields, as that of a
+// Struct, each value inside counts as a message too.
+func (s *size) addJSON(all layouts, l *layout, v jsonscan.Value) {
+	s.addMessage(v.Is(jsonscan.Object) && v.Empty())
+	if l != nil && l.form == anyForm {
+		url, _ := v.MemberText(typeKey)
+		l = all[protoreflect.FullName(url[strings.LastIndexByte(url, '/')+1:])]
+	}
+	for member := range v.Items {
+		var f *fieldLayout
+		if l != nil && l.form == objectForm && v.Is(jsonscan.Object) {
+			f = l.byName[member.Name()]
 		}
-		for _, field := range l.declared {
-			if field.message == nil || field.message.form == objectForm || field.message.form == decimalForm {
-				continue
-			}
-			open := []protoreflect.Name{"Any", "Struct", "ListValue", "Value"}
-			if field.list || slices.Contains(open, field.message.descriptor.Name()) {
-				return anywhere
-			}
-			where = inMembers
+		s.fields++
+		switch {
+		case f == nil || f.isMap && f.message.unusual:
+			s.addJSON(all, nil, member)
+		case f.isMap:
+			s.addItems(all, f.message.declared[1], member)
+		case f.list:
+			s.addItems(all, f, member)
+		case f.message != nil:
+			s.addJSON(all, f.message, member)
 		}
 	}
-	return where
+}
+
+// addItems counts the values of a list or a map.
+func (s *size) addItems(all layouts, f *fieldLayout, v jsonscan.Value) {
+	for item := range v.Items {
+		s.fields++
+		if f.message != nil {
+			s.addJSON(all, f.message, item)
+		}
+	}
 }

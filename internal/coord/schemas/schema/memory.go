@@ -2,7 +2,6 @@ package schema
 
 import (
 	"chronik/internal/base/budget"
-	"chronik/internal/base/invariant"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/wire"
 )
@@ -19,6 +18,7 @@ type Memory struct {
 	budgetBytes int // a conversion that needs more runs alone
 	workMax     int // a conversion that needs more is refused; 0 for no limit
 	payloadMax  int
+	done        <-chan struct{} // see Until
 }
 
 const (
@@ -37,28 +37,38 @@ func NewMemory(limit memory.Limit) *Memory {
 	size := budget.Share(limit, 8)
 	m := &Memory{budget: wire.NewBudget(size), budgetBytes: int(size), payloadMax: int(limit.Scale(nodePayloadMax))}
 	if limit > 0 {
-		m.workMax = int(budget.Share(limit, 2))
+		m.workMax = int(budget.Share(limit, 1))
 	}
 	return m
 }
 
+// Until returns the same budget for a request. Once done is closed, waiting for it fails with
+// [wire.ErrCanceled].
+func (m *Memory) Until(done <-chan struct{}) *Memory {
+	if m == nil {
+		return nil
+	}
+	same := *m
+	same.done = done
+	return &same
+}
+
 // Admit returns an error that wraps ErrLimit if the node is too small for work of that many bytes.
+// Estimates are upper bounds, so a lower threshold would refuse records that fit.
 func (m *Memory) Admit(workBytes int) error {
 	if m == nil || m.workMax == 0 || workBytes <= m.workMax {
 		return nil
 	}
-	return Limit("converting the value takes about %d MiB, more than half of the node's memory limit; "+
+	return Limit("converting the value takes about %d MiB, more than the node's memory limit; "+
 		"raise that, or use smaller records", workBytes>>20)
 }
 
-// Run calls convert once there is room for workBytes. The error is that of Admit.
+// Run calls convert once there is room for workBytes. The error is that of Admit, or of the wait.
 func (m *Memory) Run(workBytes int, convert func()) error {
 	if err := m.Admit(workBytes); err != nil {
 		return err
 	}
-	defer m.release(m.reserve(workBytes))
-	convert()
-	return nil
+	return m.reserving(workBytes, convert)
 }
 
 // WriteJSON is like Run for a conversion to JSON, of which guess is the likely size. write must
@@ -83,29 +93,25 @@ func (m *Memory) write(output string, workBytes, guess, most int, write func(int
 	if err := m.Admit(workBytes); err != nil {
 		return err
 	}
-	try := func(size int) bool {
-		defer m.release(m.reserve(workBytes + outputCopies*size))
-		return write(size)
+	for size := min(guess, most); ; size = most {
+		fits := false
+		if err := m.reserving(workBytes+outputCopies*size, func() { fits = write(size) }); err != nil || fits {
+			return err
+		}
+		if size == most {
+			return Limit("the value has more than %d MiB as %s", most>>20, output)
+		}
 	}
-	if guess < most && try(guess) || try(most) {
-		return nil
-	}
-	return Limit("the value has more than %d MiB as %s", most>>20, output)
 }
 
-func (m *Memory) reserve(bytes int) (held int64) {
-	if m == nil || bytes <= freeBytes {
-		return 0
+func (m *Memory) reserving(bytes int, convert func()) error {
+	if m != nil && bytes > freeBytes {
+		held := int64(min(bytes, m.budgetBytes))
+		if err := m.budget.Acquire(held, m.done); err != nil {
+			return err
+		}
+		defer m.budget.Release(held)
 	}
-	held = int64(min(bytes, m.budgetBytes))
-	if m.budget.Acquire(held, nil) != nil {
-		invariant.Report("a wait for memory that cannot be canceled has failed")
-	}
-	return held
-}
-
-func (m *Memory) release(held int64) {
-	if held > 0 {
-		m.budget.Release(held)
-	}
+	convert()
+	return nil
 }

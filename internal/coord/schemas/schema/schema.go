@@ -66,6 +66,8 @@ type Schema interface {
 	// Example returns a value as one line of JSON that AppendPayload accepts. It shows optional
 	// fields, too, as far as recursion and size allow.
 	Example() ([]byte, error)
+	// Until returns the same schema for a request; see [Memory.Until].
+	Until(done <-chan struct{}) Schema
 }
 
 // Identity has texts that are equal for all spellings of a schema that Confluent's registry treats

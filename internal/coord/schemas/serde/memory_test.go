@@ -2,6 +2,7 @@ package serde
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"chronik/internal/base/memory"
 	"chronik/internal/base/record"
+	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas/schema"
 )
 
@@ -74,6 +76,36 @@ func TestNodesConvertLikeCommands(t *testing.T) {
 	}
 }
 
+func TestWaitForMemoryEndsWithTheRequest(t *testing.T) {
+	for kind, text := range growing {
+		synctest.Test(t, func(t *testing.T) {
+			m := schema.NewMemory(memory.Least)
+			s, large := parseWithin(t, m, kind, text), itemList("{}", 7000)
+			if kind == schema.JSON {
+				large = itemList("{}", 70_000)
+			}
+			payload, err := s.AppendPayload(nil, large, "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			go func() { _ = m.Run(32<<20, func() { time.Sleep(time.Hour) }) }()
+			synctest.Wait()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			ending := s.Until(ctx.Done())
+			if err := Encode(new(record.Record), Value, ID{Number: 1}, ending, large, ""); !errors.Is(err, wire.ErrCanceled) {
+				t.Errorf("%s: encoding: %v", kind, err)
+			}
+			if _, err := ending.AppendJSON(nil, payload); !errors.Is(err, wire.ErrCanceled) && kind != schema.JSON {
+				t.Errorf("%s: decoding: %v", kind, err)
+			}
+			if _, err := s.AppendPayload(nil, large, ""); err != nil {
+				t.Errorf("%s: another request: %v", kind, err)
+			}
+		})
+	}
+}
+
 func TestNodesRefuseWhatCannotFit(t *testing.T) {
 	m := schema.NewMemory(memory.Least)
 	wantLimit := func(what string, err error, text string) {
@@ -85,21 +117,32 @@ func TestNodesRefuseWhatCannotFit(t *testing.T) {
 	encode := func(s schema.Schema, text []byte) error {
 		return Encode(new(record.Record), Value, ID{Number: 1}, s, text, "")
 	}
-	tooMany := itemList("1", 2_500_000)
+	tooMany := itemList("1", 5_000_000)
 	for kind, text := range growing {
-		wantLimit(string(kind), encode(parseWithin(t, m, kind, text), tooMany), "half of the node's memory limit")
+		wantLimit(string(kind), encode(parseWithin(t, m, kind, text), tooMany), "more than the node's memory limit")
 	}
 	defaults := parseWithin(t, m, schema.Avro, growingAvro)
 	wantLimit("defaults", encode(defaults, itemList("{}", 9000)), "4 MiB as a payload")
 
 	// The library reads 1.0. It needs far more memory if each number is a message.
 	const start = `syntax = "proto3"; import "google/protobuf/wrappers.proto"; message All { `
-	fractions := itemList("1.0", 150_000)
+	fractions := itemList("1.0", 250_000)
 	wrapped := parseWithin(t, m, schema.Protobuf, start+"repeated google.protobuf.Int32Value items = 1; }")
-	wantLimit("wrapped numbers", encode(wrapped, fractions), "half of the node's memory limit")
+	wantLimit("wrapped numbers", encode(wrapped, fractions), "more than the node's memory limit")
 	plain := parseWithin(t, m, schema.Protobuf, start+"repeated int32 items = 1; google.protobuf.Int32Value n = 2; }")
 	if err := encode(plain, fractions); err != nil {
 		t.Errorf("plain numbers: %v", err)
+	}
+	// Neither a Struct elsewhere nor an Any around them makes numbers larger.
+	open := parseWithin(t, m, schema.Protobuf, `syntax = "proto3"; import "google/protobuf/any.proto"; `+
+		`import "google/protobuf/struct.proto"; `+
+		"message All { repeated int32 items = 1; google.protobuf.Struct s = 2; google.protobuf.Any any = 3; }")
+	inAny := `{"any":{"@type":"type.googleapis.com/All",` + string(fractions[1:]) + "}"
+	if err := errors.Join(encode(open, fractions), encode(open, []byte(inAny))); err != nil {
+		t.Errorf("numbers in an open schema: %v", err)
+	}
+	if err := encode(parseWithin(t, m, schema.JSON, growing[schema.JSON]), itemList("1", 1_500_000)); err != nil {
+		t.Errorf("a record that may take over half of the limit: %v", err)
 	}
 
 	messages := parseWithin(t, m, schema.Protobuf, growingProtobuf)

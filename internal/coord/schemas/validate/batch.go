@@ -25,6 +25,8 @@ type Batch struct {
 	steps  schema.Budget // the batch's budget before any work; see Steps
 	budget schema.Budget
 
+	done <-chan struct{} // see Until
+
 	failed bool
 	first  cause // the cause of the first failure, if failed is set
 	unsure bool
@@ -96,8 +98,12 @@ func (b *Batch) End() {
 		clear(p.others)
 	}
 	b.failed, b.unsure = false, false
+	b.done = nil
 	b.v.batches.Put(b)
 }
+
+// Until makes the batch fail instead of waiting for memory, once done is closed.
+func (b *Batch) Until(done <-chan struct{}) { b.done = done }
 
 // Steps returns the work for the batch so far.
 func (b *Batch) Steps() int64 { return int64(b.steps - b.budget) }
@@ -265,6 +271,8 @@ func (b *Batch) schema(p *part, context string, id serde.ID) (schema.Schema, err
 			"register the schema", p.which, id)
 	case err != nil:
 		return nil, b.refuse(badPayload, "the %s has the schema ID %s: %.300v", p.which, id, err)
+	case b.done != nil && p.Check == config.CheckPayload:
+		return s.Until(b.done), nil
 	}
 	return s, nil
 }

@@ -170,6 +170,7 @@ func (a *API) letterReader(r *web.Request, topic string) (*records.Reader, error
 	}
 	reader := a.ReaderOf(r.Client, t)
 	reader.Cut = letterBytes
+	reader.Gone = r.Context().Done()
 	return reader, nil
 }
 

@@ -126,6 +126,7 @@ func (a *API) accept(r *web.Request, parameters string) (*recordsRequest, error)
 	reader := a.ReaderOf(r.Client, t)
 	reader.Uncommitted, reader.Cut = query.uncommitted, query.cut
 	reader.Decoders, reader.ToEnd = query.decoders, query.toEnd
+	reader.Gone = r.Context().Done()
 	return &recordsRequest{API: a, Request: r, recordsQuery: query, topic: t, reader: reader}, nil
 }
 

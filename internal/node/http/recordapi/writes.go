@@ -130,7 +130,11 @@ func (q *writeRequest) Encoder(ref producer.SchemaRef) (*producer.Encoder, error
 	w.once.Do(func() { w.encoders = producer.NewEncoders(q.Schemas, clock.System{}) })
 	ctx, cancel := context.WithTimeout(q.r.Context(), web.ChangeMax)
 	defer cancel()
-	return w.encoders.Find(ctx, registrant{q.r.Client}, ref)
+	e, err := w.encoders.Find(ctx, registrant{q.r.Client}, ref)
+	if err == nil {
+		e.Until(q.r.Context().Done())
+	}
+	return e, err
 }
 
 // registrant is a client whose new schemas go to the audit log.

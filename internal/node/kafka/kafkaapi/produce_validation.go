@@ -33,10 +33,17 @@ func (p *produce) appendValid(partition *replica.Partition, r replica.AppendRequ
 	}
 	batch := p.h.Validator.Begin(partition.Topic(), rules, len(r.Batches))
 	defer batch.End()
+	awaited := p.req.Acks != 0 // otherwise a client may close its connection right after sending
+	if awaited {
+		batch.Until(p.turn.ctx.Done())
+	}
 	r.Inspector = batch
 	appended, err := partition.Append(r)
 	p.steps += batch.Steps()
 	if err != nil {
+		if awaited && p.turn.ctx.Err() != nil && errors.Is(err, kafka.ErrInvalidRecord) {
+			return appended, errHungUp // perhaps the check has not run
+		}
 		if batch.Unsure() && !p.caughtUp {
 			return appended, errUnsure
 		}

@@ -82,7 +82,7 @@ func expanders() []expander {
 		{"protobuf-fractions", "PROTOBUF", numbers, list("1.0", 220_000), nil, searches},
 		{"protobuf-values", "PROTOBUF", proto3 + "message All { google.protobuf.ListValue items = 1; int32 n = 2; }",
 			`{"n":1.0,` + list("1", 190_000)[1:], nil, survives},
-		{"protobuf-sparse", "PROTOBUF", sparse, list("{}", 300_000), message("", "\x0a\x00", 24_000), serves},
+		{"protobuf-sparse", "PROTOBUF", sparse, list("{}", 300_000), message("", "\x0a\x00", 24_000), searches},
 		{"protobuf-sparser", "PROTOBUF", sparse, "", message("", "\x0a\x00", 180_000), survives},
 		{"protobuf-pieces", "PROTOBUF", strings.ReplaceAll(sparse, "int32", "optional int32"),
 			"", message(inPieces, "\x0a\x02\x08\x01", 100_000), searches},

@@ -24,7 +24,7 @@ type Counts struct {
 	Hints    []string
 	Time     time.Duration
 
-	Undecodable int64 // the records that were read, but could not be decoded into fields
+	Undecodable int64 // the searched records that could not be decoded into fields
 }
 
 // Group counts the records that have one value in a field.

@@ -254,6 +254,7 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 	b := &x.builder
 	b.Reset(from)
 	d := x.s.newDecoder(id.Topic)
+	d.done = ctx.Done()
 	full := func() bool { return b.Blocks() >= x.s.blocksMax || len(d.uses) >= usesMax }
 	var invalid, undecoded error
 	var decoded record.View
@@ -271,6 +272,7 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 			}
 			undecoded = d.splitting(&x.words, func() {
 				x.words.Split(&decoded)
+				b.Undecodable(d.misfit, opaqueParts(&decoded, &x.words))
 				b.Add(&decoded, &x.words)
 			})
 			if full() {

@@ -77,6 +77,7 @@ func (c *scan) run(ctx context.Context) error {
 	}
 	c.files, c.decoder = files, c.s.newDecoder(c.part.id().Topic)
 	c.decoder.chosen = c.ask.Decoders
+	c.decoder.done = ctx.Done()
 	for c.part.From < c.part.To && !c.enough() {
 		if err := c.step(ctx); err != nil {
 			return err
@@ -182,6 +183,11 @@ func (c *scan) indexed(ctx context.Context, file indexFile, from, to kafka.Offse
 		return nil
 	}
 	for _, r := range ranges {
+		if r.undecodable > 0 && c.part.From <= r.from && r.to <= c.part.To {
+			c.answer.Undecodable += r.undecodable
+			c.advance(r.from, r.to, false)
+			continue
+		}
 		for {
 			from, to := max(r.from, c.part.From), min(r.to, c.part.To)
 			if from >= to {
@@ -200,10 +206,15 @@ func (c *scan) indexed(ctx context.Context, file indexFile, from, to kafka.Offse
 }
 
 // offsets is a range of offsets.
-type offsets struct{ from, to kafka.Offset }
+type offsets struct {
+	from, to kafka.Offset
+	// undecodable is above 0 for a range that need not be read: it has no match, and so many
+	// undecodable records.
+	undecodable int64
+}
 
-// matching returns the parts of [from, to) that may have matching records, in the order of the
-// search.
+// matching returns the parts of [from, to) that may have matching or undecodable records, in the
+// order of the search.
 func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error) {
 	r, err := index.Open(c.s.o.FS, path.Join(c.s.folder(c.part.id()).dir, file.name()))
 	if err != nil {
@@ -221,18 +232,31 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 	if err != nil {
 		return nil, err
 	}
+	undecodable, err := r.Undecodable(c.q.Documents())
+	if err != nil {
+		return nil, err
+	}
 	var ranges []offsets
 	start := r.Start
 	for i, b := range r.Blocks {
-		if found[i/8]>>(i%8)&1 == 1 && b.MaxTimestamp >= c.ask.Since && b.MinTimestamp < c.ask.Until && start < to && b.End > from {
-			next := offsets{max(from, start), min(to, b.End)}
-			if n := len(ranges); n > 0 && ranges[n-1].to == next.from { // merge, so that a batch that spans two blocks is read once
-				ranges[n-1].to = next.to
-			} else {
-				ranges = append(ranges, next)
-			}
-		}
+		next := offsets{from: max(from, start), to: min(to, b.End)}
+		whole := from <= start && b.End <= to && b.MinTimestamp >= c.ask.Since && b.MaxTimestamp < c.ask.Until
 		start = b.End
+		mayMatch := found[i/8]>>(i%8)&1 == 1
+		switch {
+		case next.from >= next.to || b.MaxTimestamp < c.ask.Since || b.MinTimestamp >= c.ask.Until:
+			continue
+		case !mayMatch && (undecodable[i] == 0 || c.ask.Key != nil): // the search for a key reports none
+			continue
+		case !mayMatch && whole: // otherwise only reading tells which of the records count
+			next.undecodable = int64(undecodable[i])
+		}
+		n := len(ranges)
+		if n > 0 && ranges[n-1].to == next.from && ranges[n-1].undecodable+next.undecodable == 0 {
+			ranges[n-1].to = next.to // so that a batch that spans two blocks is read once
+		} else {
+			ranges = append(ranges, next)
+		}
 	}
 	if !c.ask.Oldest {
 		slices.Reverse(ranges)

@@ -89,6 +89,10 @@ type decoder struct {
 	tooLarge bool // the reason is a limit, such as that of the node's memory
 
 	split splitSize // of json
+
+	// done ends the waits for memory. Whoever sets it must discard all results once it is closed.
+	done    <-chan struct{}
+	waiting [2]struct{ shared, until schema.Schema } // the last schema of each part, and its Until(done)
 }
 
 func (s *Service) newDecoder(topic kafka.TopicID) *decoder {
@@ -234,9 +238,13 @@ func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part
 		if err != nil {
 			return decoded, fmt.Errorf("%w: schema %v: %w", errRegistry, f.ID, err)
 		}
+		if last := &d.waiting[p]; last.shared != s {
+			last.shared, last.until = s, s.Until(d.done)
+		}
+		s = d.waiting[p].until
 		text, err := f.AppendFields(d.buffers[p][:0], s)
 		split := d.split.plus(text)
-		if err != nil || len(text) > jsonMax || d.s.splitting.Admit(split.bytes()) != nil {
+		if err != nil || len(text) > jsonMax || d.s.splitting.Admit(idleBytes+split.bytes()) != nil {
 			d.misfit = true
 			d.tooLarge = d.tooLarge || err == nil || errors.Is(err, schema.ErrLimit)
 			continue

@@ -57,7 +57,7 @@ type Result struct {
 	Hints   []string  // about the query (query.Query.HintsAfter), and about open transactions
 	Time    time.Duration
 
-	Undecodable int64 // the records that were read, but could not be decoded into fields
+	Undecodable int64 // the searched records that could not be decoded into fields
 }
 
 // Covered is a range of offsets that was searched.

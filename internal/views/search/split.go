@@ -13,8 +13,12 @@ import (
 // splitter's memory is dropped afterwards.
 
 const (
-	// The memory for a word, for a field, and for the texts of a member if the JSON has escapes.
-	splitWordBytes, splitFieldBytes, splitEscapedBytes = 24, 32, 128
+	// The memory for a word, for a field, and for the text of a name or scalar if the JSON has escapes.
+	splitWordBytes, splitFieldBytes, splitTextBytes = 24, 32, 32
+	// splitCopies is how often the JSON may be in memory meanwhile.
+	splitCopies = 3
+	// idleBytes is the memory that the node needs beside the record.
+	idleBytes = 64 << 20
 	// splitKeptBytes is the memory that a splitter may take at once, and keep.
 	splitKeptBytes = 8 << 20
 	// collectShare is the part of the memory limit that does not fit on top of the garbage.
@@ -24,11 +28,10 @@ const (
 )
 
 // splitSize estimates what splitting a record yields. It is zero for a small record.
-type splitSize struct{ words, fields, escaped int }
+type splitSize struct{ words, fields, texts, json int }
 
-// bytes adds a quarter, because the JSON is in memory too.
 func (s splitSize) bytes() int {
-	return (s.words*splitWordBytes + s.fields*splitFieldBytes + s.escaped*splitEscapedBytes) / 4 * 5
+	return s.words*splitWordBytes + s.fields*splitFieldBytes + s.texts*splitTextBytes + s.json*splitCopies
 }
 
 // plus returns the size with one more decoded key or value.
@@ -47,14 +50,15 @@ func (s splitSize) plus(json []byte) splitSize {
 	values := jsonscan.ValuesAtMost(json)
 	s.fields += values
 	if bytes.IndexByte(json, '\\') >= 0 {
-		s.escaped += values
+		s.texts += values + bytes.Count(json, []byte(`":`))
 	}
+	s.json += len(json)
 	return s
 }
 
 // splitter is implemented by text.Splitter and by query.Scanner.
 type splitter interface {
-	Grow(words, fields int)
+	Grow(words, fields, texts int)
 	Shrink()
 }
 
@@ -65,12 +69,12 @@ func (d *decoder) splitting(s splitter, use func()) error {
 		use()
 		return nil
 	}
-	return d.s.splitting.Run(d.split.bytes(), func() {
+	return d.s.splitting.Until(d.done).Run(d.split.bytes(), func() {
 		const others = 16 << 10 // of headers, and of a part that was not counted
 		if limit := int(d.s.o.Memory); limit > 0 && d.split.bytes() > limit/collectShare {
 			runtime.GC() // the collector would begin only after the allocation
 		}
-		s.Grow(d.split.words+others, d.split.fields+others)
+		s.Grow(d.split.words+others, d.split.fields+others, d.split.texts+others)
 		defer s.Shrink()
 		use()
 	})

@@ -2,13 +2,27 @@ package search
 
 import (
 	"fmt"
+	"slices"
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/record"
+	"chronik/internal/views/search/index"
+	"chronik/internal/views/search/text"
 )
 
 // A record is undecodable if it does not fit its schema, or if the query names a field in a key or
 // value that is not JSON. Such a record may be one that the user wants, so answers count them.
+
+// opaqueParts returns the parts of a split record in which no field can be looked up.
+func opaqueParts(v *record.View, words *text.Splitter) (parts index.Documents) {
+	if slices.Contains(words.Opaque, text.Key) && !text.IsBare(v.Key) {
+		parts |= index.InKey
+	}
+	if slices.Contains(words.Opaque, text.Value) && !text.IsBare(v.Value) {
+		parts |= index.InValue
+	}
+	return parts
+}
 
 // noteUndecodable notes a record of the current read, once.
 func (c *scan) noteUndecodable(v *record.View) {
@@ -43,6 +57,6 @@ func undecodableHints(n int64) []string {
 	if n == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s that the search read could not be decoded into fields: %s",
+	return []string{fmt.Sprintf("%s could not be decoded into fields: %s",
 		human.Count(n, "record"), undecodableCauses)}
 }

@@ -45,11 +45,16 @@ type Builder struct {
 	lacks  bool // the last block has a record whose words are unknown
 	size   int  // the size of the keys and values in the last block
 	batch  int32
+
+	undecodable Undecodable // of the last block
 }
 
 // Reset empties the builder for a new range of offsets that begins at start.
 func (b *Builder) Reset(start kafka.Offset) {
-	b.Records, b.Bytes, b.start, b.blocks, b.batch = 0, 0, start, b.blocks[:0], 0
+	b.Records, b.Bytes = 0, 0
+	b.start = start
+	b.blocks = b.blocks[:0]
+	b.batch = 0
 	b.Schemas = nil
 	b.fields.reset()
 	b.next()
@@ -59,7 +64,11 @@ func (b *Builder) Reset(start kafka.Offset) {
 func (b *Builder) next() {
 	b.open = Filter{}
 	b.fields.next()
-	b.block, b.filled, b.lacks, b.size = Block{Bytes: b.batch}, false, false, 0
+	b.block = Block{Bytes: b.batch}
+	b.filled = false
+	b.lacks = false
+	b.undecodable = Undecodable{}
+	b.size = 0
 }
 
 // Batch announces that the next records belong to a batch of this size.
@@ -83,9 +92,11 @@ func (b *Builder) Add(r *record.View, words *text.Splitter) {
 	b.open.Add(words)
 	b.fields.add(words)
 	if !b.filled {
-		b.block.MinTimestamp, b.block.MaxTimestamp, b.filled = r.Timestamp, r.Timestamp, true
+		b.block.MinTimestamp, b.block.MaxTimestamp = r.Timestamp, r.Timestamp
+		b.filled = true
 	}
-	b.block.MinTimestamp, b.block.MaxTimestamp = min(b.block.MinTimestamp, r.Timestamp), max(b.block.MaxTimestamp, r.Timestamp)
+	b.block.MinTimestamp = min(b.block.MinTimestamp, r.Timestamp)
+	b.block.MaxTimestamp = max(b.block.MaxTimestamp, r.Timestamp)
 	b.Records++
 	if b.size += len(r.Key) + len(r.Value); b.open.full() || b.size >= blockMax {
 		b.end(r.Offset + 1)
@@ -102,6 +113,7 @@ func (b *Builder) end(next kafka.Offset) {
 	if b.lacks {
 		b.values[n] = appendMark(b.values[n], lacksWords)
 	}
+	b.values[n] = b.undecodable.appendTo(b.values[n])
 	b.next()
 }
 
@@ -111,7 +123,8 @@ func (b *Builder) put(block Block, bits *[filterWords]uint64) (n int) {
 		b.filters = append(b.filters, new([filterWords]uint64))
 		b.values = append(b.values, nil)
 	}
-	*b.filters[n], b.values[n] = *bits, b.values[n][:0]
+	*b.filters[n] = *bits
+	b.values[n] = b.values[n][:0]
 	b.blocks = append(b.blocks, block)
 	return n
 }

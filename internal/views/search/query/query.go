@@ -42,6 +42,17 @@ func (q *Query) Matches(words *text.Splitter, partition int32) bool {
 // ReadsValue reports whether the value of a record can decide if the record matches.
 func (q *Query) ReadsValue() bool { return q.readsValue }
 
+// Documents returns the parts of a record in which the query names fields.
+func (q *Query) Documents() (named index.Documents) {
+	if slices.Contains(q.documents, text.Key) {
+		named |= index.InKey
+	}
+	if slices.Contains(q.documents, text.Value) {
+		named |= index.InValue
+	}
+	return named
+}
+
 // Expression returns the query in the form that a partition's index evaluates. It is index.None if
 // no record of the partition can match.
 func (q *Query) Expression(partition int32) index.Expression {
@@ -68,7 +79,7 @@ type Scanner struct {
 }
 
 // Grow makes room for splitting the next record.
-func (s *Scanner) Grow(words, fields int) { s.words.Grow(words, fields) }
+func (s *Scanner) Grow(words, fields, texts int) { s.words.Grow(words, fields, texts) }
 
 // Shrink drops the memory that a large record has left.
 func (s *Scanner) Shrink() { s.words.Shrink() }

@@ -75,8 +75,10 @@ func (s *Splitter) reset() {
 }
 
 // Grow makes room for the next record. Growing step by step would take twice the memory.
-func (s *Splitter) Grow(words, fields int) {
-	s.Words, s.Fields = slices.Grow(s.Words[:0], words), slices.Grow(s.Fields[:0], fields)
+func (s *Splitter) Grow(words, fields, texts int) {
+	s.Words = slices.Grow(s.Words[:0], words)
+	s.Fields = slices.Grow(s.Fields[:0], fields)
+	s.texts = slices.Grow(s.texts[:0], texts)
 }
 
 // Shrink drops the memory that a large record has left.

@@ -69,7 +69,7 @@ type Reader struct {
 	InPlace bool
 	// ToEnd makes Each look for the records of a time range up to the end of each partition.
 	ToEnd bool
-	// Gone is closed when the client no longer waits for the response; it may be nil. Unlike the time
+	// Gone is closed when the client no longer waits for a response; it may be nil. Unlike the time
 	// limit of a page, it ends the wait for the memory to decode a record.
 	Gone <-chan struct{}
 

@@ -13,7 +13,7 @@ import (
 // splitter's memory is dropped afterwards.
 
 const (
-	// The memory for a word, for a field, and for the text of a name or scalar if the JSON has escapes.
+	// The memory for a word, a field, and the text of a name or scalar if the JSON has escapes.
 	splitWordBytes, splitFieldBytes, splitTextBytes = 24, 32, 32
 	// splitCopies is how often the JSON may be in memory meanwhile.
 	splitCopies = 3

@@ -13,7 +13,7 @@ type CountView struct {
 	Histogram    CountHistogram  `json:"histogram"`
 	Milliseconds float64         `json:"milliseconds"` // duration of the count
 	Hints        []string        `json:"hints,omitempty"`
-	// Undecodable is the number of records that were read, but could not be decoded into fields.
+	// Undecodable is the number of searched records that could not be decoded into fields.
 	Undecodable int64 `json:"undecodable,omitempty"`
 }
 

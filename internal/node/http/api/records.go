@@ -284,7 +284,7 @@ type SearchView struct {
 	// WithoutIndex are the topics without chronik.search=true, whose records were all read.
 	WithoutIndex []string `json:"without_index"`
 	Milliseconds float64  `json:"milliseconds"` // duration of the search
-	// Undecodable is the number of records that were read, but could not be decoded into fields.
+	// Undecodable is the number of searched records that could not be decoded into fields.
 	Undecodable int64 `json:"undecodable,omitempty"`
 	// Hints are sentences about parts of the query that probably do not mean what the user
 	// intended, and about records that an open transaction holds back.

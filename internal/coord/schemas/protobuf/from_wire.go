@@ -28,6 +28,7 @@ type wireWriter struct {
 	out     []byte
 	end     int // the length of out at which it gives up
 	gaveUp  bool
+	fields  int         // the values of all messages, which no stack exceeds
 	values  []wireValue // a stack with the values of the messages that are being written
 	entries []mapEntry  // likewise for maps
 }
@@ -47,6 +48,10 @@ var wireWriters = sync.Pool{New: func() any { return new(wireWriter) }}
 // stackMax is the size of the largest stacks that are reused.
 const stackMax = 1 << 14
 
+// stackHuge is the size at which a stack grows for the last time. Further steps would leave more
+// garbage than a small node has room for.
+const stackHuge = 1 << 19
+
 // appendFromWire appends a message that c has checked, or reports that the library must do that.
 // It also gives up soon after most bytes. numbers is as in fieldWriter.
 func appendFromWire(dst []byte, c *checker, message []byte, numbers bool, most int) (_ []byte, ok bool) {
@@ -56,6 +61,7 @@ func appendFromWire(dst []byte, c *checker, message []byte, numbers bool, most i
 	w := wireWriters.Get().(*wireWriter)
 	*w = wireWriter{layouts: c.layouts, numbers: numbers, out: dst, values: w.values, entries: w.entries}
 	w.end = len(dst) + most
+	w.fields = c.size.fields
 	w.message(c.layout, message)
 	out, ok := w.out, !w.gaveUp
 	if cap(w.values)+cap(w.entries) <= stackMax {
@@ -95,6 +101,9 @@ func (w *wireWriter) push(l *layout, b []byte) []wireValue {
 		}
 		b = b[n:]
 		sorted = sorted && (len(w.values) == start || w.values[len(w.values)-1].index <= v.index)
+		if len(w.values) == stackHuge {
+			w.values = slices.Grow(w.values, max(w.fields-stackHuge, 0))
+		}
 		w.values = append(w.values, v)
 	}
 	if !sorted {

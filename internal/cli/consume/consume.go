@@ -61,8 +61,8 @@ TOPIC/PARTITION@OFFSET prints that record, and fails if there is none. With -n,
 
 With --share, the group is a share group, whose members read the topics as a
 queue. Consume accepts each record that it has printed, and releases the others.
-Records piped to a command such as head are accepted even if it never shows
-them, so limit them with -n. 'chronik group config' sets where the group starts.
+In a pipe, a record counts as printed once the next command has read it.
+'chronik group config' sets where the group starts.
 
 When consume reads up to the end of the topic, it prints all records or fails:
 it waits during leader elections and restarts, and lists the missing offsets if
@@ -239,6 +239,7 @@ func runConsume(cmd *cobra.Command, c *connect.Flags, p *consumeFlags, topics []
 		flags: p, topics: topics, timeout: c.Timeout, client: client, ids: map[string]kadm.TopicID{},
 		out: bufio.NewWriterSize(output.Raw(cmd.OutOrStdout()), 64<<10), print: d.before(ctx, print),
 		rest: rest, note: say, past: map[fetch.TopicPartition]export.Run{},
+		pipe: pipeOf(output.Unchecked(cmd.OutOrStdout())),
 	}
 	if p.group == "" && !p.bounded() && len(p.partition) == 0 {
 		r.known = parts

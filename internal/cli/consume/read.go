@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -136,6 +137,7 @@ type reading struct {
 
 	ids        map[string]kadm.TopicID // topic IDs by name; set with --share
 	idsChecked time.Time
+	pipe       *os.File // the output, if it is a pipe; see pipe.go
 }
 
 // pollMax is how long to wait for records before checking why none arrive.

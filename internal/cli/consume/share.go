@@ -118,34 +118,32 @@ func (a *acknowledgements) flush(ctx context.Context, client *kgo.Client, timeou
 	return nil
 }
 
-// takeShared prints fetched records, accepts those that have reached the output, and releases the
-// others. It reports whether --count is reached.
+// takeShared prints fetched records, accepts those that the output's reader has got, and releases
+// the others. It reports whether --count is reached.
 func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done bool, err error) {
-	for record := range fetches.RecordsAll() {
-		if err = r.print(r.out, record); err == nil {
-			// Flush each record at once, so that a slow reader of the output does not let the locks
-			// of printed records expire.
-			err = r.out.Flush()
-		}
-		if err != nil {
-			break
-		}
-		record.Ack(kgo.AckAccept)
-		r.printed++
-		if done = r.printed == r.flags.count; done {
-			break
-		}
+	h := r.newHandover(fetches.Records())
+	for len(h.held) > 0 && !done && err == nil && (h.blind || ctx.Err() == nil) {
+		err = h.pass(ctx)
+		done = err == nil && r.printed == r.flags.count
 	}
-	r.client.MarkAcks(kgo.AckRelease)
-	if errors.Is(err, syscall.EPIPE) {
-		r.note("the output was closed after %s, which count as done even if nothing has read them; -n takes a number of records",
-			human.Count(r.printed, "record"))
+	if len(h.held) > 0 {
+		r.client.MarkAcks(kgo.AckRelease, h.held...)
 	}
 	if failed := r.flags.acks.flush(ctx, r.client, r.timeout); failed != nil {
 		if done || ctx.Err() != nil {
 			return done, failed
 		}
 		r.note("%v", failed) // this happens after a leader change, for example
+	}
+	if err == nil && !done && r.pipe != nil {
+		_, err = drained(r.pipe, 0) // without a reader, another fetch would only use up deliveries
+	}
+	switch {
+	case errors.Is(err, syscall.EPIPE):
+		r.note("the output was closed after %s; those count as done, and the others stay in the queue",
+			human.Count(r.printed, "record"))
+	case errors.Is(err, context.Canceled):
+		return true, nil
 	}
 	return done, err
 }

@@ -1,0 +1,115 @@
+package consume
+
+import (
+	"context"
+	"io"
+	"os"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/pace"
+)
+
+// A write to a pipe succeeds whether or not anything will read it, and head discards what it has
+// read beyond its count. So a member of a share group writes one record at a time, and accepts it
+// once the pipe is empty again. Meanwhile it renews its locks.
+
+const (
+	// quickLooks is how often a pipe is checked within microseconds. Go's timers are too coarse for
+	// that, and would limit a fast reader to a thousand records a second.
+	quickLooks = 20
+	quickStep  = 5 * time.Microsecond
+	// readerPatience limits the wait for a reader after an interrupt, and with --count, whose
+	// caller may read only after the command has ended.
+	readerPatience = time.Second
+)
+
+// pipeOf returns an output if it is a pipe, and otherwise nil.
+func pipeOf(out io.Writer) *os.File {
+	if f, ok := out.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeNamedPipe != 0 {
+			return f
+		}
+	}
+	return nil
+}
+
+// handover passes the records of one fetch to the reader of the output.
+type handover struct {
+	*reading
+	held    []*kgo.Record // those that are not accepted yet
+	renewAt time.Time
+	blind   bool // the records count as read once they are written
+}
+
+func (r *reading) newHandover(records []*kgo.Record) *handover {
+	h := &handover{reading: r, held: records, blind: r.pipe == nil}
+	h.scheduleRenewal()
+	return h
+}
+
+func (h *handover) scheduleRenewal() {
+	if len(h.held) > 0 {
+		h.renewAt = time.Now().Add(time.Until(h.held[0].AcquisitionDeadline()) / 2)
+	}
+}
+
+// pass prints the next record, and accepts it once it has been read.
+func (h *handover) pass(ctx context.Context) error {
+	if err := h.awaitReader(ctx); err != nil { // the pipe may still have the header of a CSV file
+		return err
+	}
+	if err := h.print(h.out, h.held[0]); err != nil {
+		return err
+	}
+	if err := h.out.Flush(); err != nil {
+		return err
+	}
+	if err := h.awaitReader(ctx); err != nil {
+		return err
+	}
+	h.held[0].Ack(kgo.AckAccept)
+	h.held = h.held[1:]
+	h.printed++
+	return nil
+}
+
+// awaitReader waits until the pipe is empty, or waiting has become pointless.
+func (h *handover) awaitReader(ctx context.Context) error {
+	began := time.Now()
+	for looks := 0; !h.blind; looks++ {
+		var wait time.Duration
+		if looks < quickLooks {
+			wait = time.Duration(looks) * quickStep
+		} else {
+			time.Sleep(pace.Backoff(time.Millisecond, 20*time.Millisecond, (looks-quickLooks)/8))
+		}
+		if empty, err := drained(h.pipe, wait); empty {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		switch late := time.Since(began) >= readerPatience; {
+		case late && ctx.Err() != nil:
+			return ctx.Err()
+		case late && h.flags.count > 0:
+			h.blind = true
+		case !time.Now().Before(h.renewAt):
+			h.renew(ctx)
+		}
+	}
+	return nil
+}
+
+// renew renews the locks of the held records. If the group does not allow that, they must be
+// accepted before the locks expire, or they would be printed again and again.
+func (h *handover) renew(ctx context.Context) {
+	// A refused renewal would fail the other acknowledgements in its request.
+	if err := h.flags.acks.flush(ctx, h.client, h.timeout); err != nil {
+		h.note("%v", err)
+	}
+	h.client.MarkAcks(kgo.AckRenew, h.held...)
+	h.blind = h.flags.acks.flush(ctx, h.client, h.timeout) != nil
+	h.scheduleRenewal()
+}

@@ -1,0 +1,105 @@
+//go:build !portable
+
+package nodes
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"chronik/internal/testing/clitest"
+	"chronik/internal/testing/clitest/harness"
+)
+
+// pipeline runs a command whose output is a pipe. It returns a function that reads what the pipe
+// has, without blocking, since that would stop the fake time. end closes the reader, and returns
+// the command's messages.
+func pipeline(t testing.TB, args string) (read func() string, end func() string) {
+	var fds [2]int
+	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC); err != nil {
+		t.Fatal(err)
+	}
+	if err := unix.SetNonblock(fds[0], true); err != nil {
+		t.Fatal(err)
+	}
+	var messages bytes.Buffer
+	code := make(chan int, 1)
+	go func() {
+		out := os.NewFile(uintptr(fds[1]), "pipe")
+		defer out.Close()
+		code <- harness.Execute(t.Context(), strings.Fields(args), strings.NewReader(""), out, &messages)
+	}()
+	read = func() string {
+		b := make([]byte, 4096)
+		n, _ := unix.Read(fds[0], b) // -1 if the pipe is empty
+		return string(b[:max(n, 0)])
+	}
+	return read, func() string {
+		_ = unix.Close(fds[0])
+		select {
+		case got := <-code:
+			if got != 0 {
+				t.Errorf("exit code %d: %s", got, &messages)
+			}
+		case <-time.After(time.Minute):
+			t.Fatal("the command has not ended with its reader")
+		}
+		return messages.String()
+	}
+}
+
+func TestQueueConsumeIntoAPipe(t *testing.T) {
+	const consume = "consume jobs --share -g workers"
+	// A slow worker outlasts the locks of 30 s.
+	for reader, pause := range map[string]time.Duration{"head": 5 * time.Second, "slow worker": 40 * time.Second} {
+		t.Run(reader, func(t *testing.T) {
+			clitest.Bubble(t, func(t testing.TB) {
+				addr := workersNode(t)
+				harness.RunSteps(t, addr, []harness.Step{{Stdin: "a\nb\nc\nd\n", Args: "produce jobs"}})
+				read, end := pipeline(t, consume)
+				for _, want := range []string{"a\n", "b\n"} {
+					time.Sleep(pause)
+					if got := read(); got != want {
+						t.Errorf("the pipe has %q, want %q", got, want)
+					}
+				}
+				if messages := end(); !strings.Contains(messages, "closed after 2 records") || strings.Count(messages, "\n") != 1 {
+					t.Errorf("messages: %s", messages)
+				}
+				harness.RunSteps(t, addr, []harness.Step{{Args: consume + " -n 2", Want: "=c\nd\n"}})
+			})
+		})
+	}
+}
+
+// A program may wait for the end of the command before it reads, and a group may forbid renewals.
+func TestQueueConsumeDoesNotAlwaysWaitForItsReader(t *testing.T) {
+	for name, c := range map[string]struct{ flags, renews string }{
+		"count":      {" -n 3", "true"},
+		"no renewal": {"", "false"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			clitest.Bubble(t, func(t testing.TB) {
+				addr := workersNode(t)
+				harness.RunSteps(t, addr, []harness.Step{
+					{Args: "group config workers -c share.renew.acknowledge.enable=" + c.renews},
+					{Stdin: "a\nb\nc\n", Args: "produce jobs"},
+				})
+				read, end := pipeline(t, "consume jobs --share -g workers"+c.flags)
+				time.Sleep(time.Minute)
+				if got := read(); got != "a\nb\nc\n" {
+					t.Errorf("the pipe has %q", got)
+				}
+				end()
+				harness.RunSteps(t, addr, []harness.Step{
+					{Stdin: "d\n", Args: "produce jobs"},
+					{Args: "consume jobs --share -g workers -n 1", Want: "=d\n"},
+				})
+			})
+		})
+	}
+}

@@ -370,16 +370,14 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 	e := s.excerpts.Get().(*excerpt)
 	defer s.excerpts.Put(e)
 	invalid, removed, before := kafka.NoOffset, int64(0), c.count
-	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: wall.Now(s.opts.Clock), findRemoved: !p.holds(&next.rules)}
+	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: wall.Now(s.opts.Clock)}
+	scanner.findRemoved = next.retried || !p.holds(&next.rules)
 	err := scanner.scan(e, next, &read)
 	if err == nil && len(e.removed) > 0 {
 		if err := p.askHolds(ctx, &next.rules); err != nil { // Java's consumer would throw on this error
 			p.warn("cannot ask the coordinator whether compaction waits for a share group; its members wait", "error", err)
 			read.Records.Release()
 			return next.first, nil
-		}
-		if p.holds(&next.rules) {
-			e.removed = e.removed[:0]
 		}
 	}
 	if err == nil {
@@ -388,6 +386,9 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 				e.end = e.first
 				chans.Signal(f.wake)
 				return
+			}
+			if p.holds(&next.rules) {
+				e.removed = w.retriedIn(e.removed)
 			}
 			// A session that ends after this check releases its records under the same mutex.
 			if invalid, removed = w.learn(e); !f.session.hasEnded() && ctx.Err() == nil && !f.awaitsWriteLocked(p) && !f.yielding {

@@ -17,7 +17,8 @@ import (
 // window.trim counts the unfinished offsets below it. Compaction leaves gaps, if the group does not
 // hold retention (config.HoldKey), and window.learn counts the unfinished offsets in them. If a
 // group holds retention, any gaps that it meets are older than its start offset, and do not count
-// as a loss.
+// as a loss. A retried record is the exception: nothing held it before its retry, so a compaction
+// that was running then, or one on another replica, may have removed it.
 //
 // A window only learns of a gap when a member fetches that far, which may be days later. So after
 // each compaction the leader also counts the gaps ahead of the group, and reports them at once.

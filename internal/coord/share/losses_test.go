@@ -85,3 +85,17 @@ func TestGapIsNotPassedWithoutTheCoordinator(t *testing.T) {
 		r.equal(r.service.Stats().Removed, 2)
 	})
 }
+
+// A replica may have compacted the log before the retry, and lead it afterwards. The other gaps
+// are older than the group, which holds retention.
+func TestCompactedRetryIsALoss(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.produce(3, 3)
+		r.stored = State{End: 3}.AppendTo(nil)
+		r.equal(r.redeliver(letter(0, 0), letter(1, 0)), "[redelivered redelivered]")
+		r.compact(1, 4)
+		r.elect()
+		r.client("a").fetch(9)
+		r.equal(r.service.Stats().Removed, 1)
+	})
+}

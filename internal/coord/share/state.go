@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/cursor"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 )
 
 // Key names a share partition: one partition as one group reads it.
@@ -70,6 +71,11 @@ func (s State) Start() kafka.Offset {
 		return s.Runs[0].First
 	}
 	return s.End
+}
+
+// Archiving returns the runs whose dead letters are yet to be written.
+func (s State) Archiving() []Run {
+	return lists.Filter(s.Runs, func(r Run) bool { return r.Cause != NoCause })
 }
 
 // Lag returns the number of unfinished offsets from logStart to logEnd.

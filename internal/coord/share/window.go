@@ -314,7 +314,7 @@ func (w *window) survey() *totals {
 	if w.surveyed {
 		return t
 	}
-	*t = totals{fresh: lane{start: w.end}, retried: lane{start: w.end}}
+	*t = totals{fresh: lane{start: w.end, open: w.end}, retried: lane{start: w.end, open: w.end}}
 	w.surveyed = true
 	w.markBehind()
 	for i := range w.spans {
@@ -322,6 +322,11 @@ func (w *window) survey() *totals {
 		l := w.laneOf(s)
 		l.spans++
 		l.start = min(l.start, s.First)
+		if s.Cause == NoCause {
+			l.open = min(l.open, s.First)
+		} else if s.First < l.open {
+			l.leading += s.Len()
+		}
 		switch {
 		case s.lock != nil:
 			t.locked += s.Len()
@@ -406,10 +411,11 @@ func (w *window) inspectable(i int) bool {
 
 // room returns how many more offsets the window may take, or the limit that it has reached. In
 // Kafka's window, finished offsets after the start count, too. With delays or key order they do
-// not, because one record must not hold up all others. Retried records never count.
+// not, because one record must not hold up all others. Retried records never count. Nor do the
+// offsets that follow only unwritten dead letters, which a reset can leave far behind.
 func (w *window) room() (int64, Limit) {
 	t := &w.survey().fresh
-	used := int64(w.end - t.start)
+	used := t.leading + int64(w.end-t.open)
 	if w.inspects() || w.rules.Backoff > 0 {
 		used = t.held + t.waiting
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"chronik/internal/base/kafka"
-	"chronik/internal/base/lists"
 	"chronik/internal/base/pace"
 )
 
@@ -207,9 +206,7 @@ func (w *window) archive(s *span) {
 }
 
 // archiving returns the ranges of records whose dead letters are yet to be written.
-func (w *window) archiving() []Run {
-	return lists.Filter(w.state().Runs, func(r Run) bool { return r.Cause != NoCause })
-}
+func (w *window) archiving() []Run { return w.state().Archiving() }
 
 // lettersWritten finishes the offsets below end, whose dead letters are written. runs is an earlier
 // result of archiving.

@@ -15,6 +15,7 @@ type plan struct {
 	rules   config.ShareGroups
 	// localStart is the first offset on the disk; earlier records are in the bucket.
 	localStart kafka.Offset
+	retried    bool // the window has retried records
 }
 
 // inspectAhead is the minimum number of new offsets that one read takes if the records' keys or
@@ -46,6 +47,7 @@ func (w *window) plan(from kafka.Offset, n int64) (p plan, ok bool) {
 		add(w.end, min(n, room), w.inspects())
 	}
 	p.rules = w.rules
+	p.retried = w.totals.retried.spans > 0
 	return p, ok
 }
 

@@ -15,6 +15,8 @@ const MaxRetriedRuns = 10_000
 // stop all new records.
 type lane struct {
 	start       kafka.Offset // the first offset, or the window's end if there is none
+	open        kafka.Offset // like start, but after the leading spans that wait for dead letters
+	leading     int64        // the offsets in those spans
 	spans       int
 	held        int64 // the offsets that are locked or wait for their dead letters
 	waiting     int64 // the offsets that are neither held nor delayed
@@ -36,6 +38,18 @@ func (w *window) hasRetried() bool {
 		}
 	}
 	return false
+}
+
+// retriedIn returns the parts of the ranges that belong to retried spans.
+func (w *window) retriedIn(ranges []offsets) (parts []offsets) {
+	for _, r := range ranges {
+		for i := w.search(r.first); i < len(w.spans) && w.spans[i].First < r.end; i++ {
+			if s := &w.spans[i]; s.Retry > 0 {
+				parts = append(parts, offsets{max(r.first, s.First), min(r.end, s.End)})
+			}
+		}
+	}
+	return parts
 }
 
 // redeliver makes the records of r's letters unfinished again. outcomes has Redelivered for each

@@ -216,12 +216,17 @@ func (t Table) Write(op Op, writes []Write) []int16 {
 	return codes
 }
 
-// Reset makes the group start a partition at an offset. A negative offset removes the state.
+// Reset makes the group start a partition at an offset. Earlier records that wait for their dead
+// letters keep waiting. A negative offset removes the state.
 func (t Table) Reset(op Op, tp kafka.TopicPartition, start kafka.Offset) {
 	t.AddTopic(op, tp.Topic)
 	if s, ok := t.state(tp); start >= 0 {
+		next := share.State{End: start}
+		if ok {
+			next.Runs = s.decoded().Below(start).Archiving()
+		}
 		s.fenceWriters(op)
-		s.written, s.origin, s.encoded = op.Millis(), byClient, share.State{End: start}.AppendTo(nil)
+		s.written, s.origin, s.encoded = op.Millis(), byClient, next.AppendTo(nil)
 		s.deliveredFrom = start
 		s.unseenEpoch = 0
 		t.put(op, tp, s)
@@ -374,7 +379,7 @@ func (t Table) PendingLetters() (keys []share.Key) {
 	for _, id := range t.Topics() {
 		for _, p := range slices.Sorted(maps.Keys(t.topics[id].states)) {
 			s := t.topics[id].states[p]
-			if slices.ContainsFunc(s.decoded().Runs, func(r share.Run) bool { return r.Cause != share.NoCause }) {
+			if len(s.decoded().Archiving()) > 0 {
 				keys = append(keys, share.Key{Group: t.group, Partition: kafka.TopicPartition{Topic: id, Partition: p}})
 			}
 		}

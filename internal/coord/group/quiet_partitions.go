@@ -62,27 +62,17 @@ func (m *Machine) findQuiet(group, topic string, q *quietTopic) {
 	if q.again = q.asking; q.asking {
 		return
 	}
-	topics := m.topics()
-	id, _ := topics.ID(topic)
-	var wanted []kafka.TopicPartition
-	for p := range topics.Partitions(topic) {
-		tp := kafka.TopicPartition{Topic: id, Partition: p}
+	wanted := slices.DeleteFunc(m.withoutOffset(group, topic), func(tp kafka.TopicPartition) bool {
 		_, known := q.empty[tp]
-		if _, own := topics.Epochs(tp); own && !known && m.offset(group, topic, p) == nil {
-			wanted = append(wanted, tp)
-		}
-	}
+		return known
+	})
 	if wanted = m.assignedOf(group, topic, wanted); len(wanted) == 0 {
 		q.answered = true
 		return
 	}
 	q.asking = true
 	m.askBounds(wanted, func(tx *coordinator.Tx, found map[kafka.TopicPartition]logs.Bounds) {
-		for tp, b := range found { // map order does not matter here
-			if b.Start == b.End {
-				put(&q.empty, tp, b.Start)
-			}
-		}
+		q.addEmpty(found)
 		q.asking, q.answered = false, len(found) == len(wanted)
 		if q.committed {
 			m.startQuiet(tx, group, topic, q)
@@ -92,6 +82,28 @@ func (m *Machine) findQuiet(group, topic string, q *quietTopic) {
 		}
 		q.committed = q.committed && q.asking
 	})
+}
+
+// withoutOffset returns the partitions of a topic in which a group has no offset, apart from those
+// that are copied from another cluster.
+func (m *Machine) withoutOffset(group, topic string) (all []kafka.TopicPartition) {
+	topics := m.topics()
+	id, _ := topics.ID(topic)
+	for p := range topics.Partitions(topic) {
+		tp := kafka.TopicPartition{Topic: id, Partition: p}
+		if _, own := topics.Epochs(tp); own && m.offset(group, topic, p) == nil {
+			all = append(all, tp)
+		}
+	}
+	return all
+}
+
+func (q *quietTopic) addEmpty(found map[kafka.TopicPartition]logs.Bounds) {
+	for tp, b := range found { // map order does not matter here
+		if b.Start == b.End {
+			put(&q.empty, tp, b.Start)
+		}
+	}
 }
 
 // assignedOf removes the partitions of a topic that no member has. A custom assignor may leave some

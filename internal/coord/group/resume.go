@@ -24,6 +24,10 @@ import (
 //     once it exists, so it does not count as new (new_partitions.go).
 //
 // Just before the pause ends, both get the offset of the oldest record.
+//
+// Members may also subscribe to an older topic during the pause. An empty partition then gets its
+// start offset at once, which is right for any auto.offset.reset. For one with records, the right
+// offset depends on that setting, which no request shows. The resume names such partitions.
 
 // prepareWait bounds PrepareResume, because a pause must be able to end without a coordinator.
 const prepareWait = 5 * time.Second
@@ -38,6 +42,8 @@ type Overtaken struct {
 type Resumption struct {
 	Started   []Position // in partitions that were created during the pause
 	Overtaken []Overtaken
+	// Uncommitted are the partitions in which members will start by auto.offset.reset.
+	Uncommitted []kafka.TopicPartition
 }
 
 // PrepareResume makes a paused group continue at the oldest record wherever its members would
@@ -60,6 +66,7 @@ func (s *Service) PrepareResume(ctx context.Context, id string, finder *logs.Fin
 	for _, tp := range status.Uncommitted {
 		uncommitted[tp] = true
 	}
+	var done Resumption
 	var wanted []kafka.TopicPartition
 	for _, name := range slices.Concat(status.Topics, status.Awaiting) {
 		topic, _ := topics.ID(name)
@@ -67,8 +74,14 @@ func (s *Service) PrepareResume(ctx context.Context, id string, finder *logs.Fin
 			tp := kafka.TopicPartition{Topic: topic, Partition: p}
 			if !uncommitted[tp] || topics.Created(name, p) > pausedAt && !topics.Restored(name, p) {
 				wanted = append(wanted, tp)
+			} else {
+				done.Uncommitted = append(done.Uncommitted, tp)
 			}
 		}
+	}
+	if len(done.Uncommitted) > 0 && !dryRun {
+		s.opts.Logger.Warn("a paused group has no offsets in some partitions, and may skip their records",
+			"group", id, "topic", topicName(topics, done.Uncommitted[0].Topic), "partitions", len(done.Uncommitted))
 	}
 	op := &Operation{Group: []byte(id), DryRun: dryRun}
 	found := finder.AtLeaders(ctx, wanted)
@@ -85,12 +98,29 @@ func (s *Service) PrepareResume(ctx context.Context, id string, finder *logs.Fin
 		unchecked = kafka.ErrLeaderNotAvailable.With("no leader has responded for %s", human.Count(n, "partition"))
 	}
 	if len(op.Starts)+len(op.Oldest) == 0 {
-		return Resumption{}, unchecked
+		return done, unchecked
 	}
 	if status, err = s.Operate(ctx, op); err != nil {
-		return Resumption{}, err
+		return done, err
 	}
-	return Resumption{Started: op.Starts, Overtaken: status.Overtaken}, unchecked
+	done.Started = op.Starts
+	done.Overtaken = status.Overtaken
+	return done, unchecked
+}
+
+// startEmpty gives the empty partitions of a topic their start offsets, unless they have an offset.
+func (m *Machine) startEmpty(group, topic string) {
+	wanted := m.withoutOffset(group, topic)
+	if m.askBounds == nil || len(wanted) == 0 {
+		return
+	}
+	m.askBounds(wanted, func(tx *coordinator.Tx, found map[kafka.TopicPartition]logs.Bounds) {
+		if m.checkHasOffsets(group) == nil {
+			var q quietTopic
+			q.addEmpty(found)
+			m.startQuiet(tx, group, topic, &q)
+		}
+	})
 }
 
 // overtaken returns the committed offsets of a paused group that lie before the oldest records. An

@@ -77,12 +77,15 @@ func (a *attendance) hadMembers(group string, millis int64) bool {
 }
 
 // naming must be called before the members of a group subscribe to topics. It commits the start
-// offsets of the young ones.
+// offsets of the young ones, and in a paused group those of empty partitions.
 func (m *Machine) naming(tx *coordinator.Tx, group string, names []string) {
 	m.subscribing(tx, names)
 	for _, name := range names {
 		if _, young := m.youngTo(tx, group, name); young && !m.reads(group, name) && m.hasCommitted(group) {
 			m.startFrom(tx, group, name, 0)
+		}
+		if m.isPaused(group) {
+			m.startEmpty(group, name)
 		}
 	}
 }

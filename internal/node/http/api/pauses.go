@@ -7,6 +7,7 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/base/shell"
 )
 
 // Pause says who has paused a group, and until when.
@@ -66,6 +67,8 @@ type PauseState struct {
 	Handover
 	// Overtaken are the offsets that a resume moves, because the records there were deleted.
 	Overtaken []OvertakenOffset `json:"overtaken,omitempty"`
+	// Uncommitted are the partitions, as TOPIC/PARTITION, that a resume leaves without an offset.
+	Uncommitted []string `json:"uncommitted,omitempty"`
 	// Unknown has sentences about why further members may not have stopped, or about what a resume
 	// could not check.
 	Unknown []string `json:"unknown,omitempty"`
@@ -88,6 +91,12 @@ func (v *PauseState) ResumeEffects(dryRun bool) []string {
 		})
 		all = append(all, "unread records were deleted in "+human.List(lost, 10)+
 			"; the group continues with the oldest ones that remain")
+	}
+	if len(v.Uncommitted) > 0 && v.Before != nil {
+		all = append(all, fmt.Sprintf("the group starts by auto.offset.reset in %s, where it has no offset; "+
+			"`latest` skips the records of the pause, which "+
+			"`chronik group reset-offsets %s --topic TOPIC --to @%s --running --yes` delivers",
+			human.List(v.Uncommitted, 10), shell.Word(v.Group), v.Before.Since.UTC().Format(time.RFC3339)))
 	}
 	return append(all, v.Unknown...)
 }

@@ -186,6 +186,11 @@ func (a *API) prepareResume(ctx context.Context, r *web.Request, v *api.PauseSta
 			v.Started = append(v.Started, p)
 		}
 	}
+	for _, tp := range done.Uncommitted {
+		if p, shown := place(group.Position{Partition: tp}); shown {
+			v.Uncommitted = append(v.Uncommitted, fmt.Sprintf("%s/%d", p.Topic, p.Partition))
+		}
+	}
 	for _, o := range done.Overtaken {
 		if p, shown := place(o.Position); shown {
 			moved := api.OvertakenOffset{Topic: p.Topic, Partition: p.Partition, From: o.From, To: p.Offset}

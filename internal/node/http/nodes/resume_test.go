@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -115,14 +116,45 @@ func TestResumeReadsATopicCreatedDuringThePause(t *testing.T) {
 		n := c.Nodes[0]
 		n.Change(t, "POST /v1/topics", `{"name": "old", "partitions": 1}`)
 		nodetest.ProduceAll(t, c.producer, "old", 5, 7)
+		time.Sleep(time.Minute)
 		n.Change(t, "PUT /v1/group-pauses/g", "")
 		n.Change(t, "POST /v1/topics", `{"name": "new", "partitions": 1}`)
 		nodetest.ProduceAll(t, c.producer, "new", 0, 2)
 		member := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("jobs", "old", "new"), fromLatest())
 		wantReceived(t, member, "")
-		n.Change(t, "DELETE /v1/group-pauses/g", "")
+		nodetest.ProduceAll(t, c.producer, "old", 7, 8)
+		effects := n.Change(t, "DELETE /v1/group-pauses/g", "").Pause.ResumeEffects(false)
+		advice := regexp.MustCompile(`auto.offset.reset in old/0.* --to (\S+) --running --yes`).FindStringSubmatch(
+			strings.Join(effects, "\n"))
+		if advice == nil {
+			t.Fatalf("the resume does not name the partition without an offset: %q", effects)
+		}
 		wantReceived(t, member, "01")
+		n.Change(t, "PATCH /v1/offsets/g",
+			`{"to": "`+advice[1]+`", "topics": ["old"], "running": true, "with_unread": true}`)
+		wantReceived(t, member, "7")
 	})
+}
+
+func TestResumeReadsAnEmptyTopicAddedDuringThePause(t *testing.T) {
+	for protocol, options := range map[string][]kgo.Opt{
+		"classic":  {kgo.Balancers(kgo.RangeBalancer())},
+		"consumer": {kgo.ServerSideBalancer()},
+	} {
+		nodetest.Sub(t, protocol, func(t *testing.T) {
+			c := newPauseCluster(t, 1, false)
+			n := c.Nodes[0]
+			n.Change(t, "POST /v1/topics", `{"name": "old", "partitions": 1}`)
+			n.Change(t, "PUT /v1/group-pauses/g", "")
+			member := c.Client(append(options, kgo.ConsumerGroup("g"), kgo.ConsumeTopics("jobs", "old"), fromLatest())...)
+			wantReceived(t, member, "")
+			nodetest.ProduceAll(t, c.producer, "old", 0, 2)
+			if effects := n.Change(t, "DELETE /v1/group-pauses/g", "").Pause.ResumeEffects(false); len(effects) > 0 {
+				t.Errorf("the resume reports %q", effects)
+			}
+			wantReceived(t, member, "01")
+		})
+	}
 }
 
 func TestPausedGroupDoesNotExpire(t *testing.T) {

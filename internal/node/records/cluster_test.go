@@ -68,6 +68,7 @@ func (c *cluster) reader() *Reader {
 	s := New(Options{Codecs: c.codecs, Clock: clock.System{}, HasRegistry: func() bool { return false }})
 	return s.Reader(Topic{
 		Name: "t", ID: kafka.TopicID{1}, Call: c.call, Leader: func(p int32) kafka.BrokerID { return kafka.BrokerID(p + 1) },
+		LeaderEpoch: func(int32) kafka.LeaderEpoch { return 0 },
 		Partitions: func() int32 {
 			c.mu.Lock()
 			defer c.mu.Unlock()

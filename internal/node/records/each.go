@@ -27,6 +27,7 @@ func (r *Reader) Each(ctx context.Context, g *Range, visit func(partition int32,
 	if err != nil {
 		return err
 	}
+	g.Since = untimed.Since // it may only have placed the spans that start AtEnd
 	for _, p := range parts {
 		if p.err != nil {
 			return fmt.Errorf("partition %d: %w", p.Partition, p.err)

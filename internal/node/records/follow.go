@@ -164,6 +164,9 @@ func (f *follower) watch(p *part) {
 	if p.deleted > 0 {
 		warn("%d offsets were deleted before they were read", p.deleted)
 	}
+	if p.estimated {
+		warn("it was unavailable when the stream began, so it starts by its records' timestamps")
+	}
 	if p.end >= 0 {
 		if p.end < h.end && p.end < p.From {
 			warn("the end has moved back from offset %d to %d, as after an unclean election", h.end, p.end)

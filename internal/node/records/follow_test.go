@@ -104,6 +104,31 @@ func TestFollow(t *testing.T) {
 	})
 }
 
+// Only this node cannot reach the leader, so the leader epoch stays. Once the partition has its
+// start, the time no longer matters: an added partition is read whole.
+func TestFollowPartitionThatIsUnreachableAtFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		add := func(p int32, age time.Duration) { c.add(p, record.None, 0, 0, time.Now().Add(-age).UnixMilli()) }
+		add(0, time.Second)
+		c.before = func(node kafka.BrokerID, _ kmsg.Request) error {
+			return map[kafka.BrokerID]error{1: errors.New("down")}[node]
+		}
+		g := c.whole(false)
+		g.Spans[0].From = AtEnd
+		f := c.follow(g, 0)
+		defer f.stop()
+		time.Sleep(2 * time.Second)
+		f.after(func() {
+			add(0, 0)
+			c.logs = append(c.logs, &testLog{})
+			add(1, time.Hour)
+			c.before = nil
+		}, "0@1 1@0", "partition 0: it was unavailable when the stream began")
+		f.after(func() { c.logs = append(c.logs, &testLog{}); add(2, time.Hour) }, "2@0", "")
+	})
+}
+
 func TestFollowAtRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)

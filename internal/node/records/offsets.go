@@ -24,6 +24,7 @@ type part struct {
 	start, end kafka.Offset // the log start and end offsets; -1 if unknown
 	from, to   kafka.Offset // the offsets of the span that can be read now
 	deleted    int64        // number of offsets in the span that were already deleted
+	estimated  bool         // the span's start was just chosen by time; see ends.go
 	err        error
 }
 
@@ -40,20 +41,14 @@ func (r *Reader) resolve(ctx context.Context, g *Range, starts bool) ([]*part, e
 	those := func(wanted func(*part) bool) []*part {
 		return slices.DeleteFunc(slices.Clone(parts), func(p *part) bool { return p.err != nil || !wanted(p) })
 	}
+	since, until := g.listedTimes()
+	if g.startsAtEnd() { // Since does not apply to added partitions then
+		since = NoTime
+	}
 	// Ask for the end before searching by time. If the search then finds no record, there is none
 	// below this end.
-	r.list(ctx, parts, latest, func(p *part, o kafka.Offset) {
-		if p.end = o; p.From == AtEnd {
-			p.From = o
-		}
-	})
-	since, until := g.listedTimes()
-	r.list(ctx, those(func(p *part) bool { return p.From == Open && since != NoTime }), since,
-		func(p *part, o kafka.Offset) {
-			if p.From = o; o < 0 {
-				p.From = p.end
-			}
-		})
+	r.listEnds(ctx, g, parts)
+	r.list(ctx, those(func(p *part) bool { return p.From == Open && since != NoTime }), since, (*part).startAt)
 	r.list(ctx, those(func(p *part) bool { return p.To == Open && until != NoTime }), until,
 		func(p *part, o kafka.Offset) { p.To = max(o, Open) })
 	r.list(ctx, those(func(p *part) bool { return starts || p.From == Open }), earliest,

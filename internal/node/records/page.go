@@ -10,10 +10,12 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/base/wall"
 	"chronik/internal/node/http/api"
 )
 
@@ -31,7 +33,7 @@ type Limits struct {
 // are in the order of their timestamps; those of one partition always keep the order of their
 // offsets. Page fails only if no partition can be read.
 func (r *Reader) Page(ctx context.Context, g *Range, limits Limits) (*api.RecordsView, error) {
-	atTop := g.Newest && g.open()
+	atTop, began := g.Newest && g.open(), wall.Now(r.o.Clock)
 	parts, err := r.resolve(ctx, g, true)
 	if err != nil {
 		return nil, err
@@ -41,7 +43,7 @@ func (r *Reader) Page(ctx context.Context, g *Range, limits Limits) (*api.Record
 		view.Partitions[i] = api.PartitionRead{Partition: p.Partition, From: p.from, To: p.to}
 	}
 	if atTop {
-		view.Newer = after(parts, g.All).Cursor(r.topic.ID)
+		view.Newer = after(parts, g.All, began).Cursor(r.topic.ID)
 	}
 	best := &selection{limits: limits}
 	r.collect(ctx, parts, g.Newest, best)
@@ -88,13 +90,14 @@ func unreadable(gaps []api.Gap, first error) error {
 }
 
 // after returns the range of the records that will be appended after the current end offsets of
-// parts.
-func after(parts []*part, all bool) *Range {
+// parts, which were asked for at a time.
+func after(parts []*part, all bool, asked time.Time) *Range {
 	g := &Range{All: all, Since: NoTime, Until: NoTime}
 	for _, p := range parts {
 		span := Span{p.Partition, p.end, Open}
 		if p.end < 0 {
 			span.From = AtEnd
+			g.Since = asked.UnixMilli()
 		}
 		g.Spans = append(g.Spans, span)
 	}

@@ -15,7 +15,7 @@ const (
 	// Open marks a start or end of a [Span] that is not fixed yet. The bound is later resolved from
 	// the range's times, or else from the partition's start or end.
 	Open kafka.Offset = -1
-	// AtEnd makes a span start at the partition's end, as of the first read.
+	// AtEnd makes a span start at the partition's end, as of the first read; see ends.go.
 	AtEnd kafka.Offset = -2
 	// NoTime means that a range has no time limit on that side.
 	NoTime int64 = -1

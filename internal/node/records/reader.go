@@ -49,6 +49,8 @@ type Topic struct {
 	Partitions func() int32
 	// Leader returns the current leader of a partition, or NoLeader.
 	Leader func(partition int32) kafka.BrokerID
+	// LeaderEpoch returns the current leader epoch of a partition, or NoLeaderEpoch.
+	LeaderEpoch func(partition int32) kafka.LeaderEpoch
 	// Call runs a request on a node as the client.
 	Call func(ctx context.Context, node kafka.BrokerID, req kmsg.Request) (kmsg.Response, error)
 	// SeesSchema reports whether the client may read the schema that an ID names in a subject; nil
@@ -81,6 +83,8 @@ type Reader struct {
 	patience patience
 	registry registryState
 	turn     turn
+
+	firstEpochs map[int32]kafka.LeaderEpoch // at the first read of the spans that start AtEnd
 }
 
 // Reader returns a reader that reads only committed records, and does not cut them.

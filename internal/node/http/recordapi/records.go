@@ -190,6 +190,12 @@ func (a *API) ReaderOf(who web.Client, t *metadata.Topic) *records.Reader {
 			}
 			return kafka.NoLeader
 		},
+		LeaderEpoch: func(partition int32) kafka.LeaderEpoch {
+			if p := a.Metadata.Image().Partition(t.TopicPartition(partition)); p != nil {
+				return p.LeaderEpoch
+			}
+			return kafka.NoLeaderEpoch
+		},
 		Call: who.Call,
 	}
 	if a.Kafka.Authorizer != nil {

@@ -22,7 +22,8 @@ import (
 //
 // That alone would keep the groups of a compacted topic forever. So offsets also expire once their
 // whole group has had no members and no new records in the log for Limits.MaxIdle. That counts from
-// the record's timestamp, not from the commit time, so a restore starts the period again.
+// the record's timestamp, not from the commit time, so a restore starts the period again. By
+// default, a limited number of groups is exempt; see expiry_spared.go.
 //
 // Commits of versions 2 to 4 can have an expiry time of their own. Offsets of a rebalancing classic
 // group do not expire, nor does a retry position (retries.go). A group without members and offsets
@@ -55,7 +56,7 @@ func (m *Machine) scheduleExpiry(tx *coordinator.Tx) {
 	if every := m.limits().OffsetsRetentionCheck; every > 0 {
 		tx.After(expiryKey, every, func(tx *coordinator.Tx) {
 			m.expireProducers(tx.Confirmed().UnixMilli())
-			m.expireGroups(tx, m.groupIDs())
+			m.expireGroups(tx, m.groupIDs(), m.spared())
 		})
 	}
 }
@@ -65,7 +66,7 @@ const stepGroups = 500
 
 // expireGroups checks groups in steps, and then schedules the next check. Each step looks up a
 // topic's settings once: a lookup for each old offset would stall commits for seconds.
-func (m *Machine) expireGroups(tx *coordinator.Tx, ids []string) {
+func (m *Machine) expireGroups(tx *coordinator.Tx, ids []string, spared map[groupTopic]bool) {
 	limits := m.limits()
 	limits.DataRetention = oncePerTopic(limits.DataRetention)
 	if limits.MaxIdle != nil {
@@ -73,10 +74,10 @@ func (m *Machine) expireGroups(tx *coordinator.Tx, ids []string) {
 	}
 	for i, id := range ids {
 		if i == stepGroups || tx.Appended() >= stepRecords {
-			tx.After(expiryKey, 0, func(tx *coordinator.Tx) { m.expireGroups(tx, ids[i:]) })
+			tx.After(expiryKey, 0, func(tx *coordinator.Tx) { m.expireGroups(tx, ids[i:], spared) })
 			return
 		}
-		m.expireGroup(tx, id, &limits)
+		m.expireGroup(tx, id, &limits, spared)
 	}
 	m.scheduleExpiry(tx)
 }
@@ -93,7 +94,7 @@ func oncePerTopic(lookup func(topic string) time.Duration) func(string) time.Dur
 	}
 }
 
-func (m *Machine) expireGroup(tx *coordinator.Tx, id string, limits *Limits) {
+func (m *Machine) expireGroup(tx *coordinator.Tx, id string, limits *Limits, spared map[groupTopic]bool) {
 	g := m.groupOf(id)
 	if g == nil || m.paused != nil && m.paused(id) {
 		return
@@ -107,7 +108,7 @@ func (m *Machine) expireGroup(tx *coordinator.Tx, id string, limits *Limits) {
 			return false
 		case limits.Follows && c.origin == byFollowing:
 			return false
-		case abandoned[topic]:
+		case abandoned[topic] && !spared[groupTopic{id, topic}]:
 			return true
 		case !ok || g.subscribesTo(topic):
 			return false

@@ -51,6 +51,8 @@ type Limits struct {
 	// MaxIdle returns how long a group without members and commits keeps its offsets in a topic;
 	// negative if unlimited. A nil function counts as unlimited.
 	MaxIdle func(topic string) time.Duration
+	// SparesIdle is true if MaxIdle is the default, which applies only where idle groups pile up.
+	SparesIdle bool
 	// HasRecord reports whether a partition may have the record at an offset. A nil function counts
 	// as always false.
 	HasRecord func(kafka.TopicPartition, kafka.Offset) bool

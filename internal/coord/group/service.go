@@ -116,6 +116,7 @@ func (s *Service) limits() Limits {
 		OffsetMetadataMax: min(c.OffsetMetadataMaxBytes, wire.StringMax),
 		RecordMaxBytes:    s.bounds().record, Consumer: s.consumerLimits,
 		DataRetention: s.dataRetention, MaxIdle: s.maxIdle, HasRecord: s.opts.HasRecord, Share: s.shareLimits,
+		SparesIdle: c.GroupMaxIdle == 0,
 
 		LastingMoves: s.opts.Store.Image().Has(compat.LastingMoves),
 		Departures:   s.opts.Store.Image().Has(compat.Departures),

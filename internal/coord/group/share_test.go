@@ -222,7 +222,7 @@ func TestShareGroupAfterOffsetsOfATransaction(t *testing.T) {
 			_, err = r.m.TxnCommit(tx, commit)
 			r.is(err, nil)
 		})
-		r.Do(func(tx *coordinator.Tx) { r.m.expireGroup(tx, "g", new(r.m.limits())) })
+		r.Do(func(tx *coordinator.Tx) { r.m.expireGroup(tx, "g", new(r.m.limits()), nil) })
 		r.equal(r.beat("a", 0, "t"), "GROUP_ID_NOT_FOUND")
 		r.is(r.reset(0, 1), kafka.ErrGroupIDNotFound)
 		r.Do(func(tx *coordinator.Tx) {

@@ -29,6 +29,8 @@ var (
 	Lineages      = from(19, "restores and standbys that know where the histories of two leaders part")
 	LastingPurges = from(19, "purges of cut-off records that outlast a change of leader")
 
+	LowDisks = from(19, "retention that waits for a stalled backup or table while the disks have room")
+
 	ColumnRewrites = from(19, "rewriting a table's column of any size when its type changes")
 	LatestTables   = from(19, "`chronik.table.latest`")
 

@@ -110,8 +110,8 @@ type Deps struct {
 	// RecoverySyncs is the largest number of logs that crash recovery syncs before the start
 	// continues; see store.Options.
 	RecoverySyncs int
-	// Unmounted returns a mount point at or above dir that is listed in /etc/fstab but is not
-	// mounted, or "" if there is none. nil disables the check.
+	// Unmounted returns a mount point at or above dir that the system should have mounted but has
+	// not, or "" if there is none. nil disables the check.
 	Unmounted func(dir string) string
 	// DiskOf returns the block device of a directory. With nil, the node reads no counts of it.
 	DiskOf func(dir string) (vfs.Disk, error)
@@ -229,6 +229,7 @@ type Broker struct {
 	recovery   recovery // tracks the replicas that have yet to catch up; see InSync
 	outlook    outlook  // the forecasts of the disks
 	shortages  sync.Map // the last shortage of each broker, by ID
+	lowDisks   sync.Map // when each broker last said that it is low on space, by ID
 	uploading  sync.Map // the last uploads of each broker, by ID
 
 	stopping, servedInCluster bool // BeginStop was called; at that time, the node was a ready member of a cluster

@@ -197,7 +197,8 @@ func (b *Broker) startUploads(context.Context) error {
 				}
 			}
 		},
-		Backups: b.backups, Disk: b.store, Short: b.short, Shares: startedLater{b},
+		TableEnd: func(id kafka.TopicPartition) kafka.Offset { return b.patience(id).TableEnd },
+		Backups:  b.backups, Disk: b.store, Short: b.short, Shares: startedLater{b},
 		Clock: b.deps.Clock, Logger: b.logger("tier"),
 	})
 	b.undo = undo.New(undo.Options{

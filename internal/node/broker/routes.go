@@ -64,7 +64,7 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 		Forecasts: b.outlook.forecasts, Console: b.advertisedConsole,
 		Checks: []diagnosis.Check{
 			bucket.CheckHealth, racks.CheckHealth, tables.CheckHealth, links.CheckHealth, groups.CheckHealth,
-			groups.CheckBehind, b.clockCheck(), b.checkLostMetadata,
+			groups.CheckBehind, b.clockCheck(), b.checkLostMetadata, b.checkRetention,
 			b.checkClusterPort, b.checkOpenMetrics, b.checkTokensOfOthers,
 			b.checkRivals, b.checkExpected, b.checkVoters, b.checkForcedSyncs, b.checkInvariants, b.checkPanics,
 		},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
@@ -13,7 +14,8 @@ import (
 // A node that is short of space tells all others each second, because three of their decisions
 // depend on it. A leader uploads a tiered partition early if any replica is short. Early deletion
 // asks which replicas can still take records. And records of deletions stay out of the metadata
-// while any node lives on its reserve. Package space explains the states of a disk.
+// while any node lives on its reserve. A node that is only low on space says so too, which ends the
+// waits of retention. Package space explains the states of a disk.
 const (
 	shortInterval = time.Second
 	shortLasts    = 3 * shortInterval
@@ -23,6 +25,7 @@ const (
 const (
 	noticeFull = 1 << iota
 	noticeExhausted
+	noticeOnlyLow // the disk is not short of space; needs compat.LowDisks
 )
 
 // shortage is the latest notice from a node that is short of space.
@@ -57,19 +60,29 @@ func decodeShortage(body []byte, at time.Time) shortage {
 
 // shareShortage runs on every node, also without peers.
 func (b *Broker) shareShortage(ctx context.Context) {
-	note := func(id kafka.BrokerID, body []byte) { b.shortages.Store(id, decodeShortage(body, b.deps.Clock.Now())) }
+	note := func(id kafka.BrokerID, body []byte) {
+		now := b.deps.Clock.Now()
+		b.lowDisks.Store(id, now)
+		if len(body) < 2 || body[1]&noticeOnlyLow == 0 {
+			b.shortages.Store(id, decodeShortage(body, now))
+		}
+	}
 	if b.peers != nil {
 		b.peers.OnNotify(peer.ShortDisk, func(from peer.Identity, body []byte) { note(from.Broker, body) })
 		b.peers.OnNotify(peer.Uploading, b.noteUploads)
 	}
 	for clock.Sleep(ctx, b.deps.Clock, shortInterval) {
-		own := b.diskOf(b.id)
-		if !b.store.Space().Lacks() && !own.Exhausted {
+		own, img := b.diskOf(b.id), b.controller.Image()
+		var body []byte
+		switch disk := b.store.Space(); {
+		case disk.Lacks() || own.Exhausted:
+			body = encodeShortage(own)
+		case disk.Low() && img.Has(compat.LowDisks):
+			body = []byte{0, noticeOnlyLow}
+		default:
 			continue
 		}
-		body := encodeShortage(own)
 		note(b.id, body)
-		img := b.controller.Image()
 		for other := range img.Brokers() {
 			if other.ID != b.id && b.peers != nil {
 				b.peers.Notify(other.ID, peer.ShortDisk, body) // if it is dropped, the next one follows
@@ -90,6 +103,12 @@ func (b *Broker) shortageOf(id kafka.BrokerID) (_ replica.Disk, short bool) {
 func (b *Broker) short(id kafka.BrokerID) bool {
 	_, short := b.shortageOf(id)
 	return short
+}
+
+// low reports whether a broker has just said that its disk is low on space, or worse.
+func (b *Broker) low(id kafka.BrokerID) bool {
+	at, ok := b.lowDisks.Load(id)
+	return ok && b.deps.Clock.Now().Sub(at.(time.Time)).Abs() < shortLasts
 }
 
 // diskOf is replica.Options.Disks.

@@ -298,11 +298,11 @@ func TestIdleBackup(t *testing.T) {
 	})
 }
 
-// Retention and compaction continue while the bucket is away, but tombstones stay. The backup
-// begins anew afterwards.
+// Compaction continues while the bucket is away, and so does retention after backup.keep.ms, but
+// tombstones stay. The backup begins anew afterwards.
 func TestCopiesAfterOutage(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		c := newCopying(t, nil, "backup.enable=true")
+		c := newCopying(t, nil, "backup.enable=true", "backup.keep.ms=60000")
 		c.create("state")
 		c.create("plain", "retention.ms=60000")
 		nodetest.Produce(t, c.Node, "plain", 0, 5)

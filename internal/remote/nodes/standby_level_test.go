@@ -112,7 +112,7 @@ var copiedState = map[string]leveled{
 
 // notCopied has the features of which a standby stores no state of its primary, by the reason.
 var notCopied = map[string]string{
-	"only for a cluster's own disks and nodes": "RecentSnapshots UploadProgress SpanHeads Refills LastingPurges",
+	"only for a cluster's own disks and nodes": "RecentSnapshots LowDisks UploadProgress SpanHeads Refills LastingPurges",
 	"only in the bucket":                       "MissingObjects ConcurrentPacks Lineages ExactColumns ColumnRewrites",
 	"about members, which reports lack":        "RunningMoves LoweredOffsets LastingMoves Departures",
 	"the controller drops it below its level":  "PasswordGenerations CredentialOrigins",

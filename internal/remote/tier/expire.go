@@ -37,6 +37,9 @@ func (r *pass) expire(ctx context.Context) error {
 	_, pending := r.log.SplitSize(tier.End)
 	limit := retention{now: wall.Confirmed(r.m.o.Clock), millis: c.RetentionMillis, bytes: c.RetentionBytes, excess: tier.Bytes + pending - c.RetentionBytes}
 	limit.held = func(end kafka.Offset) bool { return r.m.o.Shares.Held(r.id, end) < end }
+	if tableEnd := r.m.o.TableEnd; tableEnd != nil {
+		limit.tableEnd = new(tableEnd(r.id))
+	}
 	if h := &r.head; h.Key != "" && h.Start <= tier.Start && tier.Start < h.End && !limit.expires(h, h.MaxTimestamp) {
 		return nil
 	}
@@ -95,9 +98,14 @@ type retention struct {
 	// held reports whether a share group still needs records below an offset; such records stay
 	// even if they are older than millis.
 	held func(end kafka.Offset) bool
+	// tableEnd is the first offset that stays for a table, whatever the limits; nil for none.
+	tableEnd *kafka.Offset
 }
 
 func (l *retention) expires(o *format.Object, lastTime int64) bool {
+	if l.tableEnd != nil && o.End > *l.tableEnd {
+		return false
+	}
 	return l.bytes >= 0 && l.excess >= o.Bytes || l.millis >= 0 && l.now.UnixMilli()-lastTime > l.millis && !l.held(o.End)
 }
 

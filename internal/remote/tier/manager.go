@@ -88,6 +88,8 @@ type ManagerOptions struct {
 	Peers      peer.Endpoint // nil on a node without a cluster listener
 	Clock      clock.Clock
 	Logger     *slog.Logger
+	// TableEnd returns the first offset that retention must keep for a table. It may be nil.
+	TableEnd func(kafka.TopicPartition) kafka.Offset
 	// Skipped returns the offsets of a partition's objects that a restore has not used. It may be
 	// nil.
 	Skipped func(context.Context, kafka.TopicPartition) ([]metadata.OffsetRange, error)

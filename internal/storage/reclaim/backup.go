@@ -21,7 +21,8 @@ import (
 // publish).
 
 // copyWait, plus three intervals between uploads of recent records, is how long compaction and
-// retention wait for a copy in the bucket that has stopped growing.
+// deletions wait for a copy in the bucket that has stopped growing. Retention waits longer while
+// the disks have room (wait.go).
 const copyWait = time.Minute
 
 // fullCopyWait is how long retention waits for it on a disk that is nearly full.
@@ -69,13 +70,17 @@ func (n *node) unsavedFrom(p Partition, start kafka.Offset, full bool) kafka.Off
 	switch {
 	case start <= end:
 	case n.waitedFor(p, end) || full && n.stuckAt(p, end) >= fullCopyWait:
-		n.o.Logger.Warn("retention deletes records that are not in the bucket, and cannot be restored",
-			"partition", p.Name(), "from", int64(max(end, p.LogStart())), "to", int64(start))
+		n.warnUnsaved(p, end, start)
 		return NoHold
 	default:
 		p.State().retentionDue.Store(true) // see SetCopyEnd and Relief.Run
 	}
 	return end
+}
+
+func (n *node) warnUnsaved(p Partition, copyEnd, start kafka.Offset) {
+	n.o.Logger.Warn("retention deletes records that are not in the bucket, and cannot be restored",
+		"partition", p.Name(), "from", int64(max(copyEnd, p.LogStart())), "to", int64(start))
 }
 
 // waitedFor reports whether the log's copy in the bucket has been stuck at end for so long that the

@@ -1,6 +1,7 @@
 // Package reclaim decides when the partitions of a node give space back. It has four jobs:
 //
-//   - [Retention] proposes to delete the records that have expired.
+//   - [Retention] proposes to delete the records that have expired. It waits for queues, and
+//     for the backup and the table (wait.go).
 //   - [Compactor] schedules and paces compaction.
 //   - [Eraser] rewrites a log's first segment without its deleted records.
 //   - [Relief] makes room on a disk that is short of space, with the other three first. As the last

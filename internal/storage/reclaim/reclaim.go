@@ -103,7 +103,7 @@ type State struct {
 	uncleanable atomic.Int64              // when to retry a failed compaction, in Unix nanoseconds; or 0
 }
 
-// Options are the surroundings of the jobs. Only Held and Uploading may be nil.
+// Options are the surroundings of the jobs. Only Held, Patience and Uploading may be nil.
 type Options struct {
 	NodeID  int32
 	FS      vfs.FS
@@ -116,6 +116,8 @@ type Options struct {
 	// Held is called before retention by time, or compaction, deletes a partition's records below
 	// end. It returns the first offset that must be kept, or end if all may go.
 	Held func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
+	// Patience says whether retention may wait for the backup and the table. It must not block.
+	Patience func(kafka.TopicPartition) Patience
 	// Uploading reports whether the leader's upload of a partition makes progress.
 	Uploading func(kafka.TopicPartition) bool
 	// Stop is closed to end the jobs. Background counts the goroutines that they start.

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wall"
 	"chronik/internal/storage/log"
+	"chronik/internal/storage/space"
 )
 
 // retentionPause delays a check that was requested by a new segment, because more requests may
@@ -27,6 +28,7 @@ type Retention struct {
 	*node
 	wake        chan struct{} // some partitions may be due before the next regular check
 	holdsTiered atomic.Bool   // see HoldTiered
+	waits       waits
 }
 
 // Run calls checkAll at each interval, which must call Check for each partition. In between, it
@@ -34,10 +36,14 @@ type Retention struct {
 func (rt *Retention) Run(interval time.Duration, checkAll func()) {
 	t := rt.o.Clock.NewTicker(interval)
 	defer t.Stop()
+	review := rt.o.Clock.NewTicker(space.CheckInterval)
+	defer review.Stop()
 	for {
 		select {
 		case <-t.C():
 			checkAll()
+		case <-review.C():
+			rt.reviewWaits()
 		case <-rt.wake:
 			rt.pause(retentionPause)
 			rt.retainDue()
@@ -119,6 +125,9 @@ func (rt *Retention) Check(p Partition) {
 
 // Leads is called when this node has become a partition's leader.
 func (rt *Retention) Leads(p Partition) {
+	if c := p.Config(); c.Undoable || c.Table { // the last leader may have waited for them
+		rt.waits.set(p, Wait{backlog: true})
+	}
 	if p.State().lowered.Load() { // the last leader may not have got to it
 		rt.Soon(p)
 	}
@@ -139,15 +148,20 @@ func (rt *Retention) applyRetention(p Partition) error {
 	// The flag is read before the configuration, which changes first. It waits while the bucket has
 	// the oldest records.
 	lowered := p.State().tier.Load().Empty() && p.State().lowered.Swap(false)
-	wanted, err := rt.raiseStart(p, lowered)
+	var wait Wait
+	wanted, err := rt.raiseStart(p, lowered, &wait)
+	if err == nil {
+		rt.waits.set(p, wait)
+	}
 	if lowered && (err != nil || wanted > p.LogStart()) {
 		p.State().lowered.Store(true)
 	}
 	return err
 }
 
-// raiseStart returns the log start that the limits ask for. The bucket may hold it back.
-func (rt *Retention) raiseStart(p Partition, lowered bool) (wanted kafka.Offset, err error) {
+// raiseStart returns the log start that the limits ask for. If the backup or the table holds it
+// back, it sets *wait.
+func (rt *Retention) raiseStart(p Partition, lowered bool, wait *Wait) (wanted kafka.Offset, err error) {
 	c := retaining(p)
 	if !c.CleanupPolicy.Delete || c.KeepsAll || p.LogEnd() == p.LogStart() || p.Role().follows() {
 		return 0, nil
@@ -165,21 +179,30 @@ func (rt *Retention) raiseStart(p Partition, lowered bool) (wanted kafka.Offset,
 	if tier.Empty() && (lowered || rt.space.Short()) {
 		startOf = l.ExactRetentionStart
 	}
-	start, err := startOf(wall.Confirmed(rt.o.Clock), millis, bytes, limit)
+	now := wall.Confirmed(rt.o.Clock)
+	start, err := startOf(now, millis, bytes, limit)
 	d := Expired(start)
-	// Consult Options.Held only if the bucket has no records of the partition. Otherwise the
+	// Tables and queues matter only if the bucket has no records of the partition. Otherwise the
 	// records that leave the disk stay readable there.
 	if err == nil && start > p.LogStart() && tier.Empty() {
-		d.Queued, err = rt.queuedFrom(p, startOf, start, millis, bytes)
+		if end := rt.patience(p).TableEnd; end < start {
+			*wait = rt.awaitTable(p, l, c, end)
+			d.Below, err = startOf(now, millis, bytes, end)
+		}
+		if err == nil && d.Below > p.LogStart() {
+			d.Queued, err = rt.queuedFrom(p, startOf, d.Below, millis, bytes)
+		}
 	}
 	if err != nil {
 		return 0, err
 	}
-	return min(start, d.Queued), rt.deleteExpired(p, l, c, tier, d)
+	return min(start, d.Queued), rt.deleteExpired(p, l, c, tier, d, wait)
 }
 
 // deleteExpired proposes a deletion, which follows from c and tier.
-func (rt *Retention) deleteExpired(p Partition, l *log.Log, c *config.Topic, tier *tierRange, d Deletion) error {
+func (rt *Retention) deleteExpired(
+	p Partition, l *log.Log, c *config.Topic, tier *tierRange, d Deletion, wait *Wait,
+) error {
 	start := permit(p, d)
 	if start <= p.LogStart() {
 		return nil
@@ -196,7 +219,9 @@ func (rt *Retention) deleteExpired(p Partition, l *log.Log, c *config.Topic, tie
 	}
 	d.Below = start
 	if c.Undoable {
-		d.Unsaved = rt.unsavedFrom(p, start, rt.space.Full())
+		var backup Wait
+		d.Unsaved, backup = rt.awaitBackup(p, l, c, start)
+		*wait = cmp.Or(backup, *wait)
 	}
 	return propose(p, d)
 }

@@ -41,9 +41,13 @@ var sixteenths = [...]int64{
 
 // The states of a disk, by its free space in multiples of disk.free.min.bytes.
 const (
+	lowAt     = 8
 	shortAt   = 4
 	fullAt    = 2
 	relaxedAt = 3 // a full disk stays so up to here
+
+	// A disk is also low below 1/lowShare of its size, because large disks fill faster.
+	lowShare = 10
 
 	// shortChecks is the number of checks for which a disk stays short. The first files that a
 	// deletion frees must not end the hurry for the others, which followers delete a little later.
@@ -74,7 +78,8 @@ type Disk struct {
 	o       Options
 	free    atomic.Int64 // the last measurement, less what was taken since
 	granted atomic.Int64 // bytes that may be taken before the next measurement
-	lent    atomic.Int64 // the size of the temporary copies of running rewrites
+	lent    atomic.Int64 // the size of the temporary copies; see Loan
+	low     atomic.Bool
 	full    atomic.Bool
 	short   atomic.Int32 // the checks for which the disk still counts as short
 	refused atomic.Int32 // the checks for which a refusal of records still counts
@@ -120,8 +125,9 @@ func (d *Disk) floor(r Rank) int64 {
 	return floor
 }
 
-// Loan returns the function with which a rewrite reports the size of its temporary copy, and 0 when
-// that is gone. The space counts as free, so that freeing space makes no disk short or full.
+// Loan returns the function that reports the size of a copy whose original is about to be deleted,
+// as in a rewrite, and 0 once one of the two is gone. The space counts as free, so that the node's
+// own copy makes no disk short, full or tight.
 func (d *Disk) Loan() func(bytes int64) {
 	var last int64
 	return func(bytes int64) {
@@ -174,7 +180,7 @@ func (d *Disk) Take(r Rank, n int64) error {
 		return nil
 	}
 	if err := d.Ask(r, n); err != nil {
-		if r <= Producers && vfs.NoSpace(err) {
+		if r <= Producers && vfs.NoSpace(err) && d.lastingRoom(r) < n {
 			d.refused.Store(refusedChecks)
 		}
 		return err
@@ -193,11 +199,20 @@ func (d *Disk) Used(n int64) {
 // that much has to be freed first.
 func (d *Disk) Room(r Rank) int64 { return d.free.Load() - d.floor(r) }
 
+// lastingRoom is what Room will be once all space has come back.
+func (d *Disk) lastingRoom(r Rank) int64 {
+	return d.free.Load() + d.returning() - d.Least()*sixteenths[r]/16
+}
+
+// Low reports whether the disk has no room for records that have expired.
+func (d *Disk) Low() bool { return d.low.Load() }
+
 // Full reports whether the disk is nearly full, so that other brokers should lead.
 func (d *Disk) Full() bool { return d.full.Load() }
 
-// Tight reports whether records are refused, or about to be. A large batch may be refused early.
-func (d *Disk) Tight() bool { return d.refused.Load() > 0 || d.Room(Producers) < d.Least()/4 }
+// Tight reports whether records are refused, or about to be, even with the space that comes back by
+// itself. A large batch may be refused early.
+func (d *Disk) Tight() bool { return d.refused.Load() > 0 || d.lastingRoom(Producers) < d.Least()/4 }
 
 // Exhausted reports whether the disk lives on its reserve. It does not call the file system.
 func (d *Disk) Exhausted() bool { return d.free.Load() < d.Least()/reserveShare || d.Spent(Producers) }
@@ -228,13 +243,15 @@ func WorthDeleting(shortfall, least int64) int64 {
 // CheckInterval is the time between two calls of [Disk.Check].
 const CheckInterval = time.Second
 
-// Check measures the free space, and updates Full and Short. Call it at each CheckInterval.
+// Check measures the free space, and updates the states. Call it at each CheckInterval.
 func (d *Disk) Check() (free int64, err error) {
 	free, lasting, err := d.measureLasting()
 	if err != nil {
 		return 0, err
 	}
 	least := d.Least()
+	size, _ := d.o.FS.Capacity(d.o.Dir) // after an error, the other limit applies alone
+	d.low.Store(lasting < max(lowAt*least, size/lowShare))
 	if lasting < shortAt*least {
 		d.short.Store(shortChecks)
 	} else if d.Short() {

@@ -8,10 +8,12 @@
 //
 // # The states of a disk
 //
-// All limits are multiples of disk.free.min.bytes. For the first four states, space that is about
-// to come back counts as free. Even a Full disk takes records, down to 1 ×.
+// All limits are multiples of disk.free.min.bytes. Space that is about to come back counts as
+// free, except for Exhausted. Even a Full disk takes records, down to 1 ×.
 //
 //	state      free space                       what follows
+//	Low        below 8 ×, or a tenth of the     retention waits for no table, and only briefly
+//	           disk                             for the backup
 //	Lacks      below 4 × at the last check      the node tells the others, and its tiered
 //	                                            partitions are uploaded early
 //	Short      Lacks, now or in the last 30 s   deleted records return their space at once, and

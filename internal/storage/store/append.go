@@ -68,6 +68,7 @@ func (p *Partition) Mirror(epoch kafka.LeaderEpoch) {
 	p.lockAppend()
 	defer p.unlockAppend()
 	p.assume(roleMirroring, epoch)
+	p.s.reclaim.Retention.Leads(p.reclaimable())
 }
 
 // AppendReplicated appends a leader's batches at the log end. The error is log.ErrNotAtEnd if they

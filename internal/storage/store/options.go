@@ -10,6 +10,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/vfs"
+	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/space"
 )
 
@@ -47,6 +48,8 @@ type Options struct {
 	// end. It returns the first offset that must be kept, or end if all may go. It may block
 	// briefly, and may be nil.
 	Held func(id kafka.TopicPartition, end kafka.Offset) kafka.Offset
+	// Patience is reclaim.Options.Patience. It may be nil.
+	Patience func(kafka.TopicPartition) reclaim.Patience
 	// Uploading is reclaim.Options.Uploading. It may be nil.
 	Uploading func(kafka.TopicPartition) bool
 	// Erased reports whether a topic is known to be deleted, and cannot be restored. Its files in

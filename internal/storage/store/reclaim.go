@@ -14,7 +14,7 @@ import (
 func (s *Store) newReclaim() reclaim.Jobs {
 	return reclaim.New((*reclaimHost)(s), s.space, reclaim.Options{
 		NodeID: s.o.NodeID, FS: s.o.FS, Dir: s.o.Dir, KeptDir: s.keptPath(), Live: s.o.Live, Configs: &s.configs,
-		Clock: s.o.Clock, Logger: s.o.Logger, Held: s.o.Held, Uploading: s.o.Uploading,
+		Clock: s.o.Clock, Logger: s.o.Logger, Held: s.o.Held, Patience: s.o.Patience, Uploading: s.o.Uploading,
 		Stop: s.stop, Background: &s.background,
 	})
 }
@@ -47,6 +47,9 @@ func (s *Store) ApplyRetention() {
 
 // Clean is [reclaim.Compactor.Clean].
 func (s *Store) Clean() (progress bool) { return s.reclaim.Compactor.Clean() }
+
+// StalledRetention is [reclaim.Retention.Stalled].
+func (s *Store) StalledRetention() []reclaim.Wait { return s.reclaim.Retention.Stalled() }
 
 // HoldTiered is [reclaim.Retention.HoldTiered].
 func (s *Store) HoldTiered(hold bool) { s.reclaim.Retention.HoldTiered(hold) }

@@ -30,6 +30,8 @@ const (
 
 	day              = 24 * time.Hour
 	defaultRetention = 7 * day
+	// tableRetry is the longest pause of a table after a failure.
+	tableInterval, tableRetry = 15 * time.Second, 30 * time.Second
 	// deletionRounds is the number of random rounds, which follow the seed's opening.
 	deletionRounds = 2
 )
@@ -212,6 +214,7 @@ func (d *deletions) addTopic(name string, valueBytes int) {
 	l := &fatedLog{valueBytes: valueBytes, tableHas: map[int]bool{}}
 	l.settings = fate.Settings{Delete: true, Retention: defaultRetention, RetentionBytes: fate.Unlimited}
 	config := map[string]*string{"segment.bytes": new(fmt.Sprint(d.segmentBytes))}
+	var tableLag time.Duration
 	switch {
 	case name == "keyed":
 		l.settings.Delete = false
@@ -222,7 +225,8 @@ func (d *deletions) addTopic(name string, valueBytes int) {
 	case d.table:
 		config["chronik.table"] = new("iceberg")
 		config["chronik.table.value"] = new("bytes")
-		config["chronik.table.interval.ms"] = new("15000")
+		config["chronik.table.interval.ms"] = new(fmt.Sprint(tableInterval.Milliseconds()))
+		tableLag = 2*tableInterval + tableRetry // a leader learns of a commit from the next request
 	}
 	replicas := len(d.nodes)
 	if d.twoReplicas && !d.single { // both are needed, so one that is down stays eligible
@@ -241,6 +245,7 @@ func (d *deletions) addTopic(name string, valueBytes int) {
 	nodes := lists.Map(t.Partitions.At(0).Replicas, func(id kafka.BrokerID) int { return int(id) })
 	shape := fate.Shape{Name: name, Replicas: nodes, SegmentBytes: d.segmentBytes, Tiered: name == "tiered"}
 	shape.MinInsync = d.newest().MinInsyncReplicas(t, replicas)
+	shape.TableLag = tableLag
 	l.id = t.TopicPartition(0)
 	l.Log = d.fates.AddLog(shape, l.settings)
 	d.logs = append(d.logs, l)

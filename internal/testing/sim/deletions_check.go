@@ -182,7 +182,7 @@ func (d *deletions) checkReplicas(l *fatedLog, nodes ...int) {
 
 // awaitDeadlines waits until the records that are due have gone, or watch has failed the run.
 func (d *deletions) awaitDeadlines() {
-	const limit = fate.Patience + 2*time.Second
+	limit := fate.Patience + d.plain().TableLag + 2*time.Second
 	awaits := func(l *fatedLog) bool { return l.Awaits(l.start.Load(), limit) }
 	within(limit, watchInterval, func() bool {
 		return !d.passing() || !d.healthy() || d.troubles.Load() > 0 || !slices.ContainsFunc(d.logs, awaits)

@@ -8,10 +8,12 @@
 // offsets of the last one: after a crash, after a lost response, and with two coordinators at once.
 // Files that no commit names are deleted days later.
 //
-// Leaders keep no state. If records do not fit the table's columns, a leader returns their shape
-// instead of a file; the coordinator adds the columns and asks again (collect.go). If a field's
-// type changes, it rewrites the table in steps (rewrite.go). The packages schema, datafile and
-// iceberg know columns, Parquet and Iceberg's metadata, but nothing of topics.
+// Leaders remember only where the table ends, so that retention can wait for it (ends.go).
+//
+// If records do not fit the table's columns, a leader returns their shape instead of a file; the
+// coordinator adds the columns and asks again (collect.go). If a field's type changes, it rewrites
+// the table in steps (rewrite.go). The packages schema, datafile and iceberg know columns, Parquet
+// and Iceberg's metadata, but nothing of topics.
 //
 // Values with a schema are read by package typed, and package registry finds their schemas. If a
 // topic loses records, so does its table (lost.go). The undo of a deletion continues it (undo.go).

@@ -46,6 +46,7 @@ func (s *Service) build(ctx context.Context, q *request) (*answer, error) {
 	records := false
 	for i, p := range q.Partitions {
 		a.Partitions[i] = s.offsets(ctx, id, p)
+		s.noteEnd(id, p, a.Partitions[i])
 		records = records || a.Partitions[i].Error == "" && a.Partitions[i].From < a.Partitions[i].End
 	}
 	if !records {

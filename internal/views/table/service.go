@@ -96,6 +96,7 @@ type Service struct {
 		contain.Mutex
 		coordinators map[kafka.TopicID]*coordinator
 		derivers     map[kafka.TopicID]*deriver
+		ends         map[kafka.TopicPartition]kafka.Offset // see End
 	}
 }
 
@@ -110,6 +111,7 @@ func New(o Options) *Service {
 	}
 	s.mu.coordinators = map[kafka.TopicID]*coordinator{}
 	s.mu.derivers = map[kafka.TopicID]*deriver{}
+	s.mu.ends = map[kafka.TopicPartition]kafka.Offset{}
 	if o.Peers != nil {
 		tableRPC.Handle(o.Peers, func(ctx context.Context, _ peer.Identity, q *request) (*answer, error) {
 			return s.answer(ctx, q)
@@ -150,6 +152,7 @@ func (s *Service) assign(ctx context.Context, img *metadata.Image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.assignDeriversLocked(ctx, img)
+	s.forgetEndsLocked(img)
 	for id, c := range s.mu.coordinators {
 		if !s.coordinates(img, img.TopicByID(id)) {
 			c.stop()

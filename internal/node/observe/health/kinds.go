@@ -263,9 +263,18 @@ var (
 	// Backups fail.
 	Backups = Kind{"backups", warning, "Backups fail on node {node}",
 		"Restore access to the bucket; until then, a restore loses recent changes.", "chronik tier check"}
+	// Retention waits for a backup or a table that has stalled. See
+	// recovery.md#deletions-wait-for-uploads.
+	AwaitsBackup = Kind{"retention_waits", warning, "Retention waits for the backup of {partitions} on node {node}",
+		"Get the uploads going again. The records are deleted without a backup once a disk is low on space, " +
+			"or backup.keep.ms after they have expired.", "chronik backup status"}
+	AwaitsTable = Kind{AwaitsBackup.name, warning, "Retention waits for the table of {partitions} on node {node}",
+		"Get the table going again, or set chronik.table=none. The table loses the records once a disk is low on space.",
+		"chronik table list"}
 	// An Iceberg table cannot be written.
 	Tables = Kind{"tables", warning, "Node {node} cannot continue a table",
-		"Remove the cause; the table then catches up.", "chronik table list"}
+		"Remove the cause; the table then catches up. Retention waits for it while the disks have room.",
+		"chronik table list"}
 	// The bucket lacks a file of an Iceberg table, for example because its directory was deleted.
 	// See tables.md#a-lost-data-file.
 	TableDamaged = Kind{"table_damaged", warning, "Queries of a table on node {node} fail, because a file is missing",

@@ -33,6 +33,7 @@ type Shape struct {
 	MinInsync    int
 	SegmentBytes int64
 	Tiered       bool
+	TableLag     time.Duration // how long retention may wait for a healthy table
 }
 
 // Settings are the settings of a topic that delete records.

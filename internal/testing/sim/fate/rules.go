@@ -108,7 +108,7 @@ func (g *Log) demandDue() {
 		}
 		atOnce, regularly = g.dueBelow, g.offsetAfter(count)
 	}
-	soon := time.Now().Add(Patience)
+	soon := time.Now().Add(Patience + g.TableLag)
 	for i := range g.records {
 		switch r := &g.records[i]; {
 		case r.acked && r.offset < atOnce:

@@ -153,6 +153,7 @@ func (p *Partition) ended(end kafka.Offset) {
 
 // restructure calls do on the open log, while appends and other changes are excluded.
 func (p *Partition) restructure(ctx context.Context, do func(*log.Log) error) error {
+	defer p.endKeptLoan()
 	if err := p.lockChange(ctx); err != nil {
 		return err
 	}

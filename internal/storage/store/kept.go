@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"chronik/internal/base/chans"
@@ -32,6 +33,8 @@ const (
 	// keepRetry and keepRetryMax bound the pause after a failed copy, which doubles each time.
 	keepRetry    = 5 * time.Second
 	keepRetryMax = 5 * time.Minute
+	// keptLoanMax ends the loan for a copy if the replica does not drop the records after all.
+	keptLoanMax = time.Minute
 )
 
 // Kept is a file with records that a replica had to drop.
@@ -146,12 +149,20 @@ func (p *Partition) Keep(from kafka.Offset) (Kept, error) {
 	if last != nil && s.o.Clock.Now().Before(last.retry) {
 		return last.Kept, last.Cause
 	}
-	k, err := p.keep(from)
+	// The records are on the disk twice only until the caller drops them from the log. That must
+	// not look like a shortage, for which other records would be deleted early.
+	p.endKeptLoan()
+	loan := s.space.Loan()
+	k, err := p.keep(from, loan)
 	if err == nil {
+		end := sync.OnceFunc(func() { loan(0) })
+		s.keptLoans.Store(p, end)
+		s.o.Clock.AfterFunc(keptLoanMax, end)
 		p.keepFailure.Store(nil)
 		chans.Signal(s.keptAdded)
 		return k, nil
 	}
+	loan(0)
 	f := &KeepFailure{Kept: k, Cause: err}
 	if last != nil {
 		f.Since = last.Since
@@ -164,14 +175,26 @@ func (p *Partition) Keep(from kafka.Offset) (Kept, error) {
 	return k, err
 }
 
-func (p *Partition) keep(from kafka.Offset) (Kept, error) {
+// endKeptLoan is called once the log's files no longer have the records that were kept aside.
+func (p *Partition) endKeptLoan() {
+	if end, ok := p.s.keptLoans.LoadAndDelete(p); ok {
+		end.(func())()
+	}
+}
+
+// keep reports the size of the copy to loan.
+func (p *Partition) keep(from kafka.Offset, loan func(bytes int64)) (Kept, error) {
 	s := p.s
 	k := Kept{Partition: p.id, First: from, End: p.LogEnd(), Since: wall.Now(s.o.Clock), generation: p.generation()}
 	k.Path = path.Join(s.keptPath(), k.name())
 	all, _ := s.Kept() // after an error, the records are copied again
+	write := func(file vfs.File) error { return p.copyIntact(file, k.First, k.End, loan) }
 	if i := slices.IndexFunc(all, k.sameRecords); i >= 0 {
 		k = all[i]
-	} else if err := s.writeKept(k, func(file vfs.File) error { return p.copyIntact(file, k.First, k.End) }); err != nil {
+		if info, err := s.o.FS.Stat(k.Path); err == nil {
+			loan(info.Size)
+		}
+	} else if err := s.writeKept(k, write); err != nil {
 		return k, storageError(fmt.Errorf("keep the records of partition %s from offset %d in %s: %w", p.name(), from, k.Path, err))
 	}
 	for _, dir := range []string{s.keptPath(), path.Dir(s.keptPath()), s.o.Dir} {
@@ -206,7 +229,7 @@ func (s *Store) writeKept(k Kept, write func(vfs.File) error) error {
 }
 
 // copyIntact writes the batches in [from, to) to a file, except for damaged ones.
-func (p *Partition) copyIntact(file vfs.File, from, to kafka.Offset) error {
+func (p *Partition) copyIntact(file vfs.File, from, to kafka.Offset, loan func(bytes int64)) error {
 	l, err := p.opened()
 	if err != nil {
 		return err
@@ -240,6 +263,7 @@ func (p *Partition) copyIntact(file vfs.File, from, to kafka.Offset) error {
 		if err := p.roomFor(int64(len(batches))); err != nil {
 			return err
 		}
+		loan(size + int64(len(batches)))
 		if _, err := file.WriteAt(batches, size); err != nil {
 			return err
 		}

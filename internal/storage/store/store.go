@@ -76,6 +76,7 @@ type Store struct {
 	unerased      atomic.Pointer[error] // see Unerased
 	asideWarnings clock.LogLimit[struct{}]
 	keptAdded     chan struct{} // wakes keptLoop
+	keptLoans     sync.Map      // by *Partition, the func() that ends the loan for its last copy; see Keep
 
 	fatal atomic.Pointer[error]
 	level atomic.Pointer[func() compat.Level] // see FollowLevel
@@ -217,6 +218,7 @@ func (s *Store) DeletePartition(ctx context.Context, id kafka.TopicPartition) er
 	s.mu.Unlock()
 	p.reviewBypass()
 	err = p.removeFiles()
+	p.endKeptLoan()
 	if err != nil {
 		s.leftovers.Store(true)
 	}

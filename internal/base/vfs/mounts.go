@@ -11,14 +11,39 @@ import (
 	"syscall"
 )
 
-// Unmounted returns the mount point at or above dir that /etc/fstab lists and that is not mounted;
-// "" if there is none, or if the system has no such files.
+// Unmounted returns the mount point at or above dir that /etc/fstab or a mount unit lists and that
+// is not mounted; "" if there is none, or if the system has no such files.
 func Unmounted(dir string) string {
-	fstab, err := os.ReadFile("/etc/fstab")
-	if err != nil {
+	fstab, _ := os.ReadFile("/etc/fstab") // without it, no disk is listed
+	listed := string(fstab) + "\n" + mountUnits(os.DirFS("/"))
+	return inMounts(dir, func(mounts, dir string) string { return unmounted(listed, mounts, dir) })
+}
+
+// mountUnits returns the disks that enabled units make systemd mount at each boot, as lines of
+// fstab(5). It returns none unless systemd runs, because a container's image may have such files.
+func mountUnits(root fs.FS) string {
+	if _, err := fs.Stat(root, "run/systemd/system"); err != nil {
 		return ""
 	}
-	return inMounts(dir, func(mounts, dir string) string { return unmounted(string(fstab), mounts, dir) })
+	var lines strings.Builder
+	names, _ := fs.Glob(root, "etc/systemd/system/*.target.*/*.mount") // the pattern is valid
+	for _, name := range names {
+		unit, _ := fs.ReadFile(root, name) // a unit that was removed lists nothing
+		where, certain := "", true
+		for line := range strings.Lines(string(unit)) {
+			key, value, _ := strings.Cut(line, "=")
+			switch key, value = strings.TrimSpace(key), strings.TrimSpace(value); {
+			case key == "Where":
+				where = strings.ReplaceAll(value, " ", `\040`)
+			case strings.HasPrefix(key, "Condition"), key == "Type" && value == "tmpfs":
+				certain = false
+			}
+		}
+		if where != "" && certain {
+			lines.WriteString("unit " + where + " auto\n")
+		}
+	}
+	return lines.String()
 }
 
 // VolumeOf returns the mount point of the file system that contains dir, if that file system

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/fstest"
 )
 
 func TestUnmounted(t *testing.T) {
@@ -39,6 +40,29 @@ UUID=5 /mnt/two\040words ext4 defaults
 	}
 	if got := unmounted("UNCONFIGURED FSTAB FOR BASE SYSTEM\n", mounts, "/data"); got != "" {
 		t.Errorf("%q", got)
+	}
+}
+
+func TestMountUnits(t *testing.T) {
+	unit := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text)} }
+	const enabled = "etc/systemd/system/local-fs.target.wants/"
+	root := fstest.MapFS{
+		enabled + "mnt-disk.mount":         unit("[Mount]\nWhat=/dev/sdb\nWhere = /mnt/two words\n"),
+		enabled + "tmp.mount":              unit("[Mount]\nWhere=/tmp\nType=tmpfs\n"),
+		enabled + "mnt-maybe.mount":        unit("[Unit]\nConditionPathExists=/dev/sdc\n[Mount]\nWhere=/mnt/maybe\n"),
+		"etc/systemd/system/mnt-off.mount": unit("[Mount]\nWhere=/mnt/off\n"),
+	}
+	if got := mountUnits(root); got != "" {
+		t.Errorf("without systemd: %q", got)
+	}
+	root["run/systemd/system"] = &fstest.MapFile{Mode: fs.ModeDir}
+	const mounts = "21 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
+	for dir, want := range map[string]string{
+		"/mnt/two words/data": "/mnt/two words", "/tmp/data": "", "/mnt/maybe/data": "", "/mnt/off/data": "",
+	} {
+		if got := unmounted(mountUnits(root), mounts, dir); got != want {
+			t.Errorf("%s: %q, want %q", dir, got, want)
+		}
 	}
 }
 

@@ -32,7 +32,8 @@ func TestStartAndStop(t *testing.T) {
 			t.Errorf("second line %q, %v", hint, err)
 		}
 		if round == 0 {
-			if line, err := p.Stdout.ReadString('\n'); err != nil || line != "The data directory "+dir+" is new.\n" {
+			want := "The data directory " + dir + " is new. If you expected data there, stop the node"
+			if line, err := p.Stdout.ReadString('\n'); err != nil || !strings.HasPrefix(line, want) {
 				t.Errorf("third line %q, %v", line, err)
 			}
 		}

@@ -285,7 +285,9 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node broker.
 	announceVariables(stdout, cfg)
 	announceMemory(stdout, cfg)
 	if node.NewData() { // a new directory may mean that --data is misspelled, or a disk not mounted
-		_, _ = fmt.Fprintf(process.AtLevel(stdout, slog.LevelWarn), "The data directory %s is new.\n", cfg.DataDir)
+		_, _ = fmt.Fprintf(process.AtLevel(stdout, slog.LevelWarn), "The data directory %s is new. "+
+			"If you expected data there, stop the node before clients write, and check that its disk is mounted.\n",
+			cfg.DataDir)
 	}
 	if url := node.ConsoleURL(); url != "" {
 		_, _ = fmt.Fprintf(stdout, "The console is at %s\n", url)

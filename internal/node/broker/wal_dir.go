@@ -20,7 +20,8 @@ func (b *Broker) checkWALDir() error {
 	}
 	if b.deps.Unmounted != nil {
 		if point := b.deps.Unmounted(dir); point != "" {
-			return fmt.Errorf("no disk is mounted on %s, where /etc/fstab expects one, and wal.dir=%s has no WAL: mount the disk and start again", point, dir)
+			return fmt.Errorf("no disk is mounted on %s, where /etc/fstab or a mount unit expects one, "+
+				"and wal.dir=%s has no WAL: mount the disk and start again", point, dir)
 		}
 	}
 	// The WAL would move before the level is raised, and an older release would not find it.

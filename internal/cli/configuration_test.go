@@ -41,8 +41,7 @@ func TestHarmlessTopicSettings(t *testing.T) {
 			harness.Step{Args: "topic describe t-segment.jitter.ms", Want: "  segment.jitter.ms=0  (no effect: segments roll by segment.ms alone)\n"},
 			harness.Step{Args: "topic describe t-compression.gzip.level", Want: "  compression.gzip.level=-1\n"},
 			harness.Step{Args: "topic describe t-flush.ms --json", Want: `"no_effect": {`},
-			harness.Step{Args: "topic alter t-flush.ms -c retention.ms=-1 -c remote.storage.enable=true", Code: 1, Want: "the other keys were set"},
-			harness.Step{Args: "topic describe t-flush.ms", Want: "  retention.ms=-1\n"},
+			harness.Step{Args: "topic alter t-flush.ms -c retention.ms=-1 -c remote.storage.enable=true", Code: 1, Want: "nothing was changed"},
 		))
 	})
 }

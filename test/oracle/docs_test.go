@@ -78,10 +78,9 @@ var notCompared = []string{
 		"values, they all use [the highest](nodes.md#minimum-in-sync-replicas).",
 	"**min.insync.replicas**: chronik's cluster-wide dynamic broker configuration lists this setting only if you " +
 		"set it there. Apache Kafka adds it automatically when eligible leader replicas (KIP-966) are enabled.",
-	"**Configuration changes**: if a request has both valid and invalid settings, chronik returns an error but still " +
-		"applies the valid ones, and the error message says so " +
-		"(except for groups, client metrics, and an invalid setting of retention or compaction). " +
-		"Apache Kafka applies none of the settings.",
+	"**Configuration changes**: a refused setting cancels the whole change, as in Apache Kafka. MirrorMaker " +
+		"only logs that, so its requests, and any non-incremental AlterConfigs of a topic, still apply the valid " +
+		"settings, unless one of retention or compaction is refused.",
 	"**Metadata** responses stop listing a broker as soon as it is fenced; Apache Kafka keeps listing it for a " +
 		"while. chronik makes an exception for clients based on librdkafka: they see the broker for another 9 s, " +
 		"because their transactional producers could otherwise hang (librdkafka#5511).",

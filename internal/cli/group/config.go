@@ -54,7 +54,7 @@ The command then prints their number, and on a terminal asks for confirmation.`,
 func alterConfig(cmd *cobra.Command, c *connect.Flags, group string, values map[string]*string, dryRun bool, question input.Question) error {
 	change, loss := admin.Setting(admin.Group, group, values), ""
 	err := c.Administer(cmd, func(ctx context.Context, a admin.Client) error {
-		// Check all keys first: a node would set the valid keys even if it refuses others.
+		// Check all keys before the notes and the question.
 		if err := admin.First(a.Dry(true).AlterConfigs(ctx, change)); err != nil {
 			return err
 		}

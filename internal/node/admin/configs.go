@@ -68,7 +68,7 @@ func (c Client) AlterConfigs(ctx context.Context, changes ...ConfigChange) ([]er
 }
 
 // SetConfig sets keys of a resource; a nil value removes its key. It checks several keys before it
-// sets any, because a node sets the valid keys of a request even if it refuses others.
+// sets any, because a node before 0.19.0 sets the valid keys even if it refuses others.
 func (c Client) SetConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, values map[string]*string) error {
 	change := Setting(kind, name, values)
 	if len(values) > 1 && !c.DryRun {

@@ -77,7 +77,7 @@ func (h *Handlers) changeConfigs(ctx context.Context, r *Request, changes []conf
 	for i := range changes {
 		c := &changes[i]
 		c.h, c.access, c.validateOnly, c.reason = h, &r.access, validateOnly, reason(r, api)
-		c.barrier = &barrier
+		c.barrier, c.clientID = &barrier, r.ClientID
 		if !c.independent() || len(together) == configsAtOnce {
 			runTogether(ctx, changes, together, errs)
 			together = nil

@@ -1,6 +1,7 @@
 package kafkaapi
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -26,6 +27,7 @@ type cluster struct {
 	*Handlers
 	t        testing.TB
 	conn     *Conn
+	clientID string
 	requests sync.Pool // *Request, reused as in the server
 }
 
@@ -85,7 +87,7 @@ func call[R kmsg.Response](c *cluster, version int16, req kmsg.Request) R {
 	if r == nil {
 		r = &Request{}
 	}
-	r.Key, r.Version, r.ClientID, r.Conn, r.Body = req.Key(), version, "test", c.conn, decoded
+	r.Key, r.Version, r.ClientID, r.Conn, r.Body = req.Key(), version, cmp.Or(c.clientID, "test"), c.conn, decoded
 	defer func() { // the next request uses the same memory
 		clear(frame)
 		r.Reset()

@@ -26,8 +26,8 @@ type resourceKey struct {
 	name string
 }
 
-// configChange changes the configuration of one resource. Valid keys are set even if other keys are
-// refused, unless allOrNothing says otherwise; the error names the refused keys.
+// configChange changes the configuration of one resource. If a key is refused, nothing changes,
+// unless allOrNothing says otherwise; the error names the refused keys.
 type configChange struct {
 	h            *Handlers
 	key          resourceKey
@@ -35,6 +35,7 @@ type configChange struct {
 	replace      bool
 	validateOnly bool
 	reason       string
+	clientID     string
 	principal    string // the requesting user; set if super users or advertised addresses change
 	access       *access
 	barrier      *barrierOnce // shared by the changes of a request
@@ -160,16 +161,14 @@ func (c *configChange) command() (cmd metadata.SetConfig, _ error) {
 // deletions are kept. A value in the node's file reaches the metadata through backup.Service.
 func (c *configChange) needsDefaultKeep(current, next map[string]string) bool {
 	_, stored := next[metadata.KeepKey]
-	refused := slices.ContainsFunc(c.refused, func(r refusal) bool { return r.key == metadata.KeepKey })
 	return c.key.kind == kmsg.ConfigResourceTypeBroker && metadata.TurnsBackupOn(current, next) &&
-		!stored && !refused && !c.h.Static.Stated(metadata.KeepKey)
+		!stored && !c.h.Static.Stated(metadata.KeepKey)
 }
 
-// allOrNothing reports whether applying only the valid keys could do harm: it could delete records
-// that the full request would keep, subscribe all clients to metrics, or make a queue give up on
-// records too soon.
+// allOrNothing reports whether a refused key cancels the whole change, as in Kafka. Only a mirror
+// gets its valid keys, and only if they cannot delete records that the full request would keep.
 func (c *configChange) allOrNothing() bool {
-	return c.key.kind == kmsg.ConfigResourceTypeClientMetrics || c.key.kind == kmsg.ConfigResourceTypeGroupConfig ||
+	return !c.mayMirror() ||
 		slices.ContainsFunc(c.refused, func(r refusal) bool { return config.DecidesWhatIsKept(r.key) })
 }
 
@@ -237,6 +236,9 @@ func (c *configChange) apply(img *metadata.Image, current map[string]string) map
 	for _, o := range c.operations {
 		if o.op == kmsg.IncrementalAlterConfigOpDelete {
 			delete(next, o.name)
+			continue
+		}
+		if c.echoesOneReplica(img, o) {
 			continue
 		}
 		value, err := c.value(img, next, o)

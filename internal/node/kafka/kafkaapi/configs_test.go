@@ -211,11 +211,12 @@ func TestIncrementalAlterTopicConfigs(t *testing.T) {
 	})
 }
 
-// A refused key does not affect the others, unless half of the change might delete records that all
-// of it would keep.
+// In a mirror's request, a refused key does not affect the others, unless half of the change might
+// delete records that all of it would keep.
 func TestRefusedKeysDoNotAffectOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
+		c.clientID = "old->new|MirrorSourceConnector|replication-target-admin"
 		for i, tc := range []struct {
 			operations []string
 			want       map[string]string
@@ -249,6 +250,7 @@ func TestRefusedKeysDoNotAffectOthers(t *testing.T) {
 			t.Errorf("misspelled broker key: %q", text)
 		}
 		// A replacement with a refused key removes nothing.
+		c.clientID = "adminclient-3" // MirrorMaker before 3.5
 		c.create("r", 1, "segment.bytes", "2097152", "retention.ms", "5", "segment.ms", "6")
 		req := kmsg.NewPtrAlterConfigsRequest()
 		r := kmsg.NewAlterConfigsRequestResource()

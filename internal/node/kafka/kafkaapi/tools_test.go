@@ -2,6 +2,7 @@ package kafkaapi
 
 import (
 	"maps"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -152,4 +153,68 @@ func TestEachClientCanAbortAfterARestore(t *testing.T) {
 			t.Errorf("%q with version %d: %v, want %v", tc.software, tc.version, err, tc.want)
 		}
 	}
+}
+
+func TestARefusedKeyCancelsTheChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.create("t", 1, "segment.ms", "5")
+		before := c.Store.Image().Offset()
+		for _, tc := range []struct {
+			kind       kmsg.ConfigResourceType
+			name       string
+			operations []string
+		}{
+			{topicResource, "t", []string{"retention.ms=1", "segment.bytes=1"}},
+			{topicResource, "t", []string{"!segment.ms", "remote.storage.enable=true"}},
+			{brokerResource, "", []string{"log.retention.ms=1", "message.max.bytes=x"}},
+			{brokerResource, "1", []string{"log.retention.ms=1", "no.such.key=1"}},
+		} {
+			for _, validateOnly := range []bool{true, false} {
+				code, text := c.alter(1, validateOnly, tc.kind, tc.name, tc.operations...)
+				if code == 0 || !strings.Contains(text, "nothing was changed") {
+					t.Errorf("%v: code %d, %q", tc.operations, code, text)
+				}
+			}
+		}
+		req := kmsg.NewPtrAlterConfigsRequest()
+		req.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: brokerResource,
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{
+				{Name: "log.retention.ms", Value: new("1")}, {Name: "no.such.key", Value: new("1")},
+			}}}
+		c.wantCode("replace", call[*kmsg.AlterConfigsResponse](c, 2, req).Resources[0].ErrorCode, kafka.ErrInvalidConfig)
+		if after := c.Store.Image().Offset(); after != before {
+			t.Errorf("the metadata have changed %d times", after-before)
+		}
+	})
+}
+
+func TestKafkaUIDoesNotPinAnInheritedMinInsyncOfOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ui, oldUI = "kafbat-ui-admin-1790000000-1", "kafka-ui-admin-1690000000-1"
+		c := newCluster(t)
+		save := func(client, topic, value, want string) {
+			t.Helper()
+			c.clientID = client
+			code, _ := c.alter(1, false, topicResource, topic, "retention.ms=7", "min.insync.replicas="+value)
+			c.wantCode(topic, code, nil)
+			got := c.Store.Image().Topic(topic).Config
+			if got["min.insync.replicas"] != want || got["retention.ms"] != "7" {
+				t.Errorf("%s sets %s on %s: %v, want %q", client, value, topic, got, want)
+			}
+		}
+		c.create("alone", 1)
+		save(oldUI, "alone", "1", "") // the default of a single node
+
+		c.addBroker(2, "")
+		c.addBroker(3, "")
+		c.assign("one", []kafka.BrokerID{1})
+		c.assign("three", []kafka.BrokerID{1, 2, 3})
+		save(ui, "one", "1", "")
+		save(ui, "three", "1", "1") // the form showed 2
+		save(ui, "three", "1", "1")
+		save(ui, "one", "2", "2")
+		save(ui, "one", "1", "1")
+		save("terraform-provider-kafka", "alone", "1", "1") // it waits until the topic has the key
+	})
 }

@@ -35,7 +35,8 @@ func respell(s schema.Schema, text []byte, message string, n *dates.Notation) ([
 	var err error
 	refused := typed.Memory().WriteJSON(jsontree.TreeBytes(text), usualGrowth*len(text), func(most int) bool {
 		w = speller{schema: typed, message: message, notation: n, end: most}
-		// The schema has explained why a text is invalid.
+		// Visit fails only for a text that is no valid JSON, and then calls nothing. So nothing is
+		// respelled, and the caller keeps the schema's own error for that text.
 		_ = jsontree.Visit(text, schema.ValueDepthMax, func(v jsonscan.Value) {
 			if _, isProtobuf := s.(*protobuf.Schema); isProtobuf && message == "" {
 				url, _ := v.MemberText("@type")

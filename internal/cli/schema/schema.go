@@ -164,6 +164,10 @@ type deletion struct {
 	DryRun    bool    `json:"dry_run"`
 }
 
+// uncheckedRecords says what a permanent deletion that the registry accepts can still lose.
+const uncheckedRecords = "the built-in registry looks for records only in the topics that the subject is named " +
+	"after; those in others, such as dead-letter topics and deleted topics, cannot be decoded without their schema"
+
 func newDelete(c flags) *cobra.Command {
 	var d deletion
 	var force bool
@@ -203,6 +207,9 @@ the schema, unless you add --force.`,
 			}
 			if err != nil {
 				return err
+			}
+			if d.Permanent && !force {
+				output.Note(cmd, "%s", uncheckedRecords)
 			}
 			return c.Print(cmd, d, d.print)
 		})

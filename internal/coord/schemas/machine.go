@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"chronik/internal/base/contain"
+	"chronik/internal/base/kafka"
 	"chronik/internal/coord/coordinator"
 )
 
@@ -21,6 +22,9 @@ type machine struct {
 	// archived means that copies of the state are saved in the bucket. That limits how many new IDs
 	// may be assigned; see idRoom.
 	archived bool
+	// election is the leader epoch of an unclean election after which nothing was written before
+	// the machine was loaded; 0 if there is none.
+	election kafka.LeaderEpoch
 }
 
 // errChanged refuses a proposal because the state has changed since it was checked.
@@ -46,7 +50,8 @@ func (m *machine) Replay(rec coordinator.Replayed) error {
 
 // Loaded writes the record with the highest IDs (see mark) again if it is outdated or deleted,
 // before compaction removes the records that show the highest ID. Other registries delete versions
-// without writing a mark, and Confluent's deletes the mark when it starts.
+// without writing a mark, and Confluent's deletes the mark when it starts. After an unclean
+// election, that record also skips the IDs that may be lost.
 func (m *machine) Loaded(tx *coordinator.Tx) {
 	kept, gone := m.mark, map[string]int32{}
 	for context, id := range m.highest {
@@ -54,7 +59,10 @@ func (m *machine) Loaded(tx *coordinator.Tx) {
 			gone[context] = id
 		}
 	}
-	if len(gone) > 0 || m.unmarked && !reflect.DeepEqual(kept, mark{}) {
+	if m.election > 0 {
+		kept.Floor = floorAfterElection(m.highestID(), m.election)
+	}
+	if len(gone) > 0 || m.election > 0 || m.unmarked && !reflect.DeepEqual(kept, mark{}) {
 		kept.Highest = union(kept.Highest, gone)
 		_ = m.write(tx, markEntry(kept)) // fails only if max.message.bytes is too small even for a deletion
 	}
@@ -123,8 +131,14 @@ func (m *machine) register(tx *coordinator.Tx, p *proposal) (Version, error) {
 			"to import it with another, delete it permanently first.", v.Version, v.Subject, old.ID)
 	}
 	var entries []entry
-	if context := contextOf(v.Subject); context != DefaultContext && !m.contexts[context] {
+	context := contextOf(v.Subject)
+	if context != DefaultContext && !m.contexts[context] {
 		entries = append(entries, contextEntry(context))
+	}
+	if p.asked.Verbatim && p.id != noID && m.lacksRoom(context, v.ID) {
+		next := m.mark
+		next.Highest = union(next.Highest, map[string]int32{context: v.ID + foreignRoom})
+		entries = append(entries, markEntry(next))
 	}
 	entries = append(entries, versionEntry(v))
 	for _, old := range m.subjects[v.Subject] { // remove soft-deleted earlier versions with the same ID, as the new one replaces them

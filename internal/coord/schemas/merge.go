@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// foreignRoom is the number of IDs that a merge of another registry's schemas leaves free for
-	// that registry, which may still be in use. If its highest ID is 700, this registry continues
-	// at 100,701, so that new schemas on the two sides do not get the same ID.
+	// foreignRoom is the number of IDs that a merge or an import of another registry's schemas
+	// leaves free for that registry, which may still be in use, or have deleted its newest schemas.
+	// If its highest ID is 700, this registry continues at 100,701, so that no ID is shared.
 	foreignRoom = 100_000
 	// mergeBytes is the size at which a merge ends one change and continues with the next.
 	mergeBytes = 256 << 10
@@ -208,12 +208,18 @@ func planMerge(ours, theirs *state, follow bool, recordMax int) *Merger {
 		}
 	}
 	for context, id := range theirs.highest {
-		if id <= math.MaxInt32-2*foreignRoom && ours.highest[context] < id+foreignRoom/2 && len(m.change.Records) > 0 {
+		if ours.lacksRoom(context, id) && len(m.change.Records) > 0 {
 			m.change.Highest[context] = id + foreignRoom
 		}
 	}
 	m.planConfigs(ours, theirs, follow)
 	return m
+}
+
+// lacksRoom reports whether a context has to skip IDs to stay clear of another registry's ID. Half
+// of foreignRoom suffices, so that not every copied schema skips some.
+func (s *state) lacksRoom(context string, id int32) bool {
+	return id <= math.MaxInt32-2*foreignRoom && s.highest[context] < id+foreignRoom/2
 }
 
 // hasOwn reports whether the subject's latest version here did not come from the other registry.

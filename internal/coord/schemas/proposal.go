@@ -26,7 +26,7 @@ type Request struct {
 	// indexes.
 	SkipsEntries bool `json:"skipsEntries,omitempty"`
 	// Verbatim makes the mode Import accept the schema without checks, as another registry stored
-	// it; see unparsed.go.
+	// it; see unparsed.go. The IDs after the schema's are left to that registry; see foreignRoom.
 	Verbatim bool `json:"verbatim,omitempty"`
 }
 

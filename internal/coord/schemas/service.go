@@ -100,7 +100,9 @@ func (s *Service) start() {
 	s.runtime = coordinator.New(coordinator.Options[*machine]{
 		Topic: metadata.SchemasTopic,
 		New: func(int32) *machine {
-			return &machine{state: newState(), archived: o.Archive != nil, recordMax: s.recordMax}
+			return &machine{
+				state: newState(), archived: o.Archive != nil, recordMax: s.recordMax, election: s.unsettledElection(),
+			}
 		},
 		Open: coordinator.OpenerOf(o.Store, metadata.SchemasTopic, s.openLog), Clock: o.Clock, Logger: o.Logger, Codecs: o.Codecs,
 		BatchBytes: func() int { return min(s.batchMax(), coordinator.BatchBytesMax) }, BatchMax: s.batchMax,

@@ -1,6 +1,8 @@
 package schemas
 
 import (
+	"fmt"
+	"math"
 	"strings"
 	"testing"
 
@@ -139,4 +141,34 @@ func TestImportKeepsWhatCannotBeParsed(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The source of an import may have used higher IDs than it lists, and may still assign new ones.
+func TestImportLeavesIDsToItsSource(t *testing.T) {
+	r := newRig(t)
+	imports := func(subject string, id int32, verbatim bool) {
+		t.Helper()
+		asked := avro(fmt.Sprintf("f%d:int", id))
+		asked.ID, asked.Verbatim = &id, verbatim
+		r.must(r.setMode(subject, Import))
+		if got := r.register(subject, asked).ID; got != id {
+			t.Errorf("%s has the ID %d, want %d", subject, got, id)
+		}
+	}
+	wantNext := func(subject string, want int32) {
+		t.Helper()
+		r = newRig(t, compacted(r.Log)...)
+		if got := r.register(subject, avro(fmt.Sprintf("new%d:int", want))).ID; got != want {
+			t.Errorf("%s has the ID %d, want %d", subject, got, want)
+		}
+	}
+	imports("by-hand", 3, false) // as in Confluent's registry
+	wantNext("a", 4)
+	imports("first", 7, true)
+	wantNext("b", 100_008)
+	imports("later", 8, true) // a second import neither collides nor skips more
+	wantNext("c", 100_009)
+	wantNext(":.other:d", 1)
+	imports(":.full:last", math.MaxInt32-1, true)
+	wantNext(":.full:e", math.MaxInt32)
 }

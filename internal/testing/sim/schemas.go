@@ -207,8 +207,8 @@ func (c *schemaClient) leaveStaleReplica() error {
 	return c.electUnclean(stale, newest)
 }
 
-// electUnclean runs an unclean election that loses a subject, and then skips the lost ID as the
-// manual advises. Nodes that have read the subject must forget it.
+// electUnclean runs an unclean election that loses a subject. Nodes that have read the subject must
+// forget it, and no other schema may get its ID.
 func (c *schemaClient) electUnclean(stale *node, lost *subject) error {
 	time.Sleep(20 * time.Second) // until the nodes have given up all registrations
 	client := c.client()
@@ -226,15 +226,7 @@ func (c *schemaClient) electUnclean(stale *node, lost *subject) error {
 	if err := c.compareViews(); err != nil {
 		return err
 	}
-	for _, request := range [][3]string{
-		{"PUT", "/mode/skip", `{"mode":"IMPORT"}`},
-		{"POST", "/subjects/skip/versions", `{"schema":"\"null\"","id":1000000}`},
-	} {
-		if err := c.call(stale, request[0], request[1], request[2], new(any)); err != nil {
-			return err
-		}
-	}
-	// After such a jump in IDs, the registry assigns none until it has saved a copy in the bucket,
+	// After its jump in IDs, the registry assigns none until it has saved a copy in the bucket,
 	// which may be failing.
 	within(convergeLimit, time.Second, func() bool {
 		_, err = c.register(c.anyNode(), "")

@@ -178,3 +178,18 @@ func TestLinkCopiesQuotas(t *testing.T) {
 		l.awaitQuotas(map[string]float64{"user changed": 2e6, "user both": 5e6, "user own": 5e6})
 	})
 }
+
+// A migrated application creates topics under its prefix, so the ACL must stay as it is.
+func TestLinkNamesCopiedRulesThatCoverLaterTopics(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		l := linkedPair(t, startLinkNode(t, controlled...), startLinkNode(t, controlled...))
+		nodetest.CreateTopic(t, l.admin, "orders", 1)
+		wide := linkRule(acl.Allow, "reports", acl.Read, acl.Topic, "*")
+		l.changeRules(l.source, []acl.Rule{wide}, nil)
+		l.create(`,"topics":["orders"]`)
+		l.awaitRules(wide)
+		nodetest.CreateTopic(t, kadm.NewClient(l.target.Client(t)), "payroll", 1)
+		l.awaitSaid("also apply to this cluster's own topics payroll", "User:reports READ")
+		l.awaitRules(wide)
+	})
+}

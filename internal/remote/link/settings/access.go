@@ -133,6 +133,7 @@ func (p *ACLPlan) follow(theirs []acl.Rule) error {
 		}
 	}
 	p.noteEmptyRoles(theirs)
+	p.noteLaterTopics()
 	p.Found.AddAll(finding.Warning, source.PartACLs, "not copied, because %s: %s", p.left)
 	p.Found.AddAll(finding.Notice, source.PartACLs, "%s: %s", p.noted)
 	return nil
@@ -148,6 +149,22 @@ func (p *ACLPlan) noteEmptyRoles(theirs []acl.Rule) {
 	for _, r := range theirs {
 		if role, ok := strings.CutPrefix(r.Principal, acl.RolePrefix); ok && r.Permission == acl.Deny && !filled[role] {
 			p.noted.Add("these denials apply only to tokens with the role, until `chronik role add` adds the source's members", r.String())
+		}
+	}
+}
+
+// noteLaterTopics notes the copied ACLs that cover topics which were created here afterwards. To
+// narrow them would lock out the clients that have created those topics under their prefix.
+func (p *ACLPlan) noteLaterTopics() {
+	unlinked := lists.Filter(p.Topics.own, func(name string) bool {
+		return p.Image.LinkedTopic(p.Image.Topic(name).ID) == nil
+	})
+	for r := range p.have.Rules() {
+		if r.Resource != acl.Topic || !isWide(r) || !p.next[hashACL(r)] {
+			continue
+		}
+		if covered := source.Covered(r, unlinked); len(covered) > 0 {
+			p.noted.Add("these copied ACLs also apply to this cluster's own topics "+finding.Some(covered), r.String())
 		}
 	}
 }

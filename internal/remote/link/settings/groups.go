@@ -67,7 +67,7 @@ func (c *Copier) copyGroupsLast(ctx context.Context, topics []string) (warnings 
 		return nil, err
 	}
 	left := finding.Tally{}
-	c.startAtEnds(e.Image, c.copyShareKeys(ctx, groups, left))
+	c.startAtEnds(e.Image, c.copyShareKeys(ctx, groups, left, finding.Tally{}))
 	results, err := c.commitOffsets(ctx, e.Image, groups)
 	if err != nil {
 		return nil, err
@@ -186,8 +186,8 @@ func (c *Copier) copyGroups(ctx context.Context, e *Ownership) (found finding.Li
 		found = Unreadable(source.PartGroups, err)
 	}
 	c.Source.ReadOffsets(ctx, groups, topics, false)
-	left := finding.Tally{}
-	c.copyShareKeys(ctx, groups, left)
+	left, noted := finding.Tally{}, finding.Tally{}
+	c.copyShareKeys(ctx, groups, left, noted)
 	found.AddAll(finding.Warning, source.PartGroups, "%s (%s)", left)
 	if now := c.Clock.Now(); now.Sub(c.groupsSince) >= renewPolls*c.Poll {
 		c.groups, c.groupsSince = nil, now
@@ -201,7 +201,7 @@ func (c *Copier) copyGroups(ctx context.Context, e *Ownership) (found finding.Li
 	if err != nil {
 		return found, err
 	}
-	failed, noted := finding.Tally{}, finding.Tally{}
+	failed := finding.Tally{}
 	for _, g := range groups {
 		r := results[g.ID]
 		switch {

@@ -7,7 +7,9 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"sync"
 
+	"chronik/internal/base/acl"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
@@ -34,10 +36,14 @@ func (s coordinatorSide) shareCopy(call *offsetsCall, g target.GroupOffsets, cur
 }
 
 // copyShareKeys copies the settings of the share groups that read linked topics, and adds omitted
-// ones to left. It returns the groups whose settings were copied.
-func (c *Copier) copyShareKeys(ctx context.Context, groups []*source.Group, left finding.Tally) (copied []*source.Group) {
+// ones to left, and notices to noted. It returns the groups whose settings were copied.
+func (c *Copier) copyShareKeys(
+	ctx context.Context, groups []*source.Group, left, noted finding.Tally,
+) (copied []*source.Group) {
 	ctx, cancel := context.WithTimeout(ctx, 4*source.RequestMax)
 	defer cancel()
+	theirs := sync.OnceValues(func() ([]acl.Rule, error) { return c.Source.ACLs(ctx) })
+	check := copyCheck{Copier: c, theirs: theirs, left: left, noted: noted}
 	for _, g := range groups {
 		if !g.IsShare() || !g.Reads() || source.ScopeOf(c.Link).Skips(source.PartConfig) {
 			continue
@@ -45,6 +51,7 @@ func (c *Copier) copyShareKeys(ctx context.Context, groups []*source.Group, left
 		want, err := c.Source.GroupKeys(ctx, g.ID)
 		if err == nil {
 			c.dropInvalidKeys(g.ID, want, left)
+			check.dropLeakingCopies(g, want)
 			err = c.changeGroupKeys(ctx, g, want)
 		}
 		if err != nil {

@@ -40,7 +40,8 @@ func (p *Plan) Keys() (keys []Key) {
 		}
 	}
 	return lists.Filter(keys, func(k Key) bool {
-		return len(p.Only) == 0 || slices.ContainsFunc(p.Only, func(text string) bool { return Matches(k.String(), text) })
+		matches := func(text string) bool { return Matches(k.String(), text) }
+		return len(p.Only) == 0 || slices.ContainsFunc(p.Only, matches)
 	})
 }
 
@@ -136,9 +137,11 @@ func (c *Comparison) once(ctx context.Context, product int, k Key, l steady.Load
 	if err != nil {
 		return nil, err
 	}
-	outcome := fmt.Sprintf("median %s, p99 %s, %.2f bytes per stored byte", bench.Short(r.P50), bench.Short(r.P99), r.bytesPerStoredByte())
+	outcome := fmt.Sprintf("median %s, p99 %s, %.2f bytes per stored byte",
+		bench.Short(r.P50), bench.Short(r.P99), r.bytesPerStoredByte())
 	if !r.sustained(k.Limited) {
-		outcome = fmt.Sprintf("not sustained (%s/s arrived, %.0f%% of the limited disk)", steady.Thousands(r.Achieved), 100*r.diskLoad())
+		outcome = fmt.Sprintf("not sustained (%s/s arrived, %.0f%% of the limited disk)",
+			steady.Thousands(r.Achieved), 100*r.diskLoad())
 	}
 	if r.IdleShare != nil {
 		outcome += fmt.Sprintf(", %.0f%% idle CPU", r.idlePercent())
@@ -146,13 +149,15 @@ func (c *Comparison) once(ctx context.Context, product int, k Key, l steady.Load
 	if flaw := r.flaw(c.MaxForeign); flaw != "" {
 		outcome += "; " + flaw
 	}
-	c.Note("%s: %s, %s/s for %v: %s", purpose, c.products()[product], steady.Thousands(float64(l.Rate)), l.Duration, outcome)
+	c.Note("%s: %s, %s/s for %v: %s",
+		purpose, c.products()[product], steady.Thousands(float64(l.Rate)), l.Duration, outcome)
 	return r, nil
 }
 
 // clean measures a run, and repeats it while it has a flaw. A probe that passes despite its flaw
 // has served its purpose.
-func (c *Comparison) clean(ctx context.Context, product int, k Key, l steady.Load, probe bool) (*Result, string, error) {
+func (c *Comparison) clean(ctx context.Context, product int, k Key, l steady.Load,
+	probe bool) (*Result, string, error) {
 	for i := 0; ; i++ {
 		r, err := c.once(ctx, product, k, l, k.String())
 		if err != nil {
@@ -201,7 +206,8 @@ func (c *Comparison) fixed(ctx context.Context, k Key) (sides []Side, err error)
 // highest searches the highest sustained rate of each product.
 func (c *Comparison) highest(ctx context.Context, k Key) (sides []Side, err error) {
 	sides = make([]Side, len(c.products()))
-	most := float64(c.Space) / float64(steady.Load{Rate: 1, Duration: time.Second}.Bytes(k.Nodes)) / max(c.Sustain, probeDuration).Seconds()
+	recordBytes := steady.Load{Rate: 1, Duration: time.Second}.Bytes(k.Nodes)
+	most := float64(c.Space) / float64(recordBytes) / max(c.Sustain, probeDuration).Seconds()
 	unlimited := c.Results.find(Key{Nodes: k.Nodes, Partitions: k.Partitions}, c.Setup)
 	for _, product := range c.order() {
 		first := most // saturates the brokers, which gives the first estimate

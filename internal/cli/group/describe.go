@@ -17,8 +17,10 @@ import (
 	"chronik/internal/cli/connect"
 	"chronik/internal/cli/fetch"
 	"chronik/internal/cli/output"
+	"chronik/internal/cluster/bounds"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/http/api"
+	"chronik/internal/node/observe/lag"
 )
 
 func newDescribe(c *connect.Flags) *cobra.Command {
@@ -182,11 +184,13 @@ func lagTable(all []groupDescription, byPartition bool) (head []string, rows [][
 	}
 	for _, g := range all {
 		for _, p := range g.rows() {
-			cells := output.Row(g.Group, p.Topic, p.Partition, p.committed(), p.end(), g.lagIn(&p), output.Age(p.LagSeconds))
+			age := output.Age(p.LagSeconds)
+			cells := output.Row(g.Group, p.Topic, p.Partition, p.committed(), p.end(), g.lagIn(&p), age)
 			rows = append(rows, join(cells, g.queueCells(p.Offset >= 0, p.counts()), p.Member))
 		}
 	}
-	return join([]string{"GROUP", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND"}, output.QueueHead(), "MEMBER"), rows
+	head = []string{"GROUP", "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "BEHIND"}
+	return join(head, output.QueueHead(), "MEMBER"), rows
 }
 
 // queueSource gets the states of a share group's records from the nodes' HTTP API. Kafka's API does
@@ -305,30 +309,30 @@ func addAges(all []groupDescription, now time.Time) {
 		if g.Queue != nil { // a share group gets the ages from its coordinator
 			continue
 		}
-		oldest, known := 0.0, true
-		var timed, untimed bool
+		var oldest lag.Age
 		for j := range g.Partitions {
 			p := &g.Partitions[j]
-			seconds := 0.0
-			switch {
-			case p.Lag < 0:
-				known = known && !p.unknownLag()
-				continue
-			case p.Lag > 0 && p.untimed:
-				untimed = true
-				continue
-			case p.Lag > 0 && p.first == nil:
-				known = false
-				continue
-			case p.Lag > 0:
-				timed = true
-				seconds = max(0, now.Sub(*p.first).Seconds())
+			p.addTo(&oldest)
+			if p.Lag >= 0 {
+				var own lag.Age
+				p.addTo(&own)
+				p.LagSeconds = own.Seconds(now)
 			}
-			p.LagSeconds = &seconds
-			oldest = max(oldest, seconds)
 		}
-		if known && (timed || !untimed) && g.committed() && (g.TotalLag > 0 || g.Uncommitted == 0) {
-			g.LagSeconds = &oldest
+		if g.committed() && lag.HasAge(g.TotalLag, g.Uncommitted) {
+			g.LagSeconds = oldest.Seconds(now)
 		}
+	}
+}
+
+// addTo adds the first uncommitted record of a partition, if it has one.
+func (r *committedRow) addTo(oldest *lag.Age) {
+	switch {
+	case r.Lag > 0 && r.untimed:
+		oldest.Add(bounds.Untimed)
+	case r.Lag > 0 && r.first != nil:
+		oldest.Add(r.first.UnixMilli())
+	case r.Lag > 0, r.unknownLag():
+		oldest.AddUnknown()
 	}
 }

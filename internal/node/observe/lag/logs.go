@@ -245,17 +245,15 @@ func (l *Logs) age(now time.Time, b backlog) *float64 {
 	if l.times == nil {
 		return nil
 	}
-	oldest := now.UnixMilli()
-	var timed, untimed, unknown bool
+	var oldest Age
 	add := func(s bounds.Span, due int64) {
 		switch millis, known := l.times[s]; {
-		case !known:
-			unknown = unknown || l.records(s) > 0
-		case millis == bounds.Untimed:
-			untimed = true
-		default:
-			timed = true
-			oldest = min(oldest, max(millis, due))
+		case known && millis == bounds.Untimed:
+			oldest.Add(millis)
+		case known:
+			oldest.Add(max(millis, due))
+		case l.records(s) > 0:
+			oldest.AddUnknown()
 		}
 	}
 	for _, s := range b.spans {
@@ -264,10 +262,7 @@ func (l *Logs) age(now time.Time, b backlog) *float64 {
 	for _, r := range b.oldest {
 		add(r.Span, r.due)
 	}
-	if unknown || untimed && !timed {
-		return nil
-	}
-	return new(float64(now.UnixMilli()-oldest) / 1000)
+	return oldest.Seconds(now)
 }
 
 // records returns the lag in the given ranges of offsets, as a number of records.
@@ -326,7 +321,7 @@ func (l *Logs) Summary(v *group.View, now time.Time) api.GroupSummary {
 	for topic := range byTopic(v.Offsets) {
 		s.Topics = append(s.Topics, topic)
 	}
-	if !b.partial && len(v.Offsets) > 0 && (s.Lag > 0 || s.Uncommitted == 0) {
+	if !b.partial && len(v.Offsets) > 0 && HasAge(s.Lag, s.Uncommitted) {
 		s.LagSeconds = l.age(now, b)
 	}
 	if v.Type == group.ShareType {

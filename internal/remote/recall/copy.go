@@ -170,7 +170,24 @@ func (c *Copy) Read(ctx context.Context, from kafka.Offset, maxBytes int64) (*lo
 	if gone, ok := errors.AsType[*Unreadable](err); ok && c.salvages && o.Start >= c.Deletes {
 		return c.readAbsorbed(ctx, o, from, maxBytes, gone)
 	}
+	if err == nil && o.Bytes == 0 && part.Next < c.Objects[len(c.Objects)-1].End {
+		return c.joinGap(ctx, part, maxBytes)
+	}
 	return part, err
+}
+
+// joinGap adds the next batches to a range without records if that ends inside the first of them,
+// because no log can end there. A backup begins inside a batch that was partly deleted.
+func (c *Copy) joinGap(ctx context.Context, gap *log.CompactedRange, maxBytes int64) (*log.CompactedRange, error) {
+	next, err := c.readObject(ctx, c.object(gap.Next), gap.Next, maxBytes)
+	if err != nil { // the next call reports a lost object, with its own offsets
+		return gap, UnlessLost(ctx, err)
+	}
+	if len(next.Batches) == 0 || record.Batch(next.Batches).BaseOffset() >= gap.Next {
+		return gap, nil
+	}
+	next.From = gap.From
+	return next, nil
 }
 
 func (c *Copy) readObject(ctx context.Context, o *format.Object, from kafka.Offset, maxBytes int64) (part *log.CompactedRange, err error) {

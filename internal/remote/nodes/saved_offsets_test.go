@@ -151,7 +151,8 @@ func offlinePartition(t *testing.T, needed bool) {
 	p.commit(2)
 	commit()
 	cause := fmt.Sprintf("scratch/%d has no leader", index)
-	if problems := p.Publisher.Problem() + p.cluster.Nodes[1].Publisher.Problem(); !strings.Contains(problems, cause) {
+	problems := p.Publisher.Problem() + p.cluster.Nodes[1].Publisher.Problem()
+	if !strings.Contains(problems, cause) || !strings.Contains(problems, "consumer offsets since") {
 		t.Errorf("problems: %q", problems)
 	}
 	if err := p.Uploads.FlushTopic(p.ctx, p.Image().Topic("in")); !strings.Contains(fmt.Sprint(err), cause) {

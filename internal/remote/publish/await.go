@@ -33,7 +33,9 @@ func (r *Publisher) AwaitAll(ctx context.Context, at time.Time, hurry bool) erro
 		if r.now().Sub(at) < max(overdueMin, 3*r.interval()) || r.Failure() != nil { // note logs the failure
 			continue
 		}
-		r.overdue.Store(new(fmt.Sprintf("new consumer offsets are not backed up until the bucket has the records before them: %v", err)))
+		r.overdue.Store(new(fmt.Sprintf("the backup lacks the consumer offsets since %s or earlier of all groups "+
+			"on node %d, until the bucket has the records before them: %v",
+			at.UTC().Format(time.RFC3339), r.o.Broker, err)))
 		if _, ok := r.quiet.Allow("offsets", r.now()); ok {
 			r.log.Warn("new offsets of groups are not saved until the bucket has the records before them", "since", at, "error", err)
 		}

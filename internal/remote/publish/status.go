@@ -45,10 +45,14 @@ const overdueMin = 20 * time.Second
 // several intervals; empty if they have, or if another cluster owns the directory.
 func (r *Publisher) Problem() string {
 	problem := r.recordsProblem()
-	if offsets := r.overdue.Load(); problem == "" && offsets != nil && r.Refusal() == nil {
+	switch offsets := r.overdue.Load(); {
+	case offsets == nil || r.Refusal() != nil:
+		return problem
+	case problem == "":
 		return *offsets
+	default:
+		return problem + "; " + *offsets
 	}
-	return problem
 }
 
 // recordsProblem is Problem without the consumer offsets.

@@ -211,6 +211,18 @@ func (o *outgoing) noteTwin(err error) {
 		ErrTwin, o.id, o.address, refused.Text), now.Sub(o.twinSince))
 }
 
+// RefusingAsTwin returns the peers that refuse this process in favour of another with its identity.
+func (n *Node) RefusingAsTwin() (ids []kafka.BrokerID) {
+	for _, o := range n.outgoings() {
+		o.mu.Lock()
+		if refused, ok := errors.AsType[*RefusedError](o.mu.err); ok && refused.twin {
+			ids = append(ids, o.id)
+		}
+		o.mu.Unlock()
+	}
+	return ids
+}
+
 // helloTo returns this node's side of the handshake with the broker that it expects at an address.
 func (n *Node) helloTo(self Identity, kind Kind, expected kafka.BrokerID) hello {
 	o := n.peer(expected)

@@ -282,6 +282,19 @@ func (b *Broker) connectionLost(id kafka.BrokerID) bool {
 	return now.Sub(s.Ended) < b.cfg.BrokerLease+electionTime
 }
 
+// originals returns the brokers of the cluster of which this one is a copy. Moved nodes and their
+// peers can take each other for such brokers for a moment, but have been connected by then.
+func (b *Broker) originals() []kafka.BrokerID {
+	if b.transport == nil {
+		return nil
+	}
+	seeming := append(b.transport.Originals(), b.peers.RefusingAsTwin()...)
+	return slices.DeleteFunc(seeming, func(id kafka.BrokerID) bool {
+		s, _ := b.peers.Status(id)
+		return s.Identity.Incarnation != [16]byte{}
+	})
+}
+
 // brokerEpoch returns the epoch of this process's registration.
 func (b *Broker) brokerEpoch() kafka.BrokerEpoch {
 	if b.agent != nil {

@@ -167,6 +167,7 @@ func (b *Broker) newHandlers(audit *auditlog.Log) {
 		Logger: b.logger("api"), APIs: kafkaapi.Table(), Unreachable: b.connectionLost, LeaseValid: b.leaseValid, Stale: b.stale,
 		Volume: func() (int64, int64, error) { return b.store.Volume() },
 		Intake: intake.New(b.deps.Clock), AwaitsFile: b.awaitsFile, DeclaredTopic: b.declaredTopic,
+		Originals: b.originals,
 	}
 	b.handlers.Intake.Followed = b.followedBytes
 	b.handlers.Intake.LagMax = b.cfg.ReplicaLagMax

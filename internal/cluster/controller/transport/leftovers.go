@@ -106,6 +106,20 @@ type comparison struct {
 	// registered is the address that the last complete comparison was made with.
 	registered string
 	outdated   bool // the broker answers there, and not at its configured address
+	original   bool // its occupant belongs to the cluster that this one was copied from
+}
+
+// Originals returns the brokers whose registered address seems to be that of a node in the cluster
+// of which this one is a copy.
+func (t *Transport) Originals() (ids []kafka.BrokerID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, c := range t.mu.compared {
+		if c.original {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // Outdated returns the registered addresses of the brokers that answer there, and not at their
@@ -166,7 +180,7 @@ func (t *Transport) compareAddresses(ctx context.Context, c Receiver, id kafka.B
 		t.heard(f.there, SenderMember)
 	}
 	if v.complete {
-		t.noteComparison(id, f.registered, v.outdated)
+		t.noteComparison(id, &f, v.outdated)
 	}
 	return v.pause
 }
@@ -248,11 +262,12 @@ func (t *Transport) addressesOf(id kafka.BrokerID) (used route, configured strin
 	return t.mu.routes.member[id], t.mu.routes.override[id]
 }
 
-func (t *Transport) noteComparison(id kafka.BrokerID, registered string, outdated bool) {
+func (t *Transport) noteComparison(id kafka.BrokerID, f *addressFacts, outdated bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := t.mu.compared[id]
-	c.registered, c.outdated = registered, outdated
+	c.registered, c.outdated = f.registered, outdated
+	c.original = f.occupant == original
 }
 
 // UncheckedMove is the controller's answer to a forwarded registration at another address, until

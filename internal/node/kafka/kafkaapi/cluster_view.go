@@ -24,6 +24,10 @@ type view struct {
 	listener string
 	local    Address // the address that the client dialled
 
+	// originals are the result of Handlers.Originals. A client that learned their addresses would
+	// use the wrong cluster.
+	originals []kafka.BrokerID
+
 	// vouched is Handlers.vouched while this node is stale, else nil. It is set only for Metadata
 	// responses.
 	vouched func(*metadata.Topic, int32) bool
@@ -31,6 +35,9 @@ type view struct {
 
 func (h *Handlers) view(conn *Conn) view {
 	v := view{img: h.Store.Image(), listener: "tcp"}
+	if h.Originals != nil {
+		v.originals = h.Originals()
+	}
 	if conn != nil {
 		v.local = conn.Local
 		for i, l := range h.Static.Kafka {
@@ -42,10 +49,18 @@ func (h *Handlers) view(conn *Conn) view {
 	return v
 }
 
+// broker returns a broker that clients may know; nil if there is none with the ID.
+func (v *view) broker(id kafka.BrokerID) *metadata.Broker {
+	if slices.Contains(v.originals, id) {
+		return nil
+	}
+	return v.img.Broker(id)
+}
+
 // address returns the broker's address for the client. ok is false if the broker is unknown or has
 // no such listener.
 func (v *view) address(id kafka.BrokerID) (addr Address, rack string, ok bool) {
-	b := v.img.Broker(id)
+	b := v.broker(id)
 	if b == nil {
 		return Address{}, "", false
 	}
@@ -63,7 +78,7 @@ func (v *view) address(id kafka.BrokerID) (addr Address, rack string, ok bool) {
 
 // alive reports whether the broker is unfenced and has this listener.
 func (v *view) alive(id kafka.BrokerID) bool {
-	b := v.img.Broker(id)
+	b := v.broker(id)
 	return b != nil && !b.Fenced && slices.ContainsFunc(b.Endpoints, func(e metadata.Endpoint) bool { return e.Listener == v.listener })
 }
 

@@ -65,6 +65,8 @@ type Handlers struct {
 	Syncs   func() wal.Syncs // the durations of the WAL's syncs so far; required with Written
 	// Unreachable reports whether a broker has disconnected or is silent. nil means never.
 	Unreachable func(id kafka.BrokerID) bool
+	// Originals returns the brokers of the cluster of which this one is a copy. nil means none.
+	Originals func() []kafka.BrokerID
 	// LeaseValid reports whether this node may serve without a quorum. nil means always.
 	LeaseValid func() bool
 	// Stale reports whether this node has lost touch with the controller. nil means never.

@@ -360,7 +360,7 @@ func (v *view) metadataPartition(topic *metadata.Topic, p *metadata.Partition, v
 	if _, _, ok := v.address(p.Leader); !ok {
 		mp.Leader = int32(kafka.NoLeader)
 		mp.ErrorCode = kafka.ErrLeaderNotAvailable.Code
-		if version >= 6 && v.img.Broker(p.Leader) != nil {
+		if version >= 6 && v.broker(p.Leader) != nil {
 			mp.ErrorCode = kafka.ErrListenerNotFound.Code
 		}
 		return mp

@@ -161,7 +161,9 @@ func (s *Service) offsets(ctx context.Context, id kafka.TopicID, p span) span {
 	switch {
 	case err != nil, p.Epoch == nil, *p.Epoch == epoch, p.From == kafka.NoOffset:
 	case *p.Epoch > epoch: // this node is behind; records that it lacks must not count as lost
-		err = fmt.Errorf("the table has records of leader epoch %d, but broker %d leads in epoch %d: its metadata are old", *p.Epoch, s.o.NodeID, epoch)
+		err = fmt.Errorf("the table has records of leader epoch %d, but broker %d leads in epoch %d: its metadata "+
+			"are old, or a copy of this cluster has written the table; if this lasts, start the table anew",
+			*p.Epoch, s.o.NodeID, epoch)
 	default:
 		var kept kafka.Offset
 		if kept, err = s.o.Log.EndOfEpoch(ctx, at, *p.Epoch); err == nil && kept < p.From {

@@ -27,13 +27,15 @@ type Fork struct {
 	Name   string
 	ID     kafka.TopicID
 	// Before is a time in milliseconds since 1970. The fork ends before the first batch that has a
-	// timestamp at or after it. Transactions that are open at that point count as aborted, and a
-	// partition ends earlier if that keeps a transaction whole (restore_transactions.go).
+	// timestamp at or after it, unless that is known to be wrong (fork_time.go). Transactions that
+	// are open at that point count as aborted, and a partition ends earlier if that keeps a
+	// transaction whole (restore_transactions.go).
 	Before int64
 	// Upload flushes a partition to the bucket. It is called if the partition's uploaded records
 	// all precede Before.
 	Upload func(context.Context, kafka.TopicPartition) error
-	// CutOff has some partitions of Source as they were before an election. It may be nil.
+	// CutOff has some partitions of Source as they were before an election, or at the end of a
+	// backup. It may be nil.
 	CutOff *metadata.Topic
 }
 
@@ -142,6 +144,9 @@ type forkedPartition struct {
 	tier     metadata.Tier // the source partition's tier
 	manifest *format.Manifest
 
+	earlier kafka.Offset // the records below it were written before Fork.Before, whatever they say
+	skewed  bool         // see Restored.Skewed
+
 	spares    *spares                    // nil if lost objects are not rebuilt (restore_rebuild.go)
 	rebuilt   map[string][]format.Object // by the key of the lost object
 	unwritten map[string][]byte          // the contents of the rebuilt objects, by their keys
@@ -195,27 +200,6 @@ func (p *forkedPartition) find(ctx context.Context) (end kafka.Offset, found boo
 		return 0, false, err
 	}
 	return p.search(ctx)
-}
-
-// search is like find, but uses the tier and manifest that are already loaded.
-func (p *forkedPartition) search(ctx context.Context) (end kafka.Offset, found bool, err error) {
-	for o, err := range p.objects(ctx, p.f.Before) {
-		if err != nil {
-			return 0, false, err
-		}
-		if o.MaxTimestamp < p.f.Before {
-			continue
-		}
-		for batch, err := range p.batches(ctx, &o, p.f.Before) {
-			if err != nil {
-				return 0, false, err
-			}
-			if batch.MaxTimestamp() >= p.f.Before && batch.Count() > 0 && batch.NextOffset() > p.tier.Start {
-				return max(batch.BaseOffset(), p.tier.Start), true, nil
-			}
-		}
-	}
-	return p.tier.End, false, nil
 }
 
 // objects yields the source's objects. It skips older manifests in which all timestamps are below

@@ -47,6 +47,8 @@ type Restored struct {
 	// Unmatched is true if the last commit markers do not name their transactions, which other
 	// partitions may then lack.
 	Unmatched bool
+	// Skewed is true if records after the end have timestamps from well before Fork.Before.
+	Skewed bool
 }
 
 // Restore is like [Manager.Fork] for restorable records. The returned tiers have Loading set, so
@@ -158,6 +160,7 @@ func (p *restoring) findRestorable(ctx context.Context, r *Restore) (got Restore
 	}
 	p.tier = got.Tier
 	got.Missing = end - start - (got.Tier.End - got.Tier.Start)
+	got.Skewed = found && p.skewed
 	got.Compacted = found && got.Tier.End < p.manifest.Compacted
 	got.Tier.LeaderEpoch, got.Tier.Copy, got.Tier.Loading = epoch, r.Copy, true
 	if !got.Tier.Empty() {

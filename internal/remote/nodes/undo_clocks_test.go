@@ -1,0 +1,48 @@
+package nodes
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/testing/nodetest"
+)
+
+// The producer of offset 5 has a wrong clock. The restore is to a time after offset 9.
+func TestRestoreAtTimeWithWrongClock(t *testing.T) {
+	for name, tc := range map[string]struct {
+		skew     time.Duration
+		uploaded bool // before that time
+		want     int
+		noted    bool
+	}{
+		"ahead, and uploaded": {skew: 30 * time.Minute, uploaded: true, want: 10},
+		"ahead":               {skew: 30 * time.Minute, want: 5, noted: true},
+		"behind":              {skew: -30 * time.Minute, want: 10},
+		"right":               {uploaded: true, want: 10},
+	} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			c := newKeeping(t)
+			c.create("orders", "segment.ms=86400000")
+			c.write("orders", 0, 5)
+			skewed := &kgo.Record{Topic: "orders", Value: fmt.Append(nil, 5), Timestamp: time.Now().Add(tc.skew)}
+			nodetest.MustProduce(t, c.client, skewed)
+			c.write("orders", 6, 10)
+			if tc.uploaded {
+				c.flushTopic("orders")
+			}
+			time.Sleep(5 * time.Minute)
+			at := time.Now()
+			c.write("orders", 10, 15)
+			late := &kgo.Record{Topic: "orders", Timestamp: at.Add(-time.Second)} // as after linger.ms
+			nodetest.MustProduce(t, c.client, late)
+			notes := c.undo("orders", "then", at).Notes
+			c.wantRecords("then", 0, tc.want)
+			if hasNote(notes, "clock") != tc.noted {
+				t.Errorf("the notes are %q", notes)
+			}
+		})
+	}
+}

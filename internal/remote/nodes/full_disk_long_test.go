@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/remote/restore"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
@@ -58,6 +60,46 @@ func TestTransactionsOfFullDisk(t *testing.T) {
 				if state, events, doubts := c.restore(); state != 5 || events != 5 || doubts != "" {
 					t.Errorf("the state is %d, the last event is %d, and the report doubts %q", state, events, doubts)
 				}
+			})
+		})
+	}
+}
+
+// The restored cluster uploads the pinned records again, with its own markers.
+func TestForkAfterFullDisk(t *testing.T) {
+	nodetest.RunWithBothProducers(t, func(t *testing.T) {
+		c := newStarving(t)
+		c.must(c.Backups.SaveMetadata(c.ctx))
+		next := c.replace()
+		_, err := next.adm.CreateTopic(c.ctx, -1, -1, map[string]*string{kafkaapi.ForkOfKey: new("events")}, "fork")
+		c.must(err)
+		if events := next.committed("fork"); len(events) != 5 {
+			t.Errorf("the fork has the events %v", events)
+		}
+	})
+}
+
+// A restore cannot abort the transactions in objects that it has to use, and asks for consent.
+func TestUsedObjectsBeyondPinNeedConsent(t *testing.T) {
+	for name, use := range map[string]func(*counting){
+		"uploads are off": func(c *counting) {
+			c.alter("events", "local.retention.ms", "-2")
+			c.alter("events", "remote.log.copy.disable", "true")
+		},
+		"a fork": func(c *counting) {
+			keys := map[string]*string{kafkaapi.ForkOfKey: new("events"), kafkaapi.ForkAtKey: new("1m")}
+			_, err := c.adm.CreateTopic(c.ctx, -1, -1, keys, "fork")
+			c.must(err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.RunWithBothProducers(t, func(t *testing.T) {
+				c := newStarving(t)
+				c.disk.SetCapacity(0)
+				time.Sleep(2 * time.Second) // until the node has measured its disk again
+				use(c)
+				c.must(c.Backups.SaveAll(c.ctx))
+				c.remains().wantHazard(t, restore.BeyondCutHazard)
 			})
 		})
 	}

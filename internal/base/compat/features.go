@@ -28,6 +28,7 @@ var (
 
 	Lineages      = from(19, "restores and standbys that know where the histories of two leaders part")
 	LastingPurges = from(19, "purges of cut-off records that outlast a change of leader")
+	EndedBackups  = from(19, "restoring from a backup that was turned off")
 
 	LowDisks = from(19, "retention that waits for a stalled backup or table while the disks have room")
 

@@ -297,8 +297,8 @@ var TopicSections = []Section{
 			"How long segments that are in the bucket also stay on the nodes' disks, in milliseconds; "+
 				"-2 for retention.ms. Only used with remote.storage.enable.").inRestore(Skipped),
 		boolean("chronik.backup", true, discard[bool],
-			"Whether the topic is included in backups (see backup.enable). Setting it to false deletes the topic's backup. It has no effect "+
-				"on a topic with remote.storage.enable.").own(),
+			"Whether the topic is included in backups (see backup.enable). Setting it to false deletes the "+
+				"topic's backup after backup.keep.ms. It has no effect on a topic with remote.storage.enable.").own(),
 		boolean("remote.log.copy.disable", false, func(c *Config) *bool { return &c.Topic.RemoteCopyDisabled },
 			"Whether to stop uploading to the bucket. Records already there stay readable until they expire."),
 		boolean("remote.log.delete.on.disable", false, func(c *Config) *bool { return &c.Topic.RemoteDeleteOnDisable },

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
@@ -118,10 +119,11 @@ func newOff(c *connect.ClusterFlags) *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "off",
-		Short: "Stop and delete the backups of topics without tiered storage",
-		Long: `Stop backing up topics without tiered storage, and delete their backups from the
-bucket. These topics lose their undo: records that were or will be deleted from
-them cannot be restored. Local records are not affected. Tiered topics, cluster
+		Short: "Stop the backups of topics without tiered storage",
+		Long: `Stop backing up topics without tiered storage. Their backups stay in the bucket
+for ` + metadata.KeepKey + `, and 'chronik topic restore' can use them. To erase one
+sooner, purge the ID that 'chronik backup status' shows. New deletions in these
+topics cannot be undone. Local records are not affected. Tiered topics, cluster
 metadata and consumer offsets stay in the bucket. Standby clusters keep their
 copy of these topics, but get no new records.`,
 		Example: "  chronik backup off --dry-run\n  chronik backup off",
@@ -136,10 +138,9 @@ copy of these topics, but get no new records.`,
 			if err := c.SetBrokers(cmd, metadata.BackupKey, "false"); err != nil {
 				return err
 			}
-			return output.Printf(cmd, "topics without tiered storage are only on the disks now; "+
-				"their backups are being deleted\n"+
-				"they lose their undo: records that were or will be deleted from them cannot be restored\n"+
-				"standby clusters keep their copy of these topics, but get no new records\n")
+			return output.Printf(cmd, "topics without tiered storage are not backed up any more\n%s\n"+
+				"they lose their undo: records that are deleted from now on may be lost for good\n"+
+				"standby clusters keep their copy of these topics, but get no new records\n", fateOfBackups(cmd, c))
 		},
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "check the change, and delete nothing")
@@ -151,8 +152,23 @@ func checkOff(cmd *cobra.Command, c *connect.ClusterFlags) error {
 	if err := c.CheckBrokers(cmd, metadata.BackupKey, "false"); err != nil {
 		return err
 	}
-	return output.Printf(cmd, "would delete the backups of the topics without tiered storage, and end their undo; "+
-		"nothing was changed\n")
+	return output.Printf(cmd, "would stop the backups of the topics without tiered storage, and end their undo\n%s\n"+
+		"nothing was changed\n", fateOfBackups(cmd, c))
+}
+
+// fateOfBackups says what happens to the backups that end. The keys can be changed without HTTP.
+func fateOfBackups(cmd *cobra.Command, c *connect.ClusterFlags) string {
+	var backups api.ProtectionView
+	var cluster api.ClusterView
+	switch ctx := cmd.Context(); {
+	case c.Get(ctx, "/v1/backups/topics", &backups) != nil || c.Get(ctx, "/v1/cluster", &cluster) != nil:
+		return fmt.Sprintf("their backups are deleted after %s, or at once below level %d",
+			metadata.KeepKey, compat.EndedBackups.Level)
+	case backups.KeepSeconds == 0 || !cluster.Level.Has(compat.EndedBackups):
+		return "their backups are deleted at once, and cannot be restored"
+	}
+	return fmt.Sprintf("their backups can be restored for %s (%s); to erase one sooner, "+
+		"purge the ID that 'chronik backup status' shows", human.Seconds(backups.KeepSeconds), metadata.KeepKey)
 }
 
 func newStatus(c *connect.ClusterFlags) *cobra.Command {
@@ -236,6 +252,9 @@ func printStatus(w io.Writer, v *api.ProtectionView) error {
 		state, why := "deleted", "can be restored until "+d.RestorableUntil.Format(time.RFC3339)+"; ID "+d.ID
 		if d.CutOff { // "deleted" would invite a purge of the name, which erases the existing topic
 			state, why = "cut_off", "the records from before an election "+why
+		}
+		if d.EndedBackup {
+			state, why = "ended", "the backup that was turned off "+why
 		}
 		rows = append(rows, output.Row(d.Topic, state, "-", why))
 	}

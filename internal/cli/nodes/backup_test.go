@@ -37,8 +37,12 @@ func TestBackupCommands(t *testing.T) {
 			{Args: "restore"},
 			{Args: "consume orders --from start -n 1", Want: "=first\n"},
 			{Args: "backup status", Want: "backup is on"},
-			{Args: "backup off", Want: "being deleted"},
+			{Args: "backup off --dry-run", Want: "their backups can be restored for"},
+			{Args: "backup off", Want: "their backups can be restored for"},
 			{Args: "backup status", Want: "backup is off"},
+			{Args: "backup status", Want: "the backup that was turned off can be restored until"},
+			{Args: "topic restore orders --as kept", Want: "from the backup that was turned off"},
+			{Args: "consume kept --from start -n 1", Want: "=first\n"},
 		})
 	})
 }

@@ -198,9 +198,13 @@ func (f *forecast) backups(ctx context.Context) error {
 			human.Seconds(v.KeepSeconds), metadata.KeepKey, erasureTime)
 	}
 	for _, t := range v.Deleted {
+		what := "a deleted topic of this name stays in the backup"
+		if t.EndedBackup {
+			what = "the backup that was turned off stays in the bucket"
+		}
 		if t.Topic == f.topic {
-			f.note("a deleted topic of this name stays in the backup until %s; `chronik topic delete %s --purge` erases it",
-				output.Time(t.RestorableUntil), t.ID)
+			f.note("%s until %s; `chronik topic delete %s --purge` erases it",
+				what, output.Time(t.RestorableUntil), t.ID)
 		}
 	}
 	return nil

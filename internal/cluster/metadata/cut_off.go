@@ -63,7 +63,7 @@ func (img *Image) releasedLoss(id kafka.TopicPartition) kafka.LeaderEpoch {
 // CutOffReleased returns the change that KeptLoss needs when an entry stops being restorable; nil
 // if it needs none.
 func (img *Image) CutOffReleased(d DroppedTier) *pb.ConfigChanged {
-	if !d.CutOff || !img.Has(compat.LastingPurges) || img.TopicByID(d.Restorable.ForkOf) == nil {
+	if !d.CutOff || d.IsEndedBackup() || !img.Has(compat.LastingPurges) || img.TopicByID(d.Restorable.ForkOf) == nil {
 		return nil
 	}
 	elections := map[string]string{}
@@ -103,7 +103,7 @@ func (t *Topic) HasRecordsOf(index int32) bool {
 // CutOffsOf returns the entries with what elections have cut off a topic, the newest first.
 func (img *Image) CutOffsOf(id kafka.TopicID) (all []DroppedTier) {
 	for d := range img.DroppedTiers() {
-		if d.CutOff && d.Restorable.ForkOf == id {
+		if d.CutOff && d.Restorable.ForkOf == id && !d.IsEndedBackup() {
 			all = append(all, d)
 		}
 	}

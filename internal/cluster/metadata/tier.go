@@ -122,7 +122,7 @@ type DroppedTier struct {
 	Since      time.Time // when the topic was deleted
 	Restorable *Topic    // the topic at its deletion; nil unless it can be restored
 	// CutOff is true if no such topic has existed, and Restorable has the records that elections
-	// have cut off the topic Restorable.ForkOf; see cut_off.go.
+	// have cut off the topic Restorable.ForkOf (cut_off.go), or its ended backup (ended_backup.go).
 	CutOff bool
 }
 

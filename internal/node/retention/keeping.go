@@ -144,6 +144,8 @@ func (k Keeping) goes(after Keeping, key, effect string) string {
 
 func isTrue(value string) bool { return strings.EqualFold(value, "true") }
 
+const afterKeep = " after " + metadata.KeepKey + ", or at once below level 19, "
+
 const standbysKeep = "; standby clusters keep their copy, but get no new records"
 
 // BackupLosses describes the data in the bucket that a change of a key would delete. An empty value
@@ -155,11 +157,11 @@ func BackupLosses(key, old, value string) []string {
 		return []string{before.goes(after, key, "which erases the topics and records that were deleted more than "+
 			human.Seconds(float64(after.limit(key))/1000)+" ago, so that they can no longer be restored")}
 	case key == metadata.BackupKey && isTrue(before[key]) && !isTrue(after[key]):
-		return []string{key + " ends, which deletes the backups of all topics without tiered storage, " +
-			"so that their deletions can no longer be undone" + standbysKeep}
+		return []string{key + " ends, which deletes the backups of all topics without tiered storage" + afterKeep +
+			"so that their new deletions cannot be undone" + standbysKeep}
 	case key == metadata.TopicBackupKey && off && !strings.EqualFold(before[key], "false"):
-		return []string{key + " becomes false, which deletes the topic's backup, " +
-			"so that its deletions can no longer be undone" + standbysKeep}
+		return []string{key + " becomes false, which deletes the topic's backup" + afterKeep +
+			"so that its new deletions cannot be undone" + standbysKeep}
 	}
 	return nil
 }

@@ -330,7 +330,7 @@ func TestCopiesAfterOutage(t *testing.T) {
 // A copy follows the topic's configuration, and is rewritten if the bucket loses a part.
 func TestCopyChanges(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		c := newCopying(t, nil, "backup.enable=true")
+		c := newCopying(t, nil, "backup.enable=true", withoutUndo)
 		c.create("plain")
 		nodetest.Produce(t, c.Node, "plain", 0, 5)
 		copied := func(what string, want int) (keys []string) {

@@ -116,6 +116,7 @@ var notCopied = map[string]string{
 	"only in the bucket":                       "MissingObjects ConcurrentPacks Lineages ExactColumns ColumnRewrites",
 	"about members, which reports lack":        "RunningMoves LoweredOffsets LastingMoves Departures",
 	"the controller drops it below its level":  "PasswordGenerations CredentialOrigins",
+	"it has the entries of CutOffs":            "EndedBackups",
 }
 
 // A new feature needs a row in copiedState, and a metadata.Sieve that holds its state back, unless

@@ -75,6 +75,8 @@ func (r *Publisher) group() *group {
 	return g
 }
 
+var errEndsBackups = errors.New("packs wait until the backups that were turned off are put aside")
+
 // clean deletes packs that are not needed. A failure does not fail the round: a bucket that refuses
 // deletions must not stop the cuts.
 func (r *Publisher) clean(ctx context.Context, publish bool) {
@@ -83,6 +85,10 @@ func (r *Publisher) clean(ctx context.Context, publish bool) {
 	}
 	r.cleaned = r.now()
 	r.releaseOld(ctx)
+	if r.o.Metadata.Image().EndsBackups() { // after a restart, nobody knows which packs these need
+		r.cleanFailed = errEndsBackups
+		return
+	}
 	r.cleanFailed = errors.Join(r.deleteSettled(ctx, publish), r.sweepIfDue(ctx))
 	if r.cleanFailed == nil || ctx.Err() != nil || !publish {
 		return

@@ -76,11 +76,8 @@ func (r *pass) keepCopy(ctx context.Context) (busy, waits bool, err error) {
 	case tier.Empty() && r.copies:
 		// Back up the topic's configuration first. If the backup did not show that the topic is
 		// copied, a restore would mistake the copy's objects for uploads of a tiered topic.
-		img := r.m.o.Metadata.Image()
-		if topic := img.TopicByID(r.id.Topic); topic != nil {
-			if err := r.m.o.Backups.SaveUpTo(ctx, max(topic.ConfigOffset, img.ConfigChangedAt(metadata.Resource{Type: metadata.BrokerResource}))); err != nil {
-				return false, false, err
-			}
+		if err := r.m.saveSettings(ctx, r.id.Topic); err != nil {
+			return false, false, err
 		}
 		if !tier.Copy && start > 0 { // commit the start first: a restored log has to begin at this offset
 			return true, false, r.replace(ctx, tier, &rewrite{why: "the backup begins"})

@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -80,9 +81,9 @@ func (r *pass) keepCutOff(ctx context.Context, t *task) error {
 	if int32(election) <= t.compared.Load() {
 		return nil
 	}
-	k := &cutOff{r: r, election: election}
+	k := &cutOff{m: r.m, id: r.id, epoch: r.epoch, copies: r.copies, election: election}
 	err := k.find(ctx)
-	if err == nil && k.lost() {
+	if err == nil && k.lost(r) {
 		err = k.save(ctx)
 	}
 	if err != nil {
@@ -92,10 +93,15 @@ func (r *pass) keepCutOff(ctx context.Context, t *task) error {
 	return nil
 }
 
-// cutOff is the bucket's version of a log before an election.
+// cutOff is the bucket's version of a log before an election, or at the end of its backup.
 type cutOff struct {
-	r        *pass
-	election kafka.LeaderEpoch
+	m        *Manager
+	id       kafka.TopicPartition
+	epoch    kafka.LeaderEpoch // the partition's present one
+	copies   bool              // see pass.copies
+	election kafka.LeaderEpoch // the log was written before this epoch
+	ended    kafka.TopicID     // the entry of an ended backup; zero after an election
+
 	restore  Restore
 	uploaded *restoring // the part in segment objects
 	packed   packedLog  // the rest
@@ -103,35 +109,34 @@ type cutOff struct {
 
 // find sets k.uploaded and k.packed.
 func (k *cutOff) find(ctx context.Context) (err error) {
-	r := k.r
-	topic := r.m.o.Metadata.Image().TopicByID(r.id.Topic)
+	topic := k.m.o.Metadata.Image().TopicByID(k.id.Topic)
 	if topic == nil {
 		return errNotLeader
 	}
-	entries, err := r.m.entriesBefore(ctx, r.id, k.election)
+	entries, err := k.m.entriesBefore(ctx, k.id, purpose{election: k.election, ended: k.ended})
 	if err != nil {
 		return err
 	}
 	k.restore = Restore{
-		Fork:      Fork{Source: topic, Name: topic.Name, ID: k.chooseID(), Before: math.MaxInt64},
-		Undeletes: true, Copy: r.copies,
+		Fork:      Fork{Source: topic, Name: topic.Name, ID: cmp.Or(k.ended, k.chooseID()), Before: math.MaxInt64},
+		Undeletes: true, Copy: k.copies,
 	}
-	to := kafka.TopicPartition{Topic: k.restore.ID, Partition: r.id.Partition}
-	p := &restoring{forkedPartition: &forkedPartition{m: r.m, f: &k.restore.Fork, from: r.id, to: to}}
+	to := kafka.TopicPartition{Topic: k.restore.ID, Partition: k.id.Partition}
+	p := &restoring{forkedPartition: &forkedPartition{m: k.m, f: &k.restore.Fork, from: k.id, to: to}}
 	if p.Restored, _, err = p.findRestorable(ctx, &k.restore); isLost(err) {
 		p.Restored, err = Restored{}, nil
 	}
 	if err != nil {
 		return err
 	}
-	from, current := p.Tier.End, r.tier()
+	from, current := p.Tier.End, k.m.o.Metadata.Image().TierOf(k.id)
 	if p.Tier.Empty() || current.Empty() { // the next records may have been deleted without an upload
 		from = firstPacked(entries, max(from, current.End))
 	}
 	if p.Tier.Empty() || from > p.Tier.End {
 		p.Tier, p.manifest, p.fillers = metadata.Tier{Start: from, End: from}, &format.Manifest{}, nil
 	}
-	k.uploaded, k.packed = p, packedLog{m: r.m, parts: continuation(entries, from), start: from}
+	k.uploaded, k.packed = p, packedLog{m: k.m, parts: continuation(entries, from), start: from}
 	return k.packed.readEnd(ctx, k.uploadedEpoch())
 }
 
@@ -144,9 +149,9 @@ func (k *cutOff) uploadedEpoch() kafka.LeaderEpoch {
 	return objects[len(objects)-1].Epochs.EpochForOffset(k.uploaded.Tier.End - 1)
 }
 
-// lost reports whether the log lacks the last record of the earlier one.
-func (k *cutOff) lost() bool {
-	last, r := k.packed.last, k.r
+// lost reports whether the leader's log lacks the last record of the earlier one.
+func (k *cutOff) lost(r *pass) bool {
+	last := k.packed.last
 	switch {
 	case last.Offset == k.uploaded.Tier.Start, last.Offset <= r.p.LocalStart():
 		return false
@@ -159,14 +164,13 @@ func (k *cutOff) lost() bool {
 // chooseID returns the ID of the entry for this partition. The leaders of a topic's other
 // partitions choose the same one.
 func (k *cutOff) chooseID() (id kafka.TopicID) {
-	r := k.r
-	img, now := r.m.o.Metadata.Image(), wall.Confirmed(r.m.o.Clock)
+	img, now := k.m.o.Metadata.Image(), wall.Confirmed(k.m.o.Clock)
 	for n := 0; ; n++ {
-		sum := sha256.Sum256(fmt.Append(r.id.Topic[:], "cut off ", n))
+		sum := sha256.Sum256(fmt.Append(k.id.Topic[:], "cut off ", n))
 		copy(id[:], sum[:])
 		id[0] &= 0x7f // as with kafka.NewTopicID, its text does not begin with a dash
 		d := img.Dropped(id)
-		joins := d.Restorable != nil && !d.Restorable.HasRecordsOf(r.id.Partition) && now.Sub(d.Since) < joinWithin
+		joins := d.Restorable != nil && !d.Restorable.HasRecordsOf(k.id.Partition) && now.Sub(d.Since) < joinWithin
 		if joins || !img.HasDroppedTier(id) {
 			return id
 		}
@@ -175,21 +179,45 @@ func (k *cutOff) chooseID() (id kafka.TopicID) {
 
 // save writes the objects and the manifest of the earlier log, and commits them.
 func (k *cutOff) save(ctx context.Context) error {
-	r, p := k.r, k.uploaded
+	p := k.uploaded
 	shared := p.Tier.End
 	if p.Tier.Empty() {
 		shared = 0
 	}
-	// The entry comes first, or a crash would leave objects that no purge finds. It must also be in
-	// a backup, or a restore of the cluster would take them for a new topic.
-	err := k.commit(ctx, nil, 0)
-	if err == nil {
-		err = r.m.Saved(ctx)
+	if err := k.writePacked(ctx); err != nil {
+		return err
 	}
-	if err == nil {
-		err = p.useFillers(ctx, false)
+	tier := metadata.Tier{LeaderEpoch: k.election, Copy: k.copies}
+	switch {
+	case p.Tier.Empty() && k.ended.IsZero():
+		return nil
+	case p.Tier.Empty(): // an ended backup waits for each partition
+		return k.commit(ctx, &tier, 0)
+	case !k.ended.IsZero():
+		tier.LeaderEpoch = max(k.election, k.epoch) // the partition may be newer than the entry
 	}
+	tier.Start, tier.End = p.Tier.Start, p.Tier.End
+	tier, err := p.write(ctx, tier, nil)
 	if err != nil {
+		return err
+	}
+	tier.Restorable = max(min(k.m.o.Metadata.Image().TierOf(k.id).Start, tier.End)-tier.Start, 0)
+	tier.Start += tier.Restorable
+	if err := k.commit(ctx, &tier, shared); err != nil || !k.ended.IsZero() {
+		return err
+	}
+	k.m.log.Warn("an election has cut off records that the bucket has; chronik topic restore brings them back",
+		"topic", k.restore.Name, "partition", k.id.Partition, "end", int64(tier.End), "id", k.restore.ID)
+	return nil
+}
+
+// writePacked adds objects with the records of k.packed to k.uploaded.
+func (k *cutOff) writePacked(ctx context.Context) error {
+	p := k.uploaded
+	if err := k.saveEntry(ctx); err != nil {
+		return err
+	}
+	if err := p.useFillers(ctx, false); err != nil {
 		return err
 	}
 	for run, err := range k.packed.runs(ctx, k.uploadedEpoch()) {
@@ -202,54 +230,52 @@ func (k *cutOff) save(ctx context.Context) error {
 		}
 		p.manifest.Objects, p.Tier.End = append(p.manifest.Objects, o), o.End
 	}
-	if p.Tier.Empty() {
-		return nil
-	}
-	tier, err := p.write(ctx, metadata.Tier{Start: p.Tier.Start, End: p.Tier.End, LeaderEpoch: k.election, Copy: r.copies}, nil)
-	if err != nil {
-		return err
-	}
-	tier.Restorable = max(min(r.tier().Start, tier.End)-tier.Start, 0)
-	tier.Start += tier.Restorable
-	if err := k.commit(ctx, &tier, shared); err != nil {
-		return err
-	}
-	r.m.log.Warn("an election has cut off records that the bucket has; chronik topic restore brings them back",
-		"topic", r.p.Topic(), "partition", r.id.Partition, "end", int64(tier.End), "id", k.restore.ID)
 	return nil
+}
+
+// saveEntry precedes the entry's objects, or a crash would leave some that no purge finds. The
+// entry must also be in a backup, or a restore of the cluster would take them for a new topic.
+func (k *cutOff) saveEntry(ctx context.Context) error {
+	if !k.ended.IsZero() { // it was created with the change of the setting
+		return k.m.saveSettings(ctx, k.id.Topic)
+	}
+	if err := k.commit(ctx, nil, 0); err != nil {
+		return err
+	}
+	return k.m.Saved(ctx)
 }
 
 // write creates an object of the kept log. Its footer names the source, so that it is loaded like
 // the shared objects.
 func (k *cutOff) write(ctx context.Context, run *packedRun) (format.Object, error) {
-	r := k.r
-	if !r.leads() {
+	img := k.m.o.Metadata.Image()
+	purged := !k.ended.IsZero() && img.Dropped(k.ended).Restorable == nil
+	if p := img.Partition(k.id); p == nil || p.LeaderEpoch != k.epoch || purged {
 		return format.Object{}, errNotLeader
 	}
-	w, err := format.NewWriter(run, format.Range{Partition: r.id, Start: run.start, End: run.end(), Bytes: run.bytes})
+	w, err := format.NewWriter(run, format.Range{Partition: k.id, Start: run.start, End: run.end(), Bytes: run.bytes})
 	if err == nil {
-		err = r.m.Pace(ctx, w.Size())
+		err = k.m.Pace(ctx, w.Size())
 	}
 	if err != nil {
 		return format.Object{}, err
 	}
-	key := format.NewSegmentKey(r.directory(), k.uploaded.to, run.start, run.end(), k.election)
-	err = r.m.o.Bucket.Create(ctx, key, w, w.Size())
+	key := format.NewSegmentKey(img.BucketDirectory(), k.uploaded.to, run.start, run.end(), k.election)
+	err = k.m.o.Bucket.Create(ctx, key, w, w.Size())
 	return w.Object(key), err
 }
 
 // commit returns once this node's metadata have the change, which keeps the shared objects from
 // deletion. The next pass repeats a failed one.
 func (k *cutOff) commit(ctx context.Context, tier *metadata.Tier, shared kafka.Offset) error {
-	r := k.r
-	if err := r.m.o.Backups.Confirm(ctx); err != nil {
+	if err := k.m.o.Backups.Confirm(ctx); err != nil {
 		return err
 	}
-	change := &metadata.CutOff{Partition: r.id, LeaderEpoch: r.epoch, Tier: tier, SharedEnd: shared}
-	if err := r.m.o.Metadata.KeepTopic(ctx, metadata.KeepTopic{ID: k.restore.ID, CutOff: change}); err != nil {
+	change := &metadata.CutOff{Partition: k.id, LeaderEpoch: k.epoch, Tier: tier, SharedEnd: shared}
+	if err := k.m.o.Metadata.KeepTopic(ctx, metadata.KeepTopic{ID: k.restore.ID, CutOff: change}); err != nil {
 		return err
 	}
-	return r.m.o.Metadata.Barrier(ctx)
+	return k.m.o.Metadata.Barrier(ctx)
 }
 
 // sweepUnshared lists the partition's objects once a fork or a kept log has stopped sharing them.
@@ -261,9 +287,9 @@ func (r *pass) sweepUnshared() {
 	r.shares = shares
 }
 
-// isCutOff reports whether an object was uploaded before an election that may have lost records.
-// No leader can commit it any more.
+// isCutOff reports whether an object is of a copy that has ended, or was uploaded before an
+// election that may have lost records. No leader can commit it any more.
 func (r *pass) isCutOff(name format.Name) bool {
 	p := r.m.o.Metadata.Image().Partition(r.id)
-	return p != nil && name.Epoch < p.LastLoss() && r.tier().Copy
+	return p != nil && r.tier().Copy && (name.Epoch < p.LastLoss() || !r.copies && !r.tiered)
 }

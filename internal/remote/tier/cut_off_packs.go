@@ -26,28 +26,33 @@ const (
 	packedRunBytes = 16 << 20 // the size of a new object, which is put together in memory
 )
 
+// purpose says for what a partition's entries in packs are wanted; see cutOff.
+type purpose struct {
+	election kafka.LeaderEpoch
+	ended    kafka.TopicID
+}
+
 // searched is the result of a search of the packs for one partition.
 type searched struct {
-	election kafka.LeaderEpoch
-	entries  []packEntry
+	purpose
+	entries []packEntry
 }
 
 // entriesBefore returns the entries in packs that a partition's leaders wrote before an election.
-func (m *Manager) entriesBefore(
-	ctx context.Context, id kafka.TopicPartition, election kafka.LeaderEpoch,
-) ([]packEntry, error) {
+func (m *Manager) entriesBefore(ctx context.Context, id kafka.TopicPartition, s purpose) ([]packEntry, error) {
 	if err := m.searching.Acquire(ctx); err != nil {
 		return nil, err
 	}
 	defer m.searching.Release()
-	if m.searched[id].election != election {
-		wanted := map[kafka.TopicPartition]searched{id: {election: election}}
-		img, most := m.o.Metadata.Image(), m.o.Config.Load().Memory.Count(searchedAtOnce, 8)
-		for p := range m.o.Partitions {
-			if _, _, led := p.Leader(); led && len(wanted) < most && p.ID() != id && m.AwaitsCutOff(p.ID()) {
-				wanted[p.ID()] = searched{election: unsettledLoss(img, p.ID())}
+	if m.searched[id].purpose != s {
+		wanted, most := map[kafka.TopicPartition]searched{}, m.o.Config.Load().Memory.Count(searchedAtOnce, 8)
+		for other, next := range m.nextSearches(id) {
+			wanted[other] = searched{purpose: next}
+			if len(wanted) >= most {
+				break
 			}
 		}
+		wanted[id] = searched{purpose: s}
 		if err := m.search(ctx, wanted); err != nil {
 			return nil, err
 		}
@@ -55,6 +60,28 @@ func (m *Manager) entriesBefore(
 	}
 	defer delete(m.searched, id)
 	return m.searched[id].entries, nil
+}
+
+// nextSearches yields the searches that this node will need after that for a partition.
+func (m *Manager) nextSearches(first kafka.TopicPartition) iter.Seq2[kafka.TopicPartition, purpose] {
+	img := m.o.Metadata.Image()
+	return func(yield func(kafka.TopicPartition, purpose) bool) {
+		for p := range m.o.Partitions {
+			_, _, led := p.Leader()
+			if led && m.AwaitsCutOff(p.ID()) && !yield(p.ID(), purpose{election: unsettledLoss(img, p.ID())}) {
+				return
+			}
+		}
+		own := img.Partition(first)
+		for d := range img.DroppedTiers() {
+			for _, id := range img.Unkept(d) {
+				next := purpose{election: endedBefore(img, id), ended: img.EndingBackup(id).ID}
+				if own != nil && img.Partition(id).Leader == own.Leader && !yield(id, next) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // search adds what the packs have from before each partition's election.

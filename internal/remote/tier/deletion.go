@@ -183,8 +183,12 @@ func (m *Manager) noteDropping(known map[kafka.TopicID]*dropping) {
 // dropNext removes the objects of a deleted topic if it is time.
 func (m *Manager) dropNext(ctx context.Context, img *metadata.Image, d metadata.DroppedTier, s *dropping) {
 	if d.Restorable != nil {
-		if !wall.Confirmed(m.o.Clock).Before(d.Since.Add(img.Keep())) && m.fenced() == nil {
+		switch expired := !wall.Confirmed(m.o.Clock).Before(d.Since.Add(img.Keep())); {
+		case m.fenced() != nil:
+		case expired, isVoid(img, d):
 			m.warnDrop(ctx, d, m.o.Metadata.KeepTopic(ctx, metadata.KeepTopic{ID: d.Topic, Release: true}))
+		default:
+			m.warnDrop(ctx, d, m.keepLeaderless(ctx, d))
 		}
 		return
 	}

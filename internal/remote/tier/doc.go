@@ -13,6 +13,7 @@
 //   - A copy, the backup of a log without tiered storage, is the state that the log had at the
 //     copy's end, whatever was compacted since.
 //   - Objects with kept records are deleted only after the metadata have released them.
+//   - A copy whose backup was turned off is kept before it is emptied (ended_backup.go).
 //   - Records that have left a log leave its copy within an hour (erase.go).
 //
 // Start reading at manager.go, then pass.go, upload.go, expire.go, copy.go and keep.go.

@@ -198,6 +198,7 @@ func (r *pass) removeAfter(age time.Duration, objects []format.Object) {
 	}
 	tier := img.TierOf(r.id)
 	prefix, shares := format.PartitionPrefix(img.BucketDirectory(), r.id), img.SharesOf(r.id)
+	r.shares = max(r.shares, len(shares)) // a share may end before sweepUnshared has seen it
 	var keys []string
 	for _, o := range objects {
 		if name, ok := format.ParseKey(o.Key); ok && strings.HasPrefix(o.Key, prefix) && !shared(shares, name) && !tier.Keeps(name.Start, name.End) {

@@ -314,7 +314,7 @@ func (m *Manager) taskLocked(img *metadata.Image, p Partition, now time.Time) *t
 	}
 	id := p.ID()
 	if c := p.Config(); !c.RemoteStorage && !c.Copied {
-		if meta := img.Partition(id); meta == nil || meta.Tier == nil {
+		if meta := img.Partition(id); meta == nil || meta.Tier == nil && img.EndingBackup(id) == nil {
 			return nil
 		}
 	}

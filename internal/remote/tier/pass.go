@@ -53,6 +53,9 @@ func (m *Manager) pass(ctx context.Context, t *task) (more bool, err error) {
 	if err := m.fenced(); err != nil {
 		return false, err
 	}
+	if err := m.keepEnded(ctx, r.id, r.epoch); err != nil {
+		return false, r.ended(ctx, err)
+	}
 	if topic != nil && topic.Loading() {
 		more, err = r.load(ctx, topic)
 		return more, r.ended(ctx, err)

@@ -187,14 +187,14 @@ func (s *Service) reopen(ctx context.Context, topic *metadata.Topic, attempt uin
 	_, _ = s.closeRound(ctx, topic, tier.Closing{Attempt: attempt}) // on failure, the topic reopens by itself; see reopenMax
 }
 
-// Restorable returns the deleted topics that can be restored, and what elections have cut off, the
-// latest deletion first.
+// Restorable returns the deleted topics that can be restored, what elections have cut off, and the
+// ended backups, the latest deletion first.
 func Restorable(img *metadata.Image) []metadata.DroppedTier { return restorableAs(img, "") }
 
 // restorableAs is Restorable for the topics with a name; "" stands for all.
 func restorableAs(img *metadata.Image, name string) (all []metadata.DroppedTier) {
 	for d := range img.DroppedTiers() {
-		if d.Restorable != nil && (name == "" || d.Name == name) && hasRecords(d) {
+		if d.Restorable != nil && (name == "" || d.Name == name) && isListed(img, d) {
 			all = append(all, d)
 		}
 	}

@@ -32,7 +32,7 @@ type Origin struct {
 	AcceptsLoss bool
 
 	byID   bool            // the topic was named by its ID
-	cutOff *metadata.Topic // has partitions of Topic from before an election; may be nil
+	cutOff *metadata.Topic // has partitions of Topic from before an election, or an ended backup; may be nil
 }
 
 // Find returns the topic that a restore of name refers to; ok is false if there is none. name may
@@ -255,7 +255,9 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 			"so the records after the last upload are not restored")
 	}
 	notes = append(notes, cutOffNotes(s.o.Store.Image(), o)...)
+	notes = append(notes, endedBackupNotes(s.o.Store.Image(), o)...)
 	notes = append(notes, hazards(partitions)...)
+	notes = append(notes, clockNotes(partitions)...)
 	notes = append(notes, transactionNotes(partitions)...)
 	notes = append(notes, compactionNotes(o, partitions)...)
 	if o.At == Latest && o.cutOff == nil && o.omitsDeleted(s.o.Store.Image()) {
@@ -289,6 +291,15 @@ func compactionNotes(o Origin, partitions []tier.Restored) (notes []string) {
 			"they lack the keys that were written or deleted again afterwards", compacted, len(partitions)))
 	}
 	return notes
+}
+
+func clockNotes(partitions []tier.Restored) []string {
+	skewed := len(lists.Filter(partitions, func(p tier.Restored) bool { return p.Skewed }))
+	if skewed == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("%d of %d partitions end before records with earlier timestamps, so the producers' "+
+		"clocks differ; if one was ahead, a restore at a later time has these records", skewed, len(partitions))}
 }
 
 func transactionNotes(partitions []tier.Restored) (notes []string) {

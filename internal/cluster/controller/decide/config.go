@@ -80,6 +80,7 @@ func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 	if slices.ContainsFunc(m.Set, changed) || slices.Contains(m.Removed, metadata.MinInsyncReplicasKey) {
 		d.Records = append(d.Records, s.clearELR(d.Records[0])...)
 	}
+	d.Records = append(d.Records, s.endedBackups(c.Resource, d.Records[0])...)
 	return d, nil
 }
 

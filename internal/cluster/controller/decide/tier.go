@@ -2,6 +2,7 @@ package decide
 
 import (
 	"cmp"
+	"slices"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
@@ -279,14 +280,39 @@ func (s State) keepCutOff(id kafka.TopicID, c metadata.CutOff) (Decision, error)
 	case c.Tier != nil && !validTier(*c.Tier):
 		return Decision{}, kafka.ErrInvalidRequest.With("partition %s-%d: a tier cannot have %s",
 			topic.Name, p.Index, c.Tier)
-	case kept == nil && s.Image.HasDroppedTier(id):
+	case kept == nil && (s.Image.HasDroppedTier(id) || s.Image.WithCutOff(id, c).IsEndedBackup()):
 		return Decision{Records: s.cutOffReleased(s.Image.WithCutOff(id, c))}, nil
 	case kept != nil && (!s.Image.Dropped(id).CutOff || kept.ForkOf != topic.ID):
 		return Decision{}, kafka.ErrInvalidRequest.With("the ID %s belongs to the deleted topic %q", id, kept.Name)
 	case kept != nil && (c.Tier == nil || kept.HasRecordsOf(p.Index)):
 		return Decision{}, nil
 	}
-	m := metadata.DroppedMessage(s.Image.WithCutOff(id, c))
+	return Decision{Records: keptFromNow(s.Image.WithCutOff(id, c))}, nil
+}
+
+// endedBackups returns the records that keep the backups which a change of settings turns off.
+func (s State) endedBackups(r metadata.Resource, config *pb.Record) (records []*pb.Record) {
+	topics := s.Image.Topics()
+	switch {
+	case !s.Image.BacksUp():
+		return nil
+	case r.Type == metadata.TopicResource:
+		topics = slices.Values([]*metadata.Topic{s.Image.Topic(r.Name)})
+	case r != metadata.Resource{Type: metadata.BrokerResource}:
+		return nil
+	}
+	for _, d := range s.Image.EndedBackups(s.imageAfter(config), topics) {
+		records = append(records, keptFromNow(d)...)
+	}
+	return records
+}
+
+// keptFromNow returns the records that add or replace an entry with metadata.DroppedTier.CutOff.
+func keptFromNow(d metadata.DroppedTier) []*pb.Record {
+	m := metadata.DroppedMessage(d)
 	m.SinceMs = 0
-	return Decision{Records: tierDropped("records that an election has cut off can be restored", m)}, nil
+	if d.IsEndedBackup() {
+		return tierDropped("a backup that was turned off can be restored", m)
+	}
+	return tierDropped("records that an election has cut off can be restored", m)
 }

@@ -283,6 +283,8 @@ type DeletedTopicView struct {
 	RestorableUntil time.Time `json:"kept_until"`
 	// CutOff is true if these are the records that an election has cut off. The topic may exist.
 	CutOff bool `json:"cut_off,omitempty"`
+	// EndedBackup is true if this is a backup that was turned off. The topic may exist.
+	EndedBackup bool `json:"ended_backup,omitempty"`
 }
 
 // TopicDeletionView is the result of the deletion of a topic, or of all its records.

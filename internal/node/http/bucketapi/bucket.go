@@ -181,8 +181,9 @@ func (a *API) getProtection(r *web.Request) (any, error) {
 	}
 	for _, d := range undo.Restorable(img) {
 		v.Deleted = append(v.Deleted, api.DeletedTopicView{
-			Topic: d.Name, ID: d.Topic.String(), CutOff: d.CutOff,
-			Deleted: d.Since.UTC(), RestorableUntil: d.Since.Add(img.Keep()).UTC(),
+			Topic: d.Name, ID: d.Topic.String(), CutOff: d.CutOff && !d.IsEndedBackup(),
+			EndedBackup: d.IsEndedBackup(),
+			Deleted:     d.Since.UTC(), RestorableUntil: d.Since.Add(img.Keep()).UTC(),
 		})
 	}
 	for _, p := range a.Publisher.Protection(r.Context()) {

@@ -257,7 +257,9 @@ func (h *Handlers) delete(ctx context.Context, topics []deletion, timeout time.D
 		case topic != nil && img.Keeps(topic) && img.Follows() == "":
 			d.result, err = h.deleteKeeping(ctx, topic, timeout)
 		default:
-			err = h.deleteOne(ctx, d.id)
+			if err = h.deleteOne(ctx, d.id); err == nil && topic != nil {
+				d.result = undoOf(img, topic, wall.Now(h.Clock))
+			}
 		}
 		d.err = h.clientError("delete topic "+*d.name, err)
 	})

@@ -106,7 +106,8 @@ func (h *Handlers) restoreOf(img *metadata.Image, r *Request, t *kmsg.CreateTopi
 		return nil, errNoBucketHere(h.NodeID)
 	case !found:
 		return nil, kafka.ErrUnknownTopicOrPartition.With("no topic %s exists or is kept; `chronik backup status` lists the deleted topics", name)
-	case origin.Deleted.IsZero() && !img.Keeps(origin.Topic) && !undo.HasCutOffs(img, origin.Topic):
+	case origin.Deleted.IsZero() && !img.Keeps(origin.Topic) && !undo.HasCutOffs(img, origin.Topic) &&
+		len(undo.EndedBackups(img, origin.Topic.ID)) == 0:
 		return nil, kafka.ErrInvalidRequest.With("the records of topic %s are not in the bucket; `chronik backup status` says why", name)
 	case img.Topic(t.Topic) != nil && t.Topic == name && origin.Whole():
 		return nil, kafka.ErrTopicAlreadyExists.With("topic %s has been created again, and a restore overwrites "+
@@ -195,6 +196,10 @@ func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic,
 // undoOf says what a restore brings back if a topic is deleted at a time, without a purge.
 func undoOf(img *metadata.Image, topic *metadata.Topic, deleted time.Time) (v v1.TopicDeletionView) {
 	if !img.Keeps(topic) {
+		for _, d := range undo.EndedBackups(img, topic.ID) {
+			v.Notes = append(v.Notes, "its backup, which was turned off, can be restored until "+
+				d.Since.Add(img.Keep()).UTC().Format(time.RFC3339)+"; to erase it, purge the ID "+d.Topic.String())
+		}
 		return v
 	}
 	v.RestorableUntil = new(deleted.Add(img.Keep()).UTC())

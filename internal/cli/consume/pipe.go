@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"os"
@@ -23,6 +24,11 @@ const (
 	// readerPatience limits the wait for a reader after an interrupt, and with --count, whose
 	// caller may read only after the command has ended.
 	readerPatience = time.Second
+	// readerHung is how long a reader may read nothing before the records that are not printed yet
+	// go to other members. It is Kafka's default of max.poll.interval.ms.
+	readerHung = 5 * time.Minute
+	// confirmInterval is how long a member prints without checking that it still has its locks.
+	confirmInterval = 100 * time.Millisecond
 )
 
 // pipeOf returns an output if it is a pipe, and otherwise nil.
@@ -38,13 +44,15 @@ func pipeOf(out io.Writer) *os.File {
 // handover passes the records of one fetch to the reader of the output.
 type handover struct {
 	*reading
-	held    []*kgo.Record // those that are not accepted yet
-	renewAt time.Time
-	blind   bool // the records count as read once they are written
+	held      []*kgo.Record // those that are not accepted yet
+	renewAt   time.Time
+	confirmed time.Time
+	blind     bool  // the records count as read once they are written
+	lost      error // an acknowledgement has failed, so the held records may be delivered again
 }
 
 func (r *reading) newHandover(records []*kgo.Record) *handover {
-	h := &handover{reading: r, held: records, blind: r.pipe == nil}
+	h := &handover{reading: r, held: records, confirmed: time.Now(), blind: r.pipe == nil}
 	h.scheduleRenewal()
 	return h
 }
@@ -72,7 +80,24 @@ func (h *handover) pass(ctx context.Context) error {
 	h.held[0].Ack(kgo.AckAccept)
 	h.held = h.held[1:]
 	h.printed++
+	if time.Since(h.confirmed) >= confirmInterval {
+		h.confirm(ctx)
+	}
 	return nil
+}
+
+// confirm waits for the results of the acknowledgements so far.
+func (h *handover) confirm(ctx context.Context) {
+	h.lost = cmp.Or(h.lost, h.flags.acks.flush(ctx, h.client, h.timeout))
+	h.confirmed = time.Now()
+}
+
+// releaseFrom gives back the held records from an index on.
+func (h *handover) releaseFrom(first int) {
+	if len(h.held) > first { // without records, MarkAcks would mark all
+		h.client.MarkAcks(kgo.AckRelease, h.held[first:]...)
+		h.held = h.held[:first]
+	}
 }
 
 // awaitReader waits until the pipe is empty, or waiting has become pointless.
@@ -95,6 +120,8 @@ func (h *handover) awaitReader(ctx context.Context) error {
 			return ctx.Err()
 		case late && h.flags.count > 0:
 			h.blind = true
+		case time.Since(began) >= readerHung && len(h.held) > 1:
+			h.releaseFrom(1)
 		case !time.Now().Before(h.renewAt):
 			h.renew(ctx)
 		}
@@ -105,11 +132,11 @@ func (h *handover) awaitReader(ctx context.Context) error {
 // renew renews the locks of the held records. If the group does not allow that, they must be
 // accepted before the locks expire, or they would be printed again and again.
 func (h *handover) renew(ctx context.Context) {
-	// A refused renewal would fail the other acknowledgements in its request.
-	if err := h.flags.acks.flush(ctx, h.client, h.timeout); err != nil {
-		h.note("%v", err)
-	}
+	h.confirm(ctx) // a refused renewal would fail the other acknowledgements in its request
 	h.client.MarkAcks(kgo.AckRenew, h.held...)
-	h.blind = h.flags.acks.flush(ctx, h.client, h.timeout) != nil
+	if h.flags.acks.flush(ctx, h.client, h.timeout) != nil {
+		h.blind = true
+		h.confirmed = time.Time{} // the next acceptance shows whether the locks are lost instead
+	}
 	h.scheduleRenewal()
 }

@@ -122,18 +122,16 @@ func (a *acknowledgements) flush(ctx context.Context, client *kgo.Client, timeou
 // the others. It reports whether --count is reached.
 func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done bool, err error) {
 	h := r.newHandover(fetches.Records())
-	for len(h.held) > 0 && !done && err == nil && (h.blind || ctx.Err() == nil) {
+	for len(h.held) > 0 && !done && err == nil && h.lost == nil && (h.blind || ctx.Err() == nil) {
 		err = h.pass(ctx)
 		done = err == nil && r.printed == r.flags.count
 	}
-	if len(h.held) > 0 {
-		r.client.MarkAcks(kgo.AckRelease, h.held...)
-	}
-	if failed := r.flags.acks.flush(ctx, r.client, r.timeout); failed != nil {
+	h.releaseFrom(0)
+	if h.confirm(ctx); h.lost != nil {
 		if done || ctx.Err() != nil {
-			return done, failed
+			return done, h.lost
 		}
-		r.note("%v", failed) // this happens after a leader change, for example
+		r.note("%v", h.lost) // this happens after a leader change, for example
 	}
 	if err == nil && !done && r.pipe != nil {
 		_, err = drained(r.pipe, 0) // without a reader, another fetch would only use up deliveries

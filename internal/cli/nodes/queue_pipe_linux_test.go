@@ -103,3 +103,47 @@ func TestQueueConsumeDoesNotAlwaysWaitForItsReader(t *testing.T) {
 		})
 	}
 }
+
+func TestQueueConsumeGivesBackTheJobsOfAHungReader(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		const consume = "consume jobs --share -g workers"
+		addr := workersNode(t)
+		harness.RunSteps(t, addr, []harness.Step{{Stdin: "a\nb\nc\n", Args: "produce jobs"}})
+		read, end := pipeline(t, consume)
+		time.Sleep(6 * time.Minute)
+		readOther, endOther := pipeline(t, consume+" -n 2")
+		time.Sleep(10 * time.Second)
+		if hung, other := read(), readOther(); hung != "a\n" || other != "b\nc\n" {
+			t.Errorf("the hung worker has %q, and the other %q", hung, other)
+		}
+		end()
+		endOther()
+	})
+}
+
+// Locks do not outlast a leader. Only the job that was in the pipe then may come twice.
+func TestQueueConsumePrintsNoJobsWhoseLocksAreLost(t *testing.T) {
+	for name, pause := range map[string]time.Duration{"short jobs": 3 * time.Second, "long jobs": 40 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			clitest.Bubble(t, func(t testing.TB) {
+				addr, dir, stop := harness.PlainNode(t)
+				harness.RunSteps(t, addr, []harness.Step{
+					{Args: "group config workers -c share.auto.offset.reset=earliest"},
+					{Stdin: "a\nb\nc\nd\n", Args: "produce jobs"},
+				})
+				read, end := pipeline(t, "consume jobs --share -g workers")
+				time.Sleep(10 * time.Second)
+				stop()
+				harness.StartNode(t, "--data", dir, "--kafka", addr)
+				got := ""
+				for range 12 {
+					time.Sleep(pause)
+					got += read()
+				}
+				if messages := end(); got != "a\na\nb\nc\nd\n" {
+					t.Errorf("the worker got %q: %s", got, messages)
+				}
+			})
+		})
+	}
+}

@@ -73,15 +73,45 @@ func (m *Manager) nextSearches(first kafka.TopicPartition) iter.Seq2[kafka.Topic
 			}
 		}
 		own := img.Partition(first)
-		for d := range img.DroppedTiers() {
-			for _, id := range img.Unkept(d) {
-				next := purpose{election: endedBefore(img, id), ended: img.EndingBackup(id).ID}
-				if own != nil && img.Partition(id).Leader == own.Leader && !yield(id, next) {
-					return
-				}
+		for _, id := range m.endingOrder(img) {
+			entry := img.EndingBackup(id)
+			if entry == nil || own == nil || img.Partition(id).Leader != own.Leader {
+				continue
+			}
+			if !yield(id, purpose{election: endedBefore(img, id), ended: entry.ID}) {
+				return
 			}
 		}
 	}
+}
+
+// endingOrder returns the partitions in the order in which they come to keepEnded; some are listed
+// twice. In another order, most would miss the last search, and read all packs' indexes again.
+func (m *Manager) endingOrder(img *metadata.Image) []kafka.TopicPartition {
+	all := m.passOrder()
+	for d := range img.DroppedTiers() {
+		all = append(all, img.Unkept(d)...)
+	}
+	return all
+}
+
+// passOrder returns the partitions whose passes are running, and then those in the queue.
+func (m *Manager) passOrder() (all []kafka.TopicPartition) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	waits := map[*task]bool{}
+	for _, t := range m.mu.queue {
+		waits[t] = true
+	}
+	for id, t := range m.mu.tasks {
+		if t.queued && !waits[t] {
+			all = append(all, id)
+		}
+	}
+	for _, t := range m.mu.queue {
+		all = append(all, t.p.ID())
+	}
+	return all
 }
 
 // search adds what the packs have from before each partition's election.

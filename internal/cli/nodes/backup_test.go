@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -43,6 +44,13 @@ func TestBackupCommands(t *testing.T) {
 			{Args: "backup status", Want: "the backup that was turned off can be restored until"},
 			{Args: "topic restore orders --as kept", Want: "from the backup that was turned off"},
 			{Args: "consume kept --from start -n 1", Want: "=first\n"},
+		})
+		_, status, _ := harness.Run(t, "backup", "status")
+		_, rest, _ := strings.Cut(status, "; ID ")
+		ended, _, _ := strings.Cut(rest, "\n")
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic delete --purge " + ended, Want: "=deleted " + ended + " for good\n"},
+			{Args: "consume orders --from start -n 1", Want: "=first\n"},
 		})
 	})
 }

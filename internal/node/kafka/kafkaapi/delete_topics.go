@@ -111,9 +111,12 @@ func (d *deletion) ambiguous(img *metadata.Image) (err error) {
 }
 
 // resolve sets the topic that the request has asked for.
-func (d *deletion) resolve(topic *metadata.Topic) {
+func (d *deletion) resolve(img *metadata.Image, topic *metadata.Topic) {
 	d.byName = d.name != nil && *d.name == topic.Name
 	d.name, d.id, d.valid = &topic.Name, topic.ID, d.err == nil
+	if !d.byName && img.Dropped(topic.ID).CutOff { // the name would say that the topic itself is deleted
+		d.name = new(topic.ID.String())
+	}
 }
 
 // missing returns the error for a topic that does not exist. staleErr is the reason why the
@@ -212,7 +215,7 @@ func (h *Handlers) resolveDeletions(ctx context.Context, a *access, topics []del
 				d.err = kafka.ErrTopicAuthorizationFailed.With("%s lacks the permission DELETE on the topic", a.principal)
 			default:
 				d.err = d.ambiguous(img)
-				d.resolve(topic)
+				d.resolve(img, topic)
 			}
 		}
 		out = append(out, d)

@@ -147,10 +147,7 @@ A default that conflicts with a value that you set gives way. For example, ´wal
   accept only Kafka's own classes: there are no plug-ins, so your rules would apply to other people than
   you meant. A value that the cluster has already stored has no effect, and stops no node.
 - If a client changes several settings at once and one is rejected, the error names that setting,
-  and the others normally still apply. But if the rejected setting controls retention or compaction,
-  none of the changes apply, to protect your data. For example, an invalid or misspelled
-  ´retention.ms´ also cancels a change to ´cleanup.policy´. Changes to the settings of a group or of
-  client metrics are always all or nothing.
+  and nothing changes, except for [MirrorMaker](compatibility.md#not-covered-by-the-comparison).
 `
 
 const withoutEffectIntro = `

@@ -2,9 +2,12 @@ package kafkaapi
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/clock"
+	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 )
@@ -58,6 +61,11 @@ func (p *produce) appendDeferred(ctx context.Context) {
 		p.queued = false
 		p.appendAll()
 	}
+	if p.req.Acks == 0 && p.deferred() {
+		var release func()
+		ctx, release = p.outlast(ctx)
+		defer release()
+	}
 	if len(p.stale) > 0 {
 		p.appendStale(ctx)
 	}
@@ -73,6 +81,24 @@ func (p *produce) appendDeferred(ctx context.Context) {
 	p.noteOutcomes()
 	if p.r.Conn != nil {
 		p.r.Conn.deferredProduces.Add(-1)
+	}
+}
+
+// afterCloseMax is how long after its arrival a request may wait although its connection has ended.
+const afterCloseMax = 3 * time.Second
+
+// outlast returns a context that does not end at once with the connection. With acks=0, a client
+// may close that right after sending, and never sends the records again.
+func (p *produce) outlast(connection context.Context) (_ context.Context, release func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(connection))
+	c, until := p.h.Clock, p.received.Add(afterCloseMax)
+	stop := context.AfterFunc(connection, func() {
+		_ = contain.Run(func() { clock.Sleep(ctx, c, until.Sub(c.Now())) }) // a panic only ends the wait
+		cancel()
+	})
+	return ctx, func() {
+		stop()
+		cancel()
 	}
 }
 

@@ -79,10 +79,6 @@ func (s *Service) PrepareResume(ctx context.Context, id string, finder *logs.Fin
 			}
 		}
 	}
-	if len(done.Uncommitted) > 0 && !dryRun {
-		s.opts.Logger.Warn("a paused group has no offsets in some partitions, and may skip their records",
-			"group", id, "topic", topicName(topics, done.Uncommitted[0].Topic), "partitions", len(done.Uncommitted))
-	}
 	op := &Operation{Group: []byte(id), DryRun: dryRun}
 	found := finder.AtLeaders(ctx, wanted)
 	for _, tp := range wanted {
@@ -97,6 +93,9 @@ func (s *Service) PrepareResume(ctx context.Context, id string, finder *logs.Fin
 	if n := len(wanted) - len(found); n > 0 {
 		unchecked = kafka.ErrLeaderNotAvailable.With("no leader has responded for %s", human.Count(n, "partition"))
 	}
+	if len(done.Uncommitted) > 0 && !dryRun {
+		s.reportUncommitted(id, topics, done.Uncommitted, unchecked == nil)
+	}
 	if len(op.Starts)+len(op.Oldest) == 0 {
 		return done, unchecked
 	}
@@ -106,6 +105,19 @@ func (s *Service) PrepareResume(ctx context.Context, id string, finder *logs.Fin
 	done.Started = op.Starts
 	done.Overtaken = status.Overtaken
 	return done, unchecked
+}
+
+// reportUncommitted names the partitions that a resume leaves without an offset, since no command
+// does if the pause ends by itself. An incomplete attempt is repeated, so it is only logged.
+func (s *Service) reportUncommitted(id string, topics imageTopics, all []kafka.TopicPartition, complete bool) {
+	places := lists.Map(all, func(tp kafka.TopicPartition) string {
+		return fmt.Sprintf("%s/%d", topicName(topics, tp.Topic), tp.Partition)
+	})
+	what := "the group has no offset in " + human.List(places, 3) + ", and starts there by auto.offset.reset"
+	s.opts.Logger.Warn("a paused group may skip the records of its pause", "group", id, "cause", what)
+	if complete {
+		s.announce(id, what)
+	}
 }
 
 // startEmpty gives the empty partitions of a topic their start offsets, unless they have an offset.

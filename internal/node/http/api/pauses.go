@@ -7,7 +7,6 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
-	"chronik/internal/base/shell"
 )
 
 // Pause says who has paused a group, and until when.
@@ -94,11 +93,20 @@ func (v *PauseState) ResumeEffects(dryRun bool) []string {
 	}
 	if len(v.Uncommitted) > 0 && v.Before != nil {
 		all = append(all, fmt.Sprintf("the group starts by auto.offset.reset in %s, where it has no offset; "+
-			"`latest` skips the records of the pause, which "+
-			"`chronik group reset-offsets %s --topic TOPIC --to @%s --running --yes` delivers",
-			human.List(v.Uncommitted, 10), shell.Word(v.Group), v.Before.Since.UTC().Format(time.RFC3339)))
+			"`latest` skips the records of the pause, which `%s` delivers",
+			human.List(v.Uncommitted, 10), v.replayCommand()))
 	}
 	return append(all, v.Unknown...)
+}
+
+// replayCommand names each partition. In the others, the group may have older records to read.
+func (v *PauseState) replayCommand() string {
+	var flags []string
+	for _, partition := range v.Uncommitted {
+		flags = append(flags, "--topic", partition)
+	}
+	flags = append(flags, "--to", "@"+v.Before.Since.UTC().Format(time.RFC3339), "--running")
+	return GroupCommand("reset-offsets", v.Group, nil, flags...)
 }
 
 // Stopped reports whether no member of a paused group has partitions or records left.

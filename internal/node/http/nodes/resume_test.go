@@ -124,7 +124,8 @@ func TestResumeReadsATopicCreatedDuringThePause(t *testing.T) {
 		wantReceived(t, member, "")
 		nodetest.ProduceAll(t, c.producer, "old", 7, 8)
 		effects := n.Change(t, "DELETE /v1/group-pauses/g", "").Pause.ResumeEffects(false)
-		advice := regexp.MustCompile(`auto.offset.reset in old/0.* --to (\S+) --running --yes`).FindStringSubmatch(
+		// A reset of the whole topic would give up unread records in other partitions.
+		advice := regexp.MustCompile("--topic old/0 --to (\\S+) --running`").FindStringSubmatch(
 			strings.Join(effects, "\n"))
 		if advice == nil {
 			t.Fatalf("the resume does not name the partition without an offset: %q", effects)
@@ -133,6 +134,26 @@ func TestResumeReadsATopicCreatedDuringThePause(t *testing.T) {
 		n.Change(t, "PATCH /v1/offsets/g",
 			`{"to": "`+advice[1]+`", "topics": ["old"], "running": true, "with_unread": true}`)
 		wantReceived(t, member, "7")
+	})
+}
+
+func TestTimedPauseNamesPartitionsWithoutAnOffset(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newPauseCluster(t, 1, false)
+		n := c.Nodes[0]
+		n.Change(t, "POST /v1/topics", `{"name": "old", "partitions": 1}`)
+		nodetest.ProduceAll(t, c.producer, "old", 0, 1)
+		n.Change(t, "PUT /v1/group-pauses/g", `{"for_ms": "30s"}`)
+		c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("jobs", "old"), fromLatest())
+		time.Sleep(10 * time.Second)
+		n.Change(t, "DELETE /v1/group-pauses/g?dry_run=true", "")
+		for _, want := range []int{0, 1} {
+			time.Sleep(time.Second)
+			if _, timeline := n.Request(t, "GET /v1/timeline", ""); strings.Count(timeline, "in old/0") != want {
+				t.Errorf("want %d entries about the partition: %s", want, timeline)
+			}
+			time.Sleep(time.Minute)
+		}
 	})
 }
 

@@ -244,7 +244,7 @@ func (d *decoder) decode(ctx context.Context, v *record.View, parts []serde.Part
 		s = d.waiting[p].until
 		text, err := f.AppendFields(d.buffers[p][:0], s)
 		split := d.split.plus(text)
-		if err != nil || len(text) > jsonMax || d.s.splitting.Admit(idleBytes+split.bytes()) != nil {
+		if err != nil || len(text) > jsonMax || d.s.splitting.AdmitExact(split.bytes()) != nil {
 			d.misfit = true
 			d.tooLarge = d.tooLarge || err == nil || errors.Is(err, schema.ErrLimit)
 			continue

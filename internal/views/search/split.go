@@ -17,8 +17,6 @@ const (
 	splitWordBytes, splitFieldBytes, splitTextBytes = 24, 32, 32
 	// splitCopies is how often the JSON may be in memory meanwhile.
 	splitCopies = 3
-	// idleBytes is the memory that the node needs beside the record.
-	idleBytes = 64 << 20
 	// splitKeptBytes is the memory that a splitter may take at once, and keep.
 	splitKeptBytes = 8 << 20
 	// collectShare is the part of the memory limit that does not fit on top of the garbage.

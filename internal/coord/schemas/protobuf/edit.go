@@ -48,6 +48,9 @@ func (s *Schema) Edit(indexes, message, text []byte, name string) (edited []byte
 		}
 		work += bytes
 	}
+	if err := s.memory.AdmitExact(work); err != nil {
+		return nil, true, err
+	}
 	refused := s.memory.Run(work, func() { edited, err = s.editJSON(c.root, message, printed, text) })
 	return edited, true, cmp.Or(refused, err)
 }

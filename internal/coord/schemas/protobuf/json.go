@@ -71,7 +71,11 @@ func (s *Schema) appendChecked(
 		return len(text)-len(dst) <= most
 	})
 	if refused == nil && !direct {
-		refused = s.memory.WriteJSON(work+c.size.parsedBytes(len(message)), guess, func(most int) bool {
+		work += c.size.parsedBytes(len(message))
+		refused = s.memory.AdmitExact(work)
+	}
+	if refused == nil && !direct {
+		refused = s.memory.WriteJSON(work, guess, func(most int) bool {
 			text, parsed, err = s.appendParsed(dst, c, message, numbers, most)
 			return len(text)-len(dst) <= most
 		})
@@ -231,6 +235,7 @@ func (s *Schema) AppendPayload(dst, json []byte, message string) (out []byte, er
 	var work int
 	if refused == nil && !direct {
 		work, refused = s.parsedJSONBytes(descriptor, json)
+		refused = cmp.Or(refused, s.memory.AdmitExact(work))
 	}
 	if refused == nil && !direct {
 		refused = s.memory.Run(work, func() {

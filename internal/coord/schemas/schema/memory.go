@@ -28,6 +28,8 @@ const (
 	nodePayloadMax = 64 << 20
 	// freeBytes is what a conversion may take without a reservation.
 	freeBytes = 512 << 10
+	// idleBytes is the memory that a node needs beside the work.
+	idleBytes = 64 << 20
 	// outputCopies covers the old and the new array of an output that grows.
 	outputCopies = 3
 )
@@ -62,6 +64,9 @@ func (m *Memory) Admit(workBytes int) error {
 	return Limit("converting the value takes about %d MiB, more than the node's memory limit; "+
 		"raise that, or use smaller records", workBytes>>20)
 }
+
+// AdmitExact is like Admit for an estimate that is too close to leave room for the node itself.
+func (m *Memory) AdmitExact(workBytes int) error { return m.Admit(idleBytes + workBytes) }
 
 // Run calls convert once there is room for workBytes. The error is that of Admit, or of the wait.
 func (m *Memory) Run(workBytes int, convert func()) error {

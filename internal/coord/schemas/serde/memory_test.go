@@ -129,6 +129,8 @@ func TestNodesRefuseWhatCannotFit(t *testing.T) {
 	fractions := itemList("1.0", 250_000)
 	wrapped := parseWithin(t, m, schema.Protobuf, start+"repeated google.protobuf.Int32Value items = 1; }")
 	wantLimit("wrapped numbers", encode(wrapped, fractions), "more than the node's memory limit")
+	// These take less than the limit, but not together with the node itself.
+	wantLimit("fewer of them", encode(wrapped, itemList("1.0", 200_000)), "more than the node's memory limit")
 	plain := parseWithin(t, m, schema.Protobuf, start+"repeated int32 items = 1; google.protobuf.Int32Value n = 2; }")
 	if err := encode(plain, fractions); err != nil {
 		t.Errorf("plain numbers: %v", err)

@@ -17,9 +17,12 @@ import (
 // ends when the setting is given, with either value.
 
 func (b *Broker) checkClusterPort(_ *web.Request, problems *health.Builder) {
-	if b.protection.LeavesClusterPortOpen() {
-		problems.Add(health.Finding{Kind: &health.OpenClusterPort,
-			Why: "cluster.tls is not set, so everyone who reaches the port can join as a node, read all data and set passwords"})
+	const so = ", so everyone who reaches the port can join as a node, read all data and set passwords"
+	switch {
+	case b.protection.LeavesClusterPortOpen():
+		problems.Add(health.Finding{Kind: &health.OpenClusterPort, Why: "cluster.tls is not set" + so})
+	case b.protection.OnlyPrefersClusterTLS():
+		problems.Add(health.Finding{Kind: &health.OpenClusterPort, Why: "cluster.tls is still prefer" + so})
 	}
 }
 

@@ -39,6 +39,8 @@ func wantProblem(t *testing.T, n *nodetest.Secured, kind string, want bool) {
 func TestOpenClusterPortIsAProblem(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		const port, logins = "cluster.listen=0.0.0.0:0 cluster.advertise=127.0.0.1", " kafka=sasl://127.0.0.1:0"
+		files := nodeFiles(t)
+		withTLS := " cluster.tls.ca=" + files.CA + " cluster.tls.cert=" + files.Cert + " cluster.tls.key=" + files.Key
 		fs := vfstest.NewMem(0)
 		for _, tc := range []struct {
 			set  string
@@ -49,6 +51,8 @@ func TestOpenClusterPortIsAProblem(t *testing.T) {
 			{port + logins + " cluster.tls=off", false},
 			{"cluster.listen=127.0.0.1:0" + logins, false},
 			{port + " acl=true super.users=User:ANONYMOUS;User:monitor" + logins, true},
+			{port + logins + " acl=false cluster.tls=prefer" + withTLS, true},
+			{port + logins + " acl=false cluster.tls=required" + withTLS, false},
 		} {
 			n := startExposed(t, fs, tc.set)
 			wantProblem(t, n, "cluster_port_open", tc.want)

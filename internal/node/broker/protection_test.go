@@ -41,18 +41,23 @@ func tryStart(t *testing.T, fs vfs.FS, set, refusal string) string {
 	return n.Log.String()
 }
 
+// nodeFiles creates the certificate of node 1.
+func nodeFiles(t *testing.T) certs.Files {
+	dir := certs.Directory(filepath.Join(t.TempDir(), "certs"))
+	authority, err := dir.CreateAuthority("test", time.Now(), time.Hour, false)
+	if err == nil {
+		err = dir.IssueNode(authority, 1, certs.DefaultNodeName, []string{"127.0.0.1"}, time.Now(), time.Hour, false)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir.NodeFiles(1)
+}
+
 // A node that lacks a setting of its last start is refused until the setting is back, or off.
 func TestProtectionIsNotOmitted(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		dir := certs.Directory(filepath.Join(t.TempDir(), "certs"))
-		authority, err := dir.CreateAuthority("test", time.Now(), time.Hour, false)
-		if err == nil {
-			err = dir.IssueNode(authority, 1, certs.DefaultNodeName, []string{"127.0.0.1"}, time.Now(), time.Hour, false)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		files := dir.NodeFiles(1)
+		files := nodeFiles(t)
 		const port = "cluster.listen=127.0.0.1:0 "
 		withTLS := "kafka=tls://127.0.0.1:0 tls.cert=" + files.Cert + " tls.key=" + files.Key
 		for _, tc := range []struct{ protected, omitted, refusal, opened string }{

@@ -102,7 +102,16 @@ func (n Node) Check() error {
 // LeavesClusterPortOpen reports whether the node restricts its clients, but admits other hosts
 // as nodes because cluster.tls is not set.
 func (n Node) LeavesClusterPortOpen() bool {
-	return n.restrictsClients() && n.Config.OmitsClusterTLS() && !config.Loopback(n.Config.ClusterAddr())
+	return n.needsClusterTLS() && n.Config.OmitsClusterTLS()
+}
+
+// OnlyPrefersClusterTLS is like LeavesClusterPortOpen for a rollout of TLS that is not finished.
+func (n Node) OnlyPrefersClusterTLS() bool {
+	return n.needsClusterTLS() && n.Config.ClusterTLS.Mode == config.TLSPrefer
+}
+
+func (n Node) needsClusterTLS() bool {
+	return n.restrictsClients() && !config.Loopback(n.Config.ClusterAddr())
 }
 
 // restrictsClients reports whether the configuration has authentication or access control.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,10 +14,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/node/auth"
+	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
 )
 
 // setPassword removes alice if the password is empty.
@@ -95,5 +100,72 @@ func TestStandbyEndsConnectionsLikeItsPrimary(t *testing.T) {
 		wantOpen("a new password after a restart", true, func() {})
 		wantOpen("a user who is removed and added at once", false, func() { c.setPassword("", false) })
 		standby.logIn(password)
+	})
+}
+
+// killable is a node on a disk of its own.
+type killable struct {
+	*copying
+	disk *vfstest.Mem
+}
+
+func newKillable(t *testing.T, b *buckettest.Mem, set ...string) *killable {
+	disk := vfstest.NewMem(0)
+	n := nodetest.NewNode(t, nodetest.Load(t, "/data", slices.Concat(copyingKeys, set)...), disk)
+	n.Deps.Bucket, n.Deps.MirrorPoll = b, time.Second
+	return &killable{copyingOn(t, b, n), disk}
+}
+
+func (k *killable) killAndStart() {
+	k.disk = k.disk.Kill()
+	_ = k.Close(testkit.Context(k.t, time.Minute)) // it fails for lack of a disk
+	n := nodetest.NewNode(k.t, k.Config, k.disk)
+	n.Deps.Bucket, n.Deps.MirrorPoll = k.bucket, time.Second
+	k.copying = copyingOn(k.t, k.bucket, n)
+}
+
+// A kill neither makes a new password end connections, nor hides one that has ended them.
+func TestStandbyEndsConnectionsAcrossKills(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		bucket := buckettest.NewMem(clock.System{}, 0)
+		primary := newKillable(t, bucket, fewShards)
+		primary.turn(true)
+		primary.setPassword("first", false)
+		time.Sleep(15 * time.Second)
+		standby := newKillable(t, bucket, fewShards, "kafka=127.0.0.1:0,OUTSIDE=sasl://127.0.0.1:0")
+		admin := kadm.NewClient(nodetest.NewClient(t, kgo.SeedBrokers(standby.Server.Addrs()[0].String())))
+		primary.must(alterCluster(t.Context(), admin, metadata.FollowsKey, primary.Image().BucketDirectory()))
+		time.Sleep(5 * time.Second)
+		wantOpen := func(password string, want bool, change func()) {
+			t.Helper()
+			open := standby.logIn(password)
+			change()
+			time.Sleep(time.Minute)
+			if open() != want {
+				t.Errorf("the connection with the password %q is open: %v", password, !want)
+			}
+		}
+		wantOpen("first", true, func() {
+			primary.killAndStart()
+			primary.setPassword("second", false)
+		})
+		wantOpen("second", false, func() {
+			primary.setPassword("leaked", true)
+			primary.killAndStart()
+			primary.setPassword("third", false)
+		})
+		standby.killAndStart()
+		wantOpen("third", true, func() { primary.setPassword("fourth", false) })
+
+		primary.Stop(t)
+		admin = kadm.NewClient(nodetest.NewClient(t, kgo.SeedBrokers(standby.Server.Addrs()[0].String())))
+		wantOpen("fourth", true, func() {
+			standby.adm = admin
+			standby.promote()
+			standby.setPassword("fifth", false)
+		})
+		standby.killAndStart()
+		wantOpen("fifth", true, func() { standby.setPassword("sixth", false) })
+		wantOpen("sixth", false, func() { standby.setPassword("seventh", true) })
 	})
 }

@@ -101,6 +101,7 @@ func (m *Machine) expireGroup(tx *coordinator.Tx, id string, limits *Limits, spa
 	}
 	now := tx.Confirmed().UnixMilli()
 	abandoned := m.abandonedTopics(id, now, limits)
+	displaced := false
 	n := m.dropOffsets(tx, id, func(topic string, c *committed) bool {
 		since, ok := g.expiryBase(c)
 		switch {
@@ -109,6 +110,7 @@ func (m *Machine) expireGroup(tx *coordinator.Tx, id string, limits *Limits, spa
 		case limits.Follows && c.origin == byFollowing:
 			return false
 		case abandoned[topic] && !spared[groupTopic{id, topic}]:
+			displaced = limits.SparesIdle
 			return true
 		case !ok || g.subscribesTo(topic):
 			return false
@@ -120,6 +122,9 @@ func (m *Machine) expireGroup(tx *coordinator.Tx, id string, limits *Limits, spa
 	if n > 0 {
 		m.logger.Info("committed offsets expired", "group", id, "partitions", n, "retention", limits.OffsetsRetention,
 			"maxIdleReached", abandoned != nil)
+	}
+	if displaced && m.displaced != nil && m.epochOf(id) > oneRunEpochs {
+		tx.OnCommit(func() { m.displaced(id) })
 	}
 	if m.offsets[id] == nil && g.removable() {
 		m.removeGroup(tx, id)

@@ -1,10 +1,12 @@
 package group
 
+import "time"
+
 // An idle group of a compacted topic may be a monthly job that needs its offsets, or one of
 // thousands that an application with random group IDs has left behind. They differ in their number,
 // so the default of group.max.idle.ms spares the most recently used idle groups of each topic.
 // Groups that have run more than once are counted apart, so that throw-away groups do not displace
-// them.
+// them. If one of those expires all the same, health reports it.
 
 const (
 	// sparedGroups is how many idle groups of each kind a shard spares in a topic.
@@ -13,7 +15,23 @@ const (
 	sparedPercent = 50
 	// oneRunEpochs is the generation or epoch of a group whose only member has come and gone.
 	oneRunEpochs = 2
+	// displacedKept is how long a node reports a Displaced.
+	displacedKept = time.Hour
 )
+
+// Displaced is a group that has run more than once, and has lost offsets because it was not spared.
+type Displaced struct {
+	Group string
+	At    time.Time
+}
+
+// Displaced returns the last such group of this node, or nil if there was none lately.
+func (s *Service) Displaced() *Displaced {
+	if d := s.displaced.Load(); d != nil && s.opts.Clock.Now().Sub(d.At) < displacedKept {
+		return d
+	}
+	return nil
+}
 
 // spared returns the idle groups that keep their offsets in a topic beyond Limits.MaxIdle.
 func (m *Machine) spared() map[groupTopic]bool {

@@ -95,6 +95,8 @@ type Machine struct {
 	askBounds func([]kafka.TopicPartition, boundsFound)
 	// paused reports whether the metadata has a pause of the group. It may be nil.
 	paused func(group string) bool
+	// displaced notes a [Displaced]. It may be nil.
+	displaced func(group string)
 	// announce adds a reset to the timeline. It may be nil, and must not block.
 	announce func(group, what string)
 	shard    int32 // the partition of __consumer_offsets

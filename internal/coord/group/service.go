@@ -58,6 +58,7 @@ type Service struct {
 	memberBytes    atomic.Int64
 	beyond         func(kafka.TopicPartition, kafka.Offset) bool // Limits.Beyond
 	large          largeGroups
+	displaced      atomic.Pointer[Displaced]
 	versions       atomic.Uint64 // see ledger.clock
 	askLeaders     atomic.Pointer[func(context.Context, View) Demands]
 }
@@ -74,6 +75,7 @@ func NewService(o Options) *Service {
 			m.remind, m.survey, m.shard = s.remind, s.survey, partition
 			m.deadLetterTopic = s.deadLetterTopic
 			m.announce = s.announce
+			m.displaced = func(group string) { s.displaced.Store(&Displaced{group, o.Clock.Now()}) }
 			if o.Logs != nil {
 				m.askEpochEnds = func(queries []logs.EpochQuery) { s.askEpochEnds(m, queries) }
 				m.askBounds = func(wanted []kafka.TopicPartition, then boundsFound) { s.askBounds(m, wanted, then) }

@@ -103,6 +103,7 @@ type Groups interface {
 	Rebalances() group.Rebalances
 	Budget() *budget.Budget
 	SizeOf(group string) int64
+	Displaced() *group.Displaced
 }
 
 func (a *API) countGroups(*http.Request) int { return int(a.Groups.Budget().Items()) }

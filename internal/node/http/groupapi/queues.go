@@ -154,4 +154,17 @@ func (a *API) CheckHealth(r *web.Request, b *health.Builder) {
 	for _, h := range a.Retention.Unread() {
 		add(&health.QueueHold, h.Key, time.Time{}, unread, unread)
 	}
+	a.checkDisplaced(r, b)
+}
+
+func (a *API) checkDisplaced(r *web.Request, b *health.Builder) {
+	d := a.Groups.Displaced()
+	if d == nil {
+		return
+	}
+	f := health.Finding{Kind: &health.OffsetsExpired, Why: "idle groups pile up, or use half of the group budget"}
+	if r.DescribesCluster {
+		f.Why += fmt.Sprintf("; the last to expire was %q, and the log names all", web.Clip(d.Group))
+	}
+	b.Add(f)
 }

@@ -384,6 +384,11 @@ var (
 	// In the last hour, records were deleted before a share group had processed them.
 	QueueLoss = Kind{"queue_loss", warning, "Unfinished records of share groups were deleted from {partitions} on node {node}",
 		"Add members, raise the topic's retention or set the group's chronik.share.hold.retention=true; delete a group that is no longer used. This notice ends after an hour.", "chronik group lag"}
+	// In the last hour, an idle group that had run more than once has lost its offsets in a topic
+	// that keeps its records. See client-state.md#when-offsets-expire.
+	OffsetsExpired = Kind{"offsets_expired", warning, "Idle groups of node {node} have lost offsets that they may need",
+		"Delete unused groups, or set group.max.idle.ms. Reset a group before it runs again. " +
+			"This notice ends after an hour.", "chronik group list"}
 	// Producers, groups or other [client state](client-state.md) use 75% of their memory budget;
 	// names the application that causes the growth.
 	clientState = Kind{"client_state", warning, "Node {node} is running out of memory for {state}",

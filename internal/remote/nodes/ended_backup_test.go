@@ -92,6 +92,29 @@ func TestEndedBackupOutlivesTopic(t *testing.T) {
 	})
 }
 
+// A script deletes the topic before its leader has put the backup aside.
+func TestTopicIsDeletedAsItsBackupEnds(t *testing.T) {
+	nodetest.Sub(t, "with a bucket", func(t *testing.T) {
+		c := newKeeping(t)
+		c.backUpOrders()
+		c.turn(false)
+		c.drop("orders")
+		time.Sleep(packsGone)
+		c.undo("orders", "orders", time.Time{})
+		c.wantRecords("orders", 0, 20)
+	})
+	nodetest.Sub(t, "in an outage", func(t *testing.T) { // turning the backup off must still allow deletions
+		c := newKeeping(t)
+		c.backUpOrders()
+		c.bucket.SetFaults(buckettest.Faults{Away: true})
+		c.turn(false)
+		v := c.Change(t, "DELETE /v1/topics/orders", "").Deleted
+		if v == nil || hasNote(v.Notes, "can be restored") || !hasNote(v.Notes, "lost") {
+			t.Errorf("the deletion says %+v", v)
+		}
+	})
+}
+
 func TestEndedBackupIsErased(t *testing.T) {
 	for name, end := range map[string]func(*copying){
 		"it expires": func(c *copying) {

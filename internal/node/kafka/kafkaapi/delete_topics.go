@@ -260,9 +260,7 @@ func (h *Handlers) delete(ctx context.Context, topics []deletion, timeout time.D
 		case topic != nil && img.Keeps(topic) && img.Follows() == "":
 			d.result, err = h.deleteKeeping(ctx, topic, timeout)
 		default:
-			if err = h.deleteOne(ctx, d.id); err == nil && topic != nil {
-				d.result = undoOf(img, topic, wall.Now(h.Clock))
-			}
+			d.result, err = h.deleteUnkept(ctx, d.id, timeout)
 		}
 		d.err = h.clientError("delete topic "+*d.name, err)
 	})

@@ -3,6 +3,7 @@ package kafkaapi
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -189,6 +190,33 @@ func (h *Handlers) deleteKeeping(ctx context.Context, topic *metadata.Topic,
 	if o, _ := undo.Find(img, topic.Name, undo.Latest); o.Topic != nil && o.Topic.ID != topic.ID {
 		v.Notes = append(v.Notes,
 			"another topic has had this name; to restore this one, name its ID "+topic.ID.String())
+	}
+	return v, nil
+}
+
+// deleteUnkept deletes a topic that has no undo. If its backup was just turned off, that must be
+// put aside first. Users turn backups off to do without a failed bucket, so after half of the
+// timeout the deletion proceeds anyway.
+func (h *Handlers) deleteUnkept(ctx context.Context, id kafka.TopicID,
+	timeout time.Duration) (v v1.TopicDeletionView, _ error) {
+	if h.Bucket != nil {
+		waiting, cancel := h.within(ctx, int32(timeout.Milliseconds()/2))
+		defer cancel()
+		for _, d := range h.Store.Image().EndedBackupsOf(id) {
+			_ = h.Bucket.Tier.AwaitEndedBackup(waiting, d.Topic) // the notes say what is missing
+		}
+	}
+	img := h.Store.Image()
+	topic := img.TopicByID(id)
+	if err := h.deleteOne(ctx, id); err != nil || topic == nil {
+		return v, err
+	}
+	v = undoOf(h.Store.Image(), topic, wall.Now(h.Clock))
+	for _, d := range img.EndedBackupsOf(id) {
+		if unkept := len(img.Unkept(d)); unkept > 0 {
+			v.Notes = append(v.Notes, fmt.Sprintf("its backup, which was turned off, could not be put aside in time, "+
+				"and is lost for %d of %d partitions", unkept, topic.Partitions.Len()))
+		}
 	}
 	return v, nil
 }

@@ -75,6 +75,7 @@ type forkTest struct {
 // producedBatch is a record in the source, or a transaction's marker.
 type producedBatch struct {
 	time     int64
+	written  int64            // the true time
 	producer kafka.ProducerID // of the transaction; 0 if it belongs to none
 	marker   bool
 }
@@ -85,7 +86,7 @@ func (f *forkTest) produce() {
 	open := map[kafka.ProducerID]bool{}
 	for n := 30 + w.rng.IntN(60); n > 0 || len(open) > 0; n-- {
 		b := record.NewBuilder()
-		p := producedBatch{time: time.Now().UnixMilli()}
+		p := producedBatch{time: time.Now().UnixMilli(), written: time.Now().UnixMilli()}
 		if id := kafka.ProducerID(1 + w.rng.IntN(4)); id < 4 && (n > 0 || open[id]) {
 			p.producer, p.marker = id, open[id] && (n <= 0 || w.rng.IntN(4) == 0 && (!f.old && (!f.early || id == 1) || w.rng.IntN(5) == 0))
 			b.ProducerID, b.Transactional, b.Control = id, true, p.marker
@@ -128,18 +129,6 @@ func (f *forkTest) fork(source kafka.TopicID, id byte) kafka.TopicID {
 	if source != w.id.Topic {
 		records = len(f.want[source])
 	}
-	end := 0
-	for end < records && f.batches[end].time < at {
-		end++
-	}
-	if f.want == nil {
-		f.want = map[kafka.TopicID][]string{}
-	}
-	for i, b := range f.batches[:end] {
-		ended := func(later producedBatch) bool { return later.marker && later.producer == b.producer }
-		f.want[to] = append(f.want[to], visible(w.Committed[i], b.producer == 0 || slices.ContainsFunc(f.batches[i:end], ended)))
-	}
-
 	m := w.leader().manager
 	tiers, err := m.Fork(f.t.Context(), Fork{Source: topic, Name: fmt.Sprint("fork", id), ID: to, Before: at, Upload: func(ctx context.Context, tp kafka.TopicPartition) error {
 		if source != w.id.Topic {
@@ -154,8 +143,26 @@ func (f *forkTest) fork(source kafka.TopicID, id byte) kafka.TopicID {
 	if err != nil || w.controller.Image().TopicByID(to) == nil {
 		f.t.Fatalf("fork of %s: %v", source, err)
 	}
+	f.expect(to, f.batches[:records], at, int(tiers[0].End))
 	f.check([]kafka.TopicID{to})
 	return to
+}
+
+// expect notes what a fork of batches must have. It ends before a batch whose timestamp reaches at.
+// Up to its actual end, it may pass over those that were in fact written earlier.
+func (f *forkTest) expect(id kafka.TopicID, batches []producedBatch, at int64, actual int) {
+	end := 0
+	for end < len(batches) && (batches[end].time < at || end < actual && batches[end].written < at) {
+		end++
+	}
+	if f.want == nil {
+		f.want = map[kafka.TopicID][]string{}
+	}
+	for i, b := range batches[:end] {
+		ended := func(later producedBatch) bool { return later.marker && later.producer == b.producer }
+		committed := b.producer == 0 || slices.ContainsFunc(batches[i:end], ended)
+		f.want[id] = append(f.want[id], visible(f.w.Committed[i], committed))
+	}
 }
 
 // check reads forks.

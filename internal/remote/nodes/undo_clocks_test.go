@@ -46,3 +46,21 @@ func TestRestoreAtTimeWithWrongClock(t *testing.T) {
 		})
 	}
 }
+
+// No older timestamp follows the wrong one in its object, so only the object's age tells of it.
+func TestRestoreEndsAtLastRecordOfEarlierUpload(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newKeeping(t)
+		c.create("orders", "segment.ms=86400000")
+		c.write("orders", 0, 5)
+		nodetest.MustProduce(t, c.client, &kgo.Record{Topic: "orders", Timestamp: time.Now().Add(30 * time.Minute)})
+		c.flushTopic("orders")
+		c.write("orders", 6, 10)
+		time.Sleep(5 * time.Minute)
+		notes := c.undo("orders", "then", time.Now()).Notes
+		c.wantRecords("then", 0, 5)
+		if !hasNote(notes, "clock") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}

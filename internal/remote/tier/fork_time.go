@@ -38,11 +38,13 @@ func (p *forkedPartition) search(ctx context.Context) (end kafka.Offset, found b
 		if end == kafka.NoOffset {
 			continue
 		}
-		if !p.skewed {
-			return end, true, nil
+		early, err := p.uploadedEarlier(ctx, &o)
+		if err != nil {
+			return 0, false, err
 		}
-		if early, err := p.uploadedEarlier(ctx, &o); err != nil || !early {
-			return end, err == nil, err
+		if !early || !p.skewed { // one sign alone does not say which clock is wrong
+			p.skewed = p.skewed || early
+			return end, true, nil
 		}
 		p.earlier, p.skewed = max(p.earlier, o.End), false
 	}

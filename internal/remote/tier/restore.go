@@ -47,7 +47,7 @@ type Restored struct {
 	// Unmatched is true if the last commit markers do not name their transactions, which other
 	// partitions may then lack.
 	Unmatched bool
-	// Skewed is true if records after the end have timestamps from well before Fork.Before.
+	// Skewed is true if records after the end were stamped or uploaded well before Fork.Before.
 	Skewed bool
 }
 

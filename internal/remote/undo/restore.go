@@ -298,8 +298,8 @@ func clockNotes(partitions []tier.Restored) []string {
 	if skewed == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%d of %d partitions end before records with earlier timestamps, so the producers' "+
-		"clocks differ; if one was ahead, a restore at a later time has these records", skewed, len(partitions))}
+	return []string{fmt.Sprintf("%d of %d partitions end before records with an earlier timestamp or upload, so "+
+		"clocks differ; if a producer's was ahead, a restore at a later time has them", skewed, len(partitions))}
 }
 
 func transactionNotes(partitions []tier.Restored) (notes []string) {

@@ -54,6 +54,8 @@ func TestCopyOfANode(t *testing.T) {
 		copyDir(second, bucket)
 		_, other = start(second, copied)
 		harness.RunSteps(t, other, []harness.Step{
+			{Args: "topic create clicks -p 1 -c chronik.table=iceberg"},
+			{Args: "tier claim --dry-run", Want: "the rows that it has added to Iceberg tables"},
 			{Args: "tier claim", Want: "this cluster owns its directory"},
 			{Args: "cluster status --check"},
 			{Stdin: "other\n", Args: "produce orders"},

@@ -242,6 +242,7 @@ You need permission to change the cluster's configuration.`,
 	c := connect.AddClusterFlags(cmd)
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print why the cluster is fenced, check the claim, and change nothing")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		noteForeignRows(cmd, c)
 		if dryRun {
 			var v api.BackupsView
 			if err := c.Get(cmd.Context(), "/v1/backups", &v); err != nil {
@@ -256,6 +257,20 @@ You need permission to change the cluster's configuration.`,
 		return output.Println(cmd, "this cluster owns its directory in the bucket; `chronik tier verify` shows whether objects are missing")
 	}
 	return cmd
+}
+
+// noteForeignRows warns a fenced cluster that has tables. A claim raises its leader epochs, by
+// which a table would have recognized the commits of a copy. The claim itself needs no HTTP.
+func noteForeignRows(cmd *cobra.Command, c *connect.ClusterFlags) {
+	var backups api.BackupsView
+	if c.Get(cmd.Context(), "/v1/backups", &backups) != nil || backups.Fenced == "" {
+		return
+	}
+	var v api.TablesView
+	if c.Get(cmd.Context(), "/v1/tables", &v) == nil && len(v.Tables) > 0 {
+		output.Note(cmd, "if another cluster has used this directory, the rows that it has added to Iceberg tables "+
+			"may stay there; to be rid of them, see \"Start a table anew\" in docs/reference/tables.md")
+	}
 }
 
 // noteBucketProblems warns against deleting objects that a fenced node reports as unreferenced.

@@ -345,7 +345,9 @@ func (s *Guard) contest(ctx context.Context, c *Chain) error {
 	if !errors.Is(h.err, errContested) { // another check has ended meanwhile
 		return s.Fenced()
 	}
-	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. Stop the copy", "directory", c.Directory)
+	s.o.Logger.Error("a copy of this cluster has started with the same bucket; taking the directory back. "+
+		"Stop the copy. Any rows that it has added to an Iceberg table may stay until you start the table anew",
+		"directory", c.Directory)
 	defer chans.Signal(s.changed) // the copy of this cluster may have written the newest backup
 	// The copy raised its leader epochs when it started. Force this cluster's epochs above them, or
 	// the copy's uploads, packs and table commits would count as newer.

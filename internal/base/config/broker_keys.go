@@ -216,7 +216,8 @@ var serverKeys = []Key{
 	duration(GroupMaxIdleKey, Long, 0, -1, func(c *Config) *time.Duration { return &c.GroupMaxIdle },
 		"How long a group without members and commits keeps its offsets, in milliseconds, even if the records still exist; -1 for no "+
 			"limit. With 0, the limit is offsets.retention.minutes plus the topic's retention.ms (90 days if that is -1). It then applies "+
-			"only to topics that keep their records forever, such as compacted ones, and only where idle groups pile up. "+
+			"only to topics that keep their records forever, such as compacted ones, "+
+			"and only where idle groups pile up. "+
 			"Share groups never expire. In an upgraded cluster, 0 can mean -1; see docs/upgrade-notes.md.").
 		own().dynamic(),
 	duration("offsets.retention.check.interval.ms", Long, 600_000, 1, func(c *Config) *time.Duration { return &c.OffsetsRetentionCheck },

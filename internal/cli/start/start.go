@@ -293,7 +293,8 @@ func announce(stdout io.Writer, version string, cfg *config.Config, node broker.
 		_, _ = fmt.Fprintf(stdout, "The console is at %s\n", url)
 	}
 	if node.TrustsLocalClients() {
-		_, _ = fmt.Fprintln(stdout, "Everyone on this host, or with a tunnel to it, can make changes there; see http.changes.")
+		_, _ = fmt.Fprintln(stdout,
+			"Everyone on this host, or with a tunnel to it, can make changes there; see http.changes.")
 	}
 	if files != nil {
 		files.Announce(stdout, addrs)

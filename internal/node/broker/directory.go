@@ -62,8 +62,9 @@ func (b *Broker) checkMounted() error {
 		return nil
 	}
 	if b.newData {
-		return fmt.Errorf("no disk is mounted on %s, where /etc/fstab or a mount unit expects one, and %s has no data: "+
-			"mount the disk and start again; to create the data directory on the root file system instead, "+
+		return fmt.Errorf("no disk is mounted on %s, where /etc/fstab or a mount unit expects one, "+
+			"and %s has no data: mount the disk and start again; "+
+			"to create the data directory on the root file system instead, "+
 			"remove the line from /etc/fstab, or disable the unit", point, b.cfg.DataDir)
 	}
 	b.log.Warn("no disk is mounted on a mount point where one is expected; using the data directory found below it",

@@ -269,7 +269,8 @@ var (
 		"Get the uploads going again. The records are deleted without a backup once a disk is low on space, " +
 			"or backup.keep.ms after they have expired.", "chronik backup status"}
 	AwaitsTable = Kind{AwaitsBackup.name, warning, "Retention waits for the table of {partitions} on node {node}",
-		"Get the table going again, or set chronik.table=none. The table loses the records once a disk is low on space.",
+		"Get the table going again, or set chronik.table=none. " +
+			"The table loses the records once a disk is low on space.",
 		"chronik table list"}
 	// An Iceberg table cannot be written.
 	Tables = Kind{"tables", warning, "Node {node} cannot continue a table",
@@ -338,7 +339,8 @@ var (
 	// A node restricts its clients, but its cluster port admits everyone. See
 	// security.md#between-nodes.
 	OpenClusterPort = Kind{"cluster_port_open", warning, "The cluster port of node {node} bypasses logins and ACLs",
-		"Create certificates with chronik cert cluster, and roll out cluster.tls=prefer and then cluster.tls=required " +
+		"Create certificates with chronik cert cluster, and roll out cluster.tls=prefer " +
+			"and then cluster.tls=required " +
 			"(docs/operate/tls.md). If the network admits only the nodes, set cluster.tls=off.", ""}
 	// Kafka clients must log in, but other hosts can read the metrics without a login. See
 	// security.md#metrics-and-status.

@@ -41,7 +41,8 @@ func (c copyCheck) dropLeakingCopies(g *source.Group, want map[string]string) {
 	if copying && NewOwnership(img, c.Link, nil).moved { // migrated clients may rely on the copies
 		return
 	}
-	topics := lists.Set(lists.Map(slices.Concat(g.Offsets, g.Unstarted), func(o source.Offset) string { return o.Topic }))
+	read := slices.Concat(g.Offsets, g.Unstarted)
+	topics := lists.Set(lists.Map(read, func(o source.Offset) string { return o.Topic }))
 	outsiders := lists.Filter(readersOf(img.ACLs(), letters), func(who acl.Request) bool {
 		denied := func(topic string) bool { return !c.mayRead(img.ACLs(), who, topic) }
 		return c.mayRead(img.ACLs(), who, letters) && slices.ContainsFunc(topics, denied)
@@ -58,7 +59,8 @@ func (c copyCheck) dropLeakingCopies(g *source.Group, want map[string]string) {
 	}
 	delete(want, config.DeadLetterCopyKey)
 	if !copying {
-		c.left.Add(fmt.Sprintf("%s is not copied, because "+exposure+"; change the ACLs, or set it with `chronik group config`",
+		const advice = "; change the ACLs, or set it with `chronik group config`"
+		c.left.Add(fmt.Sprintf("%s is not copied, because "+exposure+advice,
 			config.DeadLetterCopyKey, principalsOf(added), letters), g.ID)
 	}
 }

@@ -267,7 +267,7 @@ var (
 	// recovery.md#deletions-wait-for-uploads.
 	AwaitsBackup = Kind{"retention_waits", warning, "Retention waits for the backup of {partitions} on node {node}",
 		"Get the uploads going again. The records are deleted without a backup once a disk is low on space, " +
-			"or backup.keep.ms after they have expired.", "chronik backup status"}
+			"or backup.keep.ms after they have expired.", "chronik tier check"}
 	AwaitsTable = Kind{AwaitsBackup.name, warning, "Retention waits for the table of {partitions} on node {node}",
 		"Get the table going again, or set chronik.table=none. " +
 			"The table loses the records once a disk is low on space.",

@@ -76,7 +76,7 @@ func TestDenialOfRoleWithoutMembers(t *testing.T) {
 	theirs := []acl.Rule{{Resource: acl.Topic, Pattern: acl.Literal, Name: "orders", Principal: "Role:interns", Host: "*", Operation: acl.Read, Permission: acl.Deny}}
 	for role, noted := range map[string]bool{"interns": false, "staff": true} {
 		have := new(acl.Set).With(theirs, nil).WithMembers([]acl.Member{{Role: role, Principal: "User:a"}}, nil)
-		p := &ACLPlan{have: have, noted: finding.Tally{}}
+		p := &ACLPlan{Ownership: &Ownership{}, have: have, noted: finding.Tally{}}
 		if err := p.follow(theirs); err != nil || strings.Contains(fmt.Sprint(p.Found), "DENY Role:interns") != noted {
 			t.Errorf("with a member of %s: %v, %v", role, p.Found, err)
 		}

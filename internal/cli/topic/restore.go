@@ -270,6 +270,9 @@ func (f *forkFlags) run(cmd *cobra.Command, source, name string) error {
 		if err != nil {
 			return fmt.Errorf("fork %s to %s: %w", source, name, err)
 		}
+		if notes := kafkaapi.ResultOf[kafkaapi.ForkNotes](&created.UnknownTags); notes != nil {
+			output.Note(cmd, "%s", strings.Join(*notes, "; "))
+		}
 		described, end := source, api.Position{}
 		if !f.dryRun {
 			described, result.ID = name, kadm.TopicID(created.TopicID).String()

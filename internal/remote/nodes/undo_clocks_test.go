@@ -64,3 +64,20 @@ func TestRestoreEndsAtLastRecordOfEarlierUpload(t *testing.T) {
 		}
 	})
 }
+
+func TestForkWarnsOfAClockThatIsAhead(t *testing.T) {
+	for skew, noted := range map[time.Duration]bool{30 * time.Minute: true, 0: false} {
+		nodetest.Sub(t, skew.String(), func(t *testing.T) {
+			c := newKeeping(t)
+			c.create("orders", "segment.ms=86400000", "remote.storage.enable=true")
+			c.write("orders", 0, 5)
+			nodetest.MustProduce(t, c.client, &kgo.Record{Topic: "orders", Timestamp: time.Now().Add(skew)})
+			c.write("orders", 6, 10)
+			time.Sleep(5 * time.Minute)
+			body := fmt.Sprintf(`{"name":"then","fork_of":"orders","at":"%d"}`, time.Now().UnixMilli())
+			if v := c.Change(t, "POST /v1/topics", body); hasNote(v.Notes, "clock") != noted || v.Restored != nil {
+				t.Errorf("the result is %+v", v)
+			}
+		})
+	}
+}

@@ -51,17 +51,23 @@ func (f *Fork) partition(index int32) kafka.TopicPartition {
 const forksMax = 16
 
 // Fork writes the manifests of a fork, and returns the uploaded ranges (tiers) that its partitions
-// start with. If the topic is not created, Unfork deletes the manifests.
-func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
+// start with. skewed counts the partitions that are like a [Restored] with Skewed. If the topic is
+// not created, Unfork deletes the manifests.
+func (m *Manager) Fork(ctx context.Context, f Fork) (tiers []metadata.Tier, skewed int, _ error) {
 	began := m.now().UnixMilli()
 	all, err := eachPartition(ctx, m, &f, (*forkedPartition).fork)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
+	}
+	for _, p := range all {
+		if p.found && p.skewed {
+			skewed++
+		}
 	}
 	if err := m.keepTransactionsWhole(ctx, &Restore{Fork: f}, all, began); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	return eachPartition(ctx, m, &f, func(at *forkedPartition, ctx context.Context) (metadata.Tier, error) {
+	tiers, err = eachPartition(ctx, m, &f, func(at *forkedPartition, ctx context.Context) (metadata.Tier, error) {
 		p := all[at.from.Partition]
 		if p.Tier.Empty() {
 			return metadata.Tier{Start: p.Tier.End, End: p.Tier.End}, nil
@@ -69,6 +75,7 @@ func (m *Manager) Fork(ctx context.Context, f Fork) ([]metadata.Tier, error) {
 		err := p.finish(ctx, false)
 		return p.Tier, err
 	})
+	return tiers, skewed, err
 }
 
 // MayFork returns an error if forks and restores, which write to the bucket, will fail until an

@@ -130,7 +130,7 @@ func (f *forkTest) fork(source kafka.TopicID, id byte) kafka.TopicID {
 		records = len(f.want[source])
 	}
 	m := w.leader().manager
-	tiers, err := m.Fork(f.t.Context(), Fork{Source: topic, Name: fmt.Sprint("fork", id), ID: to, Before: at, Upload: func(ctx context.Context, tp kafka.TopicPartition) error {
+	tiers, _, err := m.Fork(f.t.Context(), Fork{Source: topic, Name: fmt.Sprint("fork", id), ID: to, Before: at, Upload: func(ctx context.Context, tp kafka.TopicPartition) error {
 		if source != w.id.Topic {
 			return nil // nobody writes to the fork
 		}

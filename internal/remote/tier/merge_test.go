@@ -118,7 +118,7 @@ func TestMergeSparesForks(t *testing.T) {
 	runQuiet(t, 1, compat.Floor, func(w *world) {
 		prepare := func(name string) (create func() bool) {
 			id := kafka.TopicID{name[0]}
-			tiers, err := w.leader().manager.Fork(w.t.Context(), Fork{Source: w.controller.Image().TopicByID(w.id.Topic), Name: name, ID: id,
+			tiers, _, err := w.leader().manager.Fork(w.t.Context(), Fork{Source: w.controller.Image().TopicByID(w.id.Topic), Name: name, ID: id,
 				Before: math.MaxInt64, Upload: func(context.Context, kafka.TopicPartition) error { return nil }})
 			w.must(err)
 			return func() bool {

@@ -21,14 +21,17 @@ const (
 )
 
 // Fork creates a topic that shares the records which source had before a time, in milliseconds
-// since 1970.
-func (s *Service) Fork(ctx context.Context, source *metadata.Topic, before int64, cmd metadata.CreateTopic) metadata.CreateTopicResult {
+// since 1970. The notes are warnings for the user.
+func (s *Service) Fork(ctx context.Context, source *metadata.Topic, before int64,
+	cmd metadata.CreateTopic) (result metadata.CreateTopicResult, notes []string) {
 	cmd.ForkOf = source.ID
 	f := tier.Fork{Source: source, Name: cmd.Name, ID: cmd.ID, Before: before, Upload: s.o.Tier.FlushPartition}
-	return s.createPrepared(ctx, &cmd, func() (err error) {
-		cmd.Tiers, err = s.o.Tier.Fork(ctx, f)
+	skewed := 0
+	result = s.createPrepared(ctx, &cmd, func() (err error) {
+		cmd.Tiers, skewed, err = s.o.Tier.Fork(ctx, f)
 		return err
 	})
+	return result, clockNotes(skewed, len(cmd.Tiers))
 }
 
 // Restore creates a topic with the records and groups of o. The plan is nil if it could not be

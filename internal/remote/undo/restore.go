@@ -257,7 +257,8 @@ func (s *Service) notes(o Origin, partitions []tier.Restored) (notes []string) {
 	notes = append(notes, cutOffNotes(s.o.Store.Image(), o)...)
 	notes = append(notes, endedBackupNotes(s.o.Store.Image(), o)...)
 	notes = append(notes, hazards(partitions)...)
-	notes = append(notes, clockNotes(partitions)...)
+	skewed := lists.Filter(partitions, func(p tier.Restored) bool { return p.Skewed })
+	notes = append(notes, clockNotes(len(skewed), len(partitions))...)
 	notes = append(notes, transactionNotes(partitions)...)
 	notes = append(notes, compactionNotes(o, partitions)...)
 	if o.At == Latest && o.cutOff == nil && o.omitsDeleted(s.o.Store.Image()) {
@@ -293,13 +294,12 @@ func compactionNotes(o Origin, partitions []tier.Restored) (notes []string) {
 	return notes
 }
 
-func clockNotes(partitions []tier.Restored) []string {
-	skewed := len(lists.Filter(partitions, func(p tier.Restored) bool { return p.Skewed }))
+func clockNotes(skewed, partitions int) []string {
 	if skewed == 0 {
 		return nil
 	}
 	return []string{fmt.Sprintf("%d of %d partitions end before records with an earlier timestamp or upload, so "+
-		"clocks differ; if a producer's was ahead, a restore at a later time has them", skewed, len(partitions))}
+		"clocks differ; if a producer's was ahead, a later time includes them", skewed, partitions)}
 }
 
 func transactionNotes(partitions []tier.Restored) (notes []string) {

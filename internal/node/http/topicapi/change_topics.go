@@ -42,6 +42,9 @@ func (a *API) createTopic(ctx context.Context, r *web.Request, body *api.NewTopi
 	v.Topic = &api.CreatedView{Name: created.Topic, Partitions: created.NumPartitions, Replicas: created.ReplicationFactor}
 	v.Topic.Warning = admin.CreationWarning(created)
 	v.Restored = kafkaapi.ResultOf[api.RestoredTopicView](&created.UnknownTags)
+	if notes := kafkaapi.ResultOf[kafkaapi.ForkNotes](&created.UnknownTags); notes != nil {
+		v.Notes = *notes
+	}
 	if !r.DryRun {
 		v.Topic.ID = kafka.TopicID(created.TopicID).String()
 	}

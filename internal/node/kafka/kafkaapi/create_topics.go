@@ -85,6 +85,8 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.Creat
 		}
 		if f := forks[i]; f != nil && f.restored != nil {
 			rt.UnknownTags.Set(resultTag, jsonOf(f.restored))
+		} else if f != nil && f.notes != nil {
+			rt.UnknownTags.Set(resultTag, jsonOf(f.notes))
 		}
 	}
 	if len(created) > 0 && !req.ValidateOnly {

@@ -38,7 +38,11 @@ type fork struct {
 	origin   *undo.Origin          // nil unless the topic is restored
 	restored *v1.RestoredTopicView // the result of a restore
 	access   *access               // of the client that restores the topic
+	notes    ForkNotes             // the result of a fork
 }
+
+// ForkNotes are warnings about a new fork; see [ResultOf].
+type ForkNotes []string
 
 // forkOf rewrites a request for a fork into a request for a topic configured like the source, and
 // returns the fork; nil for any other request. A fork has unlimited retention unless the request
@@ -171,7 +175,9 @@ func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTo
 
 func (h *Handlers) createFork(ctx context.Context, cmd metadata.CreateTopic, f *fork) metadata.CreateTopicResult {
 	if f.origin == nil {
-		return h.Bucket.Undo.Fork(ctx, f.source, f.before, cmd)
+		result, notes := h.Bucket.Undo.Fork(ctx, f.source, f.before, cmd)
+		f.notes = notes
+		return result
 	}
 	result, plan := h.Bucket.Undo.Restore(ctx, *f.origin, cmd)
 	if plan != nil {

@@ -61,9 +61,9 @@ func jsonOf(v any) []byte {
 	return text
 }
 
-// ResultOf returns the details of a restored or deleted topic from a response's tagged fields; nil
-// if there are none.
-func ResultOf[T v1.RestoredTopicView | v1.TopicDeletionView](tags *kmsg.Tags) (view *T) {
+// ResultOf returns the details of a restored, forked or deleted topic from a response's tagged
+// fields; nil if there are none.
+func ResultOf[T v1.RestoredTopicView | ForkNotes | v1.TopicDeletionView](tags *kmsg.Tags) (view *T) {
 	if value, ok := tagged(tags, resultTag); !ok || json.Unmarshal(value, &view) != nil {
 		return nil
 	}

@@ -286,3 +286,26 @@ func TestGroupsWhoseConsumersUseAssign(t *testing.T) {
 		s.Change(s.t, pause, `{}`)
 	})
 }
+
+// The first member has left before the record came, so only one has failed to commit it.
+func TestDepartureBeforeARecordIsNoCrash(t *testing.T) {
+	onLagStage(t, func(s *lagStage) {
+		s.Change(s.t, resetG, `{"offsets": {"orders": {"0": 0, "1": 0}}}`)
+		visit := func() {
+			time.Sleep(time.Second)
+			m := s.member(kgo.DisableAutoCommit())
+			s.awaitMembers(1)
+			m.Close()
+			time.Sleep(time.Second)
+		}
+		visit()
+		s.produce(1)
+		visit()
+		time.Sleep(time.Minute)
+		if g := s.want("has no members"); strings.Contains(fmt.Sprint(g.Causes), "crash on a record") {
+			s.t.Errorf("the causes are %q", g.Causes)
+		}
+		visit()
+		s.want("crash on a record")
+	})
+}

@@ -215,7 +215,14 @@ func (c *Case) crashLoop(departures []api.RebalanceView) []string {
 		return len(ended)+min(len(c.View.Signs.Silent), 1) >= crashesMin
 	}
 	var ranges []api.LogRange
-	for _, o := range c.lagging(func(o api.GroupOffset) bool { return loops(c.Now.Add(-c.still(o)), true) }) {
+	stuck := func(o api.GroupOffset) bool {
+		waited := c.still(o)
+		if o.LagSeconds != nil { // a member that had left before the record came has not crashed on it
+			waited = min(waited, time.Duration(*o.LagSeconds*float64(time.Second)))
+		}
+		return loops(c.Now.Add(-waited), true)
+	}
+	for _, o := range c.lagging(stuck) {
 		if o.LagSeconds == nil || *o.LagSeconds >= patience.Seconds() {
 			start := max(o.Offset, o.Start)
 			ranges = append(ranges, api.LogRange{Topic: o.Topic, Partition: o.Partition, Start: start, End: o.End})

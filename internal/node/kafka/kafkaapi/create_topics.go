@@ -83,10 +83,8 @@ func (h *Handlers) createTopics(ctx context.Context, r *Request, req *kmsg.Creat
 		if !req.ValidateOnly {
 			h.warnOfNoSpare(r, result.Topic)
 		}
-		if f := forks[i]; f != nil && f.restored != nil {
-			rt.UnknownTags.Set(resultTag, jsonOf(f.restored))
-		} else if f != nil && f.notes != nil {
-			rt.UnknownTags.Set(resultTag, jsonOf(f.notes))
+		if f := forks[i]; f != nil {
+			f.tagResult(&rt.UnknownTags)
 		}
 	}
 	if len(created) > 0 && !req.ValidateOnly {

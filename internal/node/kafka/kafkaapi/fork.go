@@ -44,6 +44,16 @@ type fork struct {
 // ForkNotes are warnings about a new fork; see [ResultOf].
 type ForkNotes []string
 
+// tagResult adds what [ResultOf] returns to the response for the new topic.
+func (f *fork) tagResult(tags *kmsg.Tags) {
+	switch {
+	case f.restored != nil:
+		tags.Set(resultTag, jsonOf(f.restored))
+	case f.notes != nil:
+		tags.Set(resultTag, jsonOf(f.notes))
+	}
+}
+
 // forkOf rewrites a request for a fork into a request for a topic configured like the source, and
 // returns the fork; nil for any other request. A fork has unlimited retention unless the request
 // sets one, because its records may already be older than the source's retention.

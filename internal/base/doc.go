@@ -1,6 +1,7 @@
 // Package base holds the shared building blocks. Nothing in it knows of a cluster.
 //
 //   - kafka, wire, record: Kafka's types and errors, its frames, and record batches
+//   - erased: the list of a partition's erased offsets, and the filter for its batches
 //   - rangeread: reading a range of a partition without a consumer
 //   - config, acl, compat: all keys; ACLs; the levels at which releases work together
 //   - clock, vfs: time and files, which simulations replace

@@ -35,6 +35,8 @@ var (
 	ColumnRewrites = from(19, "rewriting a table's column of any size when its type changes")
 	LatestTables   = from(19, "`chronik.table.latest`")
 
+	Erasures = from(19, "erasing chosen records (`chronik erase`)")
+
 	PasswordGenerations = from(19, "naming the users of whose two SCRAM passwords only one was changed")
 	CredentialOrigins   = from(19, "standbys that close a user's connections when the primary has")
 )

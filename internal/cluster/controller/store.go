@@ -145,6 +145,15 @@ func (c *Controller) ChangeLink(ctx context.Context, cmd metadata.ChangeLink, va
 	return c.do(ctx, cmd, validateOnly)
 }
 
+// ChangeErasures starts an erasure, or changes receipts or lists of erased offsets.
+func (c *Controller) ChangeErasures(ctx context.Context, cmd metadata.ChangeErasures, validateOnly bool) error {
+	// A controller of an older release would not know the command.
+	if err := c.Image().Require(compat.Erasures); err != nil {
+		return err
+	}
+	return c.do(ctx, cmd, validateOnly)
+}
+
 // ChangeACLs adds and removes ACLs.
 func (c *Controller) ChangeACLs(ctx context.Context, cmd metadata.ChangeACLs) error {
 	_, err := c.runAccess(ctx, cmd, false)

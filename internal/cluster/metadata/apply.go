@@ -30,6 +30,12 @@ func (img *Image) Apply(offset Offset, e *pb.Entry) (*Image, []Event) {
 	if next.level != img.level || !tree.Same(next.brokers, img.brokers) || !next.SameConfigs(img) {
 		next.findMinInsync()
 	}
+	if f.listsMayEnd {
+		next.endLists()
+	}
+	if !next.erasures.same(&img.erasures) {
+		f.events = append(f.events, ErasuresChanged{EventMeta{Offset: offset, Reason: "erasures changed", Time: f.time}})
+	}
 	return &next, f.events
 }
 
@@ -39,6 +45,8 @@ type fold struct {
 	time   time.Time
 	events []Event
 	common common
+
+	listsMayEnd bool // see Image.endLists
 }
 
 func (f *fold) record(r *pb.Record) {
@@ -93,6 +101,9 @@ func (f *fold) record(r *pb.Record) {
 		f.tierChanged(meta, k.TierChanged)
 	case *pb.Record_TierForgotten:
 		f.img.forgetDropped(kafka.TopicID(k.TierForgotten.GetTopicId()))
+		f.listsMayEnd = true
+	case *pb.Record_ErasuresChanged:
+		f.erasuresChanged(k.ErasuresChanged)
 	case *pb.Record_TierDropped:
 		f.tierDropped(k.TierDropped)
 	case *pb.Record_BucketClaimed:
@@ -160,6 +171,7 @@ func (f *fold) topicCreated(meta EventMeta, m *pb.TopicCreated) {
 	}
 	topic.Partitions = PartitionsOf(partitions...)
 	f.img.addTopic(topic)
+	f.img.inheritErased(topic)
 	f.events = slices.Grow(f.events, 1+len(partitions))
 	f.events = append(f.events, TopicCreated{meta, topic})
 	for _, p := range partitions {
@@ -189,6 +201,7 @@ func (f *fold) topicDeleted(meta EventMeta, id kafka.TopicID) {
 	f.dropTier(topic)
 	f.img.unlink(topic)
 	f.img.endEpochs(topic)
+	f.listsMayEnd = true
 	for _, r := range []Resource{queuesOf(id), releasedOf(id)} {
 		if f.img.Config(r) != nil {
 			f.img.configs = tree.Without(f.img.configs, r)

@@ -87,6 +87,8 @@ func check(r *pb.Record) error {
 		return CheckID("topic ID", k.PartitionLinked.GetTopicId())
 	case *pb.Record_TokenChanged:
 		return checkToken(k.TokenChanged)
+	case *pb.Record_ErasuresChanged:
+		return CheckErasures(k.ErasuresChanged)
 	case *pb.Record_LinkChanged, *pb.Record_LinkRemoved, *pb.Record_TokenRemoved,
 		*pb.Record_ConfigChanged, *pb.Record_BrokerFencing, *pb.Record_BrokerRemoved,
 		*pb.Record_ProducerIdsAllocated, *pb.Record_LeaderEpochsRaised, *pb.Record_BrokerAbsent:

@@ -106,6 +106,8 @@ type (
 		EventMeta
 		Link string
 	}
+	// ErasuresChanged means that a list of erased offsets or a receipt changed.
+	ErasuresChanged struct{ EventMeta }
 	// SnapshotInstalled replaces events that the bus no longer has. Handle it with Difference.
 	SnapshotInstalled struct {
 		EventMeta
@@ -140,6 +142,9 @@ func Difference(before, after *Image) iter.Seq[Event] {
 			d.topic(before.TopicByID(topic.ID), topic)
 		}
 		d.links()
+		if !before.erasures.same(&after.erasures) {
+			d.emit(ErasuresChanged{d.meta})
+		}
 	}
 }
 

@@ -56,6 +56,8 @@ type Image struct {
 	claims  []Claim // the latest claims on the bucket directory, oldest first; replaced by each change
 
 	links links
+
+	erasures erasures
 }
 
 type resourceConfig struct {
@@ -86,6 +88,7 @@ func Empty() *Image {
 		forks:     tree.New[kafka.TopicID, []kafka.TopicID](byID),
 		userForms: tree.New[UserForm, int](compareUserForms),
 
+		erasures:    noErasures(),
 		endedEpochs: tree.New[string, endedEpoch](strings.Compare),
 		links: links{
 			byName:     tree.New[string, *Link](strings.Compare),

@@ -39,6 +39,7 @@ func (img *Image) Snapshot() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		w := chunkWriter{yield: yield, version: versionAt(img.level)}
 		w.addImage(img)
+		w.addErasures(img)
 		w.flush(snapshotLast)
 	}
 }
@@ -120,6 +121,7 @@ func (w *chunkWriter) addImage(img *Image) {
 		LinkItems:        img.links.len(),
 		Tokens:           int64(tree.Len(img.tokens.byID)),
 		EndedEpochs:      img.endedEpochMessages(),
+		ErasureItems:     img.erasures.len(),
 	}
 	header.Voters, header.Formation = VoterMessages(img.voters), VoterMessages(img.formation)
 	header.Claims = lists.Map(img.claims, ClaimMessage)

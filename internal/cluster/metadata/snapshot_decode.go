@@ -126,6 +126,9 @@ func (r *SnapshotReader) Image() (*Image, error) {
 		return nil, fmt.Errorf("%w: it has %d dropped tiers instead of %d", ErrCorruptSnapshot, tree.Len(r.img.dropped), h.GetDroppedTiers())
 	case int64(tree.Len(r.img.tokens.byID)) != h.GetTokens():
 		return nil, fmt.Errorf("%w: it has %d delegation tokens instead of %d", ErrCorruptSnapshot, tree.Len(r.img.tokens.byID), h.GetTokens())
+	case r.img.erasures.len() != h.GetErasureItems():
+		return nil, fmt.Errorf("%w: it has %d items of erasures instead of %d",
+			ErrCorruptSnapshot, r.img.erasures.len(), h.GetErasureItems())
 	case r.img.links.len() != h.GetLinkItems():
 		return nil, fmt.Errorf("%w: it has %d items of links instead of %d", ErrCorruptSnapshot, r.img.links.len(), h.GetLinkItems())
 	}
@@ -179,6 +182,10 @@ func (r *SnapshotReader) item(item *pb.SnapshotItem) error {
 		return nil
 	case *pb.SnapshotItem_DroppedTier:
 		return r.droppedTier(k.DroppedTier)
+	case *pb.SnapshotItem_Erased:
+		return r.erased(k.Erased)
+	case *pb.SnapshotItem_Erasure:
+		return r.erasure(k.Erasure)
 	case *pb.SnapshotItem_Quota:
 		if err := checkQuota(k.Quota); err != nil {
 			return err

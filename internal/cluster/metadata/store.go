@@ -73,6 +73,8 @@ type Store interface {
 	ChangeLink(ctx context.Context, cmd ChangeLink, validateOnly bool) error
 	// ChangeTokens changes delegation tokens: completely or not at all.
 	ChangeTokens(ctx context.Context, cmd ChangeTokens) error
+	// ChangeErasures starts an erasure, or changes receipts or lists of erased offsets.
+	ChangeErasures(ctx context.Context, cmd ChangeErasures, validateOnly bool) error
 }
 
 // CreateTopic creates a topic. Partitions and ReplicationFactor are -1 for the cluster's defaults.

@@ -207,6 +207,9 @@ func (f *fold) tierDropped(m *pb.DroppedTier) {
 		d.Since = f.time
 	}
 	f.img.setDropped(d)
+	if d.Restorable != nil {
+		f.img.inheritErased(d.Restorable)
+	}
 }
 
 func (r *SnapshotReader) droppedTier(m *pb.DroppedTier) error {

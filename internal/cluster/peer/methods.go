@@ -94,6 +94,8 @@ const (
 	RecoveryEnd     Method = 92 // call: the result of the recovery
 
 	OwnEpoch Method = 100 // call: when the node last registered at its address; any level, like Fitness
+
+	CheckErasures Method = 101 // call: which copies of erased records the node still has; from level 19 on
 )
 
 // methods has the names of all methods.
@@ -168,6 +170,7 @@ var methods = map[Method]string{
 	RecoveryInstall:    "RecoveryInstall",
 	RecoveryEnd:        "RecoveryEnd",
 	OwnEpoch:           "OwnEpoch",
+	CheckErasures:      "CheckErasures",
 }
 
 func (m Method) String() string {

@@ -117,6 +117,7 @@ var notCopied = map[string]string{
 	"about members, which reports lack":        "RunningMoves LoweredOffsets LastingMoves Departures",
 	"the controller drops it below its level":  "PasswordGenerations CredentialOrigins",
 	"it has the entries of CutOffs":            "EndedBackups",
+	"not copied yet":                           "Erasures",
 }
 
 // A new feature needs a row in copiedState, and a metadata.Sieve that holds its state back, unless

@@ -52,7 +52,7 @@ var (
 	records = &kind{
 		name:  "records",
 		fates: [events]fate{kept, gone, gone, cut, kept, copied, copied, kept, kept, kept, kept},
-		stored: "topic_created topic_deleted records_deleted tier_changed TopicResource " +
+		stored: "topic_created topic_deleted records_deleted erasures_changed tier_changed TopicResource " +
 			"topics/ packs/",
 	}
 	offsets = &kind{

@@ -48,6 +48,7 @@ var commands = []row{
 	forwardedAsJSON("change_link", State.changeLink, metadata.ChangeLink.Repeatable),
 	forwardedAsJSON("change_tokens", State.changeTokens, always),
 	forwardedAsJSON("record_deletion", State.recordDeletion, always),
+	forwardedAsJSON("change_erasures", State.changeErasures, always),
 	local(State.brokerState),
 	local(infallible(State.balanceLeaders)),
 	local(infallible(State.addReplicas)),

@@ -49,7 +49,7 @@ func TestRepeatableCommands(t *testing.T) {
 		}
 	}
 	slices.Sort(names)
-	const want = "AllocateProducerIDs ChangeTier ChangeTokens ClaimBucket CreateTopics ForgetTier KeepTopic MirrorPartitions " +
+	const want = "AllocateProducerIDs ChangeErasures ChangeTier ChangeTokens ClaimBucket CreateTopics ForgetTier KeepTopic MirrorPartitions " +
 		"Promote RaiseLevel RecordDeletion RegisterBroker ReportLogs"
 	if got := strings.Join(names, " "); got != want {
 		t.Errorf("repeatable are %s, want %s", got, want)

@@ -66,6 +66,8 @@ func wireCommands() []Command {
 		{Command: metadata.ReportLogs{Logs: []metadata.ReportLog{{Partition: kafka.TopicPartition{Topic: kafka.TopicID{8}, Partition: 1}, Base: 2,
 			Report: metadata.LogReport{Broker: 3, BrokerEpoch: 4, End: kafka.EpochOffset{Epoch: 5, Offset: 6}}}}}},
 		{Command: metadata.RecordDeletion{Partition: tp, Below: kafka.EpochOffset{Epoch: 6, Offset: 1 << 60}}},
+		{Command: metadata.ChangeErasures{Erase: &metadata.Erase{Request: [16]byte{1}, By: "User:a", Searched: []kafka.TopicID{{8}},
+			Partitions: []metadata.ErasedPartition{{Partition: tp, Offsets: []byte{3, 4, 7}}}, Notes: []string{"n"}}}},
 		{Command: decide.ForgetTier{ID: kafka.TopicID{8}}},
 		{Command: metadata.ClaimBucket{Claim: metadata.Claim{ID: [16]byte{9}, Number: 3}, Forced: true}},
 		{Command: metadata.ChangeTokens{

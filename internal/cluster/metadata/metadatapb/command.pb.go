@@ -113,6 +113,7 @@ type Command struct {
 	//	*Command_KeepTopic
 	//	*Command_ReportLogs
 	//	*Command_RecordDeletion
+	//	*Command_ChangeErasures
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -419,6 +420,15 @@ func (x *Command) GetRecordDeletion() []byte {
 	return nil
 }
 
+func (x *Command) GetChangeErasures() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ChangeErasures); ok {
+			return x.ChangeErasures
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -531,6 +541,10 @@ type Command_RecordDeletion struct {
 	RecordDeletion []byte `protobuf:"bytes,45,opt,name=record_deletion,json=recordDeletion,proto3,oneof"` // from level 15 on: the JSON of metadata.RecordDeletion
 }
 
+type Command_ChangeErasures struct {
+	ChangeErasures []byte `protobuf:"bytes,50,opt,name=change_erasures,json=changeErasures,proto3,oneof"` // from level 19 on: the JSON of metadata.ChangeErasures
+}
+
 func (*Command_CreateTopics) isCommand_Kind() {}
 
 func (*Command_DeleteTopic) isCommand_Kind() {}
@@ -584,6 +598,8 @@ func (*Command_KeepTopic) isCommand_Kind() {}
 func (*Command_ReportLogs) isCommand_Kind() {}
 
 func (*Command_RecordDeletion) isCommand_Kind() {}
+
+func (*Command_ChangeErasures) isCommand_Kind() {}
 
 // Answer is the answer to a Command.
 type Answer struct {
@@ -3792,7 +3808,7 @@ var File_internal_cluster_metadata_metadatapb_command_proto protoreflect.FileDes
 
 const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\n" +
-	"2internal/cluster/metadata/metadatapb/command.proto\x12\x13chronik.metadata.v1\x1a3internal/cluster/metadata/metadatapb/metadata.proto\"\x90\x10\n" +
+	"2internal/cluster/metadata/metadatapb/command.proto\x12\x13chronik.metadata.v1\x1a3internal/cluster/metadata/metadatapb/metadata.proto\"\xbb\x10\n" +
 	"\aCommand\x12#\n" +
 	"\rvalidate_only\x18\x01 \x01(\bR\fvalidateOnly\x12\x1d\n" +
 	"\n" +
@@ -3834,7 +3850,8 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"keep_topic\x18+ \x01(\v2\x1e.chronik.metadata.v1.KeepTopicH\x00R\tkeepTopic\x12B\n" +
 	"\vreport_logs\x18, \x01(\v2\x1f.chronik.metadata.v1.ReportLogsH\x00R\n" +
 	"reportLogs\x12)\n" +
-	"\x0frecord_deletion\x18- \x01(\fH\x00R\x0erecordDeletionB\x06\n" +
+	"\x0frecord_deletion\x18- \x01(\fH\x00R\x0erecordDeletion\x12)\n" +
+	"\x0fchange_erasures\x182 \x01(\fH\x00R\x0echangeErasuresB\x06\n" +
 	"\x04kindJ\x04\b\x11\x10\x12J\x04\b\x12\x10\x13J\x04\b\x16\x10\x17\"\xa1\x04\n" +
 	"\x06Answer\x12\x1d\n" +
 	"\n" +
@@ -4298,6 +4315,7 @@ func file_internal_cluster_metadata_metadatapb_command_proto_init() {
 		(*Command_KeepTopic)(nil),
 		(*Command_ReportLogs)(nil),
 		(*Command_RecordDeletion)(nil),
+		(*Command_ChangeErasures)(nil),
 	}
 	file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[1].OneofWrappers = []any{
 		(*Answer_CreateTopics)(nil),

@@ -127,6 +127,7 @@ type Record struct {
 	//	*Record_LogReported
 	//	*Record_BrokerAbsent
 	//	*Record_RecordsDeleted
+	//	*Record_ErasuresChanged
 	Kind          isRecord_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -437,6 +438,15 @@ func (x *Record) GetRecordsDeleted() *RecordsDeleted {
 	return nil
 }
 
+func (x *Record) GetErasuresChanged() *ErasuresChanged {
+	if x != nil {
+		if x, ok := x.Kind.(*Record_ErasuresChanged); ok {
+			return x.ErasuresChanged
+		}
+	}
+	return nil
+}
+
 type isRecord_Kind interface {
 	isRecord_Kind()
 }
@@ -557,6 +567,10 @@ type Record_RecordsDeleted struct {
 	RecordsDeleted *RecordsDeleted `protobuf:"bytes,45,opt,name=records_deleted,json=recordsDeleted,proto3,oneof"` // from level 15 on
 }
 
+type Record_ErasuresChanged struct {
+	ErasuresChanged *ErasuresChanged `protobuf:"bytes,50,opt,name=erasures_changed,json=erasuresChanged,proto3,oneof"` // from level 19 on
+}
+
 func (*Record_ClusterFormed) isRecord_Kind() {}
 
 func (*Record_TopicCreated) isRecord_Kind() {}
@@ -614,6 +628,8 @@ func (*Record_LogReported) isRecord_Kind() {}
 func (*Record_BrokerAbsent) isRecord_Kind() {}
 
 func (*Record_RecordsDeleted) isRecord_Kind() {}
+
+func (*Record_ErasuresChanged) isRecord_Kind() {}
 
 // ClusterFormed is the first record of a cluster. From then on each voter is a fenced broker with epoch 0, until its process registers.
 type ClusterFormed struct {
@@ -4442,6 +4458,350 @@ func (x *TokenRemoved) GetId() string {
 	return ""
 }
 
+// ErasuresChanged changes the lists of erased offsets, or the receipts.
+type ErasuresChanged struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Lists its offsets, also in the forks that have them. Its time, offset, topics and places follow from the entry and the image.
+	Started  *Erasure         `protobuf:"bytes,1,opt,name=started,proto3" json:"started,omitempty"`
+	Progress *ErasureProgress `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	// These two come from another cluster.
+	Copied        []*Erasure              `protobuf:"bytes,3,rep,name=copied,proto3" json:"copied,omitempty"` // each replaces the one with its ID
+	Listed        []*ErasedPartition      `protobuf:"bytes,4,rep,name=listed,proto3" json:"listed,omitempty"` // each is added to the partition's list
+	Trimmed       []*ErasuresChanged_Trim `protobuf:"bytes,5,rep,name=trimmed,proto3" json:"trimmed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasuresChanged) Reset() {
+	*x = ErasuresChanged{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasuresChanged) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasuresChanged) ProtoMessage() {}
+
+func (x *ErasuresChanged) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasuresChanged.ProtoReflect.Descriptor instead.
+func (*ErasuresChanged) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ErasuresChanged) GetStarted() *Erasure {
+	if x != nil {
+		return x.Started
+	}
+	return nil
+}
+
+func (x *ErasuresChanged) GetProgress() *ErasureProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *ErasuresChanged) GetCopied() []*Erasure {
+	if x != nil {
+		return x.Copied
+	}
+	return nil
+}
+
+func (x *ErasuresChanged) GetListed() []*ErasedPartition {
+	if x != nil {
+		return x.Listed
+	}
+	return nil
+}
+
+func (x *ErasuresChanged) GetTrimmed() []*ErasuresChanged_Trim {
+	if x != nil {
+		return x.Trimmed
+	}
+	return nil
+}
+
+// ErasedPartition has erased offsets of a partition.
+type ErasedPartition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Index         int32                  `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Offsets       []byte                 `protobuf:"bytes,3,opt,name=offsets,proto3" json:"offsets,omitempty"` // an erased.Packed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasedPartition) Reset() {
+	*x = ErasedPartition{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasedPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasedPartition) ProtoMessage() {}
+
+func (x *ErasedPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasedPartition.ProtoReflect.Descriptor instead.
+func (*ErasedPartition) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *ErasedPartition) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *ErasedPartition) GetIndex() int32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ErasedPartition) GetOffsets() []byte {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+// Erasure is a receipt; see metadata.Erasure.
+type Erasure struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Request     []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"` // 16 bytes
+	By          string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`
+	TimeMs      int64                  `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	Offset      int64                  `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
+	Topics      []*Erasure_Topic       `protobuf:"bytes,6,rep,name=topics,proto3" json:"topics,omitempty"`
+	Places      []*Erasure_Place       `protobuf:"bytes,7,rep,name=places,proto3" json:"places,omitempty"`
+	Notes       []string               `protobuf:"bytes,8,rep,name=notes,proto3" json:"notes,omitempty"`
+	CompletedMs int64                  `protobuf:"varint,9,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"`
+	// These three only while it is pending.
+	Partitions    []*ErasedPartition `protobuf:"bytes,10,rep,name=partitions,proto3" json:"partitions,omitempty"` // sorted
+	Searched      [][]byte           `protobuf:"bytes,11,rep,name=searched,proto3" json:"searched,omitempty"`     // topic IDs
+	State         []*ConfigEntry     `protobuf:"bytes,12,rep,name=state,proto3" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Erasure) Reset() {
+	*x = Erasure{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Erasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Erasure) ProtoMessage() {}
+
+func (x *Erasure) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
+func (*Erasure) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *Erasure) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Erasure) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *Erasure) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Erasure) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *Erasure) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Erasure) GetTopics() []*Erasure_Topic {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *Erasure) GetPlaces() []*Erasure_Place {
+	if x != nil {
+		return x.Places
+	}
+	return nil
+}
+
+func (x *Erasure) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+func (x *Erasure) GetCompletedMs() int64 {
+	if x != nil {
+		return x.CompletedMs
+	}
+	return 0
+}
+
+func (x *Erasure) GetPartitions() []*ErasedPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *Erasure) GetSearched() [][]byte {
+	if x != nil {
+		return x.Searched
+	}
+	return nil
+}
+
+func (x *Erasure) GetState() []*ConfigEntry {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+// ErasureProgress changes a receipt.
+type ErasureProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// By place; an empty value means that it is done. If all places are, the receipt is complete. Without entries, no place changes.
+	Waiting       []*ConfigEntry `protobuf:"bytes,2,rep,name=waiting,proto3" json:"waiting,omitempty"`
+	Notes         []string       `protobuf:"bytes,3,rep,name=notes,proto3" json:"notes,omitempty"` // added, unless the receipt has them
+	State         []*ConfigEntry `protobuf:"bytes,4,rep,name=state,proto3" json:"state,omitempty"` // an empty value removes the key
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasureProgress) Reset() {
+	*x = ErasureProgress{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasureProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasureProgress) ProtoMessage() {}
+
+func (x *ErasureProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasureProgress.ProtoReflect.Descriptor instead.
+func (*ErasureProgress) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *ErasureProgress) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *ErasureProgress) GetWaiting() []*ConfigEntry {
+	if x != nil {
+		return x.Waiting
+	}
+	return nil
+}
+
+func (x *ErasureProgress) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
+}
+
+func (x *ErasureProgress) GetState() []*ConfigEntry {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
 // SnapshotHeader is the first item of a snapshot.
 type SnapshotHeader struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -4470,13 +4830,14 @@ type SnapshotHeader struct {
 	LinkItems        int64          `protobuf:"varint,30,opt,name=link_items,json=linkItems,proto3" json:"link_items,omitempty"`                     // from level 10 on: the number of links, linked topics and linked partitions
 	Tokens           int64          `protobuf:"varint,40,opt,name=tokens,proto3" json:"tokens,omitempty"`                                            // from level 11 on: the number of delegation tokens
 	EndedEpochs      []*EndedEpoch  `protobuf:"bytes,45,rep,name=ended_epochs,json=endedEpochs,proto3" json:"ended_epochs,omitempty"`                // from level 17 on; sorted by name
+	ErasureItems     int64          `protobuf:"varint,50,opt,name=erasure_items,json=erasureItems,proto3" json:"erasure_items,omitempty"`            // from level 19 on: the number of partitions with erased offsets, and of receipts
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[53]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +4849,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[53]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +4862,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{53}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotHeader) GetOffset() int64 {
@@ -4658,6 +5019,13 @@ func (x *SnapshotHeader) GetEndedEpochs() []*EndedEpoch {
 	return nil
 }
 
+func (x *SnapshotHeader) GetErasureItems() int64 {
+	if x != nil {
+		return x.ErasureItems
+	}
+	return 0
+}
+
 // EndedEpoch is the highest leader epoch that the deleted topics with one name have reached.
 type EndedEpoch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4670,7 +5038,7 @@ type EndedEpoch struct {
 
 func (x *EndedEpoch) Reset() {
 	*x = EndedEpoch{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4682,7 +5050,7 @@ func (x *EndedEpoch) String() string {
 func (*EndedEpoch) ProtoMessage() {}
 
 func (x *EndedEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4695,7 +5063,7 @@ func (x *EndedEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedEpoch.ProtoReflect.Descriptor instead.
 func (*EndedEpoch) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{54}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *EndedEpoch) GetName() string {
@@ -4739,7 +5107,7 @@ type SnapshotTopic struct {
 
 func (x *SnapshotTopic) Reset() {
 	*x = SnapshotTopic{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +5119,7 @@ func (x *SnapshotTopic) String() string {
 func (*SnapshotTopic) ProtoMessage() {}
 
 func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +5132,7 @@ func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTopic.ProtoReflect.Descriptor instead.
 func (*SnapshotTopic) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SnapshotTopic) GetName() string {
@@ -4857,7 +5225,7 @@ type SnapshotBroker struct {
 
 func (x *SnapshotBroker) Reset() {
 	*x = SnapshotBroker{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4869,7 +5237,7 @@ func (x *SnapshotBroker) String() string {
 func (*SnapshotBroker) ProtoMessage() {}
 
 func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4882,7 +5250,7 @@ func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotBroker.ProtoReflect.Descriptor instead.
 func (*SnapshotBroker) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{56}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SnapshotBroker) GetRegistration() *BrokerRegistered {
@@ -4968,7 +5336,7 @@ type SnapshotConfig struct {
 
 func (x *SnapshotConfig) Reset() {
 	*x = SnapshotConfig{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4980,7 +5348,7 @@ func (x *SnapshotConfig) String() string {
 func (*SnapshotConfig) ProtoMessage() {}
 
 func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4993,7 +5361,7 @@ func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotConfig.ProtoReflect.Descriptor instead.
 func (*SnapshotConfig) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{57}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SnapshotConfig) GetResourceType() int32 {
@@ -5026,7 +5394,8 @@ func (x *SnapshotConfig) GetConfigOffset() int64 {
 
 // SnapshotItem is an item of a snapshot: first the header, then brokers by ID, configurations by type and name, rules of access control,
 // credentials by user and mechanism, quotas by entity, dropped tiers by topic ID, and topics by name, each followed by its partitions;
-// then links by name, linked topics by ID, and linked partitions by topic ID and index; then delegation tokens by ID.
+// then links by name, linked topics by ID, and linked partitions by topic ID and index; then delegation tokens by ID; then
+// erased offsets by topic ID and index, a long list in several items; then receipts by ID.
 type SnapshotItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Item:
@@ -5044,6 +5413,8 @@ type SnapshotItem struct {
 	//	*SnapshotItem_LinkedTopic
 	//	*SnapshotItem_LinkedPartition
 	//	*SnapshotItem_Token
+	//	*SnapshotItem_Erased
+	//	*SnapshotItem_Erasure
 	Item          isSnapshotItem_Item `protobuf_oneof:"item"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5051,7 +5422,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5063,7 +5434,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5076,7 +5447,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{58}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotItem) GetItem() isSnapshotItem_Item {
@@ -5203,6 +5574,24 @@ func (x *SnapshotItem) GetToken() *Token {
 	return nil
 }
 
+func (x *SnapshotItem) GetErased() *ErasedPartition {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Erased); ok {
+			return x.Erased
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotItem) GetErasure() *Erasure {
+	if x != nil {
+		if x, ok := x.Item.(*SnapshotItem_Erasure); ok {
+			return x.Erasure
+		}
+	}
+	return nil
+}
+
 type isSnapshotItem_Item interface {
 	isSnapshotItem_Item()
 }
@@ -5259,6 +5648,14 @@ type SnapshotItem_Token struct {
 	Token *Token `protobuf:"bytes,13,opt,name=token,proto3,oneof"`
 }
 
+type SnapshotItem_Erased struct {
+	Erased *ErasedPartition `protobuf:"bytes,14,opt,name=erased,proto3,oneof"`
+}
+
+type SnapshotItem_Erasure struct {
+	Erasure *Erasure `protobuf:"bytes,15,opt,name=erasure,proto3,oneof"`
+}
+
 func (*SnapshotItem_Header) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Broker) isSnapshotItem_Item() {}
@@ -5285,6 +5682,10 @@ func (*SnapshotItem_LinkedPartition) isSnapshotItem_Item() {}
 
 func (*SnapshotItem_Token) isSnapshotItem_Item() {}
 
+func (*SnapshotItem_Erased) isSnapshotItem_Item() {}
+
+func (*SnapshotItem_Erasure) isSnapshotItem_Item() {}
+
 // SnapshotChunk is the content of a chunk of a snapshot.
 type SnapshotChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5295,7 +5696,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5708,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5721,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{59}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SnapshotChunk) GetItems() []*SnapshotItem {
@@ -5328,6 +5729,186 @@ func (x *SnapshotChunk) GetItems() []*SnapshotItem {
 		return x.Items
 	}
 	return nil
+}
+
+type ErasuresChanged_Trim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Index         int32                  `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	Below         int64                  `protobuf:"varint,3,opt,name=below,proto3" json:"below,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasuresChanged_Trim) Reset() {
+	*x = ErasuresChanged_Trim{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasuresChanged_Trim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasuresChanged_Trim) ProtoMessage() {}
+
+func (x *ErasuresChanged_Trim) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasuresChanged_Trim.ProtoReflect.Descriptor instead.
+func (*ErasuresChanged_Trim) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{53, 0}
+}
+
+func (x *ErasuresChanged_Trim) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *ErasuresChanged_Trim) GetIndex() int32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *ErasuresChanged_Trim) GetBelow() int64 {
+	if x != nil {
+		return x.Below
+	}
+	return 0
+}
+
+type Erasure_Topic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Records       int64                  `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Erasure_Topic) Reset() {
+	*x = Erasure_Topic{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Erasure_Topic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Erasure_Topic) ProtoMessage() {}
+
+func (x *Erasure_Topic) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Erasure_Topic.ProtoReflect.Descriptor instead.
+func (*Erasure_Topic) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55, 0}
+}
+
+func (x *Erasure_Topic) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *Erasure_Topic) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Erasure_Topic) GetRecords() int64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+type Erasure_Place struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	DoneMs        int64                  `protobuf:"varint,2,opt,name=done_ms,json=doneMs,proto3" json:"done_ms,omitempty"`
+	Waiting       string                 `protobuf:"bytes,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Erasure_Place) Reset() {
+	*x = Erasure_Place{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Erasure_Place) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Erasure_Place) ProtoMessage() {}
+
+func (x *Erasure_Place) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Erasure_Place.ProtoReflect.Descriptor instead.
+func (*Erasure_Place) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55, 1}
+}
+
+func (x *Erasure_Place) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Erasure_Place) GetDoneMs() int64 {
+	if x != nil {
+		return x.DoneMs
+	}
+	return 0
+}
+
+func (x *Erasure_Place) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
 }
 
 var File_internal_cluster_metadata_metadatapb_metadata_proto protoreflect.FileDescriptor
@@ -5338,7 +5919,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x05Entry\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x125\n" +
-	"\arecords\x18\x03 \x03(\v2\x1b.chronik.metadata.v1.RecordR\arecords\"\xec\x11\n" +
+	"\arecords\x18\x03 \x03(\v2\x1b.chronik.metadata.v1.RecordR\arecords\"\xbf\x12\n" +
 	"\x06Record\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12K\n" +
 	"\x0ecluster_formed\x18\x02 \x01(\v2\".chronik.metadata.v1.ClusterFormedH\x00R\rclusterFormed\x12H\n" +
@@ -5370,7 +5951,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\ftier_dropped\x18* \x01(\v2 .chronik.metadata.v1.DroppedTierH\x00R\vtierDropped\x12E\n" +
 	"\flog_reported\x18+ \x01(\v2 .chronik.metadata.v1.LogReportedH\x00R\vlogReported\x12H\n" +
 	"\rbroker_absent\x18, \x01(\v2!.chronik.metadata.v1.BrokerAbsentH\x00R\fbrokerAbsent\x12N\n" +
-	"\x0frecords_deleted\x18- \x01(\v2#.chronik.metadata.v1.RecordsDeletedH\x00R\x0erecordsDeletedB\x06\n" +
+	"\x0frecords_deleted\x18- \x01(\v2#.chronik.metadata.v1.RecordsDeletedH\x00R\x0erecordsDeleted\x12Q\n" +
+	"\x10erasures_changed\x182 \x01(\v2$.chronik.metadata.v1.ErasuresChangedH\x00R\x0ferasuresChangedB\x06\n" +
 	"\x04kind\"\xd5\x01\n" +
 	"\rClusterFormed\x12\x1d\n" +
 	"\n" +
@@ -5703,7 +6285,50 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\texpiry_ms\x18\a \x01(\x03R\bexpiryMs\x12\x15\n" +
 	"\x06max_ms\x18\b \x01(\x03R\x05maxMs\"\x1e\n" +
 	"\fTokenRemoved\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"\xb1\x06\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"\x93\x03\n" +
+	"\x0fErasuresChanged\x126\n" +
+	"\astarted\x18\x01 \x01(\v2\x1c.chronik.metadata.v1.ErasureR\astarted\x12@\n" +
+	"\bprogress\x18\x02 \x01(\v2$.chronik.metadata.v1.ErasureProgressR\bprogress\x124\n" +
+	"\x06copied\x18\x03 \x03(\v2\x1c.chronik.metadata.v1.ErasureR\x06copied\x12<\n" +
+	"\x06listed\x18\x04 \x03(\v2$.chronik.metadata.v1.ErasedPartitionR\x06listed\x12C\n" +
+	"\atrimmed\x18\x05 \x03(\v2).chronik.metadata.v1.ErasuresChanged.TrimR\atrimmed\x1aM\n" +
+	"\x04Trim\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x05R\x05index\x12\x14\n" +
+	"\x05below\x18\x03 \x01(\x03R\x05below\"\\\n" +
+	"\x0fErasedPartition\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x05R\x05index\x12\x18\n" +
+	"\aoffsets\x18\x03 \x01(\fR\aoffsets\"\xd6\x04\n" +
+	"\aErasure\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\x12\x0e\n" +
+	"\x02by\x18\x03 \x01(\tR\x02by\x12\x17\n" +
+	"\atime_ms\x18\x04 \x01(\x03R\x06timeMs\x12\x16\n" +
+	"\x06offset\x18\x05 \x01(\x03R\x06offset\x12:\n" +
+	"\x06topics\x18\x06 \x03(\v2\".chronik.metadata.v1.Erasure.TopicR\x06topics\x12:\n" +
+	"\x06places\x18\a \x03(\v2\".chronik.metadata.v1.Erasure.PlaceR\x06places\x12\x14\n" +
+	"\x05notes\x18\b \x03(\tR\x05notes\x12!\n" +
+	"\fcompleted_ms\x18\t \x01(\x03R\vcompletedMs\x12D\n" +
+	"\n" +
+	"partitions\x18\n" +
+	" \x03(\v2$.chronik.metadata.v1.ErasedPartitionR\n" +
+	"partitions\x12\x1a\n" +
+	"\bsearched\x18\v \x03(\fR\bsearched\x126\n" +
+	"\x05state\x18\f \x03(\v2 .chronik.metadata.v1.ConfigEntryR\x05state\x1aE\n" +
+	"\x05Topic\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\arecords\x18\x03 \x01(\x03R\arecords\x1aN\n" +
+	"\x05Place\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
+	"\adone_ms\x18\x02 \x01(\x03R\x06doneMs\x12\x18\n" +
+	"\awaiting\x18\x03 \x01(\tR\awaiting\"\xab\x01\n" +
+	"\x0fErasureProgress\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12:\n" +
+	"\awaiting\x18\x02 \x03(\v2 .chronik.metadata.v1.ConfigEntryR\awaiting\x12\x14\n" +
+	"\x05notes\x18\x03 \x03(\tR\x05notes\x126\n" +
+	"\x05state\x18\x04 \x03(\v2 .chronik.metadata.v1.ConfigEntryR\x05state\"\xd6\x06\n" +
 	"\x0eSnapshotHeader\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1d\n" +
 	"\n" +
@@ -5729,7 +6354,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\n" +
 	"link_items\x18\x1e \x01(\x03R\tlinkItems\x12\x16\n" +
 	"\x06tokens\x18( \x01(\x03R\x06tokens\x12B\n" +
-	"\fended_epochs\x18- \x03(\v2\x1f.chronik.metadata.v1.EndedEpochR\vendedEpochs\"[\n" +
+	"\fended_epochs\x18- \x03(\v2\x1f.chronik.metadata.v1.EndedEpochR\vendedEpochs\x12#\n" +
+	"\rerasure_items\x182 \x01(\x03R\ferasureItems\"[\n" +
 	"\n" +
 	"EndedEpoch\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
@@ -5765,7 +6391,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\rresource_type\x18\x01 \x01(\x05R\fresourceType\x12#\n" +
 	"\rresource_name\x18\x02 \x01(\tR\fresourceName\x128\n" +
 	"\x06config\x18\x03 \x03(\v2 .chronik.metadata.v1.ConfigEntryR\x06config\x12#\n" +
-	"\rconfig_offset\x18\x04 \x01(\x03R\fconfigOffset\"\xd5\x06\n" +
+	"\rconfig_offset\x18\x04 \x01(\x03R\fconfigOffset\"\xcf\a\n" +
 	"\fSnapshotItem\x12=\n" +
 	"\x06header\x18\x01 \x01(\v2#.chronik.metadata.v1.SnapshotHeaderH\x00R\x06header\x12=\n" +
 	"\x06broker\x18\x02 \x01(\v2#.chronik.metadata.v1.SnapshotBrokerH\x00R\x06broker\x12=\n" +
@@ -5780,7 +6406,9 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	" \x01(\v2\x19.chronik.metadata.v1.LinkH\x00R\x04link\x12E\n" +
 	"\flinked_topic\x18\v \x01(\v2 .chronik.metadata.v1.LinkedTopicH\x00R\vlinkedTopic\x12Q\n" +
 	"\x10linked_partition\x18\f \x01(\v2$.chronik.metadata.v1.LinkedPartitionH\x00R\x0flinkedPartition\x122\n" +
-	"\x05token\x18\r \x01(\v2\x1a.chronik.metadata.v1.TokenH\x00R\x05tokenB\x06\n" +
+	"\x05token\x18\r \x01(\v2\x1a.chronik.metadata.v1.TokenH\x00R\x05token\x12>\n" +
+	"\x06erased\x18\x0e \x01(\v2$.chronik.metadata.v1.ErasedPartitionH\x00R\x06erased\x128\n" +
+	"\aerasure\x18\x0f \x01(\v2\x1c.chronik.metadata.v1.ErasureH\x00R\aerasureB\x06\n" +
 	"\x04item\"H\n" +
 	"\rSnapshotChunk\x127\n" +
 	"\x05items\x18\x01 \x03(\v2!.chronik.metadata.v1.SnapshotItemR\x05itemsB.Z,chronik/internal/cluster/metadata/metadatapbb\x06proto3"
@@ -5797,7 +6425,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP() []by
 	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescData
 }
 
-var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*Entry)(nil),                  // 0: chronik.metadata.v1.Entry
 	(*Record)(nil),                 // 1: chronik.metadata.v1.Record
@@ -5852,115 +6480,136 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*LinkedPartition)(nil),        // 50: chronik.metadata.v1.LinkedPartition
 	(*Token)(nil),                  // 51: chronik.metadata.v1.Token
 	(*TokenRemoved)(nil),           // 52: chronik.metadata.v1.TokenRemoved
-	(*SnapshotHeader)(nil),         // 53: chronik.metadata.v1.SnapshotHeader
-	(*EndedEpoch)(nil),             // 54: chronik.metadata.v1.EndedEpoch
-	(*SnapshotTopic)(nil),          // 55: chronik.metadata.v1.SnapshotTopic
-	(*SnapshotBroker)(nil),         // 56: chronik.metadata.v1.SnapshotBroker
-	(*SnapshotConfig)(nil),         // 57: chronik.metadata.v1.SnapshotConfig
-	(*SnapshotItem)(nil),           // 58: chronik.metadata.v1.SnapshotItem
-	(*SnapshotChunk)(nil),          // 59: chronik.metadata.v1.SnapshotChunk
+	(*ErasuresChanged)(nil),        // 53: chronik.metadata.v1.ErasuresChanged
+	(*ErasedPartition)(nil),        // 54: chronik.metadata.v1.ErasedPartition
+	(*Erasure)(nil),                // 55: chronik.metadata.v1.Erasure
+	(*ErasureProgress)(nil),        // 56: chronik.metadata.v1.ErasureProgress
+	(*SnapshotHeader)(nil),         // 57: chronik.metadata.v1.SnapshotHeader
+	(*EndedEpoch)(nil),             // 58: chronik.metadata.v1.EndedEpoch
+	(*SnapshotTopic)(nil),          // 59: chronik.metadata.v1.SnapshotTopic
+	(*SnapshotBroker)(nil),         // 60: chronik.metadata.v1.SnapshotBroker
+	(*SnapshotConfig)(nil),         // 61: chronik.metadata.v1.SnapshotConfig
+	(*SnapshotItem)(nil),           // 62: chronik.metadata.v1.SnapshotItem
+	(*SnapshotChunk)(nil),          // 63: chronik.metadata.v1.SnapshotChunk
+	(*ErasuresChanged_Trim)(nil),   // 64: chronik.metadata.v1.ErasuresChanged.Trim
+	(*Erasure_Topic)(nil),          // 65: chronik.metadata.v1.Erasure.Topic
+	(*Erasure_Place)(nil),          // 66: chronik.metadata.v1.Erasure.Place
 }
 var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
-	1,  // 0: chronik.metadata.v1.Entry.records:type_name -> chronik.metadata.v1.Record
-	2,  // 1: chronik.metadata.v1.Record.cluster_formed:type_name -> chronik.metadata.v1.ClusterFormed
-	8,  // 2: chronik.metadata.v1.Record.topic_created:type_name -> chronik.metadata.v1.TopicCreated
-	28, // 3: chronik.metadata.v1.Record.topic_deleted:type_name -> chronik.metadata.v1.TopicDeleted
-	29, // 4: chronik.metadata.v1.Record.partition_changed:type_name -> chronik.metadata.v1.PartitionChanged
-	33, // 5: chronik.metadata.v1.Record.config_changed:type_name -> chronik.metadata.v1.ConfigChanged
-	34, // 6: chronik.metadata.v1.Record.broker_registered:type_name -> chronik.metadata.v1.BrokerRegistered
-	36, // 7: chronik.metadata.v1.Record.broker_fencing:type_name -> chronik.metadata.v1.BrokerFencing
-	37, // 8: chronik.metadata.v1.Record.broker_removed:type_name -> chronik.metadata.v1.BrokerRemoved
-	38, // 9: chronik.metadata.v1.Record.producer_ids_allocated:type_name -> chronik.metadata.v1.ProducerIDsAllocated
-	30, // 10: chronik.metadata.v1.Record.leader_epochs_raised:type_name -> chronik.metadata.v1.LeaderEpochsRaised
-	7,  // 11: chronik.metadata.v1.Record.voters_changed:type_name -> chronik.metadata.v1.VotersChanged
-	3,  // 12: chronik.metadata.v1.Record.level_raised:type_name -> chronik.metadata.v1.LevelRaised
-	40, // 13: chronik.metadata.v1.Record.acls_changed:type_name -> chronik.metadata.v1.AclsChanged
-	42, // 14: chronik.metadata.v1.Record.scram_credential_changed:type_name -> chronik.metadata.v1.ScramCredentialChanged
-	45, // 15: chronik.metadata.v1.Record.quota_changed:type_name -> chronik.metadata.v1.QuotaChanged
-	11, // 16: chronik.metadata.v1.Record.tier_changed:type_name -> chronik.metadata.v1.TierChanged
-	19, // 17: chronik.metadata.v1.Record.tier_forgotten:type_name -> chronik.metadata.v1.TierForgotten
-	46, // 18: chronik.metadata.v1.Record.secret_created:type_name -> chronik.metadata.v1.SecretCreated
-	20, // 19: chronik.metadata.v1.Record.bucket_claimed:type_name -> chronik.metadata.v1.BucketClaim
-	47, // 20: chronik.metadata.v1.Record.link_changed:type_name -> chronik.metadata.v1.Link
-	48, // 21: chronik.metadata.v1.Record.link_removed:type_name -> chronik.metadata.v1.LinkRemoved
-	49, // 22: chronik.metadata.v1.Record.topic_linked:type_name -> chronik.metadata.v1.LinkedTopic
-	50, // 23: chronik.metadata.v1.Record.partition_linked:type_name -> chronik.metadata.v1.LinkedPartition
-	51, // 24: chronik.metadata.v1.Record.token_changed:type_name -> chronik.metadata.v1.Token
-	52, // 25: chronik.metadata.v1.Record.token_removed:type_name -> chronik.metadata.v1.TokenRemoved
-	21, // 26: chronik.metadata.v1.Record.tier_dropped:type_name -> chronik.metadata.v1.DroppedTier
-	15, // 27: chronik.metadata.v1.Record.log_reported:type_name -> chronik.metadata.v1.LogReported
-	16, // 28: chronik.metadata.v1.Record.broker_absent:type_name -> chronik.metadata.v1.BrokerAbsent
-	17, // 29: chronik.metadata.v1.Record.records_deleted:type_name -> chronik.metadata.v1.RecordsDeleted
-	6,  // 30: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
-	41, // 31: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
-	4,  // 32: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
-	5,  // 33: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
-	6,  // 34: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
-	32, // 35: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
-	22, // 36: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
-	9,  // 37: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
-	10, // 38: chronik.metadata.v1.Tier.pin:type_name -> chronik.metadata.v1.Tier
-	13, // 39: chronik.metadata.v1.Tier.epochs:type_name -> chronik.metadata.v1.EpochStart
-	10, // 40: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
-	13, // 41: chronik.metadata.v1.LogReport.epochs:type_name -> chronik.metadata.v1.EpochStart
-	12, // 42: chronik.metadata.v1.LogReported.report:type_name -> chronik.metadata.v1.LogReport
-	18, // 43: chronik.metadata.v1.RecordsDeleted.deletion:type_name -> chronik.metadata.v1.Deletion
-	55, // 44: chronik.metadata.v1.DroppedTier.kept:type_name -> chronik.metadata.v1.SnapshotTopic
-	22, // 45: chronik.metadata.v1.DroppedTier.partitions:type_name -> chronik.metadata.v1.Partition
-	27, // 46: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
-	26, // 47: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	10, // 48: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
-	12, // 49: chronik.metadata.v1.Partition.reports:type_name -> chronik.metadata.v1.LogReport
-	14, // 50: chronik.metadata.v1.Partition.left_isr:type_name -> chronik.metadata.v1.LastInSync
-	24, // 51: chronik.metadata.v1.Partition.suspects:type_name -> chronik.metadata.v1.Suspects
-	23, // 52: chronik.metadata.v1.Partition.past:type_name -> chronik.metadata.v1.Past
-	18, // 53: chronik.metadata.v1.Partition.deletions:type_name -> chronik.metadata.v1.Deletion
-	25, // 54: chronik.metadata.v1.Suspects.all:type_name -> chronik.metadata.v1.Suspect
-	22, // 55: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
-	31, // 56: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
-	31, // 57: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
-	31, // 58: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
-	26, // 59: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	31, // 60: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
-	31, // 61: chronik.metadata.v1.PartitionChanged.last_known_elr:type_name -> chronik.metadata.v1.BrokerList
-	32, // 62: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
-	35, // 63: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
-	5,  // 64: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
-	39, // 65: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
-	39, // 66: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
-	41, // 67: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
-	43, // 68: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
-	44, // 69: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
-	32, // 70: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
-	32, // 71: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
-	32, // 72: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
-	6,  // 73: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
-	6,  // 74: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
-	20, // 75: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
-	54, // 76: chronik.metadata.v1.SnapshotHeader.ended_epochs:type_name -> chronik.metadata.v1.EndedEpoch
-	32, // 77: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	9,  // 78: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
-	34, // 79: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	32, // 80: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
-	53, // 81: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
-	56, // 82: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
-	57, // 83: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
-	55, // 84: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	22, // 85: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
-	39, // 86: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
-	41, // 87: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
-	45, // 88: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
-	21, // 89: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
-	47, // 90: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
-	49, // 91: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
-	50, // 92: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
-	51, // 93: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
-	58, // 94: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
-	95, // [95:95] is the sub-list for method output_type
-	95, // [95:95] is the sub-list for method input_type
-	95, // [95:95] is the sub-list for extension type_name
-	95, // [95:95] is the sub-list for extension extendee
-	0,  // [0:95] is the sub-list for field type_name
+	1,   // 0: chronik.metadata.v1.Entry.records:type_name -> chronik.metadata.v1.Record
+	2,   // 1: chronik.metadata.v1.Record.cluster_formed:type_name -> chronik.metadata.v1.ClusterFormed
+	8,   // 2: chronik.metadata.v1.Record.topic_created:type_name -> chronik.metadata.v1.TopicCreated
+	28,  // 3: chronik.metadata.v1.Record.topic_deleted:type_name -> chronik.metadata.v1.TopicDeleted
+	29,  // 4: chronik.metadata.v1.Record.partition_changed:type_name -> chronik.metadata.v1.PartitionChanged
+	33,  // 5: chronik.metadata.v1.Record.config_changed:type_name -> chronik.metadata.v1.ConfigChanged
+	34,  // 6: chronik.metadata.v1.Record.broker_registered:type_name -> chronik.metadata.v1.BrokerRegistered
+	36,  // 7: chronik.metadata.v1.Record.broker_fencing:type_name -> chronik.metadata.v1.BrokerFencing
+	37,  // 8: chronik.metadata.v1.Record.broker_removed:type_name -> chronik.metadata.v1.BrokerRemoved
+	38,  // 9: chronik.metadata.v1.Record.producer_ids_allocated:type_name -> chronik.metadata.v1.ProducerIDsAllocated
+	30,  // 10: chronik.metadata.v1.Record.leader_epochs_raised:type_name -> chronik.metadata.v1.LeaderEpochsRaised
+	7,   // 11: chronik.metadata.v1.Record.voters_changed:type_name -> chronik.metadata.v1.VotersChanged
+	3,   // 12: chronik.metadata.v1.Record.level_raised:type_name -> chronik.metadata.v1.LevelRaised
+	40,  // 13: chronik.metadata.v1.Record.acls_changed:type_name -> chronik.metadata.v1.AclsChanged
+	42,  // 14: chronik.metadata.v1.Record.scram_credential_changed:type_name -> chronik.metadata.v1.ScramCredentialChanged
+	45,  // 15: chronik.metadata.v1.Record.quota_changed:type_name -> chronik.metadata.v1.QuotaChanged
+	11,  // 16: chronik.metadata.v1.Record.tier_changed:type_name -> chronik.metadata.v1.TierChanged
+	19,  // 17: chronik.metadata.v1.Record.tier_forgotten:type_name -> chronik.metadata.v1.TierForgotten
+	46,  // 18: chronik.metadata.v1.Record.secret_created:type_name -> chronik.metadata.v1.SecretCreated
+	20,  // 19: chronik.metadata.v1.Record.bucket_claimed:type_name -> chronik.metadata.v1.BucketClaim
+	47,  // 20: chronik.metadata.v1.Record.link_changed:type_name -> chronik.metadata.v1.Link
+	48,  // 21: chronik.metadata.v1.Record.link_removed:type_name -> chronik.metadata.v1.LinkRemoved
+	49,  // 22: chronik.metadata.v1.Record.topic_linked:type_name -> chronik.metadata.v1.LinkedTopic
+	50,  // 23: chronik.metadata.v1.Record.partition_linked:type_name -> chronik.metadata.v1.LinkedPartition
+	51,  // 24: chronik.metadata.v1.Record.token_changed:type_name -> chronik.metadata.v1.Token
+	52,  // 25: chronik.metadata.v1.Record.token_removed:type_name -> chronik.metadata.v1.TokenRemoved
+	21,  // 26: chronik.metadata.v1.Record.tier_dropped:type_name -> chronik.metadata.v1.DroppedTier
+	15,  // 27: chronik.metadata.v1.Record.log_reported:type_name -> chronik.metadata.v1.LogReported
+	16,  // 28: chronik.metadata.v1.Record.broker_absent:type_name -> chronik.metadata.v1.BrokerAbsent
+	17,  // 29: chronik.metadata.v1.Record.records_deleted:type_name -> chronik.metadata.v1.RecordsDeleted
+	53,  // 30: chronik.metadata.v1.Record.erasures_changed:type_name -> chronik.metadata.v1.ErasuresChanged
+	6,   // 31: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
+	41,  // 32: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
+	4,   // 33: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
+	5,   // 34: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
+	6,   // 35: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
+	32,  // 36: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
+	22,  // 37: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
+	9,   // 38: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
+	10,  // 39: chronik.metadata.v1.Tier.pin:type_name -> chronik.metadata.v1.Tier
+	13,  // 40: chronik.metadata.v1.Tier.epochs:type_name -> chronik.metadata.v1.EpochStart
+	10,  // 41: chronik.metadata.v1.TierChanged.tier:type_name -> chronik.metadata.v1.Tier
+	13,  // 42: chronik.metadata.v1.LogReport.epochs:type_name -> chronik.metadata.v1.EpochStart
+	12,  // 43: chronik.metadata.v1.LogReported.report:type_name -> chronik.metadata.v1.LogReport
+	18,  // 44: chronik.metadata.v1.RecordsDeleted.deletion:type_name -> chronik.metadata.v1.Deletion
+	59,  // 45: chronik.metadata.v1.DroppedTier.kept:type_name -> chronik.metadata.v1.SnapshotTopic
+	22,  // 46: chronik.metadata.v1.DroppedTier.partitions:type_name -> chronik.metadata.v1.Partition
+	27,  // 47: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
+	26,  // 48: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	10,  // 49: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
+	12,  // 50: chronik.metadata.v1.Partition.reports:type_name -> chronik.metadata.v1.LogReport
+	14,  // 51: chronik.metadata.v1.Partition.left_isr:type_name -> chronik.metadata.v1.LastInSync
+	24,  // 52: chronik.metadata.v1.Partition.suspects:type_name -> chronik.metadata.v1.Suspects
+	23,  // 53: chronik.metadata.v1.Partition.past:type_name -> chronik.metadata.v1.Past
+	18,  // 54: chronik.metadata.v1.Partition.deletions:type_name -> chronik.metadata.v1.Deletion
+	25,  // 55: chronik.metadata.v1.Suspects.all:type_name -> chronik.metadata.v1.Suspect
+	22,  // 56: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
+	31,  // 57: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
+	31,  // 58: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
+	31,  // 59: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
+	26,  // 60: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	31,  // 61: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
+	31,  // 62: chronik.metadata.v1.PartitionChanged.last_known_elr:type_name -> chronik.metadata.v1.BrokerList
+	32,  // 63: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
+	35,  // 64: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
+	5,   // 65: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
+	39,  // 66: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
+	39,  // 67: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
+	41,  // 68: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
+	43,  // 69: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
+	44,  // 70: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
+	32,  // 71: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
+	32,  // 72: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
+	32,  // 73: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
+	55,  // 74: chronik.metadata.v1.ErasuresChanged.started:type_name -> chronik.metadata.v1.Erasure
+	56,  // 75: chronik.metadata.v1.ErasuresChanged.progress:type_name -> chronik.metadata.v1.ErasureProgress
+	55,  // 76: chronik.metadata.v1.ErasuresChanged.copied:type_name -> chronik.metadata.v1.Erasure
+	54,  // 77: chronik.metadata.v1.ErasuresChanged.listed:type_name -> chronik.metadata.v1.ErasedPartition
+	64,  // 78: chronik.metadata.v1.ErasuresChanged.trimmed:type_name -> chronik.metadata.v1.ErasuresChanged.Trim
+	65,  // 79: chronik.metadata.v1.Erasure.topics:type_name -> chronik.metadata.v1.Erasure.Topic
+	66,  // 80: chronik.metadata.v1.Erasure.places:type_name -> chronik.metadata.v1.Erasure.Place
+	54,  // 81: chronik.metadata.v1.Erasure.partitions:type_name -> chronik.metadata.v1.ErasedPartition
+	32,  // 82: chronik.metadata.v1.Erasure.state:type_name -> chronik.metadata.v1.ConfigEntry
+	32,  // 83: chronik.metadata.v1.ErasureProgress.waiting:type_name -> chronik.metadata.v1.ConfigEntry
+	32,  // 84: chronik.metadata.v1.ErasureProgress.state:type_name -> chronik.metadata.v1.ConfigEntry
+	6,   // 85: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
+	6,   // 86: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
+	20,  // 87: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
+	58,  // 88: chronik.metadata.v1.SnapshotHeader.ended_epochs:type_name -> chronik.metadata.v1.EndedEpoch
+	32,  // 89: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	9,   // 90: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
+	34,  // 91: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	32,  // 92: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
+	57,  // 93: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
+	60,  // 94: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
+	61,  // 95: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
+	59,  // 96: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	22,  // 97: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
+	39,  // 98: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
+	41,  // 99: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
+	45,  // 100: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
+	21,  // 101: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
+	47,  // 102: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
+	49,  // 103: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
+	50,  // 104: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
+	51,  // 105: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
+	54,  // 106: chronik.metadata.v1.SnapshotItem.erased:type_name -> chronik.metadata.v1.ErasedPartition
+	55,  // 107: chronik.metadata.v1.SnapshotItem.erasure:type_name -> chronik.metadata.v1.Erasure
+	62,  // 108: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
+	109, // [109:109] is the sub-list for method output_type
+	109, // [109:109] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_metadata_proto_init() }
@@ -5998,9 +6647,10 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 		(*Record_LogReported)(nil),
 		(*Record_BrokerAbsent)(nil),
 		(*Record_RecordsDeleted)(nil),
+		(*Record_ErasuresChanged)(nil),
 	}
 	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[29].OneofWrappers = []any{}
-	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58].OneofWrappers = []any{
+	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[62].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
 		(*SnapshotItem_Broker)(nil),
 		(*SnapshotItem_Config)(nil),
@@ -6014,6 +6664,8 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 		(*SnapshotItem_LinkedTopic)(nil),
 		(*SnapshotItem_LinkedPartition)(nil),
 		(*SnapshotItem_Token)(nil),
+		(*SnapshotItem_Erased)(nil),
+		(*SnapshotItem_Erasure)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6021,7 +6673,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc), len(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   60,
+			NumMessages:   67,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -87,6 +87,8 @@ type segment struct {
 	abortedLoaded bool
 	abortedDirty  bool
 	proof         abortedProof
+
+	erased *erasedProof // nil until its listed batches were read; see erase_listed.go
 }
 
 func (l *Log) newSegment(base kafka.Offset) *segment {

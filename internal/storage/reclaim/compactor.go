@@ -327,7 +327,7 @@ func (cp *Compactor) cleanLimits(p Partition) log.CleanLimits {
 	if at := p.Checkpointed(); at != nil {
 		limits.Durable = *at
 	}
-	if cp.compactsForSpace(p) > 0 { // the appends that would close the active segment may never come
+	if cp.compactsForSpace(p) > 0 || compactsForErasure(p) { // the appends that would close the active segment may never come
 		limits.MaxLag = min(limits.MaxLag, max(limits.MinLag, space.CheckInterval.Milliseconds()))
 	}
 	return limits

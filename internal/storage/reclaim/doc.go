@@ -3,7 +3,8 @@
 //   - [Retention] proposes to delete the records that have expired. It waits for queues, and
 //     for the backup and the table (wait.go).
 //   - [Compactor] schedules and paces compaction.
-//   - [Eraser] rewrites a log's first segment without its deleted records.
+//   - [Eraser] rewrites a log's first segment without its deleted records, and any segment without
+//     those that an operator has erased (eraser_listed.go).
 //   - [Relief] makes room on a disk that is short of space, with the other three first. As the last
 //     resort it proposes to delete records early.
 //

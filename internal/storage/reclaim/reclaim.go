@@ -101,6 +101,9 @@ type State struct {
 
 	deferred    atomic.Pointer[time.Time] // until when compaction is deferred; see DeferCompaction
 	uncleanable atomic.Int64              // when to retry a failed compaction, in Unix nanoseconds; or 0
+
+	unerased     atomic.Pointer[string] // what has kept the last EraseListed from finishing
+	compactBelow atomic.Int64           // see CompactBelow
 }
 
 // Options are the surroundings of the jobs. Only Held, Patience and Uploading may be nil.

@@ -44,7 +44,8 @@
 //     set the configuration.
 //   - The store does not decide when space is given back. Package reclaim does (reclaim.go).
 //   - Records that a log has removed leave the WAL (erase_wal.go), the first segment
-//     (reclaim.Eraser) and damaged/ (erase_aside.go), also on a quiet node.
+//     (reclaim.Eraser) and damaged/ (erase_aside.go), also on a quiet node. Records that an
+//     operator has erased do not wait for that (erase_listed.go).
 //   - Deleting a partition needs no free space. Everything that grows asks package space first
 //     (admit.go), and reclaim.Relief makes room.
 //   - A failed sync is fatal (Options.Fatal). Only the replay of a partition goes on, with a new

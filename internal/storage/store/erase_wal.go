@@ -41,6 +41,9 @@ type walErasure struct {
 	waited time.Duration // since below was set
 	rest   time.Duration // until a quiet node may give up preallocated files again
 
+	urgent atomic.Uint64 // the LSN below which records must not wait; see EraseLogged
+	hurry  chan struct{}
+
 	// A checkpoint that cannot write a segment stops the node, so none comes early after a failure.
 	appendFailed atomic.Bool
 	wary         time.Duration // until the last failed append is forgotten
@@ -52,12 +55,12 @@ type walErasure struct {
 
 // eraseLoop erases the copies of removed records from the WAL and from damaged/.
 func (s *Store) eraseLoop() {
-	s.pause(eraseInterval)
+	s.pauseErasing()
 	if s.stopping() {
 		return
 	}
 	s.erasure.wanted.Store(true) // the last process may not have finished
-	for ; !s.stopping() && s.failed() == nil; s.pause(eraseInterval) {
+	for ; !s.stopping() && s.failed() == nil; s.pauseErasing() {
 		s.eraseSetAside()
 		s.checkWALErasure()
 	}

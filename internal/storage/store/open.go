@@ -34,6 +34,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	})
 	s.reclaim = s.newReclaim()
 	s.keptAdded = make(chan struct{}, 1)
+	s.erasure.hurry = make(chan struct{}, 1)
 	s.scrub.wake = make(chan struct{}, 1)
 	s.producers.init(o.Config.Memory)
 	s.writeBack.init(o.WriteBackBytes)

@@ -3,6 +3,7 @@ package store
 import (
 	"time"
 
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
@@ -43,6 +44,7 @@ type Reader interface {
 	CompactedBelow() kafka.Offset
 	EverCompactedBelow() kafka.Offset
 	DeletesRemovedBelow() kafka.Offset
+	Unerased(list erased.List) (segments int, end kafka.Offset)
 	Swaps() uint64
 	Generation() uint64
 	VerifyRange(from, to kafka.Offset) error

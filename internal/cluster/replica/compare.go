@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/storage/log"
@@ -227,7 +228,7 @@ func (c *comparison) next(from, to kafka.Offset) (rangeCopy, error) {
 func (c *comparison) own(from, to kafka.Offset, n int) (rangeCopy, error) {
 	own := rangeCopy{broker: c.p.node.broker, from: max(from, c.p.disk.LogStart()), to: to} // retention may have removed records meanwhile
 	var err error
-	own.batches, own.gaps, err = c.log.Fingerprints(own.from, to, n)
+	own.erased, err = c.p.fingerprints(c.log, &own, n)
 	if len(own.batches) == n {
 		own.to = own.batches[n-1].Next
 	}
@@ -289,6 +290,7 @@ func (c *comparison) copyOf(id kafka.BrokerID, own *rangeCopy) (rangeCopy, error
 func (c *comparison) ask(id kafka.BrokerID, own *rangeCopy, action compareAction) (rangeCopy, error) {
 	for {
 		q := compareRequest{action: action, id: c.p.id, epoch: c.epoch, from: own.from, to: own.to}
+		q.sum = listDigest(own.erased, q.from, q.to)
 		theirs, err := c.call(id, &q)
 		if err != nil || theirs.from <= own.from || theirs.from >= own.to {
 			return theirs, err
@@ -374,7 +376,8 @@ type rangeCopy struct {
 	to      kafka.Offset
 	gaps    bool // records are missing, as after a compaction
 	batches []log.Fingerprint
-	sum     [32]byte // the digest, as received
+	sum     [32]byte    // the digest, as received
+	erased  erased.List // the list that this node has applied to its own copy; see erased.go
 }
 
 // wrongUpTo returns where a wrong range that begins at first ends, at most at end. If the copy has

@@ -49,7 +49,7 @@ type compareRequest struct {
 	epoch      kafka.LeaderEpoch
 	from, to   kafka.Offset
 	first, end kafka.Offset
-	sum        [sha256.Size]byte
+	sum        [sha256.Size]byte // with askDigest and askBatches, the sender's listDigest
 	reason     string
 }
 
@@ -201,9 +201,12 @@ func (m *Manager) serveComparison(_ context.Context, _ peer.Identity, q *compare
 		return log.AppendAborted(nil, aborted), err
 	}
 	own := rangeCopy{from: max(q.from, p.disk.LogStart()), to: q.to}
-	if own.batches, own.gaps, err = l.Fingerprints(own.from, own.to, compareBatches+1); err != nil {
+	if own.erased, err = p.fingerprints(l, &own, compareBatches+1); err != nil {
 		p.ScrubIfCorrupt(err)
 		return nil, err
+	}
+	if q.action != markDamaged && q.sum != listDigest(own.erased, q.from, q.to) {
+		return nil, kafka.ErrOffsetNotAvailable.With("an erasure has only just begun there")
 	}
 	if q.action == askDigest {
 		return own.encode(false), nil

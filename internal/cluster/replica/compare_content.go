@@ -131,7 +131,9 @@ func (c *comparison) batchesOf(id kafka.BrokerID, from, to kafka.Offset, maxByte
 	if len(batches) == 0 {
 		// This is a gap, unless the replica was truncated meanwhile. Then it refuses a comparison.
 		if id != c.p.node.broker {
-			_, err = c.call(id, &compareRequest{action: askDigest, id: c.p.id, epoch: c.epoch, from: from, to: to})
+			q := compareRequest{action: askDigest, id: c.p.id, epoch: c.epoch, from: from, to: to}
+			q.sum = listDigest(c.p.Erased(), from, to)
+			_, err = c.call(id, &q)
 		}
 		return nil, to, err
 	}

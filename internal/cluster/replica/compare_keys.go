@@ -103,7 +103,7 @@ func (k *keyComparison) report(r *Comparison) error {
 		if err != nil {
 			return err
 		}
-		if found && k.p.disk.LogStart() <= l.offset {
+		if found && k.p.disk.LogStart() <= l.offset && !k.excusedByErasure(l.offset) {
 			lacks := k.leader
 			if l.has == k.leader {
 				lacks = k.follower
@@ -113,6 +113,15 @@ func (k *keyComparison) report(r *Comparison) error {
 		}
 	}
 	return nil
+}
+
+// excusedByErasure reports whether an erasure can explain a record that only one replica has. It
+// may be listed by now. Or the other replica has compacted it away because of a later record, which
+// both have erased since, and whose tombstone is not committed yet.
+func (k *keyComparison) excusedByErasure(offset kafka.Offset) bool {
+	img := k.p.node.metadata.Image()
+	list := img.Erased(k.p.id)
+	return list.Overlaps(offset, offset+1) || list.Overlaps(offset, k.committed) && img.Erasing(k.p.id)
 }
 
 // compareRange updates k.lacking with the records of a range.
@@ -199,13 +208,14 @@ func (k *keyComparison) eachKeyed(s *batchStream, visit func(keyed)) error {
 	if err != nil {
 		return err
 	}
+	list := k.p.Erased()
 	return k.filter.Each(b, func(e *record.Entry) bool {
 		if e.Key == nil || e.Offset < s.from {
 			return true
 		}
 		r := keyed{key: maphash.Bytes(keySeed, e.Key), delta: int32(e.Offset - b.BaseOffset())}
 		if !e.Null {
-			r.value, r.live = maphash.Bytes(keySeed, e.Value), committed
+			r.value, r.live = maphash.Bytes(keySeed, e.Value), committed && !list.Has(b.LeaderEpoch(), e.Offset)
 		}
 		visit(r)
 		return true

@@ -124,7 +124,14 @@ func (p *Partition) compareObject(l store.Reader, remote RemoteLog, from kafka.O
 		return end, "", nil
 	}
 	before, _ := l.SplitSize(from)
-	if upTo, _ := l.SplitSize(end); upTo-before > o.Bytes {
+	upTo, _ := l.SplitSize(end)
+	var listed int64 // the object may be erased already
+	if upTo-before > o.Bytes {
+		if listed, err = p.ErasedBytes(from, end); err != nil {
+			return 0, "", err
+		}
+	}
+	if upTo-before-listed > o.Bytes {
 		return end, fmt.Sprintf("the bucket has %d bytes of the offsets %d to %d, but broker %d has %d", o.Bytes, o.Start, o.End-1, p.node.broker, upTo-before), nil
 	}
 	aborted, err := l.AbortedTransactions(from, end)

@@ -2,12 +2,15 @@ package share
 
 import (
 	"bytes"
+	"cmp"
 	"hash/maphash"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/record/dates"
@@ -23,6 +26,7 @@ type excerpt struct {
 	inspected []offsets // the ranges for which the field records lists every record
 	records   []inspection
 	removed   []offsets // the offsets that the log no longer has, if scanner.findRemoved is set
+	erased    []offsets // likewise, but an operator has erased them, which is no loss
 
 	// Buffers that are reused by the next scan.
 	spans    []span
@@ -56,6 +60,7 @@ type scanner struct {
 	// findRemoved makes the scanner fill excerpt.removed. That requires decoding the batches that
 	// have lost records.
 	findRemoved bool
+	erased      erased.List
 }
 
 // scan fills e from the result of a plan's read. It decodes records only in the ranges that the
@@ -63,7 +68,7 @@ type scanner struct {
 func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 	e.offsets = offsets{p.first, max(p.first, read.Next)}
 	e.batches, e.inspected, e.records, e.buffer = e.batches[:0], e.inspected[:0], e.records[:0], e.buffer[:0]
-	e.removed = e.removed[:0]
+	e.removed, e.erased = e.removed[:0], e.erased[:0]
 	e.aborted.Reset(read.Aborted)
 	inspecting := false // the previous batch was inspected
 	present := p.first  // the offset after the last one that was found in the log
@@ -118,9 +123,26 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 // notes the offsets from present up to r as removed, and returns the next value of present.
 func (s *scanner) found(e *excerpt, present kafka.Offset, r offsets) kafka.Offset {
 	if s.findRemoved && present < r.first {
-		e.removed = append(e.removed, offsets{present, r.first})
+		s.noteAbsent(e, offsets{present, r.first})
 	}
 	return max(present, r.end)
+}
+
+// noteAbsent divides a range that the log lacks into erased and removed offsets.
+func (s *scanner) noteAbsent(e *excerpt, gap offsets) {
+	byOffset := func(a, b erased.Range) int { return cmp.Compare(a.From, b.From) }
+	if s.erased.Overlaps(gap.first, gap.end) {
+		for _, r := range slices.SortedFunc(s.erased.Within(gap.first, gap.end), byOffset) {
+			if gap.first < r.From {
+				e.removed = append(e.removed, offsets{gap.first, r.From})
+			}
+			e.erased = append(e.erased, offsets{r.From, r.End})
+			gap.first = max(gap.first, r.End)
+		}
+	}
+	if gap.first < gap.end {
+		e.removed = append(e.removed, gap)
+	}
 }
 
 // views calls f for each record of a batch.

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/service"
@@ -28,6 +29,7 @@ var testKey = Key{"workers", kafka.TopicPartition{Topic: kafka.TopicID{1}}}
 
 // rig is a service on fake time, and its log, coordinator and dead-letter topic in memory.
 type rig struct {
+	erased  erased.List
 	t       *testing.T
 	service *Service
 
@@ -170,6 +172,8 @@ func (r *rig) EndOffsetForEpoch(_ context.Context, asked, _ kafka.LeaderEpoch) (
 	defer r.lock()()
 	return kafka.EpochOffset{Epoch: asked, Offset: r.end}, r.bucketErr
 }
+
+func (r *rig) Erased() erased.List { return r.erased }
 
 func (r *rig) Tier() *metadata.Tier {
 	defer r.lock()()

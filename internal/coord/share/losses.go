@@ -89,6 +89,7 @@ func (s *Service) countAhead(ctx context.Context, key Key, l Log, state State, e
 		if err != nil {
 			return err
 		}
+		scanner.erased = l.Erased()
 		err = scanner.scan(e, plan{offsets: offsets{from, end}}, &read)
 		read.Records.Release()
 		if err = cmp.Or(err, ctx.Err()); err != nil {

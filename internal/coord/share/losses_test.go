@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 )
@@ -96,6 +97,23 @@ func TestCompactedRetryIsALoss(t *testing.T) {
 		r.compact(1, 4)
 		r.elect()
 		r.client("a").fetch(9)
+		r.equal(r.service.Stats().Removed, 1)
+	})
+}
+
+func TestErasedRecordsAreNoLoss(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.set(func() {
+			r.old, r.erased = true, erased.ListOf(erased.Range{From: 3, End: 6}, erased.Range{From: 8, End: 9})
+		})
+		r.stored = State{}.AppendTo(nil)
+		r.produce(4, 2, 4)
+		r.compact(2, 3, 4, 5, 8) // only the first is lost
+		r.is(r.service.countAhead(t.Context(), testKey, r, State{}, 10), nil)
+		a := r.client("a")
+		r.equal(a.fetch(20), "0-1#1 6-7#1 9-9#1")
+		a.all(accept)
+		r.equal(r.state(), State{End: 10, Dead: 1})
 		r.equal(r.service.Stats().Removed, 1)
 	})
 }

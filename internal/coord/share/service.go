@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/base/service"
@@ -29,6 +30,7 @@ type Log interface {
 	OffsetForTimestamp(context.Context, int64, replica.Isolation, kafka.LeaderEpoch) (kafka.TimestampOffset, error)
 	EndOffsetForEpoch(ctx context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error)
 	Tier() *metadata.Tier
+	Erased() erased.List
 	Watch(chan<- struct{})
 	Unwatch(chan<- struct{})
 	Changes() uint64

@@ -102,6 +102,9 @@ func (w *window) learn(e *excerpt) (invalid kafka.Offset, removed int64) {
 		removed += w.absent(r.first, r.end)
 	}
 	w.countDead(removed)
+	for _, r := range e.erased {
+		w.absent(r.first, r.end)
+	}
 	next := e.first
 	for _, b := range e.batches {
 		w.absent(next, b.first)

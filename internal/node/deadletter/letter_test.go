@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/record"
 	"chronik/internal/coord/share"
 )
@@ -57,5 +58,21 @@ func TestBundleIsBounded(t *testing.T) {
 	b.addBelow(100_000, Deleted)
 	if n := len(b.letters); n > 2000 || int(b.runs[0].First) != n {
 		t.Errorf("%d letters, and the rest %v", n, b.runs)
+	}
+}
+
+// An erased record gets no letter, whether or not the log still has it.
+func TestErasedRecordsGetNoLetter(t *testing.T) {
+	w := &Writer{o: Options{Codecs: record.NewCodecs(config.Default().Memory)}}
+	builder := record.NewBuilder()
+	builder.Add(0, nil, []byte("erased"))
+	builder.Add(0, nil, []byte("kept"))
+	batch := record.Batch(builder.Build())
+	batch.SetBaseOffset(1)
+	batch.SetLeaderEpoch(0)
+	b := &bundle{runs: []share.Run{{End: 3, Cause: share.Rejected}}, common: Letter{Copy: Full}}
+	b.erased = erased.ListOf(erased.Range{End: 2}, erased.Range{From: 2, End: 3, Epoch: 1})
+	if err := w.addBatch(b, batch); err != nil || len(b.letters) != 1 || string(b.letters[0].Value) != "kept" || len(b.runs) > 0 {
+		t.Errorf("%+v, %v", b, err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
@@ -38,6 +39,7 @@ type bundle struct {
 	partition int32
 	letters   []producer.Record // each has the offset of its source record
 	bytes     int
+	erased    erased.List // these records count as finished, and get no letter
 
 	transaction share.Outcome // Letter.Transaction for the batch that is being added
 	// waitUntil is when the bundle stops waiting for open transactions; zero until it has one.
@@ -72,7 +74,11 @@ func (b *bundle) add(r record.Record, c Copy, timestamp string) {
 // content. why says why the content is missing.
 func (b *bundle) addBelow(end kafka.Offset, why Copy) {
 	for b.wants(end) {
-		b.add(record.Record{}, why, "")
+		if next := b.runs[0].First; b.erased.Overlaps(next, next+1) {
+			b.pass()
+		} else {
+			b.add(record.Record{}, why, "")
+		}
 	}
 }
 
@@ -119,6 +125,7 @@ func (w *Writer) fill(ctx context.Context, source kafka.TopicPartition, b *bundl
 		case next <= from:
 			return kafka.ErrOffsetNotAvailable.With("offset %d is not committed on this leader yet", from)
 		}
+		b.erased = p.Erased() // after the read, which may lack records that were listed just now
 		for len(batches) > 0 && b.open() {
 			var batch record.Batch
 			if batch, batches, err = record.Next(batches); err == nil {
@@ -204,7 +211,11 @@ func (w *Writer) addBatch(b *bundle, batch record.Batch) error {
 			return err
 		}
 		return batch.Views(data, func(v *record.View) bool {
-			if b.addBelow(v.Offset, Compacted); b.wants(v.Offset + 1) {
+			switch b.addBelow(v.Offset, Compacted); {
+			case !b.wants(v.Offset + 1):
+			case b.erased.Has(batch.LeaderEpoch(), v.Offset):
+				b.pass()
+			default:
 				b.addView(v)
 			}
 			return b.wants(end)

@@ -6,4 +6,5 @@
 //   - replica, replication: partitions as leaders and followers; the streams between them
 //   - rebalance, bounds: plans that move replicas; the offsets of partitions on other nodes
 //   - skew: the comparison of the nodes' clocks
+//   - erasure: erasing chosen records from the replicas, and completing the receipts
 package cluster

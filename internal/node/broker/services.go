@@ -74,6 +74,7 @@ var services = []struct {
 	{startingListeners, (*Broker).completeHandlers},
 	{startingListeners, (*Broker).startBalancer},
 	{startingListeners, (*Broker).startLinks},
+	{startingListeners, (*Broker).startErasure},
 	{startingListeners, (*Broker).serve},
 	{fenced, (*Broker).outlastPromises},
 	{fenced, (*Broker).ready},

@@ -232,7 +232,7 @@ func (f *folder) tidy() (size int64) {
 		return 0
 	}
 	names, _ := f.fs.ReadDir(f.dir)
-	for _, name := range slices.DeleteFunc(names, isStamp) {
+	for _, name := range slices.DeleteFunc(slices.DeleteFunc(names, isStamp), isListStamp) {
 		if file, ok := parseIndexName(name); !ok || !file.older && !slices.Contains(files, file) {
 			_ = f.fs.Remove(path.Join(f.dir, name)) // on failure, the next sweep tries again
 		} else if info, err := f.fs.Stat(path.Join(f.dir, name)); err == nil {

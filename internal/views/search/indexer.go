@@ -72,6 +72,7 @@ func (s *Service) index(ctx context.Context) {
 			}
 			swept = now
 		}
+		_ = contain.Run(x.eraseListed)
 		if more := x.pass(ctx); !more && !clock.Sleep(ctx, s.o.Clock, indexInterval) {
 			return
 		}
@@ -258,10 +259,11 @@ func (x *indexer) build(ctx context.Context, id kafka.TopicPartition, l Log, lea
 	full := func() bool { return b.Blocks() >= x.s.blocksMax || len(d.uses) >= usesMax }
 	var invalid, undecoded error
 	var decoded record.View
+	erased := x.s.erased(id)
 	err := x.read(ctx, l, from, to, func(batch record.Batch, data []byte) bool {
 		b.Batch(len(batch))
 		invalid = batch.Views(data, func(r *record.View) bool {
-			if r.Offset < from || r.Offset >= to {
+			if r.Offset < from || r.Offset >= to || !erased.Empty() && erased.Has(batch.LeaderEpoch(), r.Offset) {
 				return r.Offset < to
 			}
 			if decoded, undecoded = d.decode(ctx, r, keyAndValue); undecoded != nil {

@@ -52,6 +52,8 @@ type Options struct {
 	// Indexed returns the partitions of which this node has a replica and whose topics have an
 	// index.
 	Indexed func() []kafka.TopicPartition
+	// Image returns the metadata, for the erased offsets; nil if there are none.
+	Image func() *metadata.Image
 	// Peers is nil on a node without peers.
 	Peers  peer.Endpoint
 	FS     vfs.FS
@@ -98,6 +100,8 @@ type Service struct {
 	callTime     time.Duration
 
 	splitting *schema.Memory // see split.go
+
+	listed atomic.Pointer[listsApplied] // see erase_listed.go
 
 	stopped chan struct{} // closed when Run returns
 }
@@ -190,6 +194,7 @@ const recordBytes = 1000
 
 // OnReplicas returns o with the functions that describe the partitions and the disk of this node.
 func (o Options) OnReplicas(replicas *replica.Manager, disk *store.Store, image func() *metadata.Image) Options {
+	o.Image = image
 	o.DiskFull = func() bool { return disk.DiskFull() || disk.Refuses(space.Deferred) }
 	o.Written = func() (records int64) {
 		for _, p := range replicas.Partitions() {

@@ -1,0 +1,255 @@
+package erasure
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"chronik/internal/base/chans"
+	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/pace"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
+	"chronik/internal/storage/store"
+)
+
+const (
+	// passInterval is how often the logs are compared with their lists, which reads no file while
+	// they match.
+	passInterval = 5 * time.Second
+	// trimInterval is how often a leader drops the offsets that retention has passed.
+	trimInterval = time.Hour
+)
+
+// ReplicaOptions configure Replicas.
+type ReplicaOptions struct {
+	Node     kafka.BrokerID
+	Metadata metadata.Store
+	Store    *store.Store
+	Replicas *replica.Manager
+	Clock    clock.Clock
+	Logger   *slog.Logger
+}
+
+// Replicas erases listed records from the files of a node's store.
+type Replicas struct {
+	o     ReplicaOptions
+	wake  chan struct{}
+	marks map[metadata.ErasureID]*mark // only Check uses it
+}
+
+// mark is the position of the WAL at which the node's logs were found to be clean. Everything
+// before it has to leave the WAL.
+type mark struct {
+	history uint64 // see survey
+	logged  store.Logged
+	synced  bool
+}
+
+// NewReplicas returns a service that does nothing before Run.
+func NewReplicas(o ReplicaOptions) *Replicas {
+	return &Replicas{o: o, wake: make(chan struct{}, 1), marks: map[metadata.ErasureID]*mark{}}
+}
+
+// Run makes the logs match their lists until ctx ends. It does not depend on receipts, so it also
+// serves a standby, and a disk that returns after the erasure is complete.
+func (r *Replicas) Run(ctx context.Context) {
+	trimmed := r.o.Clock.Now()
+	for await(ctx, r.o.Metadata, (*metadata.Image).HasErased) {
+		r.o.Store.EraseListed(ctx, r.o.Metadata.Image().ErasedPartitions())
+		if now := r.o.Clock.Now(); now.Sub(trimmed).Abs() >= trimInterval {
+			r.trim(ctx)
+			trimmed = now
+		}
+		pace.SleepOrWake(ctx, r.o.Clock, passInterval, r.wake)
+	}
+}
+
+// trim shortens the lists of the partitions that this node leads. A table outlives its records, and
+// a standby would copy the entries again.
+func (r *Replicas) trim(ctx context.Context) {
+	img := r.o.Metadata.Image()
+	var trims []metadata.TrimErased
+	for id, list := range img.ErasedPartitions() {
+		p, err := r.o.Replicas.Partition(id)
+		if err != nil || p.Config().Table || img.Follows() != "" {
+			continue
+		}
+		if s, err := p.Snapshot(kafka.NoLeaderEpoch); err == nil && list.Overlaps(0, s.LogStart) {
+			trims = append(trims, metadata.TrimErased{Partition: id, LeaderEpoch: s.LeaderEpoch, Below: s.LogStart})
+		}
+	}
+	if len(trims) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := r.o.Metadata.ChangeErasures(ctx, metadata.ChangeErasures{Trim: trims}, false); err != nil {
+		r.o.Logger.Debug("cannot shorten the lists of erased offsets; retrying", "error", err)
+	}
+}
+
+// Check is the [Check] for the node's logs, the files that it has set aside, and its WAL.
+func (r *Replicas) Check(ctx context.Context, img *metadata.Image, e *metadata.Erasure) Finding {
+	maps.DeleteFunc(r.marks, func(id metadata.ErasureID, _ *mark) bool {
+		other := img.Erasure(id)
+		return other == nil || other.Complete()
+	})
+	// The versions are read before and after the rest, so that they cover every change during it.
+	history, version := r.survey(img, e)
+	waiting := r.inLogs(ctx, img, e)
+	if waiting != "" {
+		delete(r.marks, e.ID)
+		chans.Signal(r.wake)
+	} else {
+		waiting = r.besideLogs(e, history)
+	}
+	if _, now := r.survey(img, e); waiting == "" && now != version {
+		return Finding{Waiting: changing}
+	}
+	if waiting != "" {
+		waiting = fmt.Sprintf("node %d: %s", r.o.Node, waiting)
+	}
+	return Finding{Waiting: waiting, Version: version}
+}
+
+// survey returns two digests of the erasure's partitions on this node. history changes whenever a
+// log may get old offsets through the WAL again: when it is truncated, or moves away and back.
+// version also changes with each segment that is replaced.
+func (r *Replicas) survey(img *metadata.Image, e *metadata.Erasure) (history, version uint64) {
+	h := fnv.New64a()
+	var allSwaps uint64
+	for _, part := range e.Partitions {
+		if p := img.Partition(part.Partition); p != nil {
+			_, _ = fmt.Fprint(h, "epoch", p.PartitionEpoch)
+		}
+		if disk := r.o.Store.Partition(part.Partition); disk != nil {
+			generation, swaps := disk.Versions()
+			_, _ = fmt.Fprint(h, "generation", generation)
+			allSwaps += swaps
+		}
+	}
+	return h.Sum64(), h.Sum64() + allSwaps
+}
+
+// inLogs says why a log of this node may have the records, or may yet get them.
+func (r *Replicas) inLogs(ctx context.Context, img *metadata.Image, e *metadata.Erasure) (first string) {
+	others := 0
+	for _, part := range e.Partitions {
+		switch waiting := r.inLog(ctx, img, e, part.Partition); {
+		case waiting == "":
+		case first == "":
+			first = nameOf(img, e, part.Partition) + ": " + waiting
+		default:
+			others++
+		}
+	}
+	if others > 0 {
+		return first + ", and other partitions wait too"
+	}
+	return first
+}
+
+func nameOf(img *metadata.Image, e *metadata.Erasure, id kafka.TopicPartition) string {
+	name := img.Dropped(id.Topic).Name
+	if i := slices.IndexFunc(e.Topics, func(t metadata.ErasedTopic) bool { return t.ID == id.Topic }); i >= 0 {
+		name = e.Topics[i].Name
+	}
+	return fmt.Sprintf("%s-%d", name, id.Partition)
+}
+
+func (r *Replicas) inLog(ctx context.Context, img *metadata.Image, e *metadata.Erasure, id kafka.TopicPartition) string {
+	meta := img.Partition(id)
+	if meta == nil || !slices.Contains(meta.Replicas, r.o.Node) {
+		if r.o.Store.HasFiles(id) {
+			return "the files of a former replica are not deleted yet"
+		}
+		return ""
+	}
+	p, err := r.o.Replicas.Partition(id)
+	disk := r.o.Store.Partition(id)
+	switch {
+	case err != nil || disk == nil:
+		return "the replica is not open yet"
+	case meta.Leader == kafka.NoLeader:
+		return "the partition has no leader; see chronik explain"
+	case p.Audit().Repairing:
+		return "the replica is damaged, and is repaired first; see chronik audit"
+	case !slices.Contains(meta.ISR, r.o.Node): // the records may be on their way to it
+		return "the replica is not in sync yet"
+	case meta.Tier != nil && (meta.Tier.Loading || meta.Tier.Refills):
+		return "the replica is still loading records from the bucket"
+	}
+	if waiting := disk.Unerased(img.Erased(id)); waiting != "" {
+		return waiting
+	}
+	if p.Config().CleanupPolicy.Compact && len(meta.Replicas) > 1 {
+		return r.olderValues(ctx, e, disk)
+	}
+	return ""
+}
+
+// olderValues says why a replica of a compacted topic may have earlier values of an erased key.
+//
+// The search has read only the leader's log. Suppose that the leader had compacted away the value
+// at offset 10, and that only its successor at 20 is listed. A follower that still has 10 would
+// serve it after an election. So once any replica is found to have compacted, it notes its log end
+// in the receipt, and all replicas compact up to there. That covers the key's tombstone.
+func (r *Replicas) olderValues(ctx context.Context, e *metadata.Erasure, disk *store.Partition) string {
+	l, err := disk.Log()
+	if err != nil {
+		return err.Error()
+	}
+	const waiting = "compaction has yet to remove older values, which the search could not see; it waits for " +
+		"min.compaction.lag.ms, open transactions and queues, and needs log.cleaner.enable"
+	key := "compact " + disk.ID().String()
+	noted, err := strconv.ParseInt(e.State[key], 10, 64)
+	if err != nil {
+		if l.EverCompactedBelow() == 0 {
+			return ""
+		}
+		note := &metadata.AnnotateErasure{ID: e.ID, State: map[string]string{key: fmt.Sprint(int64(disk.LogEnd()))}}
+		_ = r.o.Metadata.ChangeErasures(ctx, metadata.ChangeErasures{Annotate: note}, false) // the next check repeats it
+		return waiting
+	}
+	end := min(kafka.Offset(noted), disk.LogEnd())
+	if max(l.FirstDirty(), disk.LogStart()) >= end {
+		return ""
+	}
+	disk.CompactBelow(end)
+	return waiting
+}
+
+// besideLogs says why other files may have the records, now that the logs are clean.
+func (r *Replicas) besideLogs(e *metadata.Erasure, history uint64) string {
+	m := r.marks[e.ID]
+	if m == nil || m.history != history {
+		m = &mark{history: history, logged: r.o.Store.Logged()}
+		r.marks[e.ID] = m
+	}
+	gone := r.o.Store.EraseLogged(m.logged)
+	aside, err := r.o.Store.SetAside(e.Concerns)
+	switch {
+	case err != nil:
+		return "cannot list the files that were set aside: " + err.Error()
+	case len(aside) > 0:
+		m.synced = false
+		return aside[0] + " was set aside, and cannot be searched; delete it unless you need its records (chronik log dump shows them)"
+	case !gone && (r.o.Store.DiskFull() || r.o.Store.WALDiskFull()):
+		return "the write-ahead log has copies, and the disk is too full to replace its files; free some space"
+	case !gone:
+		return "the write-ahead log has copies"
+	case !m.synced:
+		if err := r.o.Store.SyncRemovals(); err != nil {
+			return "cannot sync the removal of files: " + err.Error()
+		}
+		m.synced = true
+	}
+	return ""
+}

@@ -1,0 +1,31 @@
+package broker
+
+import (
+	"context"
+
+	"chronik/internal/cluster/erasure"
+	"chronik/internal/cluster/metadata"
+)
+
+// startErasure starts to erase listed records, and to answer for all places that have copies. It
+// runs after the services that own them.
+func (b *Broker) startErasure(ctx context.Context) error {
+	replicas := erasure.NewReplicas(erasure.ReplicaOptions{
+		Node: b.id, Metadata: b.controller, Store: b.store, Replicas: b.replicas,
+		Clock: b.deps.Clock, Logger: b.logger("erasure"),
+	})
+	checks := map[string][]erasure.Check{
+		metadata.PlaceReplicas: {replicas.Check, b.search.CheckErasure},
+	}
+	if b.bucket == nil {
+		checks[metadata.PlaceBucket] = []erasure.Check{erasure.WithoutBucket(b.id)}
+		checks[metadata.PlaceTables] = []erasure.Check{erasure.WithoutBucket(b.id)}
+	}
+	receipts := erasure.NewReceipts(erasure.Options{
+		Node: b.id, Metadata: b.controller, Peers: b.endpoint(), Checks: checks,
+		Clock: b.deps.Clock, Logger: b.logger("erasure"),
+	})
+	b.run(ctx, replicas.Run)
+	b.run(ctx, receipts.Run)
+	return nil
+}

@@ -1,0 +1,247 @@
+package broker_test
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/base/erased"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
+)
+
+const secret = "alice-at-example"
+
+// erasing is a cluster of three nodes with the topic orders, which has one partition.
+type erasing struct {
+	*nodetest.Cluster
+	t        *testing.T
+	id       kafka.TopicPartition
+	producer *kgo.Client
+	secrets  []erased.Range
+}
+
+func newErasing(t *testing.T, config map[string]*string, set ...string) *erasing {
+	c := &erasing{Cluster: nodetest.NewCluster(t, 3, set...), t: t}
+	if _, err := kadm.NewClient(c.Client()).CreateTopic(t.Context(), 1, 3, config, "orders"); err != nil {
+		t.Fatal(err)
+	}
+	c.AwaitFullISR("orders")
+	c.id = c.image().Topic("orders").TopicPartition(0)
+	c.producer = c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(10*time.Millisecond))
+	return c
+}
+
+func (c *erasing) up() *nodetest.Node {
+	return c.Nodes[slices.IndexFunc(c.Nodes, func(n *nodetest.Node) bool { return n != nil })]
+}
+
+func (c *erasing) image() *metadata.Image { return c.up().Controller.Image() }
+
+// follower returns the index of a node that does not lead the partition.
+func (c *erasing) follower() int { return int(c.image().Partition(c.id).Leader) % 3 }
+
+// write produces one batch, whose keys are its values, and notes the offsets of the secret.
+func (c *erasing) write(values ...string) {
+	var records []*kgo.Record
+	for _, v := range values {
+		records = append(records, &kgo.Record{Topic: "orders", Key: []byte(v[:min(len(v), 20)]), Value: []byte(v)})
+	}
+	nodetest.MustProduce(c.t, c.producer, records...)
+	for _, r := range records {
+		if o := kafka.Offset(r.Offset); strings.Contains(string(r.Value), secret) {
+			c.secrets = append(c.secrets, erased.Range{From: o, End: o + 1, Epoch: c.image().Partition(c.id).LeaderEpoch})
+		}
+	}
+}
+
+func (c *erasing) erase() {
+	part := metadata.ErasedPartition{Partition: c.id, Offsets: erased.ListOf(c.secrets...).Pack()}
+	erase := &metadata.Erase{Request: [16]byte{1}, Partitions: []metadata.ErasedPartition{part}}
+	if err := c.up().Controller.ChangeErasures(c.t.Context(), metadata.ChangeErasures{Erase: erase}, false); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// await waits until the place "replicas" waits for a text, or the receipt is complete for "".
+func (c *erasing) await(text string) {
+	c.t.Helper()
+	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(200 * time.Millisecond) {
+		e := c.image().Erasure(1)
+		switch {
+		case text == "" && e.Complete(), text != "" && strings.Contains(e.Places[0].Waiting, text):
+			return
+		case e.Complete(), time.Now().After(deadline):
+			c.t.Fatalf("want %q, but the receipt is %+v", text, e)
+		}
+	}
+}
+
+func (c *erasing) holding() (names []string) {
+	for i, disk := range c.Disks {
+		files, err := vfstest.ReadFiles(disk, "/")
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		for _, name := range files.Holding(secret) {
+			names = append(names, fmt.Sprintf("node %d: %s", i+1, name))
+		}
+	}
+	return names
+}
+
+func (c *erasing) wantErased() {
+	c.t.Helper()
+	if c.await(""); len(c.holding()) > 0 {
+		c.t.Errorf("the receipt is complete, but the secret is in %q", c.holding())
+	}
+}
+
+// compare has the leader compare the replicas, and returns what it has found.
+func (c *erasing) compare() (found string) {
+	leader, request := c.Nodes[c.image().Partition(c.id).Leader-1], time.Now().String()
+	leader.Store.ScrubNow(request, nil)
+	testkit.Eventually(c.t, "the audit", func() bool { return leader.Store.ScrubState().Request == request })
+	a := leader.Partition(c.t, "orders").Audit()
+	if len(a.Compared) != 2 {
+		c.t.Errorf("the audit is %+v", a)
+	}
+	for _, r := range a.Compared {
+		found += r.Difference + r.Unchecked
+	}
+	return found + a.Missing
+}
+
+func TestErasureWaitsForEveryCopy(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, map[string]*string{"chronik.search": new("true")})
+		c.write("first", `{"mail":"`+secret+`"}`, "second")
+		c.write(secret)
+		c.write(strings.Repeat("x", 600<<10)) // a smaller log gets no index
+		c.write(strings.Repeat("y", 600<<10))
+		c.write(secret)
+		testkit.Eventually(t, "an index", func() bool { return strings.Contains(fmt.Sprint(c.holding()), "/search/") })
+		late := c.follower()
+		kept, err := c.Nodes[late].Store.Partition(c.id).Keep(0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Stop(late)
+		c.erase()
+		c.await(fmt.Sprintf("node %d is down", late+1))
+		time.Sleep(time.Minute)
+		c.Start(late)
+		c.await(kept.Path)
+		if err := c.Disks[late].Remove(kept.Path); err != nil {
+			t.Fatal(err)
+		}
+		c.wantErased()
+		c.write("last")
+		seen := nodetest.ConsumeSet(t, c.Client(kgo.ConsumeTopics("orders")), 5)
+		if time.Sleep(time.Minute); len(seen) != 5 || seen["first"]+seen["second"]+seen["last"] != 3 || len(c.holding()) > 0 {
+			t.Errorf("%d values are left; the secret is in %q", len(seen), c.holding())
+		}
+	})
+}
+
+func TestErasureLeavesTheWALOfAFormerReplica(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, nil)
+		c.write(secret)
+		leader := int32(c.image().Partition(c.id).Leader)
+		move := kadm.AlterPartitionAssignmentsReq{"orders": {0: {leader}}}
+		if _, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move); err != nil {
+			t.Fatal(err)
+		}
+		c.erase()
+		c.wantErased()
+	})
+}
+
+// The replica that cannot erase is neither wrong, nor does it outvote the others.
+func TestErasureWaitsForRoomAndIsNoDifference(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, nil)
+		c.write("first", secret, "second")
+		c.write(secret)
+		faults := vfstest.NewFault(c.Disks[c.follower()], c.up().Deps.Clock)
+		full := c.follower()
+		c.Stop(full)
+		c.Prepare = func(n *nodetest.Node) { n.Deps.FS = faults }
+		c.Start(full)
+		c.AwaitFullISR("orders")
+		end := faults.Add(vfstest.Rule{Op: vfstest.OpCreate, Path: ".cleaned", Err: syscall.ENOSPC})
+		c.erase()
+		c.await("no room for a copy of the segment")
+		if found := c.compare(); found != "" {
+			t.Errorf("while one replica has the records: %s", found)
+		}
+		end()
+		c.wantErased()
+		if found := c.compare(); found != "" {
+			t.Errorf("afterwards: %s", found)
+		}
+	})
+}
+
+func TestDamageBesideAnErasedRecordIsRepaired(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, nil)
+		c.write(secret, "neighbour")
+		c.erase()
+		c.wantErased()
+		victim := c.follower()
+		name := path.Join("/data/partitions", c.id.String(), fmt.Sprintf("%020d.log", 0))
+		position := func() int {
+			files, _ := vfstest.ReadFiles(c.Disks[victim], path.Dir(name))
+			return strings.Count(string(files[name]), "neighbour")*1000 + strings.Index(string(files[name]), "neighbour")
+		}
+		before := position()
+		if err := c.Disks[victim].Corrupt(name, int64(before%1000), 1); err != nil || position() == before {
+			t.Fatal(err)
+		}
+		c.Nodes[victim].Store.ScrubNow("now", nil)
+		testkit.Eventually(t, "the repair", func() bool { return position() == before })
+		if len(c.holding()) > 0 {
+			t.Errorf("the secret is back in %q", c.holding())
+		}
+	})
+}
+
+// Only the leader has compacted, so a search cannot find the key's first value.
+func TestErasureRemovesValuesThatOnlyFollowersHave(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		config := map[string]*string{"cleanup.policy": new("compact"), "min.compaction.lag.ms": new("0"), "min.cleanable.dirty.ratio": new("0.99")}
+		c := newErasing(t, config)
+		c.write(secret)
+		c.secrets = nil
+		c.write(secret)
+		disk := c.Nodes[c.image().Partition(c.id).Leader-1].Store.Partition(c.id)
+		disk.CompactBelow(2)
+		l, _ := disk.Log()
+		for deadline := time.Now().Add(time.Minute); l.FirstDirty() < 2; time.Sleep(time.Second) {
+			if time.Now().After(deadline) {
+				t.Fatal("the leader does not compact")
+			}
+		}
+		nodetest.MustProduce(t, c.producer, &kgo.Record{Topic: "orders", Key: []byte(secret)})
+		c.erase()
+		c.await("")
+		for i, n := range c.Nodes {
+			l, _ := n.Store.Partition(c.id).Log()
+			if batches, _, err := l.ReadCopy(nil, 0, 1<<20, 3, true); err != nil || strings.Count(string(batches), secret) != 1 {
+				t.Errorf("node %d has more than the tombstone: %q, %v", i+1, batches, err)
+			}
+		}
+	})
+}

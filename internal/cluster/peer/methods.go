@@ -88,6 +88,7 @@ const (
 
 	OperateGroup Method = 87 // call: to a group coordinator, for a pause or a reset; from level 18 on
 	EpochEnds    Method = 88 // call: to a partition leader, for the ends of earlier leader epochs; from level 19 on
+	BucketWrites Method = 89 // call: how old the node's running uploads are, for an erasure; from level 19 on
 
 	RecoverySurvey  Method = 90 // call: what a stopped survivor has; only `chronik recover` handles this and the next two
 	RecoveryInstall Method = 91 // call: a survivor stores the recovered metadata
@@ -166,6 +167,7 @@ var methods = map[Method]string{
 	RetireProducer:     "RetireProducer",
 	OperateGroup:       "OperateGroup",
 	EpochEnds:          "EpochEnds",
+	BucketWrites:       "BucketWrites",
 	RecoverySurvey:     "RecoverySurvey",
 	RecoveryInstall:    "RecoveryInstall",
 	RecoveryEnd:        "RecoveryEnd",

@@ -183,6 +183,9 @@ func (b *Broker) openBackups(ctx context.Context) error {
 // startUploads moves closed segments to the bucket.
 func (b *Broker) startUploads(context.Context) error {
 	if b.bucket == nil {
+		if peers := b.endpoint(); peers != nil {
+			tier.HandleWithoutBucket(peers)
+		}
 		return nil
 	}
 	b.uploads = tier.NewManager(tier.ManagerOptions{
@@ -199,7 +202,7 @@ func (b *Broker) startUploads(context.Context) error {
 		},
 		TableEnd: func(id kafka.TopicPartition) kafka.Offset { return b.patience(id).TableEnd },
 		Backups:  b.backups, Disk: b.store, Short: b.short, Shares: startedLater{b},
-		Clock: b.deps.Clock, Logger: b.logger("tier"),
+		Codecs: b.codecs, Clock: b.deps.Clock, Logger: b.logger("tier"),
 	})
 	b.undo = undo.New(undo.Options{
 		NodeID: b.id, Store: b.controller, Bucket: b.backups.Guarded(), Tier: b.uploads, Replicas: b.replicas, Groups: b.groups,

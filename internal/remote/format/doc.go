@@ -10,6 +10,7 @@
 //   - A manifest's ID is the hash of its content, so the metadata that name it also authenticate
 //     it.
 //   - [PackWriter] builds a pack in memory, [OpenPack] reads one.
+//   - [Eraser] leaves erased records out of both kinds of objects, and keeps each batch's header.
 //
 // The package does no more than read and write: packages tier and publish decide what is uploaded
 // and deleted. Start reading at manifest.go, then segment.go, writer.go and pack.go.

@@ -25,6 +25,10 @@ const (
 // ClusterPrefix returns the key prefix of all topics of a cluster.
 func ClusterPrefix(cluster string) string { return cluster + topicsElement }
 
+// TransitPrefix returns the key prefix of the objects in which a cluster's replicas send each other
+// records (package transit).
+func TransitPrefix(clusterID string) string { return "transit/" + clusterID + "/" }
+
 // TopicPrefix returns the key prefix of a topic's objects.
 func TopicPrefix(cluster string, topic kafka.TopicID) string {
 	return ClusterPrefix(cluster) + topic.Hex() + "/"

@@ -51,8 +51,11 @@ type PackObject struct {
 	Size    int64 // bytes
 }
 
+// AllPacksPrefix returns the key prefix of the packs of all clusters that have owned a directory.
+func AllPacksPrefix(directory string) string { return directory + packsElement }
+
 // PacksPrefix returns the key prefix of a cluster's packs.
-func PacksPrefix(directory, cluster string) string { return directory + packsElement + cluster + "/" }
+func PacksPrefix(directory, cluster string) string { return AllPacksPrefix(directory) + cluster + "/" }
 
 // PackPrefix returns the key prefix of a node's packs.
 func PackPrefix(directory, cluster string, node kafka.BrokerID) string {

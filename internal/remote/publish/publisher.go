@@ -87,6 +87,8 @@ type Uploads interface {
 	Audit(context.Context, kafka.TopicPartition)
 	// Losses describes the objects that audits and verifications have found lost, by topic.
 	Losses(context.Context) map[string]string
+	// BeginWrites makes erasures wait for a round that may have begun before them.
+	BeginWrites() (end func())
 
 	// The following methods keep uploads from overtaking packs and cuts; see package coverage.
 

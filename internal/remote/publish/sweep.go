@@ -41,7 +41,7 @@ func (r *Publisher) sweepIfDue(ctx context.Context) error {
 	if now.Before(r.sweepAt) {
 		return nil
 	}
-	all, err := r.list(ctx, r.place.directory+"/packs/")
+	all, err := r.list(ctx, format.AllPacksPrefix(r.place.directory))
 	if err != nil {
 		return err
 	}

@@ -250,6 +250,7 @@ func (n *testNode) BeginCut() func() {
 	}
 }
 
+func (n *testNode) BeginWrites() func()                               { return func() {} }
 func (n *testNode) AwaitsCutOff(kafka.TopicPartition) bool            { return false }
 func (n *testNode) Obstacle(kafka.TopicID) error                      { return nil }
 func (n *testNode) Publishes(bool)                                    {}

@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/base/record"
 	"chronik/internal/base/wall"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/coverage"
@@ -39,6 +40,7 @@ func (r *Publisher) publish(ctx context.Context, began time.Time) (complete bool
 		}
 		complete = complete && x.known() && x.high >= x.inherited && r.o.Backups.Deletable() >= x.since
 	}
+	defer r.o.Uploads.BeginWrites()()
 	f := r.newFlight(ctx, wall.Stamp(r.o.Clock, began))
 	defer f.close()
 	for turn := 0; ; {
@@ -117,6 +119,8 @@ func (r *Publisher) add(w *format.PackWriter, x *progress, n int) error {
 	if x.copied {
 		from = copiedLog{l, r, x}
 	}
+	eraser := format.Eraser{List: r.o.Metadata.Image().Erased(x.id), Filter: record.Filter{Codecs: r.o.Codecs}}
+	from = eraser.Batches(from)
 	for before := w.Len(); x.next < x.target && w.Len()-before < max(n, 1); {
 		next, err := w.Add(from, x.id, x.epoch, x.next, x.target, max(n-(w.Len()-before), 1))
 		if errors.Is(err, kafka.ErrOffsetOutOfRange) { // the records were deleted meanwhile

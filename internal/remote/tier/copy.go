@@ -44,6 +44,7 @@ type rewrite struct {
 	objects []format.Object
 	rest    []format.Object // objects of the old copy that stay, and follow the new ones
 	asked   int64           // the value of task.erasuresAsked when the rewrite began
+	began   metadata.Offset // the value of pass.began then
 	failing bool            // the bucket has refused the last upload
 }
 
@@ -117,7 +118,7 @@ func (r *pass) followStart(ctx context.Context, tier metadata.Tier) error {
 // a rewrite also covers all records that the log had when this node became its leader.
 func (r *pass) plan(ctx context.Context, tier metadata.Tier) (*rewrite, error) {
 	compacted := r.compacted()
-	w := &rewrite{end: max(compacted, tier.End), deletes: r.log.DeletesRemovedBelow(), asked: r.asked}
+	w := &rewrite{end: max(compacted, tier.End), deletes: r.log.DeletesRemovedBelow(), asked: r.asked, began: r.began}
 	if r.m.o.Metadata.Image().Borrows(r.id) {
 		w.why = "a restored topic needs a backup of its own"
 		return w, nil
@@ -342,7 +343,7 @@ func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) erro
 	}
 	r.checked, r.head = true, format.Object{}
 	r.stale = staleness{}
-	r.erased = w.asked
+	r.erased, r.current = w.asked, w.began
 	r.retire(tier)
 	return r.removeAll(ctx, old, objects...)
 }

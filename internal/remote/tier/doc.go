@@ -15,6 +15,8 @@
 //   - Objects with kept records are deleted only after the metadata have released them.
 //   - A copy whose backup was turned off is kept before it is emptied (ended_backup.go).
 //   - Records that have left a log leave its copy within an hour (erase.go).
+//   - No upload has a record that was erased before it began. The leader replaces older objects
+//     that have one (erased_objects.go), and one node proves that none is left (erased_survey.go).
 //
 // Start reading at manager.go, then pass.go, upload.go, expire.go, copy.go and keep.go.
 package tier

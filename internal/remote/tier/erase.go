@@ -49,6 +49,9 @@ func (r *pass) planErasure(ctx context.Context, tier metadata.Tier, w *rewrite) 
 	if err := r.examine(ctx, tier); err != nil {
 		return nil, err
 	}
+	if r.stale.since.IsZero() {
+		r.current = r.began
+	}
 	if r.stale.since.IsZero() || r.m.now().Before(r.stale.due) && !r.erasing {
 		r.erased = r.asked
 		return nil, nil

@@ -262,6 +262,9 @@ func (r *pass) sweep(ctx context.Context) error {
 	for _, o := range r.retired {
 		s.used[o.key] = true
 	}
+	for _, o := range r.replacing.made {
+		s.used[o.Key] = true
+	}
 	var keys, recent []string
 	for o, err := range r.m.o.Bucket.List(ctx, format.PartitionPrefix(img.BucketDirectory(), r.id), "") {
 		if err != nil {

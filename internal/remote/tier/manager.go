@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
+	"chronik/internal/base/record"
 	"chronik/internal/base/service"
 	"chronik/internal/base/wall"
 	"chronik/internal/cluster/metadata"
@@ -85,7 +86,8 @@ type ManagerOptions struct {
 	Disk       Disk
 	Short      func(kafka.BrokerID) bool // whether a broker's disk is short of space; may be nil
 	Shares     Shares
-	Peers      peer.Endpoint // nil on a node without a cluster listener
+	Peers      peer.Endpoint  // nil on a node without a cluster listener
+	Codecs     *record.Codecs // the node's; may be nil
 	Clock      clock.Clock
 	Logger     *slog.Logger
 	// TableEnd returns the first offset that retention must keep for a table. It may be nil.
@@ -131,6 +133,7 @@ type Manager struct {
 	traffic   traffic
 	moved     movement // of any partition
 	quiet     clock.LogLimit[string]
+	writers   writers
 
 	uploading   atomic.Int32              // the number of segments being uploaded
 	urgentUntil atomic.Int64              // until when uploads get the higher rate limit, in nanoseconds since 1970
@@ -149,6 +152,7 @@ type Manager struct {
 		workers  int
 		dropping coverage.Backlog // the objects of deleted topics
 		losses   map[string]loss  // by key; see audit.go
+		surveyed map[metadata.ErasureID]finding
 	}
 
 	running service.Group
@@ -178,6 +182,9 @@ type task struct {
 	compared atomic.Int32
 	audited  atomic.Int64               // the offset at which the next Audit continues
 	search   atomic.Pointer[lossSearch] // the one that a flush waits for; or nil
+	unerased atomic.Pointer[error]      // why replaceErased has failed; or nil
+	// current is an offset of the metadata at which the log's copy had no removed records.
+	current atomic.Int64
 
 	retryAt  time.Time
 	failures int // consecutive failures
@@ -195,6 +202,7 @@ type progress struct {
 	sweepAt   time.Time // when to list the partition's objects next, to find leftovers
 	moved     movement  // anybody may read it
 	reuploads reuploads
+	replacing replacing
 	// epochsRead is true if the manifests have no more leader epochs than the tier (epochs.go).
 	epochsRead bool
 	// head caches the first unexpired object. Its MaxTimestamp is the result of pass.lastTime.
@@ -236,9 +244,12 @@ func NewManager(o ManagerOptions) *Manager {
 	m := &Manager{o: o, log: o.Logger, manifests: newManifests(o.Bucket), searching: make(chans.Semaphore, 1)}
 	m.mu.tasks = map[kafka.TopicPartition]*task{}
 	m.mu.losses = map[string]loss{}
+	m.mu.surveyed = map[metadata.ErasureID]finding{}
+	m.writers.running = map[metadata.Offset]int{}
 	if o.Peers != nil {
 		flushRPC.Handle(o.Peers, m.answerFlush)
 		closeRPC.Handle(o.Peers, m.answerClose)
+		writesRPC.Handle(o.Peers, m.answerWrites)
 	}
 	return m
 }
@@ -249,6 +260,7 @@ func (m *Manager) Run(ctx context.Context, loader Loader) {
 	m.loader = loader
 	m.running.Go(m.watch)
 	m.running.Go(m.dropTopics)
+	m.running.Go(m.surveyErasures)
 	m.running.Run(ctx)
 }
 

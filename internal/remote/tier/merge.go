@@ -89,7 +89,7 @@ func (r *pass) mergeAll(ctx context.Context) error {
 func (r *pass) mayMerge(tier metadata.Tier) bool {
 	img := r.m.o.Metadata.Image()
 	topic := img.TopicByID(r.id.Topic)
-	if topic == nil || !r.tiered || !r.uploads() {
+	if topic == nil || !r.tiered || !r.uploads() || img.Erasing(r.id) { // it would copy erased records
 		return false
 	}
 	return tier.Objects > mergeObjectsMin && !tier.Copy && !tier.Pin.Set && !r.borrows(topic, tier)

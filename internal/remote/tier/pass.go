@@ -32,6 +32,9 @@ type pass struct {
 	asked   int64 // task.erasuresAsked at the start of the pass
 	erasing bool  // a flush waits for the rewrite of a stale copy
 	erased  int64 // the requests up to this number are fulfilled
+
+	began   metadata.Offset // of the metadata at the start of the pass
+	current metadata.Offset // for task.current
 }
 
 // errNotLeader ends a pass when this node has lost the leadership.
@@ -40,8 +43,10 @@ var errNotLeader = errors.New("this node does not lead the partition any more")
 // pass does the work that is due for a partition, but uploads at most one object. more is true if
 // another object may be ready.
 func (m *Manager) pass(ctx context.Context, t *task) (more bool, err error) {
+	defer m.BeginWrites()()
 	r := &pass{progress: &t.progress, m: m, p: t.p, id: t.p.ID(), epoch: t.epoch, config: t.p.Config()}
 	end, img := t.p.LogEnd(), m.o.Metadata.Image()
+	r.began = img.Offset()
 	if t.doubted.Swap(false) {
 		r.checked, r.reuploads = false, reuploads{}
 	}
@@ -91,12 +96,14 @@ func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 	failed = errors.Join(failed, r.sealForSpace(), r.unpin(ctx), r.recordEpochs(ctx))
 	replaced := r.reupload(ctx, t)
 	more, waits, err := r.upload(ctx)
+	replaced = r.replaceErased(ctx, t) || replaced
 	more = more || replaced && err == nil
 	if !r.tier().Copy {
 		r.stale = staleness{}
 		r.erased = r.asked
 	}
 	t.erasuresDone.Store(max(t.erasuresDone.Load(), r.erased))
+	t.current.Store(max(t.current.Load(), int64(r.current)))
 	dropped := r.dropRetired(ctx)
 	if err = errors.Join(err, failed); err != nil {
 		return more, err

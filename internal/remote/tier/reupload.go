@@ -1,6 +1,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
+	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
@@ -205,11 +207,40 @@ func (r *pass) recordsOf(o format.Object, tier metadata.Tier) (log.Sealed, error
 		return s, errors.New("it has replaced a lost object, and is lost too; remove the cause, and run chronik tier flush")
 	case s.Start < r.p.LocalStart() || s.End > r.stable:
 		return s, fmt.Errorf("this node has only some of its records; export those from offset %d on", r.p.LocalStart())
-	case epoch != kafka.NoLeaderEpoch && epoch != r.log.EpochForOffset(o.End-1),
-		s.Start == o.Start && s.Bytes < o.Bytes && !compacted:
-		return s, errors.New("this node has other records at its offsets")
+	case epoch != kafka.NoLeaderEpoch && epoch != r.log.EpochForOffset(o.End-1):
+		return s, errOtherRecords
+	case s.Start == o.Start && s.Bytes < o.Bytes && !compacted:
+		return s, r.checkShrunk(s)
 	}
 	return s, nil
+}
+
+var errOtherRecords = errors.New("this node has other records at its offsets")
+
+// checkShrunk returns an error unless an erasure explains why a part of the log is smaller than its
+// object. Sizes cannot tell that, but an erasure leaves every batch in place.
+func (r *pass) checkShrunk(s log.Sealed) error {
+	if !r.m.o.Metadata.Image().Erased(r.id).Overlaps(s.Start, s.End) {
+		return errOtherRecords
+	}
+	var batches []byte
+	at := s.Start
+	for at < s.End {
+		from, err := at, error(nil)
+		if batches, _, err = r.log.ReadCopy(batches[:0], from, verifyBytes, s.End, true); err != nil {
+			return err
+		}
+		for b, err := range record.Batches(batches) {
+			if err != nil || b.BaseOffset() > at {
+				return cmp.Or(err, errOtherRecords)
+			}
+			at = b.NextOffset()
+		}
+		if at == from {
+			return errOtherRecords
+		}
+	}
+	return nil
 }
 
 // replaceObject uploads the records s, and commits them in place of the object lost.
@@ -220,7 +251,7 @@ func (r *pass) replaceObject(ctx context.Context, lost format.Object, s log.Seal
 	}
 	o.Undecided = lost.Undecided
 	tier := r.tier()
-	next, err := r.listInstead(ctx, tier, lost, o.Object)
+	next, err := r.listInstead(ctx, tier, map[string]format.Object{lost.Key: o.Object})
 	if err == nil { // confirm first, because the commit lets replicas delete the records
 		err = errors.Join(r.p.Intact(), r.m.o.Backups.Confirm(ctx))
 	}
@@ -248,17 +279,24 @@ func (r *pass) replaceObject(ctx context.Context, lost format.Object, s log.Seal
 	return nil
 }
 
-// listInstead writes the manifests of a tier in which an object takes the place of a lost one.
-func (r *pass) listInstead(ctx context.Context, tier metadata.Tier, lost, o format.Object) (metadata.Tier, error) {
+// listInstead writes the manifests of a tier with other objects in place of some keys.
+func (r *pass) listInstead(
+	ctx context.Context, tier metadata.Tier, instead map[string]format.Object,
+) (metadata.Tier, error) {
 	m, objects, err := r.objectsOf(ctx, tier)
 	if err != nil {
 		return tier, err
 	}
-	i := slices.IndexFunc(objects, func(listed format.Object) bool { return listed.Key == lost.Key })
-	if i < 0 { // its records were deleted meanwhile
+	replaced := 0
+	for i := range objects {
+		if o, ok := instead[objects[i].Key]; ok {
+			objects[i] = o
+			replaced++
+		}
+	}
+	if replaced < len(instead) { // records were deleted meanwhile
 		return tier, errRefused
 	}
-	objects[i] = o
 	base := *m
 	base.Older, base.Objects = nil, nil
 	next, err := r.list(ctx, base, tier.Start, tier.End, objects...)

@@ -191,7 +191,8 @@ func (r *pass) write(ctx context.Context, s log.Sealed) (*written, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := format.NewWriter(r.log, format.Range{Partition: r.id, Start: s.Start, End: s.End, Bytes: s.Bytes, Producers: producers})
+	part := format.Range{Partition: r.id, Start: s.Start, End: s.End, Bytes: s.Bytes, Producers: producers}
+	w, err := r.m.eraser(r.id).NewWriter(r.log, part)
 	if err != nil {
 		return nil, err
 	}

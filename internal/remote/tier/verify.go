@@ -294,7 +294,7 @@ func (c *verifier) object(ctx context.Context, id kafka.TopicPartition, o *forma
 		return nil
 	}
 	if c.o.Read {
-		if err := c.m.verifyContent(ctx, o, c.compacted || o.Compacted > 0 || o.Bytes == 0); err != nil {
+		if err := c.m.verifyContent(ctx, id, o, c.compacted || o.Compacted > 0 || o.Bytes == 0); err != nil {
 			if _, temporary := missingOrDamaged(err); temporary {
 				return err
 			}
@@ -323,7 +323,7 @@ func missingOrDamaged(err error) (missing, temporary bool) {
 const verifyBytes = 8 << 20
 
 // verifyContent reads an object, compares all checksums, and checks that it lacks nothing.
-func (m *Manager) verifyContent(ctx context.Context, o *format.Object, compacted bool) error {
+func (m *Manager) verifyContent(ctx context.Context, id kafka.TopicPartition, o *format.Object, compacted bool) error {
 	r := bucket.NewReader(ctx, m.o.Bucket, o.Key)
 	s, err := format.Open(r, o.Size)
 	if err != nil {
@@ -337,6 +337,8 @@ func (m *Manager) verifyContent(ctx context.Context, o *format.Object, compacted
 	}
 	var buf []byte
 	whole := completeness{s: s, next: s.Start, compacted: compacted, open: map[kafka.ProducerID]kafka.Offset{}}
+	img := m.o.Metadata.Image()
+	whole.erased = img.Erased(id).With(img.Erased(s.Partition))
 	for i := 0; i < len(s.Intervals); {
 		first, n := s.Intervals[i], i
 		length := int64(0)

@@ -3,6 +3,7 @@ package tier
 import (
 	"fmt"
 
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/remote/format"
@@ -16,6 +17,7 @@ type completeness struct {
 	codecs    record.Codecs
 	next      kafka.Offset
 	compacted bool                              // gaps are expected
+	erased    erased.List                       // explains missing records in a batch, but no gap
 	hole      error                             // the first gap
 	open      map[kafka.ProducerID]kafka.Offset // the first batch of each open transaction
 }
@@ -30,7 +32,9 @@ func (c *completeness) add(batches []byte) error {
 			return err
 		}
 		c.reach(b.BaseOffset())
-		c.compacted = c.compacted || b.Count() != b.LastOffsetDelta()+1 // the topic was compacted earlier
+		if b.Count() != b.LastOffsetDelta()+1 && !c.erased.Touches(b) { // the topic was compacted earlier
+			c.compacted = true
+		}
 		c.next = b.NextOffset()
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/remote/format"
@@ -40,6 +41,21 @@ func TestCompleteness(t *testing.T) {
 		}
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%d batches, aborted %v: %v, want %q", len(c.batches), c.aborted, err, c.want)
+		}
+	}
+}
+
+// A batch without records shows that the topic was compacted, unless they were erased.
+func TestHoleBesideErasedRecord(t *testing.T) {
+	b := record.NewBuilder()
+	b.LeaderEpoch = 0
+	b.Add(1000, nil, []byte("v"))
+	for _, l := range []erased.List{{}, erased.ListOf(erased.Range{End: 1})} {
+		s := &format.Segment{}
+		s.End = 2
+		whole := completeness{s: s, erased: l}
+		if err := whole.add(record.AppendEmpty(nil, b.Build())); err != nil || (whole.end() == nil) != l.Empty() {
+			t.Errorf("with %d erased offsets: %v, %v", l.Count(), err, whole.end())
 		}
 	}
 }

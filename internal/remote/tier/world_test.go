@@ -19,9 +19,11 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/peer"
 	"chronik/internal/storage/store"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/clustertest"
+	"chronik/internal/testing/peertest"
 	"chronik/internal/testing/testkit"
 )
 
@@ -46,6 +48,7 @@ type world struct {
 	full       atomic.Bool // the disks
 	promoted   atomic.Bool // another cluster has the directory in the bucket
 
+	connected  bool                   // managers that start can call each other
 	confirming atomic.Pointer[func()] // runs during the next call of Confirm
 }
 
@@ -198,20 +201,29 @@ func (w *world) deleteLocally() {
 type testNode struct {
 	damaged atomic.Bool
 	*clustertest.Replica
-	w       *world
-	manager *Manager
-	stop    func()
-	clock   clock.Clock  // of the manager
-	full    atomic.Bool  // no segment can be closed
-	scrubs  atomic.Int32 // after reads of damaged records
+	w        *world
+	manager  *Manager
+	stop     func()
+	endpoint atomic.Pointer[peertest.Endpoint]
+	clock    clock.Clock  // of the manager
+	full     atomic.Bool  // no segment can be closed
+	scrubs   atomic.Int32 // after reads of damaged records
 
 	mu     sync.Mutex
 	stable kafka.Offset
 }
 
 func (n *testNode) start() {
+	var peers peer.Endpoint
+	if n.w.connected {
+		e := &peertest.Endpoint{Send: func(ctx context.Context, to kafka.BrokerID, m peer.Method, body []byte) ([]byte, error) {
+			return n.w.nodes[to].endpoint.Load().Receive(ctx, n.Broker, m, body)
+		}}
+		defer n.endpoint.Store(e)
+		peers = e
+	}
 	n.manager = NewManager(ManagerOptions{Bucket: n.w.bucket, Metadata: n, Broker: n.Broker, Config: n.w.live, Clock: n.clock,
-		Backups: n.w, Disk: n.w, Shares: n.w,
+		Backups: n.w, Disk: n.w, Shares: n.w, Peers: peers,
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), Partitions: func(yield func(Partition) bool) { yield(n) }})
 	m := n.manager
 	n.stop = testkit.Run(n.w.t, func(ctx context.Context) { m.Run(ctx, nil) }) // no topic is being restored

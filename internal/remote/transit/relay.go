@@ -17,6 +17,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replication"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 )
 
 const (
@@ -135,7 +136,7 @@ func (r *Relay) Bypass() {
 }
 
 // prefix begins the keys of all nodes of the cluster.
-func (r *Relay) prefix() string { return "transit/" + r.o.Image().ClusterID() + "/" }
+func (r *Relay) prefix() string { return format.TransitPrefix(r.o.Image().ClusterID()) }
 
 // within runs a request with a time limit. It does not wait for a request that ignores its context,
 // such as a write to a file system that hangs.

@@ -1,0 +1,123 @@
+package tier
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"chronik/internal/base/human"
+	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
+)
+
+// The search for an erasure cannot read what was deleted before it, but an undo can bring that
+// back. So the receipt waits until those records are gone from the bucket.
+
+// noteDelay is how long after a deletion its note (format.Note) may be dated.
+const noteDelay = 2 * time.Minute
+
+func (s *surveyor) checkKept(ctx context.Context) (string, error) {
+	for d := range s.img.DroppedTiers() {
+		if waiting, err := s.checkDropped(ctx, d); waiting != "" || err != nil {
+			return waiting, err
+		}
+	}
+	for _, topicID := range s.e.Searched {
+		topic := s.img.TopicOrRestorable(topicID)
+		if topic == nil {
+			continue
+		}
+		for p := range topic.Partitions.All() {
+			id := topic.TopicPartition(p.Index)
+			if p.Tier == nil || s.kept[id] {
+				continue
+			}
+			if keeps, err := s.keepsEarlier(ctx, id, *p.Tier); keeps || err != nil {
+				return s.whyKept(id), err
+			}
+			if err := s.noteDeletedHead(ctx, topic, id, *p.Tier); err != nil {
+				return "", err
+			}
+			s.kept[id] = true
+		}
+	}
+	return "", nil
+}
+
+// checkDropped waits for what was deleted, cut off or put aside before the erasure. So it does in
+// the hour after it, in which a copy may still have had records that its log had lost (erase.go).
+func (s *surveyor) checkDropped(ctx context.Context, d metadata.DroppedTier) (string, error) {
+	searched := slices.Contains(s.e.Searched, d.Topic) ||
+		d.CutOff && d.Restorable != nil && slices.Contains(s.e.Searched, d.Restorable.ForkOf)
+	switch {
+	case len(s.e.Searched) == 0 || d.Since.Sub(s.e.Time) >= eraseInterval:
+		return "", nil
+	case d.Restorable != nil && searched:
+		return s.whyRestorable(d), nil
+	case d.Restorable != nil:
+		return "", nil
+	}
+	objects, err := s.list(ctx, format.TopicPrefix(s.img.BucketDirectory(), d.Topic))
+	if slices.ContainsFunc(objects, func(o bucket.Object) bool {
+		name, ok := format.ParseKey(o.Key)
+		return ok && !name.Manifest && !shared(s.img.SharesOf(name.Partition), name) // the search has read the forks
+	}) {
+		return fmt.Sprintf("the objects of the deleted topic %s are not deleted yet", d.Name), nil
+	}
+	return "", err
+}
+
+// keepsEarlier reports whether an undo can bring back records that were deleted before the erasure.
+func (s *surveyor) keepsEarlier(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier) (bool, error) {
+	if tier.Restorable == 0 {
+		return false, nil
+	}
+	prefix := format.NotePrefix(s.img.BucketDirectory(), id)
+	objects, err := s.list(ctx, prefix)
+	for _, o := range objects { // the oldest deletion comes first
+		if n, ok := format.ParseNote(strings.TrimPrefix(o.Key, prefix)); ok && n.Start > tier.RestorableStart() {
+			return n.Time <= s.e.Time.Add(noteDelay).UnixMilli(), nil
+		}
+	}
+	return true, err
+}
+
+// noteDeletedHead names a tiered topic whose first object has deleted records. No client and no
+// undo can read them, but they stay until the rest of the object is deleted.
+func (s *surveyor) noteDeletedHead(
+	ctx context.Context, topic *metadata.Topic, id kafka.TopicPartition, tier metadata.Tier,
+) error {
+	if tier.Copy || tier.Empty() || tier.Start == 0 {
+		return nil
+	}
+	m, err := s.m.objectsIn(ctx, id, tier, tier.Start, tier.Start+1)
+	if err == nil && len(m.Objects) > 0 && m.Objects[0].Start < tier.Start {
+		s.notes = metadata.WithNotes(s.notes, fmt.Sprintf("topic %s has deleted records that could not be searched "+
+			"in tiered segments with live ones; they stay until those are deleted too", topic.Name))
+	}
+	return err
+}
+
+func (s *surveyor) whyKept(id kafka.TopicPartition) string {
+	if d := s.img.Dropped(id.Topic); d.Restorable != nil {
+		return s.whyRestorable(d)
+	}
+	return fmt.Sprintf("deleted records of %s can be restored for %s; wait for that, or lower backup.keep.ms",
+		nameOf(s.img, id), human.Seconds(s.img.Keep().Seconds()))
+}
+
+func (s *surveyor) whyRestorable(d metadata.DroppedTier) string {
+	what := "the deleted topic " + d.Name
+	switch {
+	case d.IsEndedBackup():
+		what = "the ended backup of topic " + d.Name
+	case d.CutOff:
+		what = "what an election has cut off topic " + d.Name
+	}
+	return fmt.Sprintf("%s can be restored until %s; wait for that, or run chronik topic delete --purge %s",
+		what, d.Since.Add(s.img.Keep()).UTC().Format(time.RFC3339), d.Topic)
+}

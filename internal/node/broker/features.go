@@ -44,9 +44,11 @@ func (b *Broker) startTables(ctx context.Context) error {
 	if b.bucket == nil {
 		return nil
 	}
+	log := table.Replicas{Manager: b.replicas, Image: b.controller.Image, Codecs: b.codecs}
 	o := table.Options{
 		NodeID: b.id, Metadata: b.controller, Barrier: b.controller.Barrier, Config: b.live, Memory: b.cfg.Memory, Peers: b.endpoint(),
-		Bucket: b.backups.Guarded(), Fenced: b.backups.Fenced, Backups: b.backups, Log: table.Replicas{Manager: b.replicas},
+		Bucket: b.backups.Guarded(), Fenced: b.backups.Fenced, Backups: b.backups,
+		ChangeErasures: b.controller.ChangeErasures, Log: log,
 		Clock: b.deps.Clock, CPU: b.cpu, Logger: b.logger("table"), Schemas: tableSchemas{b}, FS: b.deps.FS, Codecs: b.codecs,
 	}
 	if len(b.cfg.Registry.URLs) > 0 {

@@ -89,6 +89,7 @@ func (c *cluster) start(id kafka.BrokerID) *process {
 	s := New(Options{
 		NodeID: id, Metadata: c.meta, Config: config.NewLive(config.Default()), Bucket: b, Log: &nodeLog{c, id}, Clock: clock.System{}, Logger: slog.New(slog.DiscardHandler),
 		Memory: c.memory, Schemas: c.schemas, Barrier: func(context.Context) error { return c.isolated },
+		ChangeErasures: func(_ context.Context, cmd metadata.ChangeErasures, _ bool) error { return c.meta.Execute(cmd) },
 		Fenced: func() error {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -196,6 +197,7 @@ func (l *nodeLog) EndOfEpoch(_ context.Context, p kafka.TopicPartition, epoch ka
 func (l *nodeLog) Read(ctx context.Context, p kafka.TopicPartition, from kafka.Offset, _ int, each func(*record.Record) error) (kafka.Offset, error) {
 	l.c.mu.Lock()
 	records, stalled, delay := l.c.mu.logs[p.Partition], l.c.mu.stalled == l.id, l.c.mu.delays[p.Partition]
+	wrote, erased := l.c.mu.wrote[p.Partition], l.c.meta.Image().Erased(p)
 	l.c.mu.Unlock()
 	if stalled {
 		<-ctx.Done()
@@ -210,7 +212,7 @@ func (l *nodeLog) Read(ctx context.Context, p kafka.TopicPartition, from kafka.O
 	}
 	end := min(kafka.Offset(len(records)), from+100)
 	for i := max(0, from-2); i < end; i++ { // a batch may begin below
-		if records[i].Sequence == aborted {
+		if records[i].Sequence == aborted || erased.Has(wrote[i], i) {
 			continue
 		}
 		if err := each(&records[i]); err != nil {

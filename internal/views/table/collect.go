@@ -57,6 +57,9 @@ func (c *coordinator) collect(ctx context.Context) ([]*answer, *schema.Schema, e
 	}
 	q := request{Topic: c.topic.Hex(), Directory: c.dir, Schema: c.table.Meta.Schema(),
 		Objects: v.Kind == config.TableJSON, Values: &v, Exact: c.exact(), Rewrites: c.rewrites()}
+	for e := range img.PendingErasures() {
+		q.Erasures = max(q.Erasures, e.Offset)
+	}
 	var err error
 	if c.rules, err = v.rules(); err != nil {
 		return nil, nil, err

@@ -88,6 +88,7 @@ type coordinator struct {
 
 	rules     schema.Rules // of the last cycle
 	rewriting rewriting
+	erasing   erasing
 	recalled  bool // the leaders have looked for the schemas of split fields
 	// backlogs has the partitions that did not fit into the last files, each with answer.AtOnce of
 	// its leader.
@@ -95,7 +96,8 @@ type coordinator struct {
 
 	mu struct {
 		contain.Mutex
-		status Status
+		status  Status
+		erasing string // what the pending erasures wait for
 	}
 }
 
@@ -187,7 +189,7 @@ func (c *coordinator) run() {
 func (c *coordinator) await(began time.Time) {
 	for ended := false; !ended && c.ctx.Err() == nil; {
 		left := c.interval() - c.s.o.Clock.Now().Sub(began)
-		if left <= 0 {
+		if left <= 0 || c.erasureDue() {
 			return
 		}
 		timer := c.s.o.Clock.NewTimer(min(left, retryMax))
@@ -243,6 +245,13 @@ func (c *coordinator) cycle() (more bool, err error) {
 	c.checkFiles(ctx)
 	if err := c.endStep(ctx); err != nil {
 		return false, err
+	}
+	if err := c.erase(ctx); err != nil {
+		return false, err
+	}
+	if !Enabled(c.s.o.Metadata.Image().TopicByID(c.topic)) { // it runs only for an erasure
+		c.announce()
+		return false, nil
 	}
 	answers, columns, err := c.collect(ctx)
 	if err = cmp.Or(err, ctx.Err(), c.fenced()); err != nil { // check again: writing the files may have taken minutes

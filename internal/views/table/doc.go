@@ -18,6 +18,9 @@
 // Values with a schema are read by package typed, and package registry finds their schemas. If a
 // topic loses records, so does its table (lost.go). The undo of a deletion continues it (undo.go).
 //
+// Erased records leave the table with all its history (erased_rows.go), and the coordinator tells
+// their receipt (erased_receipt.go). The table outlives the log, so it is searched too (scan.go).
+//
 // A topic can have a second table, with the latest row of each key. The same node derives it from
 // the first one (latest.go, package latest), which records where it may lack tombstones (gaps.go).
 //

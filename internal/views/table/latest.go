@@ -175,7 +175,7 @@ func (d *deriver) work() (time.Time, error) {
 		d.on, d.tidyAt = on, d.s.o.Clock.Now()
 		d.reset()
 	}
-	behind := d.on && Enabled(t) && d.follow(t)
+	behind := d.on && runsFirst(d.s.o.Metadata.Image(), t) && d.follow(t)
 	if !d.tidyAt.IsZero() && !d.s.o.Clock.Now().Before(d.tidyAt) {
 		d.tidy()
 	}
@@ -273,6 +273,9 @@ func (d *deriver) plan(g goal) (*latest.Round, error) {
 	for _, name := range []string{offsetsProperty, vectorizedProperty} {
 		r.Properties[name] = first.Meta.Properties[name]
 	}
+	if marks := first.Meta.Properties[erasedProperty]; marks != "" {
+		r.Properties[erasedProperty] = marks
+	}
 	for p, offset := range gapsOf(first.Meta) {
 		r.Gaps[p] = int64(offset)
 	}
@@ -289,7 +292,8 @@ var errUnwanted = errors.New("the table of latest rows was turned off")
 // mayWrite returns an error if the node must not add files to the second table. A round can take
 // hours, so each of its steps asks.
 func (d *deriver) mayWrite() error {
-	if !HasLatest(d.s.o.Metadata.Image().TopicByID(d.topic)) {
+	img := d.s.o.Metadata.Image()
+	if t := img.TopicByID(d.topic); !runsFirst(img, t) || !wantsLatest(t.Config) {
 		return errUnwanted
 	}
 	return d.s.o.Fenced()

@@ -42,6 +42,12 @@ func (s *Service) build(ctx context.Context, q *request) (*answer, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The table may be done with the erasure of records that come next.
+	if q.Erasures > 0 && s.o.Metadata.Image().Offset() < q.Erasures {
+		if err := s.o.Barrier(ctx); err != nil {
+			return nil, err
+		}
+	}
 	a := &answer{Partitions: make([]span, len(q.Partitions))}
 	records := false
 	for i, p := range q.Partitions {

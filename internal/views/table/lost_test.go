@@ -101,7 +101,7 @@ func (h *history) checkStamps(t *testing.T) (removed int) {
 		t.Errorf("the topic does not have %+v", r)
 	}
 	for _, s := range last.Meta.Snapshots {
-		if s.Summary["operation"] == "overwrite" {
+		if s.Summary["operation"] == "overwrite" && h.meta.Image().Erasure(1) == nil {
 			removed++
 			if !slices.Contains(slices.Collect(maps.Values(last.Meta.Refs)), iceberg.Ref{SnapshotID: *s.ParentSnapshotID, Type: "tag"}) {
 				t.Errorf("the snapshot before records were removed has no tag: %+v", last.Meta.Refs)

@@ -23,6 +23,7 @@ import (
 	"chronik/internal/cluster/peer"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/views/table/iceberg"
 	"chronik/internal/views/table/registry"
 	"chronik/internal/views/table/schema"
@@ -37,7 +38,7 @@ type Log interface {
 	// DeletesRemovedBelow returns the offset after the last tombstone that compaction has removed.
 	DeletesRemovedBelow(kafka.TopicPartition) (kafka.Offset, error)
 	// Read calls each for about maxBytes of committed records from an offset on, and returns where
-	// to continue. A record's slices stay valid until Read returns.
+	// to continue. A record's slices stay valid until Read returns. It leaves out erased records.
 	Read(ctx context.Context, p kafka.TopicPartition, from kafka.Offset, maxBytes int, each func(*record.Record) error) (next kafka.Offset, err error)
 }
 
@@ -58,9 +59,12 @@ type Options struct {
 	}
 	// Barrier is metadata.Store.Barrier.
 	Barrier func(context.Context) error
-	Config  *config.Live
-	Bucket  bucket.Bucket
-	Log     Log
+	// ChangeErasures is that of metadata.Store. It is called only while an erasure is pending.
+	ChangeErasures func(ctx context.Context, cmd metadata.ChangeErasures, validateOnly bool) error
+
+	Config *config.Live
+	Bucket bucket.Bucket
+	Log    Log
 	// Peers is nil on a node without peers.
 	Peers peer.Endpoint
 	// Schemas is the registry for topics with chronik.table.value=registry; nil for none.
@@ -97,6 +101,7 @@ type Service struct {
 		coordinators map[kafka.TopicID]*coordinator
 		derivers     map[kafka.TopicID]*deriver
 		ends         map[kafka.TopicPartition]kafka.Offset // see End
+		orphaned     map[kafka.TopicID]string              // the results of whyOrphaned
 	}
 }
 
@@ -124,6 +129,7 @@ func New(o Options) *Service {
 func (s *Service) Run(ctx context.Context) {
 	defer s.running.Wait()
 	s.running.Go(func() { s.runErasures(ctx) })
+	s.running.Go(func() { contain.Restarting(s.o.Clock, s.watchOrphans)(ctx) })
 	cursor := s.o.Metadata.Subscribe(s.o.Metadata.Image().Offset())
 	s.assign(ctx, s.o.Metadata.Image())
 	for batch := range cursor.Batches(ctx) {
@@ -136,7 +142,7 @@ func (s *Service) Run(ctx context.Context) {
 // concernsTables reports whether the event can change which tables a node coordinates.
 func concernsTables(event metadata.Event) bool {
 	switch e := event.(type) {
-	case metadata.TopicCreated, metadata.TopicDeleted, metadata.SnapshotInstalled:
+	case metadata.TopicCreated, metadata.TopicDeleted, metadata.SnapshotInstalled, metadata.ErasuresChanged:
 		return true
 	case metadata.ConfigChanged: // may also change whether this cluster follows another one
 		return e.Resource.Type == metadata.TopicResource || e.Resource == metadata.Resource{Type: metadata.BrokerResource}
@@ -174,7 +180,12 @@ func Enabled(t *metadata.Topic) bool {
 }
 
 func (s *Service) coordinates(img *metadata.Image, t *metadata.Topic) bool {
-	return Enabled(t) && s.leads(img, t)
+	return s.leads(img, t) && runsFirst(img, t)
+}
+
+// runsFirst reports whether a topic's first table needs a coordinator. The topic may be nil.
+func runsFirst(img *metadata.Image, t *metadata.Topic) bool {
+	return Enabled(t) || len(pendingIn(img, t)) > 0
 }
 
 // leads reports whether this node would write the topic's tables.
@@ -191,10 +202,16 @@ func (s *Service) leads(img *metadata.Image, t *metadata.Topic) bool {
 
 // Directory returns the prefix of the keys of a topic's table. An undo does not change it.
 func Directory(img *metadata.Image, t *metadata.Topic) string {
-	const nameMax = 200 // an element of a key has at most 255 bytes
-	name := strings.TrimLeft(t.Name, ".")
-	return img.BucketDirectory() + "/tables/" + name[:min(len(name), nameMax)] + "-" + t.FirstID().Hex()
+	return directoryPrefix(img, t.Name) + t.FirstID().Hex()
 }
+
+func directoryPrefix(img *metadata.Image, topic string) string {
+	const nameMax = 200 // an element of a key has at most 255 bytes
+	name := strings.TrimLeft(topic, ".")
+	return tablesPrefix(img) + name[:min(len(name), nameMax)] + "-"
+}
+
+func tablesPrefix(img *metadata.Image) string { return img.BucketDirectory() + "/tables/" }
 
 // Stored returns the Directory of a topic's table; "" if the topic never had one. The table may be
 // turned off. If the bucket cannot be listed, it returns the directory, and certain is false.
@@ -237,6 +254,9 @@ func (s *Service) ClientConfig() map[string]string {
 }
 
 func (s *Service) answer(ctx context.Context, q *request) (*answer, error) {
+	if q.Ends {
+		return s.epochEnds(ctx, q)
+	}
 	if q.Recall {
 		return contain.Get(func() (*answer, error) { return s.recall(ctx, q) })
 	}
@@ -289,8 +309,10 @@ func (s *Service) Statuses() []Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []Status
-	for _, c := range s.mu.coordinators {
-		all = append(all, s.statusLocked(c))
+	for id, c := range s.mu.coordinators {
+		if Enabled(s.o.Metadata.Image().TopicByID(id)) { // otherwise it runs only for an erasure
+			all = append(all, s.statusLocked(c))
+		}
 	}
 	return all
 }
@@ -325,6 +347,10 @@ type request struct {
 	// Recall asks for the schemas of the records before the partitions' offsets instead of a file.
 	// It needs compat.ExactColumns.
 	Recall bool `json:"recall,omitempty"`
+	// Ends asks for the end of each span's epoch instead of a file. It needs compat.Erasures.
+	Ends bool `json:"ends,omitempty"`
+	// Erasures is an offset of the metadata whose erased records the file must lack.
+	Erasures metadata.Offset `json:"erasures,omitempty"`
 }
 
 // span is the part of a partition that a request or an answer concerns.
@@ -363,7 +389,11 @@ var tableRPC = peer.RPC[*request, *answer]{
 }
 
 // Replicas is the Log of a node.
-type Replicas struct{ *replica.Manager }
+type Replicas struct {
+	*replica.Manager
+	Image  func() *metadata.Image
+	Codecs *record.Codecs
+}
 
 // Bounds implements Log.
 func (r Replicas) Bounds(id kafka.TopicPartition) (start, end kafka.Offset, epoch kafka.LeaderEpoch, err error) {
@@ -411,6 +441,12 @@ func (r Replicas) Read(ctx context.Context, id kafka.TopicPartition, from kafka.
 	c, err := p.ReadCommitted(ctx, from, maxBytes)
 	if err != nil {
 		return from, err
+	}
+	if l := r.Image().Erased(id); !l.Empty() { // the log may still have them
+		eraser := format.Eraser{List: l, Filter: record.Filter{Codecs: r.Codecs}}
+		if c.Batches, err = eraser.Append(nil, c.Batches); err != nil {
+			return from, err
+		}
 	}
 	for rec, err := range c.Records(ctx) {
 		if err == nil {

@@ -9,6 +9,8 @@
 // [Table] is one version of a table, with the changes that lead to the next: [Table.Append],
 // [Table.Replace]. A table has no partitions: engines skip files by their statistics instead.
 //
+// [Table.Erase] and [Table.DeleteUnnamed] remove every trace of some rows (erase.go).
+//
 // Iceberg's paths are absolute, so a table in a copy of its bucket needs [Table.Relocate].
 //
 // A table that is derived from another one has no history, and its own rules for deleting files

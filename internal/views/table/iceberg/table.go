@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -243,6 +244,8 @@ type Change struct {
 	// Revised says that rows of earlier snapshots are gone or have other values; see
 	// [Metadata.Revision].
 	Revised bool
+
+	forgets bool // see Erase
 }
 
 // Append commits new files and returns the new version. The error is ErrLost if another writer was
@@ -274,6 +277,11 @@ func (t *Table) commit(ctx context.Context, operation string, entries []entry, k
 	if parent := next.CurrentSnapshotID; parent >= 0 {
 		s.ParentSnapshotID = &parent
 	}
+	s.Summary = summary(operation, t.Meta, entries)
+	if c.forgets {
+		entries = slices.DeleteFunc(entries, func(e entry) bool { return e.Status == deleted })
+		next.Snapshots, next.Refs = nil, map[string]Ref{}
+	}
 	list := keep
 	if len(entries) > 0 {
 		m, err := t.writeManifest(ctx, next.Schema(), &s, entries)
@@ -282,7 +290,6 @@ func (t *Table) commit(ctx context.Context, operation string, entries []entry, k
 		}
 		list = append([]manifest{m}, keep...)
 	}
-	s.Summary = summary(operation, t.Meta, entries)
 	var err error
 	if s.ManifestList, err = t.writeList(ctx, &s, list); err != nil {
 		return nil, err

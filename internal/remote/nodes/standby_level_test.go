@@ -95,6 +95,14 @@ var copiedState = map[string]leveled{
 		},
 		func(c *copying) bool { return c.view("marked").Offsets[0].Marked },
 	},
+	"Erasures": {compat.Erasures, "erasing the records that the other cluster has erased",
+		func(c *copying) {
+			c.create("customers")
+			c.write("customers", 0, 3)
+			c.erase("customers", 1)
+		},
+		func(c *copying) bool { return c.Image().HasErased() && c.Image().Erasure(1) != nil },
+	},
 	"CutOffs": {compat.CutOffs, "an election has cut off (orders)",
 		func(c *copying) {
 			id := c.Image().Topic("orders").TopicPartition(0)
@@ -117,7 +125,6 @@ var notCopied = map[string]string{
 	"about members, which reports lack":        "RunningMoves LoweredOffsets LastingMoves Departures",
 	"the controller drops it below its level":  "PasswordGenerations CredentialOrigins",
 	"it has the entries of CutOffs":            "EndedBackups",
-	"not copied yet":                           "Erasures",
 }
 
 // A new feature needs a row in copiedState, and a metadata.Sieve that holds its state back, unless

@@ -132,7 +132,9 @@ func (f *Follower) Copy(ctx context.Context) (failed []string, err error) {
 	if err := f.holdBack(ctx, c); err != nil {
 		return nil, err
 	}
-	for _, step := range []func(context.Context) error{c.config, c.access, c.topics, c.links, c.droppedTiers, c.producerIDs} {
+	for _, step := range []func(context.Context) error{
+		c.config, c.access, c.topics, c.links, c.droppedTiers, c.erasures, c.producerIDs,
+	} {
 		if err := step(ctx); err != nil {
 			return c.result.Failed, err
 		}

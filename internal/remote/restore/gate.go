@@ -88,3 +88,12 @@ func (g Gate) ChangeTokens(ctx context.Context, cmd metadata.ChangeTokens) error
 	}
 	return g.Store.ChangeTokens(ctx, cmd)
 }
+
+func (g Gate) ChangeErasures(ctx context.Context, cmd metadata.ChangeErasures, validateOnly bool) error {
+	if cmd.Copy != nil {
+		if err := g.Refuse("erasures"); err != nil {
+			return err
+		}
+	}
+	return g.Store.ChangeErasures(ctx, cmd, validateOnly)
+}

@@ -33,6 +33,7 @@ func (s *source) aboveLevel(level compat.Level) *metadata.Sieve {
 	sieve := &metadata.Sieve{Level: level}
 	if level < compat.Newest {
 		sieve.Image(s.img)
+		erasuresPass(sieve, s.img)
 		for id, offsets := range s.known.offsets {
 			backup.Group{ID: id, Offsets: offsets}.Through(sieve)
 		}

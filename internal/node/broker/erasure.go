@@ -16,6 +16,8 @@ func (b *Broker) startErasure(ctx context.Context) error {
 	})
 	checks := map[string][]erasure.Check{
 		metadata.PlaceReplicas: {replicas.Check, b.search.CheckErasure},
+		metadata.PlaceBucket:   {b.checkErasedInBucket},
+		metadata.PlaceTables:   {b.checkErasedInTables},
 	}
 	if b.bucket == nil {
 		checks[metadata.PlaceBucket] = []erasure.Check{erasure.WithoutBucket(b.id)}
@@ -28,4 +30,14 @@ func (b *Broker) startErasure(ctx context.Context) error {
 	b.run(ctx, replicas.Run)
 	b.run(ctx, receipts.Run)
 	return nil
+}
+
+func (b *Broker) checkErasedInBucket(_ context.Context, img *metadata.Image, e *metadata.Erasure) (f erasure.Finding) {
+	b.remote.DropErased(img, e)
+	f.Waiting, f.Notes = b.uploads.CheckErasure(img, e)
+	return f
+}
+
+func (b *Broker) checkErasedInTables(_ context.Context, img *metadata.Image, e *metadata.Erasure) erasure.Finding {
+	return erasure.Finding{Waiting: b.tables.CheckErasure(img, e)}
 }

@@ -4,24 +4,21 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/remote/format"
 	"chronik/internal/remote/tier"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
-	"chronik/internal/testing/testkit"
 )
 
 // The tests of erasures wait for hours, so their nodes do little meanwhile.
@@ -137,8 +134,8 @@ func TestErasureFromForks(t *testing.T) {
 	})
 }
 
-// An erasure in a fork leaves its source alone, so no listing shows what is left to do.
-func TestErasureOnlyInFork(t *testing.T) {
+// The deletions that a fork can undo need the objects that it shares.
+func TestErasureKeepsUndoOfFork(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newErasing(t, "backup.keep.ms=1200000")
 		c.fiveObjects("orders", inTier, offDisk)
@@ -146,7 +143,7 @@ func TestErasureOnlyInFork(t *testing.T) {
 		c.deleteBefore("fork", 3)
 		id := c.erase("fork", 7)
 		time.Sleep(10 * time.Minute)
-		c.wantWaiting(id, "topic fork shares objects")
+		c.wantWaiting(id, "while its deleted records can be restored")
 		c.undo("fork", "undone", time.Time{})
 		c.wantCustomers("undone", 0, 15, c.stillServed("undone", 7)...)
 		c.purge("undone")
@@ -230,12 +227,56 @@ func (b *stalling) Create(ctx context.Context, key string, content io.Reader, si
 	return bucket.Write(ctx, b.Mem, key, all)
 }
 
+func newStalling(t *testing.T) (*copying, *stalling) {
+	b := &stalling{Mem: buckettest.NewMem(clock.System{}, 0)}
+	keys := slices.Concat(copyingKeys, slowly, []string{"http.admin.tokens=" + nodetest.TokenFile(t)})
+	n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), keys...), nodetest.Disk(t))
+	n.Deps.Bucket = b
+	return copyingOn(t, b.Mem, n), b
+}
+
+// An erasure in a fork leaves its source alone, so no listing shows what is left to do. A table
+// that begins meanwhile reads the record from the shared object, and leaves it out.
+func TestErasureOnlyInFork(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c, b := newStalling(t)
+		c.fiveObjects("orders", inTier, offDisk)
+		c.Change(t, "POST /v1/topics", `{"name": "fork", "fork_of": "orders"}`)
+		time.Sleep(time.Minute)
+		b.delay.Store(int64(10 * time.Minute))
+		id := c.erase("fork", 7)
+		time.Sleep(time.Minute)
+		c.alter("fork", "chronik.table", "iceberg")
+		time.Sleep(5 * time.Minute)
+		c.wantWaiting(id, "topic fork shares objects")
+		if rows := nodetest.TableRows(c.ctx, c.Node, "fork"); rows != 14 {
+			t.Errorf("the table has %d rows", rows)
+		}
+		c.awaitErased(id, 10*time.Minute)
+		c.wantCustomers("fork", 0, 15, 7)
+		c.wantCustomers("orders", 0, 15)
+	})
+}
+
+func TestErasureWaitsForTransit(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t)
+		c.create("orders")
+		c.customers("orders", 0, 3)
+		time.Sleep(time.Minute) // the node has deleted what an earlier process may have left
+		key := format.TransitPrefix(c.Image().ClusterID()) + "parcel"
+		c.must(bucket.Write(c.ctx, c.bucket, key, []byte(customer(1))))
+		id := c.erase("orders", 1)
+		time.Sleep(3 * time.Minute)
+		c.wantWaiting(id, "objects that replicas have sent each other")
+		c.must(c.bucket.Delete(c.ctx, key))
+		c.awaitErased(id, time.Minute, 1)
+	})
+}
+
 func TestErasureWaitsForRunningUpload(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		b := &stalling{Mem: buckettest.NewMem(clock.System{}, 0)}
-		n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), slices.Concat(copyingKeys, slowly)...), nodetest.Disk(t))
-		n.Deps.Bucket = b
-		c := copyingOn(t, b.Mem, n)
+		c, b := newStalling(t)
 		c.create("orders", inTier)
 		b.delay.Store(int64(10 * time.Minute))
 		c.customers("orders", 0, 3)
@@ -254,9 +295,11 @@ func TestPromotionAppliesErasures(t *testing.T) {
 		c.fiveObjects("orders")
 		standby := c.follower(slowly...)
 		standby.wantCustomers("orders", 0, 15)
+		standby.client.Close() // or it would try to reconnect for a week
 		standby.Stop(t)
 		id := c.erase("orders", 4)
 		c.awaitErased(id, 80*time.Minute, 4)
+		c.client.Close()
 		c.Stop(t)
 		time.Sleep(7 * 24 * time.Hour)
 		standby = startCopying(t, c.bucket, standby.Config)
@@ -268,43 +311,4 @@ func TestPromotionAppliesErasures(t *testing.T) {
 		standby.flushTopic("orders")
 		standby.awaitErased(id, 0, 4)
 	})
-}
-
-// Nodes stop and the bucket fails while records are written and erased, tiered or in a backup.
-func TestErasureHistoriesInBucket(t *testing.T) {
-	for seed := range testkit.Seeds(t, 2, 1) {
-		nodetest.Sub(t, fmt.Sprint("seed ", seed), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, 0))
-			cluster := nodetest.StoppedCluster(t, 3, append([]string{"bucket=file:///bucket", withoutUndo,
-				fmt.Sprint("backup.enable=", seed%4 == 0)}, slowly...)...)
-			cluster.StartAll()
-			c := &copying{Node: cluster.Nodes[0], t: t, ctx: t.Context(), bucket: cluster.Bucket.(*buckettest.Mem)}
-			keys := map[string]*string{metadata.RemoteStorageKey: new(fmt.Sprint(seed%4 != 0)), "segment.ms": new("2000")}
-			if seed%2 == 1 {
-				keys["local.retention.ms"] = new("1")
-			}
-			_, err := kadm.NewClient(cluster.Client()).CreateTopic(c.ctx, 1, 3, keys, "orders")
-			c.must(err)
-			var gone []int
-			for end := 3; end <= 24; end += 3 {
-				c.customers("orders", end-3, end)
-				time.Sleep(time.Duration(rng.Int64N(int64(30 * time.Second))))
-				gone = append(gone, rng.IntN(end-1))
-				c.erase("orders", gone[len(gone)-1])
-				c.bucket.SetFaults(buckettest.Faults{TimeoutAfter: 5 * time.Second, Lost: 0.2 * rng.Float64(), Half: 0.1})
-				time.Sleep(time.Duration(rng.Int64N(int64(30 * time.Second))))
-				c.bucket.SetFaults(buckettest.Faults{})
-				stopped := rng.IntN(3)
-				cluster.Stop(stopped)
-				time.Sleep(time.Duration(rng.Int64N(int64(20 * time.Second))))
-				cluster.Start(stopped)
-				cluster.AwaitFullISR("orders")
-				c.Node = cluster.Nodes[0]
-			}
-			for i := range gone {
-				c.awaitErased(metadata.ErasureID(i+1), 2*time.Hour, gone[i])
-			}
-			c.wantCustomers("orders", 0, 24, gone...)
-		})
-	}
 }

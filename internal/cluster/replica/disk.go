@@ -38,6 +38,7 @@ type diskWriter interface {
 	// Append rejects an epoch older than the last one passed to StartEpoch or Follow.
 	Append(batches []byte, epoch kafka.LeaderEpoch, origin Origin) (store.Result, error)
 	AppendHeld(batches []byte, epoch kafka.LeaderEpoch, origin Origin) (store.Result, error)
+	AppendIfEnd(end kafka.Offset, batches []byte, epoch kafka.LeaderEpoch, origin Origin) (store.Result, error)
 	RequestCommit()
 	StartEpoch(ctx context.Context, epoch kafka.LeaderEpoch) error
 	Follow(epoch kafka.LeaderEpoch)

@@ -90,6 +90,10 @@ func (d *memDisk) AppendHeld(b []byte, epoch kafka.LeaderEpoch, origin Origin) (
 	return d.Append(b, epoch, origin)
 }
 
+func (d *memDisk) AppendIfEnd(kafka.Offset, []byte, kafka.LeaderEpoch, Origin) (store.Result, error) {
+	panic("conditional appends are tested with a store")
+}
+
 func (d *memDisk) Commit()        {}
 func (d *memDisk) RequestCommit() {}
 

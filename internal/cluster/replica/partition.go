@@ -390,6 +390,9 @@ type AppendRequest struct {
 	Hold *Hold
 	// Inspector, if not nil, can refuse the records of a batch FromClient.
 	Inspector record.Inspector
+	// IfEnd, if not nil, is the only log end at which the append may happen. At any other, the
+	// error is store.ErrEndMoved.
+	IfEnd *kafka.Offset
 	// ValidateOnly makes Append a dry run: it returns the error that the batches would get, and
 	// appends nothing.
 	ValidateOnly bool

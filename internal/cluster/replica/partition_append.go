@@ -66,6 +66,9 @@ func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEp
 	if err := p.checkOrder(batches, r.Order); err != nil {
 		return store.Result{}, err
 	}
+	if r.IfEnd != nil {
+		return p.disk.AppendIfEnd(*r.IfEnd, batches, epoch, r.Origin)
+	}
 	if r.Hold != nil {
 		return p.disk.AppendHeld(batches, epoch, r.Origin)
 	}

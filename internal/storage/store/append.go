@@ -46,11 +46,36 @@ func (p *Partition) AppendHeld(batches []byte, epoch kafka.LeaderEpoch, origin r
 
 func (p *Partition) appendLed(batches []byte, epoch kafka.LeaderEpoch, origin record.Origin, by appender) (Result, error) {
 	return p.append(operation{kind: opAppend}, batches, by, rankOf(origin), func(l *log.Log) (log.Placement, error) {
-		if epoch < p.fence {
-			return log.Placement{}, fmt.Errorf("append to %s in leader epoch %d, the current one is %d: %w", p.name(), epoch, p.fence, log.ErrNotAtEnd)
-		}
-		return l.Append(batches, epoch, origin)
+		return p.writeLed(l, batches, epoch, origin)
 	})
+}
+
+// ErrEndMoved is the error of AppendIfEnd for a log that ends elsewhere.
+var ErrEndMoved = kafka.ErrOffsetNotAvailable.With("the log does not end at the expected offset")
+
+// AppendIfEnd is like Append, but only if the log ends at the given offset. No other append can
+// come between the comparison and the write, so a caller that has read the log up to end knows all
+// records before its own.
+func (p *Partition) AppendIfEnd(
+	end kafka.Offset, batches []byte, epoch kafka.LeaderEpoch, origin record.Origin,
+) (Result, error) {
+	write := func(l *log.Log) (log.Placement, error) {
+		if l.LogEnd() != end {
+			return log.Placement{}, ErrEndMoved
+		}
+		return p.writeLed(l, batches, epoch, origin)
+	}
+	return p.append(operation{kind: opAppend}, batches, byLeader, rankOf(origin), write)
+}
+
+func (p *Partition) writeLed(
+	l *log.Log, batches []byte, epoch kafka.LeaderEpoch, origin record.Origin,
+) (log.Placement, error) {
+	if epoch < p.fence {
+		return log.Placement{}, fmt.Errorf("append to %s in leader epoch %d, the current one is %d: %w",
+			p.name(), epoch, p.fence, log.ErrNotAtEnd)
+	}
+	return l.Append(batches, epoch, origin)
 }
 
 // Follow ends leadership: it waits for the running append, and later appends of older epochs are

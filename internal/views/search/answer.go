@@ -27,6 +27,10 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	if err != nil {
 		return nil, kafka.ErrInvalidRequest.With("%v", err)
 	}
+	selecting, err := newSelecting(r)
+	if err != nil {
+		return nil, kafka.ErrInvalidRequest.With("the selection is invalid")
+	}
 	soon, cancel := context.WithTimeout(ctx, time.Duration(r.Millis)*time.Millisecond)
 	defer cancel()
 	late, cancelLate := context.WithTimeout(ctx, time.Duration(r.Millis)*time.Millisecond+lookUpExtra)
@@ -34,7 +38,7 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 	a := &Answer{Parts: make([]PartAnswer, len(r.Parts)), Exact: r.Exact}
 	began := s.o.Clock.Now()
 	var size atomic.Int64
-	binaryKeys := r.binaryKeys()
+	binaryKeys := r.Key.binaryForms(r.Decoders)
 	scans := make([]scan, len(r.Parts))
 	queue := make(chan *scan, len(scans))
 	for i, p := range r.Parts {
@@ -42,7 +46,7 @@ func (s *Service) answer(ctx context.Context, r *Request) (*Answer, error) {
 		scans[i] = scan{
 			s: s, q: q, ask: r, part: p, answer: &a.Parts[i], size: &size, soon: soon,
 			late: late, epochs: map[kafka.LeaderEpoch]kafka.Offset{}, window: windowFirst,
-			tally: tally, picks: r.Picks[p.Partition], binaryKeys: binaryKeys,
+			tally: tally, picks: r.Picks[p.Partition], binaryKeys: binaryKeys, selecting: selecting,
 		}
 		queue <- &scans[i]
 	}
@@ -148,15 +152,22 @@ func (c *scan) begin(ctx context.Context) (err error) {
 		return err
 	}
 	p := &c.part
-	if c.ask.Exact && p.To > max(o.LastStable, o.LogStart) { // a new leader may not know yet what is committed
-		return kafka.ErrOffsetNotAvailable.With("the committed records end at offset %d, before %d", o.LastStable, p.To)
+	c.stable = o.LastStable
+	end := o.LastStable
+	if c.selecting != nil {
+		end = o.HighWatermark
+	}
+	if c.ask.Exact && p.To > max(end, o.LogStart) { // a new leader may not know yet what is committed
+		return kafka.ErrOffsetNotAvailable.With("the committed records end at offset %d, before %d", end, p.To)
 	}
 	asked, answer := *p, *c.answer
 	if p.To < 0 {
-		p.To = o.LastStable
+		p.To = end
 	}
 	p.From = max(p.From, o.LogStart)
-	p.To = max(min(p.To, o.LastStable), p.From)
+	p.To = max(min(p.To, end), p.From)
+	inRange, _ := slices.BinarySearch(c.picks, p.To)
+	c.picks = c.picks[:inRange]
 	if c.q.Expression(p.Partition).IsNone() {
 		p.From, p.To = max(asked.From, 0), max(asked.From, 0)
 	} else {

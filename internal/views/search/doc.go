@@ -33,6 +33,11 @@
 // asking node adds them up in bounded memory (pass.go). The value of one key is a search for the
 // newest match in each partition (key.go).
 //
+// # Selections
+//
+// An erasure asks for the positions of all records with certain keys or fields, aborted ones
+// included (select.go, and select_scan.go on the leaders).
+//
 // Start reading at service.go, then search.go (the node that receives the request), answer.go and
 // scan.go (the leaders), and indexer.go.
 package search

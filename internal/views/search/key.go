@@ -67,20 +67,24 @@ func (s *Service) queryFor(k *Key, with Decoders) string {
 	return q
 }
 
-// binaryKeys returns the bytes that the request's key can stand for if its type is guessed.
-func (r *Request) binaryKeys() [][]byte {
-	if r.Key == nil || cmp.Or(r.Decoders.Key, display.Auto) != display.Auto {
+// binaryForms returns the bytes that a key, which may be nil, can stand for if its type is guessed.
+func (k *Key) binaryForms(with Decoders) [][]byte {
+	if k == nil || cmp.Or(with.Key, display.Auto) != display.Auto {
 		return nil
 	}
-	return display.Auto.Spellings(string(r.Key.Text))
+	return display.Auto.Spellings(string(k.Text))
 }
 
 // hasKey reports whether the record that was decoded last has the request's key, if there is one.
 // A query is not enough: key=a also matches the key ["a","b"].
 func (c *scan) hasKey(v *record.View) bool {
-	k := c.ask.Key
-	if k == nil || v.Key == nil {
-		return k == nil
+	return c.ask.Key == nil || c.isKey(v, c.ask.Key, c.binaryKeys)
+}
+
+// isKey is like hasKey, for any key and its binary forms.
+func (c *scan) isKey(v *record.View, k *Key, binaryForms [][]byte) bool {
+	if v.Key == nil {
+		return false
 	}
 	var reading display.Reading
 	c.shown, reading = appendShown(c.shown[:0], c.ask.Decoders.Key, v.Key, c.decoder.json[serde.Key])
@@ -91,7 +95,7 @@ func (c *scan) hasKey(v *record.View) bool {
 		return err == nil && slices.ContainsFunc(k.JSON, func(form string) bool { return sameJSON(c.shown, form) })
 	}
 	return reading.Err == nil && bytes.Equal(c.shown, k.Text) ||
-		slices.ContainsFunc(c.binaryKeys, func(data []byte) bool { return bytes.Equal(data, v.Key) })
+		slices.ContainsFunc(binaryForms, func(data []byte) bool { return bytes.Equal(data, v.Key) })
 }
 
 // Get returns the last record of a key in each partition of one topic, the current one first. It

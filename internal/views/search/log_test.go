@@ -117,6 +117,17 @@ func (l *fakeLog) Log() (store.Reader, error) {
 
 func (d disk) EpochForOffset(offset kafka.Offset) kafka.LeaderEpoch { return d.l.epochOf(offset) }
 
+func (d disk) AbortedTransactions(from, to kafka.Offset) (found []log.AbortedTransaction, _ error) {
+	d.l.mu.Lock()
+	defer d.l.mu.Unlock()
+	for _, a := range d.l.aborted {
+		if a.LastOffset >= max(from, d.l.localStart()) && a.FirstOffset < to {
+			found = append(found, a)
+		}
+	}
+	return found, nil
+}
+
 func (d disk) CompactedBelow() kafka.Offset {
 	d.l.mu.Lock()
 	defer d.l.mu.Unlock()

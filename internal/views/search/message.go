@@ -18,6 +18,9 @@ import (
 // NoTime stands for no limit in Since.
 const NoTime = math.MinInt64
 
+// endOfTime stands for no limit in Until.
+const endOfTime = math.MaxInt64
+
 // Request asks a node to search partitions that it leads.
 type Request struct {
 	Query  string `json:"query"`
@@ -38,6 +41,9 @@ type Request struct {
 	// Picks selects records by their sorted offsets in each partition. It requires Oldest.
 	Picks map[int32][]kafka.Offset `json:"picks,omitempty"`
 	Tally *Tally                   `json:"tally,omitempty"` // requires Oldest
+
+	// Selection asks for matches instead of records. It requires Oldest, and cluster level 19.
+	Selection *Selection `json:"selection,omitempty"`
 }
 
 // Tally asks for rows that summarize the matching records (see row), instead of the records.
@@ -108,6 +114,10 @@ type PartAnswer struct {
 	// Undecodable is the number of searched records whose fields could not be read. Releases before
 	// 0.18.0 leave it out.
 	Undecodable int64 `json:"undecodable,omitempty"`
+
+	// Matches answer a Selection. Waits means that the next one may be in an open transaction.
+	Matches []Match `json:"matches,omitempty"`
+	Waits   bool    `json:"waits,omitempty"`
 }
 
 // Missing is a range of offsets that could not be searched.

@@ -10,7 +10,6 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/replica"
-	"chronik/internal/storage/log"
 	"chronik/internal/views/search/index"
 	"chronik/internal/views/search/query"
 )
@@ -47,7 +46,10 @@ type scan struct {
 	picks []kafka.Offset // of Request.Picks
 	shown []byte         // memory for hasKey
 
-	binaryKeys  [][]byte       // of Request.binaryKeys
+	selecting *selecting   // nil unless the request has a Selection
+	stable    kafka.Offset // the last stable offset when the scan began
+
+	binaryKeys  [][]byte       // the binary forms of Request.Key
 	undecodable []kafka.Offset // the undecodable records of the current read
 
 	readers chan *reader
@@ -115,6 +117,9 @@ func (c *scan) step(ctx context.Context) error {
 }
 
 func (c *scan) enough() bool {
+	if c.answer.Waits {
+		return true
+	}
 	return len(c.answer.Records) >= c.ask.Limit || c.size.Load() >= int64(c.ask.Bytes) || c.soon.Err() != nil
 }
 
@@ -158,6 +163,9 @@ func (c *scan) next(ctx context.Context, from, to kafka.Offset) error {
 	if c.tally != nil {
 		read = c.count
 	}
+	if c.selecting != nil {
+		read = c.locate
+	}
 	bytes, err := read(ctx, from, to)
 	switch {
 	case err != nil:
@@ -179,7 +187,9 @@ func (c *scan) indexed(ctx context.Context, file indexFile, from, to kafka.Offse
 	}
 	if err != nil {
 		c.ignore(file)
-		c.s.indexFailed(c.part.id(), file, err)
+		if !errors.Is(err, errAborted) {
+			c.s.indexFailed(c.part.id(), file, err)
+		}
 		return nil
 	}
 	for _, r := range ranges {
@@ -223,6 +233,9 @@ func (c *scan) matching(file indexFile, from, to kafka.Offset) ([]offsets, error
 	defer func() { _ = r.Close() }()
 	if r.Partition != c.part.id() || r.Start != file.start || r.End != file.end || r.Epoch != file.epoch {
 		return nil, index.ErrDamaged
+	}
+	if c.selecting != nil && c.mayLackAborted(r) {
+		return nil, errAborted
 	}
 	unsure, err := c.decoder.unsure(c.soon, r)
 	if err != nil {
@@ -338,6 +351,7 @@ func (c *scan) batches(ctx context.Context, from, to kafka.Offset, visit func(re
 	wake := make(chan struct{}, 1)
 	for again := false; ; again = true {
 		c.r.backward = backward
+		c.r.all, c.r.stable = c.selecting != nil, c.stable
 		c.r.scan.Query, c.r.scan.Partition, c.r.since = c.q, c.part.Partition, c.ask.Since
 		c.r.scan.Undecodable = c.noteUndecodable
 		next, err := c.r.read(ctx, c.log, from, to, int(c.bytes*float64(to-from)), wake, visit)
@@ -390,87 +404,5 @@ func (c *scan) unreadable(from, to kafka.Offset, err error) (noted bool, _ error
 		return false, nil
 	}
 	c.answer.Missing = append(c.answer.Missing, Missing{Partition: c.part.Partition, From: from, To: to, Reason: err.Error()})
-	return true, nil
-}
-
-// reader reads committed batches of a log. It reuses its memory.
-type reader struct {
-	codecs  *record.Codecs
-	batch   []byte
-	since   int64 // leave out batches whose records are all older
-	scan    query.Scanner
-	staged  staged
-	aborted record.AbortFilter[log.AbortedTransaction]
-
-	backward replica.Backward // see replica.FetchRequest
-}
-
-// Sizes of single reads, in bytes. With the largest size, the records are still in the processor's
-// cache when they are compared.
-const (
-	readMin = 64 << 10
-	readMax = 512 << 10
-)
-
-// read calls visit for the batches with records in [from, to), which must be below the last stable
-// offset, with their decompressed records. It leaves out markers and aborted transactions. The
-// batches are valid during the call. Reading ends if visit returns false.
-//
-// read does not wait for the bucket: after errBucket, continue at next when wake is signalled.
-// expected is the probable size of the range in bytes, which keeps read from fetching much more.
-func (r *reader) read(ctx context.Context, l Log, from, to kafka.Offset, expected int,
-	wake chan<- struct{}, visit func(b record.Batch, data []byte) bool) (next kafka.Offset, _ error) {
-	for from < to && ctx.Err() == nil {
-		res, err := l.Fetch(replica.FetchRequest{From: from, MaxBytes: min(readMax, max(readMin, expected)),
-			MinOneBatch: true, Isolation: replica.ReadCommitted,
-			LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch, Wake: wake, Backward: r.backward})
-		if err != nil {
-			return from, err
-		}
-		if res.Pending {
-			res.Records.Release()
-			return from, errBucket
-		}
-		r.batch, err = res.Records.AppendTo(r.batch[:0])
-		res.Records.Release()
-		if err != nil {
-			return from, err
-		}
-		expected -= len(r.batch)
-		if more, err := r.batches(ctx, r.batch, from, to, res.Aborted, visit); err != nil || !more {
-			return from, err
-		}
-		if res.Next <= from {
-			return from, kafka.ErrOffsetNotAvailable.With("no committed records from offset %d on", from)
-		}
-		from = res.Next
-	}
-	return from, ctx.Err()
-}
-
-func (r *reader) batches(ctx context.Context, all []byte, from, to kafka.Offset, aborted []log.AbortedTransaction,
-	visit func(record.Batch, []byte) bool) (more bool, err error) {
-	var buffer record.Buffer
-	defer buffer.Release()
-	r.aborted.Reset(aborted)
-	for b, err := range record.Batches(all) {
-		switch {
-		case err != nil:
-			return false, err
-		case b.NextOffset() <= from || b.Control() || b.MaxTimestamp() < r.since || r.aborted.Aborts(b):
-			continue
-		case b.BaseOffset() >= to:
-			return false, nil
-		case !b.VerifyCRC():
-			return false, kafka.ErrCorruptMessage.With("the batch at offset %d is damaged", b.BaseOffset())
-		}
-		data, err := r.codecs.Borrow(ctx, &buffer, b, 0)
-		if err != nil {
-			return false, err
-		}
-		if !visit(b, data) {
-			return false, nil
-		}
-	}
 	return true, nil
 }

@@ -82,6 +82,8 @@ type running struct {
 	key   *Key
 	picks map[int32][]kafka.Offset
 	pass  *pass
+
+	selection *Selection
 }
 
 // partition is a partition in a search.
@@ -99,6 +101,10 @@ type partition struct {
 
 	undecodable int64
 	dropped     kafka.Offset // the first match, in the order of the search, beyond the limits; -1 if none
+
+	matches    []Match // of a selection
+	matchBytes int
+	waitsSince time.Time // when the selection began to wait for an open transaction; zero if it does not
 }
 
 // ErrBusy is returned if too many searches are in progress.
@@ -215,7 +221,7 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 	q := &Request{
 		Query: r.Query, Since: r.Since, Until: r.Until, Oldest: r.Oldest, Limit: r.limit, Decoders: r.Decoders,
 		Bytes: r.s.callBytes, Millis: int(r.s.callTime.Milliseconds()),
-		Exact: r.exact, Key: r.key, Picks: r.picks,
+		Exact: r.exact, Key: r.key, Picks: r.picks, Selection: r.selection,
 	}
 	if r.pass != nil {
 		q.Tally = &r.pass.Tally
@@ -247,12 +253,14 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 	}
 	stalled := true
 	for i, p := range parts {
-		if a := &answer.Parts[i]; a.Error != "" {
-			p.take(a)
+		a := &answer.Parts[i]
+		p.take(a)
+		p.takeMatches(a, now)
+		if a.Error != "" {
 			p.fail(failureOf(leader, a.Error), now, false)
 		} else {
-			p.heard, progress = now, true
-			p.take(a)
+			p.heard = now
+			progress = progress || !a.Waits
 		}
 		stalled = stalled && !p.done && p.left == q.Parts[i]
 	}

@@ -121,16 +121,24 @@ func (t *Totals) addSchema(u SchemaUse) {
 	}
 }
 
-// count is like read, for a tally. Records leave the remaining range at the moment when they are
-// counted. So every record counts once, wherever the scan stops and whichever node continues it.
-func (c *scan) count(ctx context.Context, from, to kafka.Offset) (size int, err error) {
+// count is like read, for a tally.
+func (c *scan) count(ctx context.Context, from, to kafka.Offset) (int, error) {
+	return c.consume(ctx, from, to, c.countPart)
+}
+
+// consume passes the batches in [from, to) to take, which removes the records from the remaining
+// range at the moment when it adds them to the answer. So every record counts once, wherever the
+// scan stops and whichever node continues it.
+func (c *scan) consume(
+	ctx context.Context, from, to kafka.Offset, take func(b record.Batch, data []byte, end kafka.Offset) error,
+) (size int, err error) {
 	c.advance(from, from, false)
 	var invalid error
 	stopped := false
 	err = c.batches(ctx, from, to, func(b record.Batch, data []byte) bool {
 		size += len(b)
 		for end := min(b.NextOffset(), to); c.part.From < end && invalid == nil && !stopped; {
-			invalid = c.countPart(b, data, end)
+			invalid = take(b, data, end)
 			stopped = c.enough()
 		}
 		return invalid == nil && !stopped

@@ -29,7 +29,7 @@ var withoutJSON = exceptions{
 var withoutDryRun = exceptions{
 	"it only reads": "list, describe, status, show, get, check, diff, example, export, lag, dead, why, watch, " +
 		"find-hanging, may-stop, may-shrink, dump, verify, search, trace, explain, audit, health, acl super, " +
-		"version, completion, man, help",
+		"erasures, version, completion, man, help",
 	"it adds or sets something": "start, dev, produce, create, add, allow, deny, set, password, on, flush, " +
 		"advertise, subscribe, publish, cert",
 	"it moves the offsets of a group only by consuming":  "consume",

@@ -22,7 +22,7 @@ const helpColumns = 80
 // tasks group the top-level commands, in the help and in docs/reference/commands.md.
 var tasks = []struct{ title, commands string }{
 	{"Run nodes", "start dev"},
-	{"Topics and records", "topic produce consume get search trace delete-key"},
+	{"Topics and records", "topic produce consume get search trace delete-key erase erasures"},
 	{"Schemas", "schema"},
 	{"Cluster state as a file", "apply export"},
 	{"Groups and transactions", "group queue txn"},

@@ -144,6 +144,8 @@ func commands() []*cobra.Command {
 		search.TraceCommand(),
 		search.GetCommand(),
 		search.DeleteKeyCommand(),
+		search.EraseCommand(),
+		search.ErasuresCommand(),
 		schema.Command(),
 		apply.Command(),
 		apply.ExportCommand(),

@@ -36,6 +36,7 @@
 //   - inproc: a client of Kafka's API inside the node
 //   - producer, deadletter: write the records of HTTP clients, and the dead letters of share groups
 //   - records: reads pages, exports and streams of records
+//   - erase: finds the records of an erasure, and starts it
 //   - admin: changes topics, groups, users, ACLs and quotas, for commands and routes
 //   - retention: computes which records a change of configuration deletes
 //   - protection: refuses a start that would leave a secured node open

@@ -45,7 +45,7 @@ var border = map[string]bool{
 
 	// Requests.
 	"node/admin": true, "node/deadletter": true, "node/http": true, "node/inproc": true, "node/producer": true,
-	"node/protection": true, "node/records": true, "node/retention": true,
+	"node/erase": true, "node/protection": true, "node/records": true, "node/retention": true,
 	"node/kafka/delegation": true, "node/kafka/kafkaapi": true,
 	"node/kafka/listener/authenticate.go": true, "node/kafka/listener/call.go": true, "node/kafka/listener/panics.go": true,
 	"node/kafka/listener/read.go": true, "node/kafka/listener/unsupported.go": true, "node/kafka/listener/write.go": true,

@@ -1,6 +1,7 @@
 package output
 
 import (
+	"cmp"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -56,6 +57,15 @@ func (d *Decoders) Choice() (c decoder.Choice) {
 func (d *Decoders) Guess() {
 	d.key.guess = d.Choice().Key == ""
 	d.value.guess = d.Choice().Value == ""
+}
+
+// KeyDecoders returns the decoders for a command without these flags. They guess, unless key names
+// a decoder for the keys.
+func KeyDecoders(key string) *Decoders {
+	return &Decoders{
+		key:   partDecoder{part: "key", name: cmp.Or(key, string(decoder.Registry)), guess: key == ""},
+		value: partDecoder{part: "value", name: string(decoder.Registry), guess: true},
+	}
 }
 
 // UseSchemas reports, for keys and for values, whether the chosen decoder needs them decoded with

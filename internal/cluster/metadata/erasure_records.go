@@ -94,8 +94,33 @@ func (f *fold) erasuresChanged(m *pb.ErasuresChanged) {
 func (f *fold) erasureStarted(e *Erasure) {
 	e.Time, e.Offset = f.time, f.img.offset
 	e.Places = waitingPlaces()
+	parts := f.img.withInherited(e.Partitions)
+	e.Partitions = nil
+	f.img.extend(e, parts)
+}
+
+// Heirs returns the sorted names of the further topics from which an erasure of these offsets would
+// take records, because they are forks or were restored.
+func (img *Image) Heirs(requested []ErasedPartition) (names []string) {
+	parts := img.withInherited(requested)
+	for _, p := range requested {
+		if p.Offsets.List().Count() == parts[p.Partition].Count() {
+			delete(parts, p.Partition)
+		}
+	}
+	for id := range parts {
+		if t := img.TopicByID(id.Topic); t != nil {
+			names = append(names, t.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// withInherited returns the offsets of an erasure, and those that other topics have taken of them.
+func (img *Image) withInherited(requested []ErasedPartition) map[kafka.TopicPartition]erased.List {
 	parts := map[kafka.TopicPartition]erased.List{}
-	heirs := f.img.heirs()
+	heirs := img.heirs()
 	var spread func(kafka.TopicPartition, erased.List)
 	spread = func(id kafka.TopicPartition, offsets erased.List) {
 		if parts[id].Covers(offsets) {
@@ -103,14 +128,13 @@ func (f *fold) erasureStarted(e *Erasure) {
 		}
 		parts[id] = parts[id].With(offsets)
 		for _, heir := range heirs[id.Topic] {
-			spread(heir.TopicPartition(id.Partition), offsets.Clip(0, f.img.inheritedEnd(heir, id)))
+			spread(heir.TopicPartition(id.Partition), offsets.Clip(0, img.inheritedEnd(heir, id)))
 		}
 	}
-	for _, p := range e.Partitions {
+	for _, p := range requested {
 		spread(p.Partition, p.Offsets.List())
 	}
-	e.Partitions = nil
-	f.img.extend(e, parts)
+	return parts
 }
 
 func waitingPlaces() (places []ErasurePlace) {

@@ -96,7 +96,8 @@ const (
 
 	OwnEpoch Method = 100 // call: when the node last registered at its address; any level, like Fitness
 
-	CheckErasures Method = 101 // call: which copies of erased records the node still has; from level 19 on
+	CheckErasures   Method = 101 // call: which copies of erased records the node still has; from level 19 on
+	WriteTombstones Method = 110 // call: to a partition leader, for the keys of an erasure; from level 19 on
 )
 
 // methods has the names of all methods.
@@ -173,6 +174,7 @@ var methods = map[Method]string{
 	RecoveryEnd:        "RecoveryEnd",
 	OwnEpoch:           "OwnEpoch",
 	CheckErasures:      "CheckErasures",
+	WriteTombstones:    "WriteTombstones",
 }
 
 func (m Method) String() string {

@@ -38,6 +38,7 @@ import (
 	"chronik/internal/coord/share"
 	"chronik/internal/coord/txn"
 	"chronik/internal/node/deadletter"
+	"chronik/internal/node/erase"
 	"chronik/internal/node/http/schemaapi"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/inproc"
@@ -193,6 +194,7 @@ type Broker struct {
 	standby      *standby.Service   // nil without a bucket
 	linked       *link.Service
 	search       *search.Service
+	erase        *erase.Service
 	letters      *deadletter.Writer
 	tables       *table.Service
 

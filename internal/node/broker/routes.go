@@ -43,7 +43,9 @@ func (b *Broker) features(cluster *clusterapi.API, reader *records.Service, rate
 	moves := &moveapi.API{Node: n, Balancer: b.balancer}
 	topics := &topicapi.API{Node: n, Replicas: b.replicas, Rates: rates, Resize: moves.Resize}
 	access := &accessapi.API{Node: n}
-	content := &recordapi.API{Node: n, Records: reader, Search: b.search, Schemas: b.schemas, Bounds: b.bounds}
+	content := &recordapi.API{
+		Node: n, Records: reader, Search: b.search, Schemas: b.schemas, Bounds: b.bounds, Erase: b.erase,
+	}
 	groups := &groupapi.API{
 		Node: n, Groups: b.groups, Transactions: b.txns, Bounds: b.bounds, ShareLeaders: b.shareLeaders, Retention: b.retention.Load(),
 		Shares: b.shares, Skipper: b.skipper, ReaderOf: content.ReaderOf,

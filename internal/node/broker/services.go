@@ -62,6 +62,7 @@ var services = []struct {
 	{startingListeners, (*Broker).startShares},
 	{startingListeners, (*Broker).startTables},
 	{startingListeners, (*Broker).startSearch},
+	{startingListeners, (*Broker).startErase},
 	{startingListeners, (*Broker).startTokenSweep},
 	{startingListeners, (*Broker).watchRivals},
 	{startingListeners, (*Broker).startForecasts},

@@ -24,6 +24,7 @@ type trial struct {
 	// kept has the records that must remain, apart from those that previews have announced.
 	kept        map[string]topicLog
 	announced   *api.Loss // the sum of the previews; nil if there was none
+	erased      string    // the key of an accepted erasure
 	deleted     bool      // a step that deletes was accepted
 	lostBackups bool      // a preview has announced the deletion of backups
 
@@ -71,6 +72,7 @@ func (t *trial) run(s step) {
 	t.compareAnswers()
 	if t.isAccepted() && t.mayChange() {
 		t.deleted = t.deleted || t.deletes
+		t.erased = cmp.Or(t.erases, t.erased)
 		t.probe()
 		t.settle()
 		if loss := previews[ways[0]].result.Loss; loss.Deletes() && t.scope == ofCluster {

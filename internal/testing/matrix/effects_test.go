@@ -29,6 +29,9 @@ func (t *trial) lostRecords() string {
 				return fmt.Sprintf("%s cannot be read: %v", name, now.err)
 			}
 			for _, r := range now.lacks(kept.records, kept.compacted || t.deleted && now.compacted) {
+				if t.erased != "" && r.key == t.erased {
+					continue
+				}
 				if below := !now.exists || r.offset < now.starts[r.partition]; !t.deleted || !below || name != s.topic {
 					unexpected = append(unexpected, fmt.Sprint(name, "/", r))
 				}

@@ -29,6 +29,7 @@ type step struct {
 	changes bool   // the effect depends on the kind
 	deletes bool   // the step may delete a topic, its backup, or its first records
 	copies  string // this topic has all records of the subject afterwards
+	erases  string // the records with this key may go
 	repairs bool   // if accepted, the step must be audited, although [facts] may not show it
 	probes  bool   // a record is produced afterwards, which makes a setting take effect
 }

@@ -83,6 +83,7 @@ var consoleExtras = map[string]string{
 	"acl-add":         "permission=allow&operations=read&topics={topic}",
 	"backup":          "directory={cluster}",
 	"dead-retry":      "do=all",
+	"erase":           "keys=k0&topics={topic}",
 	"group-reset":     "position=start",
 	"group-set":       "key=consumer.session.timeout.ms&value=50000",
 	"group-unset":     "key=consumer.session.timeout.ms",

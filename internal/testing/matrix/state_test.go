@@ -111,6 +111,11 @@ func (w *world) metadataFacts(img *metadata.Image) facts {
 	for _, deleted := range undo.Restorable(img) {
 		f.note("yes", "restorable %s", deleted.Name)
 	}
+	for e := range img.Erasures() {
+		for _, topic := range e.Topics {
+			f.note("yes", "erasure in %s", topic.Name)
+		}
+	}
 	for link := range img.Links() {
 		f.note(fmt.Sprint("paused ", link.Paused, ", topics ", link.Topics), "link %s", link.Name)
 	}

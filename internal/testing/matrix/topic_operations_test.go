@@ -143,6 +143,13 @@ var recordOperations = []*operation{
 	}),
 	onTopic("verify", step{command: "verify --topic {topic} --duration 1s --rate 10", changes: true}),
 	onTopic("delete a key", step{command: "delete-key {topic} k0", removes: "value {topic}/0 k0"}),
+	onTopic("erase a key",
+		step{
+			http: `POST /v1/erasures {"keys": ["k0"], "topics": ["{topic}"]}`, command: "erase --key k0 --topic {topic}",
+			erases: "k0", removes: "value {topic}/0 k0",
+		},
+		step{http: "GET /v1/erasures/{erasure}", command: "erasures {erasure}"},
+	),
 	onTopic("read",
 		step{command: "consume {topic} --from start --until end"},
 		step{command: "consume {topic} --from @1h --until end --format json --isolation uncommitted"},

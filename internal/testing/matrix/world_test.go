@@ -245,7 +245,7 @@ func (s *subject) expand(text string) string {
 	values := []string{
 		"{name}", s.name, "{user}", s.name, "{link}", s.name, "{group}", s.group(), "{id}", s.name + "-writer",
 		"{topic}", s.topic, "{table}", s.topic, "{subject}", strings.TrimSuffix(s.name, controls) + "-value",
-		"{partition}", "0", "{offset}", "4", "{part}", "value", "{node}", "2", "{namespace}", "topics",
+		"{partition}", "0", "{offset}", "4", "{part}", "value", "{node}", "2", "{namespace}", "topics", "{erasure}", "1",
 		"{cluster}", cluster, "{level}", level, "{address}", address, "{http}", http, "{source}", source,
 	}
 	for pair := range slices.Chunk(values, 2) {

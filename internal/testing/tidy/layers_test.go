@@ -27,7 +27,7 @@ var wings = []struct {
 	{"views", "search table"},
 	{"node", "http/api observe/refused observe/history observe/traffic observe/telemetry observe/timeline observe/forecast observe/health records " +
 		"observe/auditlog kafka/delegation auth protection kafka/quota kafka/intake kafka/kafkaapi admin retention kafka/listener " +
-		"inproc producer deadletter http/restproxy http/console observe/lag observe/metrics http/signon http/web http/openapi " +
+		"inproc producer deadletter erase http/restproxy http/console observe/lag observe/metrics http/signon http/web http/openapi " +
 		"http/clusterapi http/moveapi http/topicapi http/accessapi http/groupapi http/clientapi http/subjectapi http/recordapi " +
 		"http/linkapi http/bucketapi http/rackapi http/tableapi http/diagnosis http/schemaapi http/nodes survivors broker"},
 	{"cli", "exit output process input connect problems fetch subject state devcluster secure takeover " +

@@ -151,43 +151,49 @@ func (c Client) Open(ctx context.Context, path string) (io.ReadCloser, error) {
 // Change sends a request that changes the cluster, with body as JSON unless it is nil. While the
 // node is [Busy], it tries again for as long as it would wait for a response, so that a script can
 // pause many groups at once.
-func (c Client) Change(ctx context.Context, method, path string, body any) (ResultView, error) {
+func (c Client) Change(ctx context.Context, method, path string, body any) (result ResultView, err error) {
+	err = c.ChangeInto(ctx, method, path, body, &result)
+	return result, err
+}
+
+// ChangeInto is like Change, for a route with another response.
+func (c Client) ChangeInto(ctx context.Context, method, path string, body, result any) error {
 	deadline := time.Now().Add(max(headerTimeout, c.Patience))
 	for {
-		result, err := c.changeOnce(ctx, method, path, body)
+		err := c.changeOnce(ctx, method, path, body, result)
 		busy := Status(err) == http.StatusServiceUnavailable && strings.HasPrefix(err.Error(), Busy)
 		if !busy || time.Now().After(deadline) {
-			return result, err
+			return err
 		}
 		time.Sleep(busyPause) // if ctx ends meanwhile, the next attempt fails
 	}
 }
 
-func (c Client) changeOnce(ctx context.Context, method, path string, body any) (result ResultView, err error) {
+func (c Client) changeOnce(ctx context.Context, method, path string, body, result any) (err error) {
 	var text []byte
 	if body != nil {
 		if text, err = json.Marshal(body); err != nil {
-			return result, err
+			return err
 		}
 	}
 	req, err := http.NewRequestWithContext(ctx, method, c.URL()+path, bytes.NewReader(text))
 	if err != nil {
-		return result, err
+		return err
 	}
 	req.Header.Set("Content-Type", "application/json")
 	req.GetBody = nil // a redirect must not carry secrets to another host
 	resp, err := c.do(req)
 	if err != nil {
-		return result, fmt.Errorf("%s %s: %w", method, req.URL, unwrapURL(err))
+		return fmt.Errorf("%s %s: %w", method, req.URL, unwrapURL(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusCreated {
-		return result, c.refusal(resp)
+		return c.refusal(resp)
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&result); err != nil {
-		return result, fmt.Errorf("decode the response of %s: %w", req.URL, err)
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(result); err != nil {
+		return fmt.Errorf("decode the response of %s: %w", req.URL, err)
 	}
-	return result, nil
+	return nil
 }
 
 // Events streams events and calls each with the JSON of every [EventView]. It starts behind the

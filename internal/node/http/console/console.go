@@ -254,7 +254,7 @@ func allRoutes() []route {
 	return slices.Concat(
 		overviewRoutes(), nodeRoutes(), topicRoutes(), recordRoutes(), produceRoutes(), groupRoutes(),
 		explainRoutes(), readerRoutes(), queueRoutes(), schemaRoutes(), tableRoutes(), bucketRoutes(), linkRoutes(), accessRoutes(),
-		configRoutes(),
+		configRoutes(), eraseRoutes(),
 	)
 }
 

@@ -25,6 +25,7 @@ func tracePage(r *request) (*page, error) {
 		*recordList
 		Key, Query, Since, Until string
 		Asked                    bool
+		Erase                    *eraseOffer // nil if the visitor may not erase
 	}{
 		recordList: newRecordList(r), Key: r.param("key"), Query: r.param("q"),
 		Since: r.when("since"), Until: r.when("until"),
@@ -50,6 +51,9 @@ func tracePage(r *request) (*page, error) {
 		p.Status = statusOf(view.Err)
 	} else {
 		p.Command = searchCommand("trace", append(timeFlags(view.Since, view.Until), view.Look.flags(view.Rows...)...), query)
+	}
+	if view.Err == nil && r.may("erase") {
+		view.Erase = offerErasure(view.Key, view.Query, view.Since+view.Until != "", view.recordList)
 	}
 	return p, nil
 }

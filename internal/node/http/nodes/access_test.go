@@ -20,6 +20,7 @@ func requestOf(route string) (method, path, body string) {
 	method, path, _ = strings.Cut(route, " ")
 	path = strings.NewReplacer("{topic}", "payroll", "{table}", "payroll", "{namespace}", "topics", "{partition}", "0", "{node}", "1", "{offset}", "0", "{part}", "value", "{group}", "g", "{id}", "g").Replace(path)
 	path = strings.Replace(path, "{subject}", "payroll-value", 1)
+	path = strings.Replace(path, "{erasure}", "1", 1)
 	if method != http.MethodGet {
 		path += "?dry_run=true"
 	}
@@ -33,6 +34,7 @@ func requestOf(route string) (method, path, body string) {
 		"POST /v1/topics": `{"name": "new"}`, "PATCH /v1/topics/{topic}": `{"partitions": 2}`, "PUT /v1/moves/{topic}/{partition}": `{"to": [1]}`,
 		"POST /v1/subjects":            `{"subject": "new", "schema": "\"int\""}`,
 		"POST /v1/topics/{topic}/copy": `{"partition": 0, "offset": 0, "to": "payroll"}`,
+		"POST /v1/erasures":            `{"keys": ["absent"], "topics": ["payroll"]}`,
 		"PATCH /v1/rebalance":          `{"enabled": false}`, "PATCH /v1/cluster": `{"level": 1}`, "POST /v1/audit": "{}",
 	}[route]
 }

@@ -232,6 +232,16 @@ var operations = map[string]operation{
 	"GET /v1/search":            {summary: "The records of topics that match a query, the newest first", response: api.SearchView{}, errors: []int{400, 401, 403, 404}, query: searchParameters},
 	"GET /v1/trace": {summary: "The records of all topics that match a query, such as those of a key, in the order of their timestamps", response: api.SearchView{},
 		errors: []int{400, 401, 403, 404}, query: searchParameters},
+	"POST /v1/erasures": {summary: "Find records, and erase them from all topics, backups and tables", body: api.NewErasure{},
+		response: api.ErasurePlan{}, complete: func(g *generator, responses object) {
+			content := object{"application/json": object{"schema": g.schema(api.ErasurePlan{})}}
+			responses["201"] = object{"description": "The erasure has started.", "content": content}
+		}},
+	"GET /v1/erasures": {summary: "The receipts of erasures, the newest first", response: api.ErasuresView{}, errors: []int{400},
+		query: []parameter{
+			{"before", "integer", "Continue here: the field next of the previous page."},
+			{"limit", "integer", "The maximum number of receipts, 1 to 1000; 100 by default."}}},
+	"GET /v1/erasures/{erasure}": {summary: "The receipt of an erasure", response: api.ErasureView{}, errors: []int{400, 404}},
 	"POST /v1/topics/{topic}/records": {summary: "Produce records, and wait until they are durable", body: api.NewRecord{},
 		response: api.ProducedView{}, problem: api.ProducedView{}, errors: []int{422}, query: []parameter{
 			{"format", "string", "json, or raw if the whole body is the value of one record."},
@@ -417,7 +427,7 @@ func (g *generator) operation(method, path string, o operation) object {
 	var parameters []object
 	for _, name := range regexp.MustCompile(`\{(\w+)\}`).FindAllStringSubmatch(path, -1) {
 		kind := "string"
-		if name[1] == "node" || name[1] == "partition" || name[1] == "offset" {
+		if name[1] == "node" || name[1] == "partition" || name[1] == "offset" || name[1] == "erasure" {
 			kind = "integer"
 		}
 		parameters = append(parameters, object{"name": name[1], "in": "path", "required": true, "schema": object{"type": kind}})

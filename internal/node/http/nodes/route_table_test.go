@@ -84,6 +84,8 @@ var routeRows = []routeRow{
 		"GET /v1/topics/TOPIC/count, GET /v1/topics/TOPIC/latest, GET /v1/topics/TOPIC/latest/export", "read"},
 	{"[produce records](http-records.md#produce)", "POST /v1/topics/TOPIC/records", "change"},
 	{"[copy records](http-records.md#copy)", "POST /v1/topics/TOPIC/copy", "read change"},
+	{"[erase records](erasure.md#over-http)", "POST /v1/erasures", "read change"},
+	{"", "GET /v1/erasures, GET /v1/erasures/ERASURE", "view"},
 	{"use [Confluent's REST Proxy](http-records.md#confluents-rest-proxy)", "POST /topics/*, POST /v3/clusters/*", "change"},
 	{"", "GET /topics, GET /v3/clusters*", "view"},
 	{"", "GET /topics/TOPIC", "topic"},

@@ -21,6 +21,7 @@ import (
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/serde"
+	"chronik/internal/node/erase"
 	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/restproxy"
 	"chronik/internal/node/http/subjectapi"
@@ -36,6 +37,7 @@ type API struct {
 	Search  *search.Service
 	Schemas *schemas.Service
 	Bounds  *bounds.Finder
+	Erase   *erase.Service
 
 	followers streamCounts
 	writes    writes
@@ -50,7 +52,7 @@ func (a *API) Feature() web.Feature {
 			Handle: func(r *web.Request) (any, error) { return a.search(r, trace) }}
 	}
 	a.writes.init(a.Memory)
-	return web.Feature{Metrics: a.collect, Dialect: proxyDialect(), Routes: []web.Route{
+	return web.Feature{Metrics: a.collect, Dialect: proxyDialect(), Routes: append([]web.Route{
 		a.read("GET /v1/topics/{topic}/records", pages, PageParameters, (*recordsRequest).page),
 		a.read("GET /v1/topics/{topic}/records/{partition}/{offset}", pages, RecordParameters, (*recordsRequest).one),
 		a.read("GET /v1/topics/{topic}/records/{partition}/{offset}/{part}", pages, "isolation", (*recordsRequest).raw),
@@ -74,7 +76,7 @@ func (a *API) Feature() web.Feature {
 		{Pattern: "GET /v3/clusters", Access: web.PerResource, Stage: web.MetadataOpen, Handle: a.proxyClusters},
 		{Pattern: "GET /v3/clusters/{cluster}", Access: web.PerResource, Stage: web.MetadataOpen, Handle: a.proxyClusters},
 		{Pattern: "/v3/", Stage: web.Listening, Handle: noProxyRoute},
-	}}
+	}, a.erasureRoutes()...)}
 }
 
 const (

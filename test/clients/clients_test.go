@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/node/http/api"
 	"chronik/internal/testing/testkit"
 	"chronik/test/lib/node"
 )
@@ -26,6 +27,7 @@ func broker(t *testing.T) string {
 	}
 	n := node.New(t, t.TempDir(), "--set", "log.cleaner.backoff.ms=200")
 	n.Start()
+	ownNodes.Store(n.Kafka, api.Client{Addr: n.HTTP})
 	t.Cleanup(func() {
 		if err := n.Stop(); err != nil {
 			t.Errorf("the node did not stop cleanly: %v", err)

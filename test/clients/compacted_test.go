@@ -17,15 +17,18 @@ import (
 	"chronik/internal/testing/txntest"
 )
 
+// largeValue is the size of a value of which two do not fit into a segment.
+const largeValue = 600_000
+
 // compacted creates the topic PREFIX-compacted, and waits until compaction has finished with it. It
 // returns the records that remain, as KEY:SIZE; the size of a tombstone is -1.
 //
 // The topic has several segments, with tombstones and with committed and aborted transactions. Each
 // segment has empty batches in a row, in its middle and at its end, because compaction keeps the
-// header of each producer's last batch.
+// header of each producer's last batch. Erased records follow; see addErased.
 func compacted(t *testing.T, addr, prefix string) (want []string) {
 	t.Helper()
-	const segments, large = 4, 600_000 // two large records do not fit into a segment
+	const segments = 4
 	ctx, topic := testkit.Context(t, 5*time.Minute), prefix+"-compacted"
 	config := map[string]*string{
 		"cleanup.policy": new("compact"), "segment.bytes": new("1048576"), "min.cleanable.dirty.ratio": new("0"),
@@ -53,7 +56,7 @@ func compacted(t *testing.T, addr, prefix string) (want []string) {
 		}
 	}
 	for i := range segments {
-		send(plain, fmt.Sprint("large-", i), large, true)
+		send(plain, fmt.Sprint("large-", i), largeValue, true)
 		send(plain, fmt.Sprint("deleted-", i), 2, false)
 		transactional := client(t, addr, txntest.InTurn(i).Producer(fmt.Sprint(topic, "-", i), options...)...)
 		for _, commit := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
@@ -69,19 +72,21 @@ func compacted(t *testing.T, addr, prefix string) (want []string) {
 		send(plain, fmt.Sprint("deleted-", i), -1, true)
 		emptyBatches()
 	}
-	send(plain, "large", large, true)
+	send(plain, "large", largeValue, true)
 	send(plain, "busy", 4, true)
-	send(plain, "last", large, true)
+	send(plain, "last", largeValue, true)
 	for got := []string(nil); !slices.Equal(got, want); time.Sleep(100 * time.Millisecond) {
-		got = readCompacted(t, ctx, addr, topic, kgo.ReadUncommitted())
+		got = readCompacted(t, ctx, addr, topic, kgo.ReadUncommitted(), want)
 	}
-	return want
+	return addErased(t, ctx, addr, topic, want)
 }
 
-// compactedEnv is like compacted, but returns the environment variable for a client's program.
+// compactedEnv is like compacted with addLateRecord, but returns the environment variable for a
+// client's program.
 func compactedEnv(t *testing.T, addr, prefix string) []string {
 	t.Helper()
-	return []string{"COMPACTED=" + strings.Join(compacted(t, addr, prefix), " ")}
+	want := addLateRecord(t, addr, prefix+"-compacted", compacted(t, addr, prefix))
+	return []string{"COMPACTED=" + strings.Join(want, " ")}
 }
 
 func keyAndSize(r *kgo.Record) string {
@@ -91,12 +96,14 @@ func keyAndSize(r *kgo.Record) string {
 	return fmt.Sprintf("%s:%d", r.Key, len(r.Value))
 }
 
-// readCompacted reads such a topic up to its last record.
-func readCompacted(t *testing.T, ctx context.Context, addr, topic string, level kgo.IsolationLevel) (got []string) {
+// readCompacted reads such a topic up to the last of the wanted records.
+func readCompacted(
+	t *testing.T, ctx context.Context, addr, topic string, level kgo.IsolationLevel, want []string,
+) (got []string) {
 	t.Helper()
 	c := client(t, addr, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(level))
 	defer c.Close()
-	for len(got) == 0 || !strings.HasPrefix(got[len(got)-1], "last:") {
+	for len(got) == 0 || got[len(got)-1] != want[len(want)-1] {
 		fetches := c.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
 			t.Fatalf("%s has not been compacted, or cannot be read after %q: %v", topic, got, err)

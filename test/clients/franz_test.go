@@ -113,8 +113,9 @@ func TestFranz(t *testing.T) {
 	})
 	franzSeekAndErrors(t, ctx, addr, prefix, admin, want)
 	t.Run("compacted topic", func(t *testing.T) {
-		want, ctx := compacted(t, addr, prefix), testkit.Context(t, 3*time.Minute)
-		if got := readCompacted(t, ctx, addr, prefix+"-compacted", kgo.ReadCommitted()); !slices.Equal(got, want) {
+		topic, ctx := prefix+"-compacted", testkit.Context(t, 3*time.Minute)
+		want := addLateRecord(t, addr, topic, compacted(t, addr, prefix))
+		if got := readCompacted(t, ctx, addr, topic, kgo.ReadCommitted(), want); !slices.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})

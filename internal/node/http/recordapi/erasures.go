@@ -28,9 +28,8 @@ const (
 	erasingMax   = 4 // maximum concurrent searches for erasures
 )
 
-// beyondReach ends the notes of each receipt.
-const beyondReach = "chronik cannot reach the copies of consumers and other clusters, snapshots of disks, " +
-	"or versions and copies of the bucket's objects"
+// beyondReach ends the notes of each receipt. The bucket's check adds its own.
+const beyondReach = "chronik cannot reach the copies of consumers and other clusters, or snapshots of disks"
 
 // erasureRoutes take their selectors in the body, since proxies log URLs.
 func (a *API) erasureRoutes() []web.Route {

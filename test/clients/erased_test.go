@@ -81,7 +81,7 @@ func addLateRecord(t *testing.T, addr, topic string, want []string) []string {
 	if !own {
 		return want
 	}
-	read := must(bytesSent(t.Context(), web.(api.Client), topic))(t)
+	read := must(bytesOut(t.Context(), web.(api.Client), topic))(t)
 	for _, r := range want {
 		_, size, _ := strings.Cut(r, ":")
 		read += must(strconv.ParseFloat(size, 64))(t)
@@ -92,7 +92,7 @@ func addLateRecord(t *testing.T, addr, topic string, want []string) []string {
 	waiting.Go(func() {
 		ctx := t.Context()
 		for clock.Pause(ctx, 300*time.Millisecond) == nil {
-			if sent, _ := bytesSent(ctx, web.(api.Client), topic); sent >= read-largeValue/2 { // less what gzip saves
+			if sent, _ := bytesOut(ctx, web.(api.Client), topic); sent >= read-largeValue/2 { // less what gzip saves
 				break
 			}
 		}
@@ -106,7 +106,7 @@ func addLateRecord(t *testing.T, addr, topic string, want []string) []string {
 	return append(slices.Clip(want), keyAndSize(late))
 }
 
-func bytesSent(ctx context.Context, web api.Client, topic string) (float64, error) {
+func bytesOut(ctx context.Context, web api.Client, topic string) (float64, error) {
 	body, err := web.Open(ctx, "/metrics")
 	if err != nil {
 		return 0, err

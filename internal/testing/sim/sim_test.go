@@ -43,6 +43,7 @@ var scenarios = []scenario{
 	{"TestProtection", RunProtection, 4, uint64(len(firstChanges))},
 	{"TestUndo", RunUndo, 3, 1},
 	{"TestErasure", RunErasure, 24, 2},
+	{"TestReceipts", RunReceipts, 4, 3},
 	{"TestLink", RunLink, 3, 1},
 	{"TestMistakes", RunMistakes, 1, 24},
 	{"TestTables", RunTables, 4, 1},
@@ -75,6 +76,7 @@ func TestProtection(t *testing.T)     { runSeeds(t) }
 func TestHistories(t *testing.T)      { runSeeds(t) }
 func TestUndo(t *testing.T)           { runSeeds(t) }
 func TestErasure(t *testing.T)        { runSeeds(t) }
+func TestReceipts(t *testing.T)       { runSeeds(t) }
 func TestLink(t *testing.T)           { runSeeds(t) }
 func TestMistakes(t *testing.T)       { runSeeds(t) }
 func TestTables(t *testing.T)         { runSeeds(t) }

@@ -183,10 +183,11 @@ func (r *Replicas) inLog(ctx context.Context, img *metadata.Image, e *metadata.E
 		return "the replica is damaged, and is repaired first; see chronik audit"
 	case !slices.Contains(meta.ISR, r.o.Node): // the records may be on their way to it
 		return "the replica is not in sync yet"
-	case meta.Tier != nil && (meta.Tier.Loading || meta.Tier.Refills):
+	case meta.Tier != nil && meta.Tier.Loading:
 		return "the replica is still loading records from the bucket"
 	}
-	if waiting := disk.Unerased(img.Erased(id)); waiting != "" {
+	// Only the erasure's own offsets count, or a stream of later ones would hold it up for ever.
+	if waiting := disk.Unerased(e.Offsets(id)); waiting != "" {
 		return waiting
 	}
 	if p.Config().CleanupPolicy.Compact && len(meta.Replicas) > 1 {

@@ -29,6 +29,7 @@ type erasing struct {
 	id       kafka.TopicPartition
 	producer *kgo.Client
 	secrets  []erased.Range
+	last     metadata.ErasureID
 }
 
 func newErasing(t *testing.T, config map[string]*string, set ...string) *erasing {
@@ -51,6 +52,17 @@ func (c *erasing) image() *metadata.Image { return c.up().Controller.Image() }
 // follower returns the index of a node that does not lead the partition.
 func (c *erasing) follower() int { return int(c.image().Partition(c.id).Leader) % 3 }
 
+// faultyFollower restarts a follower on a disk that takes faults.
+func (c *erasing) faultyFollower() (id int32, faults *vfstest.Fault) {
+	i := c.follower()
+	faults = vfstest.NewFault(c.Disks[i], c.up().Deps.Clock)
+	c.Stop(i)
+	c.Prepare = func(n *nodetest.Node) { n.Deps.FS = faults }
+	c.Start(i)
+	c.AwaitFullISR("orders")
+	return int32(i + 1), faults
+}
+
 // write produces one batch, whose keys are its values, and notes the offsets of the secret.
 func (c *erasing) write(values ...string) {
 	var records []*kgo.Record
@@ -66,8 +78,9 @@ func (c *erasing) write(values ...string) {
 }
 
 func (c *erasing) erase() {
+	c.last++
 	part := metadata.ErasedPartition{Partition: c.id, Offsets: erased.ListOf(c.secrets...).Pack()}
-	erase := &metadata.Erase{Request: [16]byte{1}, Partitions: []metadata.ErasedPartition{part}}
+	erase := &metadata.Erase{Request: [16]byte{byte(c.last)}, Partitions: []metadata.ErasedPartition{part}}
 	if err := c.up().Controller.ChangeErasures(c.t.Context(), metadata.ChangeErasures{Erase: erase}, false); err != nil {
 		c.t.Fatal(err)
 	}
@@ -77,7 +90,7 @@ func (c *erasing) erase() {
 func (c *erasing) await(text string) {
 	c.t.Helper()
 	for deadline := time.Now().Add(3 * time.Minute); ; time.Sleep(200 * time.Millisecond) {
-		e := c.image().Erasure(1)
+		e := c.image().Erasure(c.last)
 		switch {
 		case text == "" && e.Complete(), text != "" && strings.Contains(e.Places[0].Waiting, text):
 			return
@@ -154,17 +167,81 @@ func TestErasureWaitsForEveryCopy(t *testing.T) {
 	})
 }
 
-func TestErasureLeavesTheWALOfAFormerReplica(t *testing.T) {
+func TestErasureWaitsForAFormerReplica(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newErasing(t, nil)
+		former, faults := c.faultyFollower()
 		c.write(secret)
-		leader := int32(c.image().Partition(c.id).Leader)
-		move := kadm.AlterPartitionAssignmentsReq{"orders": {0: {leader}}}
+		if err := c.Nodes[former-1].Store.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		end := faults.Add(vfstest.Rule{Op: vfstest.OpRemove, Path: c.id.String(), Hang: true})
+		defer end()
+		move := kadm.AlterPartitionAssignmentsReq{"orders": {0: {former%3 + 1}}}
 		if _, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move); err != nil {
 			t.Fatal(err)
 		}
 		c.erase()
+		c.await("former replica")
+		end()
 		c.wantErased()
+	})
+}
+
+// The replica has no copy, but one may be on its way.
+func TestErasureWaitsForAReplicaThatIsBehind(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, nil)
+		_, faults := c.faultyFollower()
+		end := faults.Add(vfstest.Rule{Op: vfstest.OpCreate, Path: c.id.String(), Err: syscall.EMFILE})
+		c.write(secret)
+		c.erase()
+		c.await("not in sync")
+		end()
+		c.wantErased()
+	})
+}
+
+// A repair may take the erased record from another replica, wherever the damage is.
+func TestErasureWaitsForADamagedReplica(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, nil)
+		c.write("first")
+		for _, n := range c.Nodes {
+			if _, err := n.Store.Partition(c.id).Seal(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.write(secret)
+		id := c.image().Partition(c.id).Leader
+		move := kadm.AlterPartitionAssignmentsReq{"orders": {0: {int32(id)}}}
+		if _, err := kadm.NewClient(c.Client()).AlterPartitionAssignments(t.Context(), move); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if err := c.Nodes[id-1].Store.Partition(c.id).MarkDamaged(0, 1, "a test"); err != nil {
+			t.Fatal(err)
+		}
+		c.erase()
+		c.await("the replica is damaged")
+	})
+}
+
+func TestErasureIsNotHeldUpByAnother(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, nil)
+		_, faults := c.faultyFollower()
+		c.write(secret)
+		c.erase()
+		c.await("")
+		faults.Add(vfstest.Rule{Op: vfstest.OpCreate, Path: ".cleaned", Err: syscall.ENOSPC})
+		first := c.secrets
+		c.write(secret)
+		c.erase()
+		c.await("no room")
+		c.secrets = first
+		c.erase()
+		c.await("")
 	})
 }
 
@@ -174,12 +251,7 @@ func TestErasureWaitsForRoomAndIsNoDifference(t *testing.T) {
 		c := newErasing(t, nil)
 		c.write("first", secret, "second")
 		c.write(secret)
-		faults := vfstest.NewFault(c.Disks[c.follower()], c.up().Deps.Clock)
-		full := c.follower()
-		c.Stop(full)
-		c.Prepare = func(n *nodetest.Node) { n.Deps.FS = faults }
-		c.Start(full)
-		c.AwaitFullISR("orders")
+		_, faults := c.faultyFollower()
 		end := faults.Add(vfstest.Rule{Op: vfstest.OpCreate, Path: ".cleaned", Err: syscall.ENOSPC})
 		c.erase()
 		c.await("no room for a copy of the segment")

@@ -52,34 +52,40 @@ type suspect struct {
 	offsets erased.List
 }
 
+// unproven returns the listed offsets of a segment that it is not proven to lack, and its proof.
+func (l *Log) unproven(s *segment, list erased.List) (x suspect, old *erasedProof) {
+	l.mu.Lock()
+	x, old = suspect{s: s, proof: erasedProof{list, l.mu.generation, s.end}}, s.erased
+	l.mu.Unlock()
+	if old == nil || old.generation != x.proof.generation || old.end != x.proof.end {
+		x.offsets = list.Clip(s.base, x.proof.end)
+		return x, nil
+	}
+	x.offsets = old.lacks(list, s.base)
+	return x, old
+}
+
 // suspects returns the segments that are not proven to match a list, oldest first.
 func (l *Log) suspects(list erased.List) (all []suspect) {
 	for _, s := range l.allSegments() {
-		l.mu.Lock()
-		old, next := s.erased, erasedProof{list, l.mu.generation, s.end}
-		l.mu.Unlock()
-		if !list.Overlaps(s.base, next.end) {
-			l.setProof(s, old, nil) // so that it does not keep an old list in memory
-			continue
-		}
-		known := old
-		if old == nil || old.generation != next.generation || old.end != next.end {
-			known = &erasedProof{end: next.end}
-		}
-		if offsets := known.lacks(list, s.base); !offsets.Empty() {
-			all = append(all, suspect{s, next, offsets})
-		} else if !old.list.Same(list) && list.Covers(old.list.Clip(s.base, next.end)) {
-			l.setProof(s, old, &next)
+		if x, _ := l.unproven(s, list); !x.offsets.Empty() {
+			all = append(all, x)
 		}
 	}
 	return all
 }
 
-func (l *Log) setProof(s *segment, old, next *erasedProof) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if s.erased == old {
-		s.erased = next
+// RenewProofs restates the proofs that hold for the partition's newest list in its terms. Then they
+// keep no older list in memory, and take no time to compare.
+func (l *Log) RenewProofs(list erased.List) {
+	for _, s := range l.allSegments() {
+		x, old := l.unproven(s, list)
+		if old == nil || old.list.Same(list) || !x.offsets.Empty() {
+			continue
+		}
+		l.mu.Lock()
+		s.erased = new(x.proof)
+		l.mu.Unlock()
 	}
 }
 

@@ -54,6 +54,7 @@ func (e *Eraser) prepareListed(p Partition, list erased.List) (end kafka.Offset,
 	if err != nil {
 		return 0, err
 	}
+	l.RenewProofs(list)
 	if _, end = l.Unerased(list); end == 0 {
 		return 0, nil
 	}

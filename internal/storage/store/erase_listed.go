@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/erased"
@@ -95,6 +96,10 @@ func (s *Store) EraseLogged(below Logged) (gone bool) {
 	return false
 }
 
+// hurryInterval is the least time between two attempts on a busy node, where each costs producers a
+// new file or a checkpoint. Erasures that are pending together share them.
+const hurryInterval = 5 * time.Second
+
 // pauseErasing waits for eraseInterval, and serves EraseLogged meanwhile.
 func (s *Store) pauseErasing() {
 	e := &s.erasure
@@ -103,9 +108,11 @@ func (s *Store) pauseErasing() {
 	for {
 		select {
 		case <-e.hurry:
-			if below := wal.LSN(e.urgent.Load()); s.wal.Holds(below) {
-				e.below = max(e.below, below)
-				s.eraseWAL(e.wary <= 0 && s.written.Load()-e.written < quietBytes)
+			below, now := wal.LSN(e.urgent.Load()), s.o.Clock.Now()
+			quiet := e.wary <= 0 && s.written.Load()-e.written < quietBytes
+			if s.wal.Holds(below) && (quiet || now.Sub(e.hurried).Abs() >= hurryInterval) {
+				e.below, e.hurried = max(e.below, below), now
+				s.eraseWAL(quiet)
 			}
 		case <-timer.C():
 			return

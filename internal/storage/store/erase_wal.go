@@ -41,8 +41,9 @@ type walErasure struct {
 	waited time.Duration // since below was set
 	rest   time.Duration // until a quiet node may give up preallocated files again
 
-	urgent atomic.Uint64 // the LSN below which records must not wait; see EraseLogged
-	hurry  chan struct{}
+	urgent  atomic.Uint64 // the LSN below which records must not wait; see EraseLogged
+	hurry   chan struct{}
+	hurried time.Time // the last attempt for urgent
 
 	// A checkpoint that cannot write a segment stops the node, so none comes early after a failure.
 	appendFailed atomic.Bool

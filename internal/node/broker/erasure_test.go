@@ -309,10 +309,10 @@ func TestErasureRemovesValuesThatOnlyFollowersHave(t *testing.T) {
 		nodetest.MustProduce(t, c.producer, &kgo.Record{Topic: "orders", Key: []byte(secret)})
 		c.erase()
 		c.await("")
-		for i, n := range c.Nodes {
-			l, _ := n.Store.Partition(c.id).Log()
-			if batches, _, err := l.ReadCopy(nil, 0, 1<<20, 3, true); err != nil || strings.Count(string(batches), secret) != 1 {
-				t.Errorf("node %d has more than the tombstone: %q, %v", i+1, batches, err)
+		for i, disk := range c.Disks {
+			files, err := vfstest.ReadFiles(disk, path.Join("/data/partitions", c.id.String()))
+			if n := strings.Count(fmt.Sprintf("%s", files), secret); err != nil || n != 1 {
+				t.Errorf("node %d has the secret %d times, not only in the tombstone: %v", i+1, n, err)
 			}
 		}
 	})

@@ -126,8 +126,8 @@ func PhraseIn(field text.FieldName, words []string, prefix string, test Test) Ex
 	return e
 }
 
-// NumberIn matches records whose field passes the test, and is either a JSON number or a decimal
-// string with the value of number, or a text that asText matches.
+// NumberIn matches records whose field passes the test, and is either a JSON number with the value
+// of the decimal number, or a text that asText matches.
 func NumberIn(field text.FieldName, number string, asText Expression, test Test) Expression {
 	forms := []Expression{asText}
 	if n, ok := text.NumberOf([]byte(number)); ok {

@@ -136,8 +136,8 @@ func (f *Filter) Add(s *text.Splitter) {
 	for i := range s.Fields {
 		field := &s.Fields[i]
 		f.add(uint64(field.Name))
-		if value := s.TextOf(field); field.Bare || text.IsDecimal(value) {
-			f.addNumber(field.Name, value)
+		if field.Bare {
+			f.addNumber(field.Name, s.TextOf(field))
 		}
 		if field.Name == text.Value {
 			continue // the filter has these words only without their field; see rare

@@ -174,7 +174,7 @@ func TestNumbersByValue(t *testing.T) {
 		values = append(values, `{"n":`+n+`}`)
 	}
 	expect(t, values, map[string]string{
-		"n:5": "0 4 5 6 8 9", "n:5.0": "0 4 5 8 9", "n:-5": "1 6 7", "n:12.50": "3", "n:25": "",
+		"n:5": "0 4 5 6 8 9", "n:5.0": "0 4 5 9", "n:-5": "1 6 7", "n:12.50": "3", "n:25": "",
 		"NOT n:5": "1 2 3 7 10",
 		"n=5":     "0 4 5 8 9", `n="5"`: "0 8", `n:"5"`: "0 1 2 3 4 6 7 8", "n:(12.5 OR 5.25)": "2 3",
 		"n:9007199254740992": "", "n:9007199254740993": "10",
@@ -200,7 +200,8 @@ func TestDecimalStrings(t *testing.T) {
 		values = append(values, `{"amount":"`+n+`"}`)
 	}
 	expect(t, values, map[string]string{
-		"amount:5": "0 5 11", "amount:12.5": "2", "amount:12": "", "amount:99": "", "amount:0.50": "4",
+		"amount:5": "0 5 11", "amount:12.50": "2", "amount:12": "", "amount:99": "", "amount:0.5": "4",
+		"amount:12.5": "", "amount:12.5..12.5": "2", "amount:-5": "1 11",
 		"amount:4917": "6 7", "amount:01234": "8", "amount:1234": "9", "amount:100000": "", "amount:1e5": "10",
 		`amount:"5"`: "0 1 3 4 5 11", "amount=5": "0", "amount=12.5": "", "99": "3",
 	})
@@ -208,15 +209,22 @@ func TestDecimalStrings(t *testing.T) {
 	expect(t, []string{"-5"}, map[string]string{"value:5": "0"})
 }
 
-func TestVersionsAreNoDecimals(t *testing.T) {
+// A string's value only narrows what its words find, so the release "1.10" is not 1.1.
+func TestDecimalStringsNeedTheWords(t *testing.T) {
 	var values []string
 	for _, n := range []string{`"1.1"`, `"1.10"`, `"2.0"`, `"1.2"`, `1.10`} {
-		values = append(values, fmt.Sprintf(`{"version":%s,"appVersion":%[1]s,"conversion":%[1]s}`, n))
+		values = append(values, fmt.Sprintf(`{"release":%s}`, n))
 	}
 	expect(t, values, map[string]string{
-		"version:1.1": "0 4", "version:1.10": "1 4", "version:2": "2", "NOT version:1.1": "1 2 3",
-		"appVersion:1.1": "0 4", "conversion:1.1": "0 1 4",
+		"release:1.1": "0 4", "release:1.10": "1 4", "release:2": "2", "NOT release:1.1": "1 2 3",
 	})
+	q, err := Parse("price:19.9", decoder.Choice{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if hints := fmt.Sprint(q.HintsAfter(false)); !strings.Contains(hints, "price:19.9..19.9") || q.HintsAfter(true) != nil {
+		t.Errorf("the hints are %s without a result, and %s with one", hints, q.HintsAfter(true))
+	}
 }
 
 func TestJSONInsideStrings(t *testing.T) {

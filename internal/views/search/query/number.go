@@ -1,9 +1,7 @@
 package query
 
 import (
-	"bytes"
 	"regexp"
-	"strings"
 	"sync"
 
 	"chronik/internal/views/search/index"
@@ -15,12 +13,9 @@ import (
 type byValue struct {
 	value  between
 	asText textCondition
-	// decimals makes strings such as "12.5" count as numbers, as the cells of an imported CSV file.
+	// decimals requires the value of a string such as "12.5" too, as in a cell of an imported CSV
+	// file. The value alone is not enough, because the release "1.10" is not 1.1.
 	decimals bool
-	// padded is set if the query has leading zeros. The postcode 01234 is not the string "1234".
-	padded bool
-	// version is set if such a string must also have the query's words: release 1.10 is not 1.1.
-	version bool
 }
 
 // textCondition is a condition on the text of a field.
@@ -44,20 +39,10 @@ func (f *fieldOf) number(operator byte, given string, asText func(text.FieldName
 	if !ok {
 		return nil
 	}
-	digits := strings.TrimLeft(given, "+-")
-	padded := len(digits) > 1 && digits[0] == '0' && '0' <= digits[1] && digits[1] <= '9'
 	return f.on(func(field text.FieldName) condition {
 		value := between{field: field, name: f.name, low: b, high: b}
-		return &byValue{
-			value: value, asText: asText(field), decimals: operator == ':', padded: padded, version: f.isVersion(),
-		}
+		return &byValue{value: value, asText: asText(field), decimals: operator == ':'}
 	})
-}
-
-// isVersion reports whether a field has a name such as version or appVersion. Nothing else tells
-// the version "1.10" from the price "1.10".
-func (f *fieldOf) isVersion() bool {
-	return bytes.Contains(f.name, []byte("version")) && !bytes.Contains(f.name, []byte("conversion"))
 }
 
 func (n *byValue) matches(s *text.Splitter, _ int32) bool {
@@ -73,8 +58,8 @@ func (n *byValue) holds(s *text.Splitter, f *text.Field) bool {
 	switch value := s.TextOf(f); {
 	case f.Bare:
 		return n.value.has(value)
-	case n.decimals && text.IsDecimal(value):
-		return !n.padded && n.value.has(value) && (!n.version || n.asText.holds(s, f))
+	case n.decimals && text.IsDecimal(value) && !n.value.has(value):
+		return false
 	}
 	return n.asText.holds(s, f)
 }

@@ -48,7 +48,7 @@ func Parse(query string, decoders decoder.Choice) (*Query, error) {
 		return nil, p.fail(p.at, "there is no opening parenthesis for this one; quote text with parentheses: \"f(x)\"")
 	}
 	q := newQuery(root)
-	q.hints, q.spaced, q.leads = p.hints, p.spaced, hidingLeads(query)
+	q.hints, q.guesses, q.leads = p.hints, p.guesses, hidingLeads(query)
 	q.documents = p.documents
 	q.readsValue = p.readsValue
 	return q, nil
@@ -64,14 +64,14 @@ func CheckLength(query string) error {
 }
 
 type parser struct {
-	text   string
-	at     int
-	depth  int
-	terms  int
-	field  string // the field name and colon before the parentheses that enclose the current position
-	name   fieldOf
-	hints  []string
-	spaced []string // see Query
+	text    string
+	at      int
+	depth   int
+	terms   int
+	field   string // the field name and colon before the parentheses that enclose the current position
+	name    fieldOf
+	hints   []string
+	guesses []string // see Query
 
 	documents  []text.FieldName // see Query
 	readsValue bool

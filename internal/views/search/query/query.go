@@ -24,7 +24,7 @@ type Query struct {
 	// fieldsOnly is set if the words of records are not needed.
 	fieldsOnly bool
 	hints      []string
-	spaced     []string // hints about field names that may have a space
+	guesses    []string // hints for a search that finds nothing
 	// documents has text.Key and text.Value if the query names fields in them.
 	documents  []text.FieldName
 	readsValue bool
@@ -198,7 +198,7 @@ func (q *Query) HintsAfter(found bool) []string {
 	if found {
 		return q.hints
 	}
-	return slices.Concat(q.hints, q.spaced)
+	return slices.Concat(q.hints, q.guesses)
 }
 
 func (p *parser) hint(format string, args ...any) {
@@ -234,6 +234,9 @@ func (p *parser) doubtValue(name, given string) {
 		p.hint("in text, %q also finds %s; for only this number, write %s:%[1]s..%[1]s", given, rest, name)
 	case isNegated || strings.HasPrefix(given, "!"):
 		p.hint("%q finds records with %s; to exclude them, write NOT %s:%[2]s", given, rest, name)
+	case isNumber && strings.Contains(given, ".") && len(p.guesses) < hintsMax:
+		p.guesses = append(p.guesses, fmt.Sprintf("%s does not find strings with more or fewer zeros at the end; "+
+			"to compare them by value, write %s:%[1]s..%[1]s", given, name))
 	}
 }
 
@@ -243,7 +246,7 @@ func (p *parser) doubtField(name string) {
 	if i := strings.IndexAny(rest, " \t\r\n()"); i >= 0 {
 		rest = rest[:i]
 	}
-	if words := wordsBefore().FindStringSubmatch(p.text[:p.at-len(name)]); words != nil && len(p.spaced) < hintsMax {
+	if words := wordsBefore().FindStringSubmatch(p.text[:p.at-len(name)]); words != nil && len(p.guesses) < hintsMax {
 		p.doubtSpace(strings.Fields(words[1]), name, rest)
 	}
 	last := len(name) - 1
@@ -273,7 +276,7 @@ func (p *parser) doubtSpace(words []string, name, rest string) {
 		rest = rest[:1] + "…"
 	}
 	if len(words) > 0 {
-		p.spaced = append(p.spaced, fmt.Sprintf("the field's name is read as %s; if it has a space, quote it: \"%s %[1]s\"%[3]s",
+		p.guesses = append(p.guesses, fmt.Sprintf("the field's name is read as %s; if it has a space, quote it: \"%s %[1]s\"%[3]s",
 			name, strings.Join(words, " "), rest))
 	}
 }

@@ -138,6 +138,7 @@ type reading struct {
 	ids        map[string]kadm.TopicID // topic IDs by name; set with --share
 	idsChecked time.Time
 	pipe       *os.File // the output, if it is a pipe; see pipe.go
+	lap        lap
 }
 
 // pollMax is how long to wait for records before checking why none arrive.

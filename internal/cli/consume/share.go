@@ -133,10 +133,16 @@ func (r *reading) takeShared(ctx context.Context, fetches kgo.Fetches) (done boo
 		}
 		r.note("%v", h.lost) // this happens after a leader change, for example
 	}
+	if err == nil && !done { // after a pause, the pipe has a record, and new ones would only wait
+		err = h.awaitReader(ctx, 0)
+	}
 	if err == nil && !done && r.pipe != nil {
 		_, err = drained(r.pipe, 0) // without a reader, another fetch would only use up deliveries
 	}
 	switch {
+	case errors.Is(err, syscall.EPIPE) && h.blind:
+		r.note("the output was closed after %s, which count as done even if nothing has read them; "+
+			"-n takes a number of records", human.Count(r.printed, "record"))
 	case errors.Is(err, syscall.EPIPE):
 		r.note("the output was closed after %s; those count as done, and the others stay in the queue",
 			human.Count(r.printed, "record"))

@@ -147,3 +147,33 @@ func TestQueueConsumePrintsNoJobsWhoseLocksAreLost(t *testing.T) {
 		})
 	}
 }
+
+// The pause ends in time although the worker holds jobs, and takes longer for one than the pause waits.
+func TestQueuePauseStopsASlowWorkerInAPipe(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr := workersNode(t)
+		harness.RunSteps(t, addr, []harness.Step{{Stdin: "a\nb\nc\nd\n", Args: "produce jobs"}})
+		read, end := pipeline(t, "consume jobs --share -g workers")
+		work := func() (got string) {
+			for range 5 {
+				got += read()
+				time.Sleep(10 * time.Second)
+			}
+			return got
+		}
+		time.Sleep(10 * time.Second)
+		for range 7 { // more often than a job has attempts
+			harness.RunSteps(t, addr, []harness.Step{{Args: "group pause workers"}, {Args: "group resume workers"}})
+			time.Sleep(time.Second)
+		}
+		harness.RunSteps(t, addr, []harness.Step{{Args: "group pause workers"}})
+		if got := work(); got != "a\n" {
+			t.Errorf("in the pause, the worker got %q", got)
+		}
+		harness.RunSteps(t, addr, []harness.Step{{Args: "group resume workers"}})
+		if got := work(); got != "b\nc\nd\n" {
+			t.Errorf("after the pause, the worker got %q", got)
+		}
+		end()
+	})
+}

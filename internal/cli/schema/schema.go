@@ -15,6 +15,7 @@ import (
 	"chronik/internal/cli/exit"
 	"chronik/internal/cli/output"
 	"chronik/internal/cli/subject"
+	"chronik/internal/coord/schemas"
 	"chronik/internal/coord/schemas/diff"
 	"chronik/internal/coord/schemas/schema"
 	"chronik/internal/coord/schemas/serde"
@@ -164,10 +165,6 @@ type deletion struct {
 	DryRun    bool    `json:"dry_run"`
 }
 
-// uncheckedRecords says what a permanent deletion that the registry accepts can still lose.
-const uncheckedRecords = "the built-in registry looks for records only in the topics that the subject is named " +
-	"after; those in others, such as dead-letter topics and deleted topics, cannot be decoded without their schema"
-
 func newDelete(c flags) *cobra.Command {
 	var d deletion
 	var force bool
@@ -209,7 +206,7 @@ the schema, unless you add --force.`,
 				return err
 			}
 			if d.Permanent && !force {
-				output.Note(cmd, "%s", uncheckedRecords)
+				output.Note(cmd, "%s", schemas.UncheckedRecords)
 			}
 			return c.Print(cmd, d, d.print)
 		})

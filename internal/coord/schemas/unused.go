@@ -21,6 +21,10 @@ import (
 const howToForce = "To delete it anyway, add force=true to the request, " +
 	"or set the broker key schemas.safe.delete=false."
 
+// UncheckedRecords says what a permanent deletion that CheckUnused accepts can still lose.
+const UncheckedRecords = "the built-in registry looks for records only in the topics that the subject is named " +
+	"after; those in others, such as dead-letter topics and deleted topics, cannot be decoded without their schema"
+
 // CheckUnused returns an error if retained records may need a version that is about to be deleted
 // permanently; version 0 stands for the whole subject. The error names only topics that visible
 // accepts.

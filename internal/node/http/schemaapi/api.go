@@ -18,6 +18,7 @@ import (
 	"chronik/internal/base/memory"
 	"chronik/internal/base/wire"
 	"chronik/internal/coord/schemas"
+	"chronik/internal/node/http/api"
 	"chronik/internal/node/http/web"
 	"chronik/internal/node/observe/metrics"
 )
@@ -139,6 +140,9 @@ func (a *API) dispatch(w http.ResponseWriter, c *call) error {
 	}
 	if err := route.handle(c); err != nil {
 		return err
+	}
+	if c.warning != "" {
+		w.Header().Set(api.WarningHeader, c.warning)
 	}
 	a.lists.Release(reserved) // send counts the response, so that a slow reader holds up no list
 	reserved = 0

@@ -219,3 +219,28 @@ func TestJavaScriptIsRecognized(t *testing.T) {
 		}
 	})
 }
+
+func TestSafeDeletionSaysWhatItHasNotChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := simulated(t)
+		for query, warns := range map[string]bool{"?permanent=true": true, "?permanent=true&force=true": false} {
+			exchange(t, node, `POST /subjects/s/versions {"schema":"\"long\""}`)
+			exchange(t, node, "DELETE /subjects/s")
+			url := node.SchemasURL() + "/subjects/s" + query
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, url, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			req.Close = true
+			resp, err := node.client.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = resp.Body.Close()
+			warning := resp.Header.Get("Chronik-Warning")
+			if resp.StatusCode != http.StatusOK || strings.Contains(warning, "dead-letter topics") != warns {
+				t.Errorf("%s: %s, with the warning %q", query, resp.Status, warning)
+			}
+		}
+	})
+}

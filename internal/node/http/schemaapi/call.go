@@ -31,8 +31,9 @@ type call struct {
 	args      [2]string
 	argCount  int
 
-	status int
-	out    []byte
+	status  int
+	out     []byte
+	warning string // for api.WarningHeader
 }
 
 // writer returns the registry's writer, or its dry-run version.

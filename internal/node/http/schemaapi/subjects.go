@@ -231,6 +231,7 @@ func (c *call) delete(number int32, what string) ([]int32, error) {
 			how += ", by force"
 		} else {
 			err = c.registry.CheckUnused(c.ctx, subject, number, c.seesTopic)
+			c.warning = schemas.UncheckedRecords
 		}
 	}
 	var numbers []int32

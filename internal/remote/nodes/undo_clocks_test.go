@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -77,6 +78,10 @@ func TestForkWarnsOfAClockThatIsAhead(t *testing.T) {
 			body := fmt.Sprintf(`{"name":"then","fork_of":"orders","at":"%d"}`, time.Now().UnixMilli())
 			if v := c.Change(t, "POST /v1/topics", body); hasNote(v.Notes, "clock") != noted || v.Restored != nil {
 				t.Errorf("the result is %+v", v)
+			}
+			body = strings.Replace(body, "then", "again", 1) // the first fork has uploaded the records
+			if v := c.Change(t, "POST /v1/topics?dry_run=true", body); hasNote(v.Notes, "clock") != noted {
+				t.Errorf("the result of a dry run is %+v", v)
 			}
 		})
 	}

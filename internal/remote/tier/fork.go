@@ -78,6 +78,16 @@ func (m *Manager) Fork(ctx context.Context, f Fork) (tiers []metadata.Tier, skew
 	return tiers, skewed, err
 }
 
+// SkewedInFork is the dry run of Fork. It uploads nothing, and so finds only those of its skewed
+// partitions whose ends are in the bucket.
+func (m *Manager) SkewedInFork(ctx context.Context, f Fork) (int, error) {
+	all, err := eachPartition(ctx, m, &f, func(p *forkedPartition, ctx context.Context) (bool, error) {
+		_, found, err := p.find(ctx)
+		return found && p.skewed, err
+	})
+	return len(slices.DeleteFunc(all, func(skewed bool) bool { return !skewed })), err
+}
+
 // MayFork returns an error if forks and restores, which write to the bucket, will fail until an
 // operator acts.
 func (m *Manager) MayFork() error {

@@ -34,6 +34,15 @@ func (s *Service) Fork(ctx context.Context, source *metadata.Topic, before int64
 	return result, clockNotes(skewed, len(cmd.Tiers))
 }
 
+// PreviewFork returns the notes of Fork, as far as the uploaded records show them.
+func (s *Service) PreviewFork(ctx context.Context, source *metadata.Topic, before int64) ([]string, error) {
+	if before == Latest {
+		return nil, nil
+	}
+	skewed, err := s.o.Tier.SkewedInFork(ctx, tier.Fork{Source: source, Before: before})
+	return clockNotes(skewed, source.Partitions.Len()), err
+}
+
 // Restore creates a topic with the records and groups of o. The plan is nil if it could not be
 // made.
 func (s *Service) Restore(ctx context.Context, o Origin, cmd metadata.CreateTopic) (result metadata.CreateTopicResult, plan *Plan) {

@@ -163,13 +163,10 @@ func (h *Handlers) createForks(ctx context.Context, commands []metadata.CreateTo
 		case results[i].Err != nil:
 		case f != nil && !validateOnly:
 			results[i] = h.createFork(ctx, commands[i], f)
-		case f != nil && f.origin != nil:
-			plan, err := h.Bucket.Undo.Preview(ctx, *f.origin, &commands[i])
-			if err != nil {
-				results[i].Err = err
+		case f != nil:
+			if results[i].Err = h.previewFork(ctx, &commands[i], f); results[i].Err != nil {
 				continue
 			}
-			f.restored = h.restoredView(ctx, &commands[i], f, plan)
 			fallthrough
 		default:
 			plain, slots = append(plain, commands[i]), append(slots, i)
@@ -194,4 +191,17 @@ func (h *Handlers) createFork(ctx context.Context, cmd metadata.CreateTopic, f *
 		f.restored = h.restoredView(ctx, &cmd, f, plan)
 	}
 	return result
+}
+
+// previewFork is the dry run of createFork, up to the controller's check of cmd.
+func (h *Handlers) previewFork(ctx context.Context, cmd *metadata.CreateTopic, f *fork) (err error) {
+	if f.origin == nil {
+		f.notes, err = h.Bucket.Undo.PreviewFork(ctx, f.source, f.before)
+		return err
+	}
+	plan, err := h.Bucket.Undo.Preview(ctx, *f.origin, cmd)
+	if err == nil {
+		f.restored = h.restoredView(ctx, cmd, f, plan)
+	}
+	return err
 }

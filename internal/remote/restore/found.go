@@ -169,6 +169,11 @@ func (s *source) rewindToPins() {
 		for p := range topic.Partitions.All() {
 			if id := topic.TopicPartition(p.Index); s.img.TierOf(id).Pin.Set {
 				s.pinned[id] = true
+				if t := s.img.TierOf(id); t.Restorable > 0 && t.Start > t.Pin.End {
+					s.notes = append(s.notes, fmt.Sprintf("an undo of the deletion of offsets %d to %d of %s/%d "+
+						"may show transactions as committed that are aborted in other partitions",
+						max(t.Pin.End, t.RestorableStart()), t.Start-1, topic.Name, p.Index))
+				}
 				tier := metadata.TierMessage(new(s.img.PublishedTier(id)))
 				s.apply(&pb.Record{Kind: &pb.Record_TierChanged{TierChanged: &pb.TierChanged{TopicId: topic.ID[:], Index: p.Index, Tier: tier}}})
 			}

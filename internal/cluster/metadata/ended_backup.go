@@ -17,7 +17,7 @@ import (
 //
 // The controller creates the entry together with the change of the setting. It has each partition's
 // leader epoch, but no Tier. Until a KeepTopic has added that, or the entry is released, neither
-// the partition's copy nor any pack may be deleted.
+// the partition's copy nor the packs that may continue it may be deleted.
 
 // EndedBackups returns the entries for the backups that end with a change from img to after.
 func (img *Image) EndedBackups(after *Image, topics iter.Seq[*Topic]) (all []DroppedTier) {

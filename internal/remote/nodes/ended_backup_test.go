@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/base/compat"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/remote/format"
 	"chronik/internal/remote/undo"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
@@ -253,6 +254,39 @@ func TestPacksWaitForEndedBackup(t *testing.T) {
 		c.turn(false)
 		time.Sleep(packsGone)
 		c = c.restarted() // with the bucket itself, which refuses nothing
+		c.wantUndone("orders", 0, 20)
+	})
+}
+
+// A backup that cannot be put aside keeps its own packs, also after a restart, but no later ones.
+func TestEndedBackupHoldsUpNoLaterPacks(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		refused := new(atomic.Value)
+		c := startRefused(t, compat.Newest, refused, "http.admin.tokens="+nodetest.TokenFile(t))
+		c.create("orders", "segment.ms=86400000")
+		c.write("orders", 0, 20)
+		c.awaitProtected()
+		refused.Store(".segment")
+		c.alter("orders", metadata.TopicBackupKey, "false")
+		entry := c.Image().EndedBackupsOf(c.Image().Topic("orders").ID)[0].Topic
+		refused.Store(format.TopicPrefix(c.Image().BucketDirectory(), entry))
+		time.Sleep(time.Minute)
+		c.Stop(t)
+		n := nodetest.NewNode(t, c.Config, nodetest.Disk(t))
+		n.Deps.Bucket = refusingBucket{c.bucket, refused}
+		c = copyingOn(t, c.bucket, n)
+		time.Sleep(5 * time.Minute) // the packs of such a period are deleted together
+
+		c.create("other")
+		nodetest.MustProduce(t, c.client, &kgo.Record{Topic: "other", Value: []byte(secret)})
+		testkit.Eventually(t, "a pack has the record", func() bool { return len(c.bucket.Holding(secret)) > 0 })
+		c.purge("other")
+		time.Sleep(packsGone)
+		if keys := c.bucket.Holding(secret); len(keys) > 0 || !c.Image().EndsBackups() {
+			t.Errorf("%q have the purged record, and the backup is still ending: %v", keys, c.Image().EndsBackups())
+		}
+		refused.Store("")
+		time.Sleep(time.Minute)
 		c.wantUndone("orders", 0, 20)
 	})
 }

@@ -47,6 +47,7 @@ type group struct {
 	first       int64 // when the group began, in milliseconds since 1970
 	after, last int64 // the group has the packs with times above after, up to last
 	records     bool  // a pack may have records
+	earlier     bool  // the packs are from an earlier process, so needs lacks the partitions without uploads
 	// needs has the offset that each partition's tier must reach before the packs are deleted.
 	needs   map[kafka.TopicPartition]kafka.Offset
 	since   metadata.Offset // the offset of a metadata image whose tiers cover needs; 0 until they do
@@ -75,7 +76,21 @@ func (r *Publisher) group() *group {
 	return g
 }
 
-var errEndsBackups = errors.New("packs wait until the backups that were turned off are put aside")
+// awaitsEndedBackup reports whether a group may have records of a backup that was turned off, and
+// has yet to be put aside.
+func (g *group) awaitsEndedBackup(img *metadata.Image) bool {
+	if g.earlier {
+		return img.EndsBackups()
+	}
+	for id := range g.needs {
+		if img.EndingBackup(id) != nil {
+			return true
+		}
+	}
+	return false
+}
+
+const whyEnding = "packs wait until the backups that were turned off are put aside"
 
 // clean deletes packs that are not needed. A failure does not fail the round: a bucket that refuses
 // deletions must not stop the cuts.
@@ -85,10 +100,6 @@ func (r *Publisher) clean(ctx context.Context, publish bool) {
 	}
 	r.cleaned = r.now()
 	r.releaseOld(ctx)
-	if r.o.Metadata.Image().EndsBackups() { // after a restart, nobody knows which packs these need
-		r.cleanFailed = errEndsBackups
-		return
-	}
 	r.cleanFailed = errors.Join(r.deleteSettled(ctx, publish), r.sweepIfDue(ctx))
 	if r.cleanFailed == nil || ctx.Err() != nil || !publish {
 		return
@@ -144,6 +155,10 @@ func (r *Publisher) deleteSettled(ctx context.Context, publish bool) error {
 // for long enough to delete the packs.
 func (r *Publisher) settled(g *group) bool {
 	img := r.o.Metadata.Image()
+	if g.awaitsEndedBackup(img) {
+		g.since, g.settled = 0, time.Time{}
+		return false
+	}
 	for id, end := range g.needs {
 		if !covered(img, id, end) {
 			g.since, g.settled = 0, time.Time{} // reset these: they may have been set while uploads were off
@@ -249,6 +264,9 @@ func (r *Publisher) whyKept(ends map[kafka.TopicPartition]kafka.Offset) string {
 		if !covered(img, id, end) {
 			needed = append(needed, id)
 		}
+	}
+	if len(needed) == 0 && img.EndsBackups() {
+		return whyEnding
 	}
 	if len(needed) == 0 {
 		return "packs wait for a backup of the metadata"

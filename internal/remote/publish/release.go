@@ -84,7 +84,10 @@ func (r *Publisher) release(ctx context.Context, ends map[kafka.TopicPartition]k
 	img := r.o.Metadata.Image()
 	requests := map[kafka.BrokerID][]extent{}
 	for _, id := range slices.SortedFunc(maps.Keys(ends), kafka.TopicPartition.Compare) {
-		if p := img.Partition(id); !covered(img, id, ends[id]) && p.Leader != kafka.NoLeader {
+		if covered(img, id, ends[id]) || img.EndingBackup(id) != nil {
+			continue
+		}
+		if p := img.Partition(id); p.Leader != kafka.NoLeader {
 			e := extent{Topic: id.Topic, Partition: id.Partition, LeaderEpoch: p.LeaderEpoch, End: ends[id]}
 			requests[p.Leader] = append(requests[p.Leader], e)
 		}

@@ -50,7 +50,7 @@ func (r *Publisher) begin(ctx context.Context, at place) error {
 		if pack != nil {
 			empty, ends = len(pack.Entries) == 0 && pack.Written == last, pack.Ends
 			g := newGroup(min(packs[0].Time, r.now().UnixMilli()), 0) // the clock may have been set back
-			g.last = last
+			g.last, g.earlier = last, true
 			g.records = len(packs) > 1 || !empty
 			for _, e := range pack.Ends {
 				g.need(e.Partition, e.End)

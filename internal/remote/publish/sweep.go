@@ -96,7 +96,7 @@ func (r *Publisher) sweep(ctx context.Context, now time.Time, prefix string, pac
 	switch needed, err := examine(ctx, o, packs); {
 	case err != nil:
 		return err
-	case needed:
+	case needed, r.o.Metadata.Image().EndsBackups(): // the newest pack does not list their partitions
 		o.unneeded = time.Time{}
 	case o.unneeded.IsZero():
 		o.unneeded = now

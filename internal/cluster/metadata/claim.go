@@ -44,6 +44,25 @@ func (img *Image) Claim(id [16]byte) (Claim, bool) {
 	return img.claims[i], true
 }
 
+// Disowns reports whether a claim is known to be of another copy of this cluster. A node asks it
+// after a barrier. The answer is false for a claim so old that the image could have dropped it.
+func (img *Image) Disowns(c Claim) bool {
+	if _, own := img.Claim(c.ID); own || len(img.claims) == 0 {
+		return false
+	}
+	if len(img.claims) < claimsMax {
+		return true
+	}
+	// From the first claim with the second number on, the image has dropped none.
+	whole := max(0, slices.IndexFunc(img.claims, func(k Claim) bool { return k.Number != img.claims[0].Number }))
+	if c.Offset > img.claims[whole].Offset {
+		return true
+	}
+	// The copy is older. Then this cluster has skipped its numbers to take the directory back.
+	next := slices.IndexFunc(img.claims, func(k Claim) bool { return k.Number >= c.Number })
+	return next > whole && img.claims[next].Number > c.Number
+}
+
 // bucketClaimed adds a claim, and drops an old one if there are more than claimsMax. It avoids
 // dropping a claim whose Number precedes the new claim's: one of those is the newest claim in the
 // bucket, however many attempts to write the next one have failed.

@@ -35,3 +35,32 @@ func TestClaimsKeepTheNewestInTheBucket(t *testing.T) {
 		t.Errorf("a snapshot has other claims: %v", err)
 	}
 }
+
+func TestClaimsOfACopyAreDisowned(t *testing.T) {
+	img := Empty()
+	var own []Claim
+	add := func(number int64) {
+		c := Claim{ID: [16]byte{byte(len(own)), byte(len(own) >> 8)}, Number: number, Offset: img.Offset() + 1}
+		record := &pb.Record{Kind: &pb.Record_BucketClaimed{BucketClaimed: ClaimMessage(c)}}
+		img, _ = img.Apply(c.Offset, &pb.Entry{Records: []*pb.Record{record}})
+		own = append(own, c)
+		if i := slices.IndexFunc(own, img.Disowns); i >= 0 {
+			t.Fatalf("after claim %d, the image disowns its own %+v", number, own[i])
+		}
+	}
+	for number := range int64(100) {
+		add(number + 1)
+	}
+	add(105)
+	for _, foreign := range []Claim{{Number: 100, Offset: 99}, {Number: 106, Offset: 102}, {Number: 103, Offset: 5}} {
+		if foreign.ID[15] = 1; !img.Disowns(foreign) {
+			t.Errorf("the image does not disown %+v", foreign)
+		}
+	}
+	for range 2 * claimsMax { // attempts that fail
+		add(106)
+	}
+	for number := range int64(120) { // a new bucket
+		add(number + 1)
+	}
+}

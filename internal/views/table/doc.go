@@ -17,6 +17,7 @@
 //
 // Values with a schema are read by package typed, and package registry finds their schemas. If a
 // topic loses records, so does its table (lost.go). The undo of a deletion continues it (undo.go).
+// The commits of a copy of the cluster are undone (foreign.go).
 //
 // Erased records leave the table with all its history (erased_rows.go), and the coordinator tells
 // their receipt (erased_receipt.go). The table outlives the log, so it is searched too (scan.go).

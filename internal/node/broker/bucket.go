@@ -200,7 +200,7 @@ func (b *Broker) startUploads(context.Context) error {
 				}
 			}
 		},
-		TableEnd: func(id kafka.TopicPartition) kafka.Offset { return b.patience(id).TableEnd },
+		TableEnd: b.tableEnd,
 		Backups:  b.backups, Disk: b.store, Short: b.short, Shares: startedLater{b},
 		Codecs: b.codecs, Clock: b.deps.Clock, Logger: b.logger("tier"),
 	})

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"slices"
+	"time"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
@@ -31,7 +32,7 @@ func (b *Broker) patience(id kafka.TopicPartition) reclaim.Patience {
 	case b.state.Load() != nil: // b.tables may not be set yet
 		patience.TableEnd = 0
 	default:
-		patience.TableEnd = b.tables.End(id)
+		patience.TableEnd, patience.TableWaitMax = b.tables.End(id)
 	}
 	return patience
 }
@@ -54,4 +55,10 @@ func (b *Broker) checkRetention(_ *web.Request, problems *health.Builder) {
 		}
 		problems.Add(f)
 	}
+}
+
+// tableEnd is tier.Options.TableEnd.
+func (b *Broker) tableEnd(id kafka.TopicPartition) (kafka.Offset, time.Duration) {
+	patience := b.patience(id)
+	return patience.TableEnd, patience.TableWaitMax
 }

@@ -270,3 +270,35 @@ func TestRetentionDoesNotWaitBelowTheLevel(t *testing.T) {
 		c.wantStart("in the outage", 5)
 	})
 }
+
+// Retention is also how users erase records.
+func TestWaitForAStalledTableEnds(t *testing.T) {
+	t.Parallel()
+	for name, topic := range map[string][]string{
+		"local":  nil,
+		"tiered": {"remote.storage.enable=true", "local.retention.ms=1000"},
+	} {
+		nodetest.Sub(t, name, func(t *testing.T) {
+			c := stoppedExpiring(t, 1).begin(nil, slices.Concat(tabled, topic)...)
+			c.refusing.part.Store("/tables/")
+			c.write(5, 0)
+			time.Sleep(10 * time.Minute)
+			c.write(5, 0)
+			time.Sleep(48 * time.Minute)
+			c.wantStart("before the deadline", 0)
+			time.Sleep(8 * time.Minute)
+			c.wantStart("after the first deadline", 5)
+		})
+	}
+}
+
+func TestOldRecordsReachAHealthyTable(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := stoppedExpiring(t, 1).begin(nil, "chronik.table=iceberg", "chronik.table.interval.ms=60000")
+		old := &kgo.Record{Topic: "orders", Value: []byte("{}"), Timestamp: time.Now().Add(-24 * time.Hour)}
+		nodetest.MustProduce(t, c.Client(), old)
+		time.Sleep(3 * time.Minute)
+		c.wantStart("after the table's update", 1)
+		c.wantRows(1)
+	})
+}

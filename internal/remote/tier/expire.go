@@ -38,7 +38,8 @@ func (r *pass) expire(ctx context.Context) error {
 	limit := retention{now: wall.Confirmed(r.m.o.Clock), millis: c.RetentionMillis, bytes: c.RetentionBytes, excess: tier.Bytes + pending - c.RetentionBytes}
 	limit.held = func(end kafka.Offset) bool { return r.m.o.Shares.Held(r.id, end) < end }
 	if tableEnd := r.m.o.TableEnd; tableEnd != nil {
-		limit.tableEnd = new(tableEnd(r.id))
+		end, waitMax := tableEnd(r.id)
+		limit.tableEnd, limit.tableWaitMax = &end, waitMax
 	}
 	if h := &r.head; h.Key != "" && h.Start <= tier.Start && tier.Start < h.End && !limit.expires(h, h.MaxTimestamp) {
 		return nil
@@ -99,11 +100,13 @@ type retention struct {
 	// even if they are older than millis.
 	held func(end kafka.Offset) bool
 	// tableEnd is the first offset that stays for a table, whatever the limits; nil for none.
-	tableEnd *kafka.Offset
+	tableEnd     *kafka.Offset
+	tableWaitMax time.Duration // see Options.TableEnd
 }
 
 func (l *retention) expires(o *format.Object, lastTime int64) bool {
-	if l.tableEnd != nil && o.End > *l.tableEnd {
+	overdue := l.millis >= 0 && l.now.Add(-l.tableWaitMax).UnixMilli()-lastTime > l.millis
+	if l.tableEnd != nil && o.End > *l.tableEnd && (l.tableWaitMax == 0 || !overdue) {
 		return false
 	}
 	return l.bytes >= 0 && l.excess >= o.Bytes || l.millis >= 0 && l.now.UnixMilli()-lastTime > l.millis && !l.held(o.End)

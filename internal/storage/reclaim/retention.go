@@ -185,9 +185,9 @@ func (rt *Retention) raiseStart(p Partition, lowered bool, wait *Wait) (wanted k
 	// Tables and queues matter only if the bucket has no records of the partition. Otherwise the
 	// records that leave the disk stay readable there.
 	if err == nil && start > p.LogStart() && tier.Empty() {
-		if end := rt.patience(p).TableEnd; end < start {
+		if end, hold := rt.tableHold(p, l, c, start); hold < start {
 			*wait = rt.awaitTable(p, l, c, end)
-			d.Below, err = startOf(now, millis, bytes, end)
+			d.Below, err = startOf(now, millis, bytes, hold)
 		}
 		if err == nil && d.Below > p.LogStart() {
 			d.Queued, err = rt.queuedFrom(p, startOf, d.Below, millis, bytes)

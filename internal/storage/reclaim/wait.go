@@ -18,10 +18,10 @@ import (
 // replica is low on space, which is well before producers are affected.
 //
 // Retention is also how users erase records. The backup would have erased a record backup.keep.ms
-// after it expired, so the wait for the backup ends then. A table keeps its rows for ever, so the
-// records that wait for it have no such deadline.
+// after it expired, so the wait for the backup ends then. The wait for a stalled table ends after
+// Patience.TableWaitMax.
 //
-// Both limits follow from the disks and the records' timestamps. So nothing has to survive a
+// These limits follow from the disks and the records' timestamps. So nothing has to survive a
 // restart or reach the next leader, and followers just follow the leader's log start.
 
 // Patience has what decides whether retention waits for the copies of a partition.
@@ -31,6 +31,8 @@ type Patience struct {
 	Keep time.Duration
 	// TableEnd is the first offset that must stay for the table, or NoHold.
 	TableEnd kafka.Offset
+	// TableWaitMax is how long expired records may wait for the table; 0 for no limit.
+	TableWaitMax time.Duration
 }
 
 func (rt *Retention) patience(p Partition) Patience {
@@ -100,6 +102,28 @@ func (rt *Retention) newWait(p Partition, c *config.Topic, of Copy, end kafka.Of
 	return Wait{Partition: p.ID(), For: of, Since: rt.o.Clock.Now(), end: end, config: c, backlog: backlog}
 }
 
+// tableHold returns where the table ends, and the first offset that retention keeps for it.
+func (rt *Retention) tableHold(p Partition, l *log.Log, c *config.Topic, start kafka.Offset) (end, hold kafka.Offset) {
+	patience := rt.patience(p)
+	end = patience.TableEnd
+	if end >= start || patience.TableWaitMax == 0 {
+		return end, end
+	}
+	return end, max(end, rt.overdueBelow(l, c, patience.TableWaitMax, start))
+}
+
+// overdueBelow returns the end of the records below start that have been expired for longer than
+// wait; 0 without retention by time.
+func (rt *Retention) overdueBelow(l *log.Log, c *config.Topic, wait time.Duration, start kafka.Offset) kafka.Offset {
+	if c.RetentionMillis < 0 {
+		return 0
+	}
+	// After an error, the result is still a valid start, and the next check goes on.
+	millis := clock.AddMillis(c.RetentionMillis, wait.Milliseconds())
+	overdue, _ := l.RetentionStart(wall.Confirmed(rt.o.Clock), millis, -1, start)
+	return overdue
+}
+
 // awaitTable returns the wait for a table that ends at end. An outage stalls the backup too, whose
 // time starts now, so that a low disk need not wait for it afterwards.
 func (rt *Retention) awaitTable(p Partition, l *log.Log, c *config.Topic, end kafka.Offset) Wait {
@@ -122,11 +146,8 @@ func (rt *Retention) awaitBackup(p Partition, l *log.Log, c *config.Topic, start
 		hold = rt.unsavedFrom(p, start, rt.space.Full())
 	case !rt.waitedFor(p, end):
 		p.State().retentionDue.Store(true) // see SetCopyEnd
-	case c.RetentionMillis >= 0:
-		// After an error, overdue is still a valid start, and the next check goes on.
-		millis := clock.AddMillis(c.RetentionMillis, patience.Keep.Milliseconds())
-		overdue, _ := l.RetentionStart(wall.Confirmed(rt.o.Clock), millis, -1, start)
-		if overdue > max(end, p.LogStart()) {
+	default:
+		if overdue := rt.overdueBelow(l, c, patience.Keep, start); overdue > max(end, p.LogStart()) {
 			rt.warnUnsaved(p, end, overdue)
 			hold = overdue
 		}

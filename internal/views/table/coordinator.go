@@ -222,12 +222,14 @@ func (c *coordinator) report(err error, failures int) {
 	}
 }
 
-func (c *coordinator) interval() time.Duration {
-	t := c.s.o.Metadata.Image().TopicByID(c.topic)
+func (c *coordinator) interval() time.Duration { return c.s.interval(c.topic) }
+
+func (s *Service) interval(topic kafka.TopicID) time.Duration {
+	t := s.o.Metadata.Image().TopicByID(topic)
 	if t == nil {
 		return time.Minute
 	}
-	resolved, _ := c.s.o.Config.Load().ResolveTopic(t.Config) // unknown keys were logged elsewhere
+	resolved, _ := s.o.Config.Load().ResolveTopic(t.Config) // unknown keys were logged elsewhere
 	return clock.Millis(resolved.TableIntervalMillis)
 }
 
@@ -406,7 +408,7 @@ type counts struct {
 func (c *coordinator) commit(ctx context.Context, files []iceberg.DataFile, columns *schema.Schema, next map[int32]kafka.Offset, seen counts) error {
 	all := maps.Clone(c.next)
 	maps.Copy(all, next)
-	properties := map[string]string{offsetsProperty: encodeOffsets(all), epochsProperty: c.epochs.encode(all)}
+	properties := c.progressProperties(all)
 	for name, n := range map[string]int64{skippedProperty: seen.skipped, wholeProperty: seen.whole, unmatchedProperty: seen.unmatched} {
 		if n > 0 {
 			properties[name] = strconv.FormatInt(n+c.number(name), 10)

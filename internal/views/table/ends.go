@@ -2,6 +2,7 @@ package table
 
 import (
 	"maps"
+	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
@@ -11,27 +12,54 @@ import (
 // request for a file tells it, because a coordinator asks only for what follows its last commit.
 // What a leader remembers is therefore a commit behind, which errs on the side of keeping records.
 
+// stalledWaitMax is how long expired records wait for a table that has stalled. Retention is also
+// how users erase records, and the deadline for that leaves about an hour.
+const stalledWaitMax = time.Hour
+
+// tableEnd is what a leader knows of a partition's table.
+type tableEnd struct {
+	offset kafka.Offset
+	moved  time.Time // when the table last grew, or lacked nothing
+}
+
 // End returns the offset below which the table is known to have a partition's records. It is 0
 // until the coordinator has asked this node for a file.
-func (s *Service) End(id kafka.TopicPartition) kafka.Offset {
+//
+// Later records stay for at most waitMax after they have expired. It is 0, for no limit, unless the
+// table has stalled, because an import of old records must reach a healthy table.
+func (s *Service) End(id kafka.TopicPartition) (offset kafka.Offset, waitMax time.Duration) {
+	now := s.o.Clock.Now()
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.ends[id]
+	end, known := s.mu.ends[id]
+	if !known {
+		end.moved = now
+		s.mu.ends[id] = end
+	}
+	s.mu.Unlock()
+	late := now.Sub(end.moved) - stalledWaitMax
+	if late > 0 && late > s.interval(id.Topic) {
+		return end.offset, stalledWaitMax
+	}
+	return end.offset, 0
 }
 
 // noteEnd takes a span of a request, and the result of offsets for it.
-func (s *Service) noteEnd(id kafka.TopicID, asked, checked span) {
+func (s *Service) noteEnd(topic kafka.TopicID, asked, checked span) {
 	if checked.Error != "" {
 		return
 	}
+	id := kafka.TopicPartition{Topic: topic, Partition: asked.Partition}
+	end := tableEnd{offset: max(0, min(asked.From, checked.From)), moved: s.o.Clock.Now()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.ends[kafka.TopicPartition{Topic: id, Partition: asked.Partition}] = max(0, min(asked.From, checked.From))
+	if last, known := s.mu.ends[id]; !known || last.offset != end.offset || checked.From >= checked.End {
+		s.mu.ends[id] = end
+	}
 }
 
 // forgetEndsLocked forgets the tables that are gone or turned off. They may be started anew.
 func (s *Service) forgetEndsLocked(img *metadata.Image) {
-	maps.DeleteFunc(s.mu.ends, func(id kafka.TopicPartition, _ kafka.Offset) bool {
+	maps.DeleteFunc(s.mu.ends, func(id kafka.TopicPartition, _ tableEnd) bool {
 		return !Enabled(img.TopicByID(id.Topic))
 	})
 }

@@ -100,8 +100,8 @@ type Service struct {
 		contain.Mutex
 		coordinators map[kafka.TopicID]*coordinator
 		derivers     map[kafka.TopicID]*deriver
-		ends         map[kafka.TopicPartition]kafka.Offset // see End
-		orphaned     map[kafka.TopicID]string              // the results of whyOrphaned
+		orphaned     map[kafka.TopicID]string          // the results of whyOrphaned
+		ends         map[kafka.TopicPartition]tableEnd // see End
 	}
 }
 
@@ -116,7 +116,7 @@ func New(o Options) *Service {
 	}
 	s.mu.coordinators = map[kafka.TopicID]*coordinator{}
 	s.mu.derivers = map[kafka.TopicID]*deriver{}
-	s.mu.ends = map[kafka.TopicPartition]kafka.Offset{}
+	s.mu.ends = map[kafka.TopicPartition]tableEnd{}
 	if o.Peers != nil {
 		tableRPC.Handle(o.Peers, func(ctx context.Context, _ peer.Identity, q *request) (*answer, error) {
 			return s.answer(ctx, q)

@@ -32,6 +32,8 @@ var (
 
 	LowDisks = from(19, "retention that waits for a stalled backup or table while the disks have room")
 
+	InheritedPolicies = from(19, "auto-creating a topic with the `cleanup.policy` of the deleted one")
+
 	ColumnRewrites = from(19, "rewriting a table's column of any size when its type changes")
 	LatestTables   = from(19, "`chronik.table.latest`")
 

@@ -69,6 +69,7 @@ type RecordError struct {
 type ValidationError struct {
 	Err     *kafka.Error
 	Records []RecordError // at most maxRecordErrors
+	Keyless bool          // the records lack keys, and nothing else is known to be wrong
 }
 
 func (e *ValidationError) Error() string { return e.Err.Error() }

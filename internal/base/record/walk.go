@@ -180,7 +180,7 @@ func (w *walker) verdict() error {
 	if w.wrong == 0 {
 		return nil
 	}
-	e := &ValidationError{Err: kafka.ErrInvalidRecord, Records: w.errs}
+	e := &ValidationError{Err: kafka.ErrInvalidRecord, Records: w.errs, Keyless: !w.badTime}
 	if w.badTime {
 		e.Err = kafka.ErrInvalidTimestamp
 	}

@@ -54,7 +54,13 @@ func TestKeylessProducerOfARecreatedTopic(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		_, addr := harness.StartWithBucket(t, t.TempDir(), "--data", t.TempDir())
 		harness.RunSteps(t, addr, []harness.Step{{Args: "backup on"}})
-		compacted := map[string]bool{"keyless": false, "keyed": true, "explicit": true, "altered": true}
+		compacted := map[string]bool{"keyless": false, "keyed": true, "explicit": true, "chosen": true}
+		compacted["imported"], compacted["used"] = false, true
+		const csv, rows = " --format csv", "id,name\n1,a\n2,b\n3,c\n"
+		recreate := func(topic string) harness.Step { // and write nothing
+			huge := strings.Repeat("x", 2<<20)
+			return harness.Step{Args: "produce -k a " + topic, Stdin: huge, Code: 1, Want: "max.message.bytes"}
+		}
 		const settings = " -p 6 -c cleanup.policy=compact"
 		for topic := range compacted {
 			harness.RunSteps(t, addr, []harness.Step{
@@ -64,7 +70,7 @@ func TestKeylessProducerOfARecreatedTopic(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		harness.RunSteps(t, addr, []harness.Step{
-			{Args: "topic delete keyless keyed explicit altered --yes"},
+			{Args: "topic delete keyless keyed explicit chosen imported used --yes"},
 			{Args: "produce keyless", Stdin: "1\n2\n"},
 			{Args: "consume keyless --from start", Want: "=1\n2\n"},
 
@@ -74,9 +80,19 @@ func TestKeylessProducerOfARecreatedTopic(t *testing.T) {
 			{Args: "topic create explicit" + settings},
 			{Args: "produce explicit", Stdin: "stray\n", Code: 1, Want: "needs keys"},
 
-			{Args: "produce altered -k a", Stdin: strings.Repeat("x", 2<<20), Code: 1, Want: "max.message.bytes"},
-			{Args: "topic alter altered -c min.compaction.lag.ms=1000"},
-			{Args: "produce altered", Stdin: "stray\n", Code: 1, Want: "needs keys"},
+			{Args: "produce explicit" + csv, Stdin: rows, Code: 1, Want: "--key-field takes keys"},
+
+			recreate("chosen"),
+			{Args: "topic alter chosen -c cleanup.policy=compact"},
+			{Args: "produce chosen", Stdin: "stray\n", Code: 1, Want: "needs keys"},
+
+			recreate("imported"),
+			{Args: "topic alter imported -c max.message.bytes=2000000"},
+			{Args: "produce imported" + csv, Stdin: rows},
+			{Args: "search imported --count", Want: "3"},
+
+			{Args: "produce used -k a", Stdin: "new\n"},
+			{Args: "produce used" + csv, Stdin: rows, Code: 1, Want: "1 of 1 records were not acknowledged"},
 		})
 		for topic, want := range compacted {
 			if described := printedBy(t, "topic describe "+topic); strings.Contains(described, "compact") != want {

@@ -19,6 +19,8 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
+	"chronik/internal/node/admin"
+	"chronik/internal/node/kafka/kafkaapi"
 )
 
 // delivery produces records to one topic in order and counts acknowledgements.
@@ -36,6 +38,7 @@ type delivery struct {
 	recordLimit string   // the value of recordLimitKey, if it is set
 	topicBytes  int      // the topic's max.message.bytes; 0 if unknown
 	compacted   bool
+	firstAlone  bool // the next record is acknowledged before any other is sent; see tryWithoutKeys
 	missing     bool // the topic did not exist at the start
 	expiry      expiry
 	timestamps  timestampLimits
@@ -175,10 +178,38 @@ func (d *delivery) send(r *kgo.Record, from place) error {
 	d.mu.sent++
 	d.mu.Unlock()
 	client.Produce(d.ctx, r, func(r *kgo.Record, err error) { d.done(from, r.Partition, err) })
+	if d.firstAlone {
+		d.firstAlone = false
+		return d.sendFirst(client)
+	}
 	if client == d.large {
 		return client.Flush(d.cmd.Context()) // keeps the order with later records
 	}
 	return nil
+}
+
+// tryWithoutKeys is called if the first record has no key. Such a record ends a compaction that the
+// topic has only inherited, provided that no other record precedes it.
+func (d *delivery) tryWithoutKeys() error {
+	if !d.compacted {
+		return nil
+	}
+	return d.flags.WithClient(d.cmd, func(ctx context.Context, client *kgo.Client) error {
+		const key = kafkaapi.InheritedPolicyKey
+		described, err := admin.Over(client).Config(ctx, kmsg.ConfigResourceTypeTopic, d.topic, key)
+		d.firstAlone = described.Value(key) == "true"
+		d.compacted = !d.firstAlone
+		return err
+	})
+}
+
+// sendFirst waits for the only record that was sent. If it fails, so would the others.
+func (d *delivery) sendFirst(client *kgo.Client) error {
+	err := client.Flush(d.cmd.Context())
+	if err == nil && d.acked() == 0 {
+		return errStopped
+	}
+	return err
 }
 
 // makeRoom waits for all acknowledgements and opens a client for larger records.

@@ -97,6 +97,11 @@ func (l *pipeline) check(r *kgo.Record, from place) error {
 	if err := l.delivery.check(r, from); err != nil {
 		return err
 	}
+	if r.Key == nil && l.checked.Load() == 0 {
+		if err := l.delivery.tryWithoutKeys(); err != nil {
+			return err
+		}
+	}
 	if err := l.delivery.checkSettings(r, l.flags.compression != "none"); err != nil {
 		return fmt.Errorf("%v: %w", from, err)
 	}

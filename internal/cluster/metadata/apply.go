@@ -160,6 +160,8 @@ func (f *fold) topicCreated(meta EventMeta, m *pb.TopicCreated) {
 		Shares:       sharesOf(m.GetShares()),
 		Continues:    forkOf(m.GetContinues()),
 		FirstEpoch:   kafka.LeaderEpoch(m.GetFirstLeaderEpoch()),
+
+		InheritedPolicy: m.GetInheritedPolicy(),
 	}
 	topic.markSchemas()
 	if f.img.Topic(topic.Name) != nil || f.img.TopicByID(topic.ID) != nil {
@@ -356,6 +358,11 @@ func (f *fold) replace(topic *Topic, p *Partition) *Topic {
 	return &next
 }
 
+func changesKey(m *pb.ConfigChanged, key string) bool {
+	_, set := ConfigOf(m.GetSet())[key]
+	return set || slices.Contains(m.GetRemoved(), key)
+}
+
 func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 	r := Resource{Type: ResourceType(m.GetResourceType()), Name: m.GetResourceName()}
 	if r.Type == ResetResource {
@@ -387,6 +394,7 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 		}
 		next := *topic
 		next.Config, next.ConfigOffset = values, f.img.offset
+		next.InheritedPolicy = topic.InheritedPolicy && !changesKey(m, PolicyKey)
 		next.markSchemas()
 		f.img.topics = tree.With(f.img.topics, next.ID, &next)
 	case values == nil:

@@ -208,6 +208,7 @@ func topicMessage(topic *Topic) *pb.SnapshotTopic {
 		Continues:    forkMessage(topic.Continues),
 
 		FirstLeaderEpoch: int32(topic.FirstEpoch),
+		InheritedPolicy:  topic.InheritedPolicy,
 	}
 }
 
@@ -238,6 +239,8 @@ func topicOf(m *pb.SnapshotTopic) *Topic {
 		Shares:       sharesOf(m.GetShares()),
 		Continues:    forkOf(m.GetContinues()),
 		FirstEpoch:   kafka.LeaderEpoch(m.GetFirstLeaderEpoch()),
+
+		InheritedPolicy: m.GetInheritedPolicy(),
 	}
 }
 

@@ -30,6 +30,39 @@ type CutOff struct {
 	SharedEnd kafka.Offset // the records below it are in the partition's own objects
 }
 
+// CutOffMessage encodes c.
+func CutOffMessage(c CutOff) *pb.CutOff {
+	return &pb.CutOff{
+		TopicId: c.Partition.Topic[:], Index: c.Partition.Partition, LeaderEpoch: int32(c.LeaderEpoch),
+		Tier: TierMessage(c.Tier), SharedEnd: int64(c.SharedEnd),
+	}
+}
+
+// CutOffOf is the inverse of CutOffMessage. It checks messages from other nodes.
+func CutOffOf(m *pb.CutOff) (CutOff, error) {
+	if err := cmp.Or(CheckID("topic ID", m.GetTopicId()), checkTier(m.GetTier())); err != nil {
+		return CutOff{}, err
+	}
+	return CutOff{
+		Partition:   kafka.TopicPartition{Topic: kafka.TopicID(m.GetTopicId()), Partition: m.GetIndex()},
+		LeaderEpoch: kafka.LeaderEpoch(m.GetLeaderEpoch()),
+		Tier:        tierOf(m.GetTier()),
+		SharedEnd:   kafka.Offset(m.GetSharedEnd()),
+	}, nil
+}
+
+// cutOffAdded adds a partition to an entry. A record with the whole entry for each of a thousand
+// partitions would take a hundred megabytes.
+func (f *fold) cutOffAdded(id kafka.TopicID, m *pb.CutOff) {
+	c, err := CutOffOf(m)
+	if err != nil || !f.img.Dropped(id).CutOff || f.img.Partition(c.Partition) == nil {
+		return
+	}
+	d := f.img.WithCutOff(id, c)
+	d.Since = f.time
+	f.img.setDropped(d)
+}
+
 // LastLoss returns the last leader epoch whose election may have lost committed records; at most 0
 // if there is none.
 func (p *Partition) LastLoss() kafka.LeaderEpoch { return max(p.loss.Epoch, p.Past().Lossy) }
@@ -117,7 +150,10 @@ func (img *Image) WithCutOff(id kafka.TopicID, c CutOff) DroppedTier {
 	old := cmp.Or(img.Dropped(id).Restorable, &Topic{})
 	var partitions []*Partition
 	for p := range source.Partitions.All() {
-		kept := cmp.Or(old.Partitions.At(p.Index), &Partition{Index: p.Index, Replicas: p.Settled(p.Replicas)})
+		kept := old.Partitions.At(p.Index)
+		if kept == nil {
+			kept = &Partition{Index: p.Index, Replicas: p.Settled(p.Replicas)}
+		}
 		if p.Index == c.Partition.Partition && c.Tier != nil {
 			kept = &Partition{Index: p.Index, Replicas: kept.Replicas, LeaderEpoch: c.Tier.LeaderEpoch, Tier: c.Tier}
 		}

@@ -62,6 +62,9 @@ func check(r *pb.Record) error {
 		return CheckID("topic ID", k.TierForgotten.GetTopicId())
 	case *pb.Record_TierDropped:
 		_, err := DroppedOf(k.TierDropped)
+		if added := k.TierDropped.GetAdded(); err == nil && added != nil {
+			_, err = CutOffOf(added)
+		}
 		return err
 	case *pb.Record_BrokerRegistered:
 		return checkBroker(k.BrokerRegistered)

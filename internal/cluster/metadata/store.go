@@ -101,7 +101,9 @@ type CreateTopic struct {
 	Shares []Share
 	// Continues is Topic.Continues.
 	Continues kafka.TopicID
-	Reason    string
+	// InheritedPolicy is Topic.InheritedPolicy, and needs compat.InheritedPolicies.
+	InheritedPolicy bool
+	Reason          string
 }
 
 // CreateTopicResult is the result of one CreateTopic.

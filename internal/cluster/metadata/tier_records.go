@@ -173,7 +173,8 @@ func DroppedMessage(d DroppedTier) *pb.DroppedTier {
 	m := &pb.DroppedTier{TopicId: slices.Clone(d.Topic[:]), Name: d.Name, SinceMs: d.Since.UnixMilli()}
 	if d.Restorable != nil {
 		m.Kept, m.CutOff = topicMessage(d.Restorable), d.CutOff
-		m.Kept.FirstLeaderEpoch = 0 // an undo does not need it, and a standby may have a lower level
+		// An undo needs neither of these, and a standby may have a lower level.
+		m.Kept.FirstLeaderEpoch, m.Kept.InheritedPolicy = 0, false
 		for p := range d.Restorable.Partitions.All() {
 			m.Partitions = append(m.Partitions, &pb.Partition{
 				Replicas: converted[int32](p.Settled(p.Replicas)), LeaderEpoch: int32(p.LeaderEpoch), Tier: TierMessage(p.Tier)})
@@ -201,6 +202,10 @@ func DroppedOf(m *pb.DroppedTier) (d DroppedTier, err error) {
 func (f *fold) tierDropped(m *pb.DroppedTier) {
 	d, err := DroppedOf(m)
 	if err != nil || f.img.TopicByID(d.Topic) != nil {
+		return
+	}
+	if m.GetAdded() != nil {
+		f.cutOffAdded(d.Topic, m.GetAdded())
 		return
 	}
 	if m.GetSinceMs() == 0 {

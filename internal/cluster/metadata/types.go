@@ -26,7 +26,13 @@ type Topic struct {
 	// FirstEpoch is the lowest leader epoch with which a partition begins, also one that is added
 	// later. It is 0 unless a deleted topic had the name; see Image.EndedEpoch.
 	FirstEpoch kafka.LeaderEpoch
+	// InheritedPolicy says that nobody has chosen the topic's PolicyKey: an auto-creation took it
+	// from the deleted topic of that name. Setting the key, even to the same value, ends that.
+	InheritedPolicy bool
 }
+
+// PolicyKey is the setting that turns compaction on.
+const PolicyKey = "cleanup.policy"
 
 // FirstID returns the ID that the topic had before any deletion was undone.
 //

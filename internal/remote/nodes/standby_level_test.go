@@ -124,6 +124,7 @@ var notCopied = map[string]string{
 	"only in the bucket":                       "MissingObjects ConcurrentPacks Lineages ExactColumns ColumnRewrites",
 	"about members, which reports lack":        "RunningMoves LoweredOffsets LastingMoves Departures",
 	"the controller drops it below its level":  "PasswordGenerations CredentialOrigins",
+	"only a client's auto-creation sets it":    "InheritedPolicies",
 	"it has the entries of CutOffs":            "EndedBackups",
 }
 

@@ -45,7 +45,7 @@ func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 		switch {
 		case value == nil && had:
 			m.Removed = append(m.Removed, key)
-		case value != nil && (!had || old != *value):
+		case value != nil && (!had || old != *value || s.isInherited(c.Resource, key)):
 			if err := s.checkConfig(key, *value); err != nil {
 				return Decision{}, err
 			}
@@ -82,6 +82,11 @@ func (s State) setConfig(c metadata.SetConfig) (Decision, error) {
 	}
 	d.Records = append(d.Records, s.endedBackups(c.Resource, d.Records[0])...)
 	return d, nil
+}
+
+// isInherited reports whether a key has a value that nobody has chosen, which setting it confirms.
+func (s State) isInherited(r metadata.Resource, key string) bool {
+	return r.Type == metadata.TopicResource && key == metadata.PolicyKey && s.Image.Topic(r.Name).InheritedPolicy
 }
 
 // clearELR returns the changes of partitions whose in-sync set is large enough under the new

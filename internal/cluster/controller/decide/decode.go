@@ -134,12 +134,7 @@ func (d *decoder) keepTopic(m *pb.KeepTopic) metadata.KeepTopic {
 		keep.Deleted = new(validated(d, metadata.DroppedOf, m.GetDeleted()))
 	}
 	if c := m.GetCutOff(); c != nil {
-		keep.CutOff = &metadata.CutOff{
-			Partition:   kafka.TopicPartition{Topic: d.topicID(c.GetTopicId()), Partition: c.GetIndex()},
-			LeaderEpoch: kafka.LeaderEpoch(c.GetLeaderEpoch()),
-			Tier:        validated(d, metadata.TierOf, c.GetTier()),
-			SharedEnd:   kafka.Offset(c.GetSharedEnd()),
-		}
+		keep.CutOff = new(validated(d, metadata.CutOffOf, c))
 	}
 	return keep
 }
@@ -159,6 +154,7 @@ func (d *decoder) newTopic(m *pb.CreateTopics_Topic) metadata.CreateTopic {
 		Name: m.GetName(), ID: d.topicID(m.GetId()), Partitions: m.GetPartitions(), ReplicationFactor: int16(m.GetReplicationFactor()),
 		Assignment: assignmentOf(m.GetAssignment(), m.GetAssigned()), Config: metadata.ConfigOf(m.GetConfig()), Internal: m.GetInternal(),
 		Tiers: lists.Map(m.GetTiers(), d.tier), Shares: validated(d, metadata.SharesFrom, m.GetShares()), Reason: m.GetReason(),
+		InheritedPolicy: m.GetInheritedPolicy(),
 	}
 	if len(m.GetForkOf()) > 0 {
 		t.ForkOf = d.topicID(m.GetForkOf())

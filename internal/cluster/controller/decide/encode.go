@@ -65,10 +65,7 @@ func keepTopicMessage(k metadata.KeepTopic) *pb.KeepTopic {
 		m.Deleted = metadata.DroppedMessage(*k.Deleted)
 	}
 	if c := k.CutOff; c != nil {
-		m.CutOff = &pb.CutOff{
-			TopicId: c.Partition.Topic[:], Index: c.Partition.Partition, LeaderEpoch: int32(c.LeaderEpoch),
-			Tier: metadata.TierMessage(c.Tier), SharedEnd: int64(c.SharedEnd),
-		}
+		m.CutOff = metadata.CutOffMessage(*c)
 	}
 	return m
 }
@@ -106,6 +103,7 @@ func newTopicMessage(t metadata.CreateTopic) *pb.CreateTopics_Topic {
 		Name: t.Name, Id: t.ID[:], Partitions: t.Partitions, ReplicationFactor: int32(t.ReplicationFactor),
 		Assignment: lists.Map(t.Assignment, brokerList), Assigned: t.Assignment != nil,
 		Config: metadata.ConfigEntries(t.Config), Internal: t.Internal, Shares: metadata.ShareMessages(t.Shares), Reason: utf8Text(t.Reason),
+		InheritedPolicy: t.InheritedPolicy,
 	}
 	for i := range t.Tiers {
 		m.Tiers = append(m.Tiers, metadata.TierMessage(&t.Tiers[i]))

@@ -286,6 +286,9 @@ func (s State) keepCutOff(id kafka.TopicID, c metadata.CutOff) (Decision, error)
 		return Decision{}, kafka.ErrInvalidRequest.With("the ID %s belongs to the deleted topic %q", id, kept.Name)
 	case kept != nil && (c.Tier == nil || kept.HasRecordsOf(p.Index)):
 		return Decision{}, nil
+	case kept != nil && s.Image.Has(compat.EndedBackups):
+		m := &pb.DroppedTier{TopicId: id[:], Name: topic.Name, Added: metadata.CutOffMessage(c)}
+		return Decision{Records: tierDropped("one more partition can be restored", m)}, nil
 	}
 	return Decision{Records: keptFromNow(s.Image.WithCutOff(id, c))}, nil
 }

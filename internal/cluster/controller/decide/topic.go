@@ -114,6 +114,8 @@ func (s State) createTopic(t metadata.CreateTopic) (*pb.Record, error) {
 		Id:       t.ID[:],
 		Internal: t.Internal,
 		Config:   metadata.ConfigEntries(t.Config),
+
+		InheritedPolicy: t.InheritedPolicy,
 	}
 	if !t.Continues.IsZero() {
 		record.Continues = t.Continues[:]

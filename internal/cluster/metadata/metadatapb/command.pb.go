@@ -73,7 +73,7 @@ func (x HelloAnswer_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloAnswer_State.Descriptor instead.
 func (HelloAnswer_State) EnumDescriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{33, 0}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{32, 0}
 }
 
 // Command is a forwarded command. Exactly one kind is set.
@@ -2261,82 +2261,6 @@ func (x *KeepTopic) GetCutOff() *CutOff {
 	return nil
 }
 
-type CutOff struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	Index         int32                  `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	LeaderEpoch   int32                  `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
-	Tier          *Tier                  `protobuf:"bytes,4,opt,name=tier,proto3" json:"tier,omitempty"` // absent until the objects are written
-	SharedEnd     int64                  `protobuf:"varint,5,opt,name=shared_end,json=sharedEnd,proto3" json:"shared_end,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *CutOff) Reset() {
-	*x = CutOff{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[25]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *CutOff) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*CutOff) ProtoMessage() {}
-
-func (x *CutOff) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[25]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use CutOff.ProtoReflect.Descriptor instead.
-func (*CutOff) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{25}
-}
-
-func (x *CutOff) GetTopicId() []byte {
-	if x != nil {
-		return x.TopicId
-	}
-	return nil
-}
-
-func (x *CutOff) GetIndex() int32 {
-	if x != nil {
-		return x.Index
-	}
-	return 0
-}
-
-func (x *CutOff) GetLeaderEpoch() int32 {
-	if x != nil {
-		return x.LeaderEpoch
-	}
-	return 0
-}
-
-func (x *CutOff) GetTier() *Tier {
-	if x != nil {
-		return x.Tier
-	}
-	return nil
-}
-
-func (x *CutOff) GetSharedEnd() int64 {
-	if x != nil {
-		return x.SharedEnd
-	}
-	return 0
-}
-
 type ClaimBucket struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Claim         *BucketClaim           `protobuf:"bytes,1,opt,name=claim,proto3" json:"claim,omitempty"`
@@ -2347,7 +2271,7 @@ type ClaimBucket struct {
 
 func (x *ClaimBucket) Reset() {
 	*x = ClaimBucket{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[26]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2283,7 @@ func (x *ClaimBucket) String() string {
 func (*ClaimBucket) ProtoMessage() {}
 
 func (x *ClaimBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[26]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2296,7 @@ func (x *ClaimBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimBucket.ProtoReflect.Descriptor instead.
 func (*ClaimBucket) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{26}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClaimBucket) GetClaim() *BucketClaim {
@@ -2398,7 +2322,7 @@ type ForgetTier struct {
 
 func (x *ForgetTier) Reset() {
 	*x = ForgetTier{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[27]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2334,7 @@ func (x *ForgetTier) String() string {
 func (*ForgetTier) ProtoMessage() {}
 
 func (x *ForgetTier) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[27]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2347,7 @@ func (x *ForgetTier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetTier.ProtoReflect.Descriptor instead.
 func (*ForgetTier) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{27}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ForgetTier) GetTopicId() []byte {
@@ -2443,7 +2367,7 @@ type TopicPartition struct {
 
 func (x *TopicPartition) Reset() {
 	*x = TopicPartition{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[28]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2379,7 @@ func (x *TopicPartition) String() string {
 func (*TopicPartition) ProtoMessage() {}
 
 func (x *TopicPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[28]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2392,7 @@ func (x *TopicPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartition.ProtoReflect.Descriptor instead.
 func (*TopicPartition) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{28}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TopicPartition) GetTopicId() []byte {
@@ -2516,7 +2440,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[29]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2528,7 +2452,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[29]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2541,7 +2465,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{29}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Heartbeat) GetBroker() int32 {
@@ -2726,7 +2650,7 @@ type HeartbeatAnswer struct {
 
 func (x *HeartbeatAnswer) Reset() {
 	*x = HeartbeatAnswer{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[30]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2662,7 @@ func (x *HeartbeatAnswer) String() string {
 func (*HeartbeatAnswer) ProtoMessage() {}
 
 func (x *HeartbeatAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[30]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2675,7 @@ func (x *HeartbeatAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAnswer.ProtoReflect.Descriptor instead.
 func (*HeartbeatAnswer) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{30}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HeartbeatAnswer) GetFenced() bool {
@@ -2837,7 +2761,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[31]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2849,7 +2773,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[31]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2862,7 +2786,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{31}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RaiseLevel) GetLevel() int32 {
@@ -2890,7 +2814,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[32]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +2826,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[32]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +2839,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{32}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Hello) GetVoters() string {
@@ -2946,7 +2870,7 @@ type HelloAnswer struct {
 
 func (x *HelloAnswer) Reset() {
 	*x = HelloAnswer{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[33]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +2882,7 @@ func (x *HelloAnswer) String() string {
 func (*HelloAnswer) ProtoMessage() {}
 
 func (x *HelloAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[33]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,7 +2895,7 @@ func (x *HelloAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloAnswer.ProtoReflect.Descriptor instead.
 func (*HelloAnswer) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{33}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *HelloAnswer) GetState() HelloAnswer_State {
@@ -3048,7 +2972,7 @@ type Form struct {
 
 func (x *Form) Reset() {
 	*x = Form{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[34]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +2984,7 @@ func (x *Form) String() string {
 func (*Form) ProtoMessage() {}
 
 func (x *Form) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[34]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +2997,7 @@ func (x *Form) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Form.ProtoReflect.Descriptor instead.
 func (*Form) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{34}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Form) GetChallenge() []byte {
@@ -3104,7 +3028,7 @@ type RaftPart struct {
 
 func (x *RaftPart) Reset() {
 	*x = RaftPart{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[35]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3040,7 @@ func (x *RaftPart) String() string {
 func (*RaftPart) ProtoMessage() {}
 
 func (x *RaftPart) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[35]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3053,7 @@ func (x *RaftPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftPart.ProtoReflect.Descriptor instead.
 func (*RaftPart) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{35}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RaftPart) GetTransfer() uint64 {
@@ -3176,7 +3100,7 @@ type ReportLogs struct {
 
 func (x *ReportLogs) Reset() {
 	*x = ReportLogs{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[36]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3188,7 +3112,7 @@ func (x *ReportLogs) String() string {
 func (*ReportLogs) ProtoMessage() {}
 
 func (x *ReportLogs) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[36]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3201,7 +3125,7 @@ func (x *ReportLogs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportLogs.ProtoReflect.Descriptor instead.
 func (*ReportLogs) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{36}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReportLogs) GetLogs() []*ReportLogs_Log {
@@ -3225,14 +3149,15 @@ type CreateTopics_Topic struct {
 	Tiers             []*Tier                `protobuf:"bytes,10,rep,name=tiers,proto3" json:"tiers,omitempty"` // from level 4 on, as is the next; by partition
 	ForkOf            []byte                 `protobuf:"bytes,11,opt,name=fork_of,json=forkOf,proto3" json:"fork_of,omitempty"`
 	Shares            []*Share               `protobuf:"bytes,12,rep,name=shares,proto3" json:"shares,omitempty"`
-	Continues         []byte                 `protobuf:"bytes,13,opt,name=continues,proto3" json:"continues,omitempty"` // from level 16 on
+	Continues         []byte                 `protobuf:"bytes,13,opt,name=continues,proto3" json:"continues,omitempty"`                                     // from level 16 on
+	InheritedPolicy   bool                   `protobuf:"varint,14,opt,name=inherited_policy,json=inheritedPolicy,proto3" json:"inherited_policy,omitempty"` // from level 19 on
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CreateTopics_Topic) Reset() {
 	*x = CreateTopics_Topic{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[37]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3244,7 +3169,7 @@ func (x *CreateTopics_Topic) String() string {
 func (*CreateTopics_Topic) ProtoMessage() {}
 
 func (x *CreateTopics_Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[37]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3351,6 +3276,13 @@ func (x *CreateTopics_Topic) GetContinues() []byte {
 	return nil
 }
 
+func (x *CreateTopics_Topic) GetInheritedPolicy() bool {
+	if x != nil {
+		return x.InheritedPolicy
+	}
+	return false
+}
+
 type CreateTopicsAnswer_Topic struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ErrorCode     int32                  `protobuf:"varint,1,opt,name=error_code,json=errorCode,proto3" json:"error_code,omitempty"`
@@ -3363,7 +3295,7 @@ type CreateTopicsAnswer_Topic struct {
 
 func (x *CreateTopicsAnswer_Topic) Reset() {
 	*x = CreateTopicsAnswer_Topic{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[38]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3307,7 @@ func (x *CreateTopicsAnswer_Topic) String() string {
 func (*CreateTopicsAnswer_Topic) ProtoMessage() {}
 
 func (x *CreateTopicsAnswer_Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[38]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3433,7 +3365,7 @@ type ReassignPartitions_Partition struct {
 
 func (x *ReassignPartitions_Partition) Reset() {
 	*x = ReassignPartitions_Partition{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[39]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3377,7 @@ func (x *ReassignPartitions_Partition) String() string {
 func (*ReassignPartitions_Partition) ProtoMessage() {}
 
 func (x *ReassignPartitions_Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[39]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3513,7 +3445,7 @@ type ErrorsAnswer_Result struct {
 
 func (x *ErrorsAnswer_Result) Reset() {
 	*x = ErrorsAnswer_Result{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[40]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3525,7 +3457,7 @@ func (x *ErrorsAnswer_Result) String() string {
 func (*ErrorsAnswer_Result) ProtoMessage() {}
 
 func (x *ErrorsAnswer_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[40]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3568,7 +3500,7 @@ type DescribeQuorumAnswer_Member struct {
 
 func (x *DescribeQuorumAnswer_Member) Reset() {
 	*x = DescribeQuorumAnswer_Member{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[41]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +3512,7 @@ func (x *DescribeQuorumAnswer_Member) String() string {
 func (*DescribeQuorumAnswer_Member) ProtoMessage() {}
 
 func (x *DescribeQuorumAnswer_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[41]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3641,7 +3573,7 @@ type UpdateISR_Member struct {
 
 func (x *UpdateISR_Member) Reset() {
 	*x = UpdateISR_Member{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[42]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3585,7 @@ func (x *UpdateISR_Member) String() string {
 func (*UpdateISR_Member) ProtoMessage() {}
 
 func (x *UpdateISR_Member) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[42]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3694,7 +3626,7 @@ type Heartbeat_Unreachable struct {
 
 func (x *Heartbeat_Unreachable) Reset() {
 	*x = Heartbeat_Unreachable{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[43]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +3638,7 @@ func (x *Heartbeat_Unreachable) String() string {
 func (*Heartbeat_Unreachable) ProtoMessage() {}
 
 func (x *Heartbeat_Unreachable) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[43]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +3651,7 @@ func (x *Heartbeat_Unreachable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat_Unreachable.ProtoReflect.Descriptor instead.
 func (*Heartbeat_Unreachable) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{29, 0}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{28, 0}
 }
 
 func (x *Heartbeat_Unreachable) GetBroker() int32 {
@@ -3748,7 +3680,7 @@ type ReportLogs_Log struct {
 
 func (x *ReportLogs_Log) Reset() {
 	*x = ReportLogs_Log{}
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[44]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3760,7 +3692,7 @@ func (x *ReportLogs_Log) String() string {
 func (*ReportLogs_Log) ProtoMessage() {}
 
 func (x *ReportLogs_Log) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[44]
+	mi := &file_internal_cluster_metadata_metadatapb_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3773,7 +3705,7 @@ func (x *ReportLogs_Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportLogs_Log.ProtoReflect.Descriptor instead.
 func (*ReportLogs_Log) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{36, 0}
+	return file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP(), []int{35, 0}
 }
 
 func (x *ReportLogs_Log) GetTopicId() []byte {
@@ -3869,9 +3801,9 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\x05level\x18\x10 \x01(\x05H\x00R\x05level\x12;\n" +
 	"\x06errors\x18\x11 \x01(\v2!.chronik.metadata.v1.ErrorsAnswerH\x00R\x06errors\x12T\n" +
 	"\x0fdescribe_quorum\x18\x12 \x01(\v2).chronik.metadata.v1.DescribeQuorumAnswerH\x00R\x0edescribeQuorumB\a\n" +
-	"\x05valueJ\x04\b\x0f\x10\x10\"\xb3\x04\n" +
+	"\x05valueJ\x04\b\x0f\x10\x10\"\xde\x04\n" +
 	"\fCreateTopics\x12?\n" +
-	"\x06topics\x18\x01 \x03(\v2'.chronik.metadata.v1.CreateTopics.TopicR\x06topics\x1a\xe1\x03\n" +
+	"\x06topics\x18\x01 \x03(\v2'.chronik.metadata.v1.CreateTopics.TopicR\x06topics\x1a\x8c\x04\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1e\n" +
@@ -3890,7 +3822,8 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	" \x03(\v2\x19.chronik.metadata.v1.TierR\x05tiers\x12\x17\n" +
 	"\afork_of\x18\v \x01(\fR\x06forkOf\x122\n" +
 	"\x06shares\x18\f \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\x12\x1c\n" +
-	"\tcontinues\x18\r \x01(\fR\tcontinues\"\x9d\x02\n" +
+	"\tcontinues\x18\r \x01(\fR\tcontinues\x12)\n" +
+	"\x10inherited_policy\x18\x0e \x01(\bR\x0finheritedPolicy\"\x9d\x02\n" +
 	"\x12CreateTopicsAnswer\x12E\n" +
 	"\x06topics\x18\x01 \x03(\v2-.chronik.metadata.v1.CreateTopicsAnswer.TopicR\x06topics\x1a\xbf\x01\n" +
 	"\x05Topic\x12\x1d\n" +
@@ -4030,14 +3963,7 @@ const file_internal_cluster_metadata_metadatapb_command_proto_rawDesc = "" +
 	"\arelease\x18\x02 \x01(\bR\arelease\x12:\n" +
 	"\adeleted\x18\x03 \x01(\v2 .chronik.metadata.v1.DroppedTierR\adeleted\x12\x16\n" +
 	"\x06epochs\x18\x04 \x01(\x03R\x06epochs\x124\n" +
-	"\acut_off\x18\x05 \x01(\v2\x1b.chronik.metadata.v1.CutOffR\x06cutOff\"\xaa\x01\n" +
-	"\x06CutOff\x12\x19\n" +
-	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x05R\x05index\x12!\n" +
-	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12-\n" +
-	"\x04tier\x18\x04 \x01(\v2\x19.chronik.metadata.v1.TierR\x04tier\x12\x1d\n" +
-	"\n" +
-	"shared_end\x18\x05 \x01(\x03R\tsharedEnd\"]\n" +
+	"\acut_off\x18\x05 \x01(\v2\x1b.chronik.metadata.v1.CutOffR\x06cutOff\"]\n" +
 	"\vClaimBucket\x126\n" +
 	"\x05claim\x18\x01 \x01(\v2 .chronik.metadata.v1.BucketClaimR\x05claim\x12\x16\n" +
 	"\x06forced\x18\x02 \x01(\bR\x06forced\"'\n" +
@@ -4144,7 +4070,7 @@ func file_internal_cluster_metadata_metadatapb_command_proto_rawDescGZIP() []byt
 }
 
 var file_internal_cluster_metadata_metadatapb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_internal_cluster_metadata_metadatapb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
+var file_internal_cluster_metadata_metadatapb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_internal_cluster_metadata_metadatapb_command_proto_goTypes = []any{
 	(HelloAnswer_State)(0),               // 0: chronik.metadata.v1.HelloAnswer.State
 	(*Command)(nil),                      // 1: chronik.metadata.v1.Command
@@ -4172,34 +4098,34 @@ var file_internal_cluster_metadata_metadatapb_command_proto_goTypes = []any{
 	(*UpdateISR)(nil),                    // 23: chronik.metadata.v1.UpdateISR
 	(*ChangeTier)(nil),                   // 24: chronik.metadata.v1.ChangeTier
 	(*KeepTopic)(nil),                    // 25: chronik.metadata.v1.KeepTopic
-	(*CutOff)(nil),                       // 26: chronik.metadata.v1.CutOff
-	(*ClaimBucket)(nil),                  // 27: chronik.metadata.v1.ClaimBucket
-	(*ForgetTier)(nil),                   // 28: chronik.metadata.v1.ForgetTier
-	(*TopicPartition)(nil),               // 29: chronik.metadata.v1.TopicPartition
-	(*Heartbeat)(nil),                    // 30: chronik.metadata.v1.Heartbeat
-	(*HeartbeatAnswer)(nil),              // 31: chronik.metadata.v1.HeartbeatAnswer
-	(*RaiseLevel)(nil),                   // 32: chronik.metadata.v1.RaiseLevel
-	(*Hello)(nil),                        // 33: chronik.metadata.v1.Hello
-	(*HelloAnswer)(nil),                  // 34: chronik.metadata.v1.HelloAnswer
-	(*Form)(nil),                         // 35: chronik.metadata.v1.Form
-	(*RaftPart)(nil),                     // 36: chronik.metadata.v1.RaftPart
-	(*ReportLogs)(nil),                   // 37: chronik.metadata.v1.ReportLogs
-	(*CreateTopics_Topic)(nil),           // 38: chronik.metadata.v1.CreateTopics.Topic
-	(*CreateTopicsAnswer_Topic)(nil),     // 39: chronik.metadata.v1.CreateTopicsAnswer.Topic
-	(*ReassignPartitions_Partition)(nil), // 40: chronik.metadata.v1.ReassignPartitions.Partition
-	(*ErrorsAnswer_Result)(nil),          // 41: chronik.metadata.v1.ErrorsAnswer.Result
-	(*DescribeQuorumAnswer_Member)(nil),  // 42: chronik.metadata.v1.DescribeQuorumAnswer.Member
-	(*UpdateISR_Member)(nil),             // 43: chronik.metadata.v1.UpdateISR.Member
-	(*Heartbeat_Unreachable)(nil),        // 44: chronik.metadata.v1.Heartbeat.Unreachable
-	(*ReportLogs_Log)(nil),               // 45: chronik.metadata.v1.ReportLogs.Log
-	(*BrokerList)(nil),                   // 46: chronik.metadata.v1.BrokerList
-	(*ConfigEntry)(nil),                  // 47: chronik.metadata.v1.ConfigEntry
-	(*Tier)(nil),                         // 48: chronik.metadata.v1.Tier
-	(*BrokerRegistered)(nil),             // 49: chronik.metadata.v1.BrokerRegistered
-	(*AclRule)(nil),                      // 50: chronik.metadata.v1.AclRule
-	(*ScramCredential)(nil),              // 51: chronik.metadata.v1.ScramCredential
-	(*QuotaChanged)(nil),                 // 52: chronik.metadata.v1.QuotaChanged
-	(*DroppedTier)(nil),                  // 53: chronik.metadata.v1.DroppedTier
+	(*ClaimBucket)(nil),                  // 26: chronik.metadata.v1.ClaimBucket
+	(*ForgetTier)(nil),                   // 27: chronik.metadata.v1.ForgetTier
+	(*TopicPartition)(nil),               // 28: chronik.metadata.v1.TopicPartition
+	(*Heartbeat)(nil),                    // 29: chronik.metadata.v1.Heartbeat
+	(*HeartbeatAnswer)(nil),              // 30: chronik.metadata.v1.HeartbeatAnswer
+	(*RaiseLevel)(nil),                   // 31: chronik.metadata.v1.RaiseLevel
+	(*Hello)(nil),                        // 32: chronik.metadata.v1.Hello
+	(*HelloAnswer)(nil),                  // 33: chronik.metadata.v1.HelloAnswer
+	(*Form)(nil),                         // 34: chronik.metadata.v1.Form
+	(*RaftPart)(nil),                     // 35: chronik.metadata.v1.RaftPart
+	(*ReportLogs)(nil),                   // 36: chronik.metadata.v1.ReportLogs
+	(*CreateTopics_Topic)(nil),           // 37: chronik.metadata.v1.CreateTopics.Topic
+	(*CreateTopicsAnswer_Topic)(nil),     // 38: chronik.metadata.v1.CreateTopicsAnswer.Topic
+	(*ReassignPartitions_Partition)(nil), // 39: chronik.metadata.v1.ReassignPartitions.Partition
+	(*ErrorsAnswer_Result)(nil),          // 40: chronik.metadata.v1.ErrorsAnswer.Result
+	(*DescribeQuorumAnswer_Member)(nil),  // 41: chronik.metadata.v1.DescribeQuorumAnswer.Member
+	(*UpdateISR_Member)(nil),             // 42: chronik.metadata.v1.UpdateISR.Member
+	(*Heartbeat_Unreachable)(nil),        // 43: chronik.metadata.v1.Heartbeat.Unreachable
+	(*ReportLogs_Log)(nil),               // 44: chronik.metadata.v1.ReportLogs.Log
+	(*BrokerList)(nil),                   // 45: chronik.metadata.v1.BrokerList
+	(*ConfigEntry)(nil),                  // 46: chronik.metadata.v1.ConfigEntry
+	(*Tier)(nil),                         // 47: chronik.metadata.v1.Tier
+	(*BrokerRegistered)(nil),             // 48: chronik.metadata.v1.BrokerRegistered
+	(*AclRule)(nil),                      // 49: chronik.metadata.v1.AclRule
+	(*ScramCredential)(nil),              // 50: chronik.metadata.v1.ScramCredential
+	(*QuotaChanged)(nil),                 // 51: chronik.metadata.v1.QuotaChanged
+	(*DroppedTier)(nil),                  // 52: chronik.metadata.v1.DroppedTier
+	(*CutOff)(nil),                       // 53: chronik.metadata.v1.CutOff
 	(*BucketClaim)(nil),                  // 54: chronik.metadata.v1.BucketClaim
 	(*ClusterFormed)(nil),                // 55: chronik.metadata.v1.ClusterFormed
 	(*Voter)(nil),                        // 56: chronik.metadata.v1.Voter
@@ -4218,8 +4144,8 @@ var file_internal_cluster_metadata_metadatapb_command_proto_depIdxs = []int32{
 	13, // 6: chronik.metadata.v1.Command.unregister_broker:type_name -> chronik.metadata.v1.UnregisterBroker
 	22, // 7: chronik.metadata.v1.Command.set_partition_leader:type_name -> chronik.metadata.v1.SetPartitionLeader
 	23, // 8: chronik.metadata.v1.Command.update_isr:type_name -> chronik.metadata.v1.UpdateISR
-	30, // 9: chronik.metadata.v1.Command.heartbeat:type_name -> chronik.metadata.v1.Heartbeat
-	32, // 10: chronik.metadata.v1.Command.raise_level:type_name -> chronik.metadata.v1.RaiseLevel
+	29, // 9: chronik.metadata.v1.Command.heartbeat:type_name -> chronik.metadata.v1.Heartbeat
+	31, // 10: chronik.metadata.v1.Command.raise_level:type_name -> chronik.metadata.v1.RaiseLevel
 	14, // 11: chronik.metadata.v1.Command.reassign_partitions:type_name -> chronik.metadata.v1.ReassignPartitions
 	16, // 12: chronik.metadata.v1.Command.change_acls:type_name -> chronik.metadata.v1.ChangeAcls
 	17, // 13: chronik.metadata.v1.Command.change_scram_credentials:type_name -> chronik.metadata.v1.ChangeScramCredentials
@@ -4227,58 +4153,57 @@ var file_internal_cluster_metadata_metadatapb_command_proto_depIdxs = []int32{
 	19, // 15: chronik.metadata.v1.Command.change_voter:type_name -> chronik.metadata.v1.ChangeVoter
 	20, // 16: chronik.metadata.v1.Command.describe_quorum:type_name -> chronik.metadata.v1.DescribeQuorum
 	24, // 17: chronik.metadata.v1.Command.change_tier:type_name -> chronik.metadata.v1.ChangeTier
-	28, // 18: chronik.metadata.v1.Command.forget_tier:type_name -> chronik.metadata.v1.ForgetTier
+	27, // 18: chronik.metadata.v1.Command.forget_tier:type_name -> chronik.metadata.v1.ForgetTier
 	9,  // 19: chronik.metadata.v1.Command.mirror_partitions:type_name -> chronik.metadata.v1.MirrorPartitions
 	10, // 20: chronik.metadata.v1.Command.promote:type_name -> chronik.metadata.v1.Promote
-	27, // 21: chronik.metadata.v1.Command.claim_bucket:type_name -> chronik.metadata.v1.ClaimBucket
+	26, // 21: chronik.metadata.v1.Command.claim_bucket:type_name -> chronik.metadata.v1.ClaimBucket
 	25, // 22: chronik.metadata.v1.Command.keep_topic:type_name -> chronik.metadata.v1.KeepTopic
-	37, // 23: chronik.metadata.v1.Command.report_logs:type_name -> chronik.metadata.v1.ReportLogs
+	36, // 23: chronik.metadata.v1.Command.report_logs:type_name -> chronik.metadata.v1.ReportLogs
 	4,  // 24: chronik.metadata.v1.Answer.create_topics:type_name -> chronik.metadata.v1.CreateTopicsAnswer
-	31, // 25: chronik.metadata.v1.Answer.heartbeat:type_name -> chronik.metadata.v1.HeartbeatAnswer
+	30, // 25: chronik.metadata.v1.Answer.heartbeat:type_name -> chronik.metadata.v1.HeartbeatAnswer
 	15, // 26: chronik.metadata.v1.Answer.errors:type_name -> chronik.metadata.v1.ErrorsAnswer
 	21, // 27: chronik.metadata.v1.Answer.describe_quorum:type_name -> chronik.metadata.v1.DescribeQuorumAnswer
-	38, // 28: chronik.metadata.v1.CreateTopics.topics:type_name -> chronik.metadata.v1.CreateTopics.Topic
-	39, // 29: chronik.metadata.v1.CreateTopicsAnswer.topics:type_name -> chronik.metadata.v1.CreateTopicsAnswer.Topic
-	46, // 30: chronik.metadata.v1.CreatePartitions.assignment:type_name -> chronik.metadata.v1.BrokerList
-	47, // 31: chronik.metadata.v1.SetConfig.set:type_name -> chronik.metadata.v1.ConfigEntry
+	37, // 28: chronik.metadata.v1.CreateTopics.topics:type_name -> chronik.metadata.v1.CreateTopics.Topic
+	38, // 29: chronik.metadata.v1.CreateTopicsAnswer.topics:type_name -> chronik.metadata.v1.CreateTopicsAnswer.Topic
+	45, // 30: chronik.metadata.v1.CreatePartitions.assignment:type_name -> chronik.metadata.v1.BrokerList
+	46, // 31: chronik.metadata.v1.SetConfig.set:type_name -> chronik.metadata.v1.ConfigEntry
 	11, // 32: chronik.metadata.v1.MirrorPartitions.partitions:type_name -> chronik.metadata.v1.MirrorPartition
-	48, // 33: chronik.metadata.v1.MirrorPartition.tier:type_name -> chronik.metadata.v1.Tier
-	49, // 34: chronik.metadata.v1.RegisterBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	40, // 35: chronik.metadata.v1.ReassignPartitions.partitions:type_name -> chronik.metadata.v1.ReassignPartitions.Partition
-	41, // 36: chronik.metadata.v1.ErrorsAnswer.results:type_name -> chronik.metadata.v1.ErrorsAnswer.Result
-	50, // 37: chronik.metadata.v1.ChangeAcls.removed:type_name -> chronik.metadata.v1.AclRule
-	50, // 38: chronik.metadata.v1.ChangeAcls.added:type_name -> chronik.metadata.v1.AclRule
-	51, // 39: chronik.metadata.v1.ChangeScramCredentials.credentials:type_name -> chronik.metadata.v1.ScramCredential
-	52, // 40: chronik.metadata.v1.ChangeQuotas.quotas:type_name -> chronik.metadata.v1.QuotaChanged
-	42, // 41: chronik.metadata.v1.DescribeQuorumAnswer.members:type_name -> chronik.metadata.v1.DescribeQuorumAnswer.Member
-	43, // 42: chronik.metadata.v1.UpdateISR.isr:type_name -> chronik.metadata.v1.UpdateISR.Member
-	48, // 43: chronik.metadata.v1.ChangeTier.tier:type_name -> chronik.metadata.v1.Tier
-	53, // 44: chronik.metadata.v1.KeepTopic.deleted:type_name -> chronik.metadata.v1.DroppedTier
-	26, // 45: chronik.metadata.v1.KeepTopic.cut_off:type_name -> chronik.metadata.v1.CutOff
-	48, // 46: chronik.metadata.v1.CutOff.tier:type_name -> chronik.metadata.v1.Tier
-	54, // 47: chronik.metadata.v1.ClaimBucket.claim:type_name -> chronik.metadata.v1.BucketClaim
-	29, // 48: chronik.metadata.v1.Heartbeat.damaged:type_name -> chronik.metadata.v1.TopicPartition
-	44, // 49: chronik.metadata.v1.Heartbeat.unreachable:type_name -> chronik.metadata.v1.Heartbeat.Unreachable
-	29, // 50: chronik.metadata.v1.Heartbeat.failing:type_name -> chronik.metadata.v1.TopicPartition
-	0,  // 51: chronik.metadata.v1.HelloAnswer.state:type_name -> chronik.metadata.v1.HelloAnswer.State
-	55, // 52: chronik.metadata.v1.HelloAnswer.formation:type_name -> chronik.metadata.v1.ClusterFormed
-	56, // 53: chronik.metadata.v1.HelloAnswer.members:type_name -> chronik.metadata.v1.Voter
-	56, // 54: chronik.metadata.v1.HelloAnswer.current:type_name -> chronik.metadata.v1.Voter
-	55, // 55: chronik.metadata.v1.Form.formation:type_name -> chronik.metadata.v1.ClusterFormed
-	45, // 56: chronik.metadata.v1.ReportLogs.logs:type_name -> chronik.metadata.v1.ReportLogs.Log
-	46, // 57: chronik.metadata.v1.CreateTopics.Topic.assignment:type_name -> chronik.metadata.v1.BrokerList
-	47, // 58: chronik.metadata.v1.CreateTopics.Topic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	48, // 59: chronik.metadata.v1.CreateTopics.Topic.tiers:type_name -> chronik.metadata.v1.Tier
-	57, // 60: chronik.metadata.v1.CreateTopics.Topic.shares:type_name -> chronik.metadata.v1.Share
-	58, // 61: chronik.metadata.v1.CreateTopicsAnswer.Topic.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	59, // 62: chronik.metadata.v1.CreateTopicsAnswer.Topic.partitions:type_name -> chronik.metadata.v1.Partition
-	56, // 63: chronik.metadata.v1.DescribeQuorumAnswer.Member.member:type_name -> chronik.metadata.v1.Voter
-	60, // 64: chronik.metadata.v1.ReportLogs.Log.report:type_name -> chronik.metadata.v1.LogReport
-	65, // [65:65] is the sub-list for method output_type
-	65, // [65:65] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	47, // 33: chronik.metadata.v1.MirrorPartition.tier:type_name -> chronik.metadata.v1.Tier
+	48, // 34: chronik.metadata.v1.RegisterBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	39, // 35: chronik.metadata.v1.ReassignPartitions.partitions:type_name -> chronik.metadata.v1.ReassignPartitions.Partition
+	40, // 36: chronik.metadata.v1.ErrorsAnswer.results:type_name -> chronik.metadata.v1.ErrorsAnswer.Result
+	49, // 37: chronik.metadata.v1.ChangeAcls.removed:type_name -> chronik.metadata.v1.AclRule
+	49, // 38: chronik.metadata.v1.ChangeAcls.added:type_name -> chronik.metadata.v1.AclRule
+	50, // 39: chronik.metadata.v1.ChangeScramCredentials.credentials:type_name -> chronik.metadata.v1.ScramCredential
+	51, // 40: chronik.metadata.v1.ChangeQuotas.quotas:type_name -> chronik.metadata.v1.QuotaChanged
+	41, // 41: chronik.metadata.v1.DescribeQuorumAnswer.members:type_name -> chronik.metadata.v1.DescribeQuorumAnswer.Member
+	42, // 42: chronik.metadata.v1.UpdateISR.isr:type_name -> chronik.metadata.v1.UpdateISR.Member
+	47, // 43: chronik.metadata.v1.ChangeTier.tier:type_name -> chronik.metadata.v1.Tier
+	52, // 44: chronik.metadata.v1.KeepTopic.deleted:type_name -> chronik.metadata.v1.DroppedTier
+	53, // 45: chronik.metadata.v1.KeepTopic.cut_off:type_name -> chronik.metadata.v1.CutOff
+	54, // 46: chronik.metadata.v1.ClaimBucket.claim:type_name -> chronik.metadata.v1.BucketClaim
+	28, // 47: chronik.metadata.v1.Heartbeat.damaged:type_name -> chronik.metadata.v1.TopicPartition
+	43, // 48: chronik.metadata.v1.Heartbeat.unreachable:type_name -> chronik.metadata.v1.Heartbeat.Unreachable
+	28, // 49: chronik.metadata.v1.Heartbeat.failing:type_name -> chronik.metadata.v1.TopicPartition
+	0,  // 50: chronik.metadata.v1.HelloAnswer.state:type_name -> chronik.metadata.v1.HelloAnswer.State
+	55, // 51: chronik.metadata.v1.HelloAnswer.formation:type_name -> chronik.metadata.v1.ClusterFormed
+	56, // 52: chronik.metadata.v1.HelloAnswer.members:type_name -> chronik.metadata.v1.Voter
+	56, // 53: chronik.metadata.v1.HelloAnswer.current:type_name -> chronik.metadata.v1.Voter
+	55, // 54: chronik.metadata.v1.Form.formation:type_name -> chronik.metadata.v1.ClusterFormed
+	44, // 55: chronik.metadata.v1.ReportLogs.logs:type_name -> chronik.metadata.v1.ReportLogs.Log
+	45, // 56: chronik.metadata.v1.CreateTopics.Topic.assignment:type_name -> chronik.metadata.v1.BrokerList
+	46, // 57: chronik.metadata.v1.CreateTopics.Topic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	47, // 58: chronik.metadata.v1.CreateTopics.Topic.tiers:type_name -> chronik.metadata.v1.Tier
+	57, // 59: chronik.metadata.v1.CreateTopics.Topic.shares:type_name -> chronik.metadata.v1.Share
+	58, // 60: chronik.metadata.v1.CreateTopicsAnswer.Topic.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	59, // 61: chronik.metadata.v1.CreateTopicsAnswer.Topic.partitions:type_name -> chronik.metadata.v1.Partition
+	56, // 62: chronik.metadata.v1.DescribeQuorumAnswer.Member.member:type_name -> chronik.metadata.v1.Voter
+	60, // 63: chronik.metadata.v1.ReportLogs.Log.report:type_name -> chronik.metadata.v1.LogReport
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_command_proto_init() }
@@ -4334,7 +4259,7 @@ func file_internal_cluster_metadata_metadatapb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_cluster_metadata_metadatapb_command_proto_rawDesc), len(file_internal_cluster_metadata_metadatapb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   45,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

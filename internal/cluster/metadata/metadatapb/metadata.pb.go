@@ -995,6 +995,7 @@ type TopicCreated struct {
 	Shares           []*Share `protobuf:"bytes,7,rep,name=shares,proto3" json:"shares,omitempty"`
 	Continues        []byte   `protobuf:"bytes,8,opt,name=continues,proto3" json:"continues,omitempty"`                                          // from level 16 on, after the undo of a deletion: the ID that the topic had first
 	FirstLeaderEpoch int32    `protobuf:"varint,9,opt,name=first_leader_epoch,json=firstLeaderEpoch,proto3" json:"first_leader_epoch,omitempty"` // from level 17 on: partitions that are added later begin there
+	InheritedPolicy  bool     `protobuf:"varint,10,opt,name=inherited_policy,json=inheritedPolicy,proto3" json:"inherited_policy,omitempty"`     // from level 19 on, until a ConfigChanged names cleanup.policy
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1090,6 +1091,13 @@ func (x *TopicCreated) GetFirstLeaderEpoch() int32 {
 		return x.FirstLeaderEpoch
 	}
 	return 0
+}
+
+func (x *TopicCreated) GetInheritedPolicy() bool {
+	if x != nil {
+		return x.InheritedPolicy
+	}
+	return false
 }
 
 // Share names a topic whose objects contain records of a fork.
@@ -1916,6 +1924,7 @@ type DroppedTier struct {
 	Kept          *SnapshotTopic `protobuf:"bytes,4,opt,name=kept,proto3" json:"kept,omitempty"`
 	Partitions    []*Partition   `protobuf:"bytes,5,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	CutOff        bool           `protobuf:"varint,6,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"` // from level 18 on: kept has what elections have cut off the topic that it is a fork of
+	Added         *CutOff        `protobuf:"bytes,7,opt,name=added,proto3" json:"added,omitempty"`                  // from level 19 on, in a record without kept: one more partition of an entry with cut_off
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1992,6 +2001,90 @@ func (x *DroppedTier) GetCutOff() bool {
 	return false
 }
 
+func (x *DroppedTier) GetAdded() *CutOff {
+	if x != nil {
+		return x.Added
+	}
+	return nil
+}
+
+// CutOff is one partition of a DroppedTier with cut_off.
+type CutOff struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TopicId       []byte                 `protobuf:"bytes,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Index         int32                  `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	LeaderEpoch   int32                  `protobuf:"varint,3,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	Tier          *Tier                  `protobuf:"bytes,4,opt,name=tier,proto3" json:"tier,omitempty"` // absent until the objects are written
+	SharedEnd     int64                  `protobuf:"varint,5,opt,name=shared_end,json=sharedEnd,proto3" json:"shared_end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutOff) Reset() {
+	*x = CutOff{}
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutOff) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutOff) ProtoMessage() {}
+
+func (x *CutOff) ProtoReflect() protoreflect.Message {
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutOff.ProtoReflect.Descriptor instead.
+func (*CutOff) Descriptor() ([]byte, []int) {
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *CutOff) GetTopicId() []byte {
+	if x != nil {
+		return x.TopicId
+	}
+	return nil
+}
+
+func (x *CutOff) GetIndex() int32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *CutOff) GetLeaderEpoch() int32 {
+	if x != nil {
+		return x.LeaderEpoch
+	}
+	return 0
+}
+
+func (x *CutOff) GetTier() *Tier {
+	if x != nil {
+		return x.Tier
+	}
+	return nil
+}
+
+func (x *CutOff) GetSharedEnd() int64 {
+	if x != nil {
+		return x.SharedEnd
+	}
+	return 0
+}
+
 // Partition is the complete state of a partition, in TopicCreated, in PartitionChanged for a new partition, and in snapshots.
 type Partition struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2031,7 +2124,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[22]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +2136,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[22]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +2149,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{22}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Partition) GetReplicas() []int32 {
@@ -2224,7 +2317,7 @@ type Past struct {
 
 func (x *Past) Reset() {
 	*x = Past{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[23]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2329,7 @@ func (x *Past) String() string {
 func (*Past) ProtoMessage() {}
 
 func (x *Past) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[23]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2342,7 @@ func (x *Past) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Past.ProtoReflect.Descriptor instead.
 func (*Past) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{23}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Past) GetSince() int32 {
@@ -2325,7 +2418,7 @@ type Suspects struct {
 
 func (x *Suspects) Reset() {
 	*x = Suspects{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[24]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2337,7 +2430,7 @@ func (x *Suspects) String() string {
 func (*Suspects) ProtoMessage() {}
 
 func (x *Suspects) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[24]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2350,7 +2443,7 @@ func (x *Suspects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspects.ProtoReflect.Descriptor instead.
 func (*Suspects) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{24}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Suspects) GetAll() []*Suspect {
@@ -2372,7 +2465,7 @@ type Suspect struct {
 
 func (x *Suspect) Reset() {
 	*x = Suspect{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[25]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2384,7 +2477,7 @@ func (x *Suspect) String() string {
 func (*Suspect) ProtoMessage() {}
 
 func (x *Suspect) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[25]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2397,7 +2490,7 @@ func (x *Suspect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspect.ProtoReflect.Descriptor instead.
 func (*Suspect) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{25}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Suspect) GetBroker() int32 {
@@ -2434,7 +2527,7 @@ type Reassignment struct {
 
 func (x *Reassignment) Reset() {
 	*x = Reassignment{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[26]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2446,7 +2539,7 @@ func (x *Reassignment) String() string {
 func (*Reassignment) ProtoMessage() {}
 
 func (x *Reassignment) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[26]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2459,7 +2552,7 @@ func (x *Reassignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reassignment.ProtoReflect.Descriptor instead.
 func (*Reassignment) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{26}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Reassignment) GetOriginal() []int32 {
@@ -2498,7 +2591,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[27]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2603,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[27]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2616,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{27}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Change) GetOffset() int64 {
@@ -2578,7 +2671,7 @@ type TopicDeleted struct {
 
 func (x *TopicDeleted) Reset() {
 	*x = TopicDeleted{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[28]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2683,7 @@ func (x *TopicDeleted) String() string {
 func (*TopicDeleted) ProtoMessage() {}
 
 func (x *TopicDeleted) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[28]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2696,7 @@ func (x *TopicDeleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicDeleted.ProtoReflect.Descriptor instead.
 func (*TopicDeleted) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{28}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TopicDeleted) GetId() []byte {
@@ -2646,7 +2739,7 @@ type PartitionChanged struct {
 
 func (x *PartitionChanged) Reset() {
 	*x = PartitionChanged{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[29]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2751,7 @@ func (x *PartitionChanged) String() string {
 func (*PartitionChanged) ProtoMessage() {}
 
 func (x *PartitionChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[29]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2764,7 @@ func (x *PartitionChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChanged.ProtoReflect.Descriptor instead.
 func (*PartitionChanged) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{29}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PartitionChanged) GetTopicId() []byte {
@@ -2806,7 +2899,7 @@ type LeaderEpochsRaised struct {
 
 func (x *LeaderEpochsRaised) Reset() {
 	*x = LeaderEpochsRaised{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[30]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2818,7 +2911,7 @@ func (x *LeaderEpochsRaised) String() string {
 func (*LeaderEpochsRaised) ProtoMessage() {}
 
 func (x *LeaderEpochsRaised) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[30]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2831,7 +2924,7 @@ func (x *LeaderEpochsRaised) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderEpochsRaised.ProtoReflect.Descriptor instead.
 func (*LeaderEpochsRaised) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{30}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LeaderEpochsRaised) GetBroker() int32 {
@@ -2858,7 +2951,7 @@ type BrokerList struct {
 
 func (x *BrokerList) Reset() {
 	*x = BrokerList{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[31]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2870,7 +2963,7 @@ func (x *BrokerList) String() string {
 func (*BrokerList) ProtoMessage() {}
 
 func (x *BrokerList) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[31]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2883,7 +2976,7 @@ func (x *BrokerList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerList.ProtoReflect.Descriptor instead.
 func (*BrokerList) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{31}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BrokerList) GetIds() []int32 {
@@ -2904,7 +2997,7 @@ type ConfigEntry struct {
 
 func (x *ConfigEntry) Reset() {
 	*x = ConfigEntry{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[32]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +3009,7 @@ func (x *ConfigEntry) String() string {
 func (*ConfigEntry) ProtoMessage() {}
 
 func (x *ConfigEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[32]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3022,7 @@ func (x *ConfigEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigEntry.ProtoReflect.Descriptor instead.
 func (*ConfigEntry) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{32}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ConfigEntry) GetKey() string {
@@ -2959,7 +3052,7 @@ type ConfigChanged struct {
 
 func (x *ConfigChanged) Reset() {
 	*x = ConfigChanged{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[33]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2971,7 +3064,7 @@ func (x *ConfigChanged) String() string {
 func (*ConfigChanged) ProtoMessage() {}
 
 func (x *ConfigChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[33]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2984,7 +3077,7 @@ func (x *ConfigChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigChanged.ProtoReflect.Descriptor instead.
 func (*ConfigChanged) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{33}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConfigChanged) GetResourceType() int32 {
@@ -3032,7 +3125,7 @@ type BrokerRegistered struct {
 
 func (x *BrokerRegistered) Reset() {
 	*x = BrokerRegistered{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[34]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3044,7 +3137,7 @@ func (x *BrokerRegistered) String() string {
 func (*BrokerRegistered) ProtoMessage() {}
 
 func (x *BrokerRegistered) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[34]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3057,7 +3150,7 @@ func (x *BrokerRegistered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerRegistered.ProtoReflect.Descriptor instead.
 func (*BrokerRegistered) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{34}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *BrokerRegistered) GetId() int32 {
@@ -3129,7 +3222,7 @@ type Endpoint struct {
 
 func (x *Endpoint) Reset() {
 	*x = Endpoint{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[35]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3141,7 +3234,7 @@ func (x *Endpoint) String() string {
 func (*Endpoint) ProtoMessage() {}
 
 func (x *Endpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[35]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3154,7 +3247,7 @@ func (x *Endpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Endpoint.ProtoReflect.Descriptor instead.
 func (*Endpoint) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{35}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Endpoint) GetListener() string {
@@ -3202,7 +3295,7 @@ type BrokerFencing struct {
 
 func (x *BrokerFencing) Reset() {
 	*x = BrokerFencing{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[36]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3307,7 @@ func (x *BrokerFencing) String() string {
 func (*BrokerFencing) ProtoMessage() {}
 
 func (x *BrokerFencing) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[36]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3320,7 @@ func (x *BrokerFencing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerFencing.ProtoReflect.Descriptor instead.
 func (*BrokerFencing) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{36}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BrokerFencing) GetId() int32 {
@@ -3275,7 +3368,7 @@ type BrokerRemoved struct {
 
 func (x *BrokerRemoved) Reset() {
 	*x = BrokerRemoved{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[37]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3380,7 @@ func (x *BrokerRemoved) String() string {
 func (*BrokerRemoved) ProtoMessage() {}
 
 func (x *BrokerRemoved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[37]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3393,7 @@ func (x *BrokerRemoved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerRemoved.ProtoReflect.Descriptor instead.
 func (*BrokerRemoved) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{37}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BrokerRemoved) GetId() int32 {
@@ -3320,7 +3413,7 @@ type ProducerIDsAllocated struct {
 
 func (x *ProducerIDsAllocated) Reset() {
 	*x = ProducerIDsAllocated{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[38]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3425,7 @@ func (x *ProducerIDsAllocated) String() string {
 func (*ProducerIDsAllocated) ProtoMessage() {}
 
 func (x *ProducerIDsAllocated) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[38]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3438,7 @@ func (x *ProducerIDsAllocated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProducerIDsAllocated.ProtoReflect.Descriptor instead.
 func (*ProducerIDsAllocated) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{38}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ProducerIDsAllocated) GetNext() int64 {
@@ -3371,7 +3464,7 @@ type AclRule struct {
 
 func (x *AclRule) Reset() {
 	*x = AclRule{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[39]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3476,7 @@ func (x *AclRule) String() string {
 func (*AclRule) ProtoMessage() {}
 
 func (x *AclRule) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[39]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3489,7 @@ func (x *AclRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclRule.ProtoReflect.Descriptor instead.
 func (*AclRule) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{39}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AclRule) GetResourceType() int32 {
@@ -3459,7 +3552,7 @@ type AclsChanged struct {
 
 func (x *AclsChanged) Reset() {
 	*x = AclsChanged{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[40]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3471,7 +3564,7 @@ func (x *AclsChanged) String() string {
 func (*AclsChanged) ProtoMessage() {}
 
 func (x *AclsChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[40]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3484,7 +3577,7 @@ func (x *AclsChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AclsChanged.ProtoReflect.Descriptor instead.
 func (*AclsChanged) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{40}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AclsChanged) GetRemoved() []*AclRule {
@@ -3518,7 +3611,7 @@ type ScramCredential struct {
 
 func (x *ScramCredential) Reset() {
 	*x = ScramCredential{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3530,7 +3623,7 @@ func (x *ScramCredential) String() string {
 func (*ScramCredential) ProtoMessage() {}
 
 func (x *ScramCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[41]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3543,7 +3636,7 @@ func (x *ScramCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScramCredential.ProtoReflect.Descriptor instead.
 func (*ScramCredential) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{41}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ScramCredential) GetUser() string {
@@ -3613,7 +3706,7 @@ type ScramCredentialChanged struct {
 
 func (x *ScramCredentialChanged) Reset() {
 	*x = ScramCredentialChanged{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +3718,7 @@ func (x *ScramCredentialChanged) String() string {
 func (*ScramCredentialChanged) ProtoMessage() {}
 
 func (x *ScramCredentialChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[42]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +3731,7 @@ func (x *ScramCredentialChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScramCredentialChanged.ProtoReflect.Descriptor instead.
 func (*ScramCredentialChanged) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{42}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ScramCredentialChanged) GetCredential() *ScramCredential {
@@ -3663,7 +3756,7 @@ type QuotaEntity struct {
 
 func (x *QuotaEntity) Reset() {
 	*x = QuotaEntity{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3675,7 +3768,7 @@ func (x *QuotaEntity) String() string {
 func (*QuotaEntity) ProtoMessage() {}
 
 func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[43]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3688,7 +3781,7 @@ func (x *QuotaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaEntity.ProtoReflect.Descriptor instead.
 func (*QuotaEntity) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{43}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *QuotaEntity) GetUser() string {
@@ -3744,7 +3837,7 @@ type QuotaValue struct {
 
 func (x *QuotaValue) Reset() {
 	*x = QuotaValue{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3756,7 +3849,7 @@ func (x *QuotaValue) String() string {
 func (*QuotaValue) ProtoMessage() {}
 
 func (x *QuotaValue) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[44]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3769,7 +3862,7 @@ func (x *QuotaValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaValue.ProtoReflect.Descriptor instead.
 func (*QuotaValue) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{44}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *QuotaValue) GetKey() string {
@@ -3798,7 +3891,7 @@ type QuotaChanged struct {
 
 func (x *QuotaChanged) Reset() {
 	*x = QuotaChanged{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3810,7 +3903,7 @@ func (x *QuotaChanged) String() string {
 func (*QuotaChanged) ProtoMessage() {}
 
 func (x *QuotaChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[45]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3823,7 +3916,7 @@ func (x *QuotaChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaChanged.ProtoReflect.Descriptor instead.
 func (*QuotaChanged) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{45}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *QuotaChanged) GetEntity() *QuotaEntity {
@@ -3857,7 +3950,7 @@ type SecretCreated struct {
 
 func (x *SecretCreated) Reset() {
 	*x = SecretCreated{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3869,7 +3962,7 @@ func (x *SecretCreated) String() string {
 func (*SecretCreated) ProtoMessage() {}
 
 func (x *SecretCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[46]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3882,7 +3975,7 @@ func (x *SecretCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretCreated.ProtoReflect.Descriptor instead.
 func (*SecretCreated) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{46}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SecretCreated) GetSecret() []byte {
@@ -3915,7 +4008,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[47]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3927,7 +4020,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[47]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3940,7 +4033,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{47}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Link) GetName() string {
@@ -4051,7 +4144,7 @@ type LinkRemoved struct {
 
 func (x *LinkRemoved) Reset() {
 	*x = LinkRemoved{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[48]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4063,7 +4156,7 @@ func (x *LinkRemoved) String() string {
 func (*LinkRemoved) ProtoMessage() {}
 
 func (x *LinkRemoved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[48]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4076,7 +4169,7 @@ func (x *LinkRemoved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRemoved.ProtoReflect.Descriptor instead.
 func (*LinkRemoved) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{48}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LinkRemoved) GetName() string {
@@ -4102,7 +4195,7 @@ type LinkedTopic struct {
 
 func (x *LinkedTopic) Reset() {
 	*x = LinkedTopic{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[49]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4114,7 +4207,7 @@ func (x *LinkedTopic) String() string {
 func (*LinkedTopic) ProtoMessage() {}
 
 func (x *LinkedTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[49]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4127,7 +4220,7 @@ func (x *LinkedTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkedTopic.ProtoReflect.Descriptor instead.
 func (*LinkedTopic) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{49}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LinkedTopic) GetTopicId() []byte {
@@ -4200,7 +4293,7 @@ type LinkedPartition struct {
 
 func (x *LinkedPartition) Reset() {
 	*x = LinkedPartition{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[50]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4212,7 +4305,7 @@ func (x *LinkedPartition) String() string {
 func (*LinkedPartition) ProtoMessage() {}
 
 func (x *LinkedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[50]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4225,7 +4318,7 @@ func (x *LinkedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkedPartition.ProtoReflect.Descriptor instead.
 func (*LinkedPartition) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{50}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LinkedPartition) GetTopicId() []byte {
@@ -4329,7 +4422,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[51]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4341,7 +4434,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[51]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4354,7 +4447,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{51}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Token) GetId() string {
@@ -4423,7 +4516,7 @@ type TokenRemoved struct {
 
 func (x *TokenRemoved) Reset() {
 	*x = TokenRemoved{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[52]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4435,7 +4528,7 @@ func (x *TokenRemoved) String() string {
 func (*TokenRemoved) ProtoMessage() {}
 
 func (x *TokenRemoved) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[52]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4448,7 +4541,7 @@ func (x *TokenRemoved) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRemoved.ProtoReflect.Descriptor instead.
 func (*TokenRemoved) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{52}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TokenRemoved) GetId() string {
@@ -4474,7 +4567,7 @@ type ErasuresChanged struct {
 
 func (x *ErasuresChanged) Reset() {
 	*x = ErasuresChanged{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[53]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4486,7 +4579,7 @@ func (x *ErasuresChanged) String() string {
 func (*ErasuresChanged) ProtoMessage() {}
 
 func (x *ErasuresChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[53]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4499,7 +4592,7 @@ func (x *ErasuresChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasuresChanged.ProtoReflect.Descriptor instead.
 func (*ErasuresChanged) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{53}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ErasuresChanged) GetStarted() *Erasure {
@@ -4549,7 +4642,7 @@ type ErasedPartition struct {
 
 func (x *ErasedPartition) Reset() {
 	*x = ErasedPartition{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +4654,7 @@ func (x *ErasedPartition) String() string {
 func (*ErasedPartition) ProtoMessage() {}
 
 func (x *ErasedPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[54]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +4667,7 @@ func (x *ErasedPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasedPartition.ProtoReflect.Descriptor instead.
 func (*ErasedPartition) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{54}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ErasedPartition) GetTopicId() []byte {
@@ -4620,7 +4713,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4632,7 +4725,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[55]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4645,7 +4738,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Erasure) GetId() int64 {
@@ -4746,7 +4839,7 @@ type ErasureProgress struct {
 
 func (x *ErasureProgress) Reset() {
 	*x = ErasureProgress{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4758,7 +4851,7 @@ func (x *ErasureProgress) String() string {
 func (*ErasureProgress) ProtoMessage() {}
 
 func (x *ErasureProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[56]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4771,7 +4864,7 @@ func (x *ErasureProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasureProgress.ProtoReflect.Descriptor instead.
 func (*ErasureProgress) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{56}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ErasureProgress) GetId() int64 {
@@ -4837,7 +4930,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4849,7 +4942,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[57]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4862,7 +4955,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{57}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SnapshotHeader) GetOffset() int64 {
@@ -5038,7 +5131,7 @@ type EndedEpoch struct {
 
 func (x *EndedEpoch) Reset() {
 	*x = EndedEpoch{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5050,7 +5143,7 @@ func (x *EndedEpoch) String() string {
 func (*EndedEpoch) ProtoMessage() {}
 
 func (x *EndedEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[58]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5063,7 +5156,7 @@ func (x *EndedEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedEpoch.ProtoReflect.Descriptor instead.
 func (*EndedEpoch) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{58}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *EndedEpoch) GetName() string {
@@ -5101,13 +5194,14 @@ type SnapshotTopic struct {
 	Shares           []*Share `protobuf:"bytes,8,rep,name=shares,proto3" json:"shares,omitempty"`
 	Continues        []byte   `protobuf:"bytes,9,opt,name=continues,proto3" json:"continues,omitempty"`
 	FirstLeaderEpoch int32    `protobuf:"varint,10,opt,name=first_leader_epoch,json=firstLeaderEpoch,proto3" json:"first_leader_epoch,omitempty"`
+	InheritedPolicy  bool     `protobuf:"varint,11,opt,name=inherited_policy,json=inheritedPolicy,proto3" json:"inherited_policy,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SnapshotTopic) Reset() {
 	*x = SnapshotTopic{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5119,7 +5213,7 @@ func (x *SnapshotTopic) String() string {
 func (*SnapshotTopic) ProtoMessage() {}
 
 func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[59]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5132,7 +5226,7 @@ func (x *SnapshotTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotTopic.ProtoReflect.Descriptor instead.
 func (*SnapshotTopic) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{59}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SnapshotTopic) GetName() string {
@@ -5205,6 +5299,13 @@ func (x *SnapshotTopic) GetFirstLeaderEpoch() int32 {
 	return 0
 }
 
+func (x *SnapshotTopic) GetInheritedPolicy() bool {
+	if x != nil {
+		return x.InheritedPolicy
+	}
+	return false
+}
+
 // SnapshotBroker is a broker of the image.
 type SnapshotBroker struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -5225,7 +5326,7 @@ type SnapshotBroker struct {
 
 func (x *SnapshotBroker) Reset() {
 	*x = SnapshotBroker{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[60]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5338,7 @@ func (x *SnapshotBroker) String() string {
 func (*SnapshotBroker) ProtoMessage() {}
 
 func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[60]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5351,7 @@ func (x *SnapshotBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotBroker.ProtoReflect.Descriptor instead.
 func (*SnapshotBroker) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{60}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SnapshotBroker) GetRegistration() *BrokerRegistered {
@@ -5336,7 +5437,7 @@ type SnapshotConfig struct {
 
 func (x *SnapshotConfig) Reset() {
 	*x = SnapshotConfig{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[61]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5348,7 +5449,7 @@ func (x *SnapshotConfig) String() string {
 func (*SnapshotConfig) ProtoMessage() {}
 
 func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[61]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5361,7 +5462,7 @@ func (x *SnapshotConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotConfig.ProtoReflect.Descriptor instead.
 func (*SnapshotConfig) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{61}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SnapshotConfig) GetResourceType() int32 {
@@ -5422,7 +5523,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[62]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +5535,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[62]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +5548,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{62}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SnapshotItem) GetItem() isSnapshotItem_Item {
@@ -5696,7 +5797,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[63]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5708,7 +5809,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[63]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5721,7 +5822,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{63}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SnapshotChunk) GetItems() []*SnapshotItem {
@@ -5742,7 +5843,7 @@ type ErasuresChanged_Trim struct {
 
 func (x *ErasuresChanged_Trim) Reset() {
 	*x = ErasuresChanged_Trim{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[64]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5754,7 +5855,7 @@ func (x *ErasuresChanged_Trim) String() string {
 func (*ErasuresChanged_Trim) ProtoMessage() {}
 
 func (x *ErasuresChanged_Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[64]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5767,7 +5868,7 @@ func (x *ErasuresChanged_Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasuresChanged_Trim.ProtoReflect.Descriptor instead.
 func (*ErasuresChanged_Trim) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{53, 0}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{54, 0}
 }
 
 func (x *ErasuresChanged_Trim) GetTopicId() []byte {
@@ -5802,7 +5903,7 @@ type Erasure_Topic struct {
 
 func (x *Erasure_Topic) Reset() {
 	*x = Erasure_Topic{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[65]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5814,7 +5915,7 @@ func (x *Erasure_Topic) String() string {
 func (*Erasure_Topic) ProtoMessage() {}
 
 func (x *Erasure_Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[65]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5827,7 +5928,7 @@ func (x *Erasure_Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure_Topic.ProtoReflect.Descriptor instead.
 func (*Erasure_Topic) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55, 0}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{56, 0}
 }
 
 func (x *Erasure_Topic) GetId() []byte {
@@ -5862,7 +5963,7 @@ type Erasure_Place struct {
 
 func (x *Erasure_Place) Reset() {
 	*x = Erasure_Place{}
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[66]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5874,7 +5975,7 @@ func (x *Erasure_Place) String() string {
 func (*Erasure_Place) ProtoMessage() {}
 
 func (x *Erasure_Place) ProtoReflect() protoreflect.Message {
-	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[66]
+	mi := &file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5887,7 +5988,7 @@ func (x *Erasure_Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure_Place.ProtoReflect.Descriptor instead.
 func (*Erasure_Place) Descriptor() ([]byte, []int) {
-	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{55, 1}
+	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP(), []int{56, 1}
 }
 
 func (x *Erasure_Place) GetName() string {
@@ -5977,7 +6078,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\tdirectory\x18\x02 \x01(\fR\tdirectory\x12'\n" +
 	"\x0fcluster_address\x18\x03 \x01(\tR\x0eclusterAddress\"C\n" +
 	"\rVotersChanged\x122\n" +
-	"\x06voters\x18\x01 \x03(\v2\x1a.chronik.metadata.v1.VoterR\x06voters\"\xe1\x02\n" +
+	"\x06voters\x18\x01 \x03(\v2\x1a.chronik.metadata.v1.VoterR\x06voters\"\x8c\x03\n" +
 	"\fTopicCreated\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
@@ -5989,7 +6090,9 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\afork_of\x18\x06 \x01(\fR\x06forkOf\x122\n" +
 	"\x06shares\x18\a \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\x12\x1c\n" +
 	"\tcontinues\x18\b \x01(\fR\tcontinues\x12,\n" +
-	"\x12first_leader_epoch\x18\t \x01(\x05R\x10firstLeaderEpoch\"6\n" +
+	"\x12first_leader_epoch\x18\t \x01(\x05R\x10firstLeaderEpoch\x12)\n" +
+	"\x10inherited_policy\x18\n" +
+	" \x01(\bR\x0finheritedPolicy\"6\n" +
 	"\x05Share\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04ends\x18\x02 \x03(\x03R\x04ends\"\xff\x02\n" +
@@ -6053,7 +6156,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\vBucketClaim\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\xe8\x01\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\x9b\x02\n" +
 	"\vDroppedTier\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
@@ -6062,7 +6165,15 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1e.chronik.metadata.v1.PartitionR\n" +
 	"partitions\x12\x17\n" +
-	"\acut_off\x18\x06 \x01(\bR\x06cutOff\"\xf6\x06\n" +
+	"\acut_off\x18\x06 \x01(\bR\x06cutOff\x121\n" +
+	"\x05added\x18\a \x01(\v2\x1b.chronik.metadata.v1.CutOffR\x05added\"\xaa\x01\n" +
+	"\x06CutOff\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\fR\atopicId\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x05R\x05index\x12!\n" +
+	"\fleader_epoch\x18\x03 \x01(\x05R\vleaderEpoch\x12-\n" +
+	"\x04tier\x18\x04 \x01(\v2\x19.chronik.metadata.v1.TierR\x04tier\x12\x1d\n" +
+	"\n" +
+	"shared_end\x18\x05 \x01(\x03R\tsharedEnd\"\xf6\x06\n" +
 	"\tPartition\x12\x1a\n" +
 	"\breplicas\x18\x01 \x03(\x05R\breplicas\x12\x10\n" +
 	"\x03isr\x18\x02 \x03(\x05R\x03isr\x12\x10\n" +
@@ -6360,7 +6471,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"EndedEpoch\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x05R\vleaderEpoch\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\xe7\x02\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\x92\x03\n" +
 	"\rSnapshotTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
@@ -6374,7 +6485,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\x06shares\x18\b \x03(\v2\x1a.chronik.metadata.v1.ShareR\x06shares\x12\x1c\n" +
 	"\tcontinues\x18\t \x01(\fR\tcontinues\x12,\n" +
 	"\x12first_leader_epoch\x18\n" +
-	" \x01(\x05R\x10firstLeaderEpoch\"\xdc\x02\n" +
+	" \x01(\x05R\x10firstLeaderEpoch\x12)\n" +
+	"\x10inherited_policy\x18\v \x01(\bR\x0finheritedPolicy\"\xdc\x02\n" +
 	"\x0eSnapshotBroker\x12I\n" +
 	"\fregistration\x18\x01 \x01(\v2%.chronik.metadata.v1.BrokerRegisteredR\fregistration\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x19\n" +
@@ -6425,7 +6537,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescGZIP() []by
 	return file_internal_cluster_metadata_metadatapb_metadata_proto_rawDescData
 }
 
-var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
+var file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*Entry)(nil),                  // 0: chronik.metadata.v1.Entry
 	(*Record)(nil),                 // 1: chronik.metadata.v1.Record
@@ -6449,91 +6561,92 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_goTypes = []any{
 	(*TierForgotten)(nil),          // 19: chronik.metadata.v1.TierForgotten
 	(*BucketClaim)(nil),            // 20: chronik.metadata.v1.BucketClaim
 	(*DroppedTier)(nil),            // 21: chronik.metadata.v1.DroppedTier
-	(*Partition)(nil),              // 22: chronik.metadata.v1.Partition
-	(*Past)(nil),                   // 23: chronik.metadata.v1.Past
-	(*Suspects)(nil),               // 24: chronik.metadata.v1.Suspects
-	(*Suspect)(nil),                // 25: chronik.metadata.v1.Suspect
-	(*Reassignment)(nil),           // 26: chronik.metadata.v1.Reassignment
-	(*Change)(nil),                 // 27: chronik.metadata.v1.Change
-	(*TopicDeleted)(nil),           // 28: chronik.metadata.v1.TopicDeleted
-	(*PartitionChanged)(nil),       // 29: chronik.metadata.v1.PartitionChanged
-	(*LeaderEpochsRaised)(nil),     // 30: chronik.metadata.v1.LeaderEpochsRaised
-	(*BrokerList)(nil),             // 31: chronik.metadata.v1.BrokerList
-	(*ConfigEntry)(nil),            // 32: chronik.metadata.v1.ConfigEntry
-	(*ConfigChanged)(nil),          // 33: chronik.metadata.v1.ConfigChanged
-	(*BrokerRegistered)(nil),       // 34: chronik.metadata.v1.BrokerRegistered
-	(*Endpoint)(nil),               // 35: chronik.metadata.v1.Endpoint
-	(*BrokerFencing)(nil),          // 36: chronik.metadata.v1.BrokerFencing
-	(*BrokerRemoved)(nil),          // 37: chronik.metadata.v1.BrokerRemoved
-	(*ProducerIDsAllocated)(nil),   // 38: chronik.metadata.v1.ProducerIDsAllocated
-	(*AclRule)(nil),                // 39: chronik.metadata.v1.AclRule
-	(*AclsChanged)(nil),            // 40: chronik.metadata.v1.AclsChanged
-	(*ScramCredential)(nil),        // 41: chronik.metadata.v1.ScramCredential
-	(*ScramCredentialChanged)(nil), // 42: chronik.metadata.v1.ScramCredentialChanged
-	(*QuotaEntity)(nil),            // 43: chronik.metadata.v1.QuotaEntity
-	(*QuotaValue)(nil),             // 44: chronik.metadata.v1.QuotaValue
-	(*QuotaChanged)(nil),           // 45: chronik.metadata.v1.QuotaChanged
-	(*SecretCreated)(nil),          // 46: chronik.metadata.v1.SecretCreated
-	(*Link)(nil),                   // 47: chronik.metadata.v1.Link
-	(*LinkRemoved)(nil),            // 48: chronik.metadata.v1.LinkRemoved
-	(*LinkedTopic)(nil),            // 49: chronik.metadata.v1.LinkedTopic
-	(*LinkedPartition)(nil),        // 50: chronik.metadata.v1.LinkedPartition
-	(*Token)(nil),                  // 51: chronik.metadata.v1.Token
-	(*TokenRemoved)(nil),           // 52: chronik.metadata.v1.TokenRemoved
-	(*ErasuresChanged)(nil),        // 53: chronik.metadata.v1.ErasuresChanged
-	(*ErasedPartition)(nil),        // 54: chronik.metadata.v1.ErasedPartition
-	(*Erasure)(nil),                // 55: chronik.metadata.v1.Erasure
-	(*ErasureProgress)(nil),        // 56: chronik.metadata.v1.ErasureProgress
-	(*SnapshotHeader)(nil),         // 57: chronik.metadata.v1.SnapshotHeader
-	(*EndedEpoch)(nil),             // 58: chronik.metadata.v1.EndedEpoch
-	(*SnapshotTopic)(nil),          // 59: chronik.metadata.v1.SnapshotTopic
-	(*SnapshotBroker)(nil),         // 60: chronik.metadata.v1.SnapshotBroker
-	(*SnapshotConfig)(nil),         // 61: chronik.metadata.v1.SnapshotConfig
-	(*SnapshotItem)(nil),           // 62: chronik.metadata.v1.SnapshotItem
-	(*SnapshotChunk)(nil),          // 63: chronik.metadata.v1.SnapshotChunk
-	(*ErasuresChanged_Trim)(nil),   // 64: chronik.metadata.v1.ErasuresChanged.Trim
-	(*Erasure_Topic)(nil),          // 65: chronik.metadata.v1.Erasure.Topic
-	(*Erasure_Place)(nil),          // 66: chronik.metadata.v1.Erasure.Place
+	(*CutOff)(nil),                 // 22: chronik.metadata.v1.CutOff
+	(*Partition)(nil),              // 23: chronik.metadata.v1.Partition
+	(*Past)(nil),                   // 24: chronik.metadata.v1.Past
+	(*Suspects)(nil),               // 25: chronik.metadata.v1.Suspects
+	(*Suspect)(nil),                // 26: chronik.metadata.v1.Suspect
+	(*Reassignment)(nil),           // 27: chronik.metadata.v1.Reassignment
+	(*Change)(nil),                 // 28: chronik.metadata.v1.Change
+	(*TopicDeleted)(nil),           // 29: chronik.metadata.v1.TopicDeleted
+	(*PartitionChanged)(nil),       // 30: chronik.metadata.v1.PartitionChanged
+	(*LeaderEpochsRaised)(nil),     // 31: chronik.metadata.v1.LeaderEpochsRaised
+	(*BrokerList)(nil),             // 32: chronik.metadata.v1.BrokerList
+	(*ConfigEntry)(nil),            // 33: chronik.metadata.v1.ConfigEntry
+	(*ConfigChanged)(nil),          // 34: chronik.metadata.v1.ConfigChanged
+	(*BrokerRegistered)(nil),       // 35: chronik.metadata.v1.BrokerRegistered
+	(*Endpoint)(nil),               // 36: chronik.metadata.v1.Endpoint
+	(*BrokerFencing)(nil),          // 37: chronik.metadata.v1.BrokerFencing
+	(*BrokerRemoved)(nil),          // 38: chronik.metadata.v1.BrokerRemoved
+	(*ProducerIDsAllocated)(nil),   // 39: chronik.metadata.v1.ProducerIDsAllocated
+	(*AclRule)(nil),                // 40: chronik.metadata.v1.AclRule
+	(*AclsChanged)(nil),            // 41: chronik.metadata.v1.AclsChanged
+	(*ScramCredential)(nil),        // 42: chronik.metadata.v1.ScramCredential
+	(*ScramCredentialChanged)(nil), // 43: chronik.metadata.v1.ScramCredentialChanged
+	(*QuotaEntity)(nil),            // 44: chronik.metadata.v1.QuotaEntity
+	(*QuotaValue)(nil),             // 45: chronik.metadata.v1.QuotaValue
+	(*QuotaChanged)(nil),           // 46: chronik.metadata.v1.QuotaChanged
+	(*SecretCreated)(nil),          // 47: chronik.metadata.v1.SecretCreated
+	(*Link)(nil),                   // 48: chronik.metadata.v1.Link
+	(*LinkRemoved)(nil),            // 49: chronik.metadata.v1.LinkRemoved
+	(*LinkedTopic)(nil),            // 50: chronik.metadata.v1.LinkedTopic
+	(*LinkedPartition)(nil),        // 51: chronik.metadata.v1.LinkedPartition
+	(*Token)(nil),                  // 52: chronik.metadata.v1.Token
+	(*TokenRemoved)(nil),           // 53: chronik.metadata.v1.TokenRemoved
+	(*ErasuresChanged)(nil),        // 54: chronik.metadata.v1.ErasuresChanged
+	(*ErasedPartition)(nil),        // 55: chronik.metadata.v1.ErasedPartition
+	(*Erasure)(nil),                // 56: chronik.metadata.v1.Erasure
+	(*ErasureProgress)(nil),        // 57: chronik.metadata.v1.ErasureProgress
+	(*SnapshotHeader)(nil),         // 58: chronik.metadata.v1.SnapshotHeader
+	(*EndedEpoch)(nil),             // 59: chronik.metadata.v1.EndedEpoch
+	(*SnapshotTopic)(nil),          // 60: chronik.metadata.v1.SnapshotTopic
+	(*SnapshotBroker)(nil),         // 61: chronik.metadata.v1.SnapshotBroker
+	(*SnapshotConfig)(nil),         // 62: chronik.metadata.v1.SnapshotConfig
+	(*SnapshotItem)(nil),           // 63: chronik.metadata.v1.SnapshotItem
+	(*SnapshotChunk)(nil),          // 64: chronik.metadata.v1.SnapshotChunk
+	(*ErasuresChanged_Trim)(nil),   // 65: chronik.metadata.v1.ErasuresChanged.Trim
+	(*Erasure_Topic)(nil),          // 66: chronik.metadata.v1.Erasure.Topic
+	(*Erasure_Place)(nil),          // 67: chronik.metadata.v1.Erasure.Place
 }
 var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	1,   // 0: chronik.metadata.v1.Entry.records:type_name -> chronik.metadata.v1.Record
 	2,   // 1: chronik.metadata.v1.Record.cluster_formed:type_name -> chronik.metadata.v1.ClusterFormed
 	8,   // 2: chronik.metadata.v1.Record.topic_created:type_name -> chronik.metadata.v1.TopicCreated
-	28,  // 3: chronik.metadata.v1.Record.topic_deleted:type_name -> chronik.metadata.v1.TopicDeleted
-	29,  // 4: chronik.metadata.v1.Record.partition_changed:type_name -> chronik.metadata.v1.PartitionChanged
-	33,  // 5: chronik.metadata.v1.Record.config_changed:type_name -> chronik.metadata.v1.ConfigChanged
-	34,  // 6: chronik.metadata.v1.Record.broker_registered:type_name -> chronik.metadata.v1.BrokerRegistered
-	36,  // 7: chronik.metadata.v1.Record.broker_fencing:type_name -> chronik.metadata.v1.BrokerFencing
-	37,  // 8: chronik.metadata.v1.Record.broker_removed:type_name -> chronik.metadata.v1.BrokerRemoved
-	38,  // 9: chronik.metadata.v1.Record.producer_ids_allocated:type_name -> chronik.metadata.v1.ProducerIDsAllocated
-	30,  // 10: chronik.metadata.v1.Record.leader_epochs_raised:type_name -> chronik.metadata.v1.LeaderEpochsRaised
+	29,  // 3: chronik.metadata.v1.Record.topic_deleted:type_name -> chronik.metadata.v1.TopicDeleted
+	30,  // 4: chronik.metadata.v1.Record.partition_changed:type_name -> chronik.metadata.v1.PartitionChanged
+	34,  // 5: chronik.metadata.v1.Record.config_changed:type_name -> chronik.metadata.v1.ConfigChanged
+	35,  // 6: chronik.metadata.v1.Record.broker_registered:type_name -> chronik.metadata.v1.BrokerRegistered
+	37,  // 7: chronik.metadata.v1.Record.broker_fencing:type_name -> chronik.metadata.v1.BrokerFencing
+	38,  // 8: chronik.metadata.v1.Record.broker_removed:type_name -> chronik.metadata.v1.BrokerRemoved
+	39,  // 9: chronik.metadata.v1.Record.producer_ids_allocated:type_name -> chronik.metadata.v1.ProducerIDsAllocated
+	31,  // 10: chronik.metadata.v1.Record.leader_epochs_raised:type_name -> chronik.metadata.v1.LeaderEpochsRaised
 	7,   // 11: chronik.metadata.v1.Record.voters_changed:type_name -> chronik.metadata.v1.VotersChanged
 	3,   // 12: chronik.metadata.v1.Record.level_raised:type_name -> chronik.metadata.v1.LevelRaised
-	40,  // 13: chronik.metadata.v1.Record.acls_changed:type_name -> chronik.metadata.v1.AclsChanged
-	42,  // 14: chronik.metadata.v1.Record.scram_credential_changed:type_name -> chronik.metadata.v1.ScramCredentialChanged
-	45,  // 15: chronik.metadata.v1.Record.quota_changed:type_name -> chronik.metadata.v1.QuotaChanged
+	41,  // 13: chronik.metadata.v1.Record.acls_changed:type_name -> chronik.metadata.v1.AclsChanged
+	43,  // 14: chronik.metadata.v1.Record.scram_credential_changed:type_name -> chronik.metadata.v1.ScramCredentialChanged
+	46,  // 15: chronik.metadata.v1.Record.quota_changed:type_name -> chronik.metadata.v1.QuotaChanged
 	11,  // 16: chronik.metadata.v1.Record.tier_changed:type_name -> chronik.metadata.v1.TierChanged
 	19,  // 17: chronik.metadata.v1.Record.tier_forgotten:type_name -> chronik.metadata.v1.TierForgotten
-	46,  // 18: chronik.metadata.v1.Record.secret_created:type_name -> chronik.metadata.v1.SecretCreated
+	47,  // 18: chronik.metadata.v1.Record.secret_created:type_name -> chronik.metadata.v1.SecretCreated
 	20,  // 19: chronik.metadata.v1.Record.bucket_claimed:type_name -> chronik.metadata.v1.BucketClaim
-	47,  // 20: chronik.metadata.v1.Record.link_changed:type_name -> chronik.metadata.v1.Link
-	48,  // 21: chronik.metadata.v1.Record.link_removed:type_name -> chronik.metadata.v1.LinkRemoved
-	49,  // 22: chronik.metadata.v1.Record.topic_linked:type_name -> chronik.metadata.v1.LinkedTopic
-	50,  // 23: chronik.metadata.v1.Record.partition_linked:type_name -> chronik.metadata.v1.LinkedPartition
-	51,  // 24: chronik.metadata.v1.Record.token_changed:type_name -> chronik.metadata.v1.Token
-	52,  // 25: chronik.metadata.v1.Record.token_removed:type_name -> chronik.metadata.v1.TokenRemoved
+	48,  // 20: chronik.metadata.v1.Record.link_changed:type_name -> chronik.metadata.v1.Link
+	49,  // 21: chronik.metadata.v1.Record.link_removed:type_name -> chronik.metadata.v1.LinkRemoved
+	50,  // 22: chronik.metadata.v1.Record.topic_linked:type_name -> chronik.metadata.v1.LinkedTopic
+	51,  // 23: chronik.metadata.v1.Record.partition_linked:type_name -> chronik.metadata.v1.LinkedPartition
+	52,  // 24: chronik.metadata.v1.Record.token_changed:type_name -> chronik.metadata.v1.Token
+	53,  // 25: chronik.metadata.v1.Record.token_removed:type_name -> chronik.metadata.v1.TokenRemoved
 	21,  // 26: chronik.metadata.v1.Record.tier_dropped:type_name -> chronik.metadata.v1.DroppedTier
 	15,  // 27: chronik.metadata.v1.Record.log_reported:type_name -> chronik.metadata.v1.LogReported
 	16,  // 28: chronik.metadata.v1.Record.broker_absent:type_name -> chronik.metadata.v1.BrokerAbsent
 	17,  // 29: chronik.metadata.v1.Record.records_deleted:type_name -> chronik.metadata.v1.RecordsDeleted
-	53,  // 30: chronik.metadata.v1.Record.erasures_changed:type_name -> chronik.metadata.v1.ErasuresChanged
+	54,  // 30: chronik.metadata.v1.Record.erasures_changed:type_name -> chronik.metadata.v1.ErasuresChanged
 	6,   // 31: chronik.metadata.v1.ClusterFormed.voters:type_name -> chronik.metadata.v1.Voter
-	41,  // 32: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
+	42,  // 32: chronik.metadata.v1.ClusterFormed.users:type_name -> chronik.metadata.v1.ScramCredential
 	4,   // 33: chronik.metadata.v1.LevelRaised.brokers:type_name -> chronik.metadata.v1.BrokerRelease
 	5,   // 34: chronik.metadata.v1.BrokerRelease.release:type_name -> chronik.metadata.v1.Release
 	6,   // 35: chronik.metadata.v1.VotersChanged.voters:type_name -> chronik.metadata.v1.Voter
-	32,  // 36: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
-	22,  // 37: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
+	33,  // 36: chronik.metadata.v1.TopicCreated.config:type_name -> chronik.metadata.v1.ConfigEntry
+	23,  // 37: chronik.metadata.v1.TopicCreated.partitions:type_name -> chronik.metadata.v1.Partition
 	9,   // 38: chronik.metadata.v1.TopicCreated.shares:type_name -> chronik.metadata.v1.Share
 	10,  // 39: chronik.metadata.v1.Tier.pin:type_name -> chronik.metadata.v1.Tier
 	13,  // 40: chronik.metadata.v1.Tier.epochs:type_name -> chronik.metadata.v1.EpochStart
@@ -6541,75 +6654,77 @@ var file_internal_cluster_metadata_metadatapb_metadata_proto_depIdxs = []int32{
 	13,  // 42: chronik.metadata.v1.LogReport.epochs:type_name -> chronik.metadata.v1.EpochStart
 	12,  // 43: chronik.metadata.v1.LogReported.report:type_name -> chronik.metadata.v1.LogReport
 	18,  // 44: chronik.metadata.v1.RecordsDeleted.deletion:type_name -> chronik.metadata.v1.Deletion
-	59,  // 45: chronik.metadata.v1.DroppedTier.kept:type_name -> chronik.metadata.v1.SnapshotTopic
-	22,  // 46: chronik.metadata.v1.DroppedTier.partitions:type_name -> chronik.metadata.v1.Partition
-	27,  // 47: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
-	26,  // 48: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	10,  // 49: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
-	12,  // 50: chronik.metadata.v1.Partition.reports:type_name -> chronik.metadata.v1.LogReport
-	14,  // 51: chronik.metadata.v1.Partition.left_isr:type_name -> chronik.metadata.v1.LastInSync
-	24,  // 52: chronik.metadata.v1.Partition.suspects:type_name -> chronik.metadata.v1.Suspects
-	23,  // 53: chronik.metadata.v1.Partition.past:type_name -> chronik.metadata.v1.Past
-	18,  // 54: chronik.metadata.v1.Partition.deletions:type_name -> chronik.metadata.v1.Deletion
-	25,  // 55: chronik.metadata.v1.Suspects.all:type_name -> chronik.metadata.v1.Suspect
-	22,  // 56: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
-	31,  // 57: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
-	31,  // 58: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
-	31,  // 59: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
-	26,  // 60: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
-	31,  // 61: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
-	31,  // 62: chronik.metadata.v1.PartitionChanged.last_known_elr:type_name -> chronik.metadata.v1.BrokerList
-	32,  // 63: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
-	35,  // 64: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
-	5,   // 65: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
-	39,  // 66: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
-	39,  // 67: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
-	41,  // 68: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
-	43,  // 69: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
-	44,  // 70: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
-	32,  // 71: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
-	32,  // 72: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
-	32,  // 73: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
-	55,  // 74: chronik.metadata.v1.ErasuresChanged.started:type_name -> chronik.metadata.v1.Erasure
-	56,  // 75: chronik.metadata.v1.ErasuresChanged.progress:type_name -> chronik.metadata.v1.ErasureProgress
-	55,  // 76: chronik.metadata.v1.ErasuresChanged.copied:type_name -> chronik.metadata.v1.Erasure
-	54,  // 77: chronik.metadata.v1.ErasuresChanged.listed:type_name -> chronik.metadata.v1.ErasedPartition
-	64,  // 78: chronik.metadata.v1.ErasuresChanged.trimmed:type_name -> chronik.metadata.v1.ErasuresChanged.Trim
-	65,  // 79: chronik.metadata.v1.Erasure.topics:type_name -> chronik.metadata.v1.Erasure.Topic
-	66,  // 80: chronik.metadata.v1.Erasure.places:type_name -> chronik.metadata.v1.Erasure.Place
-	54,  // 81: chronik.metadata.v1.Erasure.partitions:type_name -> chronik.metadata.v1.ErasedPartition
-	32,  // 82: chronik.metadata.v1.Erasure.state:type_name -> chronik.metadata.v1.ConfigEntry
-	32,  // 83: chronik.metadata.v1.ErasureProgress.waiting:type_name -> chronik.metadata.v1.ConfigEntry
-	32,  // 84: chronik.metadata.v1.ErasureProgress.state:type_name -> chronik.metadata.v1.ConfigEntry
-	6,   // 85: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
-	6,   // 86: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
-	20,  // 87: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
-	58,  // 88: chronik.metadata.v1.SnapshotHeader.ended_epochs:type_name -> chronik.metadata.v1.EndedEpoch
-	32,  // 89: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
-	9,   // 90: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
-	34,  // 91: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
-	32,  // 92: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
-	57,  // 93: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
-	60,  // 94: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
-	61,  // 95: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
-	59,  // 96: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
-	22,  // 97: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
-	39,  // 98: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
-	41,  // 99: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
-	45,  // 100: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
-	21,  // 101: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
-	47,  // 102: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
-	49,  // 103: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
-	50,  // 104: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
-	51,  // 105: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
-	54,  // 106: chronik.metadata.v1.SnapshotItem.erased:type_name -> chronik.metadata.v1.ErasedPartition
-	55,  // 107: chronik.metadata.v1.SnapshotItem.erasure:type_name -> chronik.metadata.v1.Erasure
-	62,  // 108: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
-	109, // [109:109] is the sub-list for method output_type
-	109, // [109:109] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	60,  // 45: chronik.metadata.v1.DroppedTier.kept:type_name -> chronik.metadata.v1.SnapshotTopic
+	23,  // 46: chronik.metadata.v1.DroppedTier.partitions:type_name -> chronik.metadata.v1.Partition
+	22,  // 47: chronik.metadata.v1.DroppedTier.added:type_name -> chronik.metadata.v1.CutOff
+	10,  // 48: chronik.metadata.v1.CutOff.tier:type_name -> chronik.metadata.v1.Tier
+	28,  // 49: chronik.metadata.v1.Partition.history:type_name -> chronik.metadata.v1.Change
+	27,  // 50: chronik.metadata.v1.Partition.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	10,  // 51: chronik.metadata.v1.Partition.tier:type_name -> chronik.metadata.v1.Tier
+	12,  // 52: chronik.metadata.v1.Partition.reports:type_name -> chronik.metadata.v1.LogReport
+	14,  // 53: chronik.metadata.v1.Partition.left_isr:type_name -> chronik.metadata.v1.LastInSync
+	25,  // 54: chronik.metadata.v1.Partition.suspects:type_name -> chronik.metadata.v1.Suspects
+	24,  // 55: chronik.metadata.v1.Partition.past:type_name -> chronik.metadata.v1.Past
+	18,  // 56: chronik.metadata.v1.Partition.deletions:type_name -> chronik.metadata.v1.Deletion
+	26,  // 57: chronik.metadata.v1.Suspects.all:type_name -> chronik.metadata.v1.Suspect
+	23,  // 58: chronik.metadata.v1.PartitionChanged.whole:type_name -> chronik.metadata.v1.Partition
+	32,  // 59: chronik.metadata.v1.PartitionChanged.replicas:type_name -> chronik.metadata.v1.BrokerList
+	32,  // 60: chronik.metadata.v1.PartitionChanged.isr:type_name -> chronik.metadata.v1.BrokerList
+	32,  // 61: chronik.metadata.v1.PartitionChanged.elr:type_name -> chronik.metadata.v1.BrokerList
+	27,  // 62: chronik.metadata.v1.PartitionChanged.reassignment:type_name -> chronik.metadata.v1.Reassignment
+	32,  // 63: chronik.metadata.v1.PartitionChanged.placed_from:type_name -> chronik.metadata.v1.BrokerList
+	32,  // 64: chronik.metadata.v1.PartitionChanged.last_known_elr:type_name -> chronik.metadata.v1.BrokerList
+	33,  // 65: chronik.metadata.v1.ConfigChanged.set:type_name -> chronik.metadata.v1.ConfigEntry
+	36,  // 66: chronik.metadata.v1.BrokerRegistered.endpoints:type_name -> chronik.metadata.v1.Endpoint
+	5,   // 67: chronik.metadata.v1.BrokerRegistered.release:type_name -> chronik.metadata.v1.Release
+	40,  // 68: chronik.metadata.v1.AclsChanged.removed:type_name -> chronik.metadata.v1.AclRule
+	40,  // 69: chronik.metadata.v1.AclsChanged.added:type_name -> chronik.metadata.v1.AclRule
+	42,  // 70: chronik.metadata.v1.ScramCredentialChanged.credential:type_name -> chronik.metadata.v1.ScramCredential
+	44,  // 71: chronik.metadata.v1.QuotaChanged.entity:type_name -> chronik.metadata.v1.QuotaEntity
+	45,  // 72: chronik.metadata.v1.QuotaChanged.set:type_name -> chronik.metadata.v1.QuotaValue
+	33,  // 73: chronik.metadata.v1.Link.topic_config:type_name -> chronik.metadata.v1.ConfigEntry
+	33,  // 74: chronik.metadata.v1.Link.options:type_name -> chronik.metadata.v1.ConfigEntry
+	33,  // 75: chronik.metadata.v1.LinkedTopic.notes:type_name -> chronik.metadata.v1.ConfigEntry
+	56,  // 76: chronik.metadata.v1.ErasuresChanged.started:type_name -> chronik.metadata.v1.Erasure
+	57,  // 77: chronik.metadata.v1.ErasuresChanged.progress:type_name -> chronik.metadata.v1.ErasureProgress
+	56,  // 78: chronik.metadata.v1.ErasuresChanged.copied:type_name -> chronik.metadata.v1.Erasure
+	55,  // 79: chronik.metadata.v1.ErasuresChanged.listed:type_name -> chronik.metadata.v1.ErasedPartition
+	65,  // 80: chronik.metadata.v1.ErasuresChanged.trimmed:type_name -> chronik.metadata.v1.ErasuresChanged.Trim
+	66,  // 81: chronik.metadata.v1.Erasure.topics:type_name -> chronik.metadata.v1.Erasure.Topic
+	67,  // 82: chronik.metadata.v1.Erasure.places:type_name -> chronik.metadata.v1.Erasure.Place
+	55,  // 83: chronik.metadata.v1.Erasure.partitions:type_name -> chronik.metadata.v1.ErasedPartition
+	33,  // 84: chronik.metadata.v1.Erasure.state:type_name -> chronik.metadata.v1.ConfigEntry
+	33,  // 85: chronik.metadata.v1.ErasureProgress.waiting:type_name -> chronik.metadata.v1.ConfigEntry
+	33,  // 86: chronik.metadata.v1.ErasureProgress.state:type_name -> chronik.metadata.v1.ConfigEntry
+	6,   // 87: chronik.metadata.v1.SnapshotHeader.voters:type_name -> chronik.metadata.v1.Voter
+	6,   // 88: chronik.metadata.v1.SnapshotHeader.formation:type_name -> chronik.metadata.v1.Voter
+	20,  // 89: chronik.metadata.v1.SnapshotHeader.claims:type_name -> chronik.metadata.v1.BucketClaim
+	59,  // 90: chronik.metadata.v1.SnapshotHeader.ended_epochs:type_name -> chronik.metadata.v1.EndedEpoch
+	33,  // 91: chronik.metadata.v1.SnapshotTopic.config:type_name -> chronik.metadata.v1.ConfigEntry
+	9,   // 92: chronik.metadata.v1.SnapshotTopic.shares:type_name -> chronik.metadata.v1.Share
+	35,  // 93: chronik.metadata.v1.SnapshotBroker.registration:type_name -> chronik.metadata.v1.BrokerRegistered
+	33,  // 94: chronik.metadata.v1.SnapshotConfig.config:type_name -> chronik.metadata.v1.ConfigEntry
+	58,  // 95: chronik.metadata.v1.SnapshotItem.header:type_name -> chronik.metadata.v1.SnapshotHeader
+	61,  // 96: chronik.metadata.v1.SnapshotItem.broker:type_name -> chronik.metadata.v1.SnapshotBroker
+	62,  // 97: chronik.metadata.v1.SnapshotItem.config:type_name -> chronik.metadata.v1.SnapshotConfig
+	60,  // 98: chronik.metadata.v1.SnapshotItem.topic:type_name -> chronik.metadata.v1.SnapshotTopic
+	23,  // 99: chronik.metadata.v1.SnapshotItem.partition:type_name -> chronik.metadata.v1.Partition
+	40,  // 100: chronik.metadata.v1.SnapshotItem.acl:type_name -> chronik.metadata.v1.AclRule
+	42,  // 101: chronik.metadata.v1.SnapshotItem.scram_credential:type_name -> chronik.metadata.v1.ScramCredential
+	46,  // 102: chronik.metadata.v1.SnapshotItem.quota:type_name -> chronik.metadata.v1.QuotaChanged
+	21,  // 103: chronik.metadata.v1.SnapshotItem.dropped_tier:type_name -> chronik.metadata.v1.DroppedTier
+	48,  // 104: chronik.metadata.v1.SnapshotItem.link:type_name -> chronik.metadata.v1.Link
+	50,  // 105: chronik.metadata.v1.SnapshotItem.linked_topic:type_name -> chronik.metadata.v1.LinkedTopic
+	51,  // 106: chronik.metadata.v1.SnapshotItem.linked_partition:type_name -> chronik.metadata.v1.LinkedPartition
+	52,  // 107: chronik.metadata.v1.SnapshotItem.token:type_name -> chronik.metadata.v1.Token
+	55,  // 108: chronik.metadata.v1.SnapshotItem.erased:type_name -> chronik.metadata.v1.ErasedPartition
+	56,  // 109: chronik.metadata.v1.SnapshotItem.erasure:type_name -> chronik.metadata.v1.Erasure
+	63,  // 110: chronik.metadata.v1.SnapshotChunk.items:type_name -> chronik.metadata.v1.SnapshotItem
+	111, // [111:111] is the sub-list for method output_type
+	111, // [111:111] is the sub-list for method input_type
+	111, // [111:111] is the sub-list for extension type_name
+	111, // [111:111] is the sub-list for extension extendee
+	0,   // [0:111] is the sub-list for field type_name
 }
 
 func init() { file_internal_cluster_metadata_metadatapb_metadata_proto_init() }
@@ -6649,8 +6764,8 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 		(*Record_RecordsDeleted)(nil),
 		(*Record_ErasuresChanged)(nil),
 	}
-	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[29].OneofWrappers = []any{}
-	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[62].OneofWrappers = []any{
+	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[30].OneofWrappers = []any{}
+	file_internal_cluster_metadata_metadatapb_metadata_proto_msgTypes[63].OneofWrappers = []any{
 		(*SnapshotItem_Header)(nil),
 		(*SnapshotItem_Broker)(nil),
 		(*SnapshotItem_Config)(nil),
@@ -6673,7 +6788,7 @@ func file_internal_cluster_metadata_metadatapb_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc), len(file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   67,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

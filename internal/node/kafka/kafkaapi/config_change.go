@@ -150,6 +150,9 @@ func (c *configChange) command() (cmd metadata.SetConfig, _ error) {
 	if c.key.kind == kmsg.ConfigResourceTypeGroupConfig {
 		c.noteSetBy(current, next, values)
 	}
+	if policy, set := next[metadata.PolicyKey]; set && c.changes(metadata.PolicyKey) {
+		values[metadata.PolicyKey] = &policy // the same value confirms an inherited one
+	}
 	cmd = metadata.SetConfig{Resource: resource, Values: values, Base: img.Offset(), Reason: c.reason}
 	if c.changesSuperUsers() {
 		cmd.SuperUserRemains = len(c.h.Static.Access.SuperUsers) > 0 || slices.Contains(acl.Principals(next[metadata.SuperUsersKey]), c.principal)

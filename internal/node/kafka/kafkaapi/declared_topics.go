@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/undo"
@@ -24,14 +25,15 @@ func (h *Handlers) wantedTopic(name string) (want kmsg.CreateTopicsRequestTopic,
 			return want, true
 		}
 	}
-	kept := undo.Named(h.Store.Image(), name)
+	img := h.Store.Image()
+	kept := undo.Named(img, name)
 	if len(kept) == 0 || kept[0].Topic.Name != name { // the name may look like the ID of another topic
 		return want, false
 	}
 	old := kept[0].Topic
 	want = kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: int32(old.Partitions.Len()), ReplicationFactor: -1}
-	if policy, set := old.Config["cleanup.policy"]; set {
-		want.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: &policy}}
+	if policy, set := old.Config[metadata.PolicyKey]; set && img.Has(compat.InheritedPolicies) {
+		want.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: metadata.PolicyKey, Value: &policy}}
 	}
 	return want, true
 }
@@ -55,9 +57,7 @@ func (h *Handlers) asWanted(ctx context.Context, r *Request, plain metadata.Crea
 	check := func(t kmsg.CreateTopicsRequestTopic) (metadata.CreateTopic, error) {
 		cmd, err := h.checkCreation(ctx, r, &t)
 		cmd.Reason = plain.Reason
-		if len(t.Configs) > 0 && !h.isDeclared(t.Topic) {
-			markHeir(&cmd.ID)
-		}
+		cmd.InheritedPolicy = len(t.Configs) > 0 && !h.isDeclared(t.Topic)
 		return cmd, err
 	}
 	cmd, refusal := check(want)

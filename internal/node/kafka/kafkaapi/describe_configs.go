@@ -62,11 +62,8 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.De
 		if err == nil {
 			entries, err = h.configEntries(img, r.Conn, resource)
 		}
-		if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic && slices.Contains(resource.ConfigNames, TierStatusKey) {
-			entries = append(entries, h.tierStatus(img, img.Topic(resource.ResourceName)))
-		}
-		if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic && slices.Contains(resource.ConfigNames, PlacedKey) {
-			entries = append(entries, placedPartitions(img.Topic(resource.ResourceName)))
+		if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic {
+			entries = append(entries, h.reports(img, img.Topic(resource.ResourceName), resource.ConfigNames)...)
 		}
 		if err == nil && asksForDeletion(resource) {
 			entries = []config.Entry{h.foreseeDeletion(ctx, img, img.Topic(resource.ResourceName))}
@@ -86,6 +83,21 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.De
 		}
 		resp.Resources = append(resp.Resources, rr)
 	}
+}
+
+// reports returns those of a topic's read-only keys that a request names.
+func (h *Handlers) reports(img *metadata.Image, t *metadata.Topic, names []string) (entries []config.Entry) {
+	if slices.Contains(names, TierStatusKey) {
+		entries = append(entries, h.tierStatus(img, t))
+	}
+	if slices.Contains(names, PlacedKey) {
+		entries = append(entries, placedPartitions(t))
+	}
+	if slices.Contains(names, InheritedPolicyKey) {
+		const doc = "Whether cleanup.policy is that of a deleted topic, and ends if the first record has no key."
+		entries = append(entries, reportEntry(InheritedPolicyKey, doc, t.InheritedPolicy))
+	}
+	return entries
 }
 
 // settingsKey returns all that the whole configuration of a topic depends on, so that the many

@@ -76,7 +76,7 @@ type produce struct {
 	steps    int64            // work that schema validation has done for this request, which is limited
 	queued   bool             // nothing appended yet: an earlier request of the connection comes first
 	checks   bool             // the request is a dry run that appends nothing; see CheckAppend
-	keyless  bool             // a topic with an inherited policy has refused a batch; see produce_keyless.go
+	keyless  answerSet        // see produce_keyless.go
 	failed   bool
 	retries  bool // the node remembers a refusal for one of the batches; see produce_order.go
 	noRoom   bool // the budget for producers has refused a batch
@@ -103,7 +103,7 @@ func (p *produce) start(ctx context.Context, h *Handlers, r *Request) {
 	p.deadline = p.received.Add(timeout)
 	p.startIntake(ctx, timeout)
 	p.waits, p.stale, p.begins, p.queued, p.failed = p.oneWait[:0], nil, nil, false, false
-	p.noRoom, p.retries, p.keyless = false, false, false
+	p.noRoom, p.retries, p.keyless = false, false, nil
 	p.wait, p.unsure, p.caughtUp, p.steps, p.checks, p.relayed = produceProgress{}, nil, false, 0, false, false
 }
 
@@ -266,7 +266,7 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		if err != errUnsure {
 			p.refused(partition, in, answer, err)
 			p.countRejected(topic, len(in.Records), err)
-			p.keyless = p.keyless || isHeir(topic.ID) && lacksKey(answer)
+			p.noteKeyless(topic, answer, err)
 		}
 		return err
 	}

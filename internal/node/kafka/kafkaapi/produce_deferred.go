@@ -51,7 +51,7 @@ func (p *produce) countDeferred() {
 // deferred reports whether some of the request's appends were postponed to its reply, where waiting
 // is allowed.
 func (p *produce) deferred() bool {
-	return p.queued || p.keyless || len(p.stale) > 0 || len(p.begins) > 0 || len(p.unsure) > 0
+	return p.queued || len(p.keyless) > 0 || len(p.stale) > 0 || len(p.begins) > 0 || len(p.unsure) > 0
 }
 
 // appendDeferred appends the batches that the request's handler has postponed, because it may not
@@ -72,7 +72,7 @@ func (p *produce) appendDeferred(ctx context.Context) {
 	if len(p.begins) > 0 {
 		p.beginTransaction(ctx)
 	}
-	if p.keyless {
+	if len(p.keyless) > 0 {
 		p.appendKeyless(ctx)
 	}
 	if len(p.unsure) > 0 {

@@ -92,8 +92,7 @@ func TestClosedConnectionWaitsOnlyOnce(t *testing.T) {
 func (c *dataCluster) createHeir() *metadata.Topic {
 	c.t.Helper()
 	cmd := metadata.CreateTopic{Name: "t", ID: kafka.NewTopicID(), Partitions: 1, ReplicationFactor: 1,
-		Config: map[string]string{"cleanup.policy": "compact"}}
-	markHeir(&cmd.ID)
+		Config: map[string]string{"cleanup.policy": "compact"}, InheritedPolicy: true}
 	if err := c.Store.CreateTopics(c.t.Context(), []metadata.CreateTopic{cmd}, false)[0].Err; err != nil {
 		c.t.Fatal(err)
 	}

@@ -2,12 +2,12 @@ package kafkaapi
 
 import (
 	"context"
-	"slices"
-	"strings"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -17,44 +17,48 @@ import (
 // topic. The topic then gets the default policy, and takes the batch. That blocks, so it runs in
 // the request's reply.
 
-// heirMark ends the ID of a topic that was created with an inherited policy, because a policy that
-// someone has chosen must stay. Unlike a setting, the ID is not shown as a choice, and not copied
-// to other topics. 74 of its bits remain random.
-const heirMark = "\x9c\x1b\x57\xe2\x40\xa9"
+// InheritedPolicyKey is a read-only topic key with metadata.Topic.InheritedPolicy. DescribeConfigs
+// returns the key only on explicit request.
+const InheritedPolicyKey = "chronik.policy.inherited"
 
-func markHeir(id *kafka.TopicID) { copy(id[len(id)-len(heirMark):], heirMark) }
+type answerSet map[*kmsg.ProduceResponseTopicPartition]bool
 
-func isHeir(id kafka.TopicID) bool { return string(id[len(id)-len(heirMark):]) == heirMark }
-
-// lacksKey reports whether a batch was refused only because the topic is compacted.
-func lacksKey(answer *kmsg.ProduceResponseTopicPartition) bool {
-	hasOtherCause := func(r kmsg.ProduceResponseTopicPartitionErrorRecord) bool {
-		return !strings.HasSuffix(*r.ErrorMessage, "without a key")
+// noteKeyless remembers a batch that was refused for its keys, if the topic may stop being
+// compacted, or has stopped and its partition does not know yet.
+func (p *produce) noteKeyless(topic *metadata.Topic, answer *kmsg.ProduceResponseTopicPartition, err error) {
+	if invalid, ok := errors.AsType[*record.ValidationError](err); !ok || !invalid.Keyless {
+		return
 	}
-	return len(answer.ErrorRecords) > 0 && !slices.ContainsFunc(answer.ErrorRecords, hasOtherCause)
+	resolved, _ := p.h.Config.Load().ResolveTopic(topic.Config) // unknown keys were logged elsewhere
+	if topic.InheritedPolicy || !resolved.CleanupPolicy.Compact {
+		if p.keyless == nil {
+			p.keyless = answerSet{}
+		}
+		p.keyless[answer] = true
+	}
 }
 
-// appendKeyless gives the batches that an heir has refused for their keys a second chance.
+// appendKeyless gives the batches in p.keyless a second chance.
 func (p *produce) appendKeyless(ctx context.Context) {
 	for i := range p.resp.Topics {
 		var refused []partitionIndex
 		for j := range p.resp.Topics[i].Partitions {
-			if lacksKey(&p.resp.Topics[i].Partitions[j]) {
+			if p.keyless[&p.resp.Topics[i].Partitions[j]] {
 				refused = append(refused, partitionIndex{i, j})
 			}
 		}
 		if len(refused) == 0 {
 			continue
 		}
-		if topic, err := p.topic(p.h.Store.Image(), &p.req.Topics[i]); err == nil && isHeir(topic.ID) {
-			p.appendToHeir(ctx, topic, refused)
+		if topic, err := p.topic(p.h.Store.Image(), &p.req.Topics[i]); err == nil {
+			p.appendUncompacted(ctx, topic, refused)
 		}
 	}
-	p.keyless = false
+	p.keyless = nil
 	p.countFailures()
 }
 
-func (p *produce) appendToHeir(ctx context.Context, topic *metadata.Topic, refused []partitionIndex) {
+func (p *produce) appendUncompacted(ctx context.Context, topic *metadata.Topic, refused []partitionIndex) {
 	dropped, undecided := p.dropInheritedPolicy(ctx, topic.ID)
 	if err := p.h.barrier(ctx); err != nil { // also another node may have dropped the policy
 		undecided = err
@@ -63,6 +67,7 @@ func (p *produce) appendToHeir(ctx context.Context, topic *metadata.Topic, refus
 	for _, l := range refused {
 		_, in, answer := p.at(l)
 		answer.ErrorCode, answer.ErrorMessage, answer.ErrorRecords = 0, nil, nil
+		delete(p.keyless, answer)
 		err := p.append(topic, in, answer, nil)
 		switch {
 		case err == nil:
@@ -70,9 +75,9 @@ func (p *produce) appendToHeir(ctx context.Context, topic *metadata.Topic, refus
 			p.unsure = append(p.unsure, l)
 		case err == errBegins: // a transaction marker was written meanwhile
 			p.fail(answer, p.beginError(kafka.ErrTransactionAbortable.With("the transaction was aborted")))
-		case lacksKey(answer) && dropped && p.checks:
+		case p.keyless[answer] && dropped && p.checks:
 			answer.ErrorRecords = nil
-		case lacksKey(answer) && undecided != nil:
+		case p.keyless[answer] && undecided != nil:
 			answer.ErrorRecords = nil
 			p.fail(answer, kafka.ErrNotEnoughReplicas.With( // the only error on which all clients retry
 				"cannot decide whether the topic keeps the cleanup.policy of the deleted one: %v", undecided))
@@ -82,13 +87,12 @@ func (p *produce) appendToHeir(ctx context.Context, topic *metadata.Topic, refus
 	}
 }
 
-// dropInheritedPolicy gives an heir the default policy, unless it has had records, or someone has
-// configured it. For a dry run it changes nothing.
+// dropInheritedPolicy gives a topic the default in place of an inherited policy, unless it has had
+// records. For a dry run it changes nothing.
 func (p *produce) dropInheritedPolicy(ctx context.Context, id kafka.TopicID) (dropped bool, _ error) {
-	const key = "cleanup.policy"
 	h, img := p.h, p.h.Store.Image()
 	topic := img.TopicByID(id)
-	if topic == nil || len(topic.Config) != 1 || topic.Config[key] == "" || h.isDeclared(topic.Name) {
+	if topic == nil || !topic.InheritedPolicy || h.isDeclared(topic.Name) {
 		return false, nil
 	}
 	ctx, cancel := h.within(ctx, autoCreateMillis)
@@ -98,7 +102,7 @@ func (p *produce) dropInheritedPolicy(ctx context.Context, id kafka.TopicID) (dr
 	}
 	err := h.Store.SetConfig(ctx, metadata.SetConfig{
 		Resource: metadata.Resource{Type: metadata.TopicResource, Name: topic.Name},
-		Values:   map[string]*string{key: nil},
+		Values:   map[string]*string{metadata.PolicyKey: nil},
 		Base:     img.Offset(),
 		Reason:   reason(p.r, "a first record without a key"),
 	}, p.checks)

@@ -40,15 +40,16 @@ func (s *Schema) Edit(indexes, message, text []byte, name string) (edited []byte
 	if err != nil {
 		return nil, false, nil
 	}
-	work := c.size.parsedBytes(len(message))
+	estimate := c.size.parsedBytes(len(message))
 	for _, json := range [][]byte{text, printed} {
 		bytes, err := s.parsedJSONBytes(c.root, json)
 		if err != nil {
 			return nil, true, err
 		}
-		work += bytes
+		estimate = estimate.Plus(bytes)
 	}
-	if err := s.memory.AdmitExact(work); err != nil {
+	work, err := s.memory.AdmitRange(estimate)
+	if err != nil {
 		return nil, true, err
 	}
 	refused := s.memory.Run(work, func() { edited, err = s.editJSON(c.root, message, printed, text) })

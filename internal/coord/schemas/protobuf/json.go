@@ -71,8 +71,7 @@ func (s *Schema) appendChecked(
 		return len(text)-len(dst) <= most
 	})
 	if refused == nil && !direct {
-		work += c.size.parsedBytes(len(message))
-		refused = s.memory.AdmitExact(work)
+		work, refused = s.memory.AdmitRange(c.size.parsedBytes(len(message)).Plus(schema.Estimate{Most: work}))
 	}
 	if refused == nil && !direct {
 		refused = s.memory.WriteJSON(work, guess, func(most int) bool {
@@ -234,8 +233,9 @@ func (s *Schema) AppendPayload(dst, json []byte, message string) (out []byte, er
 	})
 	var work int
 	if refused == nil && !direct {
-		work, refused = s.parsedJSONBytes(descriptor, json)
-		refused = cmp.Or(refused, s.memory.AdmitExact(work))
+		estimate, uncounted := s.parsedJSONBytes(descriptor, json)
+		work, refused = s.memory.AdmitRange(estimate)
+		refused = cmp.Or(uncounted, refused)
 	}
 	if refused == nil && !direct {
 		refused = s.memory.Run(work, func() {

@@ -17,7 +17,8 @@ const (
 	stackEntryBytes = 192
 	// For wireEncoder: a node of the tree, and its encoding or its entry in a map.
 	encodedValueBytes = jsonscan.ValueBytes + 40
-	// For the library's dynamic messages. The first field of a message allocates a map's group.
+	// For the library's dynamic messages. The first field of a message allocates a map's group,
+	// which has room for eight, so a field may take nothing more.
 	parsedEmptyBytes  = 192
 	parsedGroupBytes  = 320
 	parsedFieldBytes  = 96
@@ -50,13 +51,13 @@ func (s *size) addField(f *fieldLayout) {
 func (s *size) stackBytes() int { return s.fields*stackValueBytes + s.entries*stackEntryBytes }
 
 // parsedBytes returns the memory in which the library parses the message, which has that length.
-func (s *size) parsedBytes(length int) int {
-	return s.messages*parsedEmptyBytes + s.filled*parsedGroupBytes + s.fields*parsedFieldBytes +
-		s.numbers*parsedNumberBytes + s.copied + length
+func (s *size) parsedBytes(length int) schema.Estimate {
+	least := s.messages*parsedEmptyBytes + s.filled*parsedGroupBytes + s.numbers*parsedNumberBytes + s.copied + length
+	return schema.Estimate{Least: least, Most: least + s.fields*parsedFieldBytes}
 }
 
 // parsedJSONBytes returns the memory in which the library parses the JSON of a message.
-func (s *Schema) parsedJSONBytes(d protoreflect.MessageDescriptor, text []byte) (int, error) {
+func (s *Schema) parsedJSONBytes(d protoreflect.MessageDescriptor, text []byte) (schema.Estimate, error) {
 	const countedFrom = 512 // values; fewer need no reservation
 	values := jsonscan.ValuesAtMost(text)
 	counted := size{messages: values, filled: values, fields: values}
@@ -77,7 +78,11 @@ func (s *Schema) parsedJSONBytes(d protoreflect.MessageDescriptor, text []byte) 
 // addJSON counts the JSON of a message. If its layout is nil or has no plain fields, as that of a
 // Struct, each value inside counts as a message too.
 func (s *size) addJSON(all layouts, l *layout, v jsonscan.Value) {
-	s.addMessage(v.Is(jsonscan.Object) && v.Empty())
+	if (l == nil || l.form == valueForm) && (v.Is(jsonscan.Object) || v.Is(jsonscan.Array)) {
+		s.messages, s.filled = s.messages+2, s.filled+2 // a Value, and its Struct or ListValue
+	} else {
+		s.addMessage(v.Is(jsonscan.Object) && v.Empty())
+	}
 	if l != nil && l.form == anyForm {
 		url, _ := v.MemberText(typeKey)
 		l = all[protoreflect.FullName(url[strings.LastIndexByte(url, '/')+1:])]

@@ -68,6 +68,23 @@ func (m *Memory) Admit(workBytes int) error {
 // AdmitExact is like Admit for an estimate that is too close to leave room for the node itself.
 func (m *Memory) AdmitExact(workBytes int) error { return m.Admit(idleBytes + workBytes) }
 
+// Estimate is the range of the memory that a conversion takes.
+type Estimate struct{ Least, Most int }
+
+// Plus returns the estimate for both conversions at once.
+func (e Estimate) Plus(other Estimate) Estimate {
+	return Estimate{Least: e.Least + other.Least, Most: e.Most + other.Most}
+}
+
+// AdmitRange refuses a conversion only if it cannot fit beside the node itself. Otherwise it
+// returns the bytes to reserve.
+func (m *Memory) AdmitRange(e Estimate) (workBytes int, err error) {
+	if m == nil || m.workMax == 0 {
+		return e.Most, nil
+	}
+	return min(e.Most, m.workMax), m.AdmitExact(e.Least)
+}
+
 // Run calls convert once there is room for workBytes. The error is that of Admit, or of the wait.
 func (m *Memory) Run(workBytes int, convert func()) error {
 	if err := m.Admit(workBytes); err != nil {

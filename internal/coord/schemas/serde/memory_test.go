@@ -131,6 +131,15 @@ func TestNodesRefuseWhatCannotFit(t *testing.T) {
 	wantLimit("wrapped numbers", encode(wrapped, fractions), "more than the node's memory limit")
 	// These take less than the limit, but not together with the node itself.
 	wantLimit("fewer of them", encode(wrapped, itemList("1.0", 200_000)), "more than the node's memory limit")
+	// Further fields of a message take no memory of their own. An empty object in a Value is two messages.
+	rows := parseWithin(t, m, schema.Protobuf, start+"repeated Row items = 1; } "+
+		"message Row { int32 a = 1; int32 b = 2; int32 c = 3; int32 d = 4; int32 e = 5; int32 f = 6; }")
+	if err := encode(rows, itemList(`{"a":1.0,"b":1,"c":1,"d":1,"e":1,"f":1}`, 60_000)); err != nil {
+		t.Errorf("rows that take 30 MiB: %v", err)
+	}
+	values := parseWithin(t, m, schema.Protobuf, `syntax = "proto3"; import "google/protobuf/struct.proto"; `+
+		"message All { repeated google.protobuf.Value items = 1; int32 n = 2; }")
+	wantLimit("empty objects", encode(values, append([]byte(`{"n":1.0,`), itemList("{}", 100_000)[1:]...)), "memory limit")
 	plain := parseWithin(t, m, schema.Protobuf, start+"repeated int32 items = 1; google.protobuf.Int32Value n = 2; }")
 	if err := encode(plain, fractions); err != nil {
 		t.Errorf("plain numbers: %v", err)

@@ -148,7 +148,7 @@ func TestQueueConsumePrintsNoJobsWhoseLocksAreLost(t *testing.T) {
 	}
 }
 
-// The pause ends in time although the worker holds jobs, and takes longer for one than the pause waits.
+// The worker holds jobs, and takes longer for one than `group pause` waits.
 func TestQueuePauseStopsASlowWorkerInAPipe(t *testing.T) {
 	clitest.Bubble(t, func(t testing.TB) {
 		addr := workersNode(t)

@@ -90,8 +90,8 @@ type ManagerOptions struct {
 	Codecs     *record.Codecs // the node's; may be nil
 	Clock      clock.Clock
 	Logger     *slog.Logger
-	// TableEnd returns the first offset that retention must keep for a table, and for how long after
-	// the records have expired, or 0 for no limit. It may be nil.
+	// TableEnd returns the first offset that retention must keep for a table, and for how long
+	// after the records have expired, or 0 for no limit. It may be nil.
 	TableEnd func(kafka.TopicPartition) (kafka.Offset, time.Duration)
 	// Skipped returns the offsets of a partition's objects that a restore has not used. It may be
 	// nil.

@@ -58,7 +58,7 @@ func TestCommitsOfACopy(t *testing.T) {
 	}
 }
 
-// A claim raises the original's epochs above the copy's, so only the claims tell their commits apart.
+// A claim raises the original's epochs above the copy's, so only claims tell their commits apart.
 func TestCommitsOfACopyAfterAClaim(t *testing.T) {
 	for name, c := range map[string]struct{ created, claims int }{
 		"the original's table": {10, 1}, "the copy's table": {0, 1}, "many claims": {10, 100},

@@ -131,7 +131,7 @@ func TestNodesRefuseWhatCannotFit(t *testing.T) {
 	wantLimit("wrapped numbers", encode(wrapped, fractions), "more than the node's memory limit")
 	// These take less than the limit, but not together with the node itself.
 	wantLimit("fewer of them", encode(wrapped, itemList("1.0", 200_000)), "more than the node's memory limit")
-	// Further fields of a message take no memory of their own. An empty object in a Value is two messages.
+	// Further fields of a message take no memory of their own.
 	rows := parseWithin(t, m, schema.Protobuf, start+"repeated Row items = 1; } "+
 		"message Row { int32 a = 1; int32 b = 2; int32 c = 3; int32 d = 4; int32 e = 5; int32 f = 6; }")
 	if err := encode(rows, itemList(`{"a":1.0,"b":1,"c":1,"d":1,"e":1,"f":1}`, 60_000)); err != nil {

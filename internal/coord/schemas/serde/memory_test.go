@@ -139,7 +139,8 @@ func TestNodesRefuseWhatCannotFit(t *testing.T) {
 	}
 	values := parseWithin(t, m, schema.Protobuf, `syntax = "proto3"; import "google/protobuf/struct.proto"; `+
 		"message All { repeated google.protobuf.Value items = 1; int32 n = 2; }")
-	wantLimit("empty objects", encode(values, append([]byte(`{"n":1.0,`), itemList("{}", 100_000)[1:]...)), "memory limit")
+	objects := append([]byte(`{"n":1.0,`), itemList("{}", 100_000)[1:]...)
+	wantLimit("empty objects", encode(values, objects), "memory limit")
 	plain := parseWithin(t, m, schema.Protobuf, start+"repeated int32 items = 1; google.protobuf.Int32Value n = 2; }")
 	if err := encode(plain, fractions); err != nil {
 		t.Errorf("plain numbers: %v", err)

@@ -222,7 +222,8 @@ func TestDecimalStringsNeedTheWords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if hints := fmt.Sprint(q.HintsAfter(false)); !strings.Contains(hints, "price:19.9..19.9") || q.HintsAfter(true) != nil {
+	hints := fmt.Sprint(q.HintsAfter(false))
+	if !strings.Contains(hints, "price:19.9..19.9") || q.HintsAfter(true) != nil {
 		t.Errorf("the hints are %s without a result, and %s with one", hints, q.HintsAfter(true))
 	}
 }

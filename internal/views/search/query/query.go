@@ -276,7 +276,8 @@ func (p *parser) doubtSpace(words []string, name, rest string) {
 		rest = rest[:1] + "…"
 	}
 	if len(words) > 0 {
-		p.guesses = append(p.guesses, fmt.Sprintf("the field's name is read as %s; if it has a space, quote it: \"%s %[1]s\"%[3]s",
+		p.guesses = append(p.guesses, fmt.Sprintf(
+			"the field's name is read as %s; if it has a space, quote it: \"%s %[1]s\"%[3]s",
 			name, strings.Join(words, " "), rest))
 	}
 }

@@ -371,8 +371,8 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 	defer s.excerpts.Put(e)
 	invalid, removed, before := kafka.NoOffset, int64(0), c.count
 	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: wall.Now(s.opts.Clock)}
-	scanner.findRemoved = next.retried || !p.holds(&next.rules)
 	scanner.erased = p.log.Erased()
+	scanner.findRemoved = next.retried || !p.holds(&next.rules) || scanner.erased.Overlaps(next.first, read.Next)
 	err := scanner.scan(e, next, &read)
 	if err == nil && len(e.removed) > 0 {
 		if err := p.askHolds(ctx, &next.rules); err != nil { // Java's consumer would throw on this error

@@ -117,3 +117,14 @@ func TestErasedRecordsAreNoLoss(t *testing.T) {
 		r.equal(r.service.Stats().Removed, 1)
 	})
 }
+
+// A group that holds compaction back expects no gap inside a batch.
+func TestErasedRecordsAreNotAcquired(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.set(func() { r.rules.Hold, r.erased = config.HoldAlways, erased.ListOf(erased.Range{From: 1, End: 2}) })
+		r.stored = State{}.AppendTo(nil)
+		r.produce(4)
+		r.compact(1)
+		r.equal(r.client("a").fetch(20), "0-0#1 2-3#1")
+	})
+}

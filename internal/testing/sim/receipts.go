@@ -33,8 +33,9 @@ type forgotten struct {
 	complete bool
 }
 
-// receiptLimit is how long a receipt may take once the cluster has converged.
-const receiptLimit = 3 * time.Minute
+// receiptLimit is how long a receipt may take once the cluster has converged. Replication through
+// the bucket leaves objects for minutes.
+const receiptLimit = 15 * time.Minute
 
 // RunReceipts runs a seed in which records are erased during crashes, moves, repairs and an unclean
 // election. At the moment at which a receipt is complete, no disk may have its records, and they
@@ -44,7 +45,6 @@ func RunReceipts(seed uint64) Report {
 	o := &operator{rng: rand.New(rand.NewPCG(seed, 0x726563))}
 	f := &forgetting{operator: o, damages: seed%3 == 0}
 	p := &plan{seed: seed, nodes: 3, changes: true, delayMin: 50 * time.Microsecond, delayMax: 500 * time.Microsecond}
-	p.direct = true
 	if o.rng.IntN(2) == 0 {
 		p.nodes, p.joiners = 4, 1
 	}
@@ -262,8 +262,14 @@ func (f *forgetting) awaitReceipts() {
 	f.fail("invariant 55: an erasure does not complete: %+v", last)
 }
 
-// checkGone searches all disks, as they are and as a power loss could leave them.
+// checkGone searches the bucket and all disks, also as a power loss could leave them.
 func (f *forgetting) checkGone(r *forgotten, when string) {
+	for _, text := range r.texts {
+		if f.bucket != nil && f.bucket.Holding(text) != nil {
+			f.fail("invariant 55: %s, the erased record %s is in the objects %v", when, text, f.bucket.Holding(text))
+			return
+		}
+	}
 	for _, n := range f.nodes {
 		unlock := n.lock()
 		disks := []*vfstest.Mem{n.disk.Clone(), n.disk.Clone().PowerLoss(f.rng)}

@@ -317,3 +317,22 @@ func TestErasureRemovesValuesThatOnlyFollowersHave(t *testing.T) {
 		}
 	})
 }
+
+func TestErasedOffsetsEndWithTheirRecords(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := &erasing{Cluster: nodetest.NewCluster(t, 1), t: t}
+		c.producer = c.Client()
+		nodetest.CreateTopic(t, kadm.NewClient(c.producer), "orders", 1)
+		c.id = c.image().Topic("orders").TopicPartition(0)
+		c.write(secret, "other", secret)
+		c.erase()
+		c.wantErased()
+		if _, err := kadm.NewClient(c.producer).DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 1}}}); err != nil {
+			t.Fatal(err)
+		}
+		c.producer.Close()
+		if time.Sleep(61 * time.Minute); !c.image().Erased(c.id).Equal(erased.ListOf(c.secrets[1])) {
+			t.Errorf("the list is %+v", slices.Collect(c.image().Erased(c.id).All()))
+		}
+	})
+}

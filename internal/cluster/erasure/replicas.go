@@ -45,7 +45,8 @@ type Replicas struct {
 }
 
 // mark is the position of the WAL at which the node's logs were found to be clean. Everything
-// before it has to leave the WAL.
+// before it has to leave the WAL. A repair or a compaction does not move it: only appends are
+// logged, and old offsets are appended again only with another history.
 type mark struct {
 	history uint64 // see survey
 	logged  store.Logged
@@ -105,7 +106,6 @@ func (r *Replicas) Check(ctx context.Context, img *metadata.Image, e *metadata.E
 	history, version := r.survey(img, e)
 	waiting := r.inLogs(ctx, img, e)
 	if waiting != "" {
-		delete(r.marks, e.ID)
 		chans.Signal(r.wake)
 	} else {
 		waiting = r.besideLogs(e, history)

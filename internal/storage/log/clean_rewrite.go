@@ -242,6 +242,7 @@ func (c *cleaner) replace() error {
 		return err
 	}
 	l := c.l
+	o.seg.erased = l.proofOfOutput(o.inputs, o.end)
 	l.mu.Lock()
 	if s := &l.mu.cleaner; l.mu.generation == c.plan.generation {
 		if s.begunBelow = max(s.begunBelow, c.r.To); c.deletesTo > s.deletesBelow {

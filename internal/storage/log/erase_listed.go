@@ -13,8 +13,8 @@ import (
 
 // EraseListed makes a log match the list of its erased offsets. No file says how far that has come,
 // because the log may be an old copy, or have been refilled from one. Instead, each segment
-// remembers in memory for which list it was read. A new process, a repair, a compaction and a
-// truncation all bring segments without that proof, so the listed batches are read again.
+// remembers in memory for which list it was read. A new process, a repair and a truncation
+// all bring segments without that proof, so the listed batches are read again.
 //
 // Suppose that offset 17 is listed, and segment 0 is damaged after its rewrite. The repair takes
 // the batch from a replica that has yet to erase it. The new segment has no proof, so Unerased
@@ -87,6 +87,25 @@ func (l *Log) RenewProofs(list erased.List) {
 		s.erased = new(x.proof)
 		l.mu.Unlock()
 	}
+}
+
+// proofOfOutput returns the proof for a segment that has only records of inputs; nil if they have
+// none in common. Without it, a log that is compacted all the time would never be proven clean.
+func (l *Log) proofOfOutput(inputs []*segment, end kafka.Offset) *erasedProof {
+	var proof *erasedProof
+	l.mu.Lock()
+	for _, s := range inputs {
+		if s.erased != nil {
+			proof = &erasedProof{s.erased.list, l.mu.generation, end}
+		}
+	}
+	l.mu.Unlock()
+	for i := 0; i < len(inputs) && proof != nil; i++ {
+		if x, _ := l.unproven(inputs[i], proof.list); !x.offsets.Empty() {
+			return nil
+		}
+	}
+	return proof
 }
 
 // Unerased returns the number of segments that may have listed records, and the offset at which the

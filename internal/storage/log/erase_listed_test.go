@@ -83,6 +83,24 @@ func TestEraseListed(t *testing.T) {
 	}
 }
 
+func TestCompactionKeepsOnlyACommonProof(t *testing.T) {
+	for _, unproven := range []int{0, 1} {
+		l := erasable(t, vfstest.NewMem(0))
+		list := listOf(1, 4, 59)
+		if _, err := l.EraseListed(t.Context(), list, eraseAll(l)); err != nil {
+			t.Fatal(err)
+		}
+		if unproven > 0 { // as after a repair
+			l.allSegments()[3].erased = nil
+		}
+		mustAppend(t, l, keyed(1000, kv{"other", "v"}), 1)
+		r := mustClean(t, l, eraseAll(l))
+		if segments, _ := l.Unerased(list); r.SegmentsAfter != 1 || segments != unproven {
+			t.Errorf("%d segments are unproven after %+v, want %d", segments, r, unproven)
+		}
+	}
+}
+
 func TestEraseListedWaits(t *testing.T) {
 	errFull := errors.New("full")
 	for want, change := range map[error]func(*CleanOptions){

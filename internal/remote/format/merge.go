@@ -2,6 +2,7 @@ package format
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -10,6 +11,9 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/storage/log"
 )
+
+// ErrInherited means that an object has records which its partition got from another topic.
+var ErrInherited = errors.New("the object has the records of another partition")
 
 // NewMerger returns the writer of one object with all that consecutive objects of a partition
 // contain. There must be at least one; open returns the content under a key.
@@ -22,7 +26,10 @@ func NewMerger(id kafka.TopicPartition, objects []Object, open func(key string) 
 		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", o.Key, err)
 		}
-		if s.Partition != id || s.Start != whole.End || s.End != o.End {
+		if s.Partition != id {
+			return nil, fmt.Errorf("%s: %w", o.Key, ErrInherited)
+		}
+		if s.Start != whole.End || s.End != o.End {
 			return nil, fmt.Errorf("%s does not have exactly the offsets %d to %d of %s", o.Key, whole.End, o.End, id)
 		}
 		source.parts = append(source.parts, joinedPart{s, o.Key, content})

@@ -102,6 +102,7 @@ func (w *world) wantRest() {
 func TestUploadLeavesOutErasedRecords(t *testing.T) {
 	runErasing(t, 1, func(w *world) {
 		w.produce(3, 0)
+		w.backup.Store(w.controller.Image())
 		w.eraseAt(1)
 		w.refresh()
 		for range 2 {
@@ -110,6 +111,9 @@ func TestUploadLeavesOutErasedRecords(t *testing.T) {
 		}
 		if !w.controller.Image().Erasure(1).Complete() || w.tier().End > 0 {
 			w.t.Fatal("the erasure should be complete before the upload")
+		}
+		if !w.backup.Load().HasErased() {
+			w.t.Error("a restore would lack the list")
 		}
 		w.addObjects(1)
 		w.wantErased(1)
@@ -158,4 +162,26 @@ func TestErasureHistories(t *testing.T) {
 			w.wantRest()
 		})
 	}
+}
+
+// A node that does not know whether its commit has taken effect keeps the replacement.
+func TestSweepSparesReplacementInDoubt(t *testing.T) {
+	runErasing(t, 1, func(w *world) {
+		w.addObjects(1)
+		for _, n := range w.nodes {
+			n.stop()
+		}
+		w.eraseAt(0)
+		w.refresh()
+		n, ctx := w.leader(), w.t.Context()
+		_, epoch, _ := n.Leader()
+		r := &pass{progress: &progress{}, m: n.manager, p: n, id: w.id, epoch: epoch, config: n.Config(), log: n.Local}
+		_, objects, err := r.objectsOf(ctx, w.tier())
+		w.must(err)
+		w.must(r.writeErased(ctx, objects[0]))
+		w.must(r.sweep(ctx))
+		w.must(r.dropRetired(ctx))
+		w.must(r.commitErased(ctx, objects))
+		w.wantRest()
+	})
 }

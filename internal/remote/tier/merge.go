@@ -140,6 +140,9 @@ func (r *pass) merge(ctx context.Context, run []format.Object) error {
 		return err
 	}
 	w, err := format.NewMerger(r.id, run, func(key string) io.ReaderAt { return bucket.NewReader(ctx, r.m.o.Bucket, key) })
+	if errors.Is(err, format.ErrInherited) { // a fork has copied it for an erasure
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -383,3 +383,31 @@ func TestScanRows(t *testing.T) {
 		}
 	})
 }
+
+// The removal of lost rows leaves an entry with the bounds of their file, in a manifest whose other
+// files an erasure has no reason to touch.
+func TestErasureOfBoundsOfDeletedFile(t *testing.T) {
+	ctx, b := t.Context(), buckettest.NewMem(clock.System{}, 1)
+	file := func(name, bound string) []iceberg.DataFile {
+		return []iceberg.DataFile{{Path: iceberg.Location(b, "t/data/"+name), Format: "PARQUET", Records: 1,
+			LowerBounds: []iceberg.KeyedBytes{{ID: 1, Value: []byte(bound)}}}}
+	}
+	h := &erasures{history: &history{cluster: &cluster{t: t}, bucket: b}}
+	table, err := iceberg.Create(b, "t").Append(ctx, file("old", "<1>"), iceberg.Change{})
+	var m *iceberg.Merge
+	if err == nil {
+		m, err = table.Containing(ctx, func(*iceberg.DataFile) bool { return true })
+	}
+	if err == nil {
+		table, err = table.Overwrite(ctx, m, file("new", "<2>"), iceberg.Change{Tag: "lost"})
+	}
+	if err == nil {
+		table, err = table.Erase(ctx, nil, iceberg.Change{})
+	}
+	if err == nil {
+		_, err = table.DeleteUnnamed(ctx, time.Now())
+	}
+	if err != nil || h.holding("<1>") != nil || h.holding("<2>") == nil {
+		t.Errorf("%v; the bound is in %v", err, h.holding("<1>"))
+	}
+}

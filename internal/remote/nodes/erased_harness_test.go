@@ -18,6 +18,7 @@ import (
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/testkit"
 )
 
 // customer returns the text of the record at an offset. It repeats itself, so that codecs use it.
@@ -120,7 +121,7 @@ func (c *copying) holding(offsets ...int) (keys []string) {
 func (c *copying) wantCustomers(topic string, from, to int, gone ...int) {
 	c.t.Helper()
 	var got, want []string
-	for _, r := range read(c.ctx, c.t, c.Node, topic) {
+	for _, r := range read(testkit.Context(c.t, 2*time.Minute), c.t, c.Node, topic) {
 		text := customer(int(r.Offset))
 		got = append(got, fmt.Sprint(r.Offset, string(r.Key) == text && string(r.Value) == text))
 	}

@@ -19,6 +19,7 @@ import (
 	"chronik/internal/remote/tier"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/vfstest"
 )
 
 // The tests of erasures wait for hours, so their nodes do little meanwhile.
@@ -89,6 +90,7 @@ func TestErasureFromBackup(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		c.wantWaiting(id, "packs of the backup")
 		c.awaitErased(id, 80*time.Minute, gone...)
+		c.must(c.Uploads.Saved(c.ctx)) // otherwise the restored cluster would check it again
 		c = c.replace()
 		c.wantCustomers("orders", 0, 18, gone...)
 		if !c.Image().Erasure(id).Complete() {
@@ -123,7 +125,7 @@ func TestErasureFromForks(t *testing.T) {
 		id := c.erase("orders", 6)
 		c.Change(t, "POST /v1/topics", `{"name": "during", "fork_of": "whole"}`)
 		c.awaitErased(id, 30*time.Minute, 6)
-		c.Change(t, "POST /v1/topics", `{"name": "after", "fork_of": "orders"}`)
+		c.Change(t, "POST /v1/topics", `{"name": "after", "fork_of": "whole"}`)
 		c.drop("orders")
 		time.Sleep(15 * time.Minute)
 		c.wantCustomers("short", 0, 5)
@@ -288,7 +290,8 @@ func TestErasureWaitsForRunningUpload(t *testing.T) {
 	})
 }
 
-// The standby is down throughout the erasure, and is promoted as soon as it is back.
+// The standby is down throughout the erasure, and is promoted as soon as it is back. Its rewrite
+// of the segment is slow.
 func TestPromotionAppliesErasures(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newErasing(t, "backup.enable=true")
@@ -302,7 +305,11 @@ func TestPromotionAppliesErasures(t *testing.T) {
 		c.client.Close()
 		c.Stop(t)
 		time.Sleep(7 * 24 * time.Hour)
-		standby = startCopying(t, c.bucket, standby.Config)
+		disk := vfstest.NewFault(nodetest.Disk(t), clock.System{})
+		disk.Add(vfstest.Rule{Path: ".cleaned", Op: vfstest.OpCreate, Delay: 10 * time.Second, Times: 1})
+		n := nodetest.NewNode(t, standby.Config, disk)
+		n.Deps.Bucket = c.bucket
+		standby = copyingOn(t, c.bucket, n)
 		standby.promote()
 		if why := standby.Partition(t, "orders").Unerased(); why != "" || !standby.Image().HasErased() {
 			t.Errorf("the promotion has not applied the list: %q", why)

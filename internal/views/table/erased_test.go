@@ -242,7 +242,7 @@ func TestErasureHistories(t *testing.T) {
 	}
 }
 
-// The smallest key of a merged file is also in the entries of the files that it has replaced. Both
+// The largest key of a merged file is also in the entries of the files that it has replaced. Both
 // tables lose it although they are turned off, and other rows stay in their files.
 func TestErasureInTablesThatAreOff(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -254,12 +254,12 @@ func TestErasureInTablesThatAreOff(t *testing.T) {
 		}
 		h.meta.Apply(clustertest.Configured("orders", map[string]string{"chronik.table": "none"}))
 		time.Sleep(time.Minute)
-		held, last := strings.Join(h.holding("<1>"), " "), h.holding("<39>")
+		held, last := strings.Join(h.holding("<9>"), " "), h.holding("<39>")
 		if !strings.Contains(held, "/latest/data/") || !strings.Contains(held, ".avro") {
 			t.Fatalf("the record is only in %s", held)
 		}
-		id := h.erase(0, 0)
-		if h.pass(9 * time.Minute); len(h.table().Meta.Snapshots) != 1 || h.holding("<1>") == nil {
+		id := h.erase(0, 8)
+		if h.pass(9 * time.Minute); len(h.table().Meta.Snapshots) != 1 || h.holding("<9>") == nil {
 			t.Errorf("there are %d snapshots, or running queries have lost their files", len(h.table().Meta.Snapshots))
 		}
 		h.pass(10 * time.Minute)

@@ -25,8 +25,8 @@ import (
 var ownNodes sync.Map
 
 // addErased continues the compacted topic with records of which chronik then erases some: whole
-// batches in a row, a part of a compressed batch, two whole segments, and the log's last batches. It
-// returns the records that the topic has afterwards. Another broker gets no further records.
+// batches in a row, a part of a compressed batch, two whole segments, and the log's last batches.
+// It returns the records that the topic has afterwards. Another broker gets no further records.
 func addErased(t *testing.T, ctx context.Context, addr, topic string, want []string) []string {
 	t.Helper()
 	web, own := ownNodes.Load(addr)

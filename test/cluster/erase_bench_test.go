@@ -19,7 +19,7 @@ import (
 	"chronik/test/lib/node"
 )
 
-var eraseMiB = flag.Int("erase-mib", 3400, "the size of BenchmarkErase's topic, of which each of three nodes has a copy")
+var eraseMiB = flag.Int("erase-mib", 64, "the size of BenchmarkErase's topic on each of three nodes; 3400 makes 10 GB")
 
 // BenchmarkErase erases 100 records that are spread over all segments of a topic. It reports the
 // time to find them beside that of a trace, the time to the receipt, and a producer's latency.

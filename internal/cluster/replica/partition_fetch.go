@@ -25,10 +25,15 @@ import (
 // is above a follower's log end (KIP-392), or this node does not know yet that it is in the bucket.
 func (p *Partition) Fetch(r FetchRequest) (FetchResult, error) {
 	res, err := p.fetchStored(r)
-	if r.SkipEmpty && err == nil && res.MayHaveEmpty {
-		return p.skipEmpty(r, res)
+	if !r.SkipEmpty || err != nil {
+		return res, err
 	}
-	return res, err
+	e := emptiness{r.From, p.Erased()}
+	beginsErased := res.Records.Len() > 0 && e.erased.Overlaps(r.From, r.From+1)
+	if res.MayHaveEmpty || beginsErased {
+		return p.skipEmpty(r, res, e)
+	}
+	return res, nil
 }
 
 // fetchStored is like Fetch, but ignores r.SkipEmpty.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 )
@@ -20,6 +21,26 @@ import (
 
 // Section is a range of the bytes of Records.
 type Section struct{ Position, Length int }
+
+// emptiness decides which batches have nothing for a fetch from an offset.
+type emptiness struct {
+	from   kafka.Offset
+	erased erased.List
+}
+
+// of also counts a batch in which the fetch begins, if the rest of it is erased. kafka-go does not
+// pass the missing end of a compressed batch, and would ask for the same batch forever.
+func (e emptiness) of(head record.Batch) bool {
+	if head.Count() == 0 || e.from <= head.BaseOffset() {
+		return head.Count() == 0
+	}
+	for offset := e.from; offset < head.NextOffset(); offset++ {
+		if !e.erased.Has(head.LeaderEpoch(), offset) {
+			return false
+		}
+	}
+	return true
+}
 
 // emptyRun is a range of offsets that has only empty batches and gaps. A partition remembers the
 // last one, or a fetch that is repeated would pass it again each time: because its consumer stays
@@ -43,10 +64,10 @@ const (
 )
 
 // skipEmpty continues a fetch whose result may have empty batches.
-func (p *Partition) skipEmpty(r FetchRequest, res FetchResult) (FetchResult, error) {
+func (p *Partition) skipEmpty(r FetchRequest, res FetchResult, e emptiness) (FetchResult, error) {
 	r.LastFetchedEpoch = kafka.NoLeaderEpoch // it applies only to the first read
 	for {
-		sections, err := res.Records.nonEmpty()
+		sections, err := res.Records.nonEmpty(e)
 		if err == nil && len(sections) > 0 {
 			res.Sections = sections
 			return res, nil
@@ -54,7 +75,7 @@ func (p *Partition) skipEmpty(r FetchRequest, res FetchResult) (FetchResult, err
 		if res.Records.Release(); err != nil {
 			return FetchResult{}, err
 		}
-		run, end, err := p.passEmpty(r, res.Snapshot)
+		run, end, err := p.passEmpty(r, res.Snapshot, e)
 		if err != nil {
 			return FetchResult{}, err
 		}
@@ -70,7 +91,7 @@ func (p *Partition) skipEmpty(r FetchRequest, res FetchResult) (FetchResult, err
 
 // passEmpty returns the run that begins at r.From or before. If a batch with records follows, it
 // begins at run.to. Otherwise end is the result of the read that returned nothing there.
-func (p *Partition) passEmpty(r FetchRequest, s Snapshot) (run emptyRun, end *FetchResult, err error) {
+func (p *Partition) passEmpty(r FetchRequest, s Snapshot, e emptiness) (run emptyRun, end *FetchResult, err error) {
 	l, err := p.disk.Log()
 	if err != nil {
 		return run, nil, err
@@ -92,7 +113,7 @@ func (p *Partition) passEmpty(r FetchRequest, s Snapshot) (run emptyRun, end *Fe
 		if err != nil || res.Records.Len() == 0 {
 			return run, &res, err
 		}
-		ended, err := run.extend(&res)
+		ended, err := run.extend(&res, e)
 		if res.Records.Release(); ended || err != nil {
 			return run, nil, err
 		}
@@ -101,10 +122,10 @@ func (p *Partition) passEmpty(r FetchRequest, s Snapshot) (run emptyRun, end *Fe
 
 // extend adds the empty batches at the start of a read from run.to, and reports whether a batch
 // with records follows them.
-func (run *emptyRun) extend(res *FetchResult) (ended bool, err error) {
+func (run *emptyRun) extend(res *FetchResult, e emptiness) (ended bool, err error) {
 	to, last := res.Next, slices.Clone(run.last) // other fetches may be reading run.last
 	err = res.Records.eachHeader(func(head record.Batch, _ int) bool {
-		if ended = head.Count() > 0; ended {
+		if ended = !e.of(head); ended {
 			to = head.BaseOffset()
 		} else {
 			last = record.AppendEmpty(last[:0], head)
@@ -132,10 +153,10 @@ func (run *emptyRun) ending(from kafka.Offset, nothing FetchResult) FetchResult 
 }
 
 // nonEmpty returns the sections that remain without the empty batches.
-func (r *Records) nonEmpty() (sections []Section, err error) {
+func (r *Records) nonEmpty(e emptiness) (sections []Section, err error) {
 	err = r.eachHeader(func(head record.Batch, position int) bool {
 		switch n := len(sections); {
-		case head.Count() == 0:
+		case e.of(head):
 		case n > 0 && sections[n-1].Position+sections[n-1].Length == position:
 			sections[n-1].Length += head.Size()
 		default:

@@ -139,6 +139,38 @@ func TestErasureTakesWhatWasPreviewed(t *testing.T) {
 	})
 }
 
+// kafka-go stays at a response whose only batch has no record at or after its position.
+func TestFetchPassesTheErasedEndOfABatch(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		n := nodetest.Start(t, "http.admin.tokens="+nodetest.TokenFile(t))
+		client := n.Client(t, kgo.ProducerLinger(time.Second))
+		createWith(t, client, "orders", 1)
+		batch := make([]*kgo.Record, 5)
+		for i := range batch {
+			batch[i] = &kgo.Record{Topic: "orders", Value: []byte("v")}
+		}
+		nodetest.MustProduce(t, client, batch...)
+		postErasure(t, n, "", `{"records": ["orders/0@1", "orders/0@3", "orders/0@4"]}`)
+		nodetest.AwaitJSON(t, n, "/v1/erasures/1", func(e api.ErasureView) bool { return e.State == api.ErasureComplete })
+		wantFirst := func(from kafka.Offset, want string) {
+			t.Helper()
+			res, err := n.Partition(t, "orders").Fetch(replica.FetchRequest{
+				From: from, MaxBytes: 1, MinOneBatch: true, SkipEmpty: true,
+				LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch,
+			})
+			data, _ := res.Records.AppendTo(nil)
+			res.Records.Release()
+			if b := record.Batch(data); err != nil || fmt.Sprint(b.Count(), " records up to ", b.LastOffset()) != want {
+				t.Errorf("from %d: %x, want %s: %v", from, data, want, err)
+			}
+		}
+		wantFirst(1, "2 records up to 4")
+		wantFirst(3, "0 records up to 4") // so that the consumer reaches the end
+		produceEach(t, client, "orders", "next=v")
+		wantFirst(3, "1 records up to 5")
+	})
+}
+
 func TestErasureAndTransactions(t *testing.T) {
 	nodetest.RunWithBothProducers(t, func(t *testing.T) {
 		n := nodetest.Start(t, "http.admin.tokens="+nodetest.TokenFile(t))

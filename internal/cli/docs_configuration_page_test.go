@@ -32,6 +32,7 @@ var keySubjects = []keySubject{
 		delete.topic.enable partitions.max`},
 	{"Durability", "", `log.sync.interval.ms replica.lag.*`},
 	{"Records", "", `producer.id.*`},
+	{"Deduplication", "See [Publish from an outbox](../features/outbox.md).", ``},
 	{"Retention", "", `log.retention.* log.roll.* disk.*`},
 	{"Compaction", "These settings apply to topics with ´cleanup.policy=compact´.", `log.cleaner.*`},
 	{"Consumer groups", `Group settings apply to a single group that uses the consumer protocol (KIP-848);

@@ -39,6 +39,8 @@ var (
 
 	Erasures = from(19, "erasing chosen records (`chronik erase`)")
 
+	Deduplication = from(19, "`chronik.dedup.header`")
+
 	PasswordGenerations = from(19, "naming the users of whose two SCRAM passwords only one was changed")
 	CredentialOrigins   = from(19, "standbys that close a user's connections when the primary has")
 )

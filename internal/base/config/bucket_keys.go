@@ -298,7 +298,7 @@ func (c *Config) CheckTopicHere(name, value string) error {
 	if name == remoteStorageKey && strings.EqualFold(strings.TrimSpace(value), "true") && !c.RemoteStorage {
 		return errors.New("remote.storage.enable=true needs a bucket: set the broker key bucket on all nodes")
 	}
-	return nil
+	return c.checkDedupFits(name, value)
 }
 
 const (

@@ -21,7 +21,7 @@ func TestDefaultsAreKafkas(t *testing.T) {
 		DeleteRetentionMillis: 86_400_000, MaxCompactionLagMillis: 1<<63 - 1, MinCleanableDirtyRatio: 0.5,
 		MinInsyncReplicas: 1, Sync: SyncCommit, IndexIntervalBytes: 4096, CompressionLevels: CompressionLevels{Gzip: -1, LZ4: 9, Zstd: 3},
 		FlushMessages: math.MaxInt64, FlushMillis: math.MaxInt64, LocalRetentionMillis: -2, LocalRetentionBytes: -2,
-		TableValue: "json", TableIntervalMillis: 60_000,
+		TableValue: "json", Dedup: Dedup{Records: 10_000}, TableIntervalMillis: 60_000,
 	}
 	if topic != want {
 		t.Errorf("topic defaults:\n got %+v\nwant %+v", topic, want)
@@ -68,7 +68,7 @@ func TestTables(t *testing.T) {
 		t.Error("topic keys are not sorted")
 	}
 	for _, k := range TopicKeys() {
-		if k.NoEffect == "" && !strings.HasPrefix(k.Name, "remote.") && !strings.HasPrefix(k.Name, "confluent.") && k.Name != TableKey && k.Name != TableLatestKey && k.Name != "chronik.schemas" && k.Name != "chronik.backup" && k.Name != "chronik.table.schema" && k.Name != "chronik.table.message" && !strings.HasSuffix(k.Name, ".throttled.replicas") && !slices.ContainsFunc(BrokerKeys(), func(b Key) bool { return b.Topic == k.Name }) && k.Name != DeadLetterEnableKey {
+		if k.NoEffect == "" && !strings.HasPrefix(k.Name, "remote.") && !strings.HasPrefix(k.Name, "confluent.") && !strings.HasPrefix(k.Name, "chronik.dedup.") && k.Name != TableKey && k.Name != TableLatestKey && k.Name != "chronik.schemas" && k.Name != "chronik.backup" && k.Name != "chronik.table.schema" && k.Name != "chronik.table.message" && !strings.HasSuffix(k.Name, ".throttled.replicas") && !slices.ContainsFunc(BrokerKeys(), func(b Key) bool { return b.Topic == k.Name }) && k.Name != DeadLetterEnableKey {
 			t.Errorf("no broker key gives the default of %s", k.Name)
 		}
 	}

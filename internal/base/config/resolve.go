@@ -78,6 +78,7 @@ func (k Key) unset() Key                   { k.Default = ""; return k }
 func Default() *Config {
 	c := &Config{set: map[string]Setting{}}
 	c.ShareGroups = ShareGroups{Renew: true, BackoffMax: defaultBackoffMax} // these have no broker keys
+	c.Topic.Dedup.Records = defaultDedupRecords
 	for i := range brokerKeys {
 		if k := &brokerKeys[i]; k.HasDefault() {
 			if err := k.set(c, k.Default); err != nil {
@@ -358,6 +359,9 @@ func (c *Config) CheckTopicTogether(overrides map[string]string, internal bool) 
 		return fmt.Errorf("min.compaction.lag.ms=%d is more than max.compaction.lag.ms=%d", t.MinCompactionLagMillis, t.MaxCompactionLagMillis)
 	}
 	if err := t.checkDeadLetters(); err != nil {
+		return err
+	}
+	if err := t.checkDedup(internal); err != nil {
 		return err
 	}
 	if err := t.checkTiered(); err != nil {

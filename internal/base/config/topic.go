@@ -57,6 +57,7 @@ type Topic struct {
 	// LimitSources says where each of LimitKeys is set. The replica manager fills it in.
 	LimitSources [len(LimitKeys)]Source
 
+	Dedup       Dedup
 	Validation  Validation
 	DeadLetters bool // share groups may write their dead letters to the topic
 
@@ -239,6 +240,16 @@ var TopicSections = []Section{
 			func(c *Config) *int64 { return &c.Topic.TimestampBeforeMaxMillis },
 			"How far a record's timestamp may be behind the broker's clock, in milliseconds, with message.timestamp.type=CreateTime. Other "+
 				"records are rejected with INVALID_TIMESTAMP.").inRestore(Carried),
+	}},
+	{"Deduplication", []Key{
+		text(DedupHeaderKey, "", func(c *Config) *string { return &c.Topic.Dedup.Header }, nil,
+			"The name of a header with each record's ID. A record is acknowledged but [not stored](deduplication.md) if one "+
+				"of the partition's last chronik.dedup.records offsets has the same key and ID. It needs cleanup.policy=delete.").
+			own().needs(compat.Deduplication),
+		number(DedupRecordsKey, Int, defaultDedupRecords, 1, math.MaxInt32,
+			func(c *Config) *int32 { return &c.Topic.Dedup.Records },
+			"With chronik.dedup.header, the number of a partition's last offsets in which its leader looks for duplicates. "+
+				"Each of their IDs takes 28 bytes of memory.").own().needs(compat.Deduplication),
 	}},
 	{"Retention", []Key{
 		cleanupPolicy("cleanup.policy",

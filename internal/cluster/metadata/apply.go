@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"chronik/internal/base/compat"
+	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	pb "chronik/internal/cluster/metadata/metadatapb"
 	"chronik/internal/cluster/metadata/tree"
@@ -163,6 +164,7 @@ func (f *fold) topicCreated(meta EventMeta, m *pb.TopicCreated) {
 
 		InheritedPolicy: m.GetInheritedPolicy(),
 	}
+	topic.Deduplicated = config.NamesDedupHeader(topic.Config)
 	topic.markSchemas()
 	if f.img.Topic(topic.Name) != nil || f.img.TopicByID(topic.ID) != nil {
 		return
@@ -395,6 +397,7 @@ func (f *fold) configChanged(meta EventMeta, m *pb.ConfigChanged) {
 		next := *topic
 		next.Config, next.ConfigOffset = values, f.img.offset
 		next.InheritedPolicy = topic.InheritedPolicy && !changesKey(m, PolicyKey)
+		next.Deduplicated = next.Deduplicated || config.NamesDedupHeader(values)
 		next.markSchemas()
 		f.img.topics = tree.With(f.img.topics, next.ID, &next)
 	case values == nil:

@@ -209,6 +209,7 @@ func topicMessage(topic *Topic) *pb.SnapshotTopic {
 
 		FirstLeaderEpoch: int32(topic.FirstEpoch),
 		InheritedPolicy:  topic.InheritedPolicy,
+		Deduplicated:     topic.Deduplicated,
 	}
 }
 
@@ -241,6 +242,7 @@ func topicOf(m *pb.SnapshotTopic) *Topic {
 		FirstEpoch:   kafka.LeaderEpoch(m.GetFirstLeaderEpoch()),
 
 		InheritedPolicy: m.GetInheritedPolicy(),
+		Deduplicated:    m.GetDeduplicated(),
 	}
 }
 

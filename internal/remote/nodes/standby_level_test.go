@@ -64,6 +64,18 @@ var copiedState = map[string]leveled{
 			return c.Image().Topic("newest").Config["chronik.table.latest"] != ""
 		},
 	},
+	"Deduplication": {compat.Deduplication, "chronik.dedup.header (unique)",
+		func(c *copying) {
+			c.create("unique", "chronik.dedup.header=id")
+			c.writeTen("unique")
+		},
+		func(c *copying) bool {
+			if end := c.Partition(c.t, "unique").LogEnd(); end != 10 {
+				c.t.Errorf("the standby has %d records of a topic with the setting", end)
+			}
+			return c.Image().Topic("unique").Deduplicated
+		},
+	},
 	"Redeliveries": {compat.Redeliveries, "the retries of dead letters (workers)",
 		func(c *copying) {
 			nodetest.StoreShare(c.t, c.Node, "workers", 1000, share.State{

@@ -143,6 +143,8 @@ var settingValues = map[string][]string{
 	"cleanup.policy":                           {"compact", "compact,delete", "delete"},
 	"max.message.bytes":                        {"0", "1024", "2147483647"},
 	"compression.gzip.level":                   {"1", "9"},
+	"chronik.dedup.header":                     {"id"},
+	"chronik.dedup.records":                    {"1", "100000"},
 	"chronik.table.message":                    {"Order"},
 	"chronik.table.schema":                     {"item string"},
 	"confluent.schema.validation.context.name": {".staging"},

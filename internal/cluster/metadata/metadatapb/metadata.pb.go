@@ -5195,6 +5195,7 @@ type SnapshotTopic struct {
 	Continues        []byte   `protobuf:"bytes,9,opt,name=continues,proto3" json:"continues,omitempty"`
 	FirstLeaderEpoch int32    `protobuf:"varint,10,opt,name=first_leader_epoch,json=firstLeaderEpoch,proto3" json:"first_leader_epoch,omitempty"`
 	InheritedPolicy  bool     `protobuf:"varint,11,opt,name=inherited_policy,json=inheritedPolicy,proto3" json:"inherited_policy,omitempty"`
+	Deduplicated     bool     `protobuf:"varint,15,opt,name=deduplicated,proto3" json:"deduplicated,omitempty"` // from level 19 on: the topic has or has had chronik.dedup.header
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -5302,6 +5303,13 @@ func (x *SnapshotTopic) GetFirstLeaderEpoch() int32 {
 func (x *SnapshotTopic) GetInheritedPolicy() bool {
 	if x != nil {
 		return x.InheritedPolicy
+	}
+	return false
+}
+
+func (x *SnapshotTopic) GetDeduplicated() bool {
+	if x != nil {
+		return x.Deduplicated
 	}
 	return false
 }
@@ -6471,7 +6479,7 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"EndedEpoch\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fleader_epoch\x18\x02 \x01(\x05R\vleaderEpoch\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\x92\x03\n" +
+	"\x06offset\x18\x03 \x01(\x03R\x06offset\"\xb6\x03\n" +
 	"\rSnapshotTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x1a\n" +
@@ -6486,7 +6494,8 @@ const file_internal_cluster_metadata_metadatapb_metadata_proto_rawDesc = "" +
 	"\tcontinues\x18\t \x01(\fR\tcontinues\x12,\n" +
 	"\x12first_leader_epoch\x18\n" +
 	" \x01(\x05R\x10firstLeaderEpoch\x12)\n" +
-	"\x10inherited_policy\x18\v \x01(\bR\x0finheritedPolicy\"\xdc\x02\n" +
+	"\x10inherited_policy\x18\v \x01(\bR\x0finheritedPolicy\x12\"\n" +
+	"\fdeduplicated\x18\x0f \x01(\bR\fdeduplicated\"\xdc\x02\n" +
 	"\x0eSnapshotBroker\x12I\n" +
 	"\fregistration\x18\x01 \x01(\v2%.chronik.metadata.v1.BrokerRegisteredR\fregistration\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x03R\x05epoch\x12\x19\n" +

@@ -31,7 +31,13 @@ const (
 	// FromTransactionCoordinator is the marker of a version 2 transaction (KIP-890). Its epoch is
 	// higher than that of the transaction's batches.
 	FromTransactionCoordinator
+	// FromClientAhead is a client's valid batch that may skip sequence numbers, because the leader
+	// has dropped the records before it as duplicates.
+	FromClientAhead
 )
+
+// IsClient reports whether a batch comes from a Produce request.
+func (o Origin) IsClient() bool { return o == FromClient || o == FromClientAhead }
 
 // Limits describes the batches that a partition accepts. Times are in milliseconds.
 type Limits struct {

@@ -43,6 +43,9 @@ func (p *Partition) onDamaged() {
 }
 
 func (p *Partition) setDamaged(damaged bool) {
+	if damaged {
+		p.distrustWindow()
+	}
 	if p.damaged.Swap(damaged) == damaged {
 		return
 	}

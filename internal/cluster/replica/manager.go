@@ -134,7 +134,10 @@ func newManager(o Options, s storage) *Manager {
 		lease: o.Lease, brokerEpoch: o.BrokerEpoch, lagMax: o.LagMax, onDamage: o.DamageChanged, peers: o.Peers,
 		background: &background{workers: concurrency, done: &m.done}, refusal: o.Refusal, applied: m.WaitApplied, again: m.applyAgain,
 	}
+	m.node.windows.readers = make(chan struct{}, windowReaders)
+	m.node.windows.budget.Limit = config.DedupBudget(0)
 	if o.Config != nil {
+		m.node.windows.budget.Limit = config.DedupBudget(o.Config.Memory)
 		m.node.background.memory = o.Config.Memory
 		m.node.demotionOff = !o.Config.Demotion
 	}
@@ -308,6 +311,7 @@ type node struct {
 	failures      failures
 	background    *background
 	configs       config.TopicSet
+	windows       windows
 	peers         peer.Endpoint // see Options.Peers
 	peerStates    peerStates
 	differences   atomic.Int64 // number of differences found between replicas

@@ -440,6 +440,9 @@ func (m *Manager) resolve(image *metadata.Image, t *metadata.Topic, p *metadata.
 				"its deletion and compaction are suspended on this node", "topic", t.Name, "error", err)
 		}
 	}
+	if c.Dedup.Used = t.Deduplicated; c.Dedup.Used {
+		m.node.windows.used.Store(true)
+	}
 	c.Copied, c.Undoable = image.Copies(t), image.Keep() > 0 && image.Uploads(t)
 	c.MinInsyncReplicas = max(c.MinInsyncReplicas, int32(image.MinInsyncReplicas(t, len(p.Settled(p.Replicas)))))
 	if c.Sync == config.SyncBackground && !m.maySyncInBackground(image, t, p) {

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/dedup"
 	"chronik/internal/cluster/metadata"
 )
 
@@ -52,7 +53,8 @@ type Partition struct {
 	hold    atomic.Pointer[objectHold]   // nil unless a deletion waits for an object
 	audit   atomic.Pointer[audit]        // nil until first needed; see audited
 
-	emptyRun atomic.Pointer[emptyRun] // nil unless a fetch has passed one
+	emptyRun atomic.Pointer[emptyRun]      // nil unless a fetch has passed one
+	dedup    atomic.Pointer[deduplication] // nil until a client writes with Config().Dedup.Used
 
 	mu guarded
 }
@@ -396,6 +398,10 @@ type AppendRequest struct {
 	// ValidateOnly makes Append a dry run: it returns the error that the batches would get, and
 	// appends nothing.
 	ValidateOnly bool
+	// Verbatim stores duplicates too, on a topic with chronik.dedup.header.
+	Verbatim bool
+
+	unique *uniqueAppend // nil unless the topic has or has had that setting
 }
 
 // Appended is the result of an append.
@@ -406,6 +412,10 @@ type Appended struct {
 	AppendTime  int64             // milliseconds since 1970; -1 unless the topic uses LogAppendTime
 	LogStart    kafka.Offset
 	Duplicate   bool // an idempotent producer repeated a batch: the offsets are those of the original
+	// Dropped are the records that deduplication has left out. The others have the offset
+	// BaseOffset plus their index. If all were dropped, BaseOffset is NoOffset, and Duplicate is
+	// set.
+	Dropped dedup.Dropped
 }
 
 // Isolation limits what a fetch returns.

@@ -22,6 +22,13 @@ import (
 // NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS for AcksAll or a batch that is early (see Order), or
 // an error that describes an invalid batch.
 func (p *Partition) Append(r AppendRequest) (Appended, error) {
+	if c := p.Config(); c.Dedup.Used && r.Origin == record.FromClient {
+		return p.appendUnique(r, c)
+	}
+	return p.append(r)
+}
+
+func (p *Partition) append(r AppendRequest) (Appended, error) {
 	p.appending.Add(1)
 	defer p.appending.Add(-1)
 	epoch, err := p.admit(r)
@@ -63,16 +70,23 @@ func (p *Partition) Append(r AppendRequest) (Appended, error) {
 }
 
 func (p *Partition) write(r *AppendRequest, batches []byte, epoch kafka.LeaderEpoch) (store.Result, error) {
+	if r.unique != nil {
+		return r.unique.write(*r, batches, epoch)
+	}
 	if err := p.checkOrder(batches, r.Order); err != nil {
 		return store.Result{}, err
 	}
+	return p.writeAs(r.Origin, r, batches, epoch)
+}
+
+func (p *Partition) writeAs(origin Origin, r *AppendRequest, b []byte, epoch kafka.LeaderEpoch) (store.Result, error) {
 	if r.IfEnd != nil {
-		return p.disk.AppendIfEnd(*r.IfEnd, batches, epoch, r.Origin)
+		return p.disk.AppendIfEnd(*r.IfEnd, b, epoch, origin)
 	}
 	if r.Hold != nil {
-		return p.disk.AppendHeld(batches, epoch, r.Origin)
+		return p.disk.AppendHeld(b, epoch, origin)
 	}
-	return p.disk.Append(batches, epoch, r.Origin)
+	return p.disk.Append(b, epoch, origin)
 }
 
 // admit checks whether this node may append, and returns the epoch. Leadership may end right
@@ -205,6 +219,9 @@ func (p *Partition) prepare(r AppendRequest) ([]byte, record.Valid, error) {
 		limits.Codec, limits.Level = record.Codec(c.CompressionType), record.Level(c.CompressionLevels.Of(c.CompressionType))
 	}
 	valid, err := validate(p.node.codecs, r.Batches, &limits)
+	if err == nil {
+		err = r.unique.check(valid.Batch)
+	}
 	if err != nil {
 		return nil, record.Valid{}, err
 	}

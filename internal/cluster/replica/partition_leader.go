@@ -235,7 +235,9 @@ func (p *Partition) leave(err error) {
 
 // reconfigure applies a changed topic configuration.
 func (p *Partition) reconfigure(c config.Topic) {
-	p.config.Store(p.node.configs.Of(c))
+	if was := p.config.Swap(p.node.configs.Of(c)); was.Deduplicates() != c.Deduplicates() {
+		p.distrustWindow()
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.progress.minInsync = int(c.MinInsyncReplicas)

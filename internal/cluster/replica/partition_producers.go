@@ -33,6 +33,10 @@ func (p *Partition) checkOrder(b record.Batch, order Order) error {
 	if !skips || order == OrderUnknown && !p.mayHaveMissed(last) {
 		return nil
 	}
+	return p.errEarly(b)
+}
+
+func (p *Partition) errEarly(b record.Batch) error {
 	return kafka.ErrNotEnoughReplicas.With("producer %d sent sequence number %d to %s-%d, but an earlier batch may have been refused; "+
 		"resend the unacknowledged batches in order", b.ProducerID(), b.BaseSequence(), p.topic, p.id.Partition)
 }

@@ -60,7 +60,7 @@ func (l *Log) assertProducer(b record.Batch, m *marker, origin record.Origin) er
 	case b.ProducerEpoch() < p.epoch:
 		return invariant.Broken("%s would append a batch of producer %d with epoch %d, which epoch %d has fenced",
 			l.o.Name, b.ProducerID(), b.ProducerEpoch(), p.epoch)
-	case origin == record.FromClient && p.duplicate(b) != nil:
+	case origin.IsClient() && p.duplicate(b) != nil:
 		return invariant.Broken("%s would append sequence number %d of producer %d again",
 			l.o.Name, b.BaseSequence(), b.ProducerID())
 	}

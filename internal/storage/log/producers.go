@@ -303,11 +303,13 @@ func (p *producer) check(l *Log, b record.Batch, m *marker, origin record.Origin
 		}
 		return p.checkMarker(l, b, origin)
 	}
-	if origin == record.FromClient {
-		if err := p.checkSequence(l, b); err != nil && !p.resumes(l, b) {
-			return err
+	if origin.IsClient() {
+		if !p.isAhead(b, origin) {
+			if err := p.checkSequence(l, b); err != nil && !p.resumes(l, b) {
+				return err
+			}
 		}
-		if err := l.checkBegins(p, b); err != nil {
+		if err := l.checkBegins(p, b, origin); err != nil {
 			return err
 		}
 	}
@@ -383,7 +385,7 @@ func (l *Log) stage(batches []record.Batch, markers []*marker, origin record.Ori
 			at = len(l.w.staged) - 1
 		}
 		p := &l.w.staged[at].p
-		if origin == record.FromClient {
+		if origin.IsClient() {
 			if d := p.duplicate(b); d != nil {
 				l.NoteRetry(id)
 				copied := *d

@@ -242,7 +242,7 @@ func (l *Log) EndTransactionCheck(v *TransactionCheck, agreed bool) {
 
 // checkBegins rejects a client batch that would begin a transaction without the coordinator's
 // consent.
-func (l *Log) checkBegins(p *producer, b record.Batch) error {
+func (l *Log) checkBegins(p *producer, b record.Batch, origin record.Origin) error {
 	l.mu.Lock()
 	verify, v := l.mu.config.VerifyTransactions, l.mu.checks[b.ProducerID()]
 	l.mu.Unlock()
@@ -253,7 +253,7 @@ func (l *Log) checkBegins(p *producer, b record.Batch) error {
 	switch {
 	case v == nil || !v.done.Load() || v.producer != from:
 		return kafka.ErrInvalidTxnState.With("%s does not belong to the open transaction of %v", l.o.Name, from)
-	case v.v2 && p.epoch == record.NoProducerEpoch && b.BaseSequence() != 0:
+	case v.v2 && p.epoch == record.NoProducerEpoch && b.BaseSequence() != 0 && !p.isAhead(b, origin):
 		return kafka.ErrOutOfOrderSequenceNumber.With("%v begins in %s with sequence number %d, want 0", from, l.o.Name, b.BaseSequence())
 	}
 	return nil

@@ -52,7 +52,7 @@ func (s *Store) Refuses(rank space.Rank) bool {
 }
 
 func rankOf(origin record.Origin) space.Rank {
-	if origin == record.FromClient {
+	if origin.IsClient() {
 		return space.Producers
 	}
 	return space.Commits

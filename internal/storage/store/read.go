@@ -22,6 +22,9 @@ type Reader interface {
 	ProducerAges(batches []byte) log.ProducerAges
 	HasProducer(id kafka.ProducerID) bool
 	Skips(b record.Batch) (skips bool, last kafka.LeaderEpoch)
+	Sequences(b record.Batch, epoch kafka.LeaderEpoch) log.Sequences
+	CheckAhead(b record.Batch) error
+	InTransaction(id kafka.ProducerID) bool
 	HasMarkers() bool
 	Size() int64
 	SealedFrom(from kafka.Offset) (s log.Sealed, ok bool, err error)

@@ -21,7 +21,7 @@ var wings = []struct {
 		"textfile jsonscan histogram loglevel crc32c cursor compat acl wire record erased rangeread vfs keystore " +
 		"certs config kerberos login"},
 	{"storage", "space wal log reclaim store"},
-	{"cluster", "metadata peer controller rebalance replica replication membership bounds skew erasure"},
+	{"cluster", "metadata peer controller rebalance dedup replica replication membership bounds skew erasure"},
 	{"coord", "coordinator pause share sharestore group txn schemas nodes"},
 	{"remote", "bucket format history carryover recall ownership backup restore coverage tier publish standby undo transit link nodes"},
 	{"views", "search table"},

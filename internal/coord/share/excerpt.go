@@ -61,6 +61,7 @@ type scanner struct {
 	// have lost records.
 	findRemoved bool
 	erased      erased.List
+	shortened   bool // the holes within a batch never had records, because they were duplicates
 }
 
 // scan fills e from the result of a plan's read. It decodes records only in the ranges that the
@@ -99,6 +100,9 @@ func (s *scanner) scan(e *excerpt, p plan, read *replica.FetchResult) error {
 			present = s.found(e, present, offsets{v.Offset, v.Offset + 1})
 		}); err != nil {
 			return err
+		}
+		for s.shortened && len(e.removed) > 0 && e.removed[len(e.removed)-1].first >= b.first {
+			e.removed = e.removed[:len(e.removed)-1]
 		}
 		for len(p.inspect) > 0 && p.inspect[0].end <= b.first {
 			p.inspect = p.inspect[1:]

@@ -373,6 +373,7 @@ func (f *fetch) take(ctx context.Context, p *partition, next plan, read replica.
 	scanner := scanner{rules: &next.rules, codecs: s.opts.Codecs, seed: s.seed, now: wall.Now(s.opts.Clock)}
 	scanner.erased = p.log.Erased()
 	scanner.findRemoved = next.retried || !p.holds(&next.rules) || scanner.erased.Overlaps(next.first, read.Next)
+	scanner.shortened = p.log.HasShortenedBatches()
 	err := scanner.scan(e, next, &read)
 	if err == nil && len(e.removed) > 0 {
 		if err := p.askHolds(ctx, &next.rules); err != nil { // Java's consumer would throw on this error

@@ -107,6 +107,8 @@ func (r *rig) WakeOnChange(s replica.Sleeper, seen uint64) {
 	r.sleepers = append(r.sleepers, s)
 }
 
+func (r *rig) HasShortenedBatches() bool { return false }
+
 func (r *rig) CancelWake(s replica.Sleeper) {
 	defer r.lock()()
 	r.sleepers = slices.DeleteFunc(r.sleepers, func(other replica.Sleeper) bool { return other == s })

@@ -31,6 +31,7 @@ type Log interface {
 	EndOffsetForEpoch(ctx context.Context, asked, current kafka.LeaderEpoch) (kafka.EpochOffset, error)
 	Tier() *metadata.Tier
 	Erased() erased.List
+	HasShortenedBatches() bool
 	Watch(chan<- struct{})
 	Unwatch(chan<- struct{})
 	Changes() uint64

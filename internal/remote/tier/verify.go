@@ -339,6 +339,9 @@ func (m *Manager) verifyContent(ctx context.Context, id kafka.TopicPartition, o 
 	whole := completeness{s: s, next: s.Start, compacted: compacted, open: map[kafka.ProducerID]kafka.Offset{}}
 	img := m.o.Metadata.Image()
 	whole.erased = img.Erased(id).With(img.Erased(s.Partition))
+	if t := img.TopicOrRestorable(id.Topic); t != nil {
+		whole.shortened = t.Deduplicated
+	}
 	for i := 0; i < len(s.Intervals); {
 		first, n := s.Intervals[i], i
 		length := int64(0)

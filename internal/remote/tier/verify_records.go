@@ -18,6 +18,7 @@ type completeness struct {
 	next      kafka.Offset
 	compacted bool                              // gaps are expected
 	erased    erased.List                       // explains missing records in a batch, but no gap
+	shortened bool                              // the topic has had chronik.dedup.header
 	hole      error                             // the first gap
 	open      map[kafka.ProducerID]kafka.Offset // the first batch of each open transaction
 }
@@ -32,7 +33,7 @@ func (c *completeness) add(batches []byte) error {
 			return err
 		}
 		c.reach(b.BaseOffset())
-		if b.Count() != b.LastOffsetDelta()+1 && !c.erased.Touches(b) { // the topic was compacted earlier
+		if c.showsCompaction(b) && !c.erased.Touches(b) { // the topic was compacted earlier
 			c.compacted = true
 		}
 		c.next = b.NextOffset()
@@ -74,4 +75,18 @@ func (c *completeness) end() error {
 		return nil
 	}
 	return c.hole
+}
+
+// showsCompaction reports whether a batch has lost records to compaction. One that deduplication
+// has shortened always has its last record.
+func (c *completeness) showsCompaction(b record.Batch) bool {
+	if b.Count() == b.LastOffsetDelta()+1 || !c.shortened {
+		return b.Count() != b.LastOffsetDelta()+1
+	}
+	last, f := kafka.NoOffset, record.Filter{Codecs: &c.codecs}
+	err := f.Each(b, func(e *record.Entry) bool {
+		last = e.Offset
+		return true
+	})
+	return err == nil && last != b.LastOffset()
 }

@@ -59,3 +59,23 @@ func TestHoleBesideErasedRecord(t *testing.T) {
 		}
 	}
 }
+
+// Only a batch that lacks its last record shows that a deduplicated topic was once compacted.
+func TestShortenedBatchExcusesNoHole(t *testing.T) {
+	var codecs record.Codecs
+	b := record.NewBuilder()
+	for range 3 {
+		b.Add(1000, nil, []byte("v"))
+	}
+	for dropped, wantHole := range map[kafka.Offset]bool{1: true, 2: false} {
+		keep := &record.Keep{Record: func(e *record.Entry) bool { return e.Offset != dropped }, Horizon: record.NoTimestamp}
+		batch, _, err := (&record.Filter{Codecs: &codecs}).Apply(nil, b.Build(), keep)
+		whole := completeness{s: &format.Segment{}, shortened: true}
+		if whole.s.End = 5; err != nil || whole.add(batch) != nil {
+			t.Fatal("cannot read the batch")
+		}
+		if err := whole.end(); (err != nil) != wantHole {
+			t.Errorf("without the record at offset %d: %v", dropped, err)
+		}
+	}
+}

@@ -21,6 +21,7 @@ import (
 	"chronik/internal/base/lists"
 	"chronik/internal/base/rangeread"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/dedup"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/link/compare"
 	"chronik/internal/remote/link/finding"
@@ -290,6 +291,7 @@ func (d *sender) produce(ctx context.Context, b *record.Builder) (base kafka.Off
 		}
 		req := kmsg.NewPtrProduceRequest()
 		req.Acks, req.TimeoutMillis = -1, 20000
+		req.UnknownTags.Set(dedup.VerbatimTag, nil)
 		req.Topics = []kmsg.ProduceRequestTopic{{Topic: n.Topic, TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: n.Index, Records: batch}}}}
 		response, err := there.Call(ctx, leader, req)
 		if err != nil {

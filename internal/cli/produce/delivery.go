@@ -17,10 +17,13 @@ import (
 
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
+	"chronik/internal/base/config"
 	"chronik/internal/base/human"
 	"chronik/internal/cli/connect"
+	"chronik/internal/cli/output"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/kafka/kafkaapi"
+	"chronik/internal/node/producer"
 )
 
 // delivery produces records to one topic in order and counts acknowledgements.
@@ -38,8 +41,9 @@ type delivery struct {
 	recordLimit string   // the value of recordLimitKey, if it is set
 	topicBytes  int      // the topic's max.message.bytes; 0 if unknown
 	compacted   bool
-	firstAlone  bool // the next record is acknowledged before any other is sent; see tryWithoutKeys
-	missing     bool // the topic did not exist at the start
+	idHeader    string // the topic's chronik.dedup.header, if it is known
+	firstAlone  bool   // the next record is acknowledged before any other is sent; see tryWithoutKeys
+	missing     bool   // the topic did not exist at the start
 	expiry      expiry
 	timestamps  timestampLimits
 
@@ -50,6 +54,7 @@ type delivery struct {
 	mu     struct {
 		sync.Mutex
 		sent, acked, failed int64
+		duplicates          int64     // of the acknowledged records
 		since               time.Time // time of the last acknowledgement, or the first unacknowledged record
 		first               error
 	}
@@ -62,6 +67,7 @@ const batchBytesMax = 1_000_012
 // openDelivery connects and reads the maximum batch size of the topic.
 func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic string) (*delivery, error) {
 	d := &delivery{cmd: cmd, flags: c, topic: topic, broken: make(chan struct{}), batchBytes: batchBytesMax}
+	described := false
 	err := c.WithAdmin(cmd, func(ctx context.Context, admin *kadm.Client) error {
 		configs, err := admin.DescribeTopicConfigs(ctx, topic)
 		if err != nil {
@@ -69,12 +75,16 @@ func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic s
 		}
 		resource, _ := configs.On(topic, nil) // a missing topic has no configuration
 		d.missing = errors.Is(resource.Err, kerr.UnknownTopicOrPartition)
+		described = d.missing || len(resource.Configs) > 0
 		d.expiry.learn(resource.Configs)
 		d.timestamps = timestampLimitsOf(resource.Configs)
 		for _, config := range resource.Configs {
 			if n, err := strconv.Atoi(config.MaybeValue()); config.Key == "max.message.bytes" && err == nil {
 				d.batchBytes = min(n, batchBytesMax)
 				d.topicBytes = n
+			}
+			if config.Key == dedupHeaderKey {
+				d.idHeader = config.MaybeValue()
 			}
 			if config.Key == "cleanup.policy" {
 				d.compacted = strings.Contains(config.MaybeValue(), "compact")
@@ -95,6 +105,9 @@ func openDelivery(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic s
 		opts, err := p.options(batchBytes)
 		if err != nil {
 			return nil, err
+		}
+		if d.idHeader != "" || !described {
+			opts = append(opts, kgo.SoftwareNameAndVersion(kafkaapi.CountingSoftware, "1"))
 		}
 		return c.Open(append(opts, kgo.DefaultProduceTopic(topic))...)
 	}
@@ -177,7 +190,7 @@ func (d *delivery) send(r *kgo.Record, from place) error {
 	}
 	d.mu.sent++
 	d.mu.Unlock()
-	client.Produce(d.ctx, r, func(r *kgo.Record, err error) { d.done(from, r.Partition, err) })
+	client.Produce(d.ctx, r, func(r *kgo.Record, err error) { d.done(from, r, err) })
 	if d.firstAlone {
 		d.firstAlone = false
 		return d.sendFirst(client)
@@ -265,16 +278,19 @@ func (d *delivery) checkPartition(partition int32) error {
 // breakOff stops sending.
 func (d *delivery) breakOff() { d.once.Do(func() { close(d.broken) }) }
 
-func (d *delivery) done(from place, partition int32, err error) {
+func (d *delivery) done(from place, r *kgo.Record, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err == nil {
 		d.mu.acked++
+		if kafkaapi.CountsAsDuplicate(r.Offset) {
+			d.mu.duplicates++
+		}
 		d.mu.since = time.Now()
 		return
 	}
 	if d.mu.failed++; d.mu.first == nil {
-		d.mu.first = fmt.Errorf("%v: %w", from, d.explain(partition, err))
+		d.mu.first = fmt.Errorf("%v: %w", from, d.explain(r.Partition, err))
 	}
 	if !ofRecord(err) {
 		d.breakOff()
@@ -314,11 +330,21 @@ func (d *delivery) explain(index int32, err error) error {
 	return d.flags.ExplainIn(partition, err)
 }
 
-const recordLimitKey = "max.decompressed.message.bytes"
+const (
+	recordLimitKey = "max.decompressed.message.bytes"
+	dedupHeaderKey = config.DedupHeaderKey
+)
 
 func (d *delivery) explainInvalid(err error) error {
 	if d.recordLimit != "" {
 		err = fmt.Errorf("%w\nTopic %s refuses a compressed record above %s bytes (%s)", err, d.topic, d.recordLimit, recordLimitKey)
+	}
+	if d.idHeader != "" {
+		err = fmt.Errorf("%w\nIf topic %s has several partitions, a record with the header %s needs a key (%s)",
+			err, d.topic, d.idHeader, dedupHeaderKey)
+		if len(d.validation) == 0 {
+			return err
+		}
 	}
 	if len(d.validation) == 0 { // also empty if the user may not read the topic's configuration
 		return fmt.Errorf("%w\nA compacted topic needs keys, and a topic that validates schemas needs --schema or --key-schema", err)
@@ -332,6 +358,16 @@ func (d *delivery) acked() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.mu.acked
+}
+
+// noteDuplicates says how many of the acknowledged records the topic already had.
+func (d *delivery) noteDuplicates() {
+	d.mu.Lock()
+	duplicates, acked := d.mu.duplicates, d.mu.acked
+	d.mu.Unlock()
+	if duplicates > 0 {
+		output.Note(d.cmd, "%s", producer.DuplicatesNote(duplicates, acked))
+	}
 }
 
 // flush waits for all acknowledgements and returns the first error.

@@ -250,6 +250,7 @@ func runProduce(cmd *cobra.Command, c *connect.Flags, p *produceFlags, topic str
 	}
 	err = errors.Join(err, unflushed)
 	stop()
+	d.noteDuplicates()
 	if interrupted {
 		err = errors.Join(fmt.Errorf("interrupted before the end of the input, after %s", human.Count(int(d.acked()), "record")), err)
 	}

@@ -42,6 +42,7 @@ type topicDescription struct {
 	Partitions []partitionRow     `json:"partitions"`
 	ForkOf     string             `json:"fork_of,omitempty"`
 	Storage    []tier.Description `json:"storage,omitempty"` // only for partitions with remote storage
+	Windows    []windowRow        `json:"dedup,omitempty"`   // only with chronik.dedup.header
 }
 
 type partitionRow struct {
@@ -70,6 +71,7 @@ func newDescribe(c *connect.Flags) *cobra.Command {
 				}
 				err = errors.Join(err, addPlaced(ctx, admin.Over(client), all))
 				addStorage(ctx, admin.Over(client), all)
+				addWindows(ctx, admin.Over(client), all)
 				if c.JSON {
 					return errors.Join(output.JSON(cmd.OutOrStdout(), all), err)
 				}
@@ -195,6 +197,7 @@ func printTopic(cmd *cobra.Command, t topicDescription) error {
 		p.Printf("placed by an operator, until 'chronik cluster release %s': partitions %s", t.Name, output.IDs(placed))
 	}
 	printStorage(p, t)
+	printWindows(p, t)
 	return p.Err
 }
 

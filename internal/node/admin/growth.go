@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/config"
 )
 
 // growthWait limits the sample in which GrowthNote looks for a key.
@@ -30,7 +32,13 @@ func (c Client) GrowthNote(ctx context.Context, g Growth) string {
 	if !keyed {
 		subject = fmt.Sprintf("%s may have records with keys (%v).", g.Topic, err)
 	}
+	stale := "compaction keeps its old value"
+	own, failed := c.Configs(ctx, Topic, []string{g.Topic}, config.DedupHeaderKey)
+	if failed == nil && own[0].Value(config.DedupHeaderKey) != "" {
+		stale = "a record that is sent both before and after the change may be stored twice, in spite of " +
+			config.DedupHeaderKey
+	}
 	return fmt.Sprintf("%s With %d partitions instead of %d, producers move many keys to another partition, while their old records stay. "+
-		"Consumers may then get a key's records out of order, and compaction keeps its old value. This cannot be undone",
-		subject, g.Count, len(resp.Topics[0].Partitions))
+		"Consumers may then get a key's records out of order, and %s. This cannot be undone",
+		subject, g.Count, len(resp.Topics[0].Partitions), stale)
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/dedup"
 	"chronik/internal/coord/share"
 )
 
@@ -49,7 +50,7 @@ const (
 )
 
 const (
-	topicHeader       = "__dlq.errors.topic"
+	topicHeader       = dedup.DeadLetterHeader
 	partitionHeader   = "__dlq.errors.partition"
 	offsetHeader      = "__dlq.errors.offset"
 	groupHeader       = "__dlq.errors.group"

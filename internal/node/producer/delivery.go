@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/pace"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/dedup"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 	"chronik/internal/node/kafka/kafkaapi"
@@ -45,6 +46,7 @@ type delivery struct {
 	records []Record
 	results []Result
 	dryRun  bool // the leaders only check the batches; the producer ID is not used
+	copies  bool // see Request.Copies
 	begun   bool // an earlier round has had a result
 }
 
@@ -196,6 +198,11 @@ func (d *delivery) send(ctx context.Context, leader kafka.BrokerID, c *call) {
 	if d.dryRun {
 		req = kafkaapi.CheckAppend(d.topic.Name, d.topic.ID, c.partitions[0].Partition, c.partitions[0].Records)
 	}
+	if d.topic.Deduplicated && d.copies {
+		req.UnknownTags.Set(dedup.VerbatimTag, nil)
+	} else if d.topic.Deduplicated {
+		kafkaapi.AskForDuplicates(req)
+	}
 	req.Acks, req.TimeoutMillis = -1, int32(attemptMax.Milliseconds())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -229,9 +236,13 @@ func (d *delivery) send(ctx context.Context, leader kafka.BrokerID, c *call) {
 // settle applies a leader's answer to the current batch.
 func (d *delivery) settle(q *queue, answer *kmsg.ProduceResponseTopicPartition) {
 	if answer.ErrorCode == 0 {
+		dropped := kafkaapi.Duplicates(answer)
 		for n, i := range q.waiting[:q.batch] {
 			if d.dryRun {
 				break
+			}
+			if d.results[i].Duplicate = dropped.Has(int32(n)) || answer.BaseOffset < 0; d.results[i].Duplicate {
+				continue
 			}
 			d.results[i].Offset = kafka.Offset(answer.BaseOffset) + kafka.Offset(n)
 			if answer.LogAppendTime >= 0 {

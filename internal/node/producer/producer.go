@@ -84,13 +84,15 @@ type Record struct {
 // Result is the outcome for one record.
 type Result struct {
 	Partition int32
-	Offset    kafka.Offset // kafka.NoOffset after an error
+	Offset    kafka.Offset // kafka.NoOffset after an error, and for a duplicate
 	Timestamp int64        // as stored, in milliseconds since 1970
 	// Err is nil if the record is durable on all in-sync replicas. Otherwise it is a *kafka.Error,
 	// and the record was not written unless Unknown is set.
 	Err error
 	// Unknown says that the record may have been written in spite of Err.
 	Unknown bool
+	// Duplicate says that the topic already has the record, which was therefore not stored again.
+	Duplicate bool
 }
 
 // Request is a list of records for one topic.
@@ -104,6 +106,8 @@ type Request struct {
 	Create bool
 	// DryRun lets the leaders check the records as they would for an append, and writes nothing.
 	DryRun bool
+	// Copies are stored even if the topic has records with their IDs (chronik.dedup.header).
+	Copies bool
 }
 
 // Cluster is the cluster as one client sees it.
@@ -145,6 +149,7 @@ func (p *Producer) Produce(ctx context.Context, c Cluster, req Request) ([]Resul
 		return results, err
 	}
 	d := delivery{cluster: c, clock: p.Clock, topic: topic, records: req.Records, results: results, dryRun: req.DryRun}
+	d.copies = req.Copies
 	if !req.DryRun {
 		if d.id, err = p.take(ctx, c); err != nil {
 			return nil, err
@@ -245,6 +250,18 @@ func (p *Producer) release(id kafka.Producer) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.idle = append(p.mu.idle, id)
+}
+
+// DuplicatesNote says how many acknowledged records were not stored.
+func DuplicatesNote(duplicates, records int64) string {
+	if records == 1 {
+		return "the record was a duplicate, and was not stored again (chronik.dedup.header)"
+	}
+	were := "were duplicates, and were"
+	if duplicates == 1 {
+		were = "was a duplicate, and was"
+	}
+	return fmt.Sprintf("%d of %d records %s not stored again (chronik.dedup.header)", duplicates, records, were)
 }
 
 // Summary returns an error that describes the failures among results; nil if there are none. Its

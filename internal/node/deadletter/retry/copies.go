@@ -15,6 +15,7 @@ import (
 	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/base/shell"
+	"chronik/internal/cluster/dedup"
 	"chronik/internal/coord/share"
 	"chronik/internal/node/admin"
 	"chronik/internal/node/kafka/kafkaapi"
@@ -27,7 +28,7 @@ import (
 
 // CopyHeader marks a copy. Its value is the position of the original, a space, and the group, as in
 // "jobs/0@17 workers".
-const CopyHeader = "__chronik.retry"
+const CopyHeader = dedup.RetryHeader
 
 // readersNamed limits the groups that an error names.
 const readersNamed = 5

@@ -245,6 +245,8 @@ const (
 	Failed  = "failed"  // the record was not written
 	Unknown = "unknown" // the record may have been written
 	Checked = "checked" // the request was a dry run
+	// Duplicate means that the topic already has a record with the key and ID, which is durable.
+	Duplicate = "duplicate"
 )
 
 // ProducedView is the response to POST /v1/topics/{topic}/records, with any status.
@@ -256,14 +258,16 @@ type ProducedView struct {
 	// Records has the outcomes in the order of the request. It is absent if the whole request was
 	// refused, in which case nothing was written.
 	Records []ProducedRecord `json:"records,omitempty"`
-	// Warnings name timestamps that look like seconds, or for which retention will soon delete the
-	// records, fields that were ignored, and the choice of partitioner=auto unless it is murmur2.
+	// Warnings name the number of duplicates, timestamps that look like seconds, or for which
+	// retention will soon delete the records, fields that were ignored, and the choice of
+	// partitioner=auto unless it is murmur2.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
 // ProducedRecord is the outcome of one record.
 type ProducedRecord struct {
-	// Outcome is written, failed (not written), unknown (perhaps written), or checked in a dry run.
+	// Outcome is written, duplicate (not stored again, because of chronik.dedup.header), failed
+	// (not written), unknown (perhaps written), or checked in a dry run.
 	Outcome   string       `json:"outcome"`
 	Partition int32        `json:"partition"`
 	Offset    kafka.Offset `json:"offset"`    // -1 unless the record was written

@@ -122,7 +122,20 @@ type SizedPartition struct {
 	Start kafka.Offset `json:"start_offset"` // -1 if unknown
 	End   kafka.Offset `json:"end_offset"`   // the high watermark; -1 if unknown
 	// DiskBytes has the size of each replica, in the order of the field replicas; -1 if unknown.
-	DiskBytes []int64 `json:"disk_bytes"`
+	DiskBytes []int64      `json:"disk_bytes"`
+	Dedup     *DedupWindow `json:"dedup,omitempty"` // absent without chronik.dedup.header, or if unknown
+}
+
+// DedupWindow is a partition's deduplication on its leader.
+type DedupWindow struct {
+	Dropped int64 `json:"dropped"` // the records that the leader has dropped as duplicates since its start
+	// Offsets is the size of the window: chronik.dedup.records, or less while it is too short.
+	Offsets int64 `json:"window_offsets"`
+	// CoversSeconds is the time in which the partition gets that many records, at the rate of the
+	// last one or two minutes; 0 if it has got none.
+	CoversSeconds float64 `json:"window_seconds"`
+	// Short says why a batch of the last 10 minutes has met a window that was too short.
+	Short string `json:"short,omitempty"`
 }
 
 // ReplicaSizes is the response to GET /v1/replica-sizes: the replicas of one node.
@@ -145,8 +158,9 @@ type TopicReplicas struct {
 type ReplicaSize struct {
 	Partition int32        `json:"partition"`
 	DiskBytes int64        `json:"disk_bytes"`
-	Start     kafka.Offset `json:"start_offset"` // -1 unless the node leads the partition
-	End       kafka.Offset `json:"end_offset"`   // the high watermark; -1 unless the node leads the partition
+	Start     kafka.Offset `json:"start_offset"`    // -1 unless the node leads the partition
+	End       kafka.Offset `json:"end_offset"`      // the high watermark; -1 unless the node leads the partition
+	Dedup     *DedupWindow `json:"dedup,omitempty"` // absent unless the node leads the partition, and drops duplicates
 }
 
 // TopicConfig is the response to GET /v1/topics/TOPIC/config.

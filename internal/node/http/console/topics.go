@@ -240,6 +240,7 @@ func partitionsPage(r *request) (*page, error) {
 		api.TopicPartitions
 		Rows    []partitionRow
 		Largest int64
+		Windows bool // the topic drops duplicates
 		Pager   pager
 	}
 	if err := r.get(href(v1("topics", topic, "partitions"), "after", r.param("after"), "limit", pageRows), &view.TopicPartitions); err != nil {
@@ -248,6 +249,7 @@ func partitionsPage(r *request) (*page, error) {
 	for _, p := range view.Partitions {
 		row := partitionRow{p, view.MinInsync}
 		view.Rows, view.Largest = append(view.Rows, row), max(view.Largest, row.Size())
+		view.Windows = view.Windows || p.Dedup != nil
 	}
 	view.Pager = r.pagerAfter(view.Next, "")
 	p := topicFrame(r, topic, "topic", view)

@@ -171,6 +171,11 @@ func (a *API) checkReplica(b *health.Builder, p *replica.Partition) {
 		f.Topic, f.Partition = p.Topic(), p.ID().Partition
 		b.Add(f)
 	}
+	if _, _, led := p.Leader(); led && p.Config().Dedup.Header != "" {
+		if short := p.Window().Short; short != "" {
+			add(health.Finding{Kind: &health.ShortWindow, Why: short})
+		}
+	}
 	audit := p.Audit()
 	switch {
 	case audit.Unreadable && audit.Alone:

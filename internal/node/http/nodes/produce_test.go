@@ -110,6 +110,7 @@ func TestProduceOverHTTP(t *testing.T) {
 			{"search", `"partitions": 1`, producing.searchLines},
 			{"rules", `"partitions": 1, "config": {"cleanup.policy": "compact", "max.message.bytes": "500"}`, producing.rules},
 			{"schemas", `"partitions": 1, "config": {"confluent.value.schema.validation": "true"}`, producing.withSchemas},
+			{"duplicates", `"partitions": 1, "config": {"chronik.dedup.header": "id"}`, producing.duplicates},
 			{"v2", `"partitions": 1`, producing.v2},
 			{"v3", `"partitions": 1`, producing.v3},
 			{"confluent", `"partitions": 2`, producing.likeConfluent},

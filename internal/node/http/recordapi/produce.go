@@ -72,7 +72,7 @@ func postRecords(q *writeRequest) (any, error) {
 		return nil, err
 	}
 	status, view := producedView(results, req.DryRun)
-	view.Warnings = append(warnings, q.timestampWarnings(req.Topic, results)...)
+	view.Warnings = append(warnings, q.warningsOf(req.Topic, results)...)
 	if status >= http.StatusServiceUnavailable {
 		if cause := q.NoController(); cause != "" {
 			view.Error += "; " + cause
@@ -97,6 +97,8 @@ func producedView(results []producer.Result, dryRun bool) (status int, view api.
 		}
 		if r.Unknown {
 			out.Outcome = api.Unknown
+		} else if r.Duplicate {
+			out.Outcome = api.Duplicate
 		} else if dryRun && r.Err == nil {
 			out.Outcome = api.Checked
 		}

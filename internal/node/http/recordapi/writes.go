@@ -86,17 +86,31 @@ func (a *API) write(pattern string, serve func(*writeRequest) (any, error)) web.
 func (q *writeRequest) Produce(req producer.Request) ([]producer.Result, error) {
 	defer q.r.RestartDeadline()
 	results, err := q.writes.producer.Produce(q.r.Context(), q.r.Client, req)
-	if warnings := q.timestampWarnings(req.Topic, results); warnings != nil {
+	if warnings := q.warningsOf(req.Topic, results); warnings != nil {
 		q.r.W.Header()[api.WarningHeader] = warnings // the REST Proxy's bodies have no field for them
 	}
 	return results, err
+}
+
+// warningsOf returns the warnings about the accepted records.
+func (a *API) warningsOf(topic string, results []producer.Result) []string {
+	warnings, duplicates := a.timestampWarnings(topic, results), int64(0)
+	for _, r := range results {
+		if r.Duplicate {
+			duplicates++
+		}
+	}
+	if duplicates > 0 {
+		warnings = append(warnings, producer.DuplicatesNote(duplicates, int64(len(results))))
+	}
+	return warnings
 }
 
 // timestampWarnings returns at most one warning of each kind about the accepted records.
 func (a *API) timestampWarnings(topic string, results []producer.Result) (warnings []string) {
 	oldest := int64(math.MaxInt64)
 	for _, r := range results {
-		if r.Err != nil || r.Timestamp < 0 {
+		if r.Err != nil || r.Duplicate || r.Timestamp < 0 {
 			continue
 		}
 		oldest = min(oldest, r.Timestamp)
@@ -249,7 +263,7 @@ func (a *API) copyRecords(r *web.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	req.Partitioner = producer.Partitioner(body.Partitioner)
+	req.Partitioner, req.Copies = producer.Partitioner(body.Partitioner), true
 	warnings := choosePartitioner(r, &req)
 	results, err := a.writes.producer.Produce(r.Context(), r.Client, req)
 	if _, ok := errors.AsType[*producer.PartitionError](err); ok {

@@ -298,6 +298,9 @@ func (b *batch) produce() []report {
 		r := &results[i]
 		out.ErrorCode, out.ClusterID, out.Topic = http.StatusOK, b.client.ClusterID(), b.topic
 		out.Partition, out.Offset = &r.Partition, (*int64)(&r.Offset)
+		if r.Duplicate { // a new field could fail a strict client
+			out.Message = producer.DuplicatesNote(1, 1)
+		}
 		out.Timestamp = time.UnixMilli(r.Timestamp).UTC().Format("2006-01-02T15:04:05.000Z")
 	}
 	return b.reports

@@ -53,6 +53,7 @@ func (a *API) collect(out metrics.Samples) {
 	trafficSamples(out, &all)
 	topicSamples(out, topics)
 	replicaSamples(out, topics)
+	a.windowSamples(out)
 }
 
 // countEmptyFetches moves the fetches that the replicas have counted to the counters of their

@@ -331,6 +331,7 @@ func (a *API) replicaSizes(topics []*metadata.Topic, after, limit int) api.Repli
 			size := api.ReplicaSize{Partition: p.Index, DiskBytes: local.Size(), Start: kafka.NoOffset, End: kafka.NoOffset}
 			if end, known := local.KnownHighWatermark(); known && p.Leader == a.NodeID {
 				size.Start, size.End = min(local.LogStart(), end), end
+				size.Dedup = windowView(local)
 				sum.Leads++
 				sum.Offsets += int64(size.End - size.Start)
 			}
@@ -419,7 +420,7 @@ func (g gatheredSizes) partition(topic string, p *metadata.Partition) api.SizedP
 		}
 		v.DiskBytes = append(v.DiskBytes, replicas[i].DiskBytes)
 		if id == p.Leader {
-			v.Start, v.End = replicas[i].Start, replicas[i].End
+			v.Start, v.End, v.Dedup = replicas[i].Start, replicas[i].End, replicas[i].Dedup
 		}
 	}
 	return v

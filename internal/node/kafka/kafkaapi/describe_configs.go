@@ -65,6 +65,9 @@ func (h *Handlers) describeConfigs(ctx context.Context, r *Request, req *kmsg.De
 		if err == nil && resource.ResourceType == kmsg.ConfigResourceTypeTopic {
 			entries = append(entries, h.reports(img, img.Topic(resource.ResourceName), resource.ConfigNames)...)
 		}
+		if err == nil && asksForWindows(resource) {
+			entries = append(entries, h.dedupStatus(img.Topic(resource.ResourceName)))
+		}
 		if err == nil && asksForDeletion(resource) {
 			entries = []config.Entry{h.foreseeDeletion(ctx, img, img.Topic(resource.ResourceName))}
 		}

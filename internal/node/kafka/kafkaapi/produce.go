@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
+	"chronik/internal/cluster/dedup"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/replica"
 	"chronik/internal/node/kafka/intake"
@@ -45,7 +46,7 @@ func (h *Handlers) produce(ctx context.Context, r *Request) Reply {
 		p.takeCheck()
 	}
 	bulk := p.copyNamesOfBulk()
-	if p.checks || r.Conn != nil && r.Conn.deferredProduces.Load() > 0 {
+	if p.checks || r.Conn != nil && r.Conn.deferredProduces.Load() > 0 || p.loadWindows() {
 		p.queued = true
 	} else {
 		p.appendAll()
@@ -261,6 +262,7 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		Order:        order,
 		Hold:         hold,
 		ValidateOnly: p.checks,
+		Verbatim:     p.hasTag(dedup.VerbatimTag),
 	})
 	if err != nil {
 		if err != errUnsure {
@@ -274,13 +276,19 @@ func (p *produce) append(topic *metadata.Topic, in *kmsg.ProduceRequestTopicPart
 		return nil
 	}
 	p.turn.Appended(batch, appended.LeaderEpoch, appended.EndOffset)
-	answer.BaseOffset, answer.LogAppendTime = int64(appended.BaseOffset), appended.AppendTime
-	answer.LogStartOffset = int64(appended.LogStart)
+	p.place(answer, &appended)
 	p.count(topic, &appended, len(in.Records), acks == replica.AcksAll && partition.Config().ViaBucket)
 	if p.req.Acks != 0 {
 		p.waits = append(p.waits, produceWait{answer: answer, partition: partition, appended: appended, acks: acks})
 	}
 	return nil
+}
+
+// place adds the offsets of an append to the answer.
+func (p *produce) place(answer *kmsg.ProduceResponseTopicPartition, a *replica.Appended) {
+	answer.BaseOffset, answer.LogAppendTime = int64(a.BaseOffset), a.AppendTime
+	answer.LogStartOffset = int64(a.LogStart)
+	p.reportDuplicates(answer, a.Dropped)
 }
 
 // withoutLogStart lists the errors for which Kafka does not return the log start offset.

@@ -59,6 +59,7 @@ func (p *produce) deferred() bool {
 func (p *produce) appendDeferred(ctx context.Context) {
 	if p.queued {
 		p.queued = false
+		p.awaitWindows(ctx)
 		p.appendAll()
 	}
 	if p.req.Acks == 0 && p.deferred() {

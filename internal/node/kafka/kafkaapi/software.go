@@ -39,9 +39,10 @@ var knownSoftware = map[string]software{
 	// one it waits 60 s, under the same name. To assume too much would duplicate records.
 	"confluent-kafka-javascript": {library: librdkafka, socketTimeout: 30 * time.Second},
 
-	"kgo":    {library: franzGo},
-	"sarama": {library: sarama},
-	"":       {library: unnamed},
+	"kgo":            {library: franzGo},
+	CountingSoftware: {library: franzGo},
+	"sarama":         {library: sarama},
+	"":               {library: unnamed},
 }
 
 // recognize returns the software of a name and version. librdkafka asks other wrappers to mention

@@ -33,7 +33,11 @@ func (p *produce) count(topic *metadata.Topic, a *replica.Appended, bytes int, r
 		return
 	}
 	writer := traffic.Writer{Topic: topic.ID, Client: p.r.ClientID, Principal: c.Principal, Host: c.Remote}
-	p.h.Traffic.Wrote(writer, int64(a.EndOffset-a.BaseOffset), int64(bytes), p.received)
+	records := int64(a.EndOffset - a.BaseOffset)
+	if a.Dropped.Count > 0 {
+		records = int64(a.Dropped.Of - a.Dropped.Count)
+	}
+	p.h.Traffic.Wrote(writer, records, int64(bytes), p.received)
 	if relayed {
 		p.relayed = true
 		p.h.Traffic.Delayed(writer, int64(bytes), p.received.UnixNano() < c.heldBefore.Load())

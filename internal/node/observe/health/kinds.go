@@ -404,6 +404,11 @@ var (
 		"chronik explain {group}"}
 	MoreBehind = Kind{GroupBehind.name, warning, "Further groups of node {node} are too far behind",
 		GroupBehind.next, "chronik group lag"}
+	// In the last 10 minutes, records were stored while a deduplication window was shorter than
+	// `chronik.dedup.records`. See deduplication.md#a-short-window.
+	ShortWindow = Kind{"dedup_window_short", warning, "Node {node} may have stored duplicates in {partitions}",
+		"If memory is short, lower chronik.dedup.records or add nodes. If the bucket is slow, raise the topic's " +
+			"local retention. This notice ends after 10 minutes.", ""}
 	// A transaction has been open for 5 minutes.
 	Transactions = Kind{"transactions", warning, "Open transactions hold up read_committed consumers of {partitions}",
 		"If the producer is gone, abort its transaction or wait for its timeout.", "chronik txn list"}

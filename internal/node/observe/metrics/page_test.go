@@ -32,6 +32,7 @@ var metricSubjects = []struct{ title, intro, prefixes string }{
 		"replica follower_ appends_ produce_"},
 	{"Connections and requests", "", "connections_ listener_ request fetch_ received_ sent_ sendfile_ memory_"},
 	{"Topics", topicsIntro, "topic_ partition_ traffic_"},
+	{"Deduplication", "Leaders report these metrics for topics with [`chronik.dedup.header`](deduplication.md).", "dedup_"},
 	{"Consumer groups", "Each group's metrics come from its coordinator.", "group"},
 	{"Queues", "These metrics describe [share groups](../features/queues.md). A group's coordinator reports\n" +
 		"`chronik_queue_*`, and partition leaders report `chronik_share_*`. Share groups also appear in the\n" +

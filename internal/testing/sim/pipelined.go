@@ -56,6 +56,9 @@ type pipeliner struct {
 	next      int32   // the sequence number of the next new batch
 	pending   []int32 // the unacknowledged batches, oldest first
 	delivered int32   // the application was told that all batches below this one are stored
+
+	build  func(number int32) []byte      // returns a batch, by its number from 0
+	stored func(number int32, base int64) // is told each success; may be nil
 }
 
 func (p *pipeliner) String() string {
@@ -82,6 +85,7 @@ func (w *workload) pipeline(l library, rng *rand.Rand) {
 			continue
 		}
 		p := &pipeliner{workload: w, library: l, identity: identity, partition: partition{pipelinedTopic, rng.Int32N(pipelinedPartitions)}}
+		p.build = func(sequence int32) []byte { return identity.batch(sequence, fmt.Sprint(identity.id, sequence)) }
 		w.pipelined.mu.Lock()
 		w.pipelined.producers = append(w.pipelined.producers, p)
 		w.pipelined.mu.Unlock()
@@ -121,7 +125,7 @@ func (p *pipeliner) send(data, control *caller, rng *rand.Rand) (flights []fligh
 			p.next++
 		}
 		sequence := p.pending[i]
-		req := produceRequest(p.partition, -1, p.identity.batch(sequence, fmt.Sprint(p.identity.id, sequence)))
+		req := produceRequest(p.partition, -1, p.build(sequence))
 		req.TimeoutMillis = 2000
 		request, err := data.send(leader, req, time.Now().Add(callLimit))
 		if err != nil {
@@ -142,6 +146,9 @@ func (p *pipeliner) settle(data *caller, flights []flight) bool {
 			continue
 		}
 		err = kerr.ErrorForCode(produceCode(resp.(*kmsg.ProduceResponse)))
+		if err == nil && p.stored != nil {
+			p.stored(f.sequence, resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].BaseOffset)
+		}
 		at := slices.Index(p.pending, f.sequence)
 		heeded := at == 0 || p.trustsLater
 		switch {

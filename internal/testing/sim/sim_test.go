@@ -41,6 +41,7 @@ var scenarios = []scenario{
 	{"TestBackups", RunBackups, 2, 1},
 	{"TestHistories", RunHistories, 4, 3},
 	{"TestProtection", RunProtection, 4, uint64(len(firstChanges))},
+	{"TestDuplicates", RunDuplicates, 4, 4},
 	{"TestUndo", RunUndo, 3, 1},
 	{"TestErasure", RunErasure, 24, 2},
 	{"TestReceipts", RunReceipts, 4, 3},
@@ -74,6 +75,7 @@ func TestSuccession(t *testing.T)     { runSeeds(t) }
 func TestBackups(t *testing.T)        { runSeeds(t) }
 func TestProtection(t *testing.T)     { runSeeds(t) }
 func TestHistories(t *testing.T)      { runSeeds(t) }
+func TestDuplicates(t *testing.T)     { runSeeds(t) }
 func TestUndo(t *testing.T)           { runSeeds(t) }
 func TestErasure(t *testing.T)        { runSeeds(t) }
 func TestReceipts(t *testing.T)       { runSeeds(t) }

@@ -276,3 +276,15 @@ func (r *reader) run(steps []guide.Step) {
 		t.Fatalf("%v in:\n%s", err, steps[min(len(outputs), len(steps))-1].Commands)
 	}
 }
+
+// The relay of the guide needs librdkafka.
+func TestOutboxPage(t *testing.T) {
+	python := filepath.Join(node.Root(t), ".cache/clients/pytest/bin/python")
+	if _, err := os.Stat(python); err != nil {
+		testkit.Missing(t, "%v; run scripts/clients.sh pytest", err)
+	}
+	r := newReader(t, node.Binary(t))
+	r.translate = strings.NewReplacer("python3", python).Replace
+	r.serve(guide.Step{Commands: "make run\n"})
+	r.run(guide.Steps(t, "docs/features/outbox.md"))
+}

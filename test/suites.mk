@@ -343,10 +343,17 @@ streams: build ## soak: exactly-once processing with Kafka Streams, Kafka Connec
 	$(REQUIRE) java streams flink python $(if $(ZONES),versitygw)
 	CHRONIK_ZONES=$(ZONES) CHRONIK_STREAMS=1 $(RUN_TESTS) -timeout 60m ./test/streams $(QUIETLY)
 
-debezium: build ## soak: Debezium and a real PostgreSQL: the guides, and a table of latest rows after KILLS (20) of nodes (needs micromamba)
+debezium: build ## soak: Debezium and a real PostgreSQL: the guides, a table of latest rows after KILLS (20) of nodes, and an outbox after as many of its worker (needs micromamba)
 	$(REQUIRE) streams debezium postgres tables iceberg
 	$(RUN_TESTS) -timeout 30m ./test/smoke -run Debezium -debezium $(QUIETLY)
 	$(RUN_TESTS) -timeout 30m ./test/tables -run Debezium -debezium -kills $(KILLS) $(QUIETLY)
+
+deduplication: build ## soak: relays of six libraries repeat rows to topics with chronik.dedup.header, in each mode and codec; consumers of seven
+	$(REQUIRE) python js java gomodules
+	$(RUN_TESTS) -timeout 60m ./test/clients -run TestDeduplication -relay-crashes 100 $(QUIETLY)
+
+deduplication-costs: build ## soak: the rate, the failover and the memory with chronik.dedup.header, beside those without it (2 GB)
+	$(RUN_TESTS) $(QUIET_NET) -timeout 30m ./test/clients -run TestDedupCosts -dedup-costs
 
 zones: build ## soak: replication through the bucket: bytes between network namespaces, a store that is down, kills, transactions (needs root, and an idle machine)
 	$(REQUIRE) iproute versitygw python

@@ -42,7 +42,7 @@ func TestDebezium(t *testing.T) {
 	c.Start()
 	rowsOf(t, c.Members[0], "topic create "+topic+" -p 3 -c cleanup.policy=compact -c chronik.table=iceberg "+
 		"-c chronik.table.latest=true -c chronik.table.interval.ms=1000")
-	startConnect(t, c, clients, db.port)
+	startConnect(t, c, clients, db.port, "table.include.list=public.customers")
 	has := func(args, text string) func(context.Context) error {
 		return func(context.Context) error {
 			out, err := commandAt(t, c.Members[0], args).CombinedOutput()
@@ -139,7 +139,7 @@ func (db *postgres) change(ctx context.Context) (n int) {
 	return n
 }
 
-func startConnect(t *testing.T, c *node.Cluster, clients, port string) {
+func startConnect(t *testing.T, c *node.Cluster, clients, port string, connector ...string) *node.JVM {
 	dir := t.TempDir()
 	node.Shell(t, `mkdir "$1/plugins" && tar -xzf "$2"/debezium/*.tar.gz -C "$1/plugins"`, dir, clients)
 	const converter = "org.apache.kafka.connect.json.JsonConverter"
@@ -148,14 +148,14 @@ func startConnect(t *testing.T, c *node.Cluster, clients, port string) {
 			"plugin.path=" + dir + "/plugins", "plugin.discovery=service_load", "offset.storage.file.filename=" + dir + "/offsets",
 			"key.converter=" + converter, "value.converter=" + converter,
 			"key.converter.schemas.enable=false", "value.converter.schemas.enable=false"},
-		"connector": {"name=shop", "connector.class=io.debezium.connector.postgresql.PostgresConnector", "plugin.name=pgoutput",
+		"connector": append([]string{"name=shop", "connector.class=io.debezium.connector.postgresql.PostgresConnector", "plugin.name=pgoutput",
 			"database.hostname=127.0.0.1", "database.port=" + port, "database.dbname=postgres", "database.user=postgres",
-			"topic.prefix=shop", "table.include.list=public.customers"},
+			"topic.prefix=shop"}, connector...),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(strings.Join(lines, "\n")), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	node.StartJVM(t, "Connect", "-Xmx512m", "-cp", clients+"/streams/*", "org.apache.kafka.connect.cli.ConnectStandalone",
+	return node.StartJVM(t, "Connect", "-Xmx512m", "-cp", clients+"/streams/*", "org.apache.kafka.connect.cli.ConnectStandalone",
 		dir+"/worker", dir+"/connector")
 }

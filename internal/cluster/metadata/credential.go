@@ -171,9 +171,11 @@ func ScramOf(m *pb.ScramCredential) (ScramUser, ScramCredential) {
 	if number != int32(int8(number)) {
 		number = 0
 	}
-	return ScramUser{m.GetUser(), ScramMechanism(int8(number))}, ScramCredential{Salt: slices.Clone(m.GetSalt()),
-		StoredKey: slices.Clone(m.GetStoredKey()), ServerKey: slices.Clone(m.GetServerKey()), Iterations: m.GetIterations(),
-		Generation: m.GetGeneration(), Origin: m.GetOrigin()}
+	return ScramUser{m.GetUser(), ScramMechanism(int8(number))}, ScramCredential{
+		Salt: slices.Clone(m.GetSalt()), Iterations: m.GetIterations(),
+		StoredKey: slices.Clone(m.GetStoredKey()), ServerKey: slices.Clone(m.GetServerKey()),
+		Generation: m.GetGeneration(), Origin: m.GetOrigin(),
+	}
 }
 
 func checkScram(m *pb.ScramCredential) error {

@@ -61,6 +61,7 @@ func (f *fold) cutOffAdded(id kafka.TopicID, m *pb.CutOff) {
 	d := f.img.WithCutOff(id, c)
 	d.Since = f.time
 	f.img.setDropped(d)
+	f.img.inheritErased(d.Restorable)
 }
 
 // LastLoss returns the last leader epoch whose election may have lost committed records; at most 0

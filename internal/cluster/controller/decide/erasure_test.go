@@ -116,6 +116,20 @@ func TestReceiptNeedsAllPlacesUnderOneLayout(t *testing.T) {
 	}
 }
 
+// The partition brings objects that no check has seen.
+func TestReceiptWaitsForAPartitionThatIsCutOff(t *testing.T) {
+	o := newTieredOutage(t)
+	c := metadata.CutOff{Partition: o.id, LeaderEpoch: o.partition().LeaderEpoch}
+	o.doAtTime(metadata.KeepTopic{ID: topicID(2), CutOff: &c})
+	o.doAtTime(erasing(1, o.id, erased.Range{From: 1, End: 2}))
+	o.doAtTime(o.checked(1, "", "", "a table"))
+	c.Tier = &metadata.Tier{End: 5, Manifest: [16]byte{1}, Objects: 1, Bytes: 1}
+	o.doAtTime(metadata.KeepTopic{ID: topicID(2), CutOff: &c})
+	if e := o.s.Image.Erasure(1); !e.Places[1].Done.IsZero() {
+		t.Errorf("%+v", e)
+	}
+}
+
 func TestForksInheritErasedOffsetsUpToTheirOwnRecords(t *testing.T) {
 	o := newTieredOutage(t)
 	before := o.forkAt(2, 50)

@@ -18,7 +18,8 @@ const (
 	// For wireEncoder: a node of the tree, and its encoding or its entry in a map.
 	encodedValueBytes = jsonscan.ValueBytes + 40
 	// For the library's dynamic messages. The first field of a message allocates a map's group,
-	// which has room for eight, so a field may take nothing more.
+	// which has room for groupFields, so a field may take nothing more.
+	groupFields       = 8
 	parsedEmptyBytes  = 192
 	parsedGroupBytes  = 320
 	parsedFieldBytes  = 96
@@ -53,7 +54,8 @@ func (s *size) stackBytes() int { return s.fields*stackValueBytes + s.entries*st
 // parsedBytes returns the memory in which the library parses the message, which has that length.
 func (s *size) parsedBytes(length int) schema.Estimate {
 	least := s.messages*parsedEmptyBytes + s.filled*parsedGroupBytes + s.numbers*parsedNumberBytes + s.copied + length
-	return schema.Estimate{Least: least, Most: least + s.fields*parsedFieldBytes}
+	beyond := max(0, s.fields-s.filled*groupFields) // such as the items of a long list
+	return schema.Estimate{Least: least + beyond*parsedNumberBytes, Most: least + s.fields*parsedFieldBytes}
 }
 
 // parsedJSONBytes returns the memory in which the library parses the JSON of a message.

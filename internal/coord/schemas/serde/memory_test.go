@@ -145,6 +145,7 @@ func TestNodesRefuseWhatCannotFit(t *testing.T) {
 	if err := encode(plain, fractions); err != nil {
 		t.Errorf("plain numbers: %v", err)
 	}
+	wantLimit("a long list", encode(plain, itemList("1.0", 1_100_000)), "more than the node's memory limit")
 	// Neither a Struct elsewhere nor an Any around them makes numbers larger.
 	open := parseWithin(t, m, schema.Protobuf, `syntax = "proto3"; import "google/protobuf/any.proto"; `+
 		`import "google/protobuf/struct.proto"; `+

@@ -19,7 +19,8 @@ const stalledWaitMax = time.Hour
 // tableEnd is what a leader knows of a partition's table.
 type tableEnd struct {
 	offset kafka.Offset
-	moved  time.Time // when the table last grew, or lacked nothing
+	moved  time.Time         // when the table last grew, or lacked nothing
+	epoch  kafka.LeaderEpoch // of moved; the table may have grown since under another leader
 }
 
 // End returns the offset below which the table is known to have a partition's records. It is 0
@@ -28,11 +29,15 @@ type tableEnd struct {
 // Later records stay for at most waitMax after they have expired. It is 0, for no limit, unless the
 // table has stalled, because an import of old records must reach a healthy table.
 func (s *Service) End(id kafka.TopicPartition) (offset kafka.Offset, waitMax time.Duration) {
+	p := s.o.Metadata.Image().Partition(id)
+	if p == nil {
+		return 0, 0
+	}
 	now := s.o.Clock.Now()
 	s.mu.Lock()
 	end, known := s.mu.ends[id]
-	if !known {
-		end.moved = now
+	if !known || end.epoch < p.LeaderEpoch {
+		end.moved, end.epoch = now, p.LeaderEpoch
 		s.mu.ends[id] = end
 	}
 	s.mu.Unlock()
@@ -49,7 +54,7 @@ func (s *Service) noteEnd(topic kafka.TopicID, asked, checked span) {
 		return
 	}
 	id := kafka.TopicPartition{Topic: topic, Partition: asked.Partition}
-	end := tableEnd{offset: max(0, min(asked.From, checked.From)), moved: s.o.Clock.Now()}
+	end := tableEnd{offset: max(0, min(asked.From, checked.From)), moved: s.o.Clock.Now(), epoch: *checked.Epoch}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if last, known := s.mu.ends[id]; !known || last.offset != end.offset || checked.From >= checked.End {

@@ -259,8 +259,8 @@ You need permission to change the cluster's configuration.`,
 	return cmd
 }
 
-// noteForeignRows warns a fenced cluster that has tables. A table cannot undo the commits of a
-// copy that has run for long. The claim itself needs no HTTP.
+// noteForeignRows warns a fenced cluster that has tables. A table cannot always undo the
+// commits of a copy. The claim itself needs no HTTP.
 func noteForeignRows(cmd *cobra.Command, c *connect.ClusterFlags) {
 	var backups api.BackupsView
 	if c.Get(cmd.Context(), "/v1/backups", &backups) != nil || backups.Fenced == "" {
@@ -269,8 +269,7 @@ func noteForeignRows(cmd *cobra.Command, c *connect.ClusterFlags) {
 	var v api.TablesView
 	if c.Get(cmd.Context(), "/v1/tables", &v) == nil && len(v.Tables) > 0 {
 		output.Note(cmd, "if another cluster has used this directory, the rows that it has added to Iceberg tables "+
-			"may stay there if it has run for long; to be rid of them, "+
-			"see \"Start a table anew\" in docs/reference/tables.md")
+			"may stay there; to be rid of them, see \"Start a table anew\" in docs/reference/tables.md")
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"strings"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -19,6 +20,10 @@ import (
 // So each commit names the last claim on the bucket in its writer's metadata. Suppose that the copy
 // writes claim 8 and commits, and the original takes the bucket back with claim 9. Its metadata
 // lack the ID of claim 8, so it returns to the last version with a claim that they have.
+//
+// The first of the later rows are usually the cluster's own: both logs had them when the data were
+// copied. After a rollback or a lost majority, all may be. So the table returns only where it can
+// read the records again, and otherwise goes by the leader epochs alone (lost.go).
 //
 // Commits of older releases, and those before the copy's first claim, are recognized by their
 // leader epochs: the copy raised them when it started, so they are ahead of the original's metadata
@@ -81,6 +86,12 @@ func (c *coordinator) ahead(e epochs) bool {
 	return false
 }
 
+// resumption is where a table continues after an undo.
+type resumption struct {
+	next   map[int32]kafka.Offset
+	epochs epochs
+}
+
 // undoForeign removes the records that a copy of the cluster has committed to the loaded table.
 func (c *coordinator) undoForeign(ctx context.Context) error {
 	if !c.isForeign(c.table, c.epochs) {
@@ -91,33 +102,86 @@ func (c *coordinator) undoForeign(ctx context.Context) error {
 	if err := c.s.o.Barrier(ctx); err != nil || !c.isForeign(c.table, c.epochs) {
 		return err
 	}
-	shared := maps.Clone(c.next) // the copy may also have removed records and added others
-	for t := c.table; c.table.Version-t.Version < foreignMax; {
-		var next map[int32]kafka.Offset // before the first version, the table had nothing
-		own, version := epochs{}, t.Version-1
-		if version > 0 {
-			var err error
-			if t, err = t.Previous(ctx); errors.Is(err, bucket.ErrNotFound) {
-				break
-			} else if err != nil {
-				return err
-			}
-			if next, own, err = progress(t); err != nil {
-				return err
+	r, err := c.before(ctx, func(_ *iceberg.Table, e epochs) bool { return c.ahead(e) })
+	if r == nil { // the leaders return errors about the epochs
+		return err
+	}
+	if err := c.goBackByClaims(ctx, r); err != nil {
+		return err
+	}
+	if !c.ahead(c.epochs) && maps.Equal(r.next, c.next) {
+		return nil
+	}
+	c.log.Warn("a copy of this cluster has committed to the table; undoing that", "lastVersion", c.table.Version)
+	return c.continueFrom(ctx, r.next, r.epochs)
+}
+
+// before returns the end of the rows that precede the last run of foreign versions; nil if that run
+// is too long.
+func (c *coordinator) before(ctx context.Context, foreign func(*iceberg.Table, epochs) bool) (*resumption, error) {
+	r := &resumption{next: maps.Clone(c.next), epochs: maps.Clone(c.epochs)}
+	for t := c.table; t != nil && foreign(t, r.epochs); {
+		var next map[int32]kafka.Offset
+		var err error
+		switch {
+		case c.table.Version-t.Version == foreignMax:
+			return nil, nil
+		case t.Version <= 1: // before the first version, the table had nothing
+			t, r.epochs = nil, epochs{}
+		default:
+			if t, err = t.Previous(ctx); err == nil {
+				next, r.epochs, err = progress(t)
 			}
 		}
-		for p, offset := range shared {
-			shared[p] = min(offset, next[p])
+		if errors.Is(err, bucket.ErrNotFound) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
 		}
-		if version == 0 || !c.isForeign(t, own) {
-			c.log.Warn("a copy of this cluster has committed to the table; undoing that",
-				"ownVersion", version, "lastVersion", c.table.Version)
-			return c.continueFrom(ctx, shared, own)
+		for p, offset := range r.next { // the copy may also have removed records and added others
+			r.next[p] = min(offset, next[p])
 		}
 	}
-	if !c.ahead(c.epochs) { // otherwise the leaders return errors about the epochs
-		c.log.Warn("a copy of this cluster has committed to the table too often to undo that; " +
-			"its rows may stay until you start the table anew")
+	return r, nil
+}
+
+// goBackByClaims moves r before the versions with foreign claims, in the partitions whose logs
+// still have all records from there on.
+func (c *coordinator) goBackByClaims(ctx context.Context, r *resumption) error {
+	img := c.s.o.Metadata.Image()
+	topic := img.TopicByID(c.topic)
+	if topic == nil {
+		return kafka.ErrUnknownTopicID
+	}
+	resolved, _ := c.s.o.Config.Load().ResolveTopic(topic.Config) // unknown keys were logged elsewhere
+	if resolved.CleanupPolicy.Compact || !Enabled(topic) || !img.Has(compat.LowDisks) {
+		return nil // the log would not keep its records until the table has read them again
+	}
+	own, err := c.before(ctx, c.isForeign)
+	if own == nil {
+		if err == nil {
+			c.log.Warn("the table has too many updates that this cluster does not know of to undo them; " +
+				"if a copy ran beside this cluster, its rows may stay until you start the table anew")
+		}
+		return err
+	}
+	asked := map[lane][]span{}
+	for p := range topic.Partitions.All() {
+		if from := own.next[p.Index]; from < r.next[p.Index] {
+			l := lane{leader: p.Leader}
+			asked[l] = append(asked[l], span{Partition: p.Index, From: from})
+		}
+	}
+	for _, a := range c.askAll(ctx, asked, request{Topic: c.topic.Hex(), Check: true}) {
+		for _, p := range a.Partitions {
+			switch {
+			case p.Error != "":
+				return fmt.Errorf("partition %d: %s", p.Partition, p.Error)
+			case p.Skipped == 0:
+				r.next[p.Partition] = own.next[p.Partition]
+				r.epochs[p.Partition] = own.epochs[p.Partition]
+			}
+		}
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"chronik/internal/base/clock"
+	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -103,6 +104,46 @@ func TestCommitsOfACopyAfterAClaim(t *testing.T) {
 				if removed := original.checkStamps(t); removed != 1 {
 					t.Errorf("records were removed %d times", removed)
 				}
+			})
+		})
+	}
+}
+
+// The first version that the rolled-back cluster does not know has its own records too.
+func TestRollbackKeepsRowsThatTheLogLacks(t *testing.T) {
+	for name, c := range map[string]struct {
+		policy string
+		start  kafka.Offset
+	}{"whole": {"delete", 0}, "expired": {"delete", 15}, "compacted": {"compact", 0}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				b := buckettest.NewMem(clock.System{}, 1)
+				settings := map[string]string{"chronik.table.interval.ms": "5000", "cleanup.policy": c.policy}
+				older := &history{bucket: b, cluster: newCluster(t, b, 1, settings)}
+				newer := newCluster(t, b, 1, settings)
+				older.claim(1, 0)
+				older.produce(0, stampedRecords(15, 1)...)
+				newer.claim(1, 0)
+				newer.produce(0, stampedRecords(10, 1)...)
+				newer.start(1)
+				time.Sleep(time.Minute)
+				newer.claim(2, 1)
+				newer.produce(0, stampedRecords(8, 1)...)
+				time.Sleep(time.Minute)
+				newer.kill(1)
+
+				older.mu.start[0] = c.start
+				if c.policy == "compact" {
+					older.mu.logs[0][12].Sequence = aborted // reads leave it out
+				}
+				older.lead(0, 1)
+				older.claim(3, 0)
+				older.produce(0, stampedRecords(5, 2)...)
+				older.start(1)
+				time.Sleep(time.Minute)
+				older.kill(1)
+				older.mu.logs[0][12].Sequence = 0
+				older.checkStamps(t)
 			})
 		})
 	}

@@ -55,7 +55,7 @@ func (s *Service) build(ctx context.Context, q *request) (*answer, error) {
 		s.noteEnd(id, p, a.Partitions[i])
 		records = records || a.Partitions[i].Error == "" && a.Partitions[i].From < a.Partitions[i].End
 	}
-	if !records {
+	if !records || q.Check {
 		return a, nil
 	}
 	format, err := q.format(s.decoders)

@@ -349,6 +349,8 @@ type request struct {
 	Recall bool `json:"recall,omitempty"`
 	// Ends asks for the end of each span's epoch instead of a file. It needs compat.Erasures.
 	Ends bool `json:"ends,omitempty"`
+	// Check asks for the spans without a file. It needs compat.LowDisks.
+	Check bool `json:"check,omitempty"`
 	// Erasures is an offset of the metadata whose erased records the file must lack.
 	Erasures metadata.Offset `json:"erasures,omitempty"`
 }

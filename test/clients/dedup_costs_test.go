@@ -171,7 +171,7 @@ func TestDedupCostsMillion(t *testing.T) {
 	c := client(t, n.Kafka)
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(time.Second) {
 		if strings.Contains(node.Shell(t, `curl -s "$1/metrics" | grep '^chronik_dedup_window_offsets'`, n.HTTP),
-			fmt.Sprint(window)) {
+			" 1e+06") {
 			break
 		}
 	}

@@ -5,6 +5,7 @@
 //   - rangeread: reading a range of a partition without a consumer
 //   - config, acl, compat: all keys; ACLs; the levels at which releases work together
 //   - clock, vfs: time and files, which simulations replace
+//   - chunk: the memory for the newest bytes of segments
 //   - wall: the time that most nodes agree on, by which things are stamped and expire
 //   - pace: rate limits, the CPU budget of background work, backoff
 //   - memory: the memory limit of the process, and the size of budgets under it

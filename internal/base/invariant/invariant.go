@@ -32,6 +32,9 @@ func Broken(format string, args ...any) error { return report(fmt.Sprintf(format
 // Report is like [Broken], for a caller that goes on.
 func Report(format string, args ...any) { _ = report(fmt.Sprintf(format, args...)) }
 
+// InTest reports whether the process is a test, which can afford checks that cost much.
+func InTest() bool { return testing.Testing() }
+
 // unwatched is for a process that runs no node, such as `chronik recover`.
 var unwatched Tally
 

@@ -4,8 +4,10 @@ package vfs
 
 import (
 	"errors"
+	"io"
 	"os"
 	"slices"
+	"strconv"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -34,6 +36,36 @@ func allocate(f *os.File, offset, length int64) error {
 		}
 		return unix.Fallocate(fd, unix.FALLOC_FL_KEEP_SIZE, offset, length)
 	})
+}
+
+// writeDirect opens the file again for each write, which takes microseconds. O_DIRECT on the
+// file's own descriptor would apply to concurrent reads, and a second one for each file would halve
+// the number of files that can be open.
+func writeDirect(f *os.File, pieces [][]byte, offset int64) error {
+	return control(f, "pwritev", func(fd int) error {
+		direct, err := unix.Open("/proc/self/fd/"+strconv.Itoa(fd), unix.O_WRONLY|unix.O_DIRECT|unix.O_CLOEXEC, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(pwritev(direct, pieces, offset), unix.Close(direct))
+	})
+}
+
+func writeVector(f *os.File, pieces [][]byte, offset int64) error {
+	return control(f, "pwritev", func(fd int) error { return pwritev(fd, pieces, offset) })
+}
+
+func pwritev(fd int, pieces [][]byte, offset int64) error {
+	n, err := unix.Pwritev(fd, pieces, offset)
+	if err == nil && n < SizeOf(pieces) {
+		return io.ErrShortWrite
+	}
+	return err
+}
+
+// preferHugePages asks for huge pages for memory that begins at a page boundary.
+func preferHugePages(b []byte) {
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // small pages work, too
 }
 
 func writeBack(f *os.File, offset, length int64) error {

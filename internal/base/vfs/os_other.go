@@ -17,6 +17,13 @@ func datasyncFile(f *os.File) error { return f.Sync() }
 
 func allocate(*os.File, int64, int64) error { return errors.ErrUnsupported }
 
+func writeDirect(*os.File, [][]byte, int64) error { return errors.ErrUnsupported }
+
+func writeVector(*os.File, [][]byte, int64) error { return errors.ErrUnsupported }
+
+// preferHugePages does nothing on this operating system.
+func preferHugePages([]byte) {}
+
 // writeBack does nothing: there is no such system call.
 func writeBack(*os.File, int64, int64) error { return nil }
 

@@ -81,6 +81,11 @@ type File interface {
 	io.WriterAt
 	io.Closer
 	Name() string
+	// WriteDirect writes pieces, one after another, past the page cache (O_DIRECT), and waits for
+	// the disk. They still need a sync. The offset, and each piece's address and size, must be
+	// multiples of BlockSize, and no other write to these blocks may run. Not every file system
+	// supports it. After an error the range's content is unknown, and WriteAt can write it.
+	WriteDirect(pieces [][]byte, offset int64) error
 	Size() (int64, error)
 	Truncate(size int64) error
 	// Allocate reserves disk space for a range, so that writing it does not fail for lack of space.

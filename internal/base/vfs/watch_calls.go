@@ -105,6 +105,19 @@ func (f *watchedFile) WriteAt(b []byte, offset int64) (int, error) {
 	return f.File.WriteAt(b, offset)
 }
 
+func (f *watchedFile) writePieces(pieces [][]byte, offset int64) error {
+	n := SizeOf(pieces)
+	f.unsynced.Add(int64(n))
+	defer f.w.end(f.w.begin(writeCall, n, 0))
+	return WritePieces(f.File, pieces, offset)
+}
+
+func (f *watchedFile) WriteDirect(pieces [][]byte, offset int64) error {
+	n := SizeOf(pieces)
+	defer f.w.end(f.w.begin(writeCall, n, time.Duration(n)*syncTimePerByte))
+	return f.File.WriteDirect(pieces, offset)
+}
+
 func (f *watchedFile) Sync() error {
 	defer f.w.end(f.w.begin(syncCall, 0, f.syncTime()))
 	return f.File.Sync()

@@ -178,6 +178,10 @@ func (f file) WriteAt(b []byte, offset int64) (int, error) {
 	return n, f.touch(err)
 }
 
+func (f file) WriteDirect(pieces [][]byte, offset int64) error {
+	return f.touch(f.File.WriteDirect(pieces, offset))
+}
+
 // touch sets the file's modification time to the fake time. If failed is not nil, it only returns
 // that error.
 func (f file) touch(failed error) error {

@@ -107,6 +107,11 @@ func (f *deviceFile) WriteAt(b []byte, offset int64) (int, error) {
 	return f.File.WriteAt(b, offset)
 }
 
+func (f *deviceFile) WriteDirect(pieces [][]byte, offset int64) error {
+	time.Sleep(f.device.enqueue(int64(vfs.SizeOf(pieces))))
+	return f.File.WriteDirect(pieces, offset)
+}
+
 func (f *deviceFile) WriteBack(offset, length int64) error {
 	f.device.enqueue(f.dirty.Swap(0))
 	return f.File.WriteBack(offset, length)

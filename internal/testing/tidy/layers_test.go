@@ -18,7 +18,7 @@ var wings = []struct {
 	packages string
 }{
 	{"base", "invariant lists kafka chans human clock wall pace memory budget service contain shell units " +
-		"textfile jsonscan histogram loglevel crc32c cursor compat acl wire record erased rangeread vfs keystore " +
+		"textfile jsonscan histogram loglevel crc32c cursor compat acl vfs chunk wire record erased rangeread keystore " +
 		"certs config kerberos login"},
 	{"storage", "space wal log reclaim store"},
 	{"cluster", "metadata peer controller rebalance dedup replica replication membership bounds skew erasure"},

@@ -312,6 +312,15 @@ func (f *faultFile) WriteAt(b []byte, offset int64) (int, error) {
 	return n, err
 }
 
+func (f *faultFile) WriteDirect(pieces [][]byte, offset int64) error {
+	short, err := f.fault.before(OpWrite, f.Name())
+	if err == nil {
+		return f.File.WriteDirect(pieces, offset)
+	}
+	_, under := f.File.WriteAt(make([]byte, min(short, vfs.SizeOf(pieces))), offset) // any content may remain
+	return errors.Join(err, under)
+}
+
 func (f *faultFile) Truncate(size int64) error {
 	if _, err := f.fault.before(OpTruncate, f.Name()); err != nil {
 		return err

@@ -64,6 +64,13 @@ func (f *limitedFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.File.WriteAt(b, at)
 }
 
+func (f *limitedFile) WriteDirect(pieces [][]byte, at int64) error {
+	n := int64(vfs.SizeOf(pieces))
+	f.disk.Written.Add(n)
+	time.Sleep(f.disk.enqueue(n, 0))
+	return f.File.WriteDirect(pieces, at)
+}
+
 func (f *limitedFile) WriteBack(at, length int64) error {
 	wait := f.disk.enqueue(f.dirty.Swap(0), 0)
 	f.ends.Store(at, time.Now().Add(wait))

@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"chronik/internal/base/vfs"
@@ -49,6 +50,8 @@ func NewMem(capacity int64) *Mem {
 
 // disk is the machine: the durable state and the page cache over it.
 type disk struct {
+	direct atomic.Int64 // see WrittenDirectly
+
 	mu       sync.Mutex
 	capacity int64 // bytes, 0 for unlimited
 	used     int64 // allocated pages, as processes see them

@@ -7,9 +7,12 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"reflect"
 	"slices"
 	"syscall"
 	"time"
+
+	"chronik/internal/base/vfs"
 )
 
 // memFile is an open file of a Mem.
@@ -80,6 +83,22 @@ func (f *memFile) WriteAt(b []byte, offset int64) (int, error) {
 	})
 	return n, err
 }
+
+// WriteDirect checks the alignment, and is otherwise like WriteAt: before a sync, the disk's own
+// cache can lose any of the blocks, and the file system their places.
+func (f *memFile) WriteDirect(pieces [][]byte, offset int64) error {
+	for _, p := range pieces {
+		if address := int64(reflect.ValueOf(p).Pointer()); (address|offset|int64(len(p)))%vfs.BlockSize != 0 {
+			return &fs.PathError{Op: "write", Path: f.name, Err: syscall.EINVAL}
+		}
+	}
+	n, err := f.WriteAt(slices.Concat(pieces...), offset)
+	f.m.disk.direct.Add(int64(n))
+	return err
+}
+
+// WrittenDirectly returns the number of bytes that File.WriteDirect has written to the disk.
+func (m *Mem) WrittenDirectly() int64 { return m.disk.direct.Load() }
 
 func (f *memFile) Truncate(size int64) error {
 	return f.mutate("truncate", whole(func() error {

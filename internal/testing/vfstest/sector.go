@@ -147,6 +147,14 @@ func (f *sectorFile) ReadAt(b []byte, offset int64) (int, error) {
 	return n, err
 }
 
+// WriteDirect leaves the bad sector to WriteAt.
+func (f *sectorFile) WriteDirect(pieces [][]byte, offset int64) error {
+	if f.b.meets(f.Name(), offset, offset+int64(vfs.SizeOf(pieces))) != "" {
+		return f.failure("write")
+	}
+	return f.File.WriteDirect(pieces, offset)
+}
+
 func (f *sectorFile) WriteAt(b []byte, offset int64) (int, error) {
 	end := offset + int64(len(b))
 	if size, _ := f.Size(); f.b.XFS && offset > size && f.unreadableAt(size) {

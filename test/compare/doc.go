@@ -3,7 +3,8 @@
 //
 // TestEveryday runs what applications do on one node of each product, in alternating rounds.
 // TestPartitions measures and plots throughput by the number of partitions, in the same way.
-// TestBackgroundSync repeats some of its rows with sync=background.
+// TestSustained runs one of its rows with a page cache that is full.
+// TestThreeNodes runs a few everyday workloads with three replicas.
 // TestOperations measures what happens rarely and takes long, with new brokers for each round.
 // TestFirstStart measures the start on an empty directory.
 //

@@ -72,9 +72,20 @@ func workloads(java *javaProducer) []workload {
 }
 
 // TestEveryday uses the same brokers for all rows, so that Apache Kafka's code stays compiled.
-func TestEveryday(t *testing.T) {
-	rows := selected(t, workloads(&javaProducer{t: t}), func(w workload) string { return w.name })
-	brokers := startLineup(t)
+func TestEveryday(t *testing.T) { measureWorkloads(t, 1, workloads(&javaProducer{t: t})) }
+
+// TestThreeNodes gives each topic three replicas.
+func TestThreeNodes(t *testing.T) {
+	measureWorkloads(t, 3, []workload{
+		{"produce, 64 partitions", records, produceWidely(), asItComes},
+		{"median latency", p50Millis, steadyLatency(16), asItComes},
+		{"p99 latency", p99Millis, steadyLatency(16), asItComes},
+	})
+}
+
+func measureWorkloads(t *testing.T, nodes int, all []workload) {
+	rows := selected(t, all, func(w workload) string { return w.name })
+	brokers := startLineup(t, nodes)
 	var tables []*table
 	for _, binary := range brokers.binaries {
 		table := newTable("CPU, µs each", time.Microsecond)

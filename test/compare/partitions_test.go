@@ -44,26 +44,54 @@ type cell struct {
 
 var throughput = measure{unit: "MB/s", of: func(r result) float64 { return float64(r.bytes) / 1e6 / r.took.Seconds() }}
 
+// inBackground are the shapes that chronik also runs with sync=background, in the same rounds.
+var inBackground = []shape{{16, 100}, {16, 1000}, {2, 100}}
+
 // TestPartitions measures how throughput depends on the number of partitions.
 func TestPartitions(t *testing.T) {
-	cells := measureShapes(t, shapes, alsoWithFsync)
-	if !t.Failed() && len(cells) > 0 {
-		savePlot(t, plotPartitions(cells))
+	rows := selected(t, shapes, shape.String)
+	brokers := startLineup(t, 1)
+	brokers.warmUpWide(t)
+	n := len(brokers.builds)
+	cells := make([][]cell, 2*n) // of each build, and then of each with sync=background
+	for _, row := range rows {
+		t.Run(row.String(), func(t *testing.T) {
+			kafka, builds := brokers.entrants(t)
+			if slices.Contains(inBackground, row) {
+				_, again := brokers.entrants(t)
+				builds = append(builds, again...)
+			}
+			var connections int
+			for i, e := range append([]*entrant{kafka}, builds...) {
+				var settings []string
+				if i > n {
+					settings = []string{"sync=background"}
+				}
+				load := e.newWideLoad(row, settings)
+				e.run = func() result { return load.run(connections, *wideTime) }
+			}
+			for _, connections = range connectionCounts {
+				t.Logf("%d connections", connections)
+				for b, c := range alternate(throughput, kafka, alsoWithFsync, builds) {
+					cells[b] = append(cells[b], cell{row, connections, c})
+				}
+			}
+			clearAll(kafka, builds)
+		})
+	}
+	for b, binary := range brokers.binaries {
+		fmt.Printf("\n%s\n\nMedians of %d rounds of %v:\n\n%s\nWith sync=background:\n\n%s\n",
+			binary, *rounds, *wideTime, partitionsTable(cells[b]), partitionsTable(cells[n+b]))
+	}
+	if !t.Failed() && len(cells[0]) > 0 {
+		savePlot(t, plotPartitions(cells[0]))
 	}
 }
 
-// TestBackgroundSync does the same while neither product fsyncs before it acknowledges.
-func TestBackgroundSync(t *testing.T) {
-	measureShapes(t, []shape{{16, 100}, {16, 1000}, {2, 100}}, asItComes, "sync=background")
-}
-
-// measureShapes prints a table for each build, and returns the cells of the first. The topics'
-// settings apply only to chronik.
-func measureShapes(t *testing.T, all []shape, with rivals, settings ...string) []cell {
-	rows := selected(t, all, shape.String)
-	brokers := startLineup(t)
+// warmUpWide lets Apache Kafka compile the code for wide requests.
+func (l *lineup) warmUpWide(t *testing.T) {
 	t.Run("warm up", func(t *testing.T) {
-		kafka, _ := brokers.entrants(t)
+		kafka, _ := l.entrants(t)
 		w := workload{prepare: func(s *side) round {
 			load := s.newWideLoad(shape{batchKB: 2, partitions: 100}, nil)
 			return func() result { return load.run(connectionCounts[0], *wideTime) }
@@ -72,28 +100,6 @@ func measureShapes(t *testing.T, all []shape, with rivals, settings ...string) [
 		kafka.runWithFsync()
 		clearAll(kafka, nil)
 	})
-	cells := make([][]cell, len(brokers.builds))
-	for _, row := range rows {
-		t.Run(row.String(), func(t *testing.T) {
-			kafka, builds := brokers.entrants(t)
-			var connections int
-			for _, e := range append([]*entrant{kafka}, builds...) {
-				load := e.newWideLoad(row, e.own(settings))
-				e.run = func() result { return load.run(connections, *wideTime) }
-			}
-			for _, connections = range connectionCounts {
-				t.Logf("%d connections", connections)
-				for b, c := range alternate(throughput, kafka, with, builds) {
-					cells[b] = append(cells[b], cell{row, connections, c})
-				}
-			}
-			clearAll(kafka, builds)
-		})
-	}
-	for b, binary := range brokers.binaries {
-		fmt.Printf("\n%s\n\nMedians of %d rounds of %v:\n\n%s\n", binary, *rounds, *wideTime, partitionsTable(cells[b]))
-	}
-	return cells[0]
 }
 
 func savePlot(t *testing.T, svg []byte) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"chronik/internal/base/lists"
 	"chronik/test/lib/node"
 )
 
@@ -26,21 +27,22 @@ const (
 	alsoWithFsync
 )
 
-// lineup is one node of Apache Kafka and one of each build of chronik, which serve all rows.
+// lineup is a cluster of Apache Kafka and one of each build of chronik, which serve all rows.
+// Topics have a replica on each node.
 type lineup struct {
 	kafka    *product
 	builds   []*product
 	binaries []string // of builds
 }
 
-func startLineup(t *testing.T) *lineup {
-	l := &lineup{kafka: startKafka(t, 1, noJoinDelay), binaries: []string{node.Binary(t)}}
+func startLineup(t *testing.T, nodes int) *lineup {
+	l := &lineup{kafka: startKafka(t, nodes, noJoinDelay), binaries: []string{node.Binary(t)}}
 	if *earlier != "" {
 		l.binaries = append(l.binaries, *earlier)
 	}
 	for _, binary := range l.binaries {
 		t.Setenv("CHRONIK_BIN", binary)
-		l.builds = append(l.builds, startChronik(t, 1, noJoinDelay))
+		l.builds = append(l.builds, startChronik(t, nodes, noJoinDelay))
 	}
 	return l
 }
@@ -53,10 +55,12 @@ type entrant struct {
 
 // entrants returns the sides for a row, still without their rounds.
 func (l *lineup) entrants(t *testing.T) (kafka *entrant, builds []*entrant) {
-	for _, p := range l.builds {
-		builds = append(builds, &entrant{side: newSide(t, p)})
+	enter := func(p *product) *entrant {
+		s := newSide(t, p)
+		s.replicas = int16(len(p.brokers))
+		return &entrant{side: s}
 	}
-	return &entrant{side: newSide(t, l.kafka)}, builds
+	return enter(l.kafka), lists.Map(l.builds, enter)
 }
 
 // alternate lets the systems take turns, so that a change in the machine's speed affects them

@@ -25,17 +25,18 @@ import (
 // goroutines than the test's.
 type side struct {
 	*product
-	t       *testing.T
-	ctx     context.Context
-	admin   *kadm.Client
-	clients []*kgo.Client
-	topics  []kadm.CreateTopicResponse
-	fsync   bool // Apache Kafka is in a round with fsync
+	t        *testing.T
+	ctx      context.Context
+	admin    *kadm.Client
+	clients  []*kgo.Client
+	topics   []kadm.CreateTopicResponse
+	replicas int16 // of new topics
+	fsync    bool  // Apache Kafka is in a round with fsync
 }
 
 // newSide returns once all brokers of the product serve.
 func newSide(t *testing.T, p *product) *side {
-	s := &side{product: p, t: t, ctx: testkit.Context(t, 3*node.Patience)}
+	s := &side{product: p, t: t, replicas: 1, ctx: testkit.Context(t, 3*node.Patience)}
 	client, err := s.connect()
 	s.must(err)
 	t.Cleanup(client.Close)
@@ -100,7 +101,7 @@ var names atomic.Int64
 // newName returns an unused name for a topic, a group or a transactional ID.
 func newName() string { return fmt.Sprint("n", names.Add(1)) }
 
-// createTopic creates a topic with one replica and KEY=VALUE settings, and waits for its leader.
+// createTopic creates a topic with KEY=VALUE settings, and waits for its leader.
 func (s *side) createTopic(partitions int, settings ...string) kadm.CreateTopicResponse {
 	s.t.Helper()
 	configs := map[string]*string{}
@@ -108,7 +109,7 @@ func (s *side) createTopic(partitions int, settings ...string) kadm.CreateTopicR
 		key, value, _ := strings.Cut(setting, "=")
 		configs[key] = &value
 	}
-	topic, err := s.admin.CreateTopic(s.ctx, int32(partitions), 1, configs, newName())
+	topic, err := s.admin.CreateTopic(s.ctx, int32(partitions), s.replicas, configs, newName())
 	s.must(err)
 	s.topics = append(s.topics, topic)
 	s.awaitRecords(topic.Topic, partitions, 0)

@@ -25,7 +25,7 @@ import (
 // bytes.
 func TestSendfile(t *testing.T) {
 	strace := installed(t, "strace")
-	n := node.New(t, t.TempDir())
+	n := node.New(t, t.TempDir(), "--set", "follower.cache.bytes=-1") // or the newest records may be in tails
 	n.Start()
 	const size, count = 16 << 10, 2400 // 39 MB
 	produceRandom(t, n.Kafka, "big", size, count)

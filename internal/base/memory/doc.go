@@ -10,7 +10,8 @@
 //	decoders and encoders of batches up to 8 MiB        16, or one per core    2
 //	decoders and encoders of larger batches             128 MiB                16 MiB
 //	decompressed batches above 2 MiB, in two pools      256 MiB each           32 MiB each
-//	recently written records                            16 MiB                 2 MiB
+//	recently written records                            32 MiB                 4 MiB
+//	the same, while they are written directly           256 MiB                none
 //	records replayed after a crash                      64 MiB                 8 MiB
 //	unacknowledged records of a replication connection  16 MiB                 4 MiB
 //	data being uploaded to tiered storage               64 MiB                 16 MiB

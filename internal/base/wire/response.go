@@ -5,6 +5,9 @@ import (
 	"os"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"chronik/internal/base/chunk"
+	"chronik/internal/base/vfs"
 )
 
 // BeginResponse appends four bytes for the length of the frame, which EndResponse sets, and the
@@ -38,6 +41,25 @@ type Part struct {
 	File  *os.File
 	Off   int64 // start of the section in File, in bytes
 	Len   int64 // length of the section, in bytes
+	// Lender is set if the section may not be in File yet. Only it may then be read.
+	Lender chunk.Lender
+}
+
+// Section returns the part for a range of a file. Its File is nil if the range can only be copied.
+func Section(file vfs.File, offset, length int64) Part {
+	lender, lends := file.(chunk.Lender)
+	if lends {
+		file = lender.Under()
+	}
+	return Part{File: file.OSFile(), Lender: lender, Off: offset, Len: length}
+}
+
+// ReadAt reads from the file of a section.
+func (p *Part) ReadAt(b []byte, offset int64) (int, error) {
+	if p.Lender != nil {
+		return p.Lender.ReadAt(b, offset)
+	}
+	return p.File.ReadAt(b, offset)
 }
 
 // Size returns the length of the payload in bytes.

@@ -108,9 +108,8 @@ type Deps struct {
 	// Uptime returns the time since the machine's boot, including its sleep. If it is nil, the node
 	// does not remember a step of the clock across a restart.
 	Uptime func() time.Duration
-	// RecoverySyncs is the largest number of logs that crash recovery syncs before the start
-	// continues; see store.Options.
-	RecoverySyncs int
+	// AdjustStore changes the store's options, for a simulation's small workloads. It may be nil.
+	AdjustStore func(*store.Options)
 	// Unmounted returns a mount point at or above dir that the system should have mounted but has
 	// not, or "" if there is none. nil disables the check.
 	Unmounted func(dir string) string

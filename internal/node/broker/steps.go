@@ -116,15 +116,19 @@ func (b *Broker) openStorage(ctx context.Context) (err error) {
 }
 
 func (b *Broker) storeOptions() store.Options {
-	return store.Options{
+	o := store.Options{
 		FS: b.deps.FS, WALFS: b.walFS, Dir: b.cfg.DataDir, NodeID: b.cfg.NodeID, Config: b.cfg, Live: b.live, Clock: b.deps.Clock,
 		Logger: b.logger("store"), Codecs: b.codecs, Fatal: b.fatal, Name: b.topicName, OpenFiles: b.files.store,
-		RecoverySyncs: b.deps.RecoverySyncs, Held: b.held, LastCut: b.lastCut, Erased: b.topicErased, Rank: b.copyRank,
+		Held: b.held, LastCut: b.lastCut, Erased: b.topicErased, Rank: b.copyRank,
 		ReadMoved: b.readMoved, Uploading: b.isUploading, Patience: b.patience, Recall: b.recallIdentity,
 		LostBetween: func(id kafka.ProducerID, earlier, later kafka.LeaderEpoch) bool {
 			return b.controller.Image().LostBetween(id, earlier, later) // the controller starts before any client appends
 		},
 	}
+	if b.deps.AdjustStore != nil {
+		b.deps.AdjustStore(&o)
+	}
+	return o
 }
 
 // readMoved is store.Options.ReadMoved. The store starts before the replicas.

@@ -15,7 +15,7 @@ import (
 
 // Append appends validated batches as the leader in epoch. It assigns their offsets in place,
 // checks the sequence numbers of their producers, rolls the segment if necessary, and writes once,
-// to the page cache or the segment's write buffer (tail.go). The caller may reuse batches.
+// to the page cache or the segment's tail (tail.go). The caller may reuse batches.
 //
 // Errors: OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, INVALID_TXN_STATE,
 // TRANSACTION_COORDINATOR_FENCED, RECORD_LIST_TOO_LARGE (larger than a segment), CORRUPT_MESSAGE;
@@ -178,7 +178,7 @@ func (l *Log) write(buf []byte, mode writeMode) (Placement, error) {
 	return p, nil
 }
 
-// writeBytes makes the only write of an append, unless the segment's write buffer (tail.go) takes
+// writeBytes makes the only write of an append, unless the segment's tail (tail.go) takes
 // the bytes.
 func (l *Log) writeBytes(s *segment, buf []byte, p *Placement, c *Config) error {
 	file, err := s.data.acquire()

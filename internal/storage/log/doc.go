@@ -24,7 +24,7 @@
 //     them, and damage otherwise (damage_holes.go). A transaction index counts once it is proven
 //     (transactions_proof.go). State is derived only from verified bytes (verify_walk.go).
 //   - The last bytes of a segment may be in memory (tail.go). Their disk space is reserved, and
-//     they are written before the segment is synced, sealed, closed or given to sendfile.
+//     they are written before the segment is synced, sealed, truncated or closed.
 //   - Only the bytes that the checkpoint declares synced are trusted: an opened log ends at the
 //     checkpoint, and replay continues from there.
 //
@@ -32,6 +32,6 @@
 // intact batches within index.interval.bytes of a corrupt one.
 //
 // Start reading at log.go (state), then append.go, read.go and recover.go. The files of other jobs
-// share a prefix: clean (compaction), damage (recording and repairing it), producers, retention and
-// verify. The formats are in format-*.md.
+// share a prefix: clean (compaction), damage (recording and repairing it), producers, retention, tail
+// and verify. The formats are in format-*.md.
 package log

@@ -16,17 +16,23 @@ import (
 // A file with unsynced writes is synced before it is closed, because the kernel reports a failed
 // writeback only to descriptors that were open at that time (fsync(2)).
 type Files struct {
-	// Memory is the node's memory limit, which lowers the limit on the write buffers of all
-	// segments (tail.go). It must be set before the first use.
+	// Memory is the node's memory limit, which lowers the limits on the tails of all
+	// segments (tail_pool.go). It must be set before the first use.
 	Memory memory.Limit
+	// SparesCache reports whether busy segments should be written past the page cache. It must not
+	// block, and may be nil. DirectMin is the least size of such a write, in bytes: a quiet
+	// partition never gathers that much, and keeps its pages. Both must be set before the first use.
+	SparesCache func() bool
+	DirectMin   int64
 
-	fs      vfs.FS
-	limit   int
-	failed  func(error)
-	tails   atomic.Int64 // memory of all segments' write buffers (tail.go), in bytes
-	parents parents
-	forced  atomic.Int64  // see ForcedSyncs
-	done    chan struct{} // closed by Close, which ends the pause between two steps of shrink
+	fs         vfs.FS
+	limit      int
+	failed     func(error)
+	tails      tailPool
+	directPool int64 // the constant, except in tests
+	parents    parents
+	forced     atomic.Int64  // see ForcedSyncs
+	done       chan struct{} // closed by Close, which ends the pause between two steps of shrink
 
 	mu struct {
 		sync.Mutex
@@ -46,7 +52,7 @@ type Files struct {
 // may be nil, is called if the sync before closing a file fails; the next sync of that file fails,
 // too.
 func NewFiles(fs vfs.FS, limit int, failed func(error)) *Files {
-	f := &Files{fs: fs, limit: max(limit, 8), failed: failed, done: make(chan struct{})}
+	f := &Files{fs: fs, limit: max(limit, 8), failed: failed, directPool: directPool, done: make(chan struct{})}
 	f.parents.syncing = make(chan struct{}, 1)
 	f.mu.clean.init()
 	f.mu.dirty.init()
@@ -63,6 +69,7 @@ func (f *Files) Close() error {
 	victims := append(f.mu.clean.takeLocked(f.mu.clean.n), f.mu.dirty.takeLocked(f.mu.dirty.n)...)
 	f.mu.Unlock()
 	closeAll(victims)
+	f.tails.close()
 	return nil
 }
 

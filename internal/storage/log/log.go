@@ -358,7 +358,7 @@ type Config struct {
 	// VerifyTransactions rejects client batches that begin a transaction without the coordinator's
 	// consent (transaction.partition.verification.enable); see TransactionCheck.
 	VerifyTransactions bool
-	// TailAfter is the number of small appends in quick succession after which further ones are
+	// TailAfter is the number of appends in quick succession after which further ones are
 	// buffered in memory (tail.go); 0 for never.
 	TailAfter int
 	Gaps      Gaps

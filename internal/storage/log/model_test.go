@@ -113,6 +113,7 @@ func (m *machine) open(unclean bool) {
 	l, err := Open(o)
 	m.check(err)
 	m.l = l
+	l.files.SparesCache = func() bool { return m.end%16 > 2 }
 	defer func() {
 		if p := recover(); p != nil {
 			_ = l.Close()

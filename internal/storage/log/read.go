@@ -10,7 +10,8 @@ import (
 	"chronik/internal/base/vfs"
 )
 
-// Slice is a part of a segment file. The caller must Release it.
+// Slice is a part of a segment file. The caller must Release it. If the slice ends in memory, File
+// is a chunk.Lender.
 type Slice struct {
 	File     vfs.File
 	Position int64
@@ -44,7 +45,7 @@ func (s *Slice) Behind() int64 {
 	return max(0, file.log.SizeFrom(file.seg.base)-s.Position-s.Length)
 }
 
-// Read returns complete batches for sendfile, starting with the batch that contains offset from, or
+// Read returns complete batches to be sent, starting with the batch that contains offset from, or
 // with the next batch if from is in a gap. It returns up to maxBytes, below limit (the high
 // watermark or the last stable offset), from one segment. With atLeastOne, the first batch may be
 // larger than maxBytes (KIP-74). The error is OFFSET_OUT_OF_RANGE below the log's start or above
@@ -57,13 +58,10 @@ func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 		generation := l.Generation()
 		s, err := l.read(from, maxBytes, limit, atLeastOne, false)
 		if err == nil && s.Length > 0 {
-			err = l.verify(s.handle.segment.seg, generation, s.Position, s.Position+s.Length)
+			err = l.verifySlice(&s, generation)
 		}
 		if err == nil {
 			l.finishRead(&s, generation)
-			if s.Length > 0 {
-				s.File = s.File.(*watchedFile).sendable(s.Position, s.Length)
-			}
 			return s, nil
 		}
 		s.Release()
@@ -71,6 +69,18 @@ func (l *Log) Read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 			return Slice{}, l.unverified(err)
 		}
 	}
+}
+
+// verifySlice verifies the part of a slice that is before the tail, and leaves the rest to a
+// recentFile.
+func (l *Log) verifySlice(s *Slice, generation uint64) error {
+	file := s.File.(*watchedFile)
+	stored := s.Position + file.inFile(s.Position, s.Length)
+	if end := s.Position + s.Length; stored < end {
+		s.File = &recentFile{Copied: vfs.Copied{File: file}, file: file, from: s.Position, to: end, stop: s.stop,
+			sound: stored}
+	}
+	return l.verify(file.of.seg, generation, s.Position, stored)
 }
 
 // repeats reports whether a read that failed with err should be retried.
@@ -109,6 +119,7 @@ func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 			s.handle = &start.s.data.handle
 			s.File, err = s.handle.acquire()
 			s.Position, s.Length = start.position, stop.position-start.position
+			noteRead(s.File)
 		}
 		if l.Swaps() != swaps { // the segment may have left the log, so look it up again
 			if err == nil {

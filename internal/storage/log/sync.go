@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/vfs"
@@ -248,8 +249,29 @@ func (s *SegmentFile) WriteBack() (bytes int64, err error) { return s.writeBackI
 
 // BeginSync is like WriteBack, up to the last byte, for vfs.SyncAll. It leaves an error to Sync.
 func (s *SegmentFile) BeginSync() (bytes int64) {
+	if s.waitsForDisk() { // leave that to the syncs, which run concurrently
+		return 0
+	}
 	bytes, _ = s.writeBackIn(1) // the handle keeps the error
 	return bytes
+}
+
+// DropWrittenBack follows a WriteBack of that many bytes. It drops as many from the page cache,
+// keep bytes further back, unless the segment is quiet or written directly. Errors are ignored.
+func (s *SegmentFile) DropWrittenBack(bytes, keep int64) {
+	file, open := s.opened()
+	if !open {
+		return
+	}
+	now := s.log.nowNanos()
+	since := time.Duration(now - file.dropped.Swap(now))
+	s.log.mu.Lock()
+	to := s.seg.writtenBack - keep
+	s.log.mu.Unlock()
+	if quiet := float64(bytes) < since.Seconds()*float64(s.files.DirectMin); quiet || to <= 0 || file.directAfter(to) {
+		return
+	}
+	s.seg.dropCache(max(to-bytes-dropOverlap, 0), to)
 }
 
 func (s *SegmentFile) writeBackIn(unit int64) (bytes int64, err error) {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/chunk"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -106,17 +107,9 @@ func TestTailIsWritten(t *testing.T) {
 		"after a pause":     func(*tailed) error { time.Sleep(tailDelay); synctest.Wait(); return nil },
 		"by a sync":         func(l *tailed) error { _, err := l.Sync(); return err },
 		"for a reference":   func(l *tailed) error { return l.add(1, 100).Segment.Sync() },
-		"before bulk":       func(l *tailed) error { _, err := l.try(2 * tailAppendMax); return err },
+		"before bulk":       func(l *tailed) error { _, err := l.try(2 * smallAppend); return err },
 		"by a roll":         func(l *tailed) error { return l.Roll() },
 		"when the log ends": func(l *tailed) error { return l.Close() },
-		"for sendfile of a long range": func(l *tailed) error {
-			if !l.add(2, tailAppendMax/2).InMemory {
-				return errors.New("there is no tail")
-			}
-			s, err := l.Read(0, 1<<20, l.LogEnd(), true)
-			s.Release()
-			return err
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTail(t, func(t *testing.T, l *tailed) {
@@ -135,9 +128,9 @@ func TestRareAppendsHaveNoTail(t *testing.T) {
 	withTail(t, func(t *testing.T, l *tailed) {
 		l.add(5, 100)
 		for range 3 {
-			time.Sleep(3 * tailDelay)
-			if p := l.add(1, 100); p.InMemory || l.files.tails.Load() != 0 {
-				t.Fatalf("a tail of %d bytes after a pause", l.files.tails.Load())
+			time.Sleep(5 * tailDelay)
+			if p := l.add(1, 100); p.InMemory || l.files.TailBytes() != 0 {
+				t.Fatalf("tails have %d bytes after a pause", l.files.TailBytes())
 			}
 		}
 	})
@@ -148,26 +141,41 @@ func TestReservedSpaceIsFreed(t *testing.T) {
 		l.add(5, 100)
 		before := l.disk.Used()
 		time.Sleep(3 * tailDelay)
-		if freed := before - l.disk.Used(); freed < (reserveTails-1)*tailAppendMax || !l.written() {
+		if freed := before - l.disk.Used(); freed < reserveMin-smallAppend || !l.written() {
 			t.Fatalf("%d bytes were freed after the last append", freed)
 		}
 	})
 }
 
+// use takes chunks from the node's pool, as other tails would.
+func (l *tailed) use(bytes int64) {
+	for l.files.tails.chunks.Get(bytes) != nil {
+	}
+}
+
 func TestTailsAreLimited(t *testing.T) {
-	withTail(t, func(t *testing.T, l *tailed) {
-		l.files.tails.Store(tailsMax)
-		if p := l.add(5, 100); p.InMemory || l.files.tails.Load() != tailsMax {
-			t.Fatal("a tail exceeds the limit")
-		}
-	})
+	for name, exhaust := range map[string]func(*tailed){
+		"memory": func(l *tailed) { l.use(cachedPool) },
+		"number": func(l *tailed) { l.files.tails.steps.Store(reserveAll) },
+	} {
+		withTail(t, func(t *testing.T, l *tailed) {
+			exhaust(l)
+			if p := l.add(5, 100); p.InMemory || !l.written() {
+				t.Errorf("a tail exceeds the limit on their %s", name)
+			}
+		})
+	}
 }
 
 func TestTailsLeaveRoomForOthers(t *testing.T) {
 	withTail(t, func(t *testing.T, l *tailed) {
-		l.files.tails.Store(tailsMax / 2)
-		if p := l.add(100, 1000); !p.InMemory || l.files.tails.Load() != tailsMax/2+tailAppendMax {
-			t.Fatalf("the tail has %d bytes", l.files.tails.Load()-tailsMax/2)
+		l.use(cachedPool / 2)
+		l.add(2, 1000)
+		for range 200 {
+			p := l.add(1, 1000)
+			if used := l.files.tails.chunks.Used() - cachedPool/2; !p.InMemory || used > 2*chunk.Size {
+				t.Fatalf("the tail has %d bytes", used)
+			}
 		}
 	})
 }
@@ -233,10 +241,9 @@ func TestTailThatCannotBeWritten(t *testing.T) {
 	})
 }
 
-// After each write of the tail, a consumer's next range begins in the file.
-func TestShortReadDoesNotWriteTheTail(t *testing.T) {
+func TestReadDoesNotWriteTheTail(t *testing.T) {
 	withTail(t, func(t *testing.T, l *tailed) {
-		l.add(5, 1000) // the first of them goes to the file
+		l.add(100, 1000) // the first of them goes to the file
 		l.checkReads()
 		if l.written() {
 			t.Error("the read has written the tail")

@@ -112,7 +112,7 @@ func (l *Log) nowNanos() int64 { return l.o.FS.Now().UnixNano() }
 
 // trusts reports whether the bytes in [from, to) of a segment need no verification.
 func (l *Log) trusts(s *segment, file vfs.File, from, to int64) bool {
-	if w, ok := file.(*watchedFile); ok && w.inFile(from, to-from) == 0 {
+	if inFile(file, from, to-from) == 0 {
 		return true // the bytes are in the tail, and have never left this process
 	}
 	now := l.nowNanos()
@@ -257,16 +257,18 @@ func (l *Log) verify(s *segment, generation uint64, from, to int64) error {
 	l.mu.Lock()
 	changes, known := s.trust.changes, s.trust.modified != 0
 	l.mu.Unlock()
+	stored := inFile(file, 0, wholeTail)
 	v := verification{scrub: scrub{l: l, s: s, generation: generation, file: file}, wanted: span{from, to}}
 	done, err := v.run()
 	if err != nil {
 		return err
 	}
+	done.to = min(done.to, stored) // bytes from the tail prove nothing of the file
 	now := l.nowNanos()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s.empties.cover(v.empties)
-	if known && s.trust.changes == changes {
+	if known && s.trust.changes == changes && done.from < done.to {
 		s.trust.addVerified(done, now)
 	}
 	return nil
@@ -276,12 +278,17 @@ func (l *Log) verify(s *segment, generation uint64, from, to int64) error {
 func (l *Log) readVerified(slice *Slice, generation uint64, b []byte) error {
 	s, from, to := slice.handle.segment.seg, slice.Position, slice.Position+slice.Length
 	once := slice.Length >= readOnceMin
-	if l.o.ReadOnly || l.trusts(s, slice.File, from, to) {
-		err := readMaybeOnce(unwatched(slice.File), s.data.path, b, from, once)
+	file, stored := slice.File, inFile(slice.File, from, slice.Length)
+	trusted := l.o.ReadOnly || l.trusts(s, file, from, to)
+	if trusted {
+		file = unwatched(file)
+	}
+	if err := readMaybeOnce(file, s.data.path, b, from, once); err != nil {
 		return l.examine(s, generation, span{from, to}, err)
 	}
-	if err := readMaybeOnce(slice.File, s.data.path, b, from, once); err != nil {
-		return l.examine(s, generation, span{from, to}, err)
+	// Bytes that have left the tail meanwhile may have come from the disk.
+	if trusted && (l.o.ReadOnly || inFile(slice.File, from, slice.Length) == stored) {
+		return nil
 	}
 	v := verification{scrub: scrub{l: l, s: s, generation: generation, file: slice.File},
 		wanted: span{from, to}, copied: b, once: once}

@@ -30,7 +30,7 @@ type Result struct {
 func (r Result) EndOffset() kafka.Offset { return r.LastOffset + 1 }
 
 // Append appends validated batches as the leader of epoch, in the order of the calls: it assigns
-// offsets in place, writes the batches to the page cache and submits them to the WAL. It does not
+// offsets in place, writes the batches to the segment and submits them to the WAL. It does not
 // wait for the disk; see OnDurable. The caller may reuse batches. Errors are those of
 // log.Log.Append and KAFKA_STORAGE_ERROR. After an error nothing was appended; the error matches
 // ErrAppendFailed if the append was attempted.
@@ -199,7 +199,7 @@ func (p *Partition) append(op operation, batches []byte, by appender, rank space
 		p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch())
 		err = p.bypassed(&at)
 	} else {
-		err = p.submitAppend(&op, batches, by, &at)
+		err = p.submitAppend(&op, batches, by, rank, &at)
 	}
 	if err != nil {
 		return Result{}, fmt.Errorf("%w (%w)", err, ErrAppendFailed)
@@ -215,7 +215,7 @@ func (p *Partition) append(op operation, batches []byte, by appender, rank space
 }
 
 // submitAppend submits batches to the WAL after they were written to the log.
-func (p *Partition) submitAppend(op *operation, batches []byte, by appender, at *log.Placement) error {
+func (p *Partition) submitAppend(op *operation, batches []byte, by appender, rank space.Rank, at *log.Placement) error {
 	op.id = p.id
 	op.generation = at.Generation
 	op.segment, op.position = at.Base, at.Position
@@ -227,15 +227,22 @@ func (p *Partition) submitAppend(op *operation, batches []byte, by appender, at 
 		lazy = !at.InMemory && p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch())
 	}
 	p.head = op.encode(p.head[:0])
-	e := wal.Entry{Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by.holds()}
-	if at.Length > 0 && !at.InMemory { // the WAL can refer to the bytes only if they are in the file
+	e := wal.Entry{
+		Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by.holds(),
+	}
+	if by.leads() && rank == space.Producers { // validation has checked the batches' own CRCs, from which this one is derived
+		e.BodyCRC = at.CRC
+	}
+	// A sync writes the tail, too. But on the way to the page cache, its appends are small, and
+	// should share one write.
+	if at.Length > 0 && (!at.InMemory || p.s.sparesCache()) {
 		e.Reference = at.Segment
 	}
 	if _, err := p.s.submitEntry(&e); err != nil {
 		return err
 	}
 	if !e.ByReference { // otherwise the group commit syncs the segment
-		p.s.writeBack.appended(p, at.Length, p.s.wal.Bulk())
+		p.s.writeBack.appended(p, at.Length, p.s.piece(at, p.s.wal.Bulk()))
 	}
 	if lazy {
 		p.advance(int64(at.EndOffset))
@@ -246,8 +253,8 @@ func (p *Partition) submitAppend(op *operation, batches []byte, by appender, at 
 	return nil
 }
 
-// inBacklog reports whether the WAL wants to refer to an append of n bytes, which it cannot do
-// while they are in the segment's tail.
+// inBacklog reports whether the WAL wants to refer to an append of n bytes, whose segment is then
+// synced at once.
 func (p *Partition) inBacklog(n int) bool { return p.s.wal.InBacklog(&p.stream, n) }
 
 // appendError maps an error of the log or the file system.

@@ -115,7 +115,8 @@ func (p *Partition) bypassed(at *log.Placement) error {
 			return storageError(err)
 		}
 	}
-	p.s.writeBack.appended(p, at.Length, p.s.writeBack.fast.Load()) // the WAL does not see this load
+	bulk := p.s.writeBack.fast.Load() // the WAL does not see this load
+	p.s.writeBack.appended(p, at.Length, p.s.piece(at, bulk))
 	p.advance(int64(at.EndOffset))
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
@@ -56,6 +57,7 @@ type crashHistory struct {
 	serial int
 
 	saturated bool // appends come faster than the disk takes them
+	direct    bool // from the next start on, most writes go past the page cache
 }
 
 func newCrashHistory(t *testing.T, seed uint64, saturated bool) *crashHistory {
@@ -78,6 +80,9 @@ func (h *crashHistory) open() {
 			o.FS = vfstest.NewLimited(h.fs, 100e6)
 			o.Config.WALReferenceMinBytes, o.TailAfter = 4<<10, 1
 			o.Config.WALFileBytes, o.Config.CheckpointBytes, o.Config.Topic.SegmentBytes = 256<<10, 512<<10, 200<<10
+		}
+		if h.direct {
+			o.SparesCache, o.WriteBackBytes = func() bool { return time.Now().UnixMilli()%16 > 2 }, 4<<10
 		}
 	})
 }

@@ -67,6 +67,8 @@ type history struct {
 	config config.Config
 	parts  []*modelPartition
 	store  *store.Store
+	direct bool // writes go past the page cache, most of the time
+	asked  atomic.Int64
 	moves  bool // starts set, change and remove wal.dir
 
 	resting atomic.Int32 // partitions that wait for the background sync
@@ -87,7 +89,7 @@ type history struct {
 func newHistory(t *testing.T, seed uint64) *history {
 	rng := rand.New(rand.NewPCG(seed, 0xD4))
 	h := &history{t: t, rng: rng, disk: vfstest.NewMem(0), slow: rng.IntN(2) == 0}
-	h.moves = seed%2 == 1
+	h.moves, h.direct = seed%2 == 1, seed%5 < 2
 	c := *config.Default()
 	c.WALFileBytes = int64(16+rng.IntN(64)) << 10
 	c.WALMaxBytes = c.WALFileBytes * int64(2+rng.IntN(4))
@@ -106,6 +108,8 @@ func newHistory(t *testing.T, seed uint64) *history {
 	}
 	return h
 }
+
+func (h *history) sparesCache() bool { return h.direct && h.asked.Add(1)%100 < 80 }
 
 func (h *history) note(format string, args ...any) {
 	h.traceMu.Lock()
@@ -198,6 +202,7 @@ func (h *history) open(mayFail bool) bool {
 		RecoverySyncs:  h.rng.IntN(3) - 1, // also none, or few
 		WriteBackBytes: h.piece,
 		TailAfter:      h.rng.IntN(4),
+		SparesCache:    h.sparesCache,
 	})
 	if err == nil {
 		go s.Run(context.Background()) // until Close

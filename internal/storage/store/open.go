@@ -60,7 +60,10 @@ func (s *Store) Run(ctx context.Context) {
 			s.background.Go(loop)
 		}
 		for range max(1, runtime.GOMAXPROCS(0)/writeBackProcessors) {
-			s.background.Go(s.writeBackLoop)
+			s.background.Go(func() { s.writeBackLoop(s.writeBack.wake) })
+		}
+		for range directLoops {
+			s.background.Go(func() { s.writeBackLoop(s.writeBack.join) })
 		}
 		s.background.Go(s.vanishedLoop)
 		s.background.Go(s.reclaim.Relief.Run)
@@ -130,6 +133,7 @@ func (s *Store) open(ctx context.Context) (err error) {
 	s.boot = fsys.Boot()
 	s.files = log.NewFiles(fsys, s.o.OpenFiles, s.fail)
 	s.files.Memory = s.o.Config.Memory
+	s.files.SparesCache, s.files.DirectMin = s.sparesCache, s.o.WriteBackBytes
 	if err := s.placeWAL(c); err != nil {
 		return err
 	}
@@ -207,8 +211,11 @@ func (s *Store) openWAL(dir string, c *checkpoint) error {
 		FilesMax: files, ReferenceBytes: cfg.WALReferenceMinBytes,
 		From: c.from, Clock: s.o.Clock, Logger: s.o.Logger, Fatal: s.fail, OnFull: s.onWALFull,
 		LazyDelay: cfg.SyncInterval, ReferenceSyncs: cfg.WALReferenceSyncs, Remove: s.files.Remove,
-		Empty:   noOperation.encode(nil),
+		Empty: noOperation.encode(nil), SparesCache: s.o.SparesCache,
 		Starved: func() bool { return s.syncDeferred.Load() && s.space.Room(space.Commits) <= 0 },
+	}
+	if cfg.Memory.Small() && o.SparesCache == nil { // too few chunks could stand in for the page cache
+		o.SparesCache = func() bool { return false }
 	}
 	s.walSpace = s.space
 	if c.clean {

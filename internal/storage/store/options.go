@@ -85,6 +85,8 @@ type Options struct {
 	// TailAfter is the number of small appends in quick succession after which a log buffers
 	// further ones in memory; 0 means 8, a negative number never.
 	TailAfter int
+	// SparesCache is wal.Options.SparesCache, and so also applies to the segments.
+	SparesCache func() bool
 	// LeaveWAL keeps Open from moving the WAL to Config.WALDir. It is for tools.
 	LeaveWAL bool
 }

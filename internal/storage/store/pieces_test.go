@@ -11,6 +11,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
 	"chronik/internal/base/vfs"
+	"chronik/internal/storage/log"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -93,11 +94,12 @@ func TestSegmentsAreWrittenInPieces(t *testing.T) {
 
 func TestPiecesOfABulkLoadAreLarger(t *testing.T) {
 	for bulk, want := range map[bool]int{false: 2 * writeBackMost, true: 2} {
-		var w writeBack
+		var s Store
+		w := &s.writeBack
 		w.init(writeBackUnit)
 		p := new(Partition)
 		for range 2 * writeBackMost {
-			w.appended(p, writeBackUnit, bulk)
+			w.appended(p, writeBackUnit, s.piece(new(log.Placement), bulk))
 		}
 		if len(w.queue) != want {
 			t.Errorf("bulk %v: %d pieces, want %d", bulk, len(w.queue), want)

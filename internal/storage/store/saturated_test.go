@@ -235,6 +235,27 @@ func TestCrashesOnSaturatedDisk(t *testing.T) {
 	}
 }
 
+// TestCrashesWithDirectWrites does the same while the WAL and the tails are written directly. The
+// backlog then refers to bytes that a kill loses.
+func TestCrashesWithDirectWrites(t *testing.T) {
+	for seed := range testkit.Seeds(t, 40, 15) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newCrashHistory(t, seed, true)
+				h.direct = true
+				for lives := 0; lives < 4 || h.fs.WrittenDirectly() < 500<<10; lives++ {
+					if lives == 100 {
+						t.Fatal("too little is written directly")
+					}
+					h.live()
+					h.crash()
+				}
+				h.s.Close()
+			})
+		})
+	}
+}
+
 // flood appends to all partitions for a while, at twice the rate of the disk.
 func (h *crashHistory) flood() bool {
 	for range 60 + h.rng.IntN(100) {

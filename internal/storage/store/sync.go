@@ -156,6 +156,7 @@ func (s *Store) syncLogs(spread int64) (wal.LSN, error) {
 	s.mu.dirty, s.mu.deleted = nil, 0
 	s.mu.Unlock()
 	s.dirtyCount.Add(-int64(len(list)))
+	s.writeBack.busy.Store(int64(len(list)))
 	if err := s.syncSpread(list, spread); err != nil {
 		return from, err
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"chronik/internal/base/chans"
+	"chronik/internal/storage/log"
 )
 
 // Appended bytes are written from the segments to the disk soon afterwards, a small piece at a
@@ -13,6 +14,9 @@ import (
 //
 // Each piece costs CPU time, so pieces grow with the load: from 64 KiB to 256 KiB under a bulk
 // load, and to 1 MiB once checkpoints show that the disk stores that much within milliseconds.
+//
+// The same goroutines write the segments' tails. While the node spares the page cache, they do so
+// directly, and drop the old pages of segments that have no tail.
 
 const (
 	// writeBackUnit is the default of Options.WriteBackBytes.
@@ -24,11 +28,19 @@ const (
 	// second.
 	writeBackFast      = 16
 	fastCheckpointRate = 128 << 20
+	// writeBackDirect is the size of the pieces that tails write directly, if the pool has room.
+	writeBackDirect = 8
+	// fastestCheckpointRate shows a bulk load on a fast disk, if the WAL does not see the load.
+	fastestCheckpointRate = 300e6
+	// keptPages is how much of all segments' ends stays in the page cache under such a load.
+	keptPages = 128 << 20
 	// writeBackQueue is the number of partitions that can wait. A partition that does not fit is
 	// queued again by a later append.
 	writeBackQueue = 1024
 	// writeBackProcessors is the number of processors whose appends one goroutine can write back.
 	writeBackProcessors = 8
+	// directLoops is the number of goroutines that join them for direct writes, which block.
+	directLoops = 3
 )
 
 // writeBack queues the partitions that have at least Options.WriteBackBytes of unwritten bytes.
@@ -39,14 +51,21 @@ type writeBack struct {
 	queue chan *Partition
 	due   atomic.Int64 // bytes appended, minus the bytes written back for them
 	wake  chan struct{}
+	join  chan struct{} // wakes one of the directLoops
 
-	fast           atomic.Bool // see writeBackFast
-	lastCheckpoint time.Time   // when it ended; guarded by Store.syncSlot
+	fast           atomic.Bool  // see writeBackFast
+	busy           atomic.Int64 // partitions that the last checkpoint has synced
+	fastestUntil   atomic.Int64 // see fastestCheckpointRate; in nanoseconds since 1970
+	lastCheckpoint time.Time    // when it ended; guarded by Store.syncSlot
 }
 
 // checkpointed records that a checkpoint has synced that many appended bytes.
 func (w *writeBack) checkpointed(bytes int64, now time.Time) {
-	w.fast.Store(float64(bytes) > now.Sub(w.lastCheckpoint).Seconds()*fastCheckpointRate)
+	took := now.Sub(w.lastCheckpoint)
+	w.fast.Store(float64(bytes) > took.Seconds()*fastCheckpointRate)
+	if float64(bytes) > took.Seconds()*fastestCheckpointRate {
+		w.fastestUntil.Store(now.Add(2 * took).UnixNano())
+	}
 	w.lastCheckpoint = now
 }
 
@@ -60,14 +79,45 @@ func (w *writeBack) bulkPiece() int64 {
 
 func (w *writeBack) init(unit int64) {
 	w.unit, w.queue, w.wake = unit, make(chan *Partition, writeBackQueue), make(chan struct{}, 1)
+	w.join = make(chan struct{}, 1)
 }
 
-// appended counts an append. A bulk load gets larger pieces, which cost fewer writes.
-func (w *writeBack) appended(p *Partition, n int64, bulk bool) {
-	piece := w.unit
-	if bulk {
-		piece = w.bulkPiece()
+// sparesCache reports whether the bytes of busy partitions should get no fresh pages.
+func (s *Store) sparesCache() bool {
+	if s.o.Config.FollowerCacheBytes < 0 || !s.running.Load() || !s.wal.SparesCache() {
+		return false
 	}
+	return !s.separate || s.checkpointsFastest() // the WAL knows only its own disk
+}
+
+func (s *Store) checkpointsFastest() bool {
+	return s.o.Clock.Now().UnixNano() < s.writeBack.fastestUntil.Load()
+}
+
+// dropsPages reports whether a partition's bytes should leave the page cache soon, if they had to
+// pass through it.
+func (s *Store) dropsPages(p *Partition) bool {
+	if !p.syncsInBackground() {
+		return s.sparesCache()
+	}
+	return s.o.Config.FollowerCacheBytes >= 0 && s.checkpointsFastest()
+}
+
+// piece returns the size of the pieces for an append. A bulk load gets larger ones, which cost
+// fewer writes.
+func (s *Store) piece(at *log.Placement, bulk bool) int64 {
+	w := &s.writeBack
+	switch {
+	case at.InMemory && s.sparesCache():
+		return max(min(s.files.DirectPiece(), writeBackDirect*w.unit), w.unit)
+	case bulk:
+		return w.bulkPiece()
+	}
+	return w.unit
+}
+
+// appended counts an append.
+func (w *writeBack) appended(p *Partition, n, piece int64) {
 	if p.sinceWriteBack.Add(n) >= piece {
 		select {
 		case w.queue <- p:
@@ -75,34 +125,46 @@ func (w *writeBack) appended(p *Partition, n int64, bulk bool) {
 		default:
 		}
 	}
-	if w.due.Add(n) >= w.unit {
+	switch {
+	case w.due.Add(n) < w.unit:
+	case len(w.queue) == 0:
+		w.due.Store(0)
+	default:
 		chans.Signal(w.wake)
 	}
 }
 
-func (s *Store) writeBackLoop() {
+func (s *Store) writeBackLoop(wake <-chan struct{}) {
 	for {
 		select {
-		case <-s.writeBack.wake:
+		case <-wake:
 		case <-s.stop:
 			return
 		}
-		if err := s.writeBack.write(); err != nil {
+		if err := s.writeDue(); err != nil {
 			s.fail(err)
 			return
 		}
 	}
 }
 
-// write writes the bytes that are due. An error means that pages may be lost, as after a failed
+// writeDue writes the bytes that are due. An error means that pages may be lost, as after a failed
 // sync.
-func (w *writeBack) write() error {
+func (s *Store) writeDue() error {
+	w := &s.writeBack
 	for w.due.Load() >= w.unit {
 		select {
 		case p := <-w.queue:
-			n, err := p.segment.Load().WriteBack()
+			if len(w.queue) > 0 && s.sparesCache() {
+				chans.Signal(w.join)
+			}
+			segment := p.segment.Load()
+			n, err := segment.WriteBack()
 			if err != nil {
 				return err
+			}
+			if s.dropsPages(p) {
+				segment.DropWrittenBack(n, max(keptPages/max(w.busy.Load(), 1), 2*w.bulkPiece()))
 			}
 			// Count only part of a long range: group commits have synced most of it.
 			w.due.Add(-min(n, w.bulkPiece()))

@@ -9,8 +9,8 @@ import "time"
 //   - No spare file is filled with zeros. That would save each group a commit of the file system's
 //     journal, at the price of writing its bytes twice. The files grow instead, each to its full
 //     size, so that it can be reused.
-//   - Unless the disk is slow, the log's pages stay cached, because the files are reused within
-//     seconds. To allocate the pages again would double the CPU time of a write.
+//   - Unless the disk is slow, the log's pages are not dropped, because the files are reused
+//     within seconds. To allocate the pages again would double the CPU time of a write.
 //   - The owner writes and syncs its own files in larger steps.
 //
 // None of that decides what is durable.

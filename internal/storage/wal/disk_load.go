@@ -22,6 +22,8 @@ const (
 	fastDiskRate = 300e6
 	// busyShare is the share of the time in syncs from which a fast disk sets the pace, too.
 	busyShare = 0.8
+	// heavyRate is the least rate, in bytes per second, at which large groups are a heavy load.
+	heavyRate = 64 << 20
 	// shortPause is how much of a pause counts even before a small group, which often begins a
 	// burst.
 	shortPause = 10 * time.Millisecond
@@ -33,12 +35,16 @@ type diskLoad struct {
 	last             time.Time // when the last sync ended
 	bytes            float64
 	syncing, elapsed float64     // in seconds
+	heavy            atomic.Bool // the disk is fast, and the load heavy
 	keepsUp          atomic.Bool // the disk is fast, and has time to spare
 }
 
 // synced counts the sync of a group of that size.
 func (d *diskLoad) synced(size int64, started, ended time.Time) {
 	if size < bulkBytes {
+		if ended.Sub(d.last) >= loadWindow {
+			d.heavy.Store(false)
+		}
 		return
 	}
 	took := ended.Sub(started)
@@ -48,8 +54,38 @@ func (d *diskLoad) synced(size int64, started, ended time.Time) {
 	d.bytes = d.bytes*keep + float64(size)
 	d.syncing = d.syncing*keep + took.Seconds()
 	d.elapsed = d.elapsed*keep + min(step, max(4*took, shortPause)).Seconds() // a long pause counts little
-	d.keepsUp.Store(d.bytes > d.syncing*fastDiskRate && d.syncing < d.elapsed*busyShare)
+	fast := d.bytes > d.syncing*fastDiskRate
+	d.keepsUp.Store(fast && d.syncing < d.elapsed*busyShare)
+	d.heavy.Store(fast && d.bytes > heavyRate*loadWindow.Seconds())
+}
+
+// storeRate watches how fast bodies become durable. If the disk is behind, or the groups only refer
+// to them, that is all that is known of its speed. A round of syncs ends many groups at once, so
+// one window can deceive. Guarded by Log.mu, except for fast.
+type storeRate struct {
+	began   time.Time // of the window
+	bytes   int64
+	wasFast bool        // in the last window
+	fast    atomic.Bool // in the last two
+}
+
+func (r *storeRate) stored(bytes int, now time.Time) {
+	r.bytes += int64(bytes)
+	if took := now.Sub(r.began); took >= loadWindow {
+		fast := float64(r.bytes) > took.Seconds()*fastDiskRate
+		r.fast.Store(fast && r.wasFast)
+		r.began, r.bytes, r.wasFast = now, 0, fast
+	}
 }
 
 // DiskKeepsUp reports whether a bulk load leaves a fast disk time to spare.
 func (l *Log) DiskKeepsUp() bool { return l.disk.keepsUp.Load() && l.Bulk() }
+
+// SparesCache reports whether a fast disk has a heavy bulk load. Fresh pages of the page cache then
+// cost more than all other work, and reads from the disk hurt little.
+func (l *Log) SparesCache() bool {
+	if l.o.SparesCache != nil {
+		return l.o.SparesCache()
+	}
+	return l.Bulk() && (l.mu.rate.fast.Load() || l.disk.heavy.Load() && !l.mu.backlog.behind.Load())
+}

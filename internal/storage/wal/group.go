@@ -2,9 +2,9 @@ package wal
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"chronik/internal/base/crc32c"
+	"chronik/internal/base/vfs"
 )
 
 // group is the unit of one sync: records, their streams, and the files that records by reference
@@ -18,7 +18,8 @@ type group struct {
 	sequence      uint64
 	first         LSN
 	count         int
-	buf           []byte // space for the header, then the records
+	buf           []byte // space for the header, then the records; a part of memory
+	memory        []byte // begins at a block boundary; see direct.go
 	crc           uint32 // of the records
 	prepared      prepared
 	members       []member
@@ -27,6 +28,7 @@ type group struct {
 	backlog       int64         // the group's part of backlog.referred
 	bodies        int           // size of the entries' bodies, including those stored by reference
 	full          bool          // a submitter has found no space in the group
+	aligned       bool          // the writer has aligned buf like its place in the file
 	wanted        bool          // the group needs a sync, because it has an entry that is not lazy
 	urgent        bool          // the writer has been asked to write the group
 	walDone       chan struct{} // tells the completer that the group itself is synced
@@ -100,8 +102,9 @@ func (l *Log) addLocked(g *group, e *Entry, sum uint32) (room []byte) {
 	if e.ByReference {
 		body, sum = nil, 0
 	}
-	if len(g.buf)+recordHeader+len(e.Head)+len(body) > cap(g.buf) { // the buffer is about to move
+	if size := len(g.buf) + recordHeader + len(e.Head) + len(body); !g.fits(size) {
 		l.copies.Wait()
+		g.grow(size)
 	}
 	g.addHead(e.Head, len(body), e.ByReference)
 	if sum == 0 {
@@ -110,7 +113,7 @@ func (l *Log) addLocked(g *group, e *Entry, sum uint32) (room []byte) {
 		return nil
 	}
 	at := len(g.buf)
-	g.buf = slices.Grow(g.buf, len(body))[:at+len(body)]
+	g.buf = g.buf[:at+len(body)]
 	g.crc = crc32c.Combine(g.crc, sum, int64(len(body)))
 	l.copies.Add(1)
 	return g.buf[at:]
@@ -155,7 +158,7 @@ func (l *Log) newGroupLocked() *group {
 		buf = l.mu.buffers[n-1]
 		l.mu.buffers = l.mu.buffers[:n-1]
 	} else if l.mu.buffered < buffersMax {
-		buf = make([]byte, groupHeader, 64<<10)
+		buf = make([]byte, firstMemory)
 		l.mu.buffered++
 	} else {
 		return nil
@@ -168,7 +171,8 @@ func (l *Log) newGroupLocked() *group {
 		g = &group{walDone: make(chan struct{}, 1)}
 	}
 	l.mu.sequence++
-	g.sequence, g.first, g.buf = l.mu.sequence, l.mu.next, buf[:groupHeader]
+	g.sequence, g.first = l.mu.sequence, l.mu.next
+	g.memory, g.buf = buf, buf[l.mu.nextAt%vfs.BlockSize:][:groupHeader]
 	l.mu.filling = g
 	return g
 }
@@ -177,8 +181,8 @@ func (l *Log) newGroupLocked() *group {
 // of a reference does not block other groups.
 func (l *Log) freeBufferLocked(g *group) {
 	if g.buf != nil {
-		l.mu.buffers = append(l.mu.buffers, g.buf)
-		g.buf = nil
+		l.mu.buffers = append(l.mu.buffers, g.memory)
+		g.memory, g.buf = nil, nil
 		l.room.Broadcast()
 	}
 }

@@ -78,6 +78,7 @@ type history struct {
 	faulty  *vfstest.Fault // over disk
 	slow    bool           // syncs take time, so that groups gather
 	behind  bool           // a few records count as a backlog
+	direct  bool           // large groups are written past the page cache
 	closing bool
 	ailing  bool // a sync of this process will fail
 	fatals  int  // of this process
@@ -116,7 +117,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 		t: t, rng: rng, disk: vfstest.NewMem(0), slow: rng.IntN(2) == 0, durable: 1,
 		fileSize: int64(8+rng.IntN(40)) << 10, filesMax: 2 + rng.IntN(4), reference: int64(1+rng.IntN(4)) << 10,
 	}
-	h.behind = seed%2 == 1
+	h.behind, h.direct = seed%2 == 1, seed%3 == 0
 	if h.groupMax = 4 << 10; seed%4 == 2 { // groups of several pages gather during the syncs
 		h.groupMax, h.fileSize, h.reference, h.slow = 24<<10, 4*h.fileSize, 5<<10, true
 	}
@@ -205,6 +206,7 @@ func (h *history) open(mayDie bool) *wal.Log {
 	l, err := wal.Open(wal.Options{
 		FS: h.faulty, Dir: historyDir, FileSize: h.fileSize, FilesMax: h.filesMax, ReferenceBytes: h.reference,
 		GroupBytesMax: h.groupMax, From: h.from, Clean: h.clean, Fatal: h.fatal,
+		SparesCache: func() bool { return h.direct },
 	})
 	if err == nil {
 		h.log = l

@@ -11,6 +11,8 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/crc32c"
+	"chronik/internal/base/invariant"
+	"chronik/internal/base/vfs"
 )
 
 // LSN is the number of a record, from 1, for the lifetime of the directory.
@@ -58,6 +60,7 @@ type Reference interface {
 type Entry struct {
 	// The record is Head followed by Body, or Head alone if it is stored by reference.
 	Head, Body []byte
+	BodyCRC    uint32 // the CRC-32C of Body, or 0 if the caller does not have it
 	// Reference is the file that already contains Body, at the place that Head describes; nil to
 	// always store Body in the log.
 	Reference Reference
@@ -75,12 +78,13 @@ type Entry struct {
 
 // Log is an open write-ahead log. It is safe for concurrent use.
 type Log struct {
-	o     Options
-	files files
-	clean bool  // Open found the log cleanly shut down
-	lost  *Loss // see Lost
-	stats counters
-	disk  diskLoad
+	o      Options
+	files  files
+	clean  bool  // Open found the log cleanly shut down
+	lost   *Loss // see Lost
+	stats  counters
+	disk   diskLoad
+	direct vfs.DirectWriter
 
 	mu struct {
 		sync.Mutex
@@ -92,6 +96,7 @@ type Log struct {
 		turns    int      // how often the writer woke up or yielded; for tests
 		budget   budget
 		backlog  backlog
+		rate     storeRate
 		sequence uint64
 		next     LSN // the LSN of the next record
 		durable  LSN // all records below this LSN are durable
@@ -103,6 +108,7 @@ type Log struct {
 
 		expected  location // of the pending group, during a sync; see prepare.go
 		preparing bool
+		nextAt    int64 // the probable position of the group after the last one taken; see direct.go
 	}
 	// copies counts the bodies that are being copied into the pending group. Add and Wait need mu.
 	copies sync.WaitGroup
@@ -135,7 +141,7 @@ func (l *Log) Submit(e *Entry) (LSN, error) {
 	var sum uint32
 	n := int64(len(e.Body))
 	if surelyReferred := l.mayRefer(e) && n >= l.o.ReferenceBytes; n >= largeBody && !surelyReferred {
-		sum = crc32c.Sum(e.Body)
+		sum = e.bodyCRC()
 	}
 	lsn, room, err := l.enter(e, sum)
 	if room != nil {
@@ -143,6 +149,16 @@ func (l *Log) Submit(e *Entry) (LSN, error) {
 		l.copies.Done()
 	}
 	return lsn, err
+}
+
+func (e *Entry) bodyCRC() uint32 {
+	if e.BodyCRC == 0 {
+		return crc32c.Sum(e.Body)
+	}
+	if invariant.InTest() && e.BodyCRC != crc32c.Sum(e.Body) {
+		invariant.Report("the CRC of an entry is wrong, and would break its whole group")
+	}
+	return e.BodyCRC
 }
 
 func (l *Log) mayRefer(e *Entry) bool {

@@ -285,6 +285,8 @@ type Options struct {
 	FilesMax int
 	// GroupBytesMax is the size of the pending group at which Submit blocks; default 4 MiB.
 	GroupBytesMax int
+	// SparesCache replaces the judgement of Log.SparesCache, for tests. It may be nil.
+	SparesCache func() bool
 	// If a stream has at least ReferenceBytes in one group commit, the WAL stores a reference to
 	// the records instead of a copy. Default 256 KiB, negative for never.
 	ReferenceBytes int64

@@ -3,12 +3,13 @@ package wal
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"chronik/internal/base/vfs"
 )
 
 // While a group is synced, another goroutine prepares the pending one: it writes the records that
-// have gathered to the page cache, behind the group that is being synced.
+// have gathered behind the group that is being synced.
 //
 // Suppose that a sync takes 1 ms, and 4 MiB gather meanwhile. To write them takes another 1 ms, for
 // which the disk would be idle. Prepared, they leave the writer only their last piece and the page
@@ -32,6 +33,7 @@ type location struct {
 type prepared struct {
 	file     *file // nil if nothing is prepared
 	from, to int
+	at       time.Time // when the last write ended
 }
 
 // expectAt says where the pending group will probably be written. Nothing is prepared for the zero
@@ -39,6 +41,9 @@ type prepared struct {
 func (l *Log) expectAt(at location) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if at.file != nil {
+		l.mu.nextAt = at.position
+	}
 	if l.mu.expected = at; at.file != nil && at.file.growing {
 		l.mu.expected = location{}
 	}
@@ -74,10 +79,11 @@ func (l *Log) prepare() {
 		l.copies.Wait()
 		g, at := l.mu.filling, l.mu.expected
 		pieces := g.buf[from:to] // submitters only append, or move to another buffer
+		aligned := g.skew() == int(at.position%vfs.BlockSize)
 		l.mu.Unlock()
 		// The group may yet outgrow the file, and leave these records behind for clearTail.
 		at.file.used = max(at.file.used, at.position+int64(to))
-		err := at.file.write(pieces, at.position+int64(from), l.o.pieceBytes())
+		err := l.writeBytes(at.file, pieces, at.position+int64(from), aligned)
 		if err != nil && !vfs.Temporary(err) {
 			l.fail(fmt.Errorf("write write-ahead log %s: %w", at.file.name, err))
 		}
@@ -86,7 +92,7 @@ func (l *Log) prepare() {
 			l.mu.expected = location{}
 			break
 		}
-		g.prepared = prepared{at.file, cmp.Or(g.prepared.from, from), to}
+		g.prepared = prepared{at.file, cmp.Or(g.prepared.from, from), to, l.o.Clock.Now()}
 	}
 	l.mu.preparing = false
 	l.wakeWriterLocked()

@@ -65,6 +65,7 @@ func (l *Log) beginLocked() {
 	l.assertTakenLocked(l.mu.filling)
 	l.copies.Wait()
 	l.mu.backlog.groupTaken(l.mu.filling, l.disk.keepsUp.Load())
+	l.mu.nextAt += align(int64(len(l.mu.filling.buf)))
 	l.mu.filling, l.mu.writing = nil, true
 	l.room.Broadcast()
 }
@@ -180,7 +181,7 @@ func (l *Log) yieldLocked() {
 
 // writeGroup writes and syncs a group.
 func (l *Log) writeGroup(g *group) error {
-	padded := align(int64(len(g.buf)))
+	padded, began := align(int64(len(g.buf))), l.o.Clock.Now()
 	f, err := l.place(g, padded)
 	if err != nil {
 		return err
@@ -195,7 +196,7 @@ func (l *Log) writeGroup(g *group) error {
 	}
 	l.stats.syncEnded(started, ended, g.count, int(padded))
 	f.position += padded
-	l.disk.synced(padded, started, ended)
+	l.disk.synced(padded, started.Add(-l.waitedFor(g, began, started)), ended)
 	l.groupSynced(f, g, ended.Sub(started))
 	if l.o.OnSynced != nil {
 		return l.o.OnSynced(g.end())
@@ -226,6 +227,9 @@ func (l *Log) writeTo(f *file, g *group, padded int64, r *rescue) error {
 	if err := assertPlace(f, g); err != nil {
 		return err
 	}
+	if g.aligned = l.writesDirectly(len(g.buf)); g.aligned {
+		g.alignTo(f.position)
+	}
 	until := l.referencesUntil.Load()
 	l.confirmer.declared.Store(until)
 	sealGroup(g.buf, g.crc, f.header, g.count, g.first, LSN(until))
@@ -236,22 +240,22 @@ func (l *Log) writeTo(f *file, g *group, padded int64, r *rescue) error {
 	b := append(g.buf, make([]byte, int(whole)-size)...)
 	g.buf = b[:size]
 	if p := g.prepared; p.file == f {
-		if err := l.writeAt(f, b[p.to:], f.position+int64(p.to), r); err != nil {
+		if err := l.writeAt(f, b[p.to:], f.position+int64(p.to), g.aligned, r); err != nil {
 			return err
 		}
 		b = b[:p.from]
 	}
-	return l.writeAt(f, b, f.position, r)
+	return l.writeAt(f, b, f.position, g.aligned, r)
 }
 
 // writeAt retries while there is no space. That is safe because the same bytes go to the same place
 // and no sync has failed.
-func (l *Log) writeAt(f *file, b []byte, at int64, r *rescue) error {
+func (l *Log) writeAt(f *file, b []byte, at int64, aligned bool, r *rescue) error {
 	if !f.growing { // where overwriting needs space, a reserve file has none either
 		r = nil
 	}
 	return l.whileFull("write", f.name, r, func() error {
-		return f.write(b, at, l.o.pieceBytes())
+		return l.writeBytes(f, b, at, aligned)
 	})
 }
 
@@ -402,6 +406,7 @@ func (l *Log) finish(g *group) {
 	l.assertDurableLocked(g)
 	l.mu.durable = g.end()
 	l.mu.backlog.referred -= g.backlog
+	l.mu.rate.stored(g.bodies, l.o.Clock.Now())
 	l.wakeLocked()
 	l.freeBufferLocked(g)
 	l.confirmLaterLocked()

@@ -19,6 +19,7 @@ import (
 	"chronik/internal/cluster/replication"
 	"chronik/internal/node/broker"
 	"chronik/internal/remote/bucket"
+	"chronik/internal/storage/store"
 	"chronik/internal/testing/sim/simnet"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
@@ -100,8 +101,8 @@ func (n *node) start() {
 	deps := broker.Deps{
 		FS: disk, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial, Lookup: n.lookup,
 		Logger: slog.New(n.cluster.trace.handler(inc.String())), Fatal: inc.fatal,
-		RecoverySyncs: -(inc.number % 2), // every other process leaves the logs that it recovers closed
-		RelayMinBytes: 200,               // the workloads are small
+		AdjustStore:   inc.adjustStore,
+		RelayMinBytes: 200, // the workloads are small
 	}
 	deps.Streams = replication.Limits{Lanes: 1 + (int(n.id)+inc.number)%3, LaneBytes: 20 << 10}
 	if deps.Highest = n.cluster.plan.highest; n.old.Load() {
@@ -474,4 +475,14 @@ func (c gatedConn) Read(b []byte) (int, error) {
 func (c gatedConn) Write(b []byte) (int, error) {
 	c.gate.wait()
 	return c.Conn.Write(b)
+}
+
+// adjustStore varies the ways of the store by process. Every other one leaves the logs that it
+// recovers closed. Every third writes whatever it can past the page cache, in two seconds of three.
+func (inc *incarnation) adjustStore(o *store.Options) {
+	o.RecoverySyncs = -(inc.number % 2)
+	if (int(o.NodeID)+inc.number)%3 == 0 {
+		o.WriteBackBytes = 4 << 10
+		o.SparesCache = func() bool { return time.Now().Unix()%3 > 0 }
+	}
 }

@@ -306,10 +306,15 @@ func (w *payloadWriter) noTags(flexible bool) {
 // the response.
 const copiedMax = 64 << 10
 
+// copiedChunks is the size up to which records in a log's chunks are copied into the response.
+// Small parts from chunks and from files in turn would take a packet each.
+const copiedChunks = 16 << 10
+
 // sentInPlace reports whether records become a section, instead of being copied into the buffer.
 func sentInPlace(r *replica.Records) bool {
-	if file, _, length := r.File(); length > 0 {
-		return file.OSFile() != nil
+	if file, position, length := r.File(); length > 0 {
+		part := wire.Section(file, position, length)
+		return part.File != nil && (part.Lender == nil || length > copiedChunks)
 	}
 	return r.Len() >= copiedMax
 }
@@ -335,7 +340,7 @@ func (w *payloadWriter) finish() []wire.Part {
 		if s.bytes != nil {
 			parts = append(parts, wire.Part{Bytes: s.bytes})
 		} else {
-			parts = append(parts, wire.Part{File: s.file.OSFile(), Off: s.position, Len: s.length})
+			parts = append(parts, wire.Section(s.file, s.position, s.length))
 		}
 		from = s.at
 	}

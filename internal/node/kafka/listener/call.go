@@ -103,7 +103,7 @@ func decodePayload(p *wire.Payload, response kmsg.Response) (kmsg.Response, erro
 		}
 		start := len(body)
 		body = body[:start+int(part.Len)]
-		if _, err := part.File.ReadAt(body[start:], part.Off); err != nil {
+		if _, err := part.ReadAt(body[start:], part.Off); err != nil {
 			return nil, fmt.Errorf("read records: %w", err)
 		}
 	}

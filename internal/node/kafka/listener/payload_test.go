@@ -6,11 +6,14 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"chronik/internal/base/chunk"
+	"chronik/internal/base/vfs"
 	"chronik/internal/base/wire"
 	"chronik/internal/node/kafka/kafkaapi"
 	"chronik/internal/testing/testkit"
@@ -37,14 +40,36 @@ func segment(t *testing.T, size int) (*os.File, []byte) {
 	return f, content
 }
 
+// fickleLender has a file's content in memory, except at every fifth request.
+type fickleLender struct {
+	*os.File
+	content []byte
+	asked   int
+}
+
+func (l *fickleLender) Under() vfs.File { return nil }
+
+func (l *fickleLender) Lend(to *chunk.Loan, offset, length int64) bool {
+	if l.asked++; l.asked%5 == 0 {
+		return false
+	}
+	to.Pieces = slices.AppendSeq(to.Pieces, slices.Chunk(l.content[offset:offset+length], 32<<10))
+	return true
+}
+
+func (l *fickleLender) Stored(_, length int64) (int64, error) { return min(length, 70_001), nil }
+
 func testPayload(t *testing.T, nw network, connect func(*server) *client, change func(*Options), sendfile bool) {
 	f, content := segment(t, 9<<20)
 	large := bytes.Repeat([]byte("large"), 100_000)
 	var released atomic.Int64
 	s := nw.start(t, func(context.Context, *kafkaapi.Request) kafkaapi.Reply {
 		return func(context.Context) kafkaapi.Response {
+			lender := &fickleLender{File: f, content: content}
 			return kafkaapi.Response{Payload: &wire.Payload{
 				Parts: []wire.Part{
+					{Bytes: []byte("lent")}, {File: f, Lender: lender, Off: 3, Len: 6 << 20}, {Bytes: []byte("and")}, {},
+					{File: f, Lender: lender, Off: 9, Len: 5000}, {File: f, Lender: lender, Off: 1, Len: 2 << 20},
 					{Bytes: []byte("head")}, {File: f, Off: 100, Len: 5 << 20}, {Bytes: []byte("middle")}, {Bytes: large},
 					{File: f, Off: 7, Len: 33}, {File: f, Off: 8 << 20, Len: 1 << 20}, {Bytes: []byte("tail")},
 				},
@@ -52,7 +77,8 @@ func testPayload(t *testing.T, nw network, connect func(*server) *client, change
 			}}
 		}
 	}, change)
-	want := append([]byte("head"), content[100:100+5<<20]...)
+	want := slices.Concat([]byte("lent"), content[3:3+6<<20], []byte("and"), content[9:5009], content[1:1+2<<20])
+	want = append(append(want, "head"...), content[100:100+5<<20]...)
 	want = append(append(want, "middle"...), large...)
 	want = append(append(want, content[7:40]...), content[8<<20:]...)
 	want = append(want, "tail"...)

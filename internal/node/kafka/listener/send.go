@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"chronik/internal/base/chunk"
 	"chronik/internal/base/wire"
 )
 
@@ -32,9 +33,12 @@ type sender struct {
 	off    int64
 	n      int
 	err    error
+	parts  []wire.Part // see lent
+	loan   chunk.Loan
 
 	writeFunc    func(fd uintptr) bool
 	sendfileFunc func(fd uintptr) bool
+	gatherFunc   func(fd uintptr) bool
 }
 
 func (s *sender) init(c *connection) {
@@ -47,6 +51,7 @@ func (s *sender) init(c *connection) {
 		}
 	}
 	s.writeFunc, s.sendfileFunc = timed(s.writeOnce), timed(s.sendfileOnce)
+	s.gatherFunc = timed(s.gatherOnce)
 }
 
 // bytes writes p. If more is set, the kernel waits for more data before it sends an incomplete
@@ -124,15 +129,19 @@ func (s *sender) writeOnce(fd uintptr) bool {
 	}
 }
 
-// file writes length bytes of a file from offset: with sendfile, which does not change the position
-// of f, or through a buffer on TLS connections. It returns an error if the file ends early, because
-// the response header contains the length.
-func (s *sender) file(f *os.File, offset, length int64) error {
+// section writes a section of a file: with sendfile, or through a buffer on TLS connections. It
+// returns an error if the file ends early, because the response header contains the length.
+func (s *sender) section(part *wire.Part) error {
 	s.c.writing.Store(true)
 	defer s.c.writing.Store(false)
 	if s.c.raw == nil {
-		return s.copyFile(f, offset, length)
+		return s.copySection(part)
 	}
+	return s.sendfile(part.File, part.Off, part.Len)
+}
+
+// sendfile does not change the position of f.
+func (s *sender) sendfile(f *os.File, offset, length int64) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
 		return err
@@ -182,7 +191,8 @@ func (s *sender) sendfileOnce(fd uintptr) bool {
 	}
 }
 
-func (s *sender) copyFile(f *os.File, offset, length int64) error {
+func (s *sender) copySection(part *wire.Part) error {
+	offset, length := part.Off, part.Len
 	size, reserved := copyBytesLean, int64(0)
 	if length > copyBytesLean && s.c.server.responses.TryAcquire(copyBytes) {
 		size, reserved = copyBytes, copyBytes
@@ -196,9 +206,9 @@ func (s *sender) copyFile(f *os.File, offset, length int64) error {
 	}()
 	for length > 0 {
 		p := b.B[:min(length, int64(size))]
-		n, err := f.ReadAt(p, offset)
+		n, err := part.ReadAt(p, offset)
 		if n < len(p) {
-			return fmt.Errorf("read %s at %d: %w", f.Name(), offset, err)
+			return fmt.Errorf("read %s at %d: %w", part.File.Name(), offset, err)
 		}
 		n, err = s.writeConn(p)
 		s.c.written.Add(int64(n))

@@ -95,14 +95,19 @@ func (c *connection) sendPayload(it *inflight, p *wire.Payload) {
 	start := c.begin(it)
 	wire.EndResponse(c.out.B, start, p.Size())
 	c.unsent = append(c.unsent, timing{it.key, it.began})
-	for i := range p.Parts {
+	for i := 0; i < len(p.Parts); i++ {
 		part := &p.Parts[i]
 		switch {
+		case part.Lender != nil && c.raw != nil:
+			c.flushMore()
+			sent, err := c.send.lent(p.Parts[i:])
+			c.check(err)
+			i += sent - 1
 		case part.File != nil && part.Len <= smallPart:
 			c.copySection(part)
 		case part.File != nil:
 			c.flushMore()
-			c.check(c.send.file(part.File, part.Off, part.Len))
+			c.check(c.send.section(part))
 		case len(part.Bytes) <= smallPart:
 			if c.out == nil {
 				c.out = c.server.frames.Get(smallBuffer)
@@ -142,7 +147,7 @@ func (c *connection) copySection(part *wire.Part) {
 	}
 	at := len(c.out.B)
 	c.out.B = c.out.B[:at+n]
-	if read, err := part.File.ReadAt(c.out.B[at:], part.Off); read < n {
+	if read, err := part.ReadAt(c.out.B[at:], part.Off); read < n {
 		c.check(fmt.Errorf("read %s at %d: %w", part.File.Name(), part.Off, err))
 	}
 }

@@ -32,6 +32,6 @@
 // intact batches within index.interval.bytes of a corrupt one.
 //
 // Start reading at log.go (state), then append.go, read.go and recover.go. The files of other jobs
-// share a prefix: clean (compaction), damage (recording and repairing it), producers, retention, tail
-// and verify. The formats are in format-*.md.
+// share a prefix: clean (compaction), damage (recording and repairing it), producers, retention,
+// tail and verify. The formats are in format-*.md.
 package log

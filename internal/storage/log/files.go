@@ -21,7 +21,7 @@ type Files struct {
 	Memory memory.Limit
 	// SparesCache reports whether busy segments should be written past the page cache. It must not
 	// block, and may be nil. DirectMin is the least size of such a write, in bytes: a quiet
-	// partition never gathers that much, and keeps its pages. Both must be set before the first use.
+	// partition never gathers that much, and keeps its pages. Set both before the first use.
 	SparesCache func() bool
 	DirectMin   int64
 

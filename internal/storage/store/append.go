@@ -226,9 +226,12 @@ func (p *Partition) submitAppend(op *operation, batches []byte, by appender, ran
 	if lazy && by.leads() {
 		lazy = !at.InMemory && p.noteUnlogged(at.Generation, record.Batch(batches).LeaderEpoch())
 	}
-	p.head = op.encode(p.head[:0])
+	if p.head == nil {
+		p.head = new([]byte)
+	}
+	*p.head = op.encode((*p.head)[:0])
 	e := wal.Entry{
-		Head: p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by.holds(),
+		Head: *p.head, Body: batches, Stream: &p.stream, End: int64(op.end), Lazy: lazy, AwaitCommit: by.holds(),
 	}
 	if by.leads() && rank == space.Producers { // validation has checked the batches' own CRCs, from which this one is derived
 		e.BodyCRC = at.CRC

@@ -28,7 +28,7 @@ type Partition struct {
 	bypass atomic.Pointer[bypass] // nil until the topic has sync=background
 
 	appending appendLock        // orders appends; held during the write
-	head      []byte            // guarded by appending: buffer for a WAL record's fields before the batches
+	head      *[]byte           // guarded by appending: buffer for a WAL record's first fields; nil while idle
 	fence     kafka.LeaderEpoch // guarded by appending: a leader's appends of older epochs are rejected
 	uncut     kafka.LeaderEpoch // guarded by appending: no batch of this epoch or a later one was truncated
 	unlogged  *unloggedSlot     // guarded by appending: its slot in the file "unlogged"; nil until sync=interval needs one

@@ -84,8 +84,9 @@ proto: ## regenerate internal/cluster/metadata/*.pb.go (needs protoc)
 	$(GO) generate ./internal/cluster/metadata
 
 docs: ## regenerate generated pages in docs/, the OpenAPI document and THIRD_PARTY_NOTICES
-	$(GO) test -tags synctests ./internal/node/http/nodes ./internal/node/observe/metrics ./internal/node/observe/health \
-		-run 'TestOpenAPI|TestRouteTable|TestMetricsPage|TestProblemTable' -update
+	$(GO) test -tags synctests ./internal/node/http/nodes ./internal/node/observe/metrics \
+		-run 'TestOpenAPI|TestRouteTable|TestMetricsPage' -update
+	$(GO) test -tags synctests ./internal/node/observe/health -run TestProblemTable -update # the same page as the routes
 	$(GO) test -tags synctests ./internal/cli -run TestGeneratedDocs -update
 	$(GO) test ./internal/base/compat -run TestPage -update
 	$(GO) test -tags synctests ./internal/testing/lifecycle -run TestPage -update

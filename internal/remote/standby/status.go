@@ -55,6 +55,8 @@ type NodeStatus struct {
 	Skipped []restore.Objects `json:"skipped,omitempty"`
 	// Current is true if this node lacks at most the followed cluster's last minute.
 	Current bool `json:"current,omitempty"`
+	// Unerased says why a promotion has to wait for an erasure on this node; see erased.go.
+	Unerased string `json:"unerased,omitempty"`
 
 	// These stay on their node.
 	rule  searchRule
@@ -185,11 +187,13 @@ func (s *Service) serveStatus(ctx context.Context, _ peer.Identity, request []by
 		cut, _ := s.currentCut()
 		return json.Marshal(withoutClients(cut))
 	}
+	if string(request) == askNode {
+		n := s.Local()
+		n.Unerased = s.unerased() // afterwards, so that it covers the logs that n calls complete
+		return json.Marshal(&n)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if string(request) == askNode {
-		return json.Marshal(&s.mu.node)
-	}
 	var failing []string
 	for _, what := range slices.Sorted(maps.Keys(s.mu.failed)) {
 		failing = append(failing, fmt.Sprintf("node %d cannot copy the %s: %s", s.o.NodeID, what, s.mu.failed[what]))

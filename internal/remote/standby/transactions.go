@@ -42,10 +42,6 @@ func (r *reader) complete(ctx context.Context, objects []format.PackObject, all 
 		if !r.mayComplete(p) {
 			continue
 		}
-		if why := p.Unerased(); why != "" { // clients must not get what the other cluster has erased
-			p.waits = why
-			continue
-		}
 		if p.behind() && r.decided.states {
 			r.partial[p.Topic()] = true
 		}

@@ -4,21 +4,25 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 	"chronik/internal/remote/tier"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -87,7 +91,7 @@ func TestErasureFromBackup(t *testing.T) {
 		id := c.erase("orders", gone...)
 		c.must(c.Uploads.Saved(c.ctx))
 		early := c.remains()
-		time.Sleep(10 * time.Minute)
+		time.Sleep(5 * time.Minute)
 		c.wantWaiting(id, "packs of the backup")
 		c.awaitErased(id, 80*time.Minute, gone...)
 		c.must(c.Uploads.Saved(c.ctx)) // otherwise the restored cluster would check it again
@@ -147,7 +151,8 @@ func TestErasureKeepsUndoOfFork(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		c.wantWaiting(id, "while its deleted records can be restored")
 		c.undo("fork", "undone", time.Time{})
-		c.wantCustomers("undone", 0, 15, c.stillServed("undone", 7)...)
+		time.Sleep(time.Minute) // it serves the record until it has copied the objects
+		c.wantCustomers("undone", 0, 15, 7)
 		c.purge("undone")
 		c.awaitErased(id, 20*time.Minute)
 		c.wantCustomers("fork", 3, 15, 7)
@@ -155,12 +160,21 @@ func TestErasureKeepsUndoOfFork(t *testing.T) {
 	})
 }
 
-// stillServed returns the offsets that a topic no longer serves. An erased record is served until
-// its copy is rewritten.
-func (c *copying) stillServed(topic string, offsets ...int) (gone []int) {
-	records := read(c.ctx, c.t, c.Node, topic)
-	return slices.DeleteFunc(offsets, func(offset int) bool {
-		return slices.ContainsFunc(records, func(r *kgo.Record) bool { return r.Offset == int64(offset) })
+// A fork from after the replacement does not use the old object, but keeps it alive all the same.
+func TestErasureFromLateFork(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, "backup.keep.ms=3600000")
+		c.fiveObjects("orders", inTier, offDisk)
+		c.Change(t, "POST /v1/topics", `{"name": "early", "fork_of": "orders"}`)
+		c.deleteBefore("early", 3) // so it cannot copy the objects
+		id := c.erase("orders", 7)
+		time.Sleep(2 * time.Minute)
+		c.wantCustomers("orders", 0, 15, 7)
+		c.Change(t, "POST /v1/topics", `{"name": "late", "fork_of": "orders"}`)
+		c.purge("early")
+		c.awaitErased(id, 15*time.Minute, 7)
+		c.wantCustomers("late", 0, 15, 7)
+		c.wantVerified()
 	})
 }
 
@@ -193,7 +207,7 @@ func TestErasureWaitsForUndo(t *testing.T) {
 // The backup of a compacted topic has a value that the log has lost, so that no search finds it.
 func TestErasureWaitsForStaleCopy(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
-		c := newErasing(t, "backup.enable=true", withoutUndo)
+		c, b := newStalling(t, "backup.enable=true", withoutUndo)
 		c.fiveObjects("orders")
 		c.create("state", "min.compaction.lag.ms=86400000", "min.cleanable.dirty.ratio=0.01")
 		nodetest.MustProduce(t, c.client, &kgo.Record{Topic: "state", Key: []byte("k"), Value: []byte(customer(100))},
@@ -205,9 +219,33 @@ func TestErasureWaitsForStaleCopy(t *testing.T) {
 		c.alter("state", "min.compaction.lag.ms", "0")
 		time.Sleep(time.Minute)
 		id := c.eraseSearched([]kafka.TopicID{c.Image().Topic("state").ID}, "orders", 1)
+		named := c.erase("state", 2)
 		time.Sleep(10 * time.Minute)
 		c.wantWaiting(id, "chronik tier flush state")
-		c.awaitErased(id, 30*time.Minute, 1, 100)
+		c.wantWaiting(named, "chronik tier flush state")
+		b.keeps.Store(true)
+		c.flushTopic("state")
+		time.Sleep(2 * time.Minute)
+		c.wantWaiting(id, "the backup of state/0")
+		b.keeps.Store(false)
+		c.awaitErased(id, 10*time.Minute, 1, 100)
+	})
+}
+
+// Deleted records leave the metadata before their objects leave the bucket.
+func TestErasureWaitsForDeletedObjects(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c, b := newStalling(t, withoutUndo)
+		c.fiveObjects("old", inTier)
+		c.create("orders")
+		c.customers("orders", 100, 101)
+		b.keeps.Store(true)
+		c.deleteBefore("old", 3)
+		id := c.eraseSearched([]kafka.TopicID{c.Image().Topic("old").ID}, "orders", 0)
+		time.Sleep(3 * time.Minute)
+		c.wantWaiting(id, "the objects with deleted records of old/0")
+		b.keeps.Store(false)
+		c.awaitErased(id, 10*time.Minute, 0)
 	})
 }
 
@@ -215,6 +253,14 @@ func TestErasureWaitsForStaleCopy(t *testing.T) {
 type stalling struct {
 	*buckettest.Mem
 	delay atomic.Int64
+	keeps atomic.Bool // deletions of segments fail
+}
+
+func (b *stalling) Delete(ctx context.Context, keys ...string) error {
+	if b.keeps.Load() && slices.ContainsFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".segment") }) {
+		return bucket.ErrUnavailable
+	}
+	return b.Mem.Delete(ctx, keys...)
 }
 
 func (b *stalling) Create(ctx context.Context, key string, content io.Reader, size int64) error {
@@ -229,9 +275,9 @@ func (b *stalling) Create(ctx context.Context, key string, content io.Reader, si
 	return bucket.Write(ctx, b.Mem, key, all)
 }
 
-func newStalling(t *testing.T) (*copying, *stalling) {
+func newStalling(t *testing.T, set ...string) (*copying, *stalling) {
 	b := &stalling{Mem: buckettest.NewMem(clock.System{}, 0)}
-	keys := slices.Concat(copyingKeys, slowly, []string{"http.admin.tokens=" + nodetest.TokenFile(t)})
+	keys := slices.Concat(copyingKeys, slowly, []string{"http.admin.tokens=" + nodetest.TokenFile(t)}, set)
 	n := nodetest.NewNode(t, nodetest.Load(t, nodetest.Dir(t), keys...), nodetest.Disk(t))
 	n.Deps.Bucket = b
 	return copyingOn(t, b.Mem, n), b
@@ -317,5 +363,37 @@ func TestPromotionAppliesErasures(t *testing.T) {
 		standby.wantCustomers("orders", 0, 15, 4)
 		standby.flushTopic("orders")
 		standby.awaitErased(id, 0, 4)
+	})
+}
+
+// A follower serves clients too, or soon leads.
+func TestPromotionAppliesErasuresOnFollowers(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, "backup.enable=true")
+		c.fiveObjects("orders")
+		standby := nodetest.StoppedCluster(t, 3, append([]string{"bucket=file:///bucket"}, slowly...)...)
+		var disks [3]*vfstest.Fault
+		standby.Bucket, standby.Prepare = c.bucket, func(n *nodetest.Node) {
+			disks[n.Config.NodeID-1] = vfstest.NewFault(n.Deps.FS, clock.System{})
+			n.Deps.FS = disks[n.Config.NodeID-1]
+		}
+		standby.StartAll()
+		first, adm := standby.Nodes[0], kadm.NewClient(standby.Client())
+		c.must(alterCluster(c.ctx, adm, metadata.FollowsKey, c.Image().BucketDirectory()))
+		time.Sleep(20 * time.Second)
+		standby.AwaitFullISR("orders")
+		follower := first.Image().Topic("orders").Partitions.At(0).Leader % 3 // an index
+		// A delay would count as a hanging disk, whose replicas are not in sync.
+		disks[follower].Add(vfstest.Rule{Path: ".cleaned", Op: vfstest.OpCreate, Err: fs.ErrPermission, Times: 3})
+		c.erase("orders", 4)
+		c.must(c.Uploads.Saved(c.ctx))
+		c.Stop(t)
+		c.must(alterCluster(c.ctx, adm, metadata.PromoteKey, first.Image().Follows()))
+		testkit.Eventually(t, "the promotion", func() bool { return first.Image().Follows() == "" })
+		for _, n := range standby.Nodes {
+			if why := n.Partition(t, "orders").Unerased(); why != "" || !n.Image().HasErased() {
+				t.Errorf("node %d has not applied the list: %q", n.ID, why)
+			}
+		}
 	})
 }

@@ -343,7 +343,7 @@ func (r *pass) replace(ctx context.Context, tier metadata.Tier, w *rewrite) erro
 	}
 	r.checked, r.head = true, format.Object{}
 	r.stale = staleness{}
-	r.erased, r.current = w.asked, w.began
+	r.erased, r.fresh = w.asked, w.began
 	r.retire(tier)
 	return r.removeAll(ctx, old, objects...)
 }

@@ -50,7 +50,7 @@ func (r *pass) planErasure(ctx context.Context, tier metadata.Tier, w *rewrite) 
 		return nil, err
 	}
 	if r.stale.since.IsZero() {
-		r.current = r.began
+		r.fresh = r.began
 	}
 	if r.stale.since.IsZero() || r.m.now().Before(r.stale.due) && !r.erasing {
 		r.erased = r.asked

@@ -39,6 +39,9 @@ func (s *surveyor) checkKept(ctx context.Context) (string, error) {
 			if keeps, err := s.keepsEarlier(ctx, id, *p.Tier); keeps || err != nil {
 				return s.whyKept(id), err
 			}
+			if waiting, err := s.checkReleased(ctx, id, *p.Tier); waiting != "" || err != nil {
+				return waiting, err
+			}
 			if err := s.noteDeletedHead(ctx, topic, id, *p.Tier); err != nil {
 				return "", err
 			}
@@ -84,6 +87,28 @@ func (s *surveyor) keepsEarlier(ctx context.Context, id kafka.TopicPartition, ti
 		}
 	}
 	return true, err
+}
+
+// checkReleased waits for the objects that no undo needs any more. They leave the metadata first,
+// and the bucket only after the next backup.
+func (s *surveyor) checkReleased(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier) (string, error) {
+	floor := tier.RestorableStart()
+	if floor == 0 || s.img.Partition(id) == nil { // checkDropped answers for a deleted topic
+		return "", nil
+	}
+	for o, err := range s.m.o.Bucket.List(ctx, format.PartitionPrefix(s.img.BucketDirectory(), id), "") {
+		name, ok := format.ParseKey(o.Key)
+		switch {
+		case err != nil:
+			return "", err
+		case !ok || name.Manifest:
+		case name.Start >= floor: // the keys ascend by offset
+			return "", nil
+		case name.End <= floor && !shared(s.img.SharesOf(id), name):
+			return fmt.Sprintf("the objects with deleted records of %s are not deleted yet", nameOf(s.img, id)), nil
+		}
+	}
+	return "", nil
 }
 
 // noteDeletedHead names a tiered topic whose first object has deleted records. No client and no

@@ -44,7 +44,7 @@ func (m *Manager) checkLed(img *metadata.Image, e *metadata.Erasure) string {
 			}
 		}
 	}
-	for _, topicID := range e.Searched {
+	for _, topicID := range slices.Concat(e.Searched, m.compactedOf(img, e)) {
 		topic := img.TopicByID(topicID)
 		if topic == nil {
 			continue
@@ -61,6 +61,20 @@ func (m *Manager) checkLed(img *metadata.Image, e *metadata.Erasure) string {
 		}
 	}
 	return ""
+}
+
+// compactedOf returns the compacted topics from which an erasure takes records. Suppose that it
+// takes a tombstone by its position. A stale copy would lose that, and keep the deleted value.
+func (m *Manager) compactedOf(img *metadata.Image, e *metadata.Erasure) (ids []kafka.TopicID) {
+	for _, t := range e.Topics {
+		if topic := img.TopicByID(t.ID); topic != nil {
+			c, _ := m.o.Config.Load().ResolveTopic(topic.Config) // unknown keys were logged elsewhere
+			if c.CleanupPolicy.Compact {
+				ids = append(ids, t.ID)
+			}
+		}
+	}
+	return ids
 }
 
 func samePartitions(a, b []metadata.ErasedPartition) bool {

@@ -184,9 +184,54 @@ func (r *pass) findErased(
 			}
 			c.keys[o.Key] = true
 		}
+		if keeps, err := r.keepsReplaced(ctx, e, c); keeps || err != nil {
+			return objects[:1], err
+		}
 		c.manifest = tier.Manifest
 	}
 	return nil, nil
+}
+
+// keepsReplaced reports whether a fork keeps an object with erased records alive that it does not
+// use. A share protects all objects of a range, so also one that its source had replaced, but not
+// deleted yet, when the fork was made. Only the end of the share lets that object go.
+func (r *pass) keepsReplaced(ctx context.Context, e *metadata.Erasure, c *checked) (bool, error) {
+	img := r.m.o.Metadata.Image()
+	topic := img.TopicByID(r.id.Topic)
+	if topic == nil || !r.borrows(topic, img.TierOf(r.id)) {
+		return false, nil
+	}
+	for _, s := range topic.Shares {
+		source := kafka.TopicPartition{Topic: s.Topic, Partition: r.id.Partition}
+		offsets := e.Offsets(source)
+		if offsets.Empty() {
+			continue
+		}
+		for o, err := range r.m.o.Bucket.List(ctx, format.PartitionPrefix(r.directory(), source), "") {
+			if err != nil {
+				return false, err
+			}
+			name, ok := format.ParseKey(o.Key)
+			if !ok || name.Manifest || c.keys[o.Key] || !protects(img, topic, name) {
+				continue
+			}
+			holds, err := r.m.holds(ctx, o.Key, o.Size, offsets)
+			if holds || err != nil && !errors.Is(err, bucket.ErrNotFound) {
+				return holds, err
+			}
+		}
+	}
+	return false, nil
+}
+
+// protects reports whether a fork keeps an object of another topic from being deleted.
+func protects(img *metadata.Image, fork *metadata.Topic, name format.Name) bool {
+	p := fork.Partitions.At(name.Partition.Partition)
+	if p == nil || p.Tier == nil || p.Tier.Generation > 0 {
+		return false
+	}
+	inFork := p.Tier.RestorableStart() < name.End && name.Start < fork.SharedEnd(p.Index)
+	return inFork && shared(img.SharesOf(name.Partition), name)
 }
 
 // withShared adds the objects that a fork shares with other topics.

@@ -325,8 +325,10 @@ func (s *surveyor) whyHeld(name format.Name) string {
 	if d := s.img.Dropped(id.Topic); d.Restorable != nil {
 		return s.whyRestorable(d)
 	}
-	if forks := s.img.ForksOf(id.Topic); shared(s.img.SharesOf(id), name) && len(forks) > 0 {
-		return s.whySharing(forks[0])
+	for _, fork := range s.img.ForksOf(id.Topic) {
+		if protects(s.img, fork, name) {
+			return s.whySharing(fork)
+		}
 	}
 	if s.img.TierOf(id).Keeps(name.Start, name.End) {
 		return s.whyKept(id)

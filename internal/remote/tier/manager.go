@@ -184,7 +184,7 @@ type task struct {
 	audited  atomic.Int64               // the offset at which the next Audit continues
 	search   atomic.Pointer[lossSearch] // the one that a flush waits for; or nil
 	unerased atomic.Pointer[error]      // why replaceErased has failed; or nil
-	// current is an offset of the metadata at which the log's copy had no removed records.
+	// current is progress.fresh, once the objects of earlier copies are deleted.
 	current atomic.Int64
 
 	retryAt  time.Time
@@ -204,6 +204,8 @@ type progress struct {
 	moved     movement  // anybody may read it
 	reuploads reuploads
 	replacing replacing
+	// fresh is an offset of the metadata at which the log's copy had no removed records.
+	fresh metadata.Offset
 	// epochsRead is true if the manifests have no more leader epochs than the tier (epochs.go).
 	epochsRead bool
 	// head caches the first unexpired object. Its MaxTimestamp is the result of pass.lastTime.

@@ -33,8 +33,7 @@ type pass struct {
 	erasing bool  // a flush waits for the rewrite of a stale copy
 	erased  int64 // the requests up to this number are fulfilled
 
-	began   metadata.Offset // of the metadata at the start of the pass
-	current metadata.Offset // for task.current
+	began metadata.Offset // of the metadata at the start of the pass
 }
 
 // errNotLeader ends a pass when this node has lost the leadership.
@@ -103,8 +102,10 @@ func (r *pass) run(ctx context.Context, t *task, end kafka.Offset) (more bool, e
 		r.erased = r.asked
 	}
 	t.erasuresDone.Store(max(t.erasuresDone.Load(), r.erased))
-	t.current.Store(max(t.current.Load(), int64(r.current)))
 	dropped := r.dropRetired(ctx)
+	if len(r.retired) == 0 || r.retired[0].until.After(m.now()) { // otherwise a stale copy may await its deletion
+		t.current.Store(max(t.current.Load(), int64(r.fresh)))
+	}
 	if err = errors.Join(err, failed); err != nil {
 		return more, err
 	}

@@ -96,13 +96,25 @@ func (c *coordinator) finishErasures(ctx context.Context, all []*metadata.Erasur
 			err = errLatestBehind
 		}
 		if err == nil {
-			err = c.s.annotate(ctx, e, tableDoneKey+c.topic.Hex())
+			err = c.s.annotate(ctx, e, tableDoneKey+c.topic.Hex(), c.uncheckedCopies()...)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// uncheckedCopies returns a receipt's notes on the table.
+func (c *coordinator) uncheckedCopies() (notes []string) {
+	if c.table.Version > 0 && !c.s.o.Metadata.Image().Tiers() { // otherwise the place "bucket" says so
+		notes = append(notes, "chronik cannot check object versions, or copies of the bucket")
+	}
+	if c.table.Meta.KeepsFiles() {
+		notes = append(notes, fmt.Sprintf("the files that a rollback has kept in %s/data were not searched",
+			c.table.Meta.Location))
+	}
+	return notes
 }
 
 // annotate sets a key in an erasure's state, unless this node may have listed the wrong bucket.

@@ -26,7 +26,7 @@ import (
 //     so ends all earlier snapshots. The last commit names the erasure in erasedProperty. Leaders
 //     leave the records out of new files.
 //  2. After eraseSettle, queries on the old snapshots have ended, and no older write is left. It
-//     then deletes all files that the table does not name.
+//     then deletes the files that the table does not name.
 //  3. It waits until the table of latest rows has followed, and tells the receipt.
 //
 // Only the result of the first step is stored. A new coordinator repeats the others.
@@ -36,6 +36,8 @@ type erasing struct {
 	batch []*metadata.Erasure // those in the first step
 	clean map[string]bool     // the paths of the data files without their rows
 	swept map[string]bool     // the marks of those that are past the second step
+	// spared has the paths of kept files (see keptHas), each with the last erasure that it lacks.
+	spared map[string]metadata.ErasureID
 
 	next     time.Time          // when the next step is due
 	known    metadata.ErasureID // the newest erasure at the last step
@@ -175,11 +177,9 @@ func (c *coordinator) eraseRows(ctx context.Context) error {
 	return errors.Join(err, c.commitErased(ctx, replaced, change))
 }
 
-// eraseFrom adds a file to replaced if it has any of the rows.
-func (c *coordinator) eraseFrom(ctx context.Context, f iceberg.DataFile, rows rowSet,
-	replaced map[string][]iceberg.DataFile) error {
-	found := false
-	err := c.s.withFile(ctx, c.table, f.Path, func(content []byte) error {
+// fileHas reports whether a data file has any of the rows.
+func (c *coordinator) fileHas(ctx context.Context, path string, rows rowSet) (found bool, err error) {
+	err = c.s.withFile(ctx, c.table, path, func(content []byte) error {
 		o, err := datafile.NewReader(c.s.o.Codecs).Open(bytes.NewReader(content), int64(len(content)))
 		for group := 0; err == nil && group < o.Groups() && !found; group++ {
 			err = o.Keys(group, func(row *datafile.Keyed) error {
@@ -189,6 +189,13 @@ func (c *coordinator) eraseFrom(ctx context.Context, f iceberg.DataFile, rows ro
 		}
 		return err
 	})
+	return found, err
+}
+
+// eraseFrom adds a file to replaced if it has any of the rows.
+func (c *coordinator) eraseFrom(ctx context.Context, f iceberg.DataFile, rows rowSet,
+	replaced map[string][]iceberg.DataFile) error {
+	found, err := c.fileHas(ctx, f.Path, rows)
 	if err != nil || !found {
 		c.erasing.clean[f.Path] = err == nil
 		return err
@@ -244,7 +251,7 @@ func (c *coordinator) deleteErased(ctx context.Context, settled []*metadata.Eras
 		return nil
 	}
 	c.rewriting.abandon() // its files are not named yet
-	t, err := c.table.DeleteUnnamed(ctx, c.commitTime())
+	t, err := c.table.DeleteUnnamed(ctx, c.commitTime(), c.keptHas(ctx, settled))
 	if t == nil || c.use(ctx, t) != nil {
 		c.table, c.strayed = nil, errors.Is(err, iceberg.ErrOutside)
 		return cmp.Or(err, iceberg.ErrLost)
@@ -252,11 +259,37 @@ func (c *coordinator) deleteErased(ctx context.Context, settled []*metadata.Eras
 	if err != nil {
 		return err
 	}
-	w.swept = map[string]bool{}
+	w.swept, w.spared = map[string]bool{}, nil
 	for _, e := range settled {
 		w.swept[markOf(e)] = true
 	}
 	return nil
+}
+
+// keptHas returns a test for whether a file that a rollback has kept has rows at the erased
+// offsets. The others stay, because they may have the only copy of their records.
+func (c *coordinator) keptHas(ctx context.Context, settled []*metadata.Erasure) func(path string) (bool, error) {
+	w, rows, last := &c.erasing, rowSet{}, settled[len(settled)-1].ID
+	for _, e := range settled {
+		for _, p := range e.Partitions {
+			if p.Partition.Topic == c.topic {
+				rows[p.Partition.Partition] = rows[p.Partition.Partition].With(p.Offsets.List())
+			}
+		}
+	}
+	if w.spared == nil {
+		w.spared = map[string]metadata.ErasureID{}
+	}
+	return func(path string) (bool, error) {
+		if w.spared[path] == last { // an earlier attempt has run out of time
+			return false, nil
+		}
+		found, err := c.fileHas(ctx, path, rows)
+		if !found && err == nil {
+			w.spared[path] = last
+		}
+		return found, err
+	}
 }
 
 // rowSet has offsets of rows, by partition. The epochs of its ranges mean nothing.

@@ -335,6 +335,43 @@ func TestErasureWithoutRowsKeepsSnapshots(t *testing.T) {
 	})
 }
 
+// A rollback in a copied bucket keeps data files that may have the only copy of their records.
+func TestErasureSparesKeptFiles(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		h := newErasures(t, 1)
+		ctx := t.Context()
+		for range 2 {
+			h.add(0, 2)
+			time.Sleep(time.Minute)
+		}
+		table := h.table()
+		for i, text := range []string{"<1>", "<3>"} {
+			key := h.holding(text)[0]
+			content, err := bucket.ReadAll(ctx, h.bucket, key, 1<<20)
+			if err == nil {
+				err = bucket.Write(ctx, h.bucket, fmt.Sprintf("%s/kept-%d.parquet", path.Dir(key), i), content)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		kept := map[string]string{"chronik.data-kept-until": fmt.Sprint(time.Now().UnixMilli())}
+		if _, err := table.Amend(ctx, kept, time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		id := h.erase(0, 0)
+		h.pass(12 * time.Minute)
+		h.wantGone(id)
+		if held := strings.Join(h.holding("<3>"), " "); !strings.Contains(held, "/kept-1.parquet") {
+			t.Errorf("the other records are only in %s", held)
+		}
+		notes := strings.Join(h.meta.Image().Erasure(id).Notes, "\n")
+		if !strings.Contains(notes, "that a rollback has kept") || !strings.Contains(notes, "object versions") {
+			t.Errorf("the notes are %q", notes)
+		}
+	})
+}
+
 func TestErasureWaitsForTableOfDeletedTopic(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		h := newErasures(t, 1)
@@ -384,30 +421,60 @@ func TestScanRows(t *testing.T) {
 	})
 }
 
+func TestScanRowsWithSchema(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const text = `{"type": "record", "name": "R", "fields": [
+			{"name": "user", "type": ["null", {"type": "record", "name": "U", "fields": [{"name": "id", "type": "string"}]}]},
+			{"name": "tags", "type": {"type": "map", "values": {"type": "array", "items": "long"}}},
+			{"name": "price", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}}]}`
+		c := newCluster(t, buckettest.NewMem(clock.System{}, 1), 1, map[string]string{"chronik.table.value": "registry"})
+		c.schemas = &schemas{texts: map[uint32]string{1: text}}
+		for _, value := range []string{
+			"\x02\x06c42" + "\x04\x02a\x04\x02\x04\x00\x02b\x00\x00" + "\x04\x04\xd2",
+			"\x00" + "\x00" + "\x02\xfb",
+		} {
+			c.produce(0, record.Record{Timestamp: 1, Value: []byte("\x00\x00\x00\x00\x01" + value)})
+		}
+		n := c.start(1)
+		time.Sleep(time.Minute)
+		var got []string
+		_, err := n.ScanRows(t.Context(), c.meta.Image().Topic("orders"), func(r *Row) error {
+			got = append(got, string(r.Value))
+			return nil
+		})
+		want := []string{`{"user":{"id":"c42"},"tags":{"a":[1,2],"b":[]},"price":12.34}`, `{"tags":{},"price":-0.05}`}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("the rows are %q, %v", got, err)
+		}
+	})
+}
+
 // The removal of lost rows leaves an entry with the bounds of their file, in a manifest whose other
 // files an erasure has no reason to touch.
 func TestErasureOfBoundsOfDeletedFile(t *testing.T) {
-	ctx, b := t.Context(), buckettest.NewMem(clock.System{}, 1)
-	file := func(name, bound string) []iceberg.DataFile {
-		return []iceberg.DataFile{{Path: iceberg.Location(b, "t/data/"+name), Format: "PARQUET", Records: 1,
-			LowerBounds: []iceberg.KeyedBytes{{ID: 1, Value: []byte(bound)}}}}
-	}
-	h := &erasures{history: &history{cluster: &cluster{t: t}, bucket: b}}
-	table, err := iceberg.Create(b, "t").Append(ctx, file("old", "<1>"), iceberg.Change{})
-	var m *iceberg.Merge
-	if err == nil {
-		m, err = table.Containing(ctx, func(*iceberg.DataFile) bool { return true })
-	}
-	if err == nil {
-		table, err = table.Overwrite(ctx, m, file("new", "<2>"), iceberg.Change{Tag: "lost"})
-	}
-	if err == nil {
-		table, err = table.Erase(ctx, nil, iceberg.Change{})
-	}
-	if err == nil {
-		_, err = table.DeleteUnnamed(ctx, time.Now())
-	}
-	if err != nil || h.holding("<1>") != nil || h.holding("<2>") == nil {
-		t.Errorf("%v; the bound is in %v", err, h.holding("<1>"))
-	}
+	bubble(t, func(t *testing.T) {
+		ctx, b := t.Context(), buckettest.NewMem(clock.System{}, 1)
+		file := func(name, bound string) []iceberg.DataFile {
+			return []iceberg.DataFile{{Path: iceberg.Location(b, "t/data/"+name), Format: "PARQUET", Records: 1,
+				LowerBounds: []iceberg.KeyedBytes{{ID: 1, Value: []byte(bound)}}}}
+		}
+		h := &erasures{history: &history{cluster: &cluster{t: t}, bucket: b}}
+		table, err := iceberg.Create(b, "t").Append(ctx, file("old", "<1>"), iceberg.Change{})
+		var m *iceberg.Merge
+		if err == nil {
+			m, err = table.Containing(ctx, func(*iceberg.DataFile) bool { return true })
+		}
+		if err == nil {
+			table, err = table.Overwrite(ctx, m, file("new", "<2>"), iceberg.Change{Tag: "lost"})
+		}
+		if err == nil {
+			table, err = table.Erase(ctx, nil, iceberg.Change{})
+		}
+		if err == nil {
+			_, err = table.DeleteUnnamed(ctx, time.Now(), nil)
+		}
+		if err != nil || h.holding("<1>") != nil || h.holding("<2>") == nil {
+			t.Errorf("%v; the bound is in %v", err, h.holding("<1>"))
+		}
+	})
 }

@@ -56,25 +56,41 @@ func (m *Metadata) Tagged() bool {
 	return false
 }
 
+// KeepsFiles reports whether Relocate has kept data files that no snapshot names.
+func (m *Metadata) KeepsFiles() bool { return m.Properties[keptProperty] != "" }
+
 // DeleteUnnamed deletes the data files and manifests that no snapshot names, however new they are.
+// Of the files that Relocate has kept, it deletes only those for whose path goes returns true.
 // The caller must have no files for a later commit. It returns the version that it has committed,
-// or nil with the errors of Append.
+// or nil with the errors of Append and goes.
 //
 // That commit is the proof. It comes after the listing, so another writer's files in the listing
 // were meant for a version that exists by now, and that writer has to start over.
-func (t *Table) DeleteUnnamed(ctx context.Context, now time.Time) (*Table, error) {
-	var keys []string
+func (t *Table) DeleteUnnamed(ctx context.Context, now time.Time,
+	goes func(path string) (bool, error)) (*Table, error) {
+	var keys, kept []string
 	for o, err := range t.bucket.List(ctx, t.dir+"/", "") {
 		if err != nil {
 			return nil, err
 		}
-		if t.sweepable(o.Key) && versionOf(t.dir, o.Key) == 0 {
+		switch {
+		case !t.sweepable(o.Key) || versionOf(t.dir, o.Key) > 0:
+		case t.keeps(o):
+			kept = append(kept, o.Key)
+		default:
 			keys = append(keys, o.Key)
 		}
 	}
 	needed, err := t.needed(ctx)
 	if err != nil {
 		return nil, err
+	}
+	for _, key := range slices.DeleteFunc(kept, func(key string) bool { return needed[key] }) {
+		if gone, err := goes(Location(t.bucket, key)); err != nil {
+			return nil, err
+		} else if gone {
+			keys = append(keys, key)
+		}
 	}
 	next, err := t.Amend(ctx, nil, now)
 	if err != nil {

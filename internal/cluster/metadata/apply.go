@@ -165,6 +165,9 @@ func (f *fold) topicCreated(meta EventMeta, m *pb.TopicCreated) {
 		InheritedPolicy: m.GetInheritedPolicy(),
 	}
 	topic.Deduplicated = config.NamesDedupHeader(topic.Config)
+	if source := f.img.TopicOrRestorable(topic.ForkOf); source != nil && source.Deduplicated {
+		topic.Deduplicated = true // it begins with the source's batches
+	}
 	topic.markSchemas()
 	if f.img.Topic(topic.Name) != nil || f.img.TopicByID(topic.ID) != nil {
 		return

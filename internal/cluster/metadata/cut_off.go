@@ -165,6 +165,7 @@ func (img *Image) WithCutOff(id kafka.TopicID, c CutOff) DroppedTier {
 	return DroppedTier{Topic: id, Name: source.Name, CutOff: true, Restorable: &Topic{
 		Name: source.Name, ID: id, Config: source.Config, Partitions: PartitionsOf(partitions...),
 		ForkOf: source.ID, Shares: source.joinShares(old.Shares, source.InheritedShares(ends)),
+		Deduplicated: source.Deduplicated,
 	}}
 }
 

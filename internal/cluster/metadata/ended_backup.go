@@ -42,7 +42,7 @@ func (img *Image) endedBackup(t *Topic) DroppedTier {
 	share := Share{Topic: t.ID, Ends: make([]kafka.Offset, len(partitions))} // lists it among the topic's forks
 	return DroppedTier{Topic: id, Name: t.Name, CutOff: true, Restorable: &Topic{
 		Name: t.Name, ID: id, Config: t.Config, Partitions: PartitionsOf(partitions...),
-		ForkOf: t.ID, Shares: []Share{share},
+		ForkOf: t.ID, Shares: []Share{share}, Deduplicated: t.Deduplicated,
 	}}
 }
 

@@ -29,9 +29,9 @@ type Topic struct {
 	// InheritedPolicy says that nobody has chosen the topic's PolicyKey: an auto-creation took it
 	// from the deleted topic of that name. Setting the key, even to the same value, ends that.
 	InheritedPolicy bool
-	// Deduplicated means that Config has or has had chronik.dedup.header. The setting's traces
-	// outlast it: batches that lack records, and producers whose sequence numbers are ahead of the
-	// logs.
+	// Deduplicated means that the topic, or the source of a fork, has had chronik.dedup.header. The
+	// setting's traces outlast it: batches that lack records, and producers whose sequence numbers
+	// are ahead of the logs.
 	Deduplicated bool
 }
 

@@ -254,7 +254,7 @@ func (c *comparison) chunk(own rangeCopy) error {
 		case c.excuses(&own, &theirs):
 			c.skip(r, own.from, own.to)
 			c.skipped = append(c.skipped, id)
-		case own.gaps && theirs.gaps && (c.fed && !c.p.Config().HasShortenedBatches() || c.compactedBelow > 0):
+		case c.looksCompacted(&own, own.to) && c.looksCompacted(&theirs, own.to) && (c.fed || c.compactedBelow > 0):
 			r.Unchecked = fmt.Sprintf("offsets %d to %d were compacted; only their checksums are verified", own.from, own.to-1)
 		default:
 			differ = append(differ, theirs)

@@ -86,3 +86,19 @@ func (p *Partition) answerCompacted() ([]byte, error) {
 	}
 	return binary.LittleEndian.AppendUint64(nil, uint64(l.EverCompactedBelow())), nil
 }
+
+// looksCompacted reports whether a copy of a range lacks records that compaction may have removed.
+// Deduplication shortens batches too, but leaves no offsets between them.
+func (c *comparison) looksCompacted(r *rangeCopy, end kafka.Offset) bool {
+	if !c.p.Config().HasShortenedBatches() || len(r.batches) == 0 {
+		return r.gaps
+	}
+	next := r.batches[0].Base // the range may begin within an earlier batch
+	for _, f := range r.batches {
+		if f.Base > next {
+			return true
+		}
+		next = f.Next
+	}
+	return next < end
+}

@@ -104,6 +104,37 @@ func TestCompactionOutlastsThePolicy(t *testing.T) {
 	}
 }
 
+// A batch that deduplication has shortened excuses no loss, even in a topic that was once
+// compacted.
+func TestShortenedBatchExcusesNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := updates(0, 200)
+		c := newCompared(t, compactedTopic(), all, all, all)
+		c.raise(compat.Floor)
+		c.runCleaner(0)
+		topic := smallSegments()
+		topic.Dedup.Used = true
+		c.configure(topic)
+		b := record.NewBuilder()
+		b.BaseOffset, b.LeaderEpoch = 200, 9
+		for range 3 {
+			b.Add(1000, []byte("k"), []byte("v"))
+		}
+		shortened, err := codecs.Shorten(b.Build(), 0, func(i int32) bool { return i == 1 })
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i, next := range []kafka.Offset{203, 203, 204} {
+			batches := slices.Concat(shortened, slices.Concat(updates(next, 220)...))
+			c.extend(i, &log.CompactedRange{From: 200, Next: 220, Batches: batches})
+		}
+		results := c.run()
+		if ids, first := c.damaged(); !slices.Equal(ids, []kafka.BrokerID{3}) || first != 203 {
+			t.Errorf("broker 3 lost offset 203, but damaged are %v from %d on: %+v", ids, first, results)
+		}
+	})
+}
+
 // TestLostKeyOfOnceCompactedTopic: compaction does not excuse the loss of a key's last value.
 func TestLostKeyOfOnceCompactedTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -2,6 +2,7 @@ package dedup
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -80,6 +81,10 @@ func (s *Producers) Note(b record.Batch, o Outcome, now time.Time) {
 		p.Epoch, p.answers = b.ProducerEpoch(), nil
 	}
 	p.Next, p.used = record.AddSequence(b.LastSequence(), 1), now
+	// Sequence numbers wrap around, and a new batch must not get the answer of an old one.
+	p.answers = slices.DeleteFunc(p.answers, func(a answer) bool {
+		return record.SubSequence(p.Next, a.first) > math.MaxInt32/2
+	})
 	if o.Dropped.Count == 0 {
 		return
 	}

@@ -287,7 +287,6 @@ func (d *deduplication) load(ctx context.Context, w *window) {
 // readOlder collects the IDs of a range of decided records. It waits for downloads.
 func (p *Partition) readOlder(ctx context.Context, older *dedup.Older) error {
 	wake := make(chan struct{}, 1)
-	var buf []byte
 	for from := older.From; from < older.To; {
 		select {
 		case p.node.windows.readers <- struct{}{}:
@@ -297,7 +296,7 @@ func (p *Partition) readOlder(ctx context.Context, older *dedup.Older) error {
 		res, err := p.Fetch(FetchRequest{From: from, MaxBytes: windowReadBytes, MinOneBatch: true, Wake: wake,
 			Isolation: ReadCommitted, LeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: kafka.NoLeaderEpoch})
 		if err == nil {
-			buf, err = p.collectOlder(older, &res, buf)
+			err = p.collectOlder(older, &res)
 		}
 		<-p.node.windows.readers
 		switch {
@@ -316,11 +315,13 @@ func (p *Partition) readOlder(ctx context.Context, older *dedup.Older) error {
 	return nil
 }
 
-func (p *Partition) collectOlder(older *dedup.Older, res *FetchResult, buf []byte) ([]byte, error) {
+// collectOlder keeps no buffer for the next read, since all partitions of a node may be waiting for
+// their turn.
+func (p *Partition) collectOlder(older *dedup.Older, res *FetchResult) error {
 	defer res.Records.Release()
-	buf, err := res.Records.AppendTo(buf[:0])
+	buf, err := res.Records.AppendTo(nil)
 	if err != nil {
-		return buf, err
+		return err
 	}
 	aborted := record.NewAbortFilter(res.Aborted)
 	for b, err := range record.Batches(buf) {
@@ -328,10 +329,10 @@ func (p *Partition) collectOlder(older *dedup.Older, res *FetchResult, buf []byt
 			err = older.Read(p.node.codecs, b)
 		}
 		if err != nil {
-			return buf, err
+			return err
 		}
 	}
-	return buf, nil
+	return nil
 }
 
 // note records the outcome of a new batch.

@@ -8,7 +8,7 @@
 //
 // The log is the only durable state. Anything here may be forgotten at any time, at the price of a
 // stored duplicate. So the one invariant is that a window has no ID that its log lacks, or has only
-// in an aborted transaction.
+// in an aborted transaction, apart from those that the caller names as [Removed].
 //
 // Start reading at window.go. decision-dropped-records.md has the reasons for the design.
 package dedup

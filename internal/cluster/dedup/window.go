@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 )
@@ -285,11 +286,21 @@ func (u *Undecided) Error() string {
 		"of producer %d", u.Index, u.Offset, u.Producer)
 }
 
+// Removed describes the records that a log has given up. A window may still have their IDs.
+type Removed struct {
+	Below  kafka.Offset // the log's start
+	Erased erased.List
+}
+
+func (r Removed) has(offset kafka.Offset) bool {
+	return offset < r.Below || r.Erased.Overlaps(offset, offset+1)
+}
+
 // original returns the offset of the record that record i of a batch repeats; NoOffset if there is
 // none.
-func (w *Window) original(b record.Batch, ids *Batch, i int32, logStart kafka.Offset) (kafka.Offset, *Undecided) {
+func (w *Window) original(b record.Batch, ids *Batch, i int32, removed Removed) (kafka.Offset, *Undecided) {
 	e := w.ring.find(ids.ids[i])
-	if e == nil || w.offsetOf(e) < logStart {
+	if e == nil || removed.has(w.offsetOf(e)) {
 		return kafka.NoOffset, nil
 	}
 	offset := w.offsetOf(e)
@@ -307,16 +318,16 @@ func (t *transaction) has(offset kafka.Offset) bool {
 	return i < len(t.batches) && t.batches[i].first <= offset
 }
 
-// Judge returns the records of a client's batch that repeat one in the window from logStart on, or
-// an earlier one of the batch. It changes nothing. Undecided records count as new, and the first of
-// them is returned.
-func (w *Window) Judge(b record.Batch, ids *Batch, logStart kafka.Offset) (dropped Dropped, first *Undecided) {
+// Judge returns the records of a client's batch that repeat one in the window, unless that was
+// removed, or an earlier one of the batch. It changes nothing. Undecided records count as new, and
+// the first of them is returned.
+func (w *Window) Judge(b record.Batch, ids *Batch, removed Removed) (dropped Dropped, first *Undecided) {
 	ids.forgetSeen()
 	for i := range int32(len(ids.ids)) {
 		if ids.ids[i] == (id{}) {
 			continue
 		}
-		offset, undecided := w.original(b, ids, i, logStart)
+		offset, undecided := w.original(b, ids, i, removed)
 		first = cmp.Or(first, undecided)
 		if offset != kafka.NoOffset || ids.repeats(i, w.size) {
 			dropped.add(i, len(ids.ids))
@@ -337,11 +348,13 @@ func (w *Window) PrecedeTransaction(ids *Batch) bool {
 // Recognize returns the records that were dropped from a batch which its producer now sends again.
 // The log has kept the indexes in [from, to), apart from duplicates, and base is the offset of the
 // index 0. doubted are the records outside that range which the window lacks. w may be nil.
-func (w *Window) Recognize(b record.Batch, ids *Batch, from, to int32, base, logStart kafka.Offset) (dropped, doubted Dropped) {
+func (w *Window) Recognize(
+	b record.Batch, ids *Batch, from, to int32, base kafka.Offset, removed Removed,
+) (dropped, doubted Dropped) {
 	for i := range b.Count() {
 		offset := kafka.NoOffset
 		if w != nil && ids.ids[i] != (id{}) {
-			offset, _ = w.original(b, ids, i, logStart)
+			offset, _ = w.original(b, ids, i, removed)
 		}
 		switch kept := from <= i && i < to; {
 		case !kept && offset == kafka.NoOffset:

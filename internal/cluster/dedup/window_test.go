@@ -111,7 +111,7 @@ func (m *model) produce() {
 		m.w.Start() > floor {
 		m.Fatalf("the window starts at %d, want %d", m.w.Start(), floor)
 	}
-	dropped, undecided := m.w.Judge(b, found, 0)
+	dropped, undecided := m.w.Judge(b, found, Removed{})
 	waits := false
 	for i, x := range ids {
 		repeats, open := m.want(x, producer, m.w.Start())

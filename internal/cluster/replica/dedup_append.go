@@ -131,7 +131,7 @@ func (u *uniqueAppend) store(r *AppendRequest) (o dedup.Outcome, repeated bool, 
 // judge returns the batch's duplicates, or a retriable error if the fate of an original is open.
 func (u *uniqueAppend) judge(acks Acks) (dedup.Dropped, error) {
 	for u.window != nil {
-		dropped, undecided := u.window.Judge(u.batch, u.ids, u.p.LogStart())
+		dropped, undecided := u.window.Judge(u.batch, u.ids, u.removed())
 		switch {
 		case undecided == nil && dropped.All() && u.outlastsOriginals():
 			return dedup.Dropped{}, nil
@@ -144,6 +144,10 @@ func (u *uniqueAppend) judge(acks Acks) (dedup.Dropped, error) {
 		u.window.Abort(undecided.Producer) // no marker will come, as at the end of a fork's records
 	}
 	return dedup.Dropped{}, nil
+}
+
+func (u *uniqueAppend) removed() dedup.Removed {
+	return dedup.Removed{Below: u.p.LogStart(), Erased: u.p.Erased()}
 }
 
 // outlastsOriginals reports whether a batch of duplicates would survive a power loss that may take

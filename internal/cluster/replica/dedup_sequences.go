@@ -36,7 +36,7 @@ func (u *uniqueAppend) checkTurn(r *AppendRequest) (_ dedup.Outcome, repeated bo
 		return dedup.Outcome{}, false, nil
 	case begun && !log.SequenceBefore(next, first):
 		return u.recognize(r, &s, next)
-	case !s.Known && ahead == nil && !b.Transactional(): // it may begin anywhere, as in every topic
+	case s.Anywhere && ahead == nil: // as in every topic
 		return dedup.Outcome{}, false, u.p.checkOrder(b, r.Order)
 	}
 	return dedup.Outcome{}, false, u.checkGap(&s, ahead != nil, next, r.Order)
@@ -59,7 +59,7 @@ func (u *uniqueAppend) checkGap(s *log.Sequences, remembered bool, next int32, o
 	switch {
 	case order == OrderBehind, order == OrderUnknown && !certain:
 		return u.p.errEarly(u.batch)
-	case certain, u.batch.Transactional() && u.mayHaveLost(s.LastLed):
+	case certain, u.batch.Transactional() && !seen && u.mayHaveLost(s.LastLed):
 		return u.errSequence(next)
 	}
 	return nil
@@ -91,13 +91,14 @@ func (u *uniqueAppend) findKept(s *log.Sequences) keptPart {
 	b := u.batch
 	k := keptPart{Outcome: dedup.Outcome{Base: kafka.NoOffset, End: u.p.disk.LogEnd(), AppendTime: record.NoTimestamp}}
 	k.exact = s.Retained < len(s.Recent) || log.SequenceBefore(s.Recent[0].LastSequence, b.BaseSequence())
-	for _, stored := range s.Recent[:s.Retained] {
+	for i, stored := range s.Recent[:s.Retained] {
 		first := record.SubSequence(stored.FirstSequence, b.BaseSequence())
 		last := record.SubSequence(stored.LastSequence, b.BaseSequence())
 		switch {
 		case first <= last && last < b.Count() && k.to == 0 && stored.BaseOffset >= kafka.Offset(first):
 			k.from, k.to = first, last+1
 			k.Base, k.AppendTime = stored.BaseOffset-kafka.Offset(first), stored.MaxTimestamp
+			k.exact = k.exact || i == 0 // with five batches in flight, the log remembers none before this one
 		case first < b.Count(), first > last: // they overlap
 			k.exact = false
 		}
@@ -114,7 +115,7 @@ func (u *uniqueAppend) findKept(s *log.Sequences) keptPart {
 func (u *uniqueAppend) recognize(r *AppendRequest, s *log.Sequences, next int32) (_ dedup.Outcome, repeated bool, _ error) {
 	b, k := u.batch, u.findKept(s)
 	var doubted dedup.Dropped
-	k.Dropped, doubted = u.window.Recognize(b, u.ids, k.from, k.to, k.Base, u.p.LogStart())
+	k.Dropped, doubted = u.window.Recognize(b, u.ids, k.from, k.to, k.Base, u.removed())
 	switch {
 	case doubted.Count == 0:
 		return k.Outcome, true, nil

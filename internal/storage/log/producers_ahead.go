@@ -11,7 +11,7 @@ import (
 
 // Sequences is what a log knows of the sequence numbers of a batch's producer.
 type Sequences struct {
-	Known    bool              // the log has state for the producer ID
+	Anywhere bool              // the log has no state for the producer, and takes any sequence number
 	Fenced   bool              // it has a newer producer epoch than the batch
 	Next     int32             // the sequence number that it expects in the batch's producer epoch
 	LastLed  kafka.LeaderEpoch // of the producer's last batch; NoLeaderEpoch if the log remembers none
@@ -34,9 +34,11 @@ func (l *Log) Sequences(b record.Batch, epoch kafka.LeaderEpoch) Sequences {
 	s := Sequences{LastLed: kafka.NoLeaderEpoch}
 	p := l.mu.producers.byID[b.ProducerID()]
 	if p == nil {
+		check := l.mu.checks[b.ProducerID()]
+		s.Anywhere = !b.Transactional() || check == nil || !check.v2 // see checkBegins
 		return s
 	}
-	s.Known, s.Fenced = true, b.ProducerEpoch() < p.epoch
+	s.Fenced = b.ProducerEpoch() < p.epoch
 	if p.count > 0 {
 		s.LastLed = l.mu.epochs.at(p.batches[p.count-1].lastOffset)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/dedup"
@@ -182,6 +183,18 @@ func TestDuplicatesAreDropped(t *testing.T) {
 			r.send(plain, "fe", 9)
 			r.has(".....fghiae")
 		},
+		"not after the erasure of the original": func(r *relay) {
+			r.send(plain, "abc", 0)
+			_, epoch, _ := r.partition().Leader()
+			offsets := erased.ListOf(erased.Range{From: 1, End: 2, Epoch: epoch}).Pack()
+			erase := &metadata.Erase{Request: [16]byte{1}, Searched: []kafka.TopicID{r.topic.ID},
+				Partitions: []metadata.ErasedPartition{{Partition: r.topic.TopicPartition(0), Offsets: offsets}}}
+			if err := r.Store.ChangeErasures(r.t.Context(), metadata.ChangeErasures{Erase: erase}, false); err != nil {
+				r.t.Fatal(err)
+			}
+			r.send(plain, "abc", 2)
+			r.send(plain, "b", droppedBase)
+		},
 		"only with the same key": func(r *relay) {
 			r.send(plain, "a", 0)
 			r.key = []byte("other")
@@ -303,6 +316,16 @@ func TestSequencesRunAheadOfTheLog(t *testing.T) {
 			r.send(4, "a1cb", 1)
 			r.has("ab1caba..b")
 		},
+		"also the first of five batches in flight": func(r *relay) {
+			r.send(plain, "a", 0)
+			r.send(0, "ab", 0)
+			for i := range int32(4) {
+				r.send(2+2*i, "11", int64(2+2*i))
+			}
+			r.newLeader()
+			r.send(0, "ab", 0)
+			r.has("ab11111111a")
+		},
 		"but not one that the log may have": func(r *relay) {
 			for sequence := range int32(6) {
 				r.send(sequence, "1", int64(sequence))
@@ -357,6 +380,19 @@ func TestDuplicatesInTransactions(t *testing.T) {
 			r.newLeader()
 			r.refused(2, "c", errEarly)
 			r.refused(2, "c", errGap)
+		},
+		"but a rest loses none": func(r *relay) {
+			r.configure("sync", new("interval"))
+			r.transactional = true
+			r.send(0, "aa", 0)
+			r.end(7, record.ControlCommit)
+			time.Sleep(time.Hour)
+			r.refused(2, "b", errEarly)
+			r.send(2, "b", 2)
+		},
+		"an expired producer of version 1 may begin anywhere, as in every topic": func(r *relay) {
+			r.transactional = true
+			r.send(40, "a", 0)
 		},
 		"a transaction does not rely on an original that may not be fsynced": func(r *relay) {
 			r.configure("sync", new("background"))

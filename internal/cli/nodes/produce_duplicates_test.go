@@ -3,6 +3,7 @@ package nodes
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"chronik/internal/cli/exit"
 	"chronik/internal/testing/clitest"
@@ -38,5 +39,28 @@ func TestProduceDuplicates(t *testing.T) {
 			{Args: "topic alter orders -c chronik.dedup.records=1000000"},
 			{Args: "topic alter orders -c chronik.dedup.records=10000000", Code: exit.Failure, Want: "does not fit"},
 		})
+	})
+}
+
+func TestMisspelledDedupHeader(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr, _, stop := harness.PlainNode(t)
+		defer stop()
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic create orders -c chronik.dedup.header=ID"},
+			{Args: "produce orders -H id=1", Stdin: "a\n"},
+		})
+		time.Sleep(15 * time.Second)
+		harness.RunSteps(t, addr, []harness.Step{
+			{Args: "topic describe orders", Want: "in 1 partition, no record in the window has the header"},
+			{Args: "produce orders -H ID=1", Stdin: "a\n"},
+		})
+		for range 2 {
+			code, out, _ := harness.Run(t, "topic", "describe", "orders")
+			if code != 0 || strings.Contains(out, "no record") {
+				t.Errorf("a record has the header, but describe prints %s", out)
+			}
+			time.Sleep(15 * time.Second)
+		}
 	})
 }

@@ -64,6 +64,7 @@ func printWindows(p *output.Lines, t topicDescription) {
 	}
 	var rows [][]string
 	var notes []string
+	withoutIDs := 0
 	for _, w := range t.Windows {
 		covers := "idle"
 		if w.CoversSeconds > 0 {
@@ -72,9 +73,16 @@ func printWindows(p *output.Lines, t topicDescription) {
 		if w.Err == "" {
 			rows = append(rows, output.Row(w.Partition, w.Dropped, human.Count(w.Offsets, "offset"), covers))
 		}
+		if w.NoIDs {
+			withoutIDs++
+		}
 		if note := cmp.Or(w.Err, w.Short); note != "" {
 			notes = append(notes, fmt.Sprintf("partition %d: %s", w.Partition, note))
 		}
+	}
+	if withoutIDs > 0 {
+		notes = append(notes, fmt.Sprintf("in %s, no record in the window has the header; check %s and its case",
+			human.Count(withoutIDs, "partition"), config.DedupHeaderKey))
 	}
 	p.Printf("")
 	p.Table([]string{"PARTITION", "DUPLICATES DROPPED", "WINDOW", "AT THE PRESENT RATE"}, rows)

@@ -18,6 +18,8 @@ type Window struct {
 	CoversSeconds float64 `json:"window_seconds"`
 	// Short says why a batch of the last 10 minutes has met a window that was too short.
 	Short string `json:"short,omitempty"`
+	// NoIDs means that no record in the window has the header, as when its name is misspelled.
+	NoIDs bool `json:"no_ids,omitempty"`
 }
 
 // windowView is the part of a window that Partition.Window reads. It has a mutex of its own,
@@ -27,6 +29,7 @@ type windowView struct {
 	offsets int64   // the size of a window that is too short; otherwise -1
 	marks   [2]mark // an earlier end of the log and a later one, for the rate
 	short   shortage
+	noIDs   bool
 }
 
 // shortage is the last time that a batch met a window that was too short.
@@ -78,6 +81,7 @@ func (p *Partition) Window() Window {
 	now, end := p.node.clock.Now(), p.disk.LogEnd()
 	w.shown.Lock()
 	defer w.shown.Unlock()
+	s.NoIDs = w.shown.noIDs
 	if w.shown.offsets >= 0 {
 		s.Offsets = w.shown.offsets
 	}
@@ -114,6 +118,7 @@ func (d *deduplication) observe(w *window, appending bool) {
 	if w.shown.offsets = -1; short {
 		w.shown.offsets = int64(w.End() - w.Start())
 	}
+	w.shown.noIDs = !appending && !short && w.IDs() == 0 && w.End() > w.Start()
 	if now.Sub(w.shown.marks[1].at) >= time.Minute {
 		w.shown.marks = [2]mark{w.shown.marks[1], {now, d.p.disk.LogEnd()}}
 	}

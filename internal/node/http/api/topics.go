@@ -136,6 +136,8 @@ type DedupWindow struct {
 	CoversSeconds float64 `json:"window_seconds"`
 	// Short says why a batch of the last 10 minutes has met a window that was too short.
 	Short string `json:"short,omitempty"`
+	// NoIDs means that no record in the window has the header, as when its name is misspelled.
+	NoIDs bool `json:"no_ids,omitempty"`
 }
 
 // ReplicaSizes is the response to GET /v1/replica-sizes: the replicas of one node.

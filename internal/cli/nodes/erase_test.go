@@ -28,6 +28,10 @@ func TestErase(t *testing.T) {
 			{Args: "erasures 1", Want: "topic     customers: 1 record\ntopic     signups: 1 record\n"},
 			{Args: "erasures 1", Want: "chronik cannot reach"},
 			{Args: "erasures --json", Want: `"records": 2`},
+			{Args: "erasures 1 --wait", Want: "erasure 1: complete 2"},
+			{Args: "erase --key c42 --record signups/0@0 --yes", Want: "nothing to erase in 2 topics"},
+			{Args: "erase --record signups/0@0 --yes", Want: "=nothing to erase\n"},
+			{Args: "erase --record signups/0@1 --yes", Code: 1, Want: "there is no record at signups/0@1"},
 		})
 	})
 }

@@ -165,7 +165,7 @@ func (e *erasing) report(cmd *cobra.Command, plan *api.ErasurePlan, withPlan boo
 		out := output.Lines{W: w}
 		switch records := human.Count(plan.Records, "record"); {
 		case plan.Records == 0:
-			out.Printf("nothing to erase in %s", human.Count(plan.Searched, "topic"))
+			out.Printf("%s", plan.Nothing())
 		case plan.Receipt == nil:
 			out.Printf("would erase %s", records)
 		default:

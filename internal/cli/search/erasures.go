@@ -81,7 +81,7 @@ func (r *receipts) list(cmd *cobra.Command) error {
 	var rows [][]string
 	var unfinished error
 	for _, e := range all {
-		rows = append(rows, output.Row(e.ID, e.State, output.Time(e.Started), e.By, e.Records, e.Waiting()))
+		rows = append(rows, output.Row(e.ID, e.Summary(), output.Time(e.Started), e.By, e.Records, e.Waiting()))
 		if err := r.unfinished(&e); err != nil {
 			unfinished = err
 		}
@@ -106,7 +106,7 @@ func (r *receipts) show(cmd *cobra.Command, id uint64) error {
 func printReceipt(w io.Writer, e *api.ErasureView) error {
 	out := output.Lines{W: w}
 	line := func(name, text string) { out.Printf("%-9s %s", name, text) }
-	state := e.State
+	state := e.Summary()
 	if e.Completed != nil {
 		state += " " + output.Time(*e.Completed)
 	}

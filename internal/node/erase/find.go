@@ -208,7 +208,8 @@ func keyed(topics ...*topic) (ids []kafka.TopicID) {
 	return ids
 }
 
-// findNamed reads the records at the request's positions. It fails unless all of them exist.
+// findNamed reads the records at the request's positions. It fails unless each exists or was
+// erased. The latter lets a user repeat a request that could not search everything.
 func (f *finder) findNamed(ctx context.Context) error {
 	offsets := map[string]map[int32][]kafka.Offset{}
 	for _, r := range f.Records {
@@ -232,7 +233,9 @@ func (f *finder) findNamed(ctx context.Context) error {
 		f.take(all, named)
 	}
 	for _, r := range f.Records {
-		if _, exists := f.topics[r.Topic].parts[r.Partition].records[r.Offset]; !exists {
+		t := f.topics[r.Topic]
+		_, exists := t.parts[r.Partition].records[r.Offset]
+		if !exists && !f.img.Erased(t.TopicPartition(r.Partition)).Overlaps(r.Offset, r.Offset+1) {
 			return kafka.ErrResourceNotFound.With("there is no record at %v; nothing was erased", r)
 		}
 	}

@@ -2,8 +2,11 @@ package api
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
+
+	"chronik/internal/base/human"
 )
 
 // NewErasure is the body of POST /v1/erasures. It selects the records that have one of the keys or
@@ -32,6 +35,14 @@ type ErasurePlan struct {
 	Notes       []string `json:"notes"`
 	// Receipt is absent after a dry run, and if there is nothing to erase.
 	Receipt *ErasureView `json:"receipt,omitempty"`
+}
+
+// Nothing describes a plan without records.
+func (p *ErasurePlan) Nothing() string {
+	if p.Searched == 0 {
+		return "nothing to erase"
+	}
+	return "nothing to erase in " + human.Count(p.Searched, "topic")
 }
 
 // PlannedTopic counts what an erasure does in a topic.
@@ -94,6 +105,15 @@ func (e *ErasureView) Waiting() string {
 		}
 	}
 	return strings.Join(parts, "; ")
+}
+
+// Summary returns the state for people. "complete" alone would hide that the search had gaps, in
+// which records may be left.
+func (e *ErasureView) Summary() string {
+	if slices.ContainsFunc(e.Notes, func(note string) bool { return strings.HasPrefix(note, "not searched: ") }) {
+		return e.State + " (not everything was searched)"
+	}
+	return e.State
 }
 
 // ErasedTopic counts the records that an erasure takes from a topic.

@@ -103,7 +103,7 @@ func erasure(r *request) change {
 		Shown: func() any { return result.Digest },
 		Outcome: func(dryRun bool) *outcome {
 			if result.Records == 0 {
-				return unchanged(dryRun, "there is nothing to erase in "+human.Count(result.Searched, "topic"))
+				return unchanged(dryRun, "there is "+result.Nothing())
 			}
 			if len(result.NotSearched) > 0 {
 				return doneBut(dryRun, "The erasure has started.",

@@ -241,6 +241,7 @@ func TestErasureNamesWhatItCannotSearch(t *testing.T) {
 		if len(plan.NotSearched) != 1 || !strings.HasPrefix(plan.Receipt.Notes[0], "not searched: single/0: ") {
 			t.Errorf("%q, and in the receipt %q", plan.NotSearched, plan.Receipt.Notes)
 		}
+		nodetest.VisitTab(t, c.Nodes[down%3]).Want("erasures", 200, "pending (not everything was searched)")
 	})
 }
 

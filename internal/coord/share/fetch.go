@@ -337,7 +337,9 @@ func (f *fetch) plan(p *partition, from kafka.Offset, n int64) (next plan, ok bo
 		return plan{}, false, err
 	}
 	var removed int64
+	list := p.log.Erased()
 	err = p.change(func(w *window) {
+		w.passErased(list, bounds.LogStart)
 		removed = w.trim(bounds.LogStart)
 		if !w.rules.Paused && !f.awaitsWriteLocked(p) {
 			next, ok = w.plan(from, n)

@@ -46,7 +46,11 @@ func (p *partition) trim() {
 		return // another node leads the partition
 	}
 	var removed int64
-	p.update(func(w *window) { removed = w.trim(bounds.LogStart) })
+	list := p.log.Erased()
+	p.update(func(w *window) {
+		w.passErased(list, bounds.LogStart)
+		removed = w.trim(bounds.LogStart)
+	})
 	p.noteLoss(removed, "logStart", bounds.LogStart)
 }
 

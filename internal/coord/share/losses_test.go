@@ -118,6 +118,21 @@ func TestErasedRecordsAreNoLoss(t *testing.T) {
 	})
 }
 
+func TestErasedRecordsBelowTheStartAreNoLoss(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.set(func() { r.erased = erased.ListOf(erased.Range{From: 1, End: 2}, erased.Range{From: 4, End: 7}) })
+		r.stored = State{End: 3, Runs: []Run{{First: 0, End: 2}}}.AppendTo(nil)
+		r.produce(4, 2, 1, 3)
+		r.compact(1, 4, 5, 6)
+		r.set(func() { r.start = 6 }) // only 0 and 3 are lost
+		a := r.client("a")
+		r.equal(a.fetch(20), "7-9#1")
+		a.all(accept)
+		r.equal(r.state(), State{End: 10, Dead: 2})
+		r.equal(r.service.Stats().Removed, 2)
+	})
+}
+
 // A group that holds compaction back expects no gap inside a batch.
 func TestErasedRecordsAreNotAcquired(t *testing.T) {
 	withRig(t, func(r *rig) {

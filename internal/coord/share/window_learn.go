@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"chronik/internal/base/config"
+	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 )
 
@@ -66,6 +67,21 @@ func (w *window) trim(logStart kafka.Offset) (removed int64) {
 	w.countDead(removed)
 	w.sweep()
 	return removed
+}
+
+// passErased finishes the erased offsets below logStart, so that trim does not count them as lost.
+func (w *window) passErased(list erased.List, logStart kafka.Offset) {
+	if !list.Overlaps(w.start(), logStart) {
+		return
+	}
+	if logStart > w.end {
+		w.spans = append(w.spans, span{Run: Run{First: w.end, End: logStart}})
+		w.end = logStart
+	}
+	for r := range list.Within(w.start(), logStart) {
+		w.absent(r.From, r.End)
+	}
+	w.sweep()
 }
 
 func (w *window) countDead(n int64) {

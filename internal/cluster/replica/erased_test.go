@@ -6,12 +6,14 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
+	"chronik/internal/storage/log"
 )
 
 // someErased are a record of the third batch of threes, and the whole fourth batch.
@@ -31,11 +33,16 @@ func threes(t *testing.T, without erased.List, value string) (all []record.Batch
 
 // learnErased gives the nodes of some replicas the list someErased.
 func learnErased(parts ...*Partition) {
-	topic := &pb.TopicCreated{Name: "orders", Id: testID.Topic[:]}
 	listed := metadata.ErasedPartitionMessage(metadata.ErasedPartition{Partition: testID, Offsets: someErased.Pack()})
+	learn(&pb.ErasuresChanged{Listed: []*pb.ErasedPartition{listed}}, parts...)
+}
+
+// learn gives the nodes of some replicas an image with the topic and a change of its erasures.
+func learn(change *pb.ErasuresChanged, parts ...*Partition) {
+	topic := &pb.TopicCreated{Name: "orders", Id: testID.Topic[:]}
 	img, _ := metadata.Empty().Apply(1, &pb.Entry{Records: []*pb.Record{
 		{Kind: &pb.Record_TopicCreated{TopicCreated: topic}},
-		{Kind: &pb.Record_ErasuresChanged{ErasuresChanged: &pb.ErasuresChanged{Listed: []*pb.ErasedPartition{listed}}}},
+		{Kind: &pb.Record_ErasuresChanged{ErasuresChanged: change}},
 	}})
 	for _, p := range parts {
 		p.node.metadata.(*testMetadata).image = img
@@ -103,6 +110,35 @@ func TestErasedObjectReleasesSegments(t *testing.T) {
 			p.tier.Store(&metadata.Tier{End: 30})
 			if got := p.inBucket(30); got != want {
 				t.Errorf("without %d batches: deletes below %d, and reports %q", lacks, got, p.bucketLacks())
+			}
+		})
+	}
+}
+
+// The leader has compacted offset 0 away because of offset 1, which both replicas have erased. Only
+// a pending erasure excuses that: its tombstone will remove the value.
+func TestErasureExcusesOlderValueWhilePending(t *testing.T) {
+	second := erased.ListOf(erased.Range{From: 1, End: 2, Epoch: 9})
+	listed := metadata.ErasedPartition{Partition: testID, Offsets: second.Pack()}
+	pending := &metadata.Erasure{ID: 1, Request: [16]byte{1}, Partitions: []metadata.ErasedPartition{listed}}
+	for change, differs := range map[*pb.ErasuresChanged]bool{
+		{Started: metadata.ErasureMessage(pending)}:                              false,
+		{Listed: []*pb.ErasedPartition{metadata.ErasedPartitionMessage(listed)}}: true,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := record.NewBuilder()
+			b.LeaderEpoch = 9
+			for _, key := range []string{"a", "a", "b"} {
+				b.Add(1000, []byte(key), []byte("v"))
+			}
+			all := []record.Batch{b.Build()}
+			c := newCompared(t, compactedTopic(), nil, nil)
+			c.raise(compat.Floor)
+			c.extend(0, &log.CompactedRange{Next: 3, Batches: thinned(t, all, func(o kafka.Offset) bool { return o == 2 })})
+			c.extend(1, &log.CompactedRange{Next: 3, Batches: thinned(t, all, func(o kafka.Offset) bool { return o != 1 })})
+			learn(change, c.parts...)
+			if r := c.run()[0]; r.Unchecked != "" || strings.Contains(r.Difference, "offset 0 is the last of its key") != differs {
+				t.Errorf("want a difference: %t; found %+v", differs, r)
 			}
 		})
 	}

@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/fnv"
@@ -8,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/chans"
@@ -35,6 +37,8 @@ type ReplicaOptions struct {
 	Replicas *replica.Manager
 	Clock    clock.Clock
 	Logger   *slog.Logger
+	// EraseIndexes starts to remove from the search indexes what the logs have lost so far.
+	EraseIndexes func() (done func() bool)
 }
 
 // Replicas erases listed records from the files of a node's store.
@@ -42,6 +46,7 @@ type Replicas struct {
 	o     ReplicaOptions
 	wake  chan struct{}
 	marks map[metadata.ErasureID]*mark // only Check uses it
+	heads atomic.Pointer[map[metadata.ErasureID]heads]
 }
 
 // mark is the position of the WAL at which the node's logs were found to be clean. Everything
@@ -50,6 +55,7 @@ type Replicas struct {
 type mark struct {
 	history uint64 // see survey
 	logged  store.Logged
+	indexed func() bool // see indexesErased
 	synced  bool
 }
 
@@ -63,7 +69,9 @@ func NewReplicas(o ReplicaOptions) *Replicas {
 func (r *Replicas) Run(ctx context.Context) {
 	trimmed := r.o.Clock.Now()
 	for await(ctx, r.o.Metadata, (*metadata.Image).HasErased) {
-		r.o.Store.EraseListed(ctx, r.o.Metadata.Image().ErasedPartitions())
+		img := r.o.Metadata.Image()
+		r.o.Store.EraseListed(ctx, r.erasable(img))
+		r.eraseHeads(ctx, img)
 		if now := r.o.Clock.Now(); now.Sub(trimmed).Abs() >= trimInterval {
 			r.trim(ctx)
 			trimmed = now
@@ -104,7 +112,8 @@ func (r *Replicas) Check(ctx context.Context, img *metadata.Image, e *metadata.E
 	})
 	// The versions are read before and after the rest, so that they cover every change during it.
 	history, version := r.survey(img, e)
-	waiting := r.inLogs(ctx, img, e)
+	deleted := r.inHeads(e)
+	waiting := cmp.Or(r.uncompacted(img, e), r.inLogs(ctx, img, e), deleted.Waiting)
 	if waiting != "" {
 		chans.Signal(r.wake)
 	} else {
@@ -116,7 +125,7 @@ func (r *Replicas) Check(ctx context.Context, img *metadata.Image, e *metadata.E
 	if waiting != "" {
 		waiting = fmt.Sprintf("node %d: %s", r.o.Node, waiting)
 	}
-	return Finding{Waiting: waiting, Version: version}
+	return Finding{Waiting: waiting, Notes: deleted.Notes, Version: version}
 }
 
 // survey returns two digests of the erasure's partitions on this node. history changes whenever a
@@ -160,6 +169,8 @@ func nameOf(img *metadata.Image, e *metadata.Erasure, id kafka.TopicPartition) s
 	name := img.Dropped(id.Topic).Name
 	if i := slices.IndexFunc(e.Topics, func(t metadata.ErasedTopic) bool { return t.ID == id.Topic }); i >= 0 {
 		name = e.Topics[i].Name
+	} else if t := img.TopicByID(id.Topic); t != nil {
+		name = t.Name
 	}
 	return fmt.Sprintf("%s-%d", name, id.Partition)
 }
@@ -207,8 +218,6 @@ func (r *Replicas) olderValues(ctx context.Context, e *metadata.Erasure, disk *s
 	if err != nil {
 		return err.Error()
 	}
-	const waiting = "compaction has yet to remove older values, which the search could not see; it waits for " +
-		"min.compaction.lag.ms, open transactions and queues, and needs log.cleaner.enable"
 	key := "compact " + disk.ID().String()
 	noted, err := strconv.ParseInt(e.State[key], 10, 64)
 	if err != nil {
@@ -217,14 +226,9 @@ func (r *Replicas) olderValues(ctx context.Context, e *metadata.Erasure, disk *s
 		}
 		note := &metadata.AnnotateErasure{ID: e.ID, State: map[string]string{key: fmt.Sprint(int64(disk.LogEnd()))}}
 		_ = r.o.Metadata.ChangeErasures(ctx, metadata.ChangeErasures{Annotate: note}, false) // the next check repeats it
-		return waiting
+		return notCompacted
 	}
-	end := min(kafka.Offset(noted), disk.LogEnd())
-	if max(l.FirstDirty(), disk.LogStart()) >= end {
-		return ""
-	}
-	disk.CompactBelow(end)
-	return waiting
+	return compactBelow(disk, kafka.Offset(noted))
 }
 
 // besideLogs says why other files may have the records, now that the logs are clean.
@@ -246,6 +250,8 @@ func (r *Replicas) besideLogs(e *metadata.Erasure, history uint64) string {
 		return "the write-ahead log has copies, and the disk is too full to replace its files; free some space"
 	case !gone:
 		return "the write-ahead log has copies"
+	case len(e.Searched) > 0 && !r.indexesErased(m):
+		return "the search index may have deleted or compacted records, which the search could not see"
 	case !m.synced:
 		if err := r.o.Store.SyncRemovals(); err != nil {
 			return "cannot sync the removal of files: " + err.Error()
@@ -253,4 +259,12 @@ func (r *Replicas) besideLogs(e *metadata.Erasure, history uint64) string {
 		m.synced = true
 	}
 	return ""
+}
+
+// indexesErased reports whether the indexes lack all that the logs had lost at a mark.
+func (r *Replicas) indexesErased(m *mark) bool {
+	if m.indexed == nil {
+		m.indexed = r.o.EraseIndexes()
+	}
+	return m.indexed()
 }

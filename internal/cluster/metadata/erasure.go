@@ -129,6 +129,7 @@ type Erase struct {
 	Partitions []ErasedPartition
 	Searched   []kafka.TopicID
 	Notes      []string
+	State      map[string]string `json:",omitempty"` // the first Erasure.State
 }
 
 // AnnotateErasure adds notes to a receipt, and sets keys of its State. An empty value removes one.

@@ -36,6 +36,12 @@ func (p *Partition) Unerased() string {
 	return ""
 }
 
+// AwaitsDeletion reports whether this replica has yet to apply a deletion that it knows of.
+func (p *Partition) AwaitsDeletion() bool {
+	start := p.wantedStart()
+	return p.disk.LogStart() < min(start, logStart(p.tier.Load(), start))
+}
+
 // fingerprints sets the batches and gaps of a copy from up to n batches of the log, and returns the
 // list that it has applied.
 func (p *Partition) fingerprints(l store.Reader, c *rangeCopy, n int) (list erased.List, err error) {

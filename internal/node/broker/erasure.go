@@ -12,7 +12,7 @@ import (
 func (b *Broker) startErasure(ctx context.Context) error {
 	replicas := erasure.NewReplicas(erasure.ReplicaOptions{
 		Node: b.id, Metadata: b.controller, Store: b.store, Replicas: b.replicas,
-		Clock: b.deps.Clock, Logger: b.logger("erasure"),
+		Clock: b.deps.Clock, Logger: b.logger("erasure"), EraseIndexes: b.search.EraseRemoved,
 	})
 	checks := map[string][]erasure.Check{
 		metadata.PlaceReplicas: {replicas.Check, b.search.CheckErasure},

@@ -9,6 +9,7 @@ import (
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/cluster/erasure"
 	"chronik/internal/views/search"
 )
 
@@ -63,6 +64,8 @@ func (f *finder) readHistories(ctx context.Context, t *topic) (map[int32][]searc
 			return nil, err
 		}
 		for _, p := range all {
+			part := &t.parts[p.ID.Partition]
+			part.compacted = max(part.compacted, p.Compacted)
 			histories[p.ID.Partition] = append(histories[p.ID.Partition], p.Matches...)
 		}
 	}
@@ -111,11 +114,23 @@ func (p *partition) settleKeys(others []search.Match) {
 		switch r := last[key]; {
 		case replaced[key]:
 		case r.Deletes && r.cause == named: // the user wants the key itself gone
+			p.endsKey = true
 		case r.Deletes && !r.Annotated: // a new tombstone would be the same
 			delete(p.records, r.Offset)
 			p.kept++
 		default:
 			p.tombstones = append(p.tombstones, tombstone{Key: r.Key, Schema: r.KeySchema, after: r.Offset})
+		}
+	}
+}
+
+// noteCompacted tells the other replicas of a topic how far they have to compact.
+func (t *topic) noteCompacted(state map[string]string) {
+	for i, p := range t.parts {
+		replicated := len(t.Partitions.At(int32(i)).Replicas) > 1
+		if replicated && p.compacted > 0 && (t.searched || p.endsKey) {
+			c := erasure.Compacted{Partition: t.TopicPartition(int32(i)), Below: p.compacted, First: p.endsKey}
+			c.AddTo(state)
 		}
 	}
 }

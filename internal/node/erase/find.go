@@ -51,7 +51,9 @@ type partition struct {
 	missing []search.Missing
 
 	tombstones []tombstone
-	kept       int // tombstones that match, and stay
+	kept       int          // tombstones that match, and stay
+	compacted  kafka.Offset // see search.Selected
+	endsKey    bool         // a key loses its last tombstone, and gets no new one
 }
 
 func (p *partition) add(m search.Match, c cause) {
@@ -268,6 +270,7 @@ func (f *finder) take(all []search.Selected, c cause) {
 		t.undecodable += selected.Undecodable
 		p := &t.parts[selected.ID.Partition]
 		p.end = max(p.end, selected.End)
+		p.compacted = max(p.compacted, selected.Compacted)
 		p.missing = append(p.missing, selected.Missing...)
 		for _, m := range selected.Matches {
 			p.add(m, c)

@@ -51,8 +51,10 @@ const notesMax = 20
 func (f *finder) plan() (*Plan, error) {
 	plan := &Plan{Searched: len(f.searchedTopics())}
 	plan.command = metadata.Erase{Request: newRequestID(), By: f.Principal, Searched: f.searchedIDs()}
+	plan.command.State = map[string]string{}
 	digest := sha256.New()
 	for _, t := range f.sorted() {
+		t.noteCompacted(plan.command.State)
 		counts := TopicPlan{Name: t.Name}
 		for i := range t.parts {
 			plan.addPartition(t, i, &counts, digest)

@@ -281,6 +281,11 @@ func (e *Eraser) headDue(p Partition, l *log.Log, below kafka.Offset, busy bool)
 
 // rewriteHead follows prepareHead, which has opened the log.
 func (e *Eraser) rewriteHead(p Partition) error {
+	throttle := func(bytes int64) error { return e.compactor.paceWhile(p, bytes, func() bool { return true }) }
+	return e.rewriteHeadWith(p, throttle)
+}
+
+func (e *Eraser) rewriteHeadWith(p Partition, throttle func(bytes int64) error) error {
 	l := p.IfOpen()
 	if freed, err := l.DropBelowLogStart(); err != nil || freed > 0 { // a truncation may have left only deleted records
 		return cmp.Or(err, log.ErrOvertaken) // the next pass looks at the new head
@@ -295,7 +300,6 @@ func (e *Eraser) rewriteHead(p Partition) error {
 	if err != nil {
 		return err
 	}
-	throttle := func(bytes int64) error { return e.compactor.paceWhile(p, bytes, func() bool { return true }) }
 	loan := e.space.Loan()
 	defer loan(0)
 	r, err := l.EraseHead(&log.CleanOptions{

@@ -28,7 +28,7 @@ func (e *Eraser) EraseListed(ctx context.Context, lists iter.Seq2[Partition, era
 			continue
 		}
 		due, listOf[p] = append(due, p), list
-		if at := p.Checkpointed(); at == nil || at.Segment < end || at.Generation != p.IfOpen().Generation() {
+		if needsCheckpoint(p, end) {
 			rolled = append(rolled, p)
 		}
 	}
@@ -40,6 +40,12 @@ func (e *Eraser) EraseListed(ctx context.Context, lists iter.Seq2[Partition, era
 			e.listedDone(p, e.rewriteListed(ctx, p, listOf[p]))
 		}
 	}
+}
+
+// needsCheckpoint reports whether a recovery could still replay the WAL into a log below an offset.
+func needsCheckpoint(p Partition, end kafka.Offset) bool {
+	at := p.Checkpointed()
+	return at == nil || at.Segment < end || at.Generation != p.IfOpen().Generation()
 }
 
 var errDamagedLog = errors.New("it is damaged, and is repaired first; see chronik audit")
@@ -72,18 +78,11 @@ func (e *Eraser) rewriteListed(ctx context.Context, p Partition, list erased.Lis
 	if _, err := l.DropBelowLogStart(); err != nil { // no checkpoint covers a log without records
 		return err
 	}
-	since := e.o.Clock.Now()
-	throttle := func(bytes int64) error {
-		clock.Sleep(ctx, e.o.Clock, e.o.Clock.Now().Sub(since)) // leave half of the time to producers
-		err := e.compactor.paceWhile(p, bytes, func() bool { return ctx.Err() == nil })
-		since = e.o.Clock.Now()
-		return err
-	}
 	loan := e.space.Loan()
 	defer loan(0)
 	r, err := l.EraseListed(ctx, list, &log.CleanOptions{
 		CleanLimits: e.compactor.cleanLimits(p), IOBytes: e.o.Live.Load().CleanerIOBytes,
-		Pace: throttle, Room: e.roomToRewrite, Copied: loan, Found: p.NoteDamage,
+		Pace: e.halfPace(ctx, p), Room: e.roomToRewrite, Copied: loan, Found: p.NoteDamage,
 	})
 	if r.SegmentsAfter > 0 {
 		e.host.RecordsRemoved()
@@ -93,26 +92,41 @@ func (e *Eraser) rewriteListed(ctx context.Context, p Partition, list erased.Lis
 	return err
 }
 
+// halfPace returns a log.CleanOptions.Pace that leaves half of the time to producers.
+func (e *Eraser) halfPace(ctx context.Context, p Partition) func(bytes int64) error {
+	since := e.o.Clock.Now()
+	return func(bytes int64) error {
+		clock.Sleep(ctx, e.o.Clock, e.o.Clock.Now().Sub(since))
+		err := e.compactor.paceWhile(p, bytes, func() bool { return ctx.Err() == nil })
+		since = e.o.Clock.Now()
+		return err
+	}
+}
+
 // listedDone remembers what keeps a log from matching its list.
 func (e *Eraser) listedDone(p Partition, err error) {
-	var obstacle string
+	obstacle, unexpected := e.obstacleOf(p, err)
+	if old := p.State().unerased.Swap(&obstacle); unexpected && (old == nil || *old == "") {
+		e.o.Logger.Warn("cannot erase listed records; retrying", "partition", p.Name(), "error", err)
+	}
+}
+
+// obstacleOf handles the error of a rewrite. It returns a text unless a retry is likely to succeed.
+func (e *Eraser) obstacleOf(p Partition, err error) (obstacle string, unexpected bool) {
 	switch {
 	case err == nil, errors.Is(err, ErrStopped), errors.Is(err, context.Canceled), errors.Is(err, log.ErrOvertaken), gone(p):
+		return "", false
 	case errors.Is(err, log.ErrFailed):
 		e.host.Fail(err)
+		return "", false
 	case errors.Is(err, log.ErrUncommitted), errors.Is(err, errDamagedLog):
-		obstacle = err.Error()
-	default:
-		e.host.FailIfSync(err)
-		obstacle = err.Error()
-		if lacksSpace(err) {
-			obstacle = "the disk has no room for a copy of the segment; free some space"
-		}
-		if old := p.State().unerased.Load(); old == nil || *old == "" {
-			e.o.Logger.Warn("cannot erase listed records; retrying", "partition", p.Name(), "error", err)
-		}
+		return err.Error(), false
 	}
-	p.State().unerased.Store(&obstacle)
+	e.host.FailIfSync(err)
+	if lacksSpace(err) {
+		return "the disk has no room for a copy of the segment; free some space", true
+	}
+	return err.Error(), true
 }
 
 // Unerased says why a log may still have listed records; "" if it is proven to have none.

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/chans"
 	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/wal"
 )
@@ -20,14 +21,19 @@ import (
 // This file has what package erasure needs to remove listed records from a node, and to prove that.
 
 // EraseListed is [reclaim.Eraser.EraseListed], for those of the partitions that the store has.
-func (s *Store) EraseListed(ctx context.Context, lists iter.Seq2[kafka.TopicPartition, erased.List]) {
+func (s *Store) EraseListed(ctx context.Context, all iter.Seq2[kafka.TopicPartition, erased.List]) {
 	s.reclaim.Eraser.EraseListed(ctx, func(yield func(reclaim.Partition, erased.List) bool) {
-		for id, list := range lists {
+		for id, list := range all {
 			if p := s.Partition(id); p != nil && !yield(p.reclaimable(), list) {
 				return
 			}
 		}
 	})
+}
+
+// EraseHeads is [reclaim.Eraser.EraseHeads].
+func (s *Store) EraseHeads(ctx context.Context, list []*Partition) []reclaim.Head {
+	return s.reclaim.Eraser.EraseHeads(ctx, lists.Map(list, (*Partition).reclaimable))
 }
 
 // Unerased is [reclaim.Eraser.Unerased].

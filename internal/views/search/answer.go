@@ -110,6 +110,7 @@ func (c *scan) search(ctx context.Context) {
 	if c.begun {
 		part, wide := c.part, c.wide
 		c.err = c.run(ctx)
+		c.noteCompacted()
 		c.delivered = c.delivered || c.patient && (c.part != part || c.wide != wide)
 	}
 	if c.err != nil && !errors.Is(c.err, errBucket) && (c.soon.Err() == nil || errors.Is(c.err, errRegistry)) {

@@ -119,3 +119,33 @@ func (s *Service) CheckErasure(_ context.Context, _ *metadata.Image, e *metadata
 	}
 	return erasure.Finding{Waiting: fmt.Sprintf("node %d: the search index is not checked yet", s.o.Node)}
 }
+
+// EraseRemoved asks that the records which the logs have lost so far leave the indexes at once,
+// without the pause of eraseInterval. The result reports whether that is done.
+func (s *Service) EraseRemoved() (done func() bool) {
+	n := s.removals.asked.Add(1)
+	return func() bool { return s.removals.served.Load() >= n }
+}
+
+// eraseRemoved serves EraseRemoved. The regular erasure reports its errors.
+func (x *indexer) eraseRemoved() {
+	asked := x.s.removals.asked.Load()
+	if asked == x.s.removals.served.Load() {
+		return
+	}
+	clear(x.eraseLater)
+	x.sweep()
+	for _, id := range x.s.o.Indexed() {
+		l, err := x.s.o.Log(id)
+		if err == nil {
+			err = x.erasePartition(id, l)
+		}
+		if err == nil {
+			err = x.s.o.FS.SyncDir(x.s.folder(id).dir)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) && !moved(err) {
+			return
+		}
+	}
+	x.s.removals.served.Store(asked)
+}

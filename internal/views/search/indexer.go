@@ -73,6 +73,7 @@ func (s *Service) index(ctx context.Context) {
 			swept = now
 		}
 		_ = contain.Run(x.eraseListed)
+		_ = contain.Run(x.eraseRemoved)
 		if more := x.pass(ctx); !more && !clock.Sleep(ctx, s.o.Clock, indexInterval) {
 			return
 		}

@@ -134,6 +134,8 @@ func (d disk) CompactedBelow() kafka.Offset {
 	return d.l.compacted
 }
 
+func (d disk) EverCompactedBelow() kafka.Offset { return d.CompactedBelow() }
+
 func (d disk) SplitSize(offset kafka.Offset) (below, rest int64) {
 	d.l.mu.Lock()
 	defer d.l.mu.Unlock()

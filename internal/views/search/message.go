@@ -118,6 +118,8 @@ type PartAnswer struct {
 	// Matches answer a Selection. Waits means that the next one may be in an open transaction.
 	Matches []Match `json:"matches,omitempty"`
 	Waits   bool    `json:"waits,omitempty"`
+	// Compacted is set for a topic in Selection.Keyed; see [Selected].
+	Compacted kafka.Offset `json:"compacted,omitempty"`
 }
 
 // Missing is a range of offsets that could not be searched.

@@ -104,6 +104,7 @@ type partition struct {
 
 	matches    []Match // of a selection
 	matchBytes int
+	compacted  kafka.Offset
 	waitsSince time.Time // when the selection began to wait for an open transaction; zero if it does not
 }
 

@@ -70,6 +70,9 @@ type Selected struct {
 	Matches     []Match      // in the order of their offsets
 	Missing     []Missing
 	Undecodable int64 // records in which the selection's fields could not be looked up
+	// Compacted is set for a topic in Selection.Keyed. Below this offset, the leader's log may lack
+	// values that other replicas still have.
+	Compacted kafka.Offset
 }
 
 // FieldsQuery returns Selection.Fields for selectors of the form NAME=VALUE. Its errors do not
@@ -159,6 +162,7 @@ func (r *running) selectAll(ctx context.Context, sel *Selection) ([]Selected, er
 	var all []Selected
 	for _, p := range r.parts {
 		found := Selected{Topic: p.topic, ID: p.left.id(), End: p.to, Matches: p.matches, Missing: joined(p.missing)}
+		found.Compacted = p.compacted
 		if sel.Fields != "" {
 			found.Undecodable = p.undecodable
 		}
@@ -198,6 +202,7 @@ func (r *running) checkSelected() error {
 
 // takeMatches adds a leader's matches to the partition's state.
 func (p *partition) takeMatches(a *PartAnswer, now time.Time) {
+	p.compacted = max(p.compacted, a.Compacted)
 	for _, m := range a.Matches {
 		if len(p.matches) >= SamplesMax {
 			m.Sample = nil

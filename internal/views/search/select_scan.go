@@ -49,6 +49,18 @@ func newSelecting(ask *Request) (s *selecting, err error) {
 	return s, err
 }
 
+// noteCompacted follows the reads, since a compaction may have run during them. If the log cannot
+// tell, the whole range counts as compacted.
+func (c *scan) noteCompacted() {
+	if c.selecting == nil || !slices.Contains(c.selecting.Keyed, c.part.id().Topic) {
+		return
+	}
+	c.answer.Compacted = c.answer.To
+	if disk, err := c.log.Log(); err == nil {
+		c.answer.Compacted = disk.EverCompactedBelow()
+	}
+}
+
 // locate is like count, for a selection.
 func (c *scan) locate(ctx context.Context, from, to kafka.Offset) (int, error) {
 	return c.consume(ctx, from, to, c.locatePart)

@@ -102,6 +102,8 @@ type Service struct {
 	splitting *schema.Memory // see split.go
 
 	listed atomic.Pointer[listsApplied] // see erase_listed.go
+	// removals counts the calls of EraseRemoved, and how many of them are served.
+	removals struct{ asked, served atomic.Uint64 }
 
 	stopped chan struct{} // closed when Run returns
 }

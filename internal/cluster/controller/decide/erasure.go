@@ -63,7 +63,7 @@ func (s State) erase(c *metadata.Erase) (*pb.ErasuresChanged, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &metadata.Erasure{ID: 1, Request: c.Request, By: utf8Text(c.By), Searched: c.Searched}
+	e := &metadata.Erasure{ID: 1, Request: c.Request, By: utf8Text(c.By), Searched: c.Searched, State: c.State}
 	e.Notes = lists.Map(c.Notes, utf8Text)
 	for earlier := range s.Image.Erasures() {
 		e.ID = earlier.ID + 1

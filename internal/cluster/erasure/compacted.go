@@ -1,0 +1,125 @@
+package erasure
+
+import (
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"chronik/internal/base/erased"
+	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
+	"chronik/internal/cluster/metadata"
+	"chronik/internal/storage/store"
+)
+
+// The search reads only the leaders' logs, and replicas compact at their own times. Suppose that
+// order 7 names the customer at offset 10, and no longer at 20, and that only the leader has
+// compacted. The search finds nothing there, but after an election, consumers would get offset 10.
+// So the erasure notes how far each leader had compacted, and all replicas compact that far.
+
+// Compacted says that a search could not see the replaced values of a partition below an offset.
+type Compacted struct {
+	Partition kafka.TopicPartition
+	Below     kafka.Offset
+	// First makes a replica compact before it erases. Once a key's last tombstone is erased, no
+	// compaction would remove its older values.
+	First bool
+}
+
+const compactedFormat = "%d %d %t\n"
+
+func compactedKey(id kafka.TopicID) string { return "compacted " + id.String() }
+
+// AddTo stores c in metadata.Erase.State.
+func (c Compacted) AddTo(state map[string]string) {
+	state[compactedKey(c.Partition.Topic)] += fmt.Sprintf(compactedFormat, c.Partition.Partition, int64(c.Below), c.First)
+}
+
+// compactedOf returns what AddTo has stored for an erasure.
+func compactedOf(e *metadata.Erasure) (all []Compacted) {
+	if len(e.State) == 0 {
+		return nil
+	}
+	topics := lists.Map(e.Topics, func(t metadata.ErasedTopic) kafka.TopicID { return t.ID })
+	topics = append(lists.Without(e.Searched, topics), topics...)
+	for _, id := range topics {
+		for line := range strings.Lines(e.State[compactedKey(id)]) {
+			c := Compacted{Partition: kafka.TopicPartition{Topic: id}}
+			if _, err := fmt.Sscanf(line, compactedFormat, &c.Partition.Partition, &c.Below, &c.First); err == nil {
+				all = append(all, c)
+			}
+		}
+	}
+	return all
+}
+
+// uncompacted says why this node may have values that were compacted away before the search.
+func (r *Replicas) uncompacted(img *metadata.Image, e *metadata.Erasure) (first string) {
+	for _, c := range compactedOf(e) {
+		if waiting := r.catchUp(img, c); waiting != "" && first == "" {
+			first = nameOf(img, e, c.Partition) + ": " + waiting
+		}
+	}
+	return first
+}
+
+// catchUp makes this node's replica compact as far as its leader had, and says what that waits for.
+func (r *Replicas) catchUp(img *metadata.Image, c Compacted) string {
+	meta := img.Partition(c.Partition)
+	if meta == nil || !slices.Contains(meta.Replicas, r.o.Node) {
+		return ""
+	}
+	p, err := r.o.Replicas.Partition(c.Partition)
+	disk := r.o.Store.Partition(c.Partition)
+	switch {
+	case err != nil || disk == nil:
+		return notOpen
+	case !p.Config().CleanupPolicy.Compact && !p.Config().KeepsAll: // the policy was changed since
+		return ""
+	case disk.LogEnd() < c.Below && !slices.Contains(meta.ISR, r.o.Node):
+		return notInSync
+	}
+	return compactBelow(disk, c.Below)
+}
+
+const (
+	notOpen      = "the replica is not open yet"
+	notInSync    = "the replica is not in sync yet"
+	notCompacted = "compaction has yet to remove older values, which the search could not see; it waits for " +
+		"min.compaction.lag.ms, open transactions and queues, and needs log.cleaner.enable"
+)
+
+// compactBelow asks for a log's compaction up to an offset, and returns "" once that is done.
+func compactBelow(disk *store.Partition, end kafka.Offset) string {
+	l, err := disk.Log()
+	if err != nil {
+		return err.Error()
+	}
+	end = min(end, disk.LogEnd())
+	if max(l.FirstDirty(), disk.LogStart()) >= end {
+		return ""
+	}
+	disk.CompactBelow(end)
+	return notCompacted
+}
+
+// erasable yields the lists of the logs that need not compact first. A standby does not wait,
+// because a promotion would have to.
+func (r *Replicas) erasable(img *metadata.Image) iter.Seq2[kafka.TopicPartition, erased.List] {
+	held := map[kafka.TopicPartition]bool{}
+	for e := range img.PendingErasures() {
+		for _, c := range compactedOf(e) {
+			if c.First && img.Follows() == "" && r.catchUp(img, c) != "" {
+				held[c.Partition] = true
+			}
+		}
+	}
+	return func(yield func(kafka.TopicPartition, erased.List) bool) {
+		for id, list := range img.ErasedPartitions() {
+			if !held[id] && !yield(id, list) {
+				return
+			}
+		}
+	}
+}

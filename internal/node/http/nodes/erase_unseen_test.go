@@ -1,0 +1,108 @@
+package nodes
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"chronik/internal/testing/nodetest"
+	"chronik/internal/testing/testkit"
+	"chronik/internal/testing/vfstest"
+)
+
+// These tests are about copies of the customer's records that the search cannot find.
+
+const (
+	unseenMail  = "ada-at-example"
+	unseenValue = `{"customer":"c42","mail":"` + unseenMail + `"}`
+	unseenField = `{"fields": ["customer=c42"]}`
+)
+
+func newUnseenCluster(t *testing.T) (*nodetest.Cluster, *kgo.Client) {
+	c := nodetest.NewCluster(t, 3, "http.admin.tokens="+nodetest.TokenFile(t))
+	client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(10*time.Millisecond))
+	createWith(t, client, "signups", 3)
+	produceEach(t, client, "signups", `s={"customer":"c42"}`)
+	return c, client
+}
+
+func filesWithMail(t *testing.T, c *nodetest.Cluster) (names []string) {
+	for i, disk := range c.Disks {
+		files, err := vfstest.ReadFiles(disk, "/")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, name := range files.Holding(unseenMail) {
+			names = append(names, fmt.Sprintf("node %d: %s", i+1, name))
+		}
+	}
+	return names
+}
+
+// eraseUnseen erases, and searches the disks as soon as the receipt is complete.
+func eraseUnseen(t *testing.T, c *nodetest.Cluster, request string) (notes string) {
+	t.Helper()
+	n := c.Nodes[0]
+	postErasure(t, n, "", request)
+	for deadline := time.Now().Add(3 * time.Minute); !n.Image().Erasure(1).Complete(); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: the receipt is %+v", request, n.Image().Erasure(1))
+		}
+	}
+	if files := filesWithMail(t, c); len(files) > 0 {
+		t.Errorf("%s: the receipt is complete, but the address is in %q", request, files)
+	}
+	return strings.Join(n.Image().Erasure(1).Notes, "\n")
+}
+
+func TestErasureRemovesDeletedRecords(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c, client := newUnseenCluster(t)
+		createWith(t, client, "orders", 3, "chronik.search=true")
+		createWith(t, client, "split", 3)
+		large := strings.Repeat("x", 600<<10) // a smaller log gets no index
+		produceEach(t, client, "orders", "a="+unseenValue, "b=b"+large, "c=c"+large)
+		nodetest.MustProduce(t, client, &kgo.Record{Topic: "split"}, &kgo.Record{Topic: "split"})
+		testkit.Eventually(t, "an index", func() bool { return strings.Contains(fmt.Sprint(filesWithMail(t, c)), "/search/") })
+		var first kadm.Offsets
+		first.AddOffset("orders", 0, 1, -1)
+		first.AddOffset("split", 0, 1, -1)
+		if deleted, err := kadm.NewClient(client).DeleteRecords(t.Context(), first); err != nil || deleted.Error() != nil {
+			t.Fatal(err, deleted.Error())
+		}
+		notes := eraseUnseen(t, c, unseenField)
+		if !strings.Contains(notes, "topic split has deleted records") || strings.Contains(notes, "topic orders") {
+			t.Errorf("the notes are: %s", notes)
+		}
+		if left := nodetest.ConsumeSet(t, c.Client(kgo.ConsumeTopics("orders")), 2); left["b"+large]*left["c"+large] != 1 {
+			t.Error("the other records have changed")
+		}
+	})
+}
+
+// Only the leader has compacted the key's first value away.
+func TestErasureWaitsForFollowersToCompact(t *testing.T) {
+	t.Parallel()
+	for successor, request := range map[string]string{"a={}": unseenField, "a": `{"records": ["orders/0@1"]}`} {
+		nodetest.Sub(t, successor, func(t *testing.T) {
+			c, client := newUnseenCluster(t)
+			createWith(t, client, "orders", 3, "cleanup.policy=compact")
+			produceEach(t, client, "orders", "a="+unseenValue, successor, "b={}")
+			topic := c.Nodes[0].Image().Topic("orders")
+			disk := c.Nodes[topic.Partitions.At(0).Leader-1].Store.Partition(topic.TopicPartition(0))
+			disk.CompactBelow(2)
+			l, _ := disk.Log()
+			for deadline := time.Now().Add(time.Minute); l.FirstDirty() < 2; time.Sleep(time.Second) {
+				if time.Now().After(deadline) {
+					t.Fatal("the leader does not compact")
+				}
+			}
+			eraseUnseen(t, c, request)
+			c.Nodes[0].WantJSON(t, "GET /v1/topics/orders/latest?key=b", `200 "offset": 2`)
+		})
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"chronik/internal/base/config"
 	"chronik/internal/base/contain"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
 )
@@ -89,11 +90,18 @@ func runChecks(ctx context.Context, checks []Check, img *metadata.Image, e *meta
 // waits if the metadata show that the cluster has had one for the erasure's topics.
 func WithoutBucket(node kafka.BrokerID) Check {
 	return func(_ context.Context, img *metadata.Image, e *metadata.Erasure) Finding {
-		for _, t := range e.Topics {
+		topics := e.Topics
+		if len(topics) == 0 { // the receipt is only about what the search could not read
+			topics = lists.Map(e.Searched, func(id kafka.TopicID) metadata.ErasedTopic {
+				return metadata.ErasedTopic{ID: id, Name: topicName(img, e, id)}
+			})
+		}
+		for _, t := range topics {
 			topic := img.TopicByID(t.ID)
 			hasTable := topic != nil && strings.TrimSpace(topic.Config[config.TableKey]) == config.TableIceberg
 			if hasTable || topic != nil && img.HasTier(topic) || img.HasDroppedTier(t.ID) {
-				return Finding{Waiting: fmt.Sprintf("topic %s uses a bucket, but node %d has none; set bucket there", t.Name, node)}
+				why := fmt.Sprintf("topic %s uses a bucket, but node %d has none; set bucket there", t.Name, node)
+				return Finding{Waiting: why + metadata.NeedsOperator}
 			}
 		}
 		return Finding{}

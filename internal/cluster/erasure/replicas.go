@@ -68,7 +68,8 @@ func NewReplicas(o ReplicaOptions) *Replicas {
 // serves a standby, and a disk that returns after the erasure is complete.
 func (r *Replicas) Run(ctx context.Context) {
 	trimmed := r.o.Clock.Now()
-	for await(ctx, r.o.Metadata, (*metadata.Image).HasErased) {
+	due := func(img *metadata.Image) bool { return img.HasErased() || img.PendingErasureCount() > 0 }
+	for await(ctx, r.o.Metadata, due) {
 		img := r.o.Metadata.Image()
 		r.o.Store.EraseListed(ctx, r.erasable(img))
 		r.eraseHeads(ctx, img)
@@ -166,13 +167,17 @@ func (r *Replicas) inLogs(ctx context.Context, img *metadata.Image, e *metadata.
 }
 
 func nameOf(img *metadata.Image, e *metadata.Erasure, id kafka.TopicPartition) string {
-	name := img.Dropped(id.Topic).Name
-	if i := slices.IndexFunc(e.Topics, func(t metadata.ErasedTopic) bool { return t.ID == id.Topic }); i >= 0 {
-		name = e.Topics[i].Name
-	} else if t := img.TopicByID(id.Topic); t != nil {
-		name = t.Name
+	return fmt.Sprintf("%s/%d", topicName(img, e, id.Topic), id.Partition)
+}
+
+func topicName(img *metadata.Image, e *metadata.Erasure, id kafka.TopicID) string {
+	if i := slices.IndexFunc(e.Topics, func(t metadata.ErasedTopic) bool { return t.ID == id }); i >= 0 {
+		return e.Topics[i].Name
 	}
-	return fmt.Sprintf("%s-%d", name, id.Partition)
+	if t := img.TopicByID(id); t != nil {
+		return t.Name
+	}
+	return img.Dropped(id).Name
 }
 
 func (r *Replicas) inLog(ctx context.Context, img *metadata.Image, e *metadata.Erasure, id kafka.TopicPartition) string {
@@ -245,7 +250,8 @@ func (r *Replicas) besideLogs(e *metadata.Erasure, history uint64) string {
 		return "cannot list the files that were set aside: " + err.Error()
 	case len(aside) > 0:
 		m.synced = false
-		return aside[0] + " was set aside, and cannot be searched; delete it unless you need its records (chronik log dump shows them)"
+		return aside[0] + " was set aside, and cannot be searched; chronik log dump shows its records; " +
+			"delete it unless you need them" + metadata.NeedsOperator
 	case !gone && (r.o.Store.DiskFull() || r.o.Store.WALDiskFull()):
 		return "the write-ahead log has copies, and the disk is too full to replace its files; free some space"
 	case !gone:

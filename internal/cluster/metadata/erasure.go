@@ -31,6 +31,9 @@ const (
 	PlaceTables   = "tables"
 )
 
+// NeedsOperator ends the reason for a wait that only a person can end. Health reports those.
+const NeedsOperator = " (needs an operator)"
+
 // ErasurePlaces are the places of each receipt, in order.
 var ErasurePlaces = []string{PlaceReplicas, PlaceBucket, PlaceTables}
 
@@ -123,6 +126,7 @@ type ChangeErasures struct {
 }
 
 // Erase starts an erasure, which Image.ErasureOf then finds. Its ranges may have erased.AnyEpoch.
+// Without Partitions, it only waits for the copies of the Searched topics that no search can read.
 type Erase struct {
 	Request    [16]byte // random, so that a retry recognizes an earlier success
 	By         string

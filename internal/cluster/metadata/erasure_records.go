@@ -94,7 +94,7 @@ func (f *fold) erasuresChanged(m *pb.ErasuresChanged) {
 func (f *fold) erasureStarted(e *Erasure) {
 	e.Time, e.Offset = f.time, f.img.offset
 	e.Places = waitingPlaces()
-	parts := f.img.withInherited(e.Partitions)
+	parts := f.img.WithInherited(e.Partitions)
 	e.Partitions = nil
 	f.img.extend(e, parts)
 }
@@ -102,7 +102,7 @@ func (f *fold) erasureStarted(e *Erasure) {
 // Heirs returns the sorted names of the further topics from which an erasure of these offsets would
 // take records, because they are forks or were restored.
 func (img *Image) Heirs(requested []ErasedPartition) (names []string) {
-	parts := img.withInherited(requested)
+	parts := img.WithInherited(requested)
 	for _, p := range requested {
 		if p.Offsets.List().Count() == parts[p.Partition].Count() {
 			delete(parts, p.Partition)
@@ -117,8 +117,8 @@ func (img *Image) Heirs(requested []ErasedPartition) (names []string) {
 	return slices.Compact(names)
 }
 
-// withInherited returns the offsets of an erasure, and those that other topics have taken of them.
-func (img *Image) withInherited(requested []ErasedPartition) map[kafka.TopicPartition]erased.List {
+// WithInherited returns the offsets of an erasure, and those that other topics have taken of them.
+func (img *Image) WithInherited(requested []ErasedPartition) map[kafka.TopicPartition]erased.List {
 	parts := map[kafka.TopicPartition]erased.List{}
 	heirs := img.heirs()
 	var spread func(kafka.TopicPartition, erased.List)
@@ -239,7 +239,7 @@ func (img *Image) inherited(heir *Topic, listOf func(kafka.TopicPartition) erase
 // inheritErased gives a new fork the erased offsets of its sources. The receipts that are pending
 // there wait for the fork too.
 func (img *Image) inheritErased(heir *Topic) {
-	if !img.HasErased() || len(heir.sources()) == 0 {
+	if !img.HasErased() && img.PendingErasureCount() == 0 || len(heir.sources()) == 0 {
 		return
 	}
 	for id, offsets := range img.inherited(heir, img.Erased) {

@@ -31,7 +31,7 @@ func (p *Partition) Unerased() string {
 		return err.Error()
 	}
 	if segments, _ := l.Unerased(list); segments > 0 {
-		return fmt.Sprintf("node %d has yet to erase records of %s-%d", p.node.broker, p.topic, p.id.Partition)
+		return fmt.Sprintf("node %d has yet to erase records of %s/%d", p.node.broker, p.topic, p.id.Partition)
 	}
 	return ""
 }

@@ -112,7 +112,7 @@ func (s *Service) CheckErasure(_ context.Context, _ *metadata.Image, e *metadata
 		return !applied.img.Erased(p.Partition).Covers(p.Offsets.List())
 	}
 	switch {
-	case applied != nil && applied.img != nil && !slices.ContainsFunc(e.Partitions, lacks):
+	case len(e.Partitions) == 0, applied != nil && applied.img != nil && !slices.ContainsFunc(e.Partitions, lacks):
 		return erasure.Finding{}
 	case applied != nil && applied.err != nil:
 		return erasure.Finding{Waiting: fmt.Sprintf("node %d cannot erase from its search index: %v", s.o.Node, applied.err)}

@@ -232,7 +232,7 @@ func (s *Service) whyOrphaned(img *metadata.Image, e *metadata.Erasure, t metada
 		case !strings.HasPrefix(dir, prefix) || len(dir) != len(directoryPrefix(img, t.Name))+len(t.ID.Hex()):
 		case owner == nil:
 			return fmt.Sprintf("topic %s was deleted, but its table has the records; delete %s",
-				t.Name, iceberg.Location(s.o.Bucket, dir))
+				t.Name, iceberg.Location(s.o.Bucket, dir)) + metadata.NeedsOperator
 		case slices.Contains(pendingIn(img, owner), e):
 			return fmt.Sprintf("the restored topic %s has not erased its table yet", owner.Name)
 		}

@@ -63,6 +63,9 @@ func (s State) erase(c *metadata.Erase) (*pb.ErasuresChanged, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(parts)+len(c.Searched) == 0 {
+		return nil, kafka.ErrInvalidRequest.With("an erasure needs a record, or a topic that was searched")
+	}
 	e := &metadata.Erasure{ID: 1, Request: c.Request, By: utf8Text(c.By), Searched: c.Searched, State: c.State}
 	e.Notes = lists.Map(c.Notes, utf8Text)
 	for earlier := range s.Image.Erasures() {
@@ -91,11 +94,11 @@ func (s State) erasedParts(requested []metadata.ErasedPartition) (map[kafka.Topi
 			return nil, kafka.ErrPolicyViolation.With("one erasure takes at most %d records; "+
 				"erase them in parts, such as one topic at a time", metadata.ErasedRecordsMax)
 		}
+		if offsets.Empty() {
+			continue
+		}
 		records += offsets.Count()
 		parts[part.Partition] = parts[part.Partition].With(offsets.AsOf(p.LeaderEpoch))
-	}
-	if records == 0 {
-		return nil, kafka.ErrInvalidRequest.With("an erasure needs at least one record")
 	}
 	return parts, nil
 }

@@ -69,9 +69,11 @@ func TestErasureIsRefusedBeforeAnythingChanges(t *testing.T) {
 	o.s.Limits.Partitions++
 	o.do(CreateTopics{Topics: []metadata.CreateTopic{{Name: kafka.OffsetsTopic, ID: topicID(2), Partitions: 1, ReplicationFactor: 1, Internal: true}}})
 	one := erased.Range{From: 1, End: 2}
+	empty := erasing(1, o.id)
+	empty.Erase.Searched = nil
 	for want, c := range map[error]metadata.ChangeErasures{
 		kafka.ErrPolicyViolation:         erasing(1, o.id, one, erased.Range{From: 5, End: 5 + metadata.ErasedRecordsMax}),
-		kafka.ErrInvalidRequest:          erasing(1, o.id),
+		kafka.ErrInvalidRequest:          empty,
 		kafka.ErrInvalidTopic:            erasing(1, kafka.TopicPartition{Topic: topicID(2)}, one),
 		kafka.ErrUnknownTopicID:          erasing(1, kafka.TopicPartition{Topic: topicID(3)}, one),
 		kafka.ErrUnknownTopicOrPartition: erasing(1, kafka.TopicPartition{Topic: o.id.Topic, Partition: 1}, one),

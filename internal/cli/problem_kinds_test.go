@@ -57,7 +57,7 @@ func declaredProblems(t *testing.T) (all []api.HealthProblem) {
 		return s
 	}
 	fill := strings.NewReplacer("{node}", "1", "{example}", "orders/0",
-		"{topic}", "orders", "{group}", "g", "{wanted}", "3", "{preview}", "").Replace
+		"{topic}", "orders", "{group}", "g", "{wanted}", "3", "{preview}", "", "{erasure}", "7").Replace
 	for _, row := range rows {
 		p := api.HealthProblem{Kind: text(row.Elts[0]), Severity: row.Elts[1].(*ast.Ident).Name, Why: "its cause",
 			Summary: fill(text(row.Elts[2])), Next: fill(text(row.Elts[3])), Command: fill(text(row.Elts[4]))}
@@ -113,7 +113,7 @@ var listing = []string{
 var acting = []string{
 	"cluster may-stop", "cluster upgrade", "topic alter", "topic empty", "restore", "log dump", "tier check",
 	"tier verify", "table list", "region status", "link status", "group list", "group lag", "txn list",
-	"user list",
+	"user list", "erasures",
 }
 
 func TestCommandsShowEachKindOfProblem(t *testing.T) {

@@ -77,6 +77,7 @@ func (c *Checker) Check(f Facts) api.HealthView {
 	if !v.OwnTopics {
 		reported = append(f.withDemoted(reported), f.differentSettings()...)
 		reported = append(reported, f.fewInternalReplicas()...)
+		reported = append(reported, f.lateErasures()...)
 		reported = append(reported, unspreadVoters(&f.Cluster)...)
 		reported = append(reported, sharedMachines(f.brokersWithMachines())...)
 	}

@@ -253,10 +253,15 @@ var (
 	// The cluster cannot use its object storage, for example because a node has the wrong bucket.
 	bucketFails = Kind{"bucket", warning, "The bucket cannot be used",
 		"Correct the bucket or its credentials; until then, disks fill up.", "chronik tier check"}
-	// Deleted records may have been in the bucket for more than two hours. See
-	// erasure.md#when-erasure-is-late.
+	// Deleted records may have been in the bucket for more than two hours, or a receipt of
+	// `chronik erase` is overdue or needs an operator. See erasure.md#when-erasure-is-late.
 	Erasure = Kind{"erasure", warning, "Node {node} is late in erasing deleted records from the bucket",
 		"Remove the cause, such as an offline partition or a bucket that refuses deletions; the node tries again.", "chronik tier check"}
+	erasureLate = Kind{Erasure.name, warning, "Erasure {erasure} is overdue",
+		"Remove the cause that its receipt names. Until it is complete, copies of the records may be left.",
+		"chronik erasures {erasure}"}
+	erasureStuck = Kind{Erasure.name, warning, "Erasure {erasure} needs an operator",
+		erasureLate.next, erasureLate.command}
 	// Uploads for tiered storage fail.
 	Uploads = Kind{"uploads", warning, "Node {node} cannot upload {partitions}",
 		"Restore access to the bucket; until then, the records stay on the disk.", "chronik tier check"}

@@ -108,7 +108,7 @@ var stages = []stage{
 		{args: "delete-key keyed c", refused: "no committed record"},
 		{before: only("read", "keyed"), args: "delete-key keyed b", refused: "WRITE"},
 		{before: only("read", "keyed"), args: "erase --key b --topic keyed --yes", refused: "DELETE"},
-		{args: "erase --record keyed/0@99 --yes", refused: "no record at"},
+		{before: only("delete", "keyed"), args: "erase --record keyed/0@99 --yes", refused: "no record at"},
 		{args: "erase --key b --topic keyed --yes"},
 		{args: "cluster config 1 -c log.retention.ms=30d"},
 		{args: "cluster config -c http=:1", refused: "cannot be changed"},

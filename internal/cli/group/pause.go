@@ -108,7 +108,7 @@ func changePause(
 		result, err = n.Change(ctx, method, fmt.Sprintf("%s?dry_run=%t", pausePath(group), dryRun), body)
 		return err
 	})
-	if api.Status(err) == http.StatusNotFound && strings.Contains(err.Error(), "there is no "+method+" ") {
+	if api.LacksRoute(err, method) {
 		err = errors.New("the nodes run an earlier release, which cannot pause a group: " +
 			"upgrade them, and run `chronik cluster upgrade`")
 	}

@@ -1,6 +1,9 @@
 package nodes
 
 import (
+	"io"
+	"net/http"
+	"strings"
 	"testing"
 
 	"chronik/internal/testing/clitest"
@@ -22,16 +25,35 @@ func TestErase(t *testing.T) {
 			{Args: "erase --key c42 --dry-run", Want: "customers: 1 record (1 new tombstone)\n"},
 			{Args: "erase --key c42 --dry-run", Want: `customers/0@0  c42  ada\x1b[2J` + "\nwould erase 1 record\n"},
 			{Args: "erase --field id=c42 --dry-run", Want: "no field could be compared in 3 records of customers, signups"},
-			{Args: "erase --key c4 --yes", Want: "nothing to erase in 2 topics"},
+			{Args: "erase --key c42 --field id=c42 --record signups/0@0 --dry-run", Want: "in 1 record of customers, for"},
+			{Args: "erase --key c42 --key c4 --dry-run", Want: "key number 2 matches no record"},
+			{Args: "erase --key c4 --dry-run", Want: "nothing to erase in 2 topics; a receipt shows"},
 			{Args: "erasures 1", Code: 1, Want: "there is no erasure 1"},
 			{Args: "erase --key c42 --record signups/0@0 --yes", Want: "erasure 1 of 2 records has started"},
 			{Args: "erasures 1", Want: "topic     customers: 1 record\ntopic     signups: 1 record\n"},
 			{Args: "erasures 1", Want: "chronik cannot reach"},
 			{Args: "erasures --json", Want: `"records": 2`},
 			{Args: "erasures 1 --wait", Want: "erasure 1: complete 2"},
-			{Args: "erase --key c42 --record signups/0@0 --yes", Want: "nothing to erase in 2 topics"},
+			{Args: "erase --key c42 --record signups/0@0 --yes", Want: "erasure 2 of 0 records has started"},
+			{Args: "erasures 2 --wait", Want: "records   none found"},
 			{Args: "erase --record signups/0@0 --yes", Want: "=nothing to erase\n"},
 			{Args: "erase --record signups/0@1 --yes", Code: 1, Want: "there is no record at signups/0@1"},
 		})
+	})
+}
+
+func TestEraseOnAnEarlierRelease(t *testing.T) {
+	clitest.Bubble(t, func(t testing.TB) {
+		addr := clitest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusNotFound)
+			_, _ = io.WriteString(w, `{"error": "there is no `+r.Method+" "+r.URL.Path+`"}`)
+		})).Listener.Addr().String()
+		for _, args := range [][]string{{"erase", "--key", "c42", "--yes"}, {"erasures"}} {
+			code, _, errs := harness.Run(t, append(args, "--http", addr)...)
+			if code != 1 || !strings.Contains(errs, "chronik cluster upgrade") {
+				t.Errorf("%s: exit code %d: %s", args, code, errs)
+			}
+		}
 	})
 }

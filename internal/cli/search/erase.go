@@ -111,13 +111,18 @@ func (e *erasing) run(cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
-		if plan.Records == 0 {
+		if !plan.GetsReceipt {
 			return e.report(cmd, plan, true)
 		}
 		if err := e.printPlan(cmd, cmd.ErrOrStderr(), plan); err != nil {
 			return err
 		}
-		if err := e.question.Ask("erase " + human.Count(plan.Records, "record") + " for good"); err != nil {
+		purpose := "erase " + human.Count(plan.Records, "record") + " for good"
+		if plan.Records == 0 {
+			output.Note(cmd, "%s", plan.Nothing())
+			purpose = "get a receipt"
+		}
+		if err := e.question.Ask(purpose); err != nil {
 			return err
 		}
 		e.body.Digest = plan.Digest
@@ -151,7 +156,16 @@ func (e *erasing) request(cmd *cobra.Command, dryRun bool) (*api.ErasurePlan, er
 	if lost != nil {
 		output.Note(cmd, "a node has not responded, and may have started the erasure; see `chronik erasures`")
 	}
-	return plan, err
+	return plan, withUpgrade(err, http.MethodPost)
+}
+
+// withUpgrade explains the refusal of a node that does not know erasures.
+func withUpgrade(err error, method string) error {
+	if api.LacksRoute(err, method) {
+		return errors.New("the node runs an earlier release, which cannot erase records: " +
+			"upgrade all nodes, and run `chronik cluster upgrade`")
+	}
+	return err
 }
 
 // report prints the result. It fails if something could not be searched.
@@ -163,14 +177,14 @@ func (e *erasing) report(cmd *cobra.Command, plan *api.ErasurePlan, withPlan boo
 			}
 		}
 		out := output.Lines{W: w}
-		switch records := human.Count(plan.Records, "record"); {
-		case plan.Records == 0:
+		if plan.Records == 0 && withPlan {
 			out.Printf("%s", plan.Nothing())
-		case plan.Receipt == nil:
-			out.Printf("would erase %s", records)
-		default:
+		}
+		if records := human.Count(plan.Records, "record"); plan.Receipt != nil {
 			out.Printf("erasure %d of %s has started; `chronik erasures %[1]d --wait` waits for its receipt",
 				plan.Receipt.ID, records)
+		} else if plan.Records > 0 {
+			out.Printf("would erase %s", records)
 		}
 		return out.Err
 	})
@@ -205,6 +219,6 @@ func (e *erasing) printPlan(cmd *cobra.Command, w io.Writer, plan *api.ErasurePl
 	for _, gap := range plan.NotSearched {
 		output.Note(cmd, "not searched: %s", gap)
 	}
-	noteHints(cmd, plan.Notes)
+	noteHints(cmd, append(plan.Unmatched(), plan.Notes...))
 	return nil
 }

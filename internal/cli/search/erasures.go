@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/http"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -54,7 +55,7 @@ notes name what chronik could not search, and what it cannot reach.`,
 func (r *receipts) get(cmd *cobra.Command, path string, response any) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), r.Timeout+connect.NodeTimeout)
 	defer cancel()
-	return r.ClusterFlags.Get(ctx, path, response)
+	return withUpgrade(r.ClusterFlags.Get(ctx, path, response), http.MethodGet)
 }
 
 // unfinished returns the error that keeps --wait waiting.
@@ -112,6 +113,9 @@ func printReceipt(w io.Writer, e *api.ErasureView) error {
 	}
 	out.Printf("erasure %d: %s", e.ID, state)
 	line("started", output.Time(e.Started)+" by "+e.By)
+	if len(e.Topics) == 0 {
+		line("records", "none found")
+	}
 	for _, t := range e.Topics {
 		line("topic", t.Topic+": "+human.Count(t.Records, "record"))
 	}

@@ -22,22 +22,35 @@ import (
 const requestBytes = 1 << 20
 
 func (f *finder) findHistories(ctx context.Context) error {
-	for _, t := range f.sorted() {
-		if !t.compacted {
+	for _, meta := range sourcesFirst(f.img) {
+		if f.topics[meta.Name] == nil && len(meta.Shares) == 0 {
 			continue
 		}
-		others, err := f.readHistories(ctx, t)
-		if err != nil {
-			return err
-		}
-		for i := range t.parts {
-			p := &t.parts[i]
-			if len(p.missing) > 0 && len(p.records) > 0 { // the latest record of a key may be among them
-				id := t.TopicPartition(int32(i))
-				return incomplete([]search.Selected{{Topic: t.Name, ID: id, Missing: p.missing}})
+		if t := f.topicOf(meta); t.compacted {
+			if err := f.settle(ctx, t); err != nil {
+				return err
 			}
-			p.settleKeys(others[int32(i)])
 		}
+	}
+	return nil
+}
+
+// settle completes the plan for a compacted topic.
+func (f *finder) settle(ctx context.Context, t *topic) error {
+	if err := f.findInherited(ctx, t); err != nil {
+		return err
+	}
+	others, err := f.readHistories(ctx, t)
+	if err != nil {
+		return err
+	}
+	for i := range t.parts {
+		p := &t.parts[i]
+		if len(p.missing) > 0 && len(p.records) > 0 { // the latest record of a key may be among them
+			id := t.TopicPartition(int32(i))
+			return incomplete([]search.Selected{{Topic: t.Name, ID: id, Missing: p.missing}})
+		}
+		p.settleKeys(others[int32(i)])
 	}
 	return nil
 }

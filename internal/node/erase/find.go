@@ -27,6 +27,7 @@ const (
 	named                    // by its position
 	earlier                  // it precedes such a record of its key, in a compacted topic
 	onlyInTable              // a row matches, whose record has left the log
+	inherited                // a compacted fork has it from a topic that loses it
 )
 
 type found struct {
@@ -42,7 +43,7 @@ type topic struct {
 	hasTable    bool
 	tagged      bool // its table has tags with rows that an unclean election has dropped
 	parts       []partition
-	undecodable int64
+	undecodable int64 // with those that are erased
 }
 
 type partition struct {
@@ -88,6 +89,7 @@ type finder struct {
 	deadline time.Time
 	topics   map[string]*topic
 	gaps     []Gap
+	matching map[int]bool // the selectors with a match; see search.Match.Selectors
 }
 
 func (f *finder) find(ctx context.Context) error {
@@ -101,6 +103,9 @@ func (f *finder) find(ctx context.Context) error {
 		}
 		if err != nil {
 			return err
+		}
+		if f.search().Time <= 0 {
+			return kafka.ErrRequestTimedOut.With("nothing was erased: the search reached its time limit of %v", f.Time)
 		}
 	}
 	return nil
@@ -181,13 +186,21 @@ func (f *finder) addNamed(name string) (*topic, error) {
 
 func (f *finder) add(t *metadata.Topic) *topic {
 	if f.topics[t.Name] == nil {
-		settings, _ := f.s.o.Config.Load().ResolveTopic(t.Config) // errors were reported when they were set
-		f.topics[t.Name] = &topic{
-			Topic: t, compacted: settings.CleanupPolicy.Compact, hasTable: settings.Table,
-			parts: make([]partition, t.Partitions.Len()),
-		}
+		f.topics[t.Name] = f.topicOf(t)
 	}
 	return f.topics[t.Name]
+}
+
+// topicOf returns what has been found in a topic, which may be none of f.topics.
+func (f *finder) topicOf(t *metadata.Topic) *topic {
+	if known := f.topics[t.Name]; known != nil {
+		return known
+	}
+	settings, _ := f.s.o.Config.Load().ResolveTopic(t.Config) // errors were reported when they were set
+	return &topic{
+		Topic: t, compacted: settings.CleanupPolicy.Compact, hasTable: settings.Table,
+		parts: make([]partition, t.Partitions.Len()),
+	}
 }
 
 // search returns a search of some topics, in the time that is left.
@@ -225,7 +238,7 @@ func (f *finder) findNamed(ctx context.Context) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(offsets)) {
 		t := f.topics[name]
-		all, err := f.readAt(ctx, t, keyed(t), offsets[name])
+		all, err := f.readAt(ctx, t, &search.Selection{Fields: f.Fields, Keyed: keyed(t)}, offsets[name])
 		if err != nil {
 			return err
 		}
@@ -245,12 +258,12 @@ func (f *finder) findNamed(ctx context.Context) error {
 }
 
 func (f *finder) readAt(
-	ctx context.Context, t *topic, keyed []kafka.TopicID, offsets map[int32][]kafka.Offset,
+	ctx context.Context, t *topic, sel *search.Selection, offsets map[int32][]kafka.Offset,
 ) ([]search.Selected, error) {
 	for partition := range offsets {
 		offsets[partition] = lists.Set(offsets[partition])
 	}
-	return f.s.o.Search.SelectAt(ctx, f.search(t), keyed, offsets)
+	return f.s.o.Search.SelectAt(ctx, f.search(t), sel, offsets)
 }
 
 // incomplete returns an error for the first range that could not be read.
@@ -267,7 +280,6 @@ func incomplete(all []search.Selected) error {
 func (f *finder) take(all []search.Selected, c cause) {
 	for _, selected := range all {
 		t := f.topics[selected.Topic]
-		t.undecodable += selected.Undecodable
 		p := &t.parts[selected.ID.Partition]
 		p.end = max(p.end, selected.End)
 		p.compacted = max(p.compacted, selected.Compacted)
@@ -290,7 +302,19 @@ func (f *finder) findMatches(ctx context.Context) error {
 	sel := &search.Selection{Keys: f.Keys, Fields: f.Fields, Keyed: keyed(topics...)}
 	all, err := f.s.o.Search.Select(ctx, f.search(topics...), sel)
 	f.take(all, matched)
+	for _, selected := range all {
+		f.topics[selected.Topic].undecodable += selected.Undecodable
+		for i := range selected.Matches {
+			f.noteSelectors(&selected.Matches[i])
+		}
+	}
 	return err
+}
+
+func (f *finder) noteSelectors(m *search.Match) {
+	for _, i := range m.Selectors {
+		f.matching[i] = true
+	}
 }
 
 // findRows searches the tables, which keep rows after retention or compaction.
@@ -340,6 +364,7 @@ func (f *finder) scanTable(ctx context.Context, t *topic) (map[position]search.M
 		m, err := sieve.Match(&r.Record)
 		if m != nil {
 			rows[position{r.Partition, r.Offset}] = *m
+			f.noteSelectors(m)
 		}
 		if len(rows) > metadata.ErasedRecordsMax {
 			return search.ErrTooManyMatches
@@ -362,7 +387,7 @@ func (f *finder) addRows(ctx context.Context, t *topic, rows map[position]search
 	for at := range rows {
 		offsets[at.partition] = append(offsets[at.partition], at.offset)
 	}
-	all, err := f.readAt(ctx, t, []kafka.TopicID{t.ID}, offsets)
+	all, err := f.readAt(ctx, t, &search.Selection{Keyed: []kafka.TopicID{t.ID}}, offsets)
 	if err != nil {
 		return err
 	}

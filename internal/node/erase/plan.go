@@ -24,6 +24,11 @@ type Plan struct {
 	Searched int         // the number of topics that were searched for keys and fields
 	Gaps     []Gap
 	Notes    []string // what else the user should know beforehand
+	// UnmatchedKeys and UnmatchedFields are the places, from 1, of the selectors without a match.
+	UnmatchedKeys, UnmatchedFields []int
+	// Starts means that there is an erasure to start. Without records, its receipt waits for the
+	// deleted ones, which no search can read.
+	Starts bool
 	// Digest identifies the records, the tombstones and the gaps. It depends on no content.
 	Digest string
 
@@ -84,7 +89,32 @@ func (f *finder) plan() (*Plan, error) {
 	limits := f.limits(affected)
 	plan.command.Notes = slices.Concat(gapNotes(plan.Gaps), limits)
 	plan.Notes = slices.Concat(limits, f.effects(affected, heirs))
+	plan.UnmatchedKeys = f.unmatched(0, len(f.Keys))
+	plan.UnmatchedFields = f.unmatched(len(f.Keys), len(f.Fields))
+	plan.Starts = plan.Records > 0 || slices.ContainsFunc(plan.command.Searched, f.mayDelete)
+	if !plan.Starts && plan.Searched > 0 {
+		plan.Notes = append(plan.Notes, "a receipt needs the permission DELETE on a topic that was searched")
+	}
 	return plan, nil
+}
+
+// unmatched returns the places of those without a match, among count selectors from first on.
+func (f *finder) unmatched(first, count int) (places []int) {
+	for i := range count {
+		if !f.matching[first+i] {
+			places = append(places, i+1)
+		}
+	}
+	return places
+}
+
+// mayDelete keeps mere readers from starting erasures, which rewrite files and push out receipts.
+func (f *finder) mayDelete(id kafka.TopicID) bool {
+	name := f.img.Dropped(id).Name
+	if t := f.img.TopicByID(id); t != nil {
+		name = t.Name
+	}
+	return f.User.May(acl.Delete, acl.Topic, name)
 }
 
 // affected returns the topics that lose records.
@@ -93,25 +123,41 @@ func (plan *Plan) affected() []string {
 	return lists.Map(topics, func(t TopicPlan) string { return t.Name })
 }
 
-// TopicNames names the topics that lose records, for people.
-func (plan *Plan) TopicNames() string { return someOf(plan.affected()) }
+// Change describes the erasure for the audit log.
+func (plan *Plan) Change() string {
+	if plan.Records == 0 {
+		return "erase 0 records"
+	}
+	return fmt.Sprintf("erase %s in %s", human.Count(plan.Records, "record"), someOf(plan.affected()))
+}
+
+// listed returns the record's entry in a list of erased offsets.
+func (r *found) listed() erased.Range {
+	entry := erased.Range{From: r.Offset, End: r.Offset + 1, Epoch: r.Epoch}
+	if r.cause == onlyInTable {
+		entry.Epoch = erased.AnyEpoch
+	}
+	return entry
+}
+
+func (p *partition) offsets() erased.List {
+	var ranges []erased.Range
+	for _, r := range p.records {
+		ranges = append(ranges, r.listed())
+	}
+	return erased.ListOf(ranges...)
+}
 
 func (plan *Plan) addPartition(t *topic, index int, counts *TopicPlan, digest io.Writer) {
 	p := &t.parts[index]
 	id := t.TopicPartition(int32(index))
-	var ranges []erased.Range
 	for _, offset := range slices.Sorted(maps.Keys(p.records)) {
 		r := p.records[offset]
-		epoch := r.Epoch
-		if r.cause == onlyInTable {
-			epoch = erased.AnyEpoch
-		}
-		ranges = append(ranges, erased.Range{From: offset, End: offset + 1, Epoch: epoch})
-		_, _ = fmt.Fprintln(digest, "record", id, offset, epoch)
+		_, _ = fmt.Fprintln(digest, "record", id, offset, r.listed().Epoch)
 		counts.add(&r, id.Partition)
 	}
-	if len(ranges) > 0 {
-		part := metadata.ErasedPartition{Partition: id, Offsets: erased.ListOf(ranges...).Pack()}
+	if len(p.records) > 0 {
+		part := metadata.ErasedPartition{Partition: id, Offsets: p.offsets().Pack()}
 		plan.command.Partitions = append(plan.command.Partitions, part)
 	}
 	for _, stone := range p.tombstones {
@@ -179,9 +225,9 @@ func (f *finder) limits(affected []string) (notes []string) {
 	var opaque, tagged []string
 	var records int64
 	for _, t := range f.sorted() {
-		if t.undecodable > 0 {
+		if n := t.undecodableLeft(); n > 0 {
 			opaque = append(opaque, t.Name)
-			records += t.undecodable
+			records += n
 		}
 		if t.tagged && !slices.Contains(affected, t.Name) { // otherwise the erasure drops the tags
 			tagged = append(tagged, t.Name)
@@ -198,12 +244,27 @@ func (f *finder) limits(affected []string) (notes []string) {
 	return notes
 }
 
+// undecodableLeft counts the records whose fields could not be compared, and which stay.
+func (t *topic) undecodableLeft() int64 {
+	n := t.undecodable
+	for _, p := range t.parts {
+		for _, r := range p.records {
+			if r.Undecodable {
+				n--
+			}
+		}
+	}
+	return max(n, 0)
+}
+
 // effects returns the notes on what an erasure does besides removing the records from their topics.
 func (f *finder) effects(affected, heirs []string) (notes []string) {
 	if len(heirs) > 0 {
 		notes = append(notes, "forks and restored topics lose the same records: "+someOf(heirs))
 	}
-	tables := lists.Filter(affected, func(name string) bool { return f.topics[name].hasTable })
+	tables := lists.Filter(lists.Set(slices.Concat(affected, heirs)), func(name string) bool {
+		return f.topicOf(f.img.Topic(name)).hasTable
+	})
 	if len(tables) > 0 {
 		notes = append(notes, "these tables lose all earlier snapshots and tags, which ends time travel: "+
 			someOf(tables))

@@ -76,14 +76,14 @@ type Request struct {
 	User      User
 	Principal string
 	Keys      []*search.Key
-	Fields    string // see search.FieldsQuery
+	Fields    []string // see search.FieldQueries
 	Decoders  search.Decoders
 	Records   []api.RecordPlace
 	Topics    []string      // where to look for Keys and Fields; nil for everywhere
 	Time      time.Duration // the limit of the search
 }
 
-func (r *Request) searches() bool { return len(r.Keys) > 0 || r.Fields != "" }
+func (r *Request) searches() bool { return len(r.Keys)+len(r.Fields) > 0 }
 
 var errTooMany = kafka.ErrPolicyViolation.With("too many records match: one erasure takes at most %d; "+
 	"check the selectors, or erase one topic or selector at a time", metadata.ErasedRecordsMax)
@@ -105,11 +105,12 @@ func (s *Service) Plan(ctx context.Context, r *Request) (*Plan, error) {
 			"erase the records on the primary, or after the restore")
 	}
 	f := &finder{s: s, Request: r, img: img, deadline: s.o.Clock.Now().Add(r.Time), topics: map[string]*topic{}}
+	f.matching = map[int]bool{}
 	if err := f.find(ctx); err != nil {
 		return nil, err
 	}
 	plan, err := f.plan()
-	if err != nil || plan.Records == 0 {
+	if err != nil || !plan.Starts {
 		return plan, err
 	}
 	if _, err := s.writeAll(ctx, plan.tombstones, true); err != nil {
@@ -118,7 +119,7 @@ func (s *Service) Plan(ctx context.Context, r *Request) (*Plan, error) {
 	return plan, s.commit(ctx, plan.command, true)
 }
 
-// Start carries out a plan that has records, and returns the receipt.
+// Start carries out a plan with Plan.Starts, and returns the receipt.
 func (s *Service) Start(ctx context.Context, plan *Plan) (*metadata.Erasure, error) {
 	w, err := s.writeAll(ctx, plan.tombstones, false)
 	if err != nil {

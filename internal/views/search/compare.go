@@ -58,7 +58,7 @@ func (c *scan) compareParts(b record.Batch, data []byte, from, to kafka.Offset, 
 		if decoded, err = c.decoder.decode(c.soon, v, parts); err != nil {
 			return false
 		}
-		if c.decoder.misfit && c.ask.Query != "" {
+		if c.decoder.misfit && (c.ask.Query != "" || c.selecting != nil) {
 			c.noteUndecodable(v)
 		}
 		err = c.decoder.splitting(&c.r.scan, func() {

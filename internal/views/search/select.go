@@ -30,8 +30,8 @@ var ErrTooManyMatches = errors.New("too many records match")
 
 // Selection selects the records that have one of its keys or fields.
 type Selection struct {
-	Keys   []*Key `json:"keys,omitempty"`
-	Fields string `json:"fields,omitempty"` // a query; see [FieldsQuery]
+	Keys   []*Key   `json:"keys,omitempty"`
+	Fields []string `json:"fields,omitempty"` // see [FieldQueries]
 	// Stored are keys as compaction compares them, by their bytes. They exclude Keys and Fields.
 	Stored [][]byte `json:"stored,omitempty"`
 	// Keyed are the topics whose matches have their keys.
@@ -45,6 +45,10 @@ type Match struct {
 	Timestamp int64             `json:"timestamp"`
 	Aborted   bool              `json:"aborted,omitempty"`
 	Sample    *Record           `json:"sample,omitempty"` // shortened; only the first matches have one
+	// Selectors are those that match, as indexes into Selection.Keys followed by Selection.Fields.
+	Selectors []int `json:"selectors,omitempty"`
+	// Undecodable means that a Select with these fields counts it in Selected.Undecodable.
+	Undecodable bool `json:"undecodable,omitempty"`
 
 	// These are set for the topics in Selection.Keyed.
 	Key       []byte `json:"key,omitzero"`
@@ -55,7 +59,7 @@ type Match struct {
 }
 
 func (m *Match) size() int {
-	n := 80 + len(m.Key) + len(m.KeySchema)
+	n := 80 + 8*len(m.Selectors) + len(m.Key) + len(m.KeySchema)
 	if m.Sample != nil {
 		n += m.Sample.size()
 	}
@@ -75,23 +79,24 @@ type Selected struct {
 	Compacted kafka.Offset
 }
 
-// FieldsQuery returns Selection.Fields for selectors of the form NAME=VALUE. Its errors do not
+// FieldQueries returns Selection.Fields for selectors of the form NAME=VALUE. Its errors do not
 // repeat the values.
-func FieldsQuery(selectors []string) (string, error) {
+func FieldQueries(selectors []string) ([]string, error) {
 	var terms []string
 	for _, selector := range selectors {
 		term, err := query.Equality(selector)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		terms = append(terms, term)
 	}
-	q := strings.Join(terms, " OR ")
-	if query.CheckLength(q) != nil {
-		return "", fmt.Errorf("together they are longer than %d bytes; use several erasures", query.LengthMax)
+	if query.CheckLength(anyOf(terms)) != nil {
+		return nil, fmt.Errorf("together they are longer than %d bytes; use several erasures", query.LengthMax)
 	}
-	return q, nil
+	return terms, nil
 }
+
+func anyOf(terms []string) string { return strings.Join(terms, " OR ") }
 
 // queryOf returns a query that matches at least the records of a selection, so that the index and
 // the search of raw bytes apply. It is empty if there is no such query.
@@ -103,10 +108,7 @@ func (s *Service) queryOf(sel *Selection, with Decoders) string {
 	if slices.Contains(terms, "") {
 		return ""
 	}
-	if sel.Fields != "" {
-		terms = append(terms, sel.Fields)
-	}
-	q := strings.Join(terms, " OR ")
+	q := anyOf(append(terms, sel.Fields...))
 	if _, err := query.Parse(q, with); err != nil { // too long
 		return ""
 	}
@@ -123,14 +125,15 @@ func (s *Service) Select(ctx context.Context, a *Search, sel *Selection) ([]Sele
 	return r.selectAll(ctx, sel)
 }
 
-// SelectAt is like Select, for the records at sorted offsets of one topic.
+// SelectAt is like Select, for the records at sorted offsets of one topic, whether they match sel
+// or not.
 func (s *Service) SelectAt(
-	ctx context.Context, a *Search, keyed []kafka.TopicID, offsets map[int32][]kafka.Offset,
+	ctx context.Context, a *Search, sel *Selection, offsets map[int32][]kafka.Offset,
 ) ([]Selected, error) {
 	r := s.newRunning(a)
 	r.picks = offsets
 	r.parts = slices.DeleteFunc(r.parts, func(p *partition) bool { return len(offsets[p.left.Partition]) == 0 })
-	return r.selectAll(ctx, &Selection{Keyed: keyed})
+	return r.selectAll(ctx, sel)
 }
 
 // SelectHistories is like Select, for the records of one topic whose keys are exactly these bytes.
@@ -163,7 +166,7 @@ func (r *running) selectAll(ctx context.Context, sel *Selection) ([]Selected, er
 	for _, p := range r.parts {
 		found := Selected{Topic: p.topic, ID: p.left.id(), End: p.to, Matches: p.matches, Missing: joined(p.missing)}
 		found.Compacted = p.compacted
-		if sel.Fields != "" {
+		if len(sel.Fields) > 0 {
 			found.Undecodable = p.undecodable
 		}
 		all = append(all, found)

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/coord/schemas/serde"
 	"chronik/internal/views/search/index"
 	"chronik/internal/views/search/query"
+	"chronik/internal/views/search/text"
 )
 
 const (
@@ -27,8 +28,9 @@ const (
 // selecting is a leader's state for a request with a [Selection]. It is immutable.
 type selecting struct {
 	*Selection
-	fields *query.Query // nil without fields
-	binary [][][]byte   // the result of Key.binaryForms for each key
+	fields *query.Query   // nil without fields
+	each   []*query.Query // for each of the fields
+	binary [][][]byte     // the result of Key.binaryForms for each key
 	stored map[string]bool
 }
 
@@ -43,8 +45,15 @@ func newSelecting(ask *Request) (s *selecting, err error) {
 	for _, key := range s.Stored {
 		s.stored[string(key)] = true
 	}
-	if s.Fields != "" {
-		s.fields, err = query.Parse(s.Fields, ask.Decoders)
+	for _, field := range s.Fields {
+		q, err := query.Parse(field, ask.Decoders)
+		if err != nil {
+			return nil, err
+		}
+		s.each = append(s.each, q)
+	}
+	if len(s.Fields) > 0 {
+		s.fields, err = query.Parse(anyOf(s.Fields), ask.Decoders)
 	}
 	return s, err
 }
@@ -72,14 +81,17 @@ func (c *scan) locatePart(b record.Batch, data []byte, end kafka.Offset) error {
 	var found []Match
 	size := 0
 	c.undecodable = c.undecodable[:0]
-	err := c.selected(b, data, c.part.From, end, func(v *record.View, byKey bool) {
+	err := c.selected(b, data, c.part.From, end, func(v *record.View, selectors []int) {
 		if size >= c.ask.Bytes {
 			end = min(end, v.Offset)
 			return
 		}
-		m := c.matchOf(v, byKey, len(c.answer.Matches)+len(found) < SamplesMax)
+		m := c.matchOf(v, selectors, len(c.answer.Matches)+len(found) < SamplesMax)
 		m.Epoch = b.LeaderEpoch()
 		m.Aborted = c.r.inAborted
+		// A search only glances at what cannot match, and takes a broken document for a whole one.
+		seen := len(selectors) > 0 || !text.LooksLikeDocument(v.Value)
+		m.Undecodable = seen && c.selecting.fields != nil && c.justNoted(v)
 		size += m.size()
 		found = append(found, m)
 	})
@@ -97,26 +109,34 @@ func (c *scan) locatePart(b record.Batch, data []byte, end kafka.Offset) error {
 	return nil
 }
 
-// selected visits the selected records of a batch with offsets in [from, to).
-func (c *scan) selected(b record.Batch, data []byte, from, to kafka.Offset, visit func(*record.View, bool)) error {
+// selected visits the selected records of a batch with offsets in [from, to), each with its
+// Match.Selectors.
+func (c *scan) selected(b record.Batch, data []byte, from, to kafka.Offset, visit func(*record.View, []int)) error {
 	s := c.selecting
 	if len(s.stored) > 0 {
 		return b.Views(data, func(v *record.View) bool {
 			if from <= v.Offset && v.Offset < to && v.Key != nil && s.stored[string(v.Key)] {
-				visit(v, true)
+				visit(v, nil)
 			}
 			return true
 		})
 	}
 	return c.compare(b, data, from, to, func(v, decoded *record.View) {
+		var selectors []int
 		for i, k := range s.Keys {
 			if c.isKey(v, k, s.binary[i]) {
-				visit(v, true)
-				return
+				selectors = append(selectors, i)
 			}
 		}
-		if c.picks != nil || s.fields != nil && c.hasField(decoded) {
-			visit(v, false)
+		if s.fields != nil && c.hasField(decoded) {
+			for i, q := range s.each {
+				if c.r.scan.AlsoMatches(q) {
+					selectors = append(selectors, len(s.Keys)+i)
+				}
+			}
+		}
+		if c.picks != nil || len(selectors) > 0 {
+			visit(v, selectors)
 		}
 	})
 }
@@ -129,8 +149,8 @@ func (c *scan) hasField(decoded *record.View) bool {
 	return c.r.scan.Matches(decoded)
 }
 
-func (c *scan) matchOf(v *record.View, byKey, sample bool) Match {
-	m := Match{Offset: v.Offset, Timestamp: v.Timestamp}
+func (c *scan) matchOf(v *record.View, selectors []int, sample bool) Match {
+	m := Match{Offset: v.Offset, Timestamp: v.Timestamp, Selectors: selectors}
 	if sample {
 		m.Sample = sampleOf(v, c.decoder.printed())
 	}
@@ -138,7 +158,7 @@ func (c *scan) matchOf(v *record.View, byKey, sample bool) Match {
 		return m
 	}
 	m.Key = bytes.Clone(v.Key)
-	m.ByKey = byKey
+	m.ByKey = len(selectors) > 0 && selectors[0] < len(c.selecting.Keys)
 	m.Deletes = v.Value == nil
 	for name, value := range v.Headers() {
 		if string(name) == serde.Key.Header() {
@@ -231,8 +251,8 @@ func (f *Sieve) Match(r *record.Record) (found *Match, err error) {
 	}
 	b := record.Batch(f.batch)
 	b.SetBaseOffset(r.Offset)
-	err = f.c.selected(b, b[record.HeaderSize:], r.Offset, r.Offset+1, func(v *record.View, byKey bool) {
-		found = new(f.c.matchOf(v, byKey, f.matches < SamplesMax))
+	err = f.c.selected(b, b[record.HeaderSize:], r.Offset, r.Offset+1, func(v *record.View, selectors []int) {
+		found = new(f.c.matchOf(v, selectors, f.matches < SamplesMax))
 		found.Epoch = kafka.NoLeaderEpoch
 		f.matches++
 	})

@@ -23,7 +23,7 @@ func (w *world) selection(keys []string, fields ...string) *Selection {
 	w.t.Helper()
 	sel := &Selection{}
 	var err error
-	if sel.Fields, err = FieldsQuery(fields); err != nil {
+	if sel.Fields, err = FieldQueries(fields); err != nil {
 		w.t.Fatal(err)
 	}
 	for _, text := range keys {
@@ -155,7 +155,7 @@ func TestBadFieldSelectors(t *testing.T) {
 		"secret", "=secret", "id=", "id:secret", "partition=0", "key=secret", "a OR b=secret", `"id=secret`, "a..b=secret",
 		"id=secret\xff", "id=secret" + strings.Repeat("x", 9000),
 	} {
-		if _, err := FieldsQuery([]string{selector}); err == nil || strings.Contains(err.Error(), "secret") {
+		if _, err := FieldQueries([]string{selector}); err == nil || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%.30q: %v", selector, err)
 		}
 	}
@@ -190,7 +190,8 @@ func TestSelectAt(t *testing.T) {
 		for range 10 {
 			w.appendOne("k", "v")
 		}
-		found, err := w.nodes[1].SelectAt(t.Context(), w.everything(), nil, map[int32][]kafka.Offset{0: {3, 9, 10, 5000}})
+		offsets := map[int32][]kafka.Offset{0: {3, 9, 10, 5000}}
+		found, err := w.nodes[1].SelectAt(t.Context(), w.everything(), &Selection{}, offsets)
 		want := w.stored(func(r record.Record) bool { return r.Offset == 3 || r.Offset == 9 })
 		if err != nil || !slices.Equal(namesOf(found), want) || len(found[0].Missing) > 0 {
 			t.Errorf("%+v: %v", found, err)

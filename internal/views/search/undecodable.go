@@ -26,10 +26,15 @@ func opaqueParts(v *record.View, words *text.Splitter) (parts index.Documents) {
 
 // noteUndecodable notes a record of the current read, once.
 func (c *scan) noteUndecodable(v *record.View) {
-	n := len(c.undecodable)
-	if v.Timestamp >= c.ask.Since && v.Timestamp < c.ask.Until && (n == 0 || c.undecodable[n-1] != v.Offset) {
+	if v.Timestamp >= c.ask.Since && v.Timestamp < c.ask.Until && !c.justNoted(v) {
 		c.undecodable = append(c.undecodable, v.Offset)
 	}
+}
+
+// justNoted reports whether v is the last undecodable record so far.
+func (c *scan) justNoted(v *record.View) bool {
+	n := len(c.undecodable)
+	return n > 0 && c.undecodable[n-1] == v.Offset
 }
 
 // countUndecodable ends a read. It leaves out the records that are still in the remaining range,

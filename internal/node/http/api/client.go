@@ -83,6 +83,11 @@ func Status(err error) int {
 	return 0
 }
 
+// LacksRoute reports whether a node of an earlier release has not known the route of a request.
+func LacksRoute(err error, method string) bool {
+	return Status(err) == http.StatusNotFound && strings.Contains(err.Error(), "there is no "+method+" ")
+}
+
 // URL returns the node's URL, without a path.
 func (c Client) URL() string {
 	if strings.HasPrefix(c.Addr, HTTPS) {

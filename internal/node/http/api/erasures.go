@@ -33,16 +33,38 @@ type ErasurePlan struct {
 	// NotSearched are sentences about the topics, ranges and tables that could not be searched.
 	NotSearched []string `json:"not_searched"`
 	Notes       []string `json:"notes"`
-	// Receipt is absent after a dry run, and if there is nothing to erase.
+	// UnmatchedKeys and UnmatchedFields are the places, counted from 1, of the request's keys and
+	// fields that match no record.
+	UnmatchedKeys   []int `json:"unmatched_keys"`
+	UnmatchedFields []int `json:"unmatched_fields"`
+	// GetsReceipt means that the request starts an erasure, or would. A search without a match does
+	// too, for the deleted records that it cannot read.
+	GetsReceipt bool `json:"gets_receipt"`
+	// Receipt is absent after a dry run, and unless GetsReceipt is set.
 	Receipt *ErasureView `json:"receipt,omitempty"`
 }
 
 // Nothing describes a plan without records.
 func (p *ErasurePlan) Nothing() string {
-	if p.Searched == 0 {
-		return "nothing to erase"
+	text := "nothing to erase"
+	if p.Searched > 0 {
+		text += " in " + human.Count(p.Searched, "topic")
 	}
-	return "nothing to erase in " + human.Count(p.Searched, "topic")
+	if p.GetsReceipt {
+		text += "; a receipt shows when earlier deletions have left all disks and backups"
+	}
+	return text
+}
+
+// Unmatched returns a sentence for each selector without a match. They quote none.
+func (p *ErasurePlan) Unmatched() (sentences []string) {
+	for _, place := range p.UnmatchedKeys {
+		sentences = append(sentences, fmt.Sprintf("key number %d matches no record; check its spelling", place))
+	}
+	for _, place := range p.UnmatchedFields {
+		sentences = append(sentences, fmt.Sprintf("field number %d matches no record; check its name and value", place))
+	}
+	return sentences
 }
 
 // PlannedTopic counts what an erasure does in a topic.

@@ -102,8 +102,11 @@ func erasure(r *request) change {
 		},
 		Shown: func() any { return result.Digest },
 		Outcome: func(dryRun bool) *outcome {
-			if result.Records == 0 {
+			if !result.GetsReceipt {
 				return unchanged(dryRun, "there is "+result.Nothing())
+			}
+			if result.Records == 0 && dryRun {
+				return &outcome{Tone: "warn", Headline: "Dry run: no record matches.", Text: "there is " + result.Nothing()}
 			}
 			if len(result.NotSearched) > 0 {
 				return doneBut(dryRun, "The erasure has started.",

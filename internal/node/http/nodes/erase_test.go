@@ -223,6 +223,7 @@ func TestErasureRefusals(t *testing.T) {
 			post + `{"records": ["orders/1@0"]}`:                       "404 UNKNOWN_TOPIC_OR_PARTITION",
 			post + `{"keys": ["c42"], "topics": ["orders", "typo"]}`:   "404 UNKNOWN_TOPIC_OR_PARTITION",
 			post + `{"keys": ["x"], "topics": ["__consumer_offsets"]}`: "400 INVALID_TOPIC_EXCEPTION",
+			post + `{"keys": ["c42"], "timeout": "1ns"}`:               "504 REQUEST_TIMED_OUT",
 			post + `{"keys": ["k"]}`:                                   "400 POLICY_VIOLATION",
 		})
 	})
@@ -264,6 +265,7 @@ func TestErasureNeedsReadAndDelete(t *testing.T) {
 		reader := nodetest.User("reader", "")
 		request := fmt.Sprintf(`POST /v1/erasures {"keys": [%q], "fields": ["id=%[1]s"]`, secret)
 		n.WantShown(t, reader, request+"}", 403, "DELETE on topic own", secret)
+		n.WantShown(t, reader, `POST /v1/erasures {"keys": ["nobody"]}`, 200, "a receipt needs the permission", secret)
 		allow("own", kadm.OpDelete)
 		n.WantShown(t, reader, request+`, "topics": ["described"]}`, 403, "READ on topic described", secret)
 		n.Change(t, "POST /v1/topics", `{"name": "fork", "fork_of": "own"}`)

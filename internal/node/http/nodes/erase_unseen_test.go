@@ -59,6 +59,21 @@ func eraseUnseen(t *testing.T, c *nodetest.Cluster, request string) (notes strin
 	return strings.Join(n.Image().Erasure(1).Notes, "\n")
 }
 
+func TestErasureWithoutMatchRemovesDeletedRecords(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 1, "http.admin.tokens="+nodetest.TokenFile(t))
+		client := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+		createWith(t, client, "orders", 1)
+		produceEach(t, client, "orders", "a="+unseenValue, "b={}")
+		var first kadm.Offsets
+		first.AddOffset("orders", 0, 1, -1)
+		if deleted, err := kadm.NewClient(client).DeleteRecords(t.Context(), first); err != nil || deleted.Error() != nil {
+			t.Fatal(err, deleted.Error())
+		}
+		eraseUnseen(t, c, unseenField)
+	})
+}
+
 func TestErasureRemovesDeletedRecords(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c, client := newUnseenCluster(t)

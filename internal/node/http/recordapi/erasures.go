@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"chronik/internal/base/acl"
-	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record/decoder"
 	"chronik/internal/base/units"
@@ -64,12 +63,12 @@ func (a *API) erase(r *web.Request) (any, error) {
 			"nothing was erased, because the search no longer finds what was previewed"))
 	}
 	view := a.planView(r, plan)
-	if r.DryRun || plan.Records == 0 {
+	if r.DryRun || !plan.Starts {
 		return view, nil
 	}
 	// A client that disconnects must not leave tombstones without their erasure.
 	receipt, err := a.Erase.Start(context.WithoutCancel(r.Context()), plan)
-	change := fmt.Sprintf("erase %s in %s", human.Count(plan.Records, "record"), plan.TopicNames())
+	change := plan.Change()
 	if err != nil {
 		r.Client.Audit(change, err)
 		return nil, err
@@ -119,7 +118,7 @@ func parseErasure(body *api.NewErasure) (r *erase.Request, err error) {
 		}
 		r.Keys = append(r.Keys, key)
 	}
-	if r.Fields, err = search.FieldsQuery(body.Fields); err != nil {
+	if r.Fields, err = search.FieldQueries(body.Fields); err != nil {
 		return nil, web.RefuseField("fields", "%v", err)
 	}
 	for _, text := range body.Records {
@@ -140,6 +139,8 @@ func (a *API) planView(r *web.Request, plan *erase.Plan) *api.ErasurePlan {
 	v := &api.ErasurePlan{
 		DryRun: r.DryRun, Digest: plan.Digest, Records: plan.Records, Searched: plan.Searched,
 		Topics: []api.PlannedTopic{}, NotSearched: []string{}, Notes: api.OrEmpty(plan.Notes),
+		UnmatchedKeys: api.OrEmpty(plan.UnmatchedKeys), UnmatchedFields: api.OrEmpty(plan.UnmatchedFields),
+		GetsReceipt: plan.Starts,
 	}
 	for _, t := range plan.Topics {
 		samples := &search.Result{Records: t.Samples}

@@ -157,6 +157,10 @@ func (s *Scanner) Matches(v *record.View) bool {
 	return s.Query.Matches(&s.words, s.Partition)
 }
 
+// AlsoMatches is like Matches for the record that it was last called with, and a query that reads
+// no more of it than s.Query.
+func (s *Scanner) AlsoMatches(q *Query) bool { return q.Matches(&s.words, s.Partition) }
+
 // seek returns the first position at or after from that has a needle of the first clause, or a
 // character that may hide one; the length of data if there is none. from must not decrease between
 // calls.

@@ -22,6 +22,7 @@ type walker struct {
 	max        int64 // largest timestamp seen so far
 	errs       []RecordError
 	wrong      int  // number of rejected records, including those not listed
+	keyless    int  // those of them that lack a key
 	badTime    bool // a record was rejected for its timestamp
 	unfinished bool // the inspector has not seen all records
 }
@@ -156,6 +157,7 @@ func (w *walker) refuse(i int32, ts int64, nullKey bool) {
 	switch {
 	case nullKey && w.needKeys:
 		msg = "a compacted topic takes no record without a key"
+		w.keyless++
 	case !w.refuseAll && ts == NoTimestamp:
 		return // a record without a timestamp is not checked
 	case !w.refuseAll:
@@ -180,7 +182,7 @@ func (w *walker) verdict() error {
 	if w.wrong == 0 {
 		return nil
 	}
-	e := &ValidationError{Err: kafka.ErrInvalidRecord, Records: w.errs, Keyless: !w.badTime}
+	e := &ValidationError{Err: kafka.ErrInvalidRecord, Records: w.errs, Keyless: w.keyless == w.wrong}
 	if w.badTime {
 		e.Err = kafka.ErrInvalidTimestamp
 	}

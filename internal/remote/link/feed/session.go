@@ -436,8 +436,8 @@ func (t *fetchState) take(batches []byte, now time.Time) (log.CompactedRange, *m
 		if r.Batches == nil {
 			r.Batches = rest
 		}
-		shortened := b.Count() > 0 && t.Config().HasShortenedBatches()
-		cleaned = cleaned || b.BaseOffset() > r.Next || b.Count() <= b.LastOffsetDelta() && !shortened
+		compacted := b.Count() <= b.LastOffsetDelta() && (b.Count() == 0 || !t.Config().HasShortenedBatches())
+		cleaned = cleaned || b.BaseOffset() > r.Next || compacted
 		r.Next, epoch, timestamp, rest = b.NextOffset(), b.LeaderEpoch(), b.MaxTimestamp(), rest[len(b):]
 	}
 	if cleaned {

@@ -43,6 +43,7 @@ var sparing = []string{
 	// What it deletes is derived from the topic's first table, and can be built again.
 	config.TableLatestKey,
 	// They delete no records, backups or offsets.
+	"chronik.dedup.header",
 	"compression.type", "message.timestamp.type", "producer.id.expiration.ms", "broker.voter", "broker.audit", "cordoned.log.dirs",
 	"advertised.listeners", "consumer.session.timeout.ms", "share.session.timeout.ms", "streams.session.timeout.ms",
 }

@@ -100,6 +100,24 @@ func TestSelectFindsEveryStoredRecord(t *testing.T) {
 	})
 }
 
+// No indexed record has the key, so the index alone would rule out every block.
+func TestSelectFindsKeyThatWasOnlyAborted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 5, 1)
+		b := record.NewBuilder()
+		b.Add(w.time, []byte("ghost"), []byte("v"))
+		w.logs[0].transact(b, &w.codecs, 7, record.ControlAbort)
+		for i := range 20_000 {
+			w.appendOne(fmt.Sprint("k", i), strings.Repeat("x", 100))
+		}
+		w.index()
+		found, err := w.nodes[0].Select(t.Context(), w.everything(), w.selection([]string{"ghost"}))
+		if err != nil || len(namesOf(found)) != 1 {
+			t.Errorf("found %q: %v", namesOf(found), err)
+		}
+	})
+}
+
 func TestSelectUsesTheIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 5, 1)

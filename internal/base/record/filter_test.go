@@ -120,3 +120,24 @@ func TestFilterRefuses(t *testing.T) {
 		}
 	}
 }
+
+// A group's age is taken from the base timestamp, so that must not be a dropped record's.
+func TestShortenedBatchBeginsAtItsFirstTimestamp(t *testing.T) {
+	for _, codec := range []Codec{None, Zstd} {
+		build, want := NewBuilder(), NewBuilder()
+		build.Codec, want.Codec = codec, codec
+		for i, millis := range []int64{1000, 900_000, 5, 900_001} {
+			build.Add(millis, nil, []byte{byte(i)})
+			if i > 0 {
+				want.Add(millis, nil, []byte{byte(i)})
+			}
+		}
+		codecs := new(Codecs)
+		b, _ := build.AppendTo(nil, codecs)
+		sent, _ := want.AppendTo(nil, codecs)
+		got, err := codecs.Shorten(b, 1, func(i int32) bool { return i == 0 })
+		if err != nil || got.BaseTimestamp() != 900_000 || !bytes.Equal(got, sent) {
+			t.Errorf("%s: got %x, %v; want %x", codec, got, err, sent)
+		}
+	}
+}

@@ -25,7 +25,7 @@ func (v *View) RawHeaders() RawHeaders {
 // distances. The batch ends with the last of them, or consumers would never reach the log's end. It
 // begins at the index skip, which must not be above that of the first kept record. For example,
 // if the records 2, 3 and 5 of eight are kept and skip is 2, they get the offset deltas 0, 1 and
-// 3, and the base sequence number rises by 2.
+// 3, and the base sequence number rises by 2. The base timestamp becomes that of record 2.
 func (c *Codecs) Shorten(b Batch, skip int32, drops func(index int32) bool) (Batch, error) {
 	var m Buffer
 	defer m.Release()
@@ -34,7 +34,7 @@ func (c *Codecs) Shorten(b Batch, skip int32, drops func(index int32) bool) (Bat
 		return nil, err
 	}
 	var kept []byte
-	count, lastDelta, largest := 0, int32(0), NoTimestamp
+	count, lastDelta, first, largest := 0, int32(0), NoTimestamp, NoTimestamp
 	cursor := b.Cursor(data)
 	for i := int32(0); cursor.Next(); i++ {
 		if drops(i) {
@@ -42,14 +42,17 @@ func (c *Codecs) Shorten(b Batch, skip int32, drops func(index int32) bool) (Bat
 		}
 		body := data[cursor.fields:cursor.End]
 		f := fields{b: body, p: 1}
-		largest = max(largest, b.BaseTimestamp()+f.varint())
-		deltaAt := f.p
+		timestamp := b.BaseTimestamp() + f.varint()
 		if f.varint32(); f.p < 0 || i < skip {
 			return nil, errRecord(i)
 		}
-		count, lastDelta = count+1, i-skip
-		kept = appendVarint(kept, int64(deltaAt+varintSize(int64(lastDelta))+len(body)-f.p))
-		kept = appendVarint(append(kept, body[:deltaAt]...), int64(lastDelta))
+		if count == 0 {
+			first = timestamp
+		}
+		count, lastDelta, largest = count+1, i-skip, max(largest, timestamp)
+		kept = appendVarint(kept, int64(1+varintSize(timestamp-first)+varintSize(int64(lastDelta))+len(body)-f.p))
+		kept = appendVarint(append(kept, body[0]), timestamp-first)
+		kept = appendVarint(kept, int64(lastDelta))
 		kept = append(kept, body[f.p:]...)
 	}
 	if cursor.Err != nil {
@@ -60,6 +63,7 @@ func (c *Codecs) Shorten(b Batch, skip int32, drops func(index int32) bool) (Bat
 	}
 	head := Batch(append([]byte(nil), b[:HeaderSize]...))
 	binary.BigEndian.PutUint32(head[offLastOffsetDelta:], uint32(lastDelta))
+	binary.BigEndian.PutUint64(head[offBaseTimestamp:], uint64(first))
 	if b.BaseSequence() >= 0 {
 		binary.BigEndian.PutUint32(head[offBaseSequence:], uint32(AddSequence(b.BaseSequence(), skip)))
 	}

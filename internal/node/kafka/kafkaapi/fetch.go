@@ -91,6 +91,7 @@ func (f *fetch) run(ctx context.Context, fetchable func(maxBytes int) int) Respo
 		return Response{Close: true}
 	}
 	f.hints()
+	f.hideEmptyEnd()
 	for i := 0; f.tellsPending && i < len(f.entries); i++ {
 		if e := &f.entries[i]; e.pending && e.code == 0 {
 			e.fail(kafka.ErrRequestTimedOut)
@@ -268,6 +269,11 @@ func (f *fetch) readEntry(e *fetchEntry, maxBytes int, first bool) {
 		SkipEmpty:        true,
 		Wake:             f.wake,
 	})
+	if err == nil && f.req.version < 12 { // the client may be KafkaJS
+		if err = res.AlignAborted(); err != nil {
+			res.Records.Release()
+		}
+	}
 	if err != nil {
 		e.fail(err)
 		switch e.code {

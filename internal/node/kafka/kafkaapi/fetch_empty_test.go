@@ -143,6 +143,11 @@ func (l *sparseLog) check(topic *metadata.Topic, version int16, from kafka.Offse
 	case size > max(int(maxBytes), len(want[0])):
 		return fmt.Errorf("%d bytes", size)
 	}
+	if committed && version < 12 {
+		if err := l.checkAsKafkaJS(&got.FetchResponseTopicPartition, from); err != nil {
+			return err
+		}
+	}
 	batches := got.Batches()
 	for ; batches.Next(); want = want[1:] {
 		if len(want) == 0 || !bytes.Equal(batches.Batch, want[0]) {
@@ -153,6 +158,53 @@ func (l *sparseLog) check(topic *metadata.Topic, version int16, from kafka.Offse
 		}
 	}
 	return batches.Err
+}
+
+// checkAsKafkaJS filters a response as KafkaJS does, which takes at most one aborted transaction
+// from the list for each record.
+func (l *sparseLog) checkAsKafkaJS(p *kmsg.FetchResponseTopicPartition, from kafka.Offset) error {
+	coming, aborting := p.AbortedTransactions, map[kafka.ProducerID]bool{}
+	for b, err := range record.Batches(p.RecordBatches) {
+		if err != nil {
+			return err
+		}
+		for offset := max(from, b.BaseOffset()); offset < b.NextOffset(); offset++ {
+			if len(coming) > 0 && int64(offset) >= coming[0].FirstOffset {
+				aborting[kafka.ProducerID(coming[0].ProducerID)], coming = true, coming[1:]
+			}
+			switch skips := aborting[b.ProducerID()]; {
+			case b.Control() && bytes.Equal(b.Records(), l.marker(1, record.ControlAbort).Records()):
+				delete(aborting, b.ProducerID())
+			case !b.Control() && skips != l.aborted[b.BaseOffset()]:
+				return fmt.Errorf("KafkaJS skips offset %d: %t", offset, skips)
+			}
+		}
+	}
+	return nil
+}
+
+func TestInterleavedAbortsWithEmptiedBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newData(t)
+		topic := c.create("sparse", 1)
+		l := newSparseLog(c, topic, 0)
+		for producer := range kafka.ProducerID(3) {
+			l.add(record.AppendEmpty(nil, l.data(1+producer, 1, 1)), 0)
+		}
+		l.aborted[l.end] = true
+		l.add(l.data(3, 1, 1), 0)
+		for _, producer := range []kafka.ProducerID{3, 2, 1} {
+			l.add(l.marker(producer, record.ControlAbort), 0)
+		}
+		l.add(l.data(3, 1, 1), 0)
+		l.add(l.marker(3, record.ControlCommit), 0)
+		l.commit()
+		for from := range l.end {
+			if err := l.check(topic, 11, from, 1<<20, true); err != nil {
+				t.Errorf("from offset %d: %v", from, err)
+			}
+		}
+	})
 }
 
 // A fetch returns the next batches with records, unchanged. It returns an empty batch only alone,
@@ -203,6 +255,11 @@ func TestEmptyBatchAtTheEndOfALog(t *testing.T) {
 			if took := time.Since(began); size != record.HeaderSize || waits != (took > 500*time.Millisecond) {
 				t.Errorf("v%d: %d bytes after %v", version, size, took)
 			}
+		}
+		kafkaGo := fetchOf(topic, 1)
+		kafkaGo.Topics[0].Partitions[0].LogStartOffset = 0
+		if got := c.fetchCall(10, kafkaGo).Topics[0].Partitions[0]; len(got.RecordBatches) > 0 || got.HighWatermark != 1 {
+			t.Errorf("kafka-go gets %d bytes and the high watermark %d", len(got.RecordBatches), got.HighWatermark)
 		}
 		other.add(other.data(0, 1, 1000), 0)
 		other.commit()

@@ -17,6 +17,7 @@ import (
 type fetchRequest struct {
 	version      int16
 	topicIDs     bool // topics are identified by ID (from version 13)
+	kafkaGo      bool // see fromKafkaGo
 	sessionID    int32
 	sessionEpoch int32
 	maxWait      time.Duration
@@ -115,6 +116,7 @@ func newFetchRequest(m *kmsg.FetchRequest, entries []fetchEntry) (*fetchRequest,
 	r := &fetchRequest{
 		version:      m.Version,
 		topicIDs:     m.Version >= 13,
+		kafkaGo:      fromKafkaGo(m),
 		sessionID:    noSession,
 		sessionEpoch: finalSessionEpoch,
 		maxWait:      time.Duration(m.MaxWaitMillis) * time.Millisecond,
@@ -163,6 +165,16 @@ func newFetchRequest(m *kmsg.FetchRequest, entries []fetchEntry) (*fetchRequest,
 		}
 	}
 	return r, nil
+}
+
+// fromKafkaGo reports whether a request has the shape of those of kafka-go's Conn and Reader, which
+// send no software name.
+func fromKafkaGo(m *kmsg.FetchRequest) bool {
+	if m.Version != 10 || m.SessionEpoch != finalSessionEpoch || len(m.Topics) != 1 {
+		return false
+	}
+	parts := m.Topics[0].Partitions
+	return len(parts) == 1 && parts[0].PartitionMaxBytes == m.MaxBytes && parts[0].LogStartOffset == 0
 }
 
 func (r *fetchRequest) key(name string, id [16]byte, partition int32) fetchKey {

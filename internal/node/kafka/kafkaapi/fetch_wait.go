@@ -79,6 +79,18 @@ func (f *fetch) holdsBack(e *fetchEntry) bool { return e.onlyEmpty && f.req.vers
 // holdBackSlack extends such a wait, because kafka-go has rounded it down to milliseconds.
 const holdBackSlack = 5 * time.Millisecond
 
+// hideEmptyEnd tells kafka-go that the log ends where the client is, if only empty batches follow.
+// With an explicit MaxWait, it would go back to offset 1 however late the batch comes, and it takes
+// a response without batches below the high watermark for a broken connection.
+func (f *fetch) hideEmptyEnd() {
+	if !f.req.kafkaGo || !f.entries[0].onlyEmpty {
+		return
+	}
+	e := &f.entries[0]
+	e.records.Release()
+	e.size, e.highWatermark, e.lastStable = 0, e.from, min(e.lastStable, e.from)
+}
+
 func (f *fetch) holdsAnyBack() bool {
 	for i := range f.entries {
 		if f.holdsBack(&f.entries[i]) {

@@ -1,8 +1,10 @@
 package erasure
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 
@@ -22,8 +24,8 @@ import (
 type Compacted struct {
 	Partition kafka.TopicPartition
 	Below     kafka.Offset
-	// First makes a replica compact before it erases. Once a key's last tombstone is erased, no
-	// compaction would remove its older values.
+	// First makes a replica compact, and wait until the others are in sync, before it erases. Once a
+	// key's last tombstone is erased, no compaction would remove its older values.
 	First bool
 }
 
@@ -80,12 +82,22 @@ func (r *Replicas) catchUp(img *metadata.Image, c Compacted) string {
 	case disk.LogEnd() < c.Below && !slices.Contains(meta.ISR, r.o.Node):
 		return notInSync
 	}
-	return compactBelow(disk, c.Below)
+	if waiting := compactBelow(disk, c.Below); waiting != "" || !c.First {
+		return waiting
+	}
+	// A replica that lags may have the key's older value, and would copy the tombstone's empty batch.
+	for _, id := range meta.Replicas {
+		if !slices.Contains(meta.ISR, id) && img.Broker(id) != nil {
+			return fmt.Sprintf("a key's last tombstone stays until the replica on node %d is in sync", id)
+		}
+	}
+	return ""
 }
 
 const (
 	notOpen      = "the replica is not open yet"
 	notInSync    = "the replica is not in sync yet"
+	leaderless   = "the partition has no leader; see chronik explain"
 	notCompacted = "compaction has yet to remove older values, which the search could not see; it waits for " +
 		"min.compaction.lag.ms, open transactions and queues, and needs log.cleaner.enable"
 )
@@ -104,22 +116,39 @@ func compactBelow(disk *store.Partition, end kafka.Offset) string {
 	return notCompacted
 }
 
-// erasable yields the lists of the logs that need not compact first. A standby does not wait,
-// because a promotion would have to.
+// erasable yields the lists without the offsets that have to wait (Compacted.First). A standby does
+// not wait, because a promotion would have to.
 func (r *Replicas) erasable(img *metadata.Image) iter.Seq2[kafka.TopicPartition, erased.List] {
-	held := map[kafka.TopicPartition]bool{}
+	held := map[kafka.TopicPartition][]erased.Range{}
 	for e := range img.PendingErasures() {
 		for _, c := range compactedOf(e) {
 			if c.First && img.Follows() == "" && r.catchUp(img, c) != "" {
-				held[c.Partition] = true
+				held[c.Partition] = slices.AppendSeq(held[c.Partition], e.Offsets(c.Partition).All())
 			}
 		}
 	}
 	return func(yield func(kafka.TopicPartition, erased.List) bool) {
 		for id, list := range img.ErasedPartitions() {
-			if !held[id] && !yield(id, list) {
+			if !yield(id, without(list, held[id])) {
 				return
 			}
 		}
 	}
+}
+
+// without returns a list that lacks the offsets of some ranges, in all leader epochs.
+func without(list erased.List, held []erased.Range) erased.List {
+	if len(held) == 0 {
+		return list
+	}
+	slices.SortFunc(held, func(a, b erased.Range) int { return cmp.Compare(a.From, b.From) })
+	var rest []erased.Range
+	var from kafka.Offset
+	for _, r := range held {
+		if from < r.From {
+			rest = slices.AppendSeq(rest, list.Within(from, r.From))
+		}
+		from = max(from, r.End)
+	}
+	return erased.ListOf(slices.AppendSeq(rest, list.Within(from, math.MaxInt64))...)
 }

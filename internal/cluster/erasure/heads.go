@@ -92,8 +92,7 @@ func (r *Replicas) searchedReplicas(img *metadata.Image, e *metadata.Erasure) (i
 	return ids
 }
 
-// headOf returns a log that starts where its leader's does, or else what that waits for. Without a
-// leader, the receipt names the partition as not searched.
+// headOf returns a log that starts where its leader's does, or else what that waits for.
 func (r *Replicas) headOf(img *metadata.Image, id kafka.TopicPartition) (_ *store.Partition, waiting string) {
 	meta := img.Partition(id)
 	if meta == nil || !slices.Contains(meta.Replicas, r.o.Node) {
@@ -103,7 +102,7 @@ func (r *Replicas) headOf(img *metadata.Image, id kafka.TopicPartition) (_ *stor
 	disk := r.o.Store.Partition(id)
 	switch {
 	case meta.Leader == kafka.NoLeader:
-		return nil, ""
+		return nil, leaderless
 	case err != nil || disk == nil:
 		return nil, notOpen
 	case !slices.Contains(meta.ISR, r.o.Node):

@@ -194,7 +194,7 @@ func (r *Replicas) inLog(ctx context.Context, img *metadata.Image, e *metadata.E
 	case err != nil || disk == nil:
 		return "the replica is not open yet"
 	case meta.Leader == kafka.NoLeader:
-		return "the partition has no leader; see chronik explain"
+		return leaderless
 	case p.Audit().Repairing:
 		return "the replica is damaged, and is repaired first; see chronik audit"
 	case !slices.Contains(meta.ISR, r.o.Node): // the records may be on their way to it

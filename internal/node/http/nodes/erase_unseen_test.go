@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/testkit"
 	"chronik/internal/testing/vfstest"
@@ -46,8 +47,13 @@ func filesWithMail(t *testing.T, c *nodetest.Cluster) (names []string) {
 // eraseUnseen erases, and searches the disks as soon as the receipt is complete.
 func eraseUnseen(t *testing.T, c *nodetest.Cluster, request string) (notes string) {
 	t.Helper()
+	postErasure(t, c.Nodes[0], "", request)
+	return awaitUnseen(t, c, request)
+}
+
+func awaitUnseen(t *testing.T, c *nodetest.Cluster, request string) (notes string) {
+	t.Helper()
 	n := c.Nodes[0]
-	postErasure(t, n, "", request)
 	for deadline := time.Now().Add(3 * time.Minute); !n.Image().Erasure(1).Complete(); time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%s: the receipt is %+v", request, n.Image().Erasure(1))
@@ -107,17 +113,49 @@ func TestErasureWaitsForFollowersToCompact(t *testing.T) {
 			c, client := newUnseenCluster(t)
 			createWith(t, client, "orders", 3, "cleanup.policy=compact")
 			produceEach(t, client, "orders", "a="+unseenValue, successor, "b={}")
-			topic := c.Nodes[0].Image().Topic("orders")
-			disk := c.Nodes[topic.Partitions.At(0).Leader-1].Store.Partition(topic.TopicPartition(0))
-			disk.CompactBelow(2)
-			l, _ := disk.Log()
-			for deadline := time.Now().Add(time.Minute); l.FirstDirty() < 2; time.Sleep(time.Second) {
-				if time.Now().After(deadline) {
-					t.Fatal("the leader does not compact")
-				}
-			}
+			compactLeader(t, c, "orders", 2)
 			eraseUnseen(t, c, request)
 			c.Nodes[0].WantJSON(t, "GET /v1/topics/orders/latest?key=b", `200 "offset": 2`)
 		})
 	}
+}
+
+func compactLeader(t *testing.T, c *nodetest.Cluster, name string, below kafka.Offset) {
+	topic := c.Nodes[0].Image().Topic(name)
+	disk := c.Nodes[topic.Partitions.At(0).Leader-1].Store.Partition(topic.TopicPartition(0))
+	disk.CompactBelow(below)
+	l, _ := disk.Log()
+	for deadline := time.Now().Add(time.Minute); l.FirstDirty() < below; time.Sleep(time.Second) {
+		if time.Now().After(deadline) {
+			t.Fatal("the leader does not compact")
+		}
+	}
+}
+
+// The follower has the key's value, and lacks the tombstone. Other erasures do not wait for it.
+func TestErasureKeepsTombstoneForLaggingFollower(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c, client := newUnseenCluster(t)
+		createWith(t, client, "orders", 3, "cleanup.policy=compact")
+		produceEach(t, client, "orders", "a="+unseenValue)
+		away := 1
+		if c.Nodes[0].Image().Topic("orders").Partitions.At(0).Leader == 2 {
+			away = 2
+		}
+		c.Stop(away)
+		produceEach(t, client, "orders", "a", "b={}")
+		compactLeader(t, c, "orders", 2)
+		const request = `{"records": ["orders/0@1"]}`
+		postErasure(t, c.Nodes[0], "", request)
+		produceEach(t, client, "orders", "c={}", "d={}")
+		postErasure(t, c.Nodes[0], "", `{"records": ["orders/0@3"]}`)
+		time.Sleep(30 * time.Second)
+		img := c.Nodes[0].Image()
+		id := img.Topic("orders").TopicPartition(0)
+		if why := c.Nodes[0].Store.Partition(id).Unerased(img.Erasure(2).Offsets(id)); why != "" {
+			t.Errorf("the second erasure waits: %s", why)
+		}
+		c.Start(away)
+		awaitUnseen(t, c, request)
+	})
 }

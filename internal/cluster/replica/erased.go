@@ -26,12 +26,11 @@ func (p *Partition) Unerased() string {
 	if list.Empty() {
 		return ""
 	}
-	l, err := p.disk.Log()
-	if err != nil {
-		return err.Error()
+	if _, err := p.disk.Log(); err != nil {
+		return fmt.Sprintf("node %d cannot open %s/%d to erase records: %v", p.node.broker, p.topic, p.id.Partition, err)
 	}
-	if segments, _ := l.Unerased(list); segments > 0 {
-		return fmt.Sprintf("node %d has yet to erase records of %s/%d", p.node.broker, p.topic, p.id.Partition)
+	if why := p.disk.Unerased(list); why != "" {
+		return fmt.Sprintf("node %d has yet to erase records of %s/%d: %s", p.node.broker, p.topic, p.id.Partition, why)
 	}
 	return ""
 }

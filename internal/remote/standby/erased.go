@@ -1,6 +1,9 @@
 package standby
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
 
 // Clients must not get the records that the followed cluster has erased. So a promotion waits until
 // no in-sync replica has them: a follower can serve fetches, and can be the leader a moment later.
@@ -21,8 +24,12 @@ func (s *Service) unerased() string {
 		if err != nil { // it serves nothing
 			continue
 		}
-		if why := p.Unerased(); why != "" {
-			return why
+		switch why := p.Unerased(); {
+		case why == "":
+		case len(meta.ISR) > 1:
+			return fmt.Sprintf("%s; to go on with the other replicas, stop node %d", why, s.o.NodeID)
+		default:
+			return why + "; no other replica is in sync, so keep the node running"
 		}
 	}
 	return ""

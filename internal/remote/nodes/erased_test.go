@@ -17,6 +17,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/node/http/api"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 	"chronik/internal/remote/tier"
@@ -65,7 +66,10 @@ func TestErasureFromTier(t *testing.T) {
 		if c.Partition(t, "orders").LocalStart() < 12 || len(c.holding(gone...)) != 4 {
 			t.Fatalf("the records are in %v, or still on the disk", c.holding(gone...))
 		}
+		// A pass between the erasures must not get as far as the third object, which both concern.
+		c.bucket.SetFaults(buckettest.Faults{BytesPerSecond: 1000})
 		first, second := c.erase("orders", gone[:4]...), c.erase("orders", gone[4:]...)
+		c.bucket.SetFaults(buckettest.Faults{})
 		time.Sleep(4 * time.Minute)
 		c.wantWaiting(first, "is not replaced and deleted yet")
 		c.awaitErased(first, 5*time.Minute, gone[:4]...)
@@ -77,6 +81,28 @@ func TestErasureFromTier(t *testing.T) {
 		}
 		c.wantVerified()
 		c.replace().wantCustomers("orders", 0, 15, gone...)
+	})
+}
+
+func TestMaxTimestampAfterErasure(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t)
+		c.fiveObjects("local", inTier)
+		c.fiveObjects("orders", inTier, offDisk)
+		time.Sleep(time.Minute)
+		if start := c.Partition(t, "orders").LocalStart(); start < 12 {
+			t.Fatalf("the files begin at offset %d", start)
+		}
+		c.erase("local", 9, 10, 11, 12, 13, 14)
+		c.erase("orders", 9, 10, 11, 12, 13, 14)
+		time.Sleep(time.Minute)
+		listed, err := c.adm.ListMaxTimestampOffsets(c.ctx, "local", "orders")
+		c.must(err)
+		for _, topic := range []string{"local", "orders"} {
+			if got := listed[topic][0]; got.Err != nil || got.Offset < 6 || got.Offset > 8 {
+				t.Errorf("the newest record is %+v, want one of the third batch", got)
+			}
+		}
 	})
 }
 
@@ -389,6 +415,10 @@ func TestPromotionAppliesErasuresOnFollowers(t *testing.T) {
 		c.must(c.Uploads.Saved(c.ctx))
 		c.Stop(t)
 		c.must(alterCluster(c.ctx, adm, metadata.PromoteKey, first.Image().Follows()))
+		advice := fmt.Sprintf("permission denied; to go on with the other replicas, stop node %d", follower+1)
+		testkit.Eventually(t, "the cause and the next step", func() bool {
+			return strings.Contains(nodetest.ViewOf[api.RegionView](t, first, "/v1/region").Progress, advice)
+		})
 		testkit.Eventually(t, "the promotion", func() bool { return first.Image().Follows() == "" })
 		for _, n := range standby.Nodes {
 			if why := n.Partition(t, "orders").Unerased(); why != "" || !n.Image().HasErased() {

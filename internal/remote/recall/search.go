@@ -1,9 +1,11 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
+	"slices"
 
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
@@ -16,10 +18,7 @@ import (
 // partitions and read none.
 func (r *Reader) OffsetForTimestamp(ctx context.Context, l replica.RemoteLog, millis int64, from, limit kafka.Offset) (kafka.TimestampOffset, bool, error) {
 	if millis == replica.TimestampMax {
-		var err error
-		if millis, err = r.maxTimestamp(ctx, l, from); err != nil || millis == record.NoTimestamp {
-			return kafka.TimestampOffset{}, false, err
-		}
+		return r.newest(ctx, l, from, limit)
 	}
 	for o, err := range r.objects(ctx, l, from, millis) {
 		if err != nil {
@@ -34,6 +33,47 @@ func (r *Reader) OffsetForTimestamp(ctx context.Context, l replica.RemoteLog, mi
 		}
 	}
 	return kafka.TimestampOffset{}, false, nil
+}
+
+// newest returns the first record with the largest timestamp. An object whose records were all
+// erased keeps its timestamp in the manifest, for retention, so only its index tells the truth.
+func (r *Reader) newest(
+	ctx context.Context, l replica.RemoteLog, from, limit kafka.Offset,
+) (found kafka.TimestampOffset, ok bool, err error) {
+	millis, err := r.maxTimestamp(ctx, l, from)
+	if err != nil || millis == record.NoTimestamp {
+		return found, false, err
+	}
+	if found, ok, err = r.OffsetForTimestamp(ctx, l, millis, from, limit); err != nil || ok {
+		return found, ok, err
+	}
+	var all []*format.Object
+	for o, err := range r.objects(ctx, l, from, 0) {
+		if err != nil {
+			return found, false, err
+		}
+		all = append(all, o)
+	}
+	slices.SortFunc(all, func(a, b *format.Object) int { return cmp.Compare(b.MaxTimestamp, a.MaxTimestamp) })
+	for _, o := range all {
+		s, err := r.segment(ctx, o)
+		if err != nil {
+			return found, false, err
+		}
+		if s.MaxTimestamp >= 0 {
+			return r.OffsetForTimestamp(ctx, l, o.MaxTimestamp, from, limit)
+		}
+	}
+	return found, false, nil
+}
+
+// segment waits for the index of an object.
+func (r *Reader) segment(ctx context.Context, o *format.Object) (s *format.Segment, err error) {
+	err = r.await(ctx, func(wake chan<- struct{}) (err error) {
+		s, err = r.loader.segment(o, wake)
+		return err
+	})
+	return s, err
 }
 
 // maxTimestamp returns the largest timestamp of the objects with records from an offset on;
@@ -100,11 +140,7 @@ func skipOlder(m *format.Manifest, at kafka.Offset, millis int64) kafka.Offset {
 // searchObject returns the first record of an object with an offset of at least from and a
 // timestamp of at least millis.
 func (r *Reader) searchObject(ctx context.Context, o *format.Object, millis int64, from kafka.Offset) (found kafka.TimestampOffset, ok bool, err error) {
-	var s *format.Segment
-	err = r.await(ctx, func(wake chan<- struct{}) (err error) {
-		s, err = r.loader.segment(o, wake)
-		return err
-	})
+	s, err := r.segment(ctx, o)
 	if err != nil {
 		return found, false, err
 	}

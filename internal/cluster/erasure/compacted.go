@@ -24,8 +24,8 @@ import (
 type Compacted struct {
 	Partition kafka.TopicPartition
 	Below     kafka.Offset
-	// First makes a replica compact, and wait until the others are in sync, before it erases. Once a
-	// key's last tombstone is erased, no compaction would remove its older values.
+	// First makes a replica compact, and wait until the others are in sync, before it erases. Once
+	// a key's last tombstone is erased, no compaction would remove its older values.
 	First bool
 }
 
@@ -85,7 +85,7 @@ func (r *Replicas) catchUp(img *metadata.Image, c Compacted) string {
 	if waiting := compactBelow(disk, c.Below); waiting != "" || !c.First {
 		return waiting
 	}
-	// A replica that lags may have the key's older value, and would copy the tombstone's empty batch.
+	// A lagging replica may have the key's older value, and would copy the emptied tombstone.
 	for _, id := range meta.Replicas {
 		if !slices.Contains(meta.ISR, id) && img.Broker(id) != nil {
 			return fmt.Sprintf("a key's last tombstone stays until the replica on node %d is in sync", id)

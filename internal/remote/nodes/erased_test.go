@@ -84,6 +84,7 @@ func TestErasureFromTier(t *testing.T) {
 	})
 }
 
+// The last segment of "local" was closed before the erasure, and nothing has been written since.
 func TestMaxTimestampAfterErasure(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newErasing(t)

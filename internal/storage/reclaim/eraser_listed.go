@@ -43,9 +43,12 @@ func (e *Eraser) EraseListed(ctx context.Context, lists iter.Seq2[Partition, era
 }
 
 // needsCheckpoint reports whether a recovery could still replay the WAL into a log below an offset.
+// A checkpoint at the very start of the next segment is not enough (see checkpointsPastRoll), and
+// an idle log gets no further sync.
 func needsCheckpoint(p Partition, end kafka.Offset) bool {
 	at := p.Checkpointed()
-	return at == nil || at.Segment < end || at.Generation != p.IfOpen().Generation()
+	return at == nil || at.Segment < end || at.Segment == end && at.Position == 0 ||
+		at.Generation != p.IfOpen().Generation()
 }
 
 var errDamagedLog = errors.New("it is damaged, and is repaired first; see chronik audit")

@@ -126,10 +126,17 @@ func (f *forgetting) place(l *ledger, nodes ...int) {
 
 func (f *forgetting) eraseDuringFaults() {
 	var chosen []*forgotten
+	unseen := f.search()
+	topics := oneOf(f.rng, f.topics, f.topics[:1], f.topics[1:]) // a search need not find anything in a topic
 	for range 1 + f.rng.IntN(2) {
-		if r := f.choose(f.topics, func(*kgo.Record) bool { return f.rng.IntN(3) == 0 }); r != nil {
+		if r := f.choose(topics, func(*kgo.Record) bool { return f.rng.IntN(3) == 0 }); r != nil {
 			chosen = append(chosen, r)
 		}
+	}
+	if len(chosen) > 0 {
+		r := chosen[0]
+		r.erase.Searched, r.erase.State = unseen.erase.Searched, unseen.erase.State
+		r.texts = append(r.texts, unseen.texts...)
 	}
 	if f.damages {
 		f.nodes[f.rng.IntN(len(f.nodes))].corrupt(f.rng)
@@ -163,7 +170,7 @@ func (f *forgetting) choose(topics []*ledger, wanted func(*kgo.Record) bool) *fo
 	for _, l := range topics {
 		f.write(l, 1) // it is never erased, so that a reader gets to the end
 		var ranges []erased.Range
-		for _, record := range slices.Concat(f.readRecords(l.name, 1, kgo.ReadUncommitted())...) {
+		for _, record := range f.readAll(l) {
 			id := record.Headers[0].Key
 			if (!l.compacted || id == string(record.Key)) && wanted(record) && l.forget(id) {
 				at := kafka.Offset(record.Offset)

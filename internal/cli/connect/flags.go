@@ -12,7 +12,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -57,8 +56,8 @@ type Flags struct {
 	Consumes  bool
 	fetchWait time.Duration // 0 for the command's default
 	cmd       *cobra.Command
-	noted     bool     // the user has been told which settings are ignored
-	idle      sync.Map // flags without effect that were already reported
+	noted     bool         // the user has been told which settings are ignored
+	idle      lists.Shared // flags without effect that were already reported
 }
 
 // DefaultBootstrap is the default Kafka listener of a node.

@@ -134,7 +134,7 @@ func (c *Flags) noteIdle(flags *pflag.FlagSet, when string, names ...string) {
 		if !flags.Changed(name) {
 			continue
 		}
-		if _, noted := c.idle.LoadOrStore(name, true); !noted {
+		if _, noted := c.idle.Swap(name, true); !noted {
 			output.Note(c.cmd, "--%s: no effect %s", name, when)
 		}
 	}

@@ -172,7 +172,7 @@ func (l *loop) stopDiverged() {
 
 // noteDiverged handles a member's notice that it has diverged.
 func (l *loop) noteDiverged(member uint64) {
-	if _, known := l.divergedMembers.LoadOrStore(member, true); !known {
+	if _, known := l.divergedMembers.Swap(member, true); !known {
 		l.o.Logger.Error("a broker has committed metadata that the cluster has lost, and stops. "+DivergedAdvice,
 			"broker", brokerOf(l.image, member))
 	}

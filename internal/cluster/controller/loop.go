@@ -3,7 +3,6 @@ package controller
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"chronik/internal/base/chans"
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/cluster/controller/decide"
 	"chronik/internal/cluster/controller/inbox"
 	"chronik/internal/cluster/metadata"
@@ -81,7 +81,7 @@ type loop struct {
 	moves    map[kafka.BrokerID]move // see mayRegister
 
 	// Other goroutines may read these.
-	divergedMembers  sync.Map // has the Raft IDs of the members that have sent noticeDiverged
+	divergedMembers  lists.Shared // has the Raft IDs of the members that have sent noticeDiverged
 	deletions        *deletions
 	uncleanElections atomic.Int64 // see Status
 }

@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/clock"
 	"chronik/internal/base/compat"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/memory"
 	"chronik/internal/base/wire"
 )
@@ -56,7 +57,7 @@ type Node struct {
 	routes atomic.Int64            // counts the changes of SetPeer
 	moved  atomic.Pointer[func(Identity)]
 
-	shunned sync.Map // by incarnation; see Shun
+	shunned lists.Shared // by incarnation; see Shun
 
 	handlers  [256]atomic.Pointer[Handler]
 	receivers [256]atomic.Pointer[func(Identity, []byte)]

@@ -59,7 +59,7 @@ func (n *Node) OnMove(f func(Identity)) { n.moved.Store(&f) }
 
 // Shun closes the connections with a process, and refuses it from now on.
 func (n *Node) Shun(process Identity) {
-	n.shunned.Store(process.Incarnation, true)
+	n.shunned.Swap(process.Incarnation, true)
 	n.mu.Lock()
 	conns := oldestFirst(n.mu.conns)
 	n.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/cluster/peer"
@@ -99,7 +100,7 @@ type Manager struct {
 	audited    string         // the last request for an audit; used only by the loop
 	replicates bool           // the manager has Streams, so it replicates to other nodes
 	// reported maps each topic whose unknown keys were logged to the offset of that configuration.
-	reported sync.Map
+	reported lists.Shared
 	stalls   atomic.Pointer[[]Stall] // see Stalls
 
 	ctx     context.Context // set by Run; no partition exists before that

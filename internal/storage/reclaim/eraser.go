@@ -5,11 +5,11 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/wall"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/space"
@@ -47,7 +47,7 @@ type Eraser struct {
 
 	started atomic.Bool  // a log's start has risen since the last call of freeHeads
 	stuck   atomic.Int64 // partly deleted segments that there is no room to rewrite
-	headers sync.Map     // their headHeaders, by Partition
+	headers lists.Shared // their headHeaders, by Partition
 }
 
 // StartRaised is called when the start of any log has risen.
@@ -308,9 +308,9 @@ func (e *Eraser) rewriteHeadWith(p Partition, throttle func(bytes int64) error) 
 	})
 	if refusal := new(space.Refusal); errors.As(err, &refusal) {
 		end, _ := l.HeadEnd()
-		e.headers.Store(p, headHeaders{end, max(refusal.Bytes-head.Kept, 0)})
+		e.headers.Swap(p, headHeaders{end, max(refusal.Bytes-head.Kept, 0)})
 	} else if err == nil {
-		e.headers.Delete(p)
+		e.headers.Swap(p, nil)
 	}
 	if err == nil && r.RecordsBefore > 0 {
 		e.o.Logger.Info("erased deleted records from a segment", "partition", p.Name(), "below", int64(r.To),

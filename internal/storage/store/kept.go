@@ -156,7 +156,7 @@ func (p *Partition) Keep(from kafka.Offset) (Kept, error) {
 	k, err := p.keep(from, loan)
 	if err == nil {
 		end := sync.OnceFunc(func() { loan(0) })
-		s.keptLoans.Store(p, end)
+		s.keptLoans.Swap(p, end)
 		s.o.Clock.AfterFunc(keptLoanMax, end)
 		p.keepFailure.Store(nil)
 		chans.Signal(s.keptAdded)
@@ -177,7 +177,7 @@ func (p *Partition) Keep(from kafka.Offset) (Kept, error) {
 
 // endKeptLoan is called once the log's files no longer have the records that were kept aside.
 func (p *Partition) endKeptLoan() {
-	if end, ok := p.s.keptLoans.LoadAndDelete(p); ok {
+	if end, ok := p.s.keptLoans.Swap(p, nil); ok {
 		end.(func())()
 	}
 }

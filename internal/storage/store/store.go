@@ -16,6 +16,7 @@ import (
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/storage/log"
 	"chronik/internal/storage/reclaim"
 	"chronik/internal/storage/space"
@@ -76,7 +77,7 @@ type Store struct {
 	unerased      atomic.Pointer[error] // see Unerased
 	asideWarnings clock.LogLimit[struct{}]
 	keptAdded     chan struct{} // wakes keptLoop
-	keptLoans     sync.Map      // by *Partition, the func() that ends the loan for its last copy; see Keep
+	keptLoans     lists.Shared  // by *Partition, the func() that ends the loan for its last copy; see Keep
 
 	fatal atomic.Pointer[error]
 	level atomic.Pointer[func() compat.Level] // see FollowLevel

@@ -24,8 +24,8 @@ type tlsFiles struct {
 
 // tlsConfig is the configuration for new connections with these files.
 type tlsConfig struct {
-	files *certs.Loaded
-	*tls.Config
+	files  *certs.Loaded
+	config *tls.Config
 }
 
 func loadTLS(opts TLSOptions, use string, c clock.Clock, logger *slog.Logger) (*tlsFiles, error) {
@@ -59,7 +59,7 @@ func (f *tlsFiles) minVersion() uint16 { return max(tls.VersionTLS12, f.opts.Min
 func (f *tlsFiles) config() *tls.Config {
 	files := f.source.Current()
 	if c := f.current.Load(); c != nil && c.files == files {
-		return c.Config
+		return c.config
 	}
 	conf := &tls.Config{MinVersion: f.minVersion(), MaxVersion: f.opts.MaxVersion, Certificates: []tls.Certificate{files.Certificate}}
 	if f.opts.ClientAuth != config.CertificateIgnored {

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+	"sync"
 
 	"chronik/internal/base/human"
 	"chronik/internal/base/lists"
@@ -27,12 +28,14 @@ const eraseTimeout = "5m"
 type eraseOffer struct{ Keys, KeyDecoder, Fields, Records string }
 
 // plainEquality matches a query that is also a selector.
-var plainEquality = regexp.MustCompile(`^([\pL_][\pL\pN_.-]*)=([^\s()"]+)$`)
+var plainEquality = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^([\pL_][\pL\pN_.-]*)=([^\s()"]+)$`)
+})
 
 // offerErasure returns the selector that a trace has asked for. An erasure takes no other query and
 // no times, so for those it selects the records that the page shows.
 func offerErasure(key, query string, timed bool, l *recordList) *eraseOffer {
-	equality := plainEquality.FindStringSubmatch(query)
+	equality := plainEquality().FindStringSubmatch(query)
 	switch {
 	case timed, strings.ContainsAny(key, "\r\n"):
 	case query == "":

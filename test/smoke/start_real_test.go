@@ -24,7 +24,7 @@ func TestInitializationIsSmall(t *testing.T) {
 	usual := cost{16 << 10, 200} // of a package of ours
 	exceptions := map[string]cost{
 		"chronik/internal/base/config":                 {350 << 10, 2200}, // a node reads all keys
-		"chronik/internal/cluster/metadata/metadatapb": {100 << 10, 200},  // generated
+		"chronik/internal/cluster/metadata/metadatapb": {110 << 10, 200},  // generated; 0.5 KiB for each message
 	}
 	cmd := exec.Command(node.Binary(t), "version")
 	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")

@@ -56,8 +56,9 @@ type filling struct {
 func RunFullDisks(seed uint64) Report {
 	f := &filling{rng: rand.New(rand.NewPCG(seed, 0x66756c6c)), disks: map[*node]*vfstest.Mem{}}
 	p := &plan{seed: seed, nodes: []int{1, 3, 3}[f.rng.IntN(3)], partitions: 2, unhurried: true, direct: true,
-		syncTime: slices.Repeat([]time.Duration{between(f.rng, 0, 3*time.Millisecond)}, 3),
-		delayMin: 50 * time.Microsecond, delayMax: 200 * time.Microsecond,
+		evenDisks: true,
+		syncTime:  slices.Repeat([]time.Duration{between(f.rng, 0, 3*time.Millisecond)}, 3),
+		delayMin:  50 * time.Microsecond, delayMax: 200 * time.Microsecond,
 		set: []string{"wal.max.bytes=4194304", "log.cleaner.backoff.ms=1000", "group.initial.rebalance.delay.ms=0"}}
 	c := newCluster(p)
 	f.workload = newWorkload(c)

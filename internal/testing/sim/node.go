@@ -101,7 +101,7 @@ func (n *node) start() {
 	deps := broker.Deps{
 		FS: disk, Clock: n.clock, Version: "sim", Listen: s.listen, Dial: s.dial, Lookup: n.lookup,
 		Logger: slog.New(n.cluster.trace.handler(inc.String())), Fatal: inc.fatal,
-		AdjustStore:   inc.adjustStore,
+		AdjustStore:   func(o *store.Options) { n.cluster.plan.adjustStore(o, inc.number) },
 		RelayMinBytes: 200, // the workloads are small
 	}
 	deps.Streams = replication.Limits{Lanes: 1 + (int(n.id)+inc.number)%3, LaneBytes: 20 << 10}
@@ -479,9 +479,13 @@ func (c gatedConn) Write(b []byte) (int, error) {
 
 // adjustStore varies the ways of the store by process. Every other one leaves the logs that it
 // recovers closed. Every third writes whatever it can past the page cache, in two seconds of three.
-func (inc *incarnation) adjustStore(o *store.Options) {
-	o.RecoverySyncs = -(inc.number % 2)
-	if (int(o.NodeID)+inc.number)%3 == 0 {
+func (p *plan) adjustStore(o *store.Options, process int) {
+	o.RecoverySyncs = -(process % 2)
+	turn := uint64(o.NodeID) + uint64(process)
+	if p.evenDisks {
+		turn = p.seed
+	}
+	if turn%3 == 0 {
 		o.WriteBackBytes = 4 << 10
 		o.SparesCache = func() bool { return time.Now().Unix()%3 > 0 }
 	}

@@ -228,6 +228,7 @@ type plan struct {
 	direct     bool // replication uses the network, whatever the seed
 	wallClocks bool // the nodes' wall clocks can be set
 	uptimes    bool // the nodes know their uptime, so a restart does not hide a clock step
+	evenDisks  bool // all stores write in the same way, and so reserve the same space
 	followed   bool // another cluster follows: transactions write to a tiered topic, too
 }
 

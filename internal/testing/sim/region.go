@@ -166,12 +166,15 @@ func (r *regions) follow() bool {
 	if !r.second.converge("the second cluster") || !r.setBrokerKey(r.second, metadata.FollowsKey, r.nodes[0].image().ClusterID()) {
 		return false
 	}
-	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(100 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < 2*time.Minute; time.Sleep(100 * time.Millisecond) {
+		if time.Since(began) >= time.Minute { // a backup needs dozens of calls in a row, and may have had no luck
+			r.bucket.SetFaults(buckettest.Faults{})
+		}
 		if image := r.second.nodes[0].image(); image != nil && image.Topic(topic) != nil && image.Topic(txnTopic) != nil {
 			return true
 		}
 	}
-	r.fail("the second cluster has no topics a minute after it began to follow")
+	r.fail("the second cluster has no topics after a minute without faults of the bucket")
 	return false
 }
 

@@ -3,7 +3,6 @@ package store
 import (
 	"time"
 
-	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/record"
 	"chronik/internal/storage/log"
@@ -47,7 +46,6 @@ type Reader interface {
 	CompactedBelow() kafka.Offset
 	EverCompactedBelow() kafka.Offset
 	DeletesRemovedBelow() kafka.Offset
-	Unerased(list erased.List) (segments int, end kafka.Offset)
 	Swaps() uint64
 	Generation() uint64
 	VerifyRange(from, to kafka.Offset) error

@@ -37,7 +37,7 @@ var plainLocks = []string{
 	"remote/standby/status.go", "remote/tier/fork.go", "remote/tier/restore_rebuild.go",
 	"views/search/pass.go", "views/search/tally.go",
 	// The lock only limits memory, or guards a cache that gets finished values.
-	"base/config/", "node/deadletter/writer.go", "views/table/registry/decoders.go",
+	"base/config/", "base/lists/shared.go", "node/deadletter/writer.go", "views/table/registry/decoders.go",
 	// A panic leaves the view empty.
 	"coord/schemas/follow.go",
 }

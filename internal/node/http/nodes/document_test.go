@@ -179,7 +179,7 @@ func TestHTTPDocument(t *testing.T) {
 		n.Change(t, "PUT /v1/moves/orders/0", `{"to": [2]}`)
 		for request, want := range map[string]int{
 			"GET /v1/openapi.json": 200, "GET /v1/cluster": 200, "GET /v1/audit": 200, "GET /v1/audit?topic=x": 404, "GET /v1/backups": 200, "GET /v1/backups/topics": 200, "GET /v1/region": 200, "POST /v1/audit {}": 201, "GET /v1/search?topic=orders&query=x": 200, "GET /v1/trace?query=key:x": 200, "GET /v1/tier/verify": 200, "GET /v1/backups?directory=x": 502, "GET /v1/topics?limit=1": 200, "GET /v1/topics/orders": 200, "GET /v1/groups": 200,
-			`POST /v1/erasures {"keys":["x"]}`: 200, "GET /v1/erasures": 200, "GET /v1/erasures/9": 404,
+			`POST /v1/erasures?dry_run=true {"keys":["x"]}`: 200, "GET /v1/erasures": 200, "GET /v1/erasures/9": 404,
 			"GET /v1/health": 200, "GET /v1/differences": 200, "GET /v1/rates": 200, "GET /v1/rates?node=9": 404, "GET /v1/timeline": 200, "GET /v1/timeline?category=x": 400, "GET /v1/racks": 200, "GET /v1/racks?topic=none": 404, "GET /v1/clients": 200, "GET /v1/clients?limit=0": 400,
 			"GET /v1/permissions?request=GET+/v1/users&request=x": 200, "GET /v1/client-metrics": 200, "GET /v1/client-metrics?after=x": 400,
 			"GET /v1/rebalance": 200, "GET /v1/rebalance?topic=orders&replicas=1": 200, "GET /v1/may-stop/1": 200, "GET /v1/rebalance?topic=orders&partition=1&to=1": 200, "GET /v1/rebalance?undrain=3": 200, "DELETE /v1/moves/orders/0": 200,

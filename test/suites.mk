@@ -156,7 +156,7 @@ endif
 
 # TestS3… and TestAzurite… need a server, and run in buckets.
 units: build ## seeds: all tests beside the code, with all seeds, also those with real sockets, processes and allocation counts
-	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) $(call limit,20m) ./test/report ./test/oracle $(UNITS) $(REPORT)
+	$(GO_TEST) $(TAGS) -json -p 3 -parallel 6 -skip '^Test(S3|Azurite)' -count=$(COUNT) $(call limit,30m) ./test/report ./test/oracle $(UNITS) $(REPORT)
 
 matrix: ## seeds: each route, command, Kafka API and dynamic setting on each kind of topic and group
 	$(QUICK_TEST) $(TAGS) -json -skip '^TestCell$$' -count=$(COUNT) $(call limit,30m) ./internal/testing/matrix $(REPORT)

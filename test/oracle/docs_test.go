@@ -52,7 +52,10 @@ var notCompared = []string{
 		"chronik may delay the fetch response, by at most `fetch.max.wait.ms`. Apache Kafka responds immediately.",
 	"**Fetch** leaves out the empty batches that compaction keeps, on which KafkaJS, kafka-go, kafka-python and " +
 		"aiokafka can fail. If nothing else remains below the end, it returns the last one, so that the consumer's " +
-		"position reaches the end; before version 12, only after `fetch.max.wait.ms`. Apache Kafka returns all of them.",
+		"position reaches the end; before version 12, only after `fetch.max.wait.ms`. " +
+		"kafka-go gets its own offset as the high watermark instead. Apache Kafka returns all of them.",
+	"**Fetch** before version 12 lists each of several aborted transactions with the offset of its first batch in " +
+		"the response. Apache Kafka sends the offset at which it began, with which KafkaJS can deliver aborted records.",
 	"**Tagged fields**: some requests accept extra tagged fields, numbered from 10000, which chronik's commands " +
 		"use for dry runs, previews and moves. Your clients do not need them, and Apache Kafka ignores them.",
 	"**Static members** of a classic group [cause a rebalance if they return with other " +

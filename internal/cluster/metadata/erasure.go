@@ -34,6 +34,15 @@ const (
 // NeedsOperator ends the reason for a wait that only a person can end. Health reports those.
 const NeedsOperator = " (needs an operator)"
 
+// Keys of Erasure.State that several packages know.
+const (
+	// CopiedErasure is set if the erasure was started in another cluster.
+	CopiedErasure = "copied"
+	// EndsTags, followed by a topic's ID in hexadecimal, has the name of that topic. Its table has
+	// to lose its tags, because only those have matching rows.
+	EndsTags = "tags "
+)
+
 // ErasurePlaces are the places of each receipt, in order.
 var ErasurePlaces = []string{PlaceReplicas, PlaceBucket, PlaceTables}
 

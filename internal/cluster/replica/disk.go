@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"chronik/internal/base/config"
-	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/storage/log"
@@ -57,7 +56,6 @@ type diskWriter interface {
 
 // diskReader reads the log.
 type diskReader interface {
-	Unerased(erased.List) string
 	LogStart() kafka.Offset
 	LogEnd() kafka.Offset
 	DurableEnd() kafka.Offset

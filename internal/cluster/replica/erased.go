@@ -2,7 +2,6 @@ package replica
 
 import (
 	"crypto/sha256"
-	"fmt"
 
 	"chronik/internal/base/crc32c"
 	"chronik/internal/base/erased"
@@ -19,21 +18,6 @@ import (
 
 // Erased returns the partition's erased offsets.
 func (p *Partition) Erased() erased.List { return p.node.metadata.Image().Erased(p.id) }
-
-// Unerased says why this replica may still have erased records; "" if it is proven to have none.
-func (p *Partition) Unerased() string {
-	list := p.Erased()
-	if list.Empty() {
-		return ""
-	}
-	if _, err := p.disk.Log(); err != nil {
-		return fmt.Sprintf("node %d cannot open %s/%d to erase records: %v", p.node.broker, p.topic, p.id.Partition, err)
-	}
-	if why := p.disk.Unerased(list); why != "" {
-		return fmt.Sprintf("node %d has yet to erase records of %s/%d: %s", p.node.broker, p.topic, p.id.Partition, why)
-	}
-	return ""
-}
 
 // AwaitsDeletion reports whether this replica has yet to apply a deletion that it knows of.
 func (p *Partition) AwaitsDeletion() bool {

@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/config"
@@ -139,6 +141,44 @@ func TestErasureExcusesOlderValueWhilePending(t *testing.T) {
 			learn(change, c.parts...)
 			if r := c.run()[0]; r.Unchecked != "" || strings.Contains(r.Difference, "offset 0 is the last of its key") != differs {
 				t.Errorf("want a difference: %t; found %+v", differs, r)
+			}
+		})
+	}
+}
+
+func TestFetchHidesErasedRecords(t *testing.T) {
+	listed := []metadata.ErasedPartition{{Partition: testID, Offsets: someErased.Pack()}}
+	whole, clean := threes(t, erased.List{}, "v"), threes(t, someErased, "v")
+	for name, tc := range map[string]struct {
+		erasure metadata.Erasure
+		want    []record.Batch
+	}{
+		"complete": {metadata.Erasure{Completed: time.Unix(1, 0)}, clean},
+		"copied":   {metadata.Erasure{Partitions: listed, State: map[string]string{metadata.CopiedErasure: "x"}}, clean},
+		"pending":  {metadata.Erasure{Partitions: listed}, whole},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newCompared(t, config.Default().Topic, whole).parts[0]
+			tc.erasure.ID = 1
+			learn(&pb.ErasuresChanged{
+				Listed: []*pb.ErasedPartition{metadata.ErasedPartitionMessage(listed[0])},
+				Copied: []*pb.Erasure{metadata.ErasureMessage(&tc.erasure)},
+			}, p)
+			// The second read has the erased record only before its start.
+			for _, r := range []struct{ from, to kafka.Offset }{{0, 30}, {8, 9}, {12, 30}} {
+				slice, err := p.disk.Read(r.from, 1<<20, r.to, true)
+				if err != nil {
+					t.Fatal(err)
+				}
+				res := FetchResult{Records: Records{slice: slice}, Next: slice.Next}
+				err = p.hideErased(&res)
+				got, _ := res.Records.AppendTo(nil)
+				copied := res.Records.Bytes() != nil
+				res.Records.Release()
+				want := slices.Concat(tc.want[r.from/3 : r.to/3]...)
+				if err != nil || !bytes.Equal(got, want) || copied != (r.from < 12) {
+					t.Errorf("%s, %v: %d bytes, want %d; copied: %v; %v", name, r, len(got), len(want), copied, err)
+				}
 			}
 		})
 	}

@@ -43,7 +43,14 @@ func (p *Partition) fetchStored(r FetchRequest) (FetchResult, error) {
 		if errors.Is(err, kafka.ErrOffsetOutOfRange) && r.From >= p.LogStart() && r.From < p.disk.LogStart() {
 			continue // the files were deleted meanwhile: the records are in the bucket
 		}
-		return res, err
+		if err != nil || r.Isolation == ReadToEnd {
+			return res, err
+		}
+		if err := p.hideErased(&res); err != nil {
+			res.Records.Release()
+			return FetchResult{}, err
+		}
+		return res, nil
 	}
 }
 

@@ -4,27 +4,21 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"io/fs"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/kafka"
-	"chronik/internal/cluster/metadata"
-	"chronik/internal/node/http/api"
 	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 	"chronik/internal/remote/tier"
 	"chronik/internal/testing/buckettest"
 	"chronik/internal/testing/nodetest"
-	"chronik/internal/testing/testkit"
-	"chronik/internal/testing/vfstest"
 )
 
 // The tests of erasures wait for hours, so their nodes do little meanwhile.
@@ -214,12 +208,12 @@ func TestErasureWaitsForUndo(t *testing.T) {
 		c.customers("deleted", 100, 101)
 		searched := []kafka.TopicID{c.Image().Topic("orders").ID, c.Image().Topic("deleted").ID}
 		c.drop("deleted")
-		c.deleteBefore("orders", 3)
+		c.deleteBefore("orders", 4) // inside an object
 		time.Sleep(time.Minute)
 		id, listed := c.eraseSearched(searched, "orders", 10), c.erase("orders", 13)
 		c.awaitErased(listed, 10*time.Minute, 13)
 		c.wantWaiting(id, "chronik topic delete --purge "+searched[1].String())
-		c.deleteBefore("orders", 7)
+		c.deleteBefore("orders", 9)
 		c.purge(searched[1].String())
 		time.Sleep(2 * time.Minute)
 		c.wantWaiting(id, "deleted records of orders/0 can be restored")
@@ -360,71 +354,5 @@ func TestErasureWaitsForRunningUpload(t *testing.T) {
 		time.Sleep(8 * time.Minute)
 		c.wantWaiting(id, "uploads that began before the erasure")
 		c.awaitErased(id, 10*time.Minute, 1)
-	})
-}
-
-// The standby is down throughout the erasure, and is promoted as soon as it is back. Its rewrite
-// of the segment is slow.
-func TestPromotionAppliesErasures(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
-		c := newErasing(t, "backup.enable=true")
-		c.fiveObjects("orders")
-		standby := c.follower(slowly...)
-		standby.wantCustomers("orders", 0, 15)
-		standby.client.Close() // or it would try to reconnect for a week
-		standby.Stop(t)
-		id := c.erase("orders", 4)
-		c.awaitErased(id, 80*time.Minute, 4)
-		c.client.Close()
-		c.Stop(t)
-		time.Sleep(7 * 24 * time.Hour)
-		disk := vfstest.NewFault(nodetest.Disk(t), clock.System{})
-		disk.Add(vfstest.Rule{Path: ".cleaned", Op: vfstest.OpCreate, Delay: 10 * time.Second, Times: 1})
-		n := nodetest.NewNode(t, standby.Config, disk)
-		n.Deps.Bucket = c.bucket
-		standby = copyingOn(t, c.bucket, n)
-		standby.promote()
-		if why := standby.Partition(t, "orders").Unerased(); why != "" || !standby.Image().HasErased() {
-			t.Errorf("the promotion has not applied the list: %q", why)
-		}
-		standby.wantCustomers("orders", 0, 15, 4)
-		standby.flushTopic("orders")
-		standby.awaitErased(id, 0, 4)
-	})
-}
-
-// A follower serves clients too, or soon leads.
-func TestPromotionAppliesErasuresOnFollowers(t *testing.T) {
-	nodetest.Run(t, func(t *testing.T) {
-		c := newErasing(t, "backup.enable=true")
-		c.fiveObjects("orders")
-		standby := nodetest.StoppedCluster(t, 3, append([]string{"bucket=file:///bucket"}, slowly...)...)
-		var disks [3]*vfstest.Fault
-		standby.Bucket, standby.Prepare = c.bucket, func(n *nodetest.Node) {
-			disks[n.Config.NodeID-1] = vfstest.NewFault(n.Deps.FS, clock.System{})
-			n.Deps.FS = disks[n.Config.NodeID-1]
-		}
-		standby.StartAll()
-		first, adm := standby.Nodes[0], kadm.NewClient(standby.Client())
-		c.must(alterCluster(c.ctx, adm, metadata.FollowsKey, c.Image().BucketDirectory()))
-		time.Sleep(20 * time.Second)
-		standby.AwaitFullISR("orders")
-		follower := first.Image().Topic("orders").Partitions.At(0).Leader % 3 // an index
-		// A delay would count as a hanging disk, whose replicas are not in sync.
-		disks[follower].Add(vfstest.Rule{Path: ".cleaned", Op: vfstest.OpCreate, Err: fs.ErrPermission, Times: 3})
-		c.erase("orders", 4)
-		c.must(c.Uploads.Saved(c.ctx))
-		c.Stop(t)
-		c.must(alterCluster(c.ctx, adm, metadata.PromoteKey, first.Image().Follows()))
-		advice := fmt.Sprintf("permission denied; to go on with the other replicas, stop node %d", follower+1)
-		testkit.Eventually(t, "the cause and the next step", func() bool {
-			return strings.Contains(nodetest.ViewOf[api.RegionView](t, first, "/v1/region").Progress, advice)
-		})
-		testkit.Eventually(t, "the promotion", func() bool { return first.Image().Follows() == "" })
-		for _, n := range standby.Nodes {
-			if why := n.Partition(t, "orders").Unerased(); why != "" || !n.Image().HasErased() {
-				t.Errorf("node %d has not applied the list: %q", n.ID, why)
-			}
-		}
 	})
 }

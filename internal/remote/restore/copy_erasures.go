@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"chronik/internal/base/compat"
 	"chronik/internal/base/erased"
@@ -84,11 +85,24 @@ func missingReceipts(img, from *metadata.Image) (missing []metadata.Erasure) {
 			e.ID = here.ID
 		}
 		if !e.Complete() {
-			e.State, e.Places = nil, lists.Map(e.Places, func(p metadata.ErasurePlace) metadata.ErasurePlace {
+			e.State = copiedState(e.State)
+			e.Places = lists.Map(e.Places, func(p metadata.ErasurePlace) metadata.ErasurePlace {
 				return metadata.ErasurePlace{Name: p.Name, Waiting: "it is checked after the promotion or restore"}
 			})
 		}
 		missing = append(missing, e)
 	}
 	return missing
+}
+
+// copiedState keeps what the search has found out (see erasure.Compacted), which holds for every
+// copy of the topics. It drops the progress of the other cluster's places.
+func copiedState(there map[string]string) map[string]string {
+	here := map[string]string{metadata.CopiedErasure: "true"}
+	for key, value := range there {
+		if strings.HasPrefix(key, "compacted ") || strings.HasPrefix(key, metadata.EndsTags) {
+			here[key] = value
+		}
+	}
+	return here
 }

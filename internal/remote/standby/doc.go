@@ -26,7 +26,7 @@
 //     (kept.go). A deletion does not apply to later records with the same offsets (reused.go).
 //   - A log that begins too late is emptied only if the bucket has all its records (refill.go).
 //   - Retention and compaction wait until the queues that may hold a record are here (holds.go).
-//   - A promotion waits while an in-sync replica has records that were erased (erased.go).
+//   - The lists of erased offsets arrive before the promotion, and fetches leave those records out.
 //   - The packs of the replaced cluster stay until this cluster has uploaded their records
 //     (promote.go).
 //   - Everything is derived from the metadata, the bucket and the logs. So each step can be

@@ -121,9 +121,6 @@ func progress(img *metadata.Image, nodes []*NodeStatus, behindBytes int64) strin
 	if behindBytes > 0 {
 		text += fmt.Sprintf(", %s left", human.Size(behindBytes))
 	}
-	if why := unerasedIn(nodes); why != "" {
-		text += "; " + why
-	}
 	return text
 }
 

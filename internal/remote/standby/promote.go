@@ -34,7 +34,7 @@ const arrivalPolls = 12
 //  1. This cluster becomes the owner of the directory, which fences the other cluster. Its tiers
 //     get the objects that follow the tiers of the last backup (restore.Find).
 //  2. The leaders list the packs once more, append all records, and end open transactions
-//     (records.go, transactions.go). All in-sync replicas lose the erased records (erased.go).
+//     (records.go, transactions.go).
 //  3. Records that the other cluster has deleted after its last backup are deleted here, too.
 //  4. The result and a complete backup are written.
 //  5. The cluster stops following: all partitions begin new leader epochs, and accept writes.
@@ -76,7 +76,7 @@ func (l *leader) promote(ctx context.Context, img *metadata.Image, nodes []*Node
 		}
 		l.listed = true
 	}
-	if open := incomplete(img, nodes); len(open) > 0 || !l.final || unerasedIn(nodes) != "" {
+	if open := incomplete(img, nodes); len(open) > 0 || !l.final {
 		return nil
 	}
 	if done, err := l.keepDeletions(ctx, img, nodes); !done {

@@ -55,8 +55,6 @@ type NodeStatus struct {
 	Skipped []restore.Objects `json:"skipped,omitempty"`
 	// Current is true if this node lacks at most the followed cluster's last minute.
 	Current bool `json:"current,omitempty"`
-	// Unerased says why a promotion has to wait for an erasure on this node; see erased.go.
-	Unerased string `json:"unerased,omitempty"`
 
 	// These stay on their node.
 	rule  searchRule
@@ -189,7 +187,6 @@ func (s *Service) serveStatus(ctx context.Context, _ peer.Identity, request []by
 	}
 	if string(request) == askNode {
 		n := s.Local()
-		n.Unerased = s.unerased() // afterwards, so that it covers the logs that n calls complete
 		return json.Marshal(&n)
 	}
 	s.mu.Lock()

@@ -13,6 +13,7 @@ import (
 
 	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/lists"
 	"chronik/internal/base/record"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/remote/bucket"
@@ -50,11 +51,15 @@ func (c *copying) erase(topic string, offsets ...int) metadata.ErasureID {
 // eraseSearched is like erase, after a search of some topics.
 func (c *copying) eraseSearched(searched []kafka.TopicID, topic string, offsets ...int) metadata.ErasureID {
 	c.t.Helper()
+	return c.eraseIn(searched, c.Image().Topic(topic).TopicPartition(0), offsets...)
+}
+
+func (c *copying) eraseIn(searched []kafka.TopicID, id kafka.TopicPartition, offsets ...int) metadata.ErasureID {
+	c.t.Helper()
 	var ranges []erased.Range
 	for _, o := range offsets {
 		ranges = append(ranges, erased.Range{From: kafka.Offset(o), End: kafka.Offset(o + 1), Epoch: erased.AnyEpoch})
 	}
-	id := c.Image().Topic(topic).TopicPartition(0)
 	cmd := &metadata.Erase{Searched: searched,
 		Partitions: []metadata.ErasedPartition{{Partition: id, Offsets: erased.ListOf(ranges...).Pack()}}}
 	_, _ = rand.Read(cmd.Request[:])
@@ -89,6 +94,11 @@ func (c *copying) wantWaiting(id metadata.ErasureID, text string) {
 // holding returns the objects that have the record at any of the offsets, in any codec.
 func (c *copying) holding(offsets ...int) (keys []string) {
 	c.t.Helper()
+	return c.holdingText(lists.Map(offsets, customer)...)
+}
+
+func (c *copying) holdingText(texts ...string) (keys []string) {
+	c.t.Helper()
 	for o, err := range c.bucket.List(c.ctx, "", "") {
 		c.must(err)
 		content, err := bucket.ReadAll(c.ctx, c.bucket, o.Key, 1<<30)
@@ -110,7 +120,7 @@ func (c *copying) holding(offsets ...int) (keys []string) {
 			content = append(slices.Clip(content), plain...)
 			buffer.Release()
 		}
-		if slices.ContainsFunc(offsets, func(n int) bool { return bytes.Contains(content, []byte(customer(n))) }) {
+		if slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(content, []byte(text)) }) {
 			keys = append(keys, o.Key)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
-	"chronik/internal/remote/bucket"
 	"chronik/internal/remote/format"
 )
 
@@ -36,10 +35,13 @@ func (s *surveyor) checkKept(ctx context.Context) (string, error) {
 			if p.Tier == nil || s.kept[id] {
 				continue
 			}
-			if keeps, err := s.keepsEarlier(ctx, id, *p.Tier); keeps || err != nil {
-				return s.whyKept(id), err
+			if _, released := s.floors[id]; !released {
+				if keeps, err := s.keepsEarlier(ctx, id, *p.Tier); keeps || err != nil {
+					return s.whyKept(id), err
+				}
+				s.floors[id] = p.Tier.RestorableStart()
 			}
-			if waiting, err := s.checkReleased(ctx, id, *p.Tier); waiting != "" || err != nil {
+			if waiting, err := s.checkReleased(ctx, topic, id, *p.Tier); waiting != "" || err != nil {
 				return waiting, err
 			}
 			if err := s.noteDeletedHead(ctx, topic, id, *p.Tier); err != nil {
@@ -65,13 +67,27 @@ func (s *surveyor) checkDropped(ctx context.Context, d metadata.DroppedTier) (st
 		return "", nil
 	}
 	objects, err := s.list(ctx, format.TopicPrefix(s.img.BucketDirectory(), d.Topic))
-	if slices.ContainsFunc(objects, func(o bucket.Object) bool {
-		name, ok := format.ParseKey(o.Key)
-		return ok && !name.Manifest && !shared(s.img.SharesOf(name.Partition), name) // the search has read the forks
-	}) {
-		return fmt.Sprintf("the objects of the deleted topic %s are not deleted yet", d.Name), nil
+	for _, o := range objects {
+		if name, ok := format.ParseKey(o.Key); ok && !name.Manifest && !s.staysForFork(name, d.Name) {
+			return fmt.Sprintf("the objects of the deleted topic %s are not deleted yet", d.Name), nil
+		}
 	}
 	return "", err
+}
+
+// staysForFork reports whether a fork keeps an object whose topic has deleted the records. The
+// search has read the forks, so it notes only an object of which they have just a part.
+func (s *surveyor) staysForFork(name format.Name, topic string) bool {
+	shares := s.img.SharesOf(name.Partition)
+	if !shared(shares, name) {
+		return false
+	}
+	hasAll := func(r metadata.OffsetRange) bool { return r.Start <= name.Start && name.End <= r.End }
+	if !slices.ContainsFunc(shares, hasAll) {
+		s.notes = metadata.WithNotes(s.notes, fmt.Sprintf("topic %s has deleted records that could not be searched "+
+			"in segments that a fork or restored topic shares; they stay until that is purged", topic))
+	}
+	return true
 }
 
 // keepsEarlier reports whether an undo can bring back records that were deleted before the erasure.
@@ -90,9 +106,12 @@ func (s *surveyor) keepsEarlier(ctx context.Context, id kafka.TopicPartition, ti
 }
 
 // checkReleased waits for the objects that no undo needs any more. They leave the metadata first,
-// and the bucket only after the next backup.
-func (s *surveyor) checkReleased(ctx context.Context, id kafka.TopicPartition, tier metadata.Tier) (string, error) {
-	floor := tier.RestorableStart()
+// and the bucket only after the next backup. On a busy topic, retention has released further ones
+// by then. So only those count that lie below the floor at which the earlier deletions were final.
+func (s *surveyor) checkReleased(
+	ctx context.Context, topic *metadata.Topic, id kafka.TopicPartition, tier metadata.Tier,
+) (string, error) {
+	floor := s.floors[id]
 	if floor == 0 || s.img.Partition(id) == nil { // checkDropped answers for a deleted topic
 		return "", nil
 	}
@@ -104,8 +123,10 @@ func (s *surveyor) checkReleased(ctx context.Context, id kafka.TopicPartition, t
 		case !ok || name.Manifest:
 		case name.Start >= floor: // the keys ascend by offset
 			return "", nil
-		case name.End <= floor && !shared(s.img.SharesOf(id), name):
+		case name.End <= floor && !s.staysForFork(name, topic.Name):
 			return fmt.Sprintf("the objects with deleted records of %s are not deleted yet", nameOf(s.img, id)), nil
+		case name.End > floor && !tier.Copy: // the tier may begin in a later object by now
+			s.noteDeleted(topic)
 		}
 	}
 	return "", nil
@@ -121,10 +142,14 @@ func (s *surveyor) noteDeletedHead(
 	}
 	m, err := s.m.objectsIn(ctx, id, tier, tier.Start, tier.Start+1)
 	if err == nil && len(m.Objects) > 0 && m.Objects[0].Start < tier.Start {
-		s.notes = metadata.WithNotes(s.notes, fmt.Sprintf("topic %s has deleted records that could not be searched "+
-			"in tiered segments with live ones; they stay until those are deleted too", topic.Name))
+		s.noteDeleted(topic)
 	}
 	return err
+}
+
+func (s *surveyor) noteDeleted(topic *metadata.Topic) {
+	s.notes = metadata.WithNotes(s.notes, fmt.Sprintf("topic %s has deleted records that could not be searched "+
+		"in tiered segments with live ones; they stay until those are deleted too", topic.Name))
 }
 
 func (s *surveyor) whyKept(id kafka.TopicPartition) string {

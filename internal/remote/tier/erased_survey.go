@@ -51,6 +51,7 @@ type survey struct {
 	lacking map[heldIn]bool // whether the objects that were read lack the records
 	transit map[string]bool // the objects of transit that may have them; nil until that is known
 	kept    map[kafka.TopicPartition]bool
+	floors  map[kafka.TopicPartition]kafka.Offset // see checkReleased
 }
 
 // heldIn is an object as it concerns a partition, which is zero for a pack.
@@ -107,6 +108,7 @@ func newSurvey(e *metadata.Erasure) *survey {
 	return &survey{
 		finding: finding{partitions: e.Partitions}, lacking: map[heldIn]bool{},
 		clean: map[kafka.TopicPartition]bool{}, kept: map[kafka.TopicPartition]bool{},
+		floors: map[kafka.TopicPartition]kafka.Offset{},
 	}
 }
 

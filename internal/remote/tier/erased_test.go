@@ -2,6 +2,7 @@ package tier
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,15 +25,20 @@ func runErasing(t *testing.T, seed uint64, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, seed)
 		defer w.close()
-		w.register()
-		w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: &pb.LevelRaised{Level: int32(compat.Newest)}}})
-		w.refresh()
-		w.connected = true
-		for _, n := range w.nodes {
-			n.restart()
-		}
+		w.allowErasures()
 		test(w)
 	})
+}
+
+func (w *world) allowErasures() {
+	w.register()
+	raised := &pb.LevelRaised{Level: int32(compat.Newest)}
+	w.controller.Apply(&pb.Record{Kind: &pb.Record_LevelRaised{LevelRaised: raised}})
+	w.refresh()
+	w.connected = true
+	for _, n := range w.nodes {
+		n.restart()
+	}
 }
 
 func (w *world) eraseAt(offset kafka.Offset) {
@@ -183,5 +189,44 @@ func TestSweepSparesReplacementInDoubt(t *testing.T) {
 		w.must(r.dropRetired(ctx))
 		w.must(r.commitErased(ctx, objects))
 		w.wantRest()
+	})
+}
+
+// A restore uses the pinned manifest, so its objects have to stay until a cut ends the pin.
+func TestErasureWaitsForPin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1)
+		defer w.close()
+		w.addObjects(1)
+		w.expectCuts()
+		w.allowErasures()
+		w.backup.Store(w.controller.Image())
+		w.produce(2, 0)
+		w.transact()
+		_, err := w.leader().Seal()
+		w.must(err)
+		w.pack()
+		w.full.Store(true)
+		w.awaitPin()
+		w.eraseAt(0)
+		w.eraseAt(2)
+		pass := func() {
+			for range 20 {
+				w.backup.Store(w.controller.Image())
+				w.completeErasures()
+				time.Sleep(time.Minute)
+			}
+		}
+		pass()
+		img := w.controller.Image()
+		waiting, _ := w.leader().manager.CheckErasure(img, img.Erasure(1))
+		if !strings.Contains(waiting, "restores need its objects") || w.bucket.Holding(w.Committed[0]) == nil {
+			t.Fatalf("the pinned object is gone, or the receipt waits for %q", waiting)
+		}
+		w.full.Store(false)
+		w.leader().manager.BeginCut()()
+		if pass(); w.controller.Image().PendingErasureCount() > 0 || w.bucket.Holding(w.Committed[1]) == nil {
+			t.Error("an erasure is pending, or has taken a neighbour")
+		}
 	})
 }

@@ -13,7 +13,7 @@ func (b *Broker) startErase(context.Context) error {
 		Codecs: b.codecs, Clock: b.deps.Clock,
 	}
 	if b.tables != nil {
-		o.ScanTable = b.tables.ScanRows
+		o.Tables = b.tables
 	}
 	b.erase = erase.New(o)
 	return nil

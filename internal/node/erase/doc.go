@@ -1,10 +1,11 @@
 // Package erase decides which records an erasure takes, and starts it. The command, the HTTP route
 // and the console all run this code. Package cluster/erasure does the rest.
 //
-// [Service.Plan] changes nothing. It searches the topics (find.go) and their tables, and adds what
-// a compacted topic needs (compacted.go, forks.go). [Service.Start] has the leaders write the
-// plan's tombstones (tombstones.go), and then commits its offsets to the metadata. In that order, a
-// run that fails in between can be repeated: the records are still there to be found.
+// [Service.Plan] changes nothing. It searches the topics (find.go) and their tables with their
+// tags (tags.go), and adds what a compacted topic needs (compacted.go, forks.go). [Service.Start]
+// has the leaders write the plan's tombstones (tombstones.go), and then commits its offsets to the
+// metadata. In that order, a run that fails in between can be repeated: the records are still there
+// to be found.
 //
 // The package has no state. A plan is not kept between its preview and its confirmation; the
 // confirmation plans again, and compares [Plan.Digest].

@@ -42,6 +42,7 @@ type topic struct {
 	searched    bool // for keys and fields
 	hasTable    bool
 	tagged      bool // its table has tags with rows that an unclean election has dropped
+	taggedRows  int  // the matches among them; see tags.go
 	parts       []partition
 	undecodable int64 // with those that are erased
 }
@@ -96,7 +97,8 @@ func (f *finder) find(ctx context.Context) error {
 	if err := f.chooseTopics(); err != nil {
 		return err
 	}
-	for _, step := range []func(context.Context) error{f.findNamed, f.findMatches, f.findRows, f.findHistories} {
+	steps := []func(context.Context) error{f.findNamed, f.findMatches, f.findRows, f.findHistories, f.findTagged}
+	for _, step := range steps {
 		err := step(ctx)
 		if errors.Is(err, search.ErrTooManyMatches) {
 			return errTooMany
@@ -319,7 +321,7 @@ func (f *finder) noteSelectors(m *search.Match) {
 
 // findRows searches the tables, which keep rows after retention or compaction.
 func (f *finder) findRows(ctx context.Context) error {
-	if f.s.o.ScanTable == nil {
+	if f.s.o.Tables == nil {
 		return nil
 	}
 	for _, t := range f.searchedTopics() {
@@ -353,7 +355,7 @@ func (f *finder) scanTable(ctx context.Context, t *topic) (map[position]search.M
 		return nil, err
 	}
 	rows := map[position]search.Match{}
-	scanned, err := f.s.o.ScanTable(ctx, t.Topic, func(r *table.Row) error {
+	scanned, err := f.s.o.Tables.ScanRows(ctx, t.Topic, func(r *table.Row) error {
 		if r.Partition < 0 || int(r.Partition) >= len(t.parts) {
 			return nil // the partition is newer than the search
 		}

@@ -64,6 +64,10 @@ func (f *finder) plan() (*Plan, error) {
 		for i := range t.parts {
 			plan.addPartition(t, i, &counts, digest)
 		}
+		if t.taggedRows > 0 {
+			_, _ = fmt.Fprintln(digest, "tagged", t.ID, t.taggedRows)
+			plan.addTagged(t, &counts)
+		}
 		if counts.Records+counts.Kept > 0 {
 			plan.Topics = append(plan.Topics, counts)
 		}
@@ -86,7 +90,7 @@ func (f *finder) plan() (*Plan, error) {
 			return nil, err
 		}
 	}
-	limits := f.limits(affected)
+	limits := append(f.limits(), f.taggedNotes()...)
 	plan.command.Notes = slices.Concat(gapNotes(plan.Gaps), limits)
 	plan.Notes = slices.Concat(limits, f.effects(affected, heirs))
 	plan.UnmatchedKeys = f.unmatched(0, len(f.Keys))
@@ -218,23 +222,17 @@ func gapNotes(gaps []Gap) (notes []string) {
 }
 
 // limits returns the notes on what the selectors could not have found.
-func (f *finder) limits(affected []string) (notes []string) {
+func (f *finder) limits() (notes []string) {
 	if len(f.Topics) > 0 {
 		notes = append(notes, "only these topics were searched: "+someOf(lists.Set(slices.Clone(f.Topics))))
 	}
-	var opaque, tagged []string
+	var opaque []string
 	var records int64
 	for _, t := range f.sorted() {
 		if n := t.undecodableLeft(); n > 0 {
 			opaque = append(opaque, t.Name)
 			records += n
 		}
-		if t.tagged && !slices.Contains(affected, t.Name) { // otherwise the erasure drops the tags
-			tagged = append(tagged, t.Name)
-		}
-	}
-	if len(tagged) > 0 {
-		notes = append(notes, "the rows under the lost- tags of these tables were not searched: "+someOf(tagged))
 	}
 	if records > 0 {
 		notes = append(notes, fmt.Sprintf("no field could be compared in %s of %s, "+

@@ -35,20 +35,23 @@ type Metadata interface {
 	ChangeErasures(ctx context.Context, c metadata.ChangeErasures, validateOnly bool) error
 }
 
-// ScanTable visits the rows of a topic's table, if it has one.
-type ScanTable func(ctx context.Context, t *metadata.Topic, visit func(*table.Row) error) (table.Scanned, error)
+// Tables is the part of table.Service that erasures use.
+type Tables interface {
+	ScanRows(ctx context.Context, t *metadata.Topic, visit func(*table.Row) error) (table.Scanned, error)
+	ScanTags(ctx context.Context, t *metadata.Topic, visit func(*table.Row) error) error
+}
 
 // Options configure a Service.
 type Options struct {
-	Node      kafka.BrokerID
-	Metadata  Metadata
-	Config    *config.Live
-	Search    *search.Service
-	Replicas  *replica.Manager
-	Peers     peer.Endpoint // nil on a node without peers
-	ScanTable ScanTable     // nil on a node without a bucket
-	Codecs    *record.Codecs
-	Clock     clock.Clock
+	Node     kafka.BrokerID
+	Metadata Metadata
+	Config   *config.Live
+	Search   *search.Service
+	Replicas *replica.Manager
+	Peers    peer.Endpoint // nil on a node without peers
+	Tables   Tables        // nil on a node without a bucket
+	Codecs   *record.Codecs
+	Clock    clock.Clock
 }
 
 // Service plans and starts erasures.

@@ -66,6 +66,22 @@ func tableDone(e *metadata.Erasure, topic kafka.TopicID) bool {
 	return e.State[tableDoneKey+topic.Hex()] != ""
 }
 
+// topicsOf returns the topics whose tables an erasure waits for.
+func topicsOf(e *metadata.Erasure) []metadata.ErasedTopic {
+	var tagged []metadata.ErasedTopic
+	for key, name := range e.State {
+		hex, ok := strings.CutPrefix(key, metadata.EndsTags)
+		if !ok {
+			continue
+		}
+		if id, err := parseTopic(hex); err == nil {
+			tagged = append(tagged, metadata.ErasedTopic{ID: id, Name: name})
+		}
+	}
+	slices.SortFunc(tagged, func(a, b metadata.ErasedTopic) int { return cmp.Compare(a.Name, b.Name) })
+	return append(slices.Clip(e.Topics), tagged...)
+}
+
 // pendingIn returns the erasures that wait for a topic's table. After an undo, those of the deleted
 // topic do too. The topic may be nil.
 func pendingIn(img *metadata.Image, topic *metadata.Topic) (all []*metadata.Erasure) {
@@ -76,7 +92,7 @@ func pendingIn(img *metadata.Image, topic *metadata.Topic) (all []*metadata.Eras
 		return t.ID == topic.ID || !topic.Continues.IsZero() && (t.ID == topic.ForkOf || t.ID == topic.Continues)
 	}
 	for e := range img.PendingErasures() {
-		if !tableDone(e, topic.ID) && slices.ContainsFunc(e.Topics, has) {
+		if !tableDone(e, topic.ID) && slices.ContainsFunc(topicsOf(e), has) {
 			all = append(all, e)
 		}
 	}
@@ -132,7 +148,7 @@ func (s *Service) CheckErasure(img *metadata.Image, e *metadata.Erasure) string 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	surveys := img.ErasureSurveyor() == s.o.NodeID
-	for _, t := range e.Topics {
+	for _, t := range topicsOf(e) {
 		topic := img.TopicByID(t.ID)
 		switch {
 		case tableDone(e, t.ID):
@@ -184,7 +200,7 @@ func (s *Service) watchOrphans(ctx context.Context) {
 
 func (s *Service) checkOrphans(ctx context.Context, img *metadata.Image, e *metadata.Erasure,
 	owners func() (map[string]*metadata.Topic, error), orphaned map[kafka.TopicID]string) error {
-	for _, t := range e.Topics {
+	for _, t := range topicsOf(e) {
 		if img.TopicByID(t.ID) != nil || tableDone(e, t.ID) {
 			continue
 		}

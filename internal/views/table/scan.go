@@ -18,8 +18,7 @@ type Row = datafile.Row
 // Scanned describes the table that ScanRows has read.
 type Scanned struct {
 	Exists bool
-	// Tagged is true if tags keep rows that the topic has lost. They were not read, because their
-	// offsets belong to other records by now.
+	// Tagged is true if tags keep rows that the topic has lost. ScanTags reads those.
 	Tagged bool
 }
 
@@ -46,6 +45,42 @@ func (s *Service) ScanRows(ctx context.Context, topic *metadata.Topic, visit fun
 		}
 	}
 	return Scanned{Exists: true, Tagged: t.Meta.Tagged()}, nil
+}
+
+// ScanTags is like ScanRows, for the data files that only tags keep. The offsets of their rows may
+// belong to other records by now, and a row may be in several files.
+func (s *Service) ScanTags(ctx context.Context, topic *metadata.Topic, visit func(*Row) error) error {
+	t, err := iceberg.Load(ctx, s.o.Bucket, Directory(s.o.Metadata.Image(), topic))
+	if err != nil {
+		return err
+	}
+	t.Codecs = s.o.Codecs
+	scanned := map[string]bool{}
+	if err := t.EachFile(ctx, 0, func(f *iceberg.DataFile) { scanned[f.Path] = true }); err != nil {
+		return err
+	}
+	reader := datafile.NewReader(s.o.Codecs)
+	for _, snapshot := range t.Meta.TaggedSnapshots() {
+		columns := t.Meta.SchemaByID(snapshot.SchemaID) // a rewrite may have replaced some since
+		if columns == nil {
+			return fmt.Errorf("%s lacks the schema %d", t.MetadataLocation(), snapshot.SchemaID)
+		}
+		files, err := t.Files(ctx, &snapshot)
+		if err != nil {
+			return err
+		}
+		read := func(content []byte) error { return reader.Rows(content, columns, visit) }
+		for _, f := range files {
+			if scanned[f.Path] {
+				continue
+			}
+			scanned[f.Path] = true
+			if err := s.withFile(ctx, t, f.Path, read); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // withFile calls use with the content of a data file, within the node's memory for tables.

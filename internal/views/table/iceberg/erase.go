@@ -56,6 +56,11 @@ func (m *Metadata) Tagged() bool {
 	return false
 }
 
+// TaggedSnapshots returns the snapshots that the table keeps for ever.
+func (m *Metadata) TaggedSnapshots() []Snapshot {
+	return slices.DeleteFunc(slices.Clone(m.Snapshots), func(s Snapshot) bool { return !m.tagged(s.SnapshotID) })
+}
+
 // KeepsFiles reports whether Relocate has kept data files that no snapshot names.
 func (m *Metadata) KeepsFiles() bool { return m.Properties[keptProperty] != "" }
 

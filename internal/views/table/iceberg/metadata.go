@@ -75,9 +75,12 @@ type MetadataLogged struct {
 }
 
 // Schema returns the current schema.
-func (m *Metadata) Schema() *schema.Schema {
+func (m *Metadata) Schema() *schema.Schema { return m.SchemaByID(m.CurrentSchemaID) }
+
+// SchemaByID returns a schema; nil if no snapshot uses it any more.
+func (m *Metadata) SchemaByID(id int) *schema.Schema {
 	for _, s := range m.Schemas {
-		if s.ID == m.CurrentSchemaID {
+		if s.ID == id {
 			return s
 		}
 	}

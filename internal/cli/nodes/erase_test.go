@@ -20,6 +20,9 @@ func TestErase(t *testing.T) {
 			{Args: "erase", Code: 2, Want: "select records with"},
 			{Args: "erase c42", Code: 2, Want: "takes no arguments"},
 			{Args: "erase --key c42 --topic= --yes", Code: 2, Want: "--topic is empty"},
+			{Args: "erase --key c42 --topic customers --topic= --yes", Code: 2, Want: "--topic is empty"},
+			{Args: "erase --key c42 --record= --yes", Code: 2, Want: "--record is empty"},
+			{Args: "erase --record signups/0@0,customers/0@1 --dry-run", Want: "would erase 2 records"},
 			{Args: "erase --field id --yes", Code: 2, Want: "want NAME=VALUE"},
 			{Args: "erase --key c42", Code: 2, Want: "without a terminal, erase needs --yes"},
 			{Args: "erase --key c42 --dry-run", Want: "customers: 1 record (1 new tombstone)\n"},
@@ -49,9 +52,9 @@ func TestEraseOnAnEarlierRelease(t *testing.T) {
 			w.WriteHeader(http.StatusNotFound)
 			_, _ = io.WriteString(w, `{"error": "there is no `+r.Method+" "+r.URL.Path+`"}`)
 		})).Listener.Addr().String()
-		for _, args := range [][]string{{"erase", "--key", "c42", "--yes"}, {"erasures"}} {
-			code, _, errs := harness.Run(t, append(args, "--http", addr)...)
-			if code != 1 || !strings.Contains(errs, "chronik cluster upgrade") {
+		for _, args := range []string{"erase --key c42 --yes", "erasures", "erasures 1 --wait --wait-timeout 1m"} {
+			code, _, errs := harness.Run(t, append(strings.Fields(args), "--http", addr)...)
+			if code != 1 || !strings.Contains(errs, "chronik cluster upgrade") || strings.Contains(errs, "waiting") {
 				t.Errorf("%s: exit code %d: %s", args, code, errs)
 			}
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -69,21 +71,33 @@ not be searched. The search may take an hour, unless you set --timeout.
 		"the `TYPE` of the keys: text, hex, uuid, or a number such as int64")
 	f.StringArrayVar(&e.body.Fields, "field", nil,
 		"the records with `NAME=VALUE`, such as customer.id=c42 or header.user=c42; can be repeated")
-	f.StringSliceVar(&e.body.Records, "record", nil, "the record at `TOPIC/PARTITION@OFFSET`; can be repeated")
-	f.StringSliceVar(&e.body.Topics, "topic", nil, "look for keys and fields only in these `TOPICS`")
+	f.StringArrayVar(&e.body.Records, "record", nil, "the record at `TOPIC/PARTITION@OFFSET`; can be repeated")
+	f.StringArrayVar(&e.body.Topics, "topic", nil, "look for keys and fields only in these `TOPICS`")
 	f.BoolVar(&e.dryRun, "dry-run", false, "search and check, but erase nothing")
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	return cmd
 }
 
-func (e *erasing) check(cmd *cobra.Command) error {
+// splitLists splits a flag's values at commas. Unlike pflag's lists, it keeps an empty value, which
+// usually comes from a variable that is not set.
+func splitLists(values []string) (items []string) {
+	for _, list := range values {
+		items = append(items, strings.Split(list, ",")...)
+	}
+	return items
+}
+
+func (e *erasing) check() error {
 	if len(e.body.Keys)+len(e.body.Fields)+len(e.body.Records) == 0 {
 		return exit.Usagef("select records with --key, --field or --record")
 	}
-	if cmd.Flags().Changed("topic") && len(e.body.Topics) == 0 { // that would mean all topics
+	if slices.Contains(e.body.Topics, "") {
 		return exit.Usagef("--topic is empty")
 	}
-	for _, text := range append(e.body.Fields, e.body.Keys...) {
+	if slices.Contains(e.body.Records, "") {
+		return exit.Usagef("--record is empty")
+	}
+	for _, text := range slices.Concat(e.body.Fields, e.body.Keys) {
 		if !utf8.ValidString(text) { // JSON would replace the bytes
 			return exit.Usagef("a selector is not UTF-8; write a binary key in hexadecimal, with --key-decoder hex")
 		}
@@ -95,7 +109,8 @@ func (e *erasing) check(cmd *cobra.Command) error {
 }
 
 func (e *erasing) run(cmd *cobra.Command) error {
-	if err := e.check(cmd); err != nil {
+	e.body.Records, e.body.Topics = splitLists(e.body.Records), splitLists(e.body.Topics)
+	if err := e.check(); err != nil {
 		return err
 	}
 	if e.dryRun || e.question.Answered() {
@@ -159,11 +174,12 @@ func (e *erasing) request(cmd *cobra.Command, dryRun bool) (*api.ErasurePlan, er
 	return plan, withUpgrade(err, http.MethodPost)
 }
 
-// withUpgrade explains the refusal of a node that does not know erasures.
+// withUpgrade explains the refusal of a node that does not know erasures. The status stays, because
+// it ends --wait.
 func withUpgrade(err error, method string) error {
 	if api.LacksRoute(err, method) {
-		return errors.New("the node runs an earlier release, which cannot erase records: " +
-			"upgrade all nodes, and run `chronik cluster upgrade`")
+		return fmt.Errorf("%w: the node runs an earlier release, which cannot erase records; "+
+			"upgrade all nodes, and run `chronik cluster upgrade`", err)
 	}
 	return err
 }

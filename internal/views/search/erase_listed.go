@@ -127,7 +127,7 @@ func (s *Service) EraseRemoved() (done func() bool) {
 	return func() bool { return s.removals.served.Load() >= n }
 }
 
-// eraseRemoved serves EraseRemoved. The regular erasure reports its errors.
+// eraseRemoved serves EraseRemoved.
 func (x *indexer) eraseRemoved() {
 	asked := x.s.removals.asked.Load()
 	if asked == x.s.removals.served.Load() {
@@ -144,6 +144,11 @@ func (x *indexer) eraseRemoved() {
 			err = x.s.o.FS.SyncDir(x.s.folder(id).dir)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !moved(err) {
+			if x.warned != asked {
+				x.s.o.Logger.Warn("cannot erase deleted records from the search index; a receipt waits for that",
+					"partition", id, "error", err)
+			}
+			x.warned = asked
 			return
 		}
 	}

@@ -47,6 +47,7 @@ type indexer struct {
 
 	eraseLater map[kafka.TopicPartition]time.Time // when files may next be retired for erasure
 
+	warned   uint64       // the last request of EraseRemoved whose failure was logged
 	reviewed registryMark // the registry's state when all files were last checked against it
 }
 
@@ -72,6 +73,7 @@ func (s *Service) index(ctx context.Context) {
 			}
 			swept = now
 		}
+		// The only error is a panic, which is logged. Receipts wait until a later call succeeds.
 		_ = contain.Run(x.eraseListed)
 		_ = contain.Run(x.eraseRemoved)
 		if more := x.pass(ctx); !more && !clock.Sleep(ctx, s.o.Clock, indexInterval) {

@@ -109,7 +109,8 @@ func erasure(r *request) change {
 				return unchanged(dryRun, "there is "+result.Nothing())
 			}
 			if result.Records == 0 && dryRun {
-				return &outcome{Tone: "warn", Headline: "Dry run: no record matches.", Text: "there is " + result.Nothing()}
+				text := "there is " + result.Nothing()
+				return &outcome{Tone: "warn", Headline: "Dry run: no record matches.", Text: text}
 			}
 			if len(result.NotSearched) > 0 {
 				return doneBut(dryRun, "The erasure has started.",

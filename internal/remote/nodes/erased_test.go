@@ -219,7 +219,7 @@ func TestErasureWaitsForUndo(t *testing.T) {
 		c.wantWaiting(id, "deleted records of orders/0 can be restored")
 		c.awaitErased(id, 24*time.Minute, 0, 10, 100)
 		notes := c.Image().Erasure(id).Notes
-		if c.tier("orders").Restorable == 0 || !hasNote(notes, "topic orders has deleted records") {
+		if c.tier("orders").Restorable == 0 || !hasNote(notes, "in tiered segments with live ones") {
 			t.Errorf("the tier is %+v, and the notes are %q", c.tier("orders"), notes)
 		}
 	})

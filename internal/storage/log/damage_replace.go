@@ -66,20 +66,23 @@ func (l *Log) IsActive(offset kafka.Offset) bool {
 }
 
 // BeginReplacement begins to replace the segment that contains an offset. The segment must be
-// damaged and sealed. Unless there is an error, the caller must call Close.
+// damaged and sealed. Unless there is an error, the caller must call Close. Until then, other calls
+// fail with ErrOvertaken.
 func (l *Log) BeginReplacement(offset kafka.Offset) (*Replacement, error) {
 	// A compaction uses the same temporary names. Once the damage is known, none starts.
 	l.cleaning <- struct{}{}
 	<-l.cleaning
 	l.mu.Lock()
 	i := max(l.segmentIndexLocked(offset), 0)
-	if i >= len(l.mu.segments)-1 || len(l.mu.segments[i].damaged) == 0 {
+	if i >= len(l.mu.segments)-1 || len(l.mu.segments[i].damaged) == 0 || l.mu.replacing {
 		l.mu.Unlock()
 		return nil, ErrOvertaken
 	}
 	r := l.newReplacementLocked(l.mu.segments[i])
+	l.mu.replacing = true
 	l.mu.Unlock()
 	if err := r.deriveBefore(); err != nil {
+		r.Close()
 		return nil, err
 	}
 	return r, nil
@@ -377,11 +380,12 @@ func (r *Replacement) Commit(durable Checkpoint) error {
 	l.mu.Lock()
 	at, err := r.indexLocked()
 	end := r.old.end
+	referred := min(durable.Segment, l.mu.synced.Segment) // by the last checkpoint, or by the next one
 	l.mu.Unlock()
 	if err != nil {
 		return err
 	}
-	if durable.Generation != r.generation || durable.Segment < end {
+	if durable.Generation != r.generation || referred < end {
 		return fmt.Errorf("the checkpoint still refers to the damaged segment of %s at offset %d", l.o.Name, r.old.base)
 	}
 	if err := r.saveDerived(); err != nil {
@@ -417,6 +421,11 @@ func (r *Replacement) Commit(durable Checkpoint) error {
 
 // Close removes the new segment's files, unless Commit has put them in the log.
 func (r *Replacement) Close() {
+	defer func() {
+		r.l.mu.Lock()
+		defer r.l.mu.Unlock()
+		r.l.mu.replacing = false
+	}()
 	if r.out == nil || r.replaced {
 		return
 	}

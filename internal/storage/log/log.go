@@ -82,6 +82,7 @@ type Log struct {
 		// The flags stand together, because each byte counts in thousands of idle logs.
 		recovering   bool // true until FinishRecovery
 		cutting      bool // StateAt announced a truncation that is not done yet: no segment may be replaced
+		replacing    bool // a Replacement is open
 		failed       bool
 		closed       bool
 		dirMade      bool

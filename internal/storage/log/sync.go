@@ -36,6 +36,16 @@ func (l *Log) syncedLocked() Checkpoint {
 	return c
 }
 
+// Past reports whether a checkpoint, which may be nil, proves that neither it nor a later one
+// refers to a segment below end. One at the very start of the next segment does not: the log may
+// still count from the sealed one (see syncedLocked), and an idle log gets no further sync.
+func (c *Checkpoint) Past(end kafka.Offset, generation uint64) bool {
+	if c == nil || c.Generation != generation {
+		return false
+	}
+	return c.Segment > end || c.Segment == end && c.Position > 0
+}
+
 // Restorable returns the highest offset at which the log can begin without another sync: the base
 // of a synced segment whose producer snapshot is on the disk. It is 0 if there is none.
 func (l *Log) Restorable() kafka.Offset {

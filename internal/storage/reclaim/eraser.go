@@ -235,8 +235,11 @@ func (e *Eraser) prepareHead(p Partition, below kafka.Offset, busy bool) (rewrit
 		return false, nil
 	}
 	l, err := p.Open()
-	if err != nil || len(l.Damaged()) > 0 { // both are reported already
+	if err != nil { // it is reported already
 		return false, ErrStopped
+	}
+	if err := makeSound(p, l); err != nil {
+		return false, err
 	}
 	if rewrite, err = e.headDue(p, l, below, busy); err != nil || !rewrite {
 		return false, err
@@ -251,10 +254,12 @@ func (e *Eraser) prepareHead(p Partition, below kafka.Offset, busy bool) (rewrit
 func (e *Eraser) headDone(p Partition, err error) bool {
 	switch {
 	case err == nil, errors.Is(err, ErrStopped), errors.Is(err, log.ErrClosed), errors.Is(err, log.ErrOvertaken), gone(p):
+	case errors.Is(err, errDamagedLog): // it is reported already
 	case errors.Is(err, log.ErrFailed):
 		e.host.Fail(err)
 	default:
 		e.host.FailIfSync(err)
+		e.locateDamage(p, err)
 		e.o.Logger.Warn("cannot erase deleted records from a segment; retrying", "partition", p.Name(), "retryAfter", EraseDelay, "error", err)
 	}
 	return err == nil

@@ -64,10 +64,11 @@ func (e *Eraser) prepareHeadNow(p Partition) (rewrite bool, _ error) {
 	switch has, err := l.HeadHas(below, math.MinInt64); {
 	case !has && err == nil:
 		return false, nil
-	case len(p.Damaged()) > 0:
-		return false, errDamagedLog
 	case p.Config().KeepsAll:
 		return false, errKeepsAll
+	}
+	if err := makeSound(p, l); err != nil {
+		return false, err
 	}
 	return e.prepareHead(p, below, false)
 }

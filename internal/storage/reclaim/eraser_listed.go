@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"iter"
+	"time"
 
 	"chronik/internal/base/clock"
 	"chronik/internal/base/erased"
@@ -43,15 +45,41 @@ func (e *Eraser) EraseListed(ctx context.Context, lists iter.Seq2[Partition, era
 }
 
 // needsCheckpoint reports whether a recovery could still replay the WAL into a log below an offset.
-// A checkpoint at the very start of the next segment is not enough (see checkpointsPastRoll), and
-// an idle log gets no further sync.
 func needsCheckpoint(p Partition, end kafka.Offset) bool {
-	at := p.Checkpointed()
-	return at == nil || at.Segment < end || at.Segment == end && at.Position == 0 ||
-		at.Generation != p.IfOpen().Generation()
+	return !p.Checkpointed().Past(end, p.IfOpen().Generation())
 }
 
 var errDamagedLog = errors.New("it is damaged, and is repaired first; see chronik audit")
+
+// makeSound returns an error unless the log has no known damage afterwards.
+func makeSound(p Partition, l *log.Log) error {
+	if err := p.DropDeletedDamage(l); err != nil {
+		return err
+	}
+	if len(l.Damaged()) > 0 {
+		return errDamagedLog
+	}
+	return nil
+}
+
+// locateDamage scrubs a log if a rewrite has met damage without learning its range, as in a segment
+// without an index. Only a known range is reported and repaired.
+func (e *Eraser) locateDamage(p Partition, err error) {
+	corrupt := errors.As(err, new(*log.Corruption)) || errors.Is(err, kafka.ErrCorruptMessage)
+	l := p.IfOpen()
+	if l == nil || !corrupt && !errors.Is(err, fs.ErrNotExist) || len(p.Damaged()) > 0 {
+		return
+	}
+	last := &p.State().scrubbed
+	if e.o.Clock.Now().Sub(time.Unix(0, last.Load())).Abs() < cleanRetry {
+		return
+	}
+	known := len(l.Damaged())
+	_ = p.Scrub() // it reports its errors
+	if len(l.Damaged()) <= known {
+		last.Store(e.o.Clock.Now().UnixNano())
+	}
+}
 
 // prepareListed closes the segments that may have listed records, and returns where the last one
 // ends; 0 if there is none.
@@ -67,8 +95,8 @@ func (e *Eraser) prepareListed(p Partition, list erased.List) (end kafka.Offset,
 	if _, end = l.Unerased(list); end == 0 {
 		return 0, nil
 	}
-	if len(p.Damaged()) > 0 {
-		return 0, errDamagedLog
+	if err := makeSound(p, l); err != nil {
+		return 0, err
 	}
 	if l.IsActive(end - 1) {
 		err = p.Roll(l)
@@ -117,7 +145,9 @@ func (e *Eraser) listedDone(p Partition, err error) {
 // obstacleOf handles the error of a rewrite. It returns a text unless a retry is likely to succeed.
 func (e *Eraser) obstacleOf(p Partition, err error) (obstacle string, unexpected bool) {
 	switch {
-	case err == nil, errors.Is(err, ErrStopped), errors.Is(err, context.Canceled), errors.Is(err, log.ErrOvertaken), gone(p):
+	case err == nil, gone(p):
+		return "", false
+	case errors.Is(err, ErrStopped), errors.Is(err, context.Canceled), errors.Is(err, log.ErrOvertaken):
 		return "", false
 	case errors.Is(err, log.ErrFailed):
 		e.host.Fail(err)
@@ -126,6 +156,7 @@ func (e *Eraser) obstacleOf(p Partition, err error) (obstacle string, unexpected
 		return err.Error(), false
 	}
 	e.host.FailIfSync(err)
+	e.locateDamage(p, err)
 	if lacksSpace(err) {
 		return "the disk has no room for a copy of the segment; free some space", true
 	}

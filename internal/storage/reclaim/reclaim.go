@@ -61,6 +61,8 @@ type Partition interface {
 	Damaged() []log.Damage
 	NoteDamage(log.Damage)
 	Scrub() error
+	// DropDeletedDamage ends the log's damage, if all of it lies below the log's start.
+	DropDeletedDamage(*log.Log) error
 }
 
 // Host is what the jobs see of the store.
@@ -104,6 +106,7 @@ type State struct {
 
 	unerased     atomic.Pointer[string] // what has kept the last EraseListed from finishing
 	compactBelow atomic.Int64           // see CompactBelow
+	scrubbed     atomic.Int64           // when the Eraser last scrubbed in vain, in Unix nanoseconds
 }
 
 // Options are the surroundings of the jobs. Only Held, Patience and Uploading may be nil.

@@ -46,6 +46,35 @@ func (p *Partition) Replace(ctx context.Context, r *log.Replacement) error {
 	})
 }
 
+// DropDeletedDamage replaces the first segment by its records from the log's start on, if all known
+// damage lies below that. No repair would: nobody can read those offsets, and other replicas may
+// have deleted them. But the damage keeps the segment from being rewritten.
+func (p reclaimable) DropDeletedDamage(l *log.Log) error {
+	damage := l.Damaged()
+	if len(damage) == 0 || damage[len(damage)-1].End > l.LogStart() {
+		return nil
+	}
+	if _, err := l.DropBelowLogStart(); err != nil {
+		return err
+	}
+	if len(l.Damaged()) == 0 {
+		return nil
+	}
+	r, err := p.BeginReplacement(damage[len(damage)-1].First)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	from, to, err := r.Missing()
+	if err != nil {
+		return err
+	}
+	if from < to {
+		return kafka.ErrCorruptMessage.With("offset %d of %s is damaged", from, p.name())
+	}
+	return p.Replace(context.Background(), r)
+}
+
 // AcceptGap turns a presumed hole into a gap; see [log.Log.AcceptGap].
 func (p *Partition) AcceptGap(ctx context.Context, d log.Damage) error {
 	return p.restructure(ctx, func(l *log.Log) error {
@@ -73,7 +102,7 @@ func (p *Partition) checkpointPast(end kafka.Offset) (log.Checkpoint, error) {
 	if err != nil {
 		return log.Checkpoint{}, err
 	}
-	if c := p.checkpointed.Load(); c != nil && c.Segment >= end && c.Generation == l.Generation() {
+	if c := p.checkpointed.Load(); c.Past(end, l.Generation()) {
 		return *c, nil
 	}
 	// The first sync may end with the sealed segment; the second reaches the next one.

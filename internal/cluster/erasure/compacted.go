@@ -12,6 +12,7 @@ import (
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
 	"chronik/internal/cluster/metadata"
+	"chronik/internal/cluster/replica"
 	"chronik/internal/storage/store"
 )
 
@@ -35,7 +36,8 @@ func compactedKey(id kafka.TopicID) string { return "compacted " + id.String() }
 
 // AddTo stores c in metadata.Erase.State.
 func (c Compacted) AddTo(state map[string]string) {
-	state[compactedKey(c.Partition.Topic)] += fmt.Sprintf(compactedFormat, c.Partition.Partition, int64(c.Below), c.First)
+	line := fmt.Sprintf(compactedFormat, c.Partition.Partition, int64(c.Below), c.First)
+	state[compactedKey(c.Partition.Topic)] += line
 }
 
 // compactedOf returns what AddTo has stored for an erasure.
@@ -57,13 +59,32 @@ func compactedOf(e *metadata.Erasure) (all []Compacted) {
 }
 
 // uncompacted says why this node may have values that were compacted away before the search.
-func (r *Replicas) uncompacted(img *metadata.Image, e *metadata.Erasure) (first string) {
+func (r *Replicas) uncompacted(img *metadata.Image, e *metadata.Erasure) (first string, notes []string) {
 	for _, c := range compactedOf(e) {
 		if waiting := r.catchUp(img, c); waiting != "" && first == "" {
 			first = nameOf(img, e, c.Partition) + ": " + waiting
 		}
+		if r.staysUncompacted(c) {
+			notes = metadata.WithNotes(notes, fmt.Sprintf("not searched: the older values of %s on node %d: "+
+				"its cleanup.policy has changed since the search", topicName(img, e, c.Partition.Topic), r.o.Node))
+		}
 	}
-	return first
+	return first, notes
+}
+
+// staysUncompacted reports whether this node's replica may no longer compact as far as its leader
+// had. Another search then reads the followers themselves.
+func (r *Replicas) staysUncompacted(c Compacted) bool {
+	p, err := r.o.Replicas.Partition(c.Partition)
+	if err != nil || !policyEnded(p) {
+		return false
+	}
+	l, err := p.Log()
+	return err != nil || l.FirstDirty() < c.Below
+}
+
+func policyEnded(p *replica.Partition) bool {
+	return !p.Config().CleanupPolicy.Compact && !p.Config().KeepsAll
 }
 
 // catchUp makes this node's replica compact as far as its leader had, and says what that waits for.
@@ -77,7 +98,7 @@ func (r *Replicas) catchUp(img *metadata.Image, c Compacted) string {
 	switch {
 	case err != nil || disk == nil:
 		return notOpen
-	case !p.Config().CleanupPolicy.Compact && !p.Config().KeepsAll: // the policy was changed since
+	case policyEnded(p):
 		return ""
 	case disk.LogEnd() < c.Below && !slices.Contains(meta.ISR, r.o.Node):
 		return notInSync

@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -66,7 +67,8 @@ func (r *Replicas) eraseHeads(ctx context.Context, img *metadata.Image) {
 	}
 	for i, head := range r.o.Store.EraseHeads(ctx, due) {
 		if head.Waiting != "" {
-			head.Waiting = "the first segment has deleted records, which the search could not see; " + head.Waiting
+			head.Waiting = "the first segment has deleted records, which the search could not see; " +
+				cmp.Or(r.damageOf(img, due[i].ID()), head.Waiting)
 		}
 		found[due[i].ID()] = head
 	}
@@ -74,6 +76,15 @@ func (r *Replicas) eraseHeads(ctx context.Context, img *metadata.Image) {
 		now[e.ID] = now[e.ID].after(img, e, found)
 	}
 	r.heads.Store(&now)
+}
+
+// damageOf is like repairOf, but returns "" for an intact replica.
+func (r *Replicas) damageOf(img *metadata.Image, id kafka.TopicPartition) string {
+	p, err := r.o.Replicas.Partition(id)
+	if err != nil || !p.Audit().Repairing {
+		return ""
+	}
+	return repairOf(p, img.Partition(id))
 }
 
 // searchedReplicas leaves out the replicas that a move is adding, which get no deleted records.
@@ -117,8 +128,9 @@ func (r *Replicas) headOf(img *metadata.Image, id kafka.TopicPartition) (_ *stor
 func (h heads) after(img *metadata.Image, e *metadata.Erasure, found map[kafka.TopicPartition]reclaim.Head) heads {
 	for _, id := range h.left {
 		if found[id].Partial {
-			h.Notes = metadata.WithNotes(h.Notes, fmt.Sprintf("topic %s has deleted records that could not be searched "+
-				"in a batch with live ones; they stay until those are deleted too", img.TopicByID(id.Topic).Name))
+			note := fmt.Sprintf("topic %s has deleted records that could not be searched in a batch with live ones; "+
+				"they stay until those are deleted too", img.TopicByID(id.Topic).Name)
+			h.Notes = metadata.WithNotes(h.Notes, note)
 		}
 	}
 	h.left = lists.Filter(h.left, func(id kafka.TopicPartition) bool { return found[id].Waiting != "" })

@@ -187,7 +187,8 @@ func judge(img *metadata.Image, e *metadata.Erasure, first, second []reply) *met
 	for _, place := range metadata.ErasurePlaces {
 		var reasons []string
 		for i := range second {
-			before, now := first[i].finding(e.ID, progress.Layout, place), second[i].finding(e.ID, progress.Layout, place)
+			before := first[i].finding(e.ID, progress.Layout, place)
+			now := second[i].finding(e.ID, progress.Layout, place)
 			progress.Notes = metadata.WithNotes(progress.Notes, now.Notes...)
 			switch {
 			case now.Waiting != "":

@@ -114,7 +114,8 @@ func (r *Replicas) Check(ctx context.Context, img *metadata.Image, e *metadata.E
 	// The versions are read before and after the rest, so that they cover every change during it.
 	history, version := r.survey(img, e)
 	deleted := r.inHeads(e)
-	waiting := cmp.Or(r.uncompacted(img, e), r.inLogs(ctx, img, e), deleted.Waiting)
+	uncompacted, notes := r.uncompacted(img, e)
+	waiting := cmp.Or(uncompacted, r.inLogs(ctx, img, e), deleted.Waiting)
 	if waiting != "" {
 		chans.Signal(r.wake)
 	} else {
@@ -126,7 +127,7 @@ func (r *Replicas) Check(ctx context.Context, img *metadata.Image, e *metadata.E
 	if waiting != "" {
 		waiting = fmt.Sprintf("node %d: %s", r.o.Node, waiting)
 	}
-	return Finding{Waiting: waiting, Notes: deleted.Notes, Version: version}
+	return Finding{Waiting: waiting, Notes: slices.Concat(deleted.Notes, notes), Version: version}
 }
 
 // survey returns two digests of the erasure's partitions on this node. history changes whenever a
@@ -180,7 +181,9 @@ func topicName(img *metadata.Image, e *metadata.Erasure, id kafka.TopicID) strin
 	return img.Dropped(id).Name
 }
 
-func (r *Replicas) inLog(ctx context.Context, img *metadata.Image, e *metadata.Erasure, id kafka.TopicPartition) string {
+func (r *Replicas) inLog(
+	ctx context.Context, img *metadata.Image, e *metadata.Erasure, id kafka.TopicPartition,
+) string {
 	meta := img.Partition(id)
 	if meta == nil || !slices.Contains(meta.Replicas, r.o.Node) {
 		if r.o.Store.HasFiles(id) {
@@ -196,7 +199,7 @@ func (r *Replicas) inLog(ctx context.Context, img *metadata.Image, e *metadata.E
 	case meta.Leader == kafka.NoLeader:
 		return leaderless
 	case p.Audit().Repairing:
-		return "the replica is damaged, and is repaired first; see chronik audit"
+		return repairOf(p, meta)
 	case !slices.Contains(meta.ISR, r.o.Node): // the records may be on their way to it
 		return "the replica is not in sync yet"
 	case meta.Tier != nil && meta.Tier.Loading:
@@ -210,6 +213,25 @@ func (r *Replicas) inLog(ctx context.Context, img *metadata.Image, e *metadata.E
 		return r.olderValues(ctx, e, disk)
 	}
 	return ""
+}
+
+// repairOf says what a damaged replica waits for, and what to do if no repair can be expected.
+func repairOf(p *replica.Partition, meta *metadata.Partition) string {
+	damage := p.Audit().Damaged
+	if len(damage) == 0 || !p.DamagedAlone() {
+		return "the replica is damaged, and is repaired first; see chronik audit"
+	}
+	step := "restore the file that chronik audit names, or give up the damaged records and all before them"
+	if policy := p.Config().CleanupPolicy; policy.Compact && !policy.Delete {
+		step += ": set retention.ms=-1 and cleanup.policy=compact,delete, and run"
+	} else {
+		step += " with"
+	}
+	step += fmt.Sprintf(" chronik topic empty %s/%d --until %d", p.Topic(), meta.Index, damage[len(damage)-1].End)
+	if len(meta.Replicas) > 1 {
+		return "the replica is damaged, and no other is in sync; if none of them can repair it, " + step
+	}
+	return "the replica is damaged, and there is no other; " + step + metadata.NeedsOperator
 }
 
 // olderValues says why a replica of a compacted topic may have earlier values of an erased key.
@@ -230,7 +252,8 @@ func (r *Replicas) olderValues(ctx context.Context, e *metadata.Erasure, disk *s
 			return ""
 		}
 		note := &metadata.AnnotateErasure{ID: e.ID, State: map[string]string{key: fmt.Sprint(int64(disk.LogEnd()))}}
-		_ = r.o.Metadata.ChangeErasures(ctx, metadata.ChangeErasures{Annotate: note}, false) // the next check repeats it
+		// After an error, the next check repeats it.
+		_ = r.o.Metadata.ChangeErasures(ctx, metadata.ChangeErasures{Annotate: note}, false)
 		return notCompacted
 	}
 	return compactBelow(disk, kafka.Offset(noted))

@@ -227,6 +227,36 @@ func TestErasureWaitsForADamagedReplica(t *testing.T) {
 	})
 }
 
+// Nothing can repair the only replica, so the receipt names a step that lets it complete.
+func TestErasureSaysHowToGetPastLastingDamage(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := &erasing{Cluster: nodetest.NewCluster(t, 1), t: t}
+		c.producer = c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+		admin := kadm.NewClient(c.producer)
+		nodetest.CreateTopic(t, admin, "orders", 1)
+		c.id = c.image().Topic("orders").TopicPartition(0)
+		c.write("first")
+		c.write(secret)
+		c.write("last")
+		if err := c.up().Store.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		name := path.Join("/data/partitions", c.id.String(), fmt.Sprintf("%020d.log", 0))
+		if err := c.Disks[0].Corrupt(name, 70, 1); err != nil { // in the first record
+			t.Fatal(err)
+		}
+		c.erase()
+		c.await("chronik topic empty orders/0 --until 1" + metadata.NeedsOperator)
+		if _, err := admin.DeleteRecords(t.Context(), kadm.Offsets{"orders": {0: {Topic: "orders", At: 1}}}); err != nil {
+			t.Fatal(err)
+		}
+		c.wantErased()
+		if left := nodetest.ConsumeSet(t, c.Client(kgo.ConsumeTopics("orders")), 1); left["last"] != 1 {
+			t.Errorf("consumers get %v", left)
+		}
+	})
+}
+
 func TestErasureIsNotHeldUpByAnother(t *testing.T) {
 	nodetest.Run(t, func(t *testing.T) {
 		c := newErasing(t, nil)

@@ -141,7 +141,7 @@ func (p *partition) settleKeys(others []search.Match) {
 func (t *topic) noteCompacted(state map[string]string) {
 	for i, p := range t.parts {
 		replicated := len(t.Partitions.At(int32(i)).Replicas) > 1
-		if replicated && p.compacted > 0 && (t.searched || p.endsKey) {
+		if t.compacted && replicated && p.compacted > 0 && (t.searched || p.endsKey) {
 			c := erasure.Compacted{Partition: t.TopicPartition(int32(i)), Below: p.compacted, First: p.endsKey}
 			c.AddTo(state)
 		}

@@ -310,7 +310,10 @@ func (f *finder) findMatches(ctx context.Context) error {
 			f.noteSelectors(&selected.Matches[i])
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return f.findOnFollowers(ctx, sel, all)
 }
 
 func (f *finder) noteSelectors(m *search.Match) {

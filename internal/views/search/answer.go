@@ -142,6 +142,9 @@ func (c *scan) begin(ctx context.Context) (err error) {
 	if c.log, err = c.s.o.Log(c.part.id()); err != nil {
 		return err
 	}
+	if c.ask.Own {
+		c.log = ownLog{c.log}
+	}
 	if c.ask.Exact && c.part.To < 0 {
 		// This fails while a new leader's high watermark may be below acknowledged records.
 		if _, err := c.log.OffsetForTimestamp(ctx, replica.TimestampLatest, replica.ReadCommitted, kafka.NoLeaderEpoch); err != nil {
@@ -153,6 +156,9 @@ func (c *scan) begin(ctx context.Context) (err error) {
 		return err
 	}
 	p := &c.part
+	if c.ask.Own { // the replica gets the rest from logs that are searched too
+		p.To = min(p.To, o.LogEnd)
+	}
 	c.stable = o.LastStable
 	end := o.LastStable
 	if c.selecting != nil {

@@ -44,6 +44,8 @@ type Request struct {
 
 	// Selection asks for matches instead of records. It requires Oldest, and cluster level 19.
 	Selection *Selection `json:"selection,omitempty"`
+	// Own makes a Selection read the node's own files, whether it leads or not.
+	Own bool `json:"own,omitempty"`
 }
 
 // Tally asks for rows that summarize the matching records (see row), instead of the records.
@@ -118,7 +120,7 @@ type PartAnswer struct {
 	// Matches answer a Selection. Waits means that the next one may be in an open transaction.
 	Matches []Match `json:"matches,omitempty"`
 	Waits   bool    `json:"waits,omitempty"`
-	// Compacted is set for a topic in Selection.Keyed; see [Selected].
+	// Compacted answers a Selection; see [Selected].
 	Compacted kafka.Offset `json:"compacted,omitempty"`
 }
 

@@ -77,6 +77,9 @@ func (c *scan) run(ctx context.Context) error {
 	if err != nil {
 		c.s.o.Logger.Warn("cannot read the search index", "partition", c.part.id(), "error", err)
 	}
+	if c.ask.Own { // the index may lack what only this replica still has
+		files = nil
+	}
 	c.files, c.decoder = files, c.s.newDecoder(c.part.id().Topic)
 	c.decoder.chosen = c.ask.Decoders
 	c.decoder.done = ctx.Done()

@@ -84,6 +84,7 @@ type running struct {
 	pass  *pass
 
 	selection *Selection
+	replica   *kafka.BrokerID // the node that is asked instead of the leaders; see SelectOn
 }
 
 // partition is a partition in a search.
@@ -204,6 +205,9 @@ func (r *running) round(ctx context.Context) (waits bool) {
 			p.fail(Missing{Reason: "the topic was deleted"}, now, true)
 			continue
 		}
+		if r.replica != nil {
+			leader = *r.replica
+		}
 		if leader == kafka.NoLeader {
 			p.fail(Missing{Reason: "the partition has no leader"}, now, false)
 			continue
@@ -222,7 +226,7 @@ func (r *running) ask(ctx context.Context, leader kafka.BrokerID, parts []*parti
 	q := &Request{
 		Query: r.Query, Since: r.Since, Until: r.Until, Oldest: r.Oldest, Limit: r.limit, Decoders: r.Decoders,
 		Bytes: r.s.callBytes, Millis: int(r.s.callTime.Milliseconds()),
-		Exact: r.exact, Key: r.key, Picks: r.picks, Selection: r.selection,
+		Exact: r.exact, Key: r.key, Picks: r.picks, Selection: r.selection, Own: r.replica != nil,
 	}
 	if r.pass != nil {
 		q.Tally = &r.pass.Tally

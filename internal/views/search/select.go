@@ -70,12 +70,12 @@ func (m *Match) size() int {
 type Selected struct {
 	Topic       string
 	ID          kafka.TopicPartition
+	Start       kafka.Offset // -1 if unknown
 	End         kafka.Offset // the records from this offset on were written after the search began
 	Matches     []Match      // in the order of their offsets
 	Missing     []Missing
 	Undecodable int64 // records in which the selection's fields could not be looked up
-	// Compacted is set for a topic in Selection.Keyed. Below this offset, the leader's log may lack
-	// values that other replicas still have.
+	// Below Compacted, the leader's log may lack values that other replicas still have.
 	Compacted kafka.Offset
 }
 
@@ -165,6 +165,7 @@ func (r *running) selectAll(ctx context.Context, sel *Selection) ([]Selected, er
 	var all []Selected
 	for _, p := range r.parts {
 		found := Selected{Topic: p.topic, ID: p.left.id(), End: p.to, Matches: p.matches, Missing: joined(p.missing)}
+		found.Start = p.from
 		found.Compacted = p.compacted
 		if len(sel.Fields) > 0 {
 			found.Undecodable = p.undecodable

@@ -61,7 +61,7 @@ func newSelecting(ask *Request) (s *selecting, err error) {
 // noteCompacted follows the reads, since a compaction may have run during them. If the log cannot
 // tell, the whole range counts as compacted.
 func (c *scan) noteCompacted() {
-	if c.selecting == nil || !slices.Contains(c.selecting.Keyed, c.part.id().Topic) {
+	if c.selecting == nil {
 		return
 	}
 	c.answer.Compacted = c.answer.To

@@ -120,6 +120,79 @@ func TestErasureWaitsForFollowersToCompact(t *testing.T) {
 	}
 }
 
+// formerlyCompacted returns a cluster in which only the leader of orders has compacted the
+// customer's value away, and the policy no longer lets the followers do so.
+func formerlyCompacted(t *testing.T, before func(*nodetest.Cluster)) *nodetest.Cluster {
+	c, client := newUnseenCluster(t)
+	createWith(t, client, "orders", 3, "cleanup.policy=compact")
+	produceEach(t, client, "orders", "a="+unseenValue, "a={}", "b=stranger", "b=new")
+	compactLeader(t, c, "orders", 4)
+	produceEach(t, client, "orders", "b=newer")
+	before(c)
+	policy := []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("delete")}}
+	if _, err := kadm.NewClient(client).AlterTopicConfigs(t.Context(), policy, "orders"); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(time.Second)
+	return c
+}
+
+// followerOfOrders returns the index of a follower that is not the first node.
+func followerOfOrders(c *nodetest.Cluster) int {
+	if c.Nodes[0].Image().Topic("orders").Partitions.At(0).Leader == 2 {
+		return 2
+	}
+	return 1
+}
+
+func TestErasureSearchesFollowersOfFormerlyCompactedTopic(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := formerlyCompacted(t, func(*nodetest.Cluster) {})
+		if notes := eraseUnseen(t, c, unseenField); strings.Contains(notes, "not searched") {
+			t.Errorf("the notes are: %s", notes)
+		}
+		files, err := vfstest.ReadFiles(c.Disks[followerOfOrders(c)], "/data/partitions")
+		if err != nil || len(files.Holding("stranger")) == 0 {
+			t.Errorf("a follower has lost a value that does not match: %v", err)
+		}
+		if left := nodetest.ConsumeSet(t, c.Client(kgo.ConsumeTopics("orders")), 3); left["{}"]*left["new"] != 1 {
+			t.Errorf("consumers get %v", left)
+		}
+	})
+}
+
+func TestErasureNamesFollowerThatItCouldNotSearch(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := formerlyCompacted(t, func(*nodetest.Cluster) {})
+		away := followerOfOrders(c)
+		c.Stop(away)
+		postErasure(t, c.Nodes[0], "", unseenField)
+		want := fmt.Sprintf("not searched: the older values of orders/0 on node %d", away+1)
+		if notes := strings.Join(c.Nodes[0].Image().Erasure(1).Notes, "\n"); !strings.Contains(notes, want) {
+			t.Errorf("the notes are: %s", notes)
+		}
+	})
+}
+
+// The search has relied on a compaction that will no longer happen.
+func TestErasureNotesPolicyThatChangesAfterSearch(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		var away int
+		c := formerlyCompacted(t, func(c *nodetest.Cluster) {
+			away = followerOfOrders(c)
+			c.Stop(away)
+			postErasure(t, c.Nodes[0], "", unseenField)
+		})
+		c.Start(away)
+		time.Sleep(3 * time.Minute)
+		e := c.Nodes[0].Image().Erasure(1)
+		want := fmt.Sprintf("not searched: the older values of orders on node %d", away+1)
+		if !e.Complete() || !strings.Contains(strings.Join(e.Notes, "\n"), want) {
+			t.Errorf("the receipt is %+v", e)
+		}
+	})
+}
+
 func compactLeader(t *testing.T, c *nodetest.Cluster, name string, below kafka.Offset) {
 	topic := c.Nodes[0].Image().Topic(name)
 	disk := c.Nodes[topic.Partitions.At(0).Leader-1].Store.Partition(topic.TopicPartition(0))
@@ -138,10 +211,7 @@ func TestErasureKeepsTombstoneForLaggingFollower(t *testing.T) {
 		c, client := newUnseenCluster(t)
 		createWith(t, client, "orders", 3, "cleanup.policy=compact")
 		produceEach(t, client, "orders", "a="+unseenValue)
-		away := 1
-		if c.Nodes[0].Image().Topic("orders").Partitions.At(0).Leader == 2 {
-			away = 2
-		}
+		away := followerOfOrders(c)
 		c.Stop(away)
 		produceEach(t, client, "orders", "a", "b={}")
 		compactLeader(t, c, "orders", 2)

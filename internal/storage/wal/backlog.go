@@ -23,6 +23,9 @@ const (
 	// behindRounds is the number of consecutive rounds of syncs, or groups, with little to do after
 	// which the log copies again.
 	behindRounds = 3
+	// thinGroups is the number of groups for which a fast disk gets no backlog after one whose syncs
+	// have covered little. Such syncs cost it more than the copies, but a slow disk gains even by them.
+	thinGroups = 256
 	// busyStreams is the number of equal streams that still count as busy. If more are busy between
 	// two calls of Release, all are copied: a power loss is likely to break the last reference of
 	// each, and the owner must then sync their files before it serves.
@@ -53,6 +56,7 @@ type backlog struct {
 	lastGroup int64       // size of the group that is or was last being written
 	groups    int         // see behindGroups
 	rounds    int         // see behindRounds
+	thin      int         // counts down from thinGroups
 	behind    atomic.Bool // rounds is positive
 	since     LSN         // the log has been behind since this record
 	written   uint64      // sequence number of the last group that was written
@@ -113,7 +117,7 @@ func (b *backlog) mayTake(n int) bool { return b.behind.Load() && int64(n) >= b.
 
 // groupTaken is called when the writing of a group begins. Its records have waited together with
 // those of the group before. If the disk keeps up, they have not waited for it; see diskLoad.
-func (b *backlog) groupTaken(g *group, diskKeepsUp bool) {
+func (b *backlog) groupTaken(g *group, diskKeepsUp, diskIsFast bool) {
 	if b.rounds == 0 {
 		b.since = g.first
 		b.lastRound = 2 * b.limits.window // most of a new backlog is still in the sockets
@@ -122,7 +126,8 @@ func (b *backlog) groupTaken(g *group, diskKeepsUp bool) {
 	b.lastGroup = int64(len(g.buf))
 	b.groups++
 	muchForEach := g.full || waited >= int64(len(g.members))*b.limits.share
-	if diskKeepsUp || waited < b.limits.least || !muchForEach {
+	b.thin = max(b.thin-1, 0)
+	if diskKeepsUp || diskIsFast && b.thin > 0 || waited < b.limits.least || !muchForEach {
 		b.groups = 0
 	}
 	if b.groups >= behindGroups || b.referred == 0 { // otherwise filesSynced judges
@@ -143,6 +148,9 @@ func (b *backlog) filesSynced(files int) {
 	b.lastRound = max(b.referred, b.lastRound/2)
 	if b.referred > 0 {
 		b.judge(b.referred >= max(b.limits.least, int64(files)*b.limits.share))
+		if b.rounds == 0 {
+			b.thin = thinGroups
+		}
 	}
 }
 

@@ -98,3 +98,23 @@ func TestGrownFilesAreReused(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAFastDiskWaitsAfterAThinBacklog(t *testing.T) {
+	for fast, want := range map[bool]int{false: 1, true: thinGroups} {
+		b := &backlog{limits: newBacklogLimits(&Options{ReferenceBytes: 256 << 10})}
+		full := &group{buf: make([]byte, 4<<20), full: true}
+		groupsUntilBehind := func() (n int) {
+			for ; !b.behind.Load(); n++ {
+				b.groupTaken(full, false, fast)
+			}
+			return n
+		}
+		groupsUntilBehind()
+		for b.referred = 10 << 20; b.behind.Load(); {
+			b.filesSynced(100)
+		}
+		if got := groupsUntilBehind(); got < want || got > want+behindGroups {
+			t.Errorf("fast=%v: the next backlog begins after %d groups, want %d", fast, got, want)
+		}
+	}
+}

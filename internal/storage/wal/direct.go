@@ -19,6 +19,9 @@ const firstMemory = 64 << 10
 // groupRoom is the memory that a group needs beyond its size: to be moved, and to be padded.
 const groupRoom = vfs.BlockSize + groupAlign + pageSize
 
+// directPieces is how many times larger the pieces are in which a group is prepared directly.
+const directPieces = 4
+
 // writesDirectly reports whether n bytes are worth a wait for the disk, before that of the sync.
 func (l *Log) writesDirectly(n int) bool {
 	return n >= max(l.o.pieceBytes(), 2*vfs.BlockSize) && l.SparesCache() && l.direct.Usable(l.o.Clock.Now())
@@ -43,13 +46,23 @@ func (g *group) alignTo(position int64) {
 	}
 }
 
-// writeBytes writes a part of a group, or a file's header.
-func (l *Log) writeBytes(f *file, b []byte, at int64, aligned bool) error {
+// directEnd returns the position in a file below which the group may be written directly. That
+// leaves out the page that it pads: the next group would have to wait until it is read again.
+func (g *group) directEnd(f *file) int64 {
+	if !g.aligned {
+		return 0
+	}
+	return f.position + int64(len(g.buf))
+}
+
+// writeBytes writes a part of a group, or a file's header. Only bytes below directEnd, which is 0 if
+// they are not aligned, can be written directly.
+func (l *Log) writeBytes(f *file, b []byte, at, directEnd int64) error {
 	piece := l.o.pieceBytes()
-	if !aligned || !l.writesDirectly(len(b)) {
+	if directEnd <= at || !l.writesDirectly(len(b)) {
 		return f.write(b, at, piece)
 	}
-	first, end := vfs.WholeBlocks(at, at+int64(len(b)))
+	first, end := vfs.WholeBlocks(at, min(at+int64(len(b)), directEnd))
 	if err := f.write(b[:first-at], at, piece); err != nil {
 		return err
 	}

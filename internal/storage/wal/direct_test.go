@@ -42,6 +42,22 @@ func TestOnlyAHeavyLoadOnAFastDiskSparesTheCache(t *testing.T) {
 	}
 }
 
+// The next group writes to that page, too, and would have to wait until it is read from the disk.
+func TestPaddedPageIsNotWrittenDirectly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := withSpare(t, 256<<10)
+		l := open(t, disk, func(o *Options) {
+			o.FileSize, o.SparesCache = 256<<10, func() bool { return true }
+		})
+		defer l.Close()
+		commitBodies(t, l, 1, 100)
+		commitBodies(t, l, 1, 10*pageSize)
+		if n := disk.WrittenDirectly(); n != 9*pageSize {
+			t.Errorf("%d bytes of a group that touches 11 pages were written directly", n)
+		}
+	})
+}
+
 // Groups of odd sizes share blocks, and begin new files at places that were not foreseen.
 func TestPowerLossWithDirectGroups(t *testing.T) {
 	direct := func(o *Options) {

@@ -59,25 +59,6 @@ func (d *diskLoad) synced(size int64, started, ended time.Time) {
 	d.heavy.Store(fast && d.bytes > heavyRate*loadWindow.Seconds())
 }
 
-// storeRate watches how fast bodies become durable. If the disk is behind, or the groups only refer
-// to them, that is all that is known of its speed. A round of syncs ends many groups at once, so
-// one window can deceive. Guarded by Log.mu, except for fast.
-type storeRate struct {
-	began   time.Time // of the window
-	bytes   int64
-	wasFast bool        // in the last window
-	fast    atomic.Bool // in the last two
-}
-
-func (r *storeRate) stored(bytes int, now time.Time) {
-	r.bytes += int64(bytes)
-	if took := now.Sub(r.began); took >= loadWindow {
-		fast := float64(r.bytes) > took.Seconds()*fastDiskRate
-		r.fast.Store(fast && r.wasFast)
-		r.began, r.bytes, r.wasFast = now, 0, fast
-	}
-}
-
 // DiskKeepsUp reports whether a bulk load leaves a fast disk time to spare.
 func (l *Log) DiskKeepsUp() bool { return l.disk.keepsUp.Load() && l.Bulk() }
 

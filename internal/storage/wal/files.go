@@ -205,7 +205,7 @@ func (l *Log) beginFile(f *file, first LSN, r *rescue) error {
 	f.position = headerBlock
 	block := make([]byte, headerBlock)
 	f.header.encode(block)
-	if err := l.writeAt(f, block, 0, false, r); err != nil {
+	if err := l.writeAt(f, block, 0, 0, r); err != nil {
 		return err
 	}
 	fs.number++

@@ -96,7 +96,7 @@ type Log struct {
 		turns    int      // how often the writer woke up or yielded; for tests
 		budget   budget
 		backlog  backlog
-		rate     storeRate
+		rate     diskRate
 		sequence uint64
 		next     LSN // the LSN of the next record
 		durable  LSN // all records below this LSN are durable

@@ -67,6 +67,9 @@ func (l *Log) nextPieceLocked() (from, to int, due bool) {
 	}
 	from = max(g.prepared.to, int(wholePages(at.position+groupHeader)-at.position))
 	piece := l.o.pieceBytes()
+	if l.SparesCache() { // each direct write blocks a thread
+		piece *= directPieces
+	}
 	to = from + (len(g.buf)-from)/piece*piece
 	return from, to, to > from && at.position+int64(len(g.buf)) <= at.file.size
 }
@@ -79,11 +82,14 @@ func (l *Log) prepare() {
 		l.copies.Wait()
 		g, at := l.mu.filling, l.mu.expected
 		pieces := g.buf[from:to] // submitters only append, or move to another buffer
-		aligned := g.skew() == int(at.position%vfs.BlockSize)
+		var directEnd int64
+		if g.skew() == int(at.position%vfs.BlockSize) {
+			directEnd = at.position + int64(to)
+		}
 		l.mu.Unlock()
 		// The group may yet outgrow the file, and leave these records behind for clearTail.
 		at.file.used = max(at.file.used, at.position+int64(to))
-		err := l.writeBytes(at.file, pieces, at.position+int64(from), aligned)
+		err := l.writeBytes(at.file, pieces, at.position+int64(from), directEnd)
 		if err != nil && !vfs.Temporary(err) {
 			l.fail(fmt.Errorf("write write-ahead log %s: %w", at.file.name, err))
 		}

@@ -64,7 +64,7 @@ func (l *Log) Request() {
 func (l *Log) beginLocked() {
 	l.assertTakenLocked(l.mu.filling)
 	l.copies.Wait()
-	l.mu.backlog.groupTaken(l.mu.filling, l.disk.keepsUp.Load())
+	l.mu.backlog.groupTaken(l.mu.filling, l.disk.keepsUp.Load(), l.SparesCache())
 	l.mu.nextAt += align(int64(len(l.mu.filling.buf)))
 	l.mu.filling, l.mu.writing = nil, true
 	l.room.Broadcast()
@@ -240,22 +240,22 @@ func (l *Log) writeTo(f *file, g *group, padded int64, r *rescue) error {
 	b := append(g.buf, make([]byte, int(whole)-size)...)
 	g.buf = b[:size]
 	if p := g.prepared; p.file == f {
-		if err := l.writeAt(f, b[p.to:], f.position+int64(p.to), g.aligned, r); err != nil {
+		if err := l.writeAt(f, b[p.to:], f.position+int64(p.to), g.directEnd(f), r); err != nil {
 			return err
 		}
 		b = b[:p.from]
 	}
-	return l.writeAt(f, b, f.position, g.aligned, r)
+	return l.writeAt(f, b, f.position, g.directEnd(f), r)
 }
 
 // writeAt retries while there is no space. That is safe because the same bytes go to the same place
 // and no sync has failed.
-func (l *Log) writeAt(f *file, b []byte, at int64, aligned bool, r *rescue) error {
+func (l *Log) writeAt(f *file, b []byte, at, directEnd int64, r *rescue) error {
 	if !f.growing { // where overwriting needs space, a reserve file has none either
 		r = nil
 	}
 	return l.whileFull("write", f.name, r, func() error {
-		return l.writeBytes(f, b, at, aligned)
+		return l.writeBytes(f, b, at, directEnd)
 	})
 }
 
@@ -406,7 +406,7 @@ func (l *Log) finish(g *group) {
 	l.assertDurableLocked(g)
 	l.mu.durable = g.end()
 	l.mu.backlog.referred -= g.backlog
-	l.mu.rate.stored(g.bodies, l.o.Clock.Now())
+	l.mu.rate.stored(g, l.Bulk(), l.o.Clock.Now())
 	l.wakeLocked()
 	l.freeBufferLocked(g)
 	l.confirmLaterLocked()

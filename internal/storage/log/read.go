@@ -119,7 +119,7 @@ func (l *Log) read(from kafka.Offset, maxBytes int, limit kafka.Offset, atLeastO
 			s.handle = &start.s.data.handle
 			s.File, err = s.handle.acquire()
 			s.Position, s.Length = start.position, stop.position-start.position
-			noteRead(s.File)
+			noteRead(s.File, s.Position, s.Length)
 		}
 		if l.Swaps() != swaps { // the segment may have left the log, so look it up again
 			if err == nil {

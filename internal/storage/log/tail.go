@@ -110,7 +110,11 @@ func (f *tailFile) wanted(n, after int, way way) bool {
 	if !suits || !recent(f.mu.last, now, tailDelay) {
 		f.mu.frequent = 0
 	}
-	f.mu.frequent = min(f.mu.frequent+1, after)
+	count := 1
+	if way == direct && f.mu.frequent > 0 { // each of 1,000 partitions would take pages for a second
+		count += 2 * n / vfs.BlockSize
+	}
+	f.mu.frequent = min(f.mu.frequent+count, after)
 	f.mu.last = now
 	return suits && f.mu.frequent == after
 }

@@ -118,7 +118,7 @@ func TestBulkLoadIsWrittenDirectlyAndReadFromMemory(t *testing.T) {
 			t.Errorf("%d bytes went through the page cache", cached)
 		}
 		l.checkReads()
-		time.Sleep(5 * tailDelay)
+		time.Sleep(3 * trimDelay)
 		if n := l.files.TailBytes(); n != 0 {
 			t.Errorf("%d bytes of memory remain after the load", n)
 		}
@@ -345,4 +345,26 @@ func TestNoStalePagesAfterDirectWrites(t *testing.T) {
 			l.want = l.want[:l.Size()]
 		}
 	}
+}
+
+func TestSecondLargeAppendBeginsADirectTail(t *testing.T) {
+	withDirectTail(t, func(t *testing.T, l *tailed) {
+		l.Reconfigure(Config{TailAfter: 8})
+		for size, want := range map[int][]bool{100: {false, false}, 16_000: {false, true}, 100_000: {false, true}} {
+			time.Sleep(3 * tailDelay)
+			if got := []bool{l.add(1, size).InMemory, l.add(1, size).InMemory}; !slices.Equal(got, want) {
+				t.Errorf("two appends of %d bytes are in memory: %v", size, got)
+			}
+		}
+	})
+}
+
+func TestFreeChunksOutlastAPauseOfTheLoad(t *testing.T) {
+	withDirectTail(t, func(t *testing.T, l *tailed) {
+		l.load(30)
+		time.Sleep(20 * time.Second)
+		if pool := &l.files.tails.chunks; pool.Used() > 0 || pool.Mapped() == 0 {
+			t.Errorf("%d of %d bytes are in use", pool.Used(), pool.Mapped())
+		}
+	})
 }

@@ -3,6 +3,7 @@ package log
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"chronik/internal/base/chunk"
 	"chronik/internal/base/clock"
@@ -25,6 +26,9 @@ const (
 	reserveMin = 128 << 10
 	reserveMax = 1 << 20
 	reserveAll = 128 << 20
+	// trimDelay is the least time for which free chunks stay in the pool. Fresh memory costs as much
+	// as fresh pages of the page cache, so a load that comes in bursts should find them again.
+	trimDelay = 30 * time.Second
 )
 
 // way says how bytes get to the disk.
@@ -44,6 +48,8 @@ type tailPool struct {
 	count  atomic.Int64 // tails that have reserved space
 	steps  atomic.Int64 // their steps together, in bytes
 	kept   atomic.Int64 // bytes in chunks that are also in their files
+
+	storedReads atomic.Int64 // see Files.TakeStoredReads
 
 	mu struct {
 		sync.Mutex
@@ -108,7 +114,7 @@ func (p *tailPool) begin(c clock.Clock) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.timer == nil && !p.mu.closed {
-		p.mu.timer = c.AfterFunc(tailDelay, p.trim)
+		p.mu.timer = c.AfterFunc(trimDelay, p.trim)
 	}
 }
 
@@ -117,7 +123,7 @@ func (p *tailPool) end(step int64) {
 	p.steps.Add(-step)
 }
 
-// trim runs every tailDelay, and gives back the memory that was not needed meanwhile.
+// trim runs every trimDelay, and gives back the memory that was not needed meanwhile.
 func (p *tailPool) trim() {
 	p.chunks.Trim()
 	p.mu.Lock()
@@ -129,7 +135,7 @@ func (p *tailPool) trim() {
 		p.mu.timer = nil
 		return
 	}
-	p.mu.timer.Reset(tailDelay)
+	p.mu.timer.Reset(trimDelay)
 }
 
 func (p *tailPool) close() {

@@ -25,11 +25,21 @@ func inFile(file vfs.File, offset, length int64) int64 {
 }
 
 // noteRead records that a segment has a reader. file may be nil.
-func noteRead(file vfs.File) {
-	if w, ok := file.(*watchedFile); ok && !w.read.Load() {
+func noteRead(file vfs.File, offset, length int64) {
+	w, ok := file.(*watchedFile)
+	if !ok {
+		return
+	}
+	if !w.read.Load() {
 		w.read.Store(true)
 	}
+	if stored := w.inFile(offset, length); stored > 0 {
+		w.of.files.tails.storedReads.Add(stored)
+	}
 }
+
+// TakeStoredReads returns how many bytes readers have not found in a tail since the last call.
+func (f *Files) TakeStoredReads() int64 { return f.tails.storedReads.Swap(0) }
 
 // copyTail copies the part of a range that is in the tail to its place in b, after before bytes.
 func (f *tailFile) copyTail(b []byte, offset int64) (before, copied int) {

@@ -128,7 +128,7 @@ func TestRareAppendsHaveNoTail(t *testing.T) {
 	withTail(t, func(t *testing.T, l *tailed) {
 		l.add(5, 100)
 		for range 3 {
-			time.Sleep(5 * tailDelay)
+			time.Sleep(3 * trimDelay)
 			if p := l.add(1, 100); p.InMemory || l.files.TailBytes() != 0 {
 				t.Fatalf("tails have %d bytes after a pause", l.files.TailBytes())
 			}

@@ -97,6 +97,7 @@ type Store struct {
 	syncWanted      chan struct{}
 	cacheDrops      chan *Partition // the partitions whose cached pages cacheLoop should drop
 	writeBack       writeBack
+	readers         readers
 	stop            chan struct{}
 	background      sync.WaitGroup
 	running         atomic.Bool // the goroutines of Run are running

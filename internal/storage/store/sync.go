@@ -20,16 +20,23 @@ import (
 // checkpointStep returns the number of logged bytes that triggers a checkpoint. The number is small
 // while checkpoints are cheap, so that the WAL uses few files and recovery is short.
 func (s *Store) checkpointStep() int64 {
+	least := int64(checkpointStepBytes)
 	forPartitions := s.dirtyCount.Load() * checkpointStepPerPartition
-	if s.wal.DiskKeepsUp() { // the syncs cost scarce CPU time, and such a disk replays quickly
+	switch { // on a fast disk, the syncs cost scarce CPU time, and a replay is quick
+	case s.wal.SparesCache(): // a larger WAL needs no more pages
+		least *= 2
+		forPartitions *= 2
+	case s.wal.DiskKeepsUp():
 		forPartitions *= 2
 	}
-	return min(s.o.Config.CheckpointBytes, max(checkpointStepBytes, forPartitions))
+	return min(s.o.Config.CheckpointBytes, max(least, forPartitions))
 }
 
 // appended counts bytes for the next checkpoint.
 func (s *Store) appended(n int64) {
-	s.written.Add(n)
+	if s.written.Add(n)%readersStep < n {
+		s.judgeReaders()
+	}
 	if s.sinceCheckpoint.Add(n) >= s.checkpointStep() {
 		s.wantSync()
 	}

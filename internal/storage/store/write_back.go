@@ -29,7 +29,7 @@ const (
 	writeBackFast      = 16
 	fastCheckpointRate = 128 << 20
 	// writeBackDirect is the size of the pieces that tails write directly, if the pool has room.
-	writeBackDirect = 8
+	writeBackDirect = 16
 	// fastestCheckpointRate shows a bulk load on a fast disk, if the WAL does not see the load.
 	fastestCheckpointRate = 300e6
 	// keptPages is how much of all segments' ends stays in the page cache under such a load.
@@ -80,27 +80,6 @@ func (w *writeBack) bulkPiece() int64 {
 func (w *writeBack) init(unit int64) {
 	w.unit, w.queue, w.wake = unit, make(chan *Partition, writeBackQueue), make(chan struct{}, 1)
 	w.join = make(chan struct{}, 1)
-}
-
-// sparesCache reports whether the bytes of busy partitions should get no fresh pages.
-func (s *Store) sparesCache() bool {
-	if s.o.Config.FollowerCacheBytes < 0 || !s.running.Load() || !s.wal.SparesCache() {
-		return false
-	}
-	return !s.separate || s.checkpointsFastest() // the WAL knows only its own disk
-}
-
-func (s *Store) checkpointsFastest() bool {
-	return s.o.Clock.Now().UnixNano() < s.writeBack.fastestUntil.Load()
-}
-
-// dropsPages reports whether a partition's bytes should leave the page cache soon, if they had to
-// pass through it.
-func (s *Store) dropsPages(p *Partition) bool {
-	if !p.syncsInBackground() {
-		return s.sparesCache()
-	}
-	return s.o.Config.FollowerCacheBytes >= 0 && s.checkpointsFastest()
 }
 
 // piece returns the size of the pieces for an append. A bulk load gets larger ones, which cost
@@ -167,7 +146,9 @@ func (s *Store) writeDue() error {
 				segment.DropWrittenBack(n, max(keptPages/max(w.busy.Load(), 1), 2*w.bulkPiece()))
 			}
 			// Count only part of a long range: group commits have synced most of it.
-			w.due.Add(-min(n, w.bulkPiece()))
+			n = min(n, w.bulkPiece())
+			w.due.Add(-n)
+			s.wal.WroteBeside(n)
 		default:
 			w.due.Store(0)
 		}

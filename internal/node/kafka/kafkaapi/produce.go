@@ -138,6 +138,7 @@ func (p *produce) appendAll() {
 		*out = kmsg.ProduceResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: p.onePartition[:]}
 		if n := len(t.Partitions); n != 1 || len(p.req.Topics) != 1 {
 			out.Partitions = make([]kmsg.ProduceResponseTopicPartition, n)
+			p.waits = slices.Grow(p.waits, n)
 		}
 		topic, unknown := p.topic(image, t)
 		if refused != nil {

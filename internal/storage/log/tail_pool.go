@@ -26,8 +26,8 @@ const (
 	reserveMin = 128 << 10
 	reserveMax = 1 << 20
 	reserveAll = 128 << 20
-	// trimDelay is the least time for which free chunks stay in the pool. Fresh memory costs as much
-	// as fresh pages of the page cache, so a load that comes in bursts should find them again.
+	// trimDelay is the least time for which free chunks stay in the pool. Fresh memory costs as
+	// much as fresh pages of the page cache, so a load that comes in bursts should find them again.
 	trimDelay = 30 * time.Second
 )
 

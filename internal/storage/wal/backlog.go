@@ -23,8 +23,9 @@ const (
 	// behindRounds is the number of consecutive rounds of syncs, or groups, with little to do after
 	// which the log copies again.
 	behindRounds = 3
-	// thinGroups is the number of groups for which a fast disk gets no backlog after one whose syncs
-	// have covered little. Such syncs cost it more than the copies, but a slow disk gains even by them.
+	// thinGroups is the number of groups for which a fast disk gets no backlog after one whose
+	// syncs have covered little. Such syncs cost it more than the copies, but a slow disk gains
+	// even by them.
 	thinGroups = 256
 	// busyStreams is the number of equal streams that still count as busy. If more are busy between
 	// two calls of Release, all are copied: a power loss is likely to break the last reference of

@@ -55,8 +55,8 @@ func (g *group) directEnd(f *file) int64 {
 	return f.position + int64(len(g.buf))
 }
 
-// writeBytes writes a part of a group, or a file's header. Only bytes below directEnd, which is 0 if
-// they are not aligned, can be written directly.
+// writeBytes writes a part of a group, or a file's header. Only bytes below directEnd, which is 0
+// if they are not aligned, can be written directly.
 func (l *Log) writeBytes(f *file, b []byte, at, directEnd int64) error {
 	piece := l.o.pieceBytes()
 	if directEnd <= at || !l.writesDirectly(len(b)) {

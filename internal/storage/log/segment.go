@@ -80,6 +80,7 @@ type segment struct {
 	namesSynced   uint32   // the same for a sync that may have left out the index
 	uncached      int64    // position below which cached pages were dropped; see DropBehind
 	writtenBack   int64    // position below which WriteBack has begun to write
+	dropped       int64    // position at which the last DropWrittenBack has ended
 	trust         trust
 	empties       span // covers the empty batches that were appended or verified; see empty_batches.go
 

@@ -281,6 +281,9 @@ func (s *SegmentFile) DropWrittenBack(bytes, keep int64) {
 	if quiet := float64(bytes) < since.Seconds()*float64(s.files.DirectMin); quiet || to <= 0 || file.directAfter(to) {
 		return
 	}
+	s.log.mu.Lock()
+	s.seg.dropped = to
+	s.log.mu.Unlock()
 	s.seg.dropCache(max(to-bytes-dropOverlap, 0), to)
 }
 

@@ -49,7 +49,7 @@ type tailPool struct {
 	steps  atomic.Int64 // their steps together, in bytes
 	kept   atomic.Int64 // bytes in chunks that are also in their files
 
-	storedReads atomic.Int64 // see Files.TakeStoredReads
+	storedReads, droppedReads atomic.Int64 // see Files.TakeLateReads
 
 	mu struct {
 		sync.Mutex

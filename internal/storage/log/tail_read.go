@@ -33,13 +33,28 @@ func noteRead(file vfs.File, offset, length int64) {
 	if !w.read.Load() {
 		w.read.Store(true)
 	}
-	if stored := w.inFile(offset, length); stored > 0 {
-		w.of.files.tails.storedReads.Add(stored)
+	stored := w.inFile(offset, length)
+	if stored == 0 {
+		return
+	}
+	l, pool := w.of.log, &w.of.files.tails
+	l.mu.Lock()
+	hasTails, dropped := l.mu.config.TailAfter > 0, w.of.seg.dropped
+	l.mu.Unlock()
+	switch {
+	case hasTails:
+		pool.storedReads.Add(stored)
+	case offset < dropped:
+		pool.droppedReads.Add(min(stored, dropped-offset))
 	}
 }
 
-// TakeStoredReads returns how many bytes readers have not found in a tail since the last call.
-func (f *Files) TakeStoredReads() int64 { return f.tails.storedReads.Swap(0) }
+// TakeLateReads returns how many bytes readers have not found in a tail since the last call. In a
+// log that has no tails, all readers use the files, so only bytes count that DropWrittenBack has
+// passed.
+func (f *Files) TakeLateReads() (stored, dropped int64) {
+	return f.tails.storedReads.Swap(0), f.tails.droppedReads.Swap(0)
+}
 
 // copyTail copies the part of a range that is in the tail to its place in b, after before bytes.
 func (f *tailFile) copyTail(b []byte, offset int64) (before, copied int) {

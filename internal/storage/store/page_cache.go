@@ -9,7 +9,7 @@ import (
 // that a disk does 500 MB/s, and producers send 200, which are written twice. A consumer that has
 // fallen behind the tails gets the other 100, and never catches up. So while readers take much from
 // the files, new bytes get pages again: the consumer has to read from the disk only what it has
-// missed so far.
+// missed so far. The same holds for segments whose pages are dropped.
 
 const (
 	// readersStep is the number of appended bytes after which the readers are judged. They are late
@@ -30,7 +30,9 @@ type readers struct {
 // judgeReaders ends a step.
 func (s *Store) judgeReaders() {
 	r, now := &s.readers, s.o.Clock.Now()
-	if s.files.TakeStoredReads() > readersStep/2 && r.spared.Load() && s.sparesCache() {
+	stored, dropped := s.files.TakeLateReads()
+	missesTails := stored > readersStep/2 && r.spared.Load() && s.sparesCache()
+	if missesTails || dropped > readersStep/2 {
 		r.lateUntil.Store(now.Add(lateTime).UnixNano())
 	}
 	r.late.Store(now.UnixNano() < r.lateUntil.Load())
@@ -55,5 +57,5 @@ func (s *Store) dropsPages(p *Partition) bool {
 	if !p.syncsInBackground() {
 		return s.sparesCache()
 	}
-	return s.o.Config.FollowerCacheBytes >= 0 && s.checkpointsFastest()
+	return s.o.Config.FollowerCacheBytes >= 0 && s.checkpointsFastest() && !s.readers.late.Load()
 }

@@ -5,9 +5,23 @@ import (
 	"testing/synctest"
 	"time"
 
+	"chronik/internal/base/clock"
 	"chronik/internal/base/config"
+	"chronik/internal/base/kafka"
 	"chronik/internal/testing/vfstest"
 )
+
+// readOften reads the batch at an offset that many times.
+func readOften(t *testing.T, p *Partition, from kafka.Offset, times int) {
+	t.Helper()
+	for range times {
+		slice, err := p.Read(from, 1, p.LogEnd(), true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		slice.Release()
+	}
+}
 
 func TestSegmentsKeepTheirPagesForLateReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -21,13 +35,7 @@ func TestSegmentsKeepTheirPagesForLateReaders(t *testing.T) {
 		waitDurable(t, p)
 		step := func(name string, reads int, spares bool) {
 			t.Helper()
-			for range reads {
-				slice, err := p.Read(0, 2<<20, p.LogEnd(), true)
-				if err != nil {
-					t.Fatal(err)
-				}
-				slice.Release()
-			}
+			readOften(t, p, 0, reads)
 			if s.appended(readersStep); s.sparesCache() != spares {
 				t.Fatalf("%s: the cache is spared: %v", name, !spares)
 			}
@@ -40,5 +48,41 @@ func TestSegmentsKeepTheirPagesForLateReaders(t *testing.T) {
 		time.Sleep(lateTime / 2)
 		step("the time is over", 128, true)
 		step("it reads tails again", 0, true)
+	})
+}
+
+// Such a topic has no tails, so a consumer that keeps up also reads from the files.
+func TestBackgroundKeepsItsPagesForLateReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfstest.NewFault(vfstest.NewMem(0), clock.System{})
+		s := openStore(t, disk, func(o *testOptions) {
+			o.Config, o.SparesCache = config.Default(), func() bool { return true }
+			o.Config.Topic.Sync = config.SyncBackground
+		})
+		defer s.Close()
+		p := create(t, s, 0)
+		produce(t, p, 0, 1<<20, "the oldest")
+		time.Sleep(2 * spaceRetry) // later appends bypass the WAL
+		s.writeBack.fastestUntil.Store(time.Now().Add(time.Hour).UnixNano())
+		s.writeBack.busy.Store(keptPages / (2 << 20))
+		step := func(name string, from kafka.Offset, reads int, drops bool) {
+			t.Helper()
+			readOften(t, p, from, reads)
+			s.judgeReaders()
+			before := disk.Calls(vfstest.OpDropCache)
+			for range 4 {
+				produce(t, p, 0, 1<<20, "new")
+				synctest.Wait()
+			}
+			if got := disk.Calls(vfstest.OpDropCache) > before; got != drops {
+				t.Fatalf("%s: pages are dropped: %v", name, got)
+			}
+		}
+		step("no reader", 0, 0, true)
+		step("a reader that keeps up", p.LogEnd()-1, 128, true)
+		step("a short delay", 0, 32, true)
+		step("a late reader", 0, 128, false)
+		time.Sleep(lateTime)
+		step("it has caught up", p.LogEnd()-1, 128, true)
 	})
 }

@@ -86,3 +86,19 @@ func TestBackgroundKeepsItsPagesForLateReaders(t *testing.T) {
 		step("it has caught up", p.LogEnd()-1, 128, true)
 	})
 }
+
+// Producers would wait for each checkpoint that begins only when the WAL is full.
+func TestLongerCheckpointStepsFitIntoTheWAL(t *testing.T) {
+	for walMiB, wantMiB := range map[int64]int64{1024: 256, 384: 192, 256: 128} {
+		synctest.Test(t, func(t *testing.T) {
+			s := openStore(t, vfstest.NewMem(0), func(o *testOptions) {
+				o.Config, o.SparesCache = config.Default(), func() bool { return true }
+				o.Config.WALMaxBytes = walMiB << 20
+			})
+			defer s.Close()
+			if got := s.checkpointStep() >> 20; got != wantMiB {
+				t.Errorf("a WAL of %d MiB has a checkpoint every %d MiB, want %d", walMiB, got, wantMiB)
+			}
+		})
+	}
+}

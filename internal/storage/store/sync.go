@@ -20,16 +20,17 @@ import (
 // checkpointStep returns the number of logged bytes that triggers a checkpoint. The number is small
 // while checkpoints are cheap, so that the WAL uses few files and recovery is short.
 func (s *Store) checkpointStep() int64 {
-	least := int64(checkpointStepBytes)
 	forPartitions := s.dirtyCount.Load() * checkpointStepPerPartition
+	step := max(checkpointStepBytes, forPartitions)
+	var longer int64
 	switch { // on a fast disk, the syncs cost scarce CPU time, and a replay is quick
 	case s.wal.SparesCache(): // a larger WAL needs no more pages
-		least *= 2
-		forPartitions *= 2
+		longer = 2 * step
 	case s.wal.DiskKeepsUp():
-		forPartitions *= 2
+		longer = 2 * forPartitions
 	}
-	return min(s.o.Config.CheckpointBytes, max(least, forPartitions))
+	longer = min(longer, s.walBytes/2) // the rest takes the appends during the checkpoint
+	return min(s.o.Config.CheckpointBytes, max(step, longer))
 }
 
 // appended counts bytes for the next checkpoint.

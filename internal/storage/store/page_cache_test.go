@@ -102,3 +102,18 @@ func TestLongerCheckpointStepsFitIntoTheWAL(t *testing.T) {
 		})
 	}
 }
+
+// The WAL's syncs wait behind the write-back, so they show only a part of the disk's speed.
+func TestWriteBackCountsForTheSpeedOfTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSaturation(t, 32, nil)
+		defer l.s.Close()
+		l.disk.BytesPerSecond.Store(400e6)
+		l.produce(8, 5, 2, 16_000)
+		time.Sleep(900 * time.Millisecond)
+		if !l.s.sparesCache() {
+			t.Errorf("the disk is not fast after %d bytes", l.disk.Written.Load())
+		}
+		l.endLoad(t)
+	})
+}

@@ -43,6 +43,50 @@ func TestHowLongADiskCountsAsFast(t *testing.T) {
 	}
 }
 
+func TestWhenATrialIsRepeated(t *testing.T) {
+	r := newRated()
+	r.load(250, true, time.Minute)
+	if got := r.load(250, true, trialPause); got != trialTime {
+		t.Errorf("the trials in %v take %v", trialPause, got)
+	}
+	r.load(400, true, time.Second)
+	r.load(100, true, time.Minute)
+	if got := r.load(250, false, time.Minute); got != 0 {
+		t.Errorf("producers have waited long ago, and cause a trial of %v", got)
+	}
+	if got := r.load(250, true, time.Minute); got != trialTime {
+		t.Errorf("a disk that was fast since the last trial gets one of %v", got)
+	}
+}
+
+// References fill no group.
+func TestBacklogCausesATrial(t *testing.T) {
+	r := newRated()
+	for range 4 {
+		r.now = r.now.Add(loadWindow)
+		r.stored(&group{bodies: 60e6, backlog: 60e6}, true, r.now)
+	}
+	if !r.fast.Load() {
+		t.Error("a backlog at 240 MB/s causes no trial")
+	}
+}
+
+func TestOneWindowMakesNoDiskFast(t *testing.T) {
+	r := newRated()
+	r.load(100, false, 2*time.Second)
+	if got := r.load(400, false, loadWindow) + r.load(100, false, time.Second); got != 0 {
+		t.Errorf("a burst makes the disk fast for %v", got)
+	}
+}
+
+func TestTrialDoesNotShortenAProof(t *testing.T) {
+	r := newRated()
+	r.load(400, true, 2*time.Second)
+	if got := r.load(250, true, fastTime-loadWindow); got != fastTime-loadWindow {
+		t.Errorf("a disk that is near the limit stays fast for %v", got)
+	}
+}
+
 func TestFastDiskOutlastsPausesButNotASlowdown(t *testing.T) {
 	r := newRated()
 	r.load(400, true, 2*time.Second)

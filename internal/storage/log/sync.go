@@ -257,6 +257,14 @@ const writeBackUnit = 16 << 10
 // error is fatal to the process.
 func (s *SegmentFile) WriteBack() (bytes int64, err error) { return s.writeBackIn(writeBackUnit) }
 
+// WriteBackPieces is like WriteBack, but a direct write ends at a multiple of piece.
+func (s *SegmentFile) WriteBackPieces(piece int64) (bytes int64, err error) {
+	if s.waitsForDisk() {
+		return s.writeBackIn(piece)
+	}
+	return s.WriteBack()
+}
+
 // BeginSync is like WriteBack, up to the last byte, for vfs.SyncAll. It leaves an error to Sync.
 func (s *SegmentFile) BeginSync() (bytes int64) {
 	if s.waitsForDisk() { // leave that to the syncs, which run concurrently

@@ -144,7 +144,15 @@ func (f *tailFile) reserve(p *Placement, c *Config) bool {
 		return false
 	}
 	f.limit, f.of.neverReserved = min(c.SegmentBytes, c.RollBytes), false
-	return f.allocate(stored, max(at, reserved), max(end, min(at+f.step, f.limit)))
+	return f.allocate(stored, max(at, reserved), max(end, f.stepEnd(end-1)))
+}
+
+// stepEnd returns the end of a reservation that reaches up to a step beyond a position. Each one
+// is an extent of its own on the disk. If they end at round positions, as the pieces of direct
+// writes do, no piece is split in two. The caller holds writing.
+func (f *tailFile) stepEnd(position int64) int64 {
+	unit := max(f.step/2, reserveMin)
+	return min((position+f.step)/unit*unit, f.limit)
 }
 
 // reserveAhead renews a reservation that is half used, before a direct write. An append would have
@@ -157,7 +165,7 @@ func (f *tailFile) reserveAhead() {
 		return
 	}
 	f.step = f.of.files.nextStep(f.step, f.of.log.o.Clock)
-	if to := min(end+f.step, f.limit); to > reserved {
+	if to := f.stepEnd(end); to > reserved {
 		f.allocate(stored, reserved, to)
 	}
 }

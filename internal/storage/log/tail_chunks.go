@@ -14,10 +14,10 @@ import (
 // file are aligned in memory, wherever the tail has begun. Bytes are only added after end, never
 // changed, and can therefore be lent while appends go on.
 type tail struct {
-	pool                *tailPool
-	chunks              []*chunk.Chunk
-	start, written, end int64
-	directTo            int64 // end of the last direct write
+	pool                 *tailPool
+	chunks               []*chunk.Chunk
+	start, written, end  int64
+	directFrom, directTo int64 // the last direct write
 }
 
 func (t *tail) unwritten() int64 { return t.end - t.written }

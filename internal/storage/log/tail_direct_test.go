@@ -368,3 +368,21 @@ func TestFreeChunksOutlastAPauseOfTheLoad(t *testing.T) {
 		}
 	})
 }
+
+// A write that crosses the end of a reservation is split in two on the disk.
+func TestDirectWritesAndReservationsEndAtRoundPositions(t *testing.T) {
+	withDirectTail(t, func(t *testing.T, l *tailed) {
+		var reserved int64
+		for range 300 {
+			p := l.add(1, 10_000)
+			reserved += p.Reserved
+			if _, err := p.Segment.WriteBackPieces(reserveMin); err != nil {
+				t.Fatal(err)
+			}
+			end, direct := p.Position+p.Length, l.disk.WrittenDirectly()
+			if reserved%reserveMin != 0 || reserved > end+reserveMax || direct != end/reserveMin*reserveMin {
+				t.Fatalf("of %d bytes, %d are written directly, and %d reserved", end, direct, reserved)
+			}
+		}
+	})
+}

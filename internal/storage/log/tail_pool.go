@@ -1,6 +1,7 @@
 package log
 
 import (
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -82,10 +83,12 @@ func (f *Files) tailLimits(way way) tailLimits {
 }
 
 // DirectPiece returns how many bytes of a segment should wait for a direct write, so that all tails
-// fit into the pool. Tails that fill together are written in turn, and grow by half meanwhile.
+// fit into the pool. Tails that fill together are written in turn, and grow by half meanwhile. It is a
+// power of two.
 func (f *Files) DirectPiece() int64 {
 	pool := f.directPool
-	return (pool - pool/keptPart) * 2 / 3 / max(f.tails.count.Load(), 1)
+	most := (pool - pool/keptPart) * 2 / 3 / max(f.tails.count.Load(), 1)
+	return 1 << bits.Len64(uint64(most/2))
 }
 
 // TailBytes returns the memory of all tails.

@@ -134,7 +134,7 @@ func (f *tailFile) writeDirect(from, to int64) (ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if ok {
-		f.mu.directTo = to
+		f.mu.directFrom, f.mu.directTo = from, to
 	} else {
 		f.mu.reserved = 0 // ext4 truncates the file after a failed write, which frees the space
 	}
@@ -211,8 +211,18 @@ func (f *tailFile) WriteBack(offset, length int64) error {
 	if way == direct {
 		below = offset + length
 	}
-	_ = f.flush(below, way) // no page is lost; the next append or sync tries again, and returns the error
+	_ = f.flush(below, way)                                   // no page is lost; the next append or sync tries again, and returns the error
+	if f.wroteDirectly(offset+vfs.BlockSize, offset+length) { // the first block can wait for a sync
+		return nil
+	}
 	return f.File.WriteBack(offset, length)
+}
+
+// wroteDirectly reports whether the last direct write has covered a range that is not empty.
+func (f *tailFile) wroteDirectly(from, to int64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.mu.directFrom <= from && from < to && to <= f.mu.directTo
 }
 
 // DropCache also drops the chunks that stand in for the pages.

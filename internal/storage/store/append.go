@@ -245,7 +245,7 @@ func (p *Partition) submitAppend(op *operation, batches []byte, by appender, ran
 		return err
 	}
 	if !e.ByReference { // otherwise the group commit syncs the segment
-		p.s.writeBack.appended(p, at.Length, p.s.piece(at, p.s.wal.Bulk()))
+		p.s.countForWriteBack(p, at, p.s.wal.Bulk())
 	}
 	if lazy {
 		p.advance(int64(at.EndOffset))

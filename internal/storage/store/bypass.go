@@ -116,7 +116,7 @@ func (p *Partition) bypassed(at *log.Placement) error {
 		}
 	}
 	bulk := p.s.writeBack.fast.Load() // the WAL does not see this load
-	p.s.writeBack.appended(p, at.Length, p.s.piece(at, bulk))
+	p.s.countForWriteBack(p, at, bulk)
 	p.advance(int64(at.EndOffset))
 	return nil
 }

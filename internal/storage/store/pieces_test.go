@@ -99,7 +99,7 @@ func TestPiecesOfABulkLoadAreLarger(t *testing.T) {
 		w.init(writeBackUnit)
 		p := new(Partition)
 		for range 2 * writeBackMost {
-			w.appended(p, writeBackUnit, s.piece(new(log.Placement), bulk))
+			s.countForWriteBack(p, &log.Placement{Length: writeBackUnit}, bulk)
 		}
 		if len(w.queue) != want {
 			t.Errorf("bulk %v: %d pieces, want %d", bulk, len(w.queue), want)

@@ -82,25 +82,32 @@ func (w *writeBack) init(unit int64) {
 	w.join = make(chan struct{}, 1)
 }
 
-// piece returns the size of the pieces for an append. A bulk load gets larger ones, which cost
-// fewer writes.
-func (s *Store) piece(at *log.Placement, bulk bool) int64 {
+// directPiece returns the size of the pieces that tails write directly.
+func (s *Store) directPiece() int64 {
+	unit := s.writeBack.unit
+	return max(min(s.files.DirectPiece(), writeBackDirect*unit), unit)
+}
+
+// countForWriteBack counts an append. A bulk load gets larger pieces, which cost fewer writes.
+func (s *Store) countForWriteBack(p *Partition, at *log.Placement, bulk bool) {
 	w := &s.writeBack
 	switch {
 	case at.InMemory && s.sparesCache():
-		return max(min(s.files.DirectPiece(), writeBackDirect*w.unit), w.unit)
+		piece := s.directPiece()
+		w.appended(p, at.Length, piece, (at.Position+at.Length)%piece)
 	case bulk:
-		return w.bulkPiece()
+		w.appended(p, at.Length, w.bulkPiece(), 0)
+	default:
+		w.appended(p, at.Length, w.unit, 0)
 	}
-	return w.unit
 }
 
-// appended counts an append.
-func (w *writeBack) appended(p *Partition, n, piece int64) {
+// appended counts n bytes. If they complete a piece, rest of them begin the next one.
+func (w *writeBack) appended(p *Partition, n, piece, rest int64) {
 	if p.sinceWriteBack.Add(n) >= piece {
 		select {
 		case w.queue <- p:
-			p.sinceWriteBack.Store(0)
+			p.sinceWriteBack.Store(rest)
 		default:
 		}
 	}
@@ -138,7 +145,7 @@ func (s *Store) writeDue() error {
 				chans.Signal(w.join)
 			}
 			segment := p.segment.Load()
-			n, err := segment.WriteBack()
+			n, err := segment.WriteBackPieces(s.directPiece())
 			if err != nil {
 				return err
 			}

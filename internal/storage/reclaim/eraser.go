@@ -48,6 +48,8 @@ type Eraser struct {
 	started atomic.Bool  // a log's start has risen since the last call of freeHeads
 	stuck   atomic.Int64 // partly deleted segments that there is no room to rewrite
 	headers lists.Shared // their headHeaders, by Partition
+
+	scrubbed lists.Shared // when locateDamage last scrubbed a log in vain, by its name
 }
 
 // StartRaised is called when the start of any log has risen.

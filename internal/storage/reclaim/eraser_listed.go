@@ -70,14 +70,13 @@ func (e *Eraser) locateDamage(p Partition, err error) {
 	if l == nil || !corrupt && !errors.Is(err, fs.ErrNotExist) || len(p.Damaged()) > 0 {
 		return
 	}
-	last := &p.State().scrubbed
-	if e.o.Clock.Now().Sub(time.Unix(0, last.Load())).Abs() < cleanRetry {
+	if last, ok := e.scrubbed.Load(p.Name()); ok && e.o.Clock.Now().Sub(last.(time.Time)).Abs() < cleanRetry {
 		return
 	}
 	known := len(l.Damaged())
 	_ = p.Scrub() // it reports its errors
 	if len(l.Damaged()) <= known {
-		last.Store(e.o.Clock.Now().UnixNano())
+		e.scrubbed.Swap(p.Name(), e.o.Clock.Now())
 	}
 }
 

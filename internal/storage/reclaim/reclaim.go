@@ -106,7 +106,6 @@ type State struct {
 
 	unerased     atomic.Pointer[string] // what has kept the last EraseListed from finishing
 	compactBelow atomic.Int64           // see CompactBelow
-	scrubbed     atomic.Int64           // when the Eraser last scrubbed in vain, in Unix nanoseconds
 }
 
 // Options are the surroundings of the jobs. Only Held, Patience and Uploading may be nil.

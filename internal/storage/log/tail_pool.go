@@ -49,6 +49,7 @@ type tailPool struct {
 	count  atomic.Int64 // tails that have reserved space
 	steps  atomic.Int64 // their steps together, in bytes
 	kept   atomic.Int64 // bytes in chunks that are also in their files
+	direct atomic.Int64 // see Files.DirectBytes
 
 	storedReads, droppedReads atomic.Int64 // see Files.TakeLateReads
 
@@ -93,6 +94,9 @@ func (f *Files) DirectPiece() int64 {
 
 // TailBytes returns the memory of all tails.
 func (f *Files) TailBytes() int64 { return f.tails.chunks.Mapped() }
+
+// DirectBytes returns how many bytes the tails have written past the page cache.
+func (f *Files) DirectBytes() int64 { return f.tails.direct.Load() }
 
 // nextStep returns the step of a tail's next reservation. last is 0 for a new tail, and so is the
 // result if there are too many.

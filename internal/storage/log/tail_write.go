@@ -99,6 +99,7 @@ func (f *tailFile) writeRange(from, to int64, way way) error {
 	if !f.writeDirect(first, end) {
 		end = first
 	}
+	files.tails.direct.Add(end - first)
 	return f.writeCached(end, to)
 }
 

@@ -51,6 +51,32 @@ func TestSegmentsKeepTheirPagesForLateReaders(t *testing.T) {
 	})
 }
 
+func TestStatsShowDirectWritesAndTheirMemory(t *testing.T) {
+	for _, spares := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := openStore(t, vfstest.NewMem(0), func(o *testOptions) {
+				o.Config, o.SparesCache = config.Default(), func() bool { return spares }
+				o.TailAfter = 1
+			})
+			defer s.Close()
+			synctest.Wait()
+			p := create(t, s, 0)
+			for range 256 {
+				produce(t, p, 0, 16<<10, "busy")
+				synctest.Wait()
+			}
+			waitDurable(t, p)
+			got := s.Stats()
+			if (got.DirectBytes > 0) != spares || got.DirectBytes > s.Written() {
+				t.Errorf("spares the cache: %v; %d of %d bytes are direct", spares, got.DirectBytes, s.Written())
+			}
+			if spares && got.TailBytes == 0 {
+				t.Error("the tails have no memory")
+			}
+		})
+	}
+}
+
 // Such a topic has no tails, so a consumer that keeps up also reads from the files.
 func TestBackgroundKeepsItsPagesForLateReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -269,6 +269,8 @@ type Stats struct {
 	ScrubPasses     int64 // completed passes of the scrub
 	Damaged         int64 // damaged ranges found
 	ForcedSyncs     int64 // files synced only because too many were open
+	TailBytes       int64 // memory for the newest bytes of segments
+	DirectBytes     int64 // bytes of segments written past the page cache
 	Cleaner         reclaim.CleanerStats
 }
 
@@ -285,6 +287,7 @@ func (s *Store) Stats() Stats {
 		Shortened: s.reclaim.Relief.Freed(),
 		Scrubbed:  s.scrub.bytes.Load(), ScrubPasses: s.scrub.passes.Load(), Damaged: s.scrub.damage.Load(),
 		Cleaner: cleaner, WALDiskFull: s.WALDiskFull(), ForcedSyncs: s.files.ForcedSyncs(),
+		TailBytes: s.files.TailBytes(), DirectBytes: s.files.DirectBytes(),
 	}
 }
 

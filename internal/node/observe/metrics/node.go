@@ -146,6 +146,10 @@ func storeSamples(out Samples, s store.Stats) {
 	out.Counter("chronik_store_scrub_passes_total", "Passes of the background scrub over all partitions.", s.ScrubPasses)
 	out.Counter("chronik_store_damaged_ranges_total", "Corrupt ranges of offsets found; they are not served.", s.Damaged)
 	out.Counter("chronik_store_forced_syncs_total", "Fsyncs of segment and index files that had to be closed because too many were open. If it rises steadily, raise the limit of open files; under a memory limit, also set files.open.max.", s.ForcedSyncs)
+	out.Gauge("chronik_store_buffer_bytes",
+		"Memory for the newest records of busy partitions. It is not part of the Go heap.", s.TailBytes)
+	out.Counter("chronik_store_direct_bytes_total",
+		"Bytes of segments written past the page cache, under a heavy load on a fast disk.", s.DirectBytes)
 	c := s.Cleaner
 	out.Counter("chronik_log_cleaner_runs_total", "Successful compactions of a log.", c.Runs)
 	out.Counter("chronik_log_cleaner_failures_total", "Failed compactions of a log.", c.Failures)

@@ -432,9 +432,12 @@ func (l *Log) writeDamage() error {
 		return nil
 	}
 	var err error
-	if content == nil {
+	switch {
+	case content == nil:
 		err = removeFile(l.o.FS, l.damagePath())
-	} else {
+	case written == nil:
+		err = errors.Join(l.syncFirstEpoch(), l.replaceFile(l.damagePath(), content))
+	default:
 		err = l.replaceFile(l.damagePath(), content)
 	}
 	if err != nil {

@@ -172,9 +172,13 @@ func (r *Replacement) adoptLocked() {
 		return
 	}
 	for id, known := range l.mu.producers.byID {
+		deleted := known.count == 0 || known.batches[known.count-1].lastOffset < d.from // all its batches
 		if p := d.producers.byID[id]; p != nil {
 			p.lastAppend = min(p.lastAppend, known.lastAppend)
-		} else if known.count == 0 || known.batches[known.count-1].lastOffset < d.from { // its batches were deleted
+			if deleted && p.count == 0 && p.epoch == known.epoch { // a marker has no sequence number
+				p.count, p.batches = known.count, known.batches
+			}
+		} else if deleted {
 			d.producers.put(id, known)
 			if known.txnFirst != kafka.NoOffset {
 				d.producers.begin(id, known.txnFirst)

@@ -202,6 +202,20 @@ func (l *Log) writeFirstEpoch() {
 	}
 }
 
+// syncFirstEpoch makes the file of writeFirstEpoch durable, once the log has damage. Without the
+// file, Open could not prove the neighbours of a damaged batch intact, and would refuse its whole
+// index interval from then on. The caller holds l.maintenance.
+func (l *Log) syncFirstEpoch() error {
+	l.mu.Lock()
+	unsynced := len(l.mu.epochs) == 1 && l.mu.synced.Segment == 0
+	l.mu.epochsDirty = l.mu.epochsDirty || unsynced
+	l.mu.Unlock()
+	if !unsynced {
+		return nil
+	}
+	return l.syncEpochs()
+}
+
 // neverWritten reports whether content is what a crash leaves of writeFirstEpoch's file: a part of
 // it, or zeros. The file's size tells that from the empty result for an unreadable file.
 func (l *Log) neverWritten(content []byte) bool {

@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -14,6 +13,7 @@ import (
 
 	"chronik/internal/base/erased"
 	"chronik/internal/base/kafka"
+	"chronik/internal/base/record"
 	"chronik/internal/testing/vfstest"
 )
 
@@ -110,8 +110,6 @@ func TestErasingPastDamageSurvivesPowerLoss(t *testing.T) {
 			mem, rng := vfstest.NewMem(0), rand.New(rand.NewPCG(uint64(step), 0))
 			s := reopen(t, mem, nil)
 			p := withDeletedHead(t, s)
-			_, err := p.Seal() // a power loss can widen the damage of an active segment
-			must(t, errors.Join(err, s.Checkpoint()))
 			flipText(t, mem, p, "deleted-second")
 			must(t, p.Scrub())
 			mem.KillAfter(step, rng)
@@ -127,6 +125,57 @@ func TestErasingPastDamageSurvivesPowerLoss(t *testing.T) {
 			wantIntact(t, p, "before", "after")
 		})
 	}
+}
+
+// Only the producer's marker is left, which has no sequence number.
+func TestErasingPastDamageKeepsSequenceNumbers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		s := reopen(t, mem, nil)
+		defer s.Close()
+		p := create(t, s, 1)
+		b := record.NewBuilder()
+		b.ProducerID, b.ProducerEpoch, b.BaseSequence, b.Transactional = 8, 0, 0, true
+		b.Add(time.Now().UnixMilli(), nil, []byte("deleted"))
+		marker := record.AppendEndTransaction(nil, 8, 0, record.EndTransaction{Type: record.ControlCommit}, 0)
+		for _, batch := range [][]byte{b.Build(), marker} {
+			_, err := p.Append(batch, 0, record.FromCoordinator)
+			must(t, err)
+		}
+		commit(t, p, 0, time.Now(), "key", "kept")
+		must(t, p.SetLogStart(background, 1))
+		must(t, s.Checkpoint())
+		flipText(t, mem, p, "deleted")
+		must(t, p.Scrub())
+		if head := s.EraseHeads(background, []*Partition{p})[0]; head.Waiting != "" {
+			t.Fatal(head.Waiting)
+		}
+		b = record.NewBuilder()
+		b.ProducerID, b.ProducerEpoch, b.BaseSequence = 8, 0, 1
+		b.Add(time.Now().UnixMilli(), nil, []byte("next"))
+		_, err := p.Append(b.Build(), 0, record.FromClient)
+		must(t, err)
+	})
+}
+
+// A new log has not synced its leader epochs, which prove the neighbours of a damaged batch intact.
+func TestPowerLossKeepsKnownDamageNarrow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfstest.NewMem(0)
+		s := reopen(t, mem, nil)
+		p := withDeletedHead(t, s)
+		flipText(t, mem, p, "secret")
+		must(t, p.Scrub())
+		after := mem.PowerLoss(nil)
+		_ = s.Close() // its disk is dead
+		s = reopen(t, after, nil)
+		defer s.Close()
+		p = s.Partition(id(1))
+		logOf(p)
+		if d := p.Damaged(); len(d) != 1 || d[0].First != 3 || d[0].End != 4 {
+			t.Errorf("only offset 3 is damaged, but the log reports %+v", d)
+		}
+	})
 }
 
 // Without its index, a segment does not tell the rewrite which of its ranges is damaged.

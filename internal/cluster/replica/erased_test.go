@@ -149,21 +149,24 @@ func TestErasureExcusesOlderValueWhilePending(t *testing.T) {
 func TestFetchHidesErasedRecords(t *testing.T) {
 	listed := []metadata.ErasedPartition{{Partition: testID, Offsets: someErased.Pack()}}
 	whole, clean := threes(t, erased.List{}, "v"), threes(t, someErased, "v")
+	copied := metadata.Erasure{ID: 1, Partitions: listed, State: map[string]string{metadata.CopiedErasure: "x"}}
+	own := metadata.Erasure{ID: 2, Partitions: listed}
 	for name, tc := range map[string]struct {
-		erasure metadata.Erasure
-		want    []record.Batch
+		erasures []metadata.Erasure
+		want     []record.Batch
 	}{
-		"complete": {metadata.Erasure{Completed: time.Unix(1, 0)}, clean},
-		"copied":   {metadata.Erasure{Partitions: listed, State: map[string]string{metadata.CopiedErasure: "x"}}, clean},
-		"pending":  {metadata.Erasure{Partitions: listed}, whole},
+		"complete":            {[]metadata.Erasure{{ID: 1, Completed: time.Unix(1, 0)}}, clean},
+		"copied":              {[]metadata.Erasure{copied}, clean},
+		"pending":             {[]metadata.Erasure{own}, whole},
+		"copied and repeated": {[]metadata.Erasure{copied, own}, clean},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := newCompared(t, config.Default().Topic, whole).parts[0]
-			tc.erasure.ID = 1
-			learn(&pb.ErasuresChanged{
-				Listed: []*pb.ErasedPartition{metadata.ErasedPartitionMessage(listed[0])},
-				Copied: []*pb.Erasure{metadata.ErasureMessage(&tc.erasure)},
-			}, p)
+			change := &pb.ErasuresChanged{Listed: []*pb.ErasedPartition{metadata.ErasedPartitionMessage(listed[0])}}
+			for _, e := range tc.erasures {
+				change.Copied = append(change.Copied, metadata.ErasureMessage(&e))
+			}
+			learn(change, p)
 			// The second read has the erased record only before its start.
 			for _, r := range []struct{ from, to kafka.Offset }{{0, 30}, {8, 9}, {12, 30}} {
 				slice, err := p.disk.Read(r.from, 1<<20, r.to, true)

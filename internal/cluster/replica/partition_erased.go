@@ -13,9 +13,8 @@ import (
 // returned, or an object that the lost primary had yet to replace. So a fetch leaves them out. A
 // promotion then need not wait for any rewrite, which a broken disk might never finish.
 //
-// The exception are the pending erasures that this cluster has started. A repeated search has to
-// find their records, or its receipt would not wait for them. And a key's last tombstone has to be
-// served as long as a replica may have the value before it.
+// The exception are the pending erasures that this cluster has started. A key's last tombstone has
+// to be served as long as a replica may have the value before it.
 
 // hideErased takes erased records out of the result of a fetch. It copies the records only if they
 // have any.
@@ -36,7 +35,7 @@ func (p *Partition) hideErased(res *FetchResult) error {
 	if err != nil {
 		return err
 	}
-	served := erasingHere(img, p.id)
+	own, copied := pendingOffsets(img, p.id)
 	rest := make([]byte, 0, len(stored))
 	for b, err := range record.Batches(stored) {
 		switch {
@@ -47,7 +46,9 @@ func (p *Partition) hideErased(res *FetchResult) error {
 			err = kafka.ErrCorruptMessage.With("the batch at offset %d is damaged", b.BaseOffset())
 		default:
 			keep := record.Keep{Empty: true, Horizon: record.NoTimestamp, Record: func(e *record.Entry) bool {
-				return !list.Has(b.LeaderEpoch(), e.Offset) || served.Has(b.LeaderEpoch(), e.Offset)
+				epoch := b.LeaderEpoch()
+				served := own.Has(epoch, e.Offset) && !copied.Has(epoch, e.Offset)
+				return served || !list.Has(epoch, e.Offset)
 			}}
 			rest, _, err = filter.Apply(rest, b, &keep)
 		}
@@ -60,14 +61,17 @@ func (p *Partition) hideErased(res *FetchResult) error {
 	return nil
 }
 
-// erasingHere returns the offsets of the pending erasures that this cluster has started.
-func erasingHere(img *metadata.Image, id kafka.TopicPartition) (offsets erased.List) {
+// pendingOffsets returns the offsets of the pending erasures that this cluster has started, and of
+// those that it has copied. An offset is in both if a second search has found its row in a table.
+func pendingOffsets(img *metadata.Image, id kafka.TopicPartition) (own, copied erased.List) {
 	for e := range img.PendingErasures() {
 		if e.State[metadata.CopiedErasure] == "" {
-			offsets = offsets.With(e.Offsets(id))
+			own = own.With(e.Offsets(id))
+		} else {
+			copied = copied.With(e.Offsets(id))
 		}
 	}
-	return offsets
+	return own, copied
 }
 
 // holds reports whether the records have a listed one. Mostly it reads only their first header.

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/nodetest"
@@ -30,6 +32,35 @@ func TestErasureOutrunsRetention(t *testing.T) {
 			}
 		}
 		t.Errorf("the receipt is not complete: %+v", c.Image().Erasure(id).Places)
+	})
+}
+
+// The partitions wait for their expired objects together, not one after the other.
+func TestErasureOutrunsRetentionInManyTopics(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newCopying(t, nil, withoutUndo, fewShards)
+		var searched []kafka.TopicID
+		for i := range 12 {
+			c.create(fmt.Sprint("busy", i), inTier, "retention.ms=20000")
+			searched = append(searched, c.Image().Topic(fmt.Sprint("busy", i)).ID)
+		}
+		write := func(rounds int) {
+			for range rounds {
+				for i := range searched {
+					nodetest.MustProduce(t, c.client, &kgo.Record{Topic: fmt.Sprint("busy", i)})
+				}
+				time.Sleep(5 * time.Second)
+			}
+		}
+		write(12)
+		id := c.eraseSearched(searched, "busy0")
+		began := time.Now()
+		for time.Since(began) < 5*time.Minute && !c.Image().Erasure(id).Complete() {
+			write(1)
+		}
+		if e := c.Image().Erasure(id); !e.Complete() {
+			t.Errorf("the receipt is not complete: %+v", e.Places)
+		}
 	})
 }
 

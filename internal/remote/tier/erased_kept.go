@@ -25,6 +25,9 @@ func (s *surveyor) checkKept(ctx context.Context) (string, error) {
 			return waiting, err
 		}
 	}
+	if waiting, err := s.findFloors(ctx); waiting != "" || err != nil {
+		return waiting, err
+	}
 	for _, topicID := range s.e.Searched {
 		topic := s.img.TopicOrRestorable(topicID)
 		if topic == nil {
@@ -35,12 +38,6 @@ func (s *surveyor) checkKept(ctx context.Context) (string, error) {
 			if p.Tier == nil || s.kept[id] {
 				continue
 			}
-			if _, released := s.floors[id]; !released {
-				if keeps, err := s.keepsEarlier(ctx, id, *p.Tier); keeps || err != nil {
-					return s.whyKept(id), err
-				}
-				s.floors[id] = p.Tier.RestorableStart()
-			}
 			if waiting, err := s.checkReleased(ctx, topic, id, *p.Tier); waiting != "" || err != nil {
 				return waiting, err
 			}
@@ -48,6 +45,28 @@ func (s *surveyor) checkKept(ctx context.Context) (string, error) {
 				return "", err
 			}
 			s.kept[id] = true
+		}
+	}
+	return "", nil
+}
+
+// findFloors waits until the earlier deletions are final in all searched partitions, and notes
+// their floors. Each floor that was noted later would start another wait in checkReleased.
+func (s *surveyor) findFloors(ctx context.Context) (string, error) {
+	for _, topicID := range s.e.Searched {
+		topic := s.img.TopicOrRestorable(topicID)
+		if topic == nil {
+			continue
+		}
+		for p := range topic.Partitions.All() {
+			id := topic.TopicPartition(p.Index)
+			if _, found := s.floors[id]; found || p.Tier == nil {
+				continue
+			}
+			if keeps, err := s.keepsEarlier(ctx, id, *p.Tier); keeps || err != nil {
+				return s.whyKept(id), err
+			}
+			s.floors[id] = p.Tier.RestorableStart()
 		}
 	}
 	return "", nil

@@ -137,13 +137,12 @@ func compactBelow(disk *store.Partition, end kafka.Offset) string {
 	return notCompacted
 }
 
-// erasable yields the lists without the offsets that have to wait (Compacted.First). A standby does
-// not wait, because a promotion would have to.
+// erasable yields the lists without the offsets that have to wait (Compacted.First).
 func (r *Replicas) erasable(img *metadata.Image) iter.Seq2[kafka.TopicPartition, erased.List] {
 	held := map[kafka.TopicPartition][]erased.Range{}
 	for e := range img.PendingErasures() {
 		for _, c := range compactedOf(e) {
-			if c.First && img.Follows() == "" && r.catchUp(img, c) != "" {
+			if c.First && r.catchUp(img, c) != "" {
 				held[c.Partition] = slices.AppendSeq(held[c.Partition], e.Offsets(c.Partition).All())
 			}
 		}

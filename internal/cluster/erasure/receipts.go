@@ -104,6 +104,8 @@ func (r *Receipts) check(ctx context.Context, img *metadata.Image) {
 	second := r.ask(ctx, img)
 	for e := range img.PendingErasures() {
 		progress := judge(img, e, first, second)
+		// The newest image has this round's results, so a chain of erasures completes in one round.
+		waitForEarlier(r.o.Metadata.Image(), e, progress.Waiting)
 		if !changes(e, progress) {
 			continue
 		}

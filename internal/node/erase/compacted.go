@@ -137,11 +137,10 @@ func (p *partition) settleKeys(others []search.Match) {
 	}
 }
 
-// noteCompacted tells the other replicas of a topic how far they have to compact.
+// noteCompacted tells the other replicas of a topic, and a standby, how far they have to compact.
 func (t *topic) noteCompacted(state map[string]string) {
 	for i, p := range t.parts {
-		replicated := len(t.Partitions.At(int32(i)).Replicas) > 1
-		if t.compacted && replicated && p.compacted > 0 && (t.searched || p.endsKey) {
+		if t.compacted && p.compacted > 0 && (t.searched || p.endsKey) {
 			c := erasure.Compacted{Partition: t.TopicPartition(int32(i)), Below: p.compacted, First: p.endsKey}
 			c.AddTo(state)
 		}

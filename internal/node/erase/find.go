@@ -40,6 +40,7 @@ type topic struct {
 	*metadata.Topic
 	compacted   bool
 	searched    bool // for keys and fields
+	repeated    bool // the request names a record that is erased already
 	hasTable    bool
 	tagged      bool // its table has tags with rows that an unclean election has dropped
 	taggedRows  int  // the matches among them; see tags.go
@@ -255,6 +256,7 @@ func (f *finder) findNamed(ctx context.Context) error {
 		if !exists && !f.img.Erased(t.TopicPartition(r.Partition)).Overlaps(r.Offset, r.Offset+1) {
 			return kafka.ErrResourceNotFound.With("there is no record at %v; nothing was erased", r)
 		}
+		t.repeated = t.repeated || !exists
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"chronik/internal/base/human"
 	"chronik/internal/base/kafka"
 	"chronik/internal/base/lists"
+	"chronik/internal/cluster/erasure"
 	"chronik/internal/cluster/metadata"
 	"chronik/internal/views/search"
 )
@@ -60,6 +61,9 @@ func (f *finder) plan() (*Plan, error) {
 	digest := sha256.New()
 	for _, t := range f.sorted() {
 		t.noteCompacted(plan.command.State)
+		if t.repeated {
+			erasure.AwaitEarlier(plan.command.State, t.ID)
+		}
 		counts := TopicPlan{Name: t.Name}
 		for i := range t.parts {
 			plan.addPartition(t, i, &counts, digest)

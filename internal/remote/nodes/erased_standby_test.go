@@ -5,7 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"chronik/internal/base/clock"
+	"chronik/internal/base/erased"
+	"chronik/internal/cluster/erasure"
+	"chronik/internal/cluster/metadata"
 	"chronik/internal/testing/nodetest"
 	"chronik/internal/testing/vfstest"
 )
@@ -63,5 +68,36 @@ func TestPromotionDuringErasure(t *testing.T) {
 		standby.promote()
 		standby.wantCustomers("orders", 0, 15, gone...)
 		standby.awaitErased(id, 15*time.Minute, gone...)
+	})
+}
+
+// The standby has not compacted the key's value away when its tombstone is erased.
+func TestStandbyCompactsBeforeItErasesTombstone(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := newErasing(t, "backup.enable=true")
+		c.create("keys", "cleanup.policy=compact", "segment.ms=86400000")
+		for _, r := range []*kgo.Record{{Key: []byte("a"), Value: []byte("old")}, {Key: []byte("a")},
+			{Key: []byte("b"), Value: []byte("other")}} {
+			r.Topic = "keys"
+			nodetest.MustProduce(t, c.client, r)
+		}
+		standby := c.follower()
+		time.Sleep(time.Minute)
+		id := c.Image().Topic("keys").TopicPartition(0)
+		tombstone := erased.ListOf(erased.Range{From: 1, End: 2, Epoch: erased.AnyEpoch})
+		cmd := &metadata.Erase{Request: [16]byte{1}, State: map[string]string{},
+			Partitions: []metadata.ErasedPartition{{Partition: id, Offsets: tombstone.Pack()}}}
+		erasure.Compacted{Partition: id, Below: 2, First: true}.AddTo(cmd.State)
+		c.must(c.Controller.ChangeErasures(c.ctx, metadata.ChangeErasures{Erase: cmd}, false))
+		time.Sleep(5 * time.Minute)
+		c.client.Close()
+		c.Stop(t)
+		standby.promote()
+		if left := read(standby.ctx, t, standby.Node, "keys"); len(left) != 1 {
+			t.Errorf("%d records are left, the first with the value %q", len(left), left[0].Value)
+		}
+		if why := standby.Store.Partition(id).Unerased(standby.Image().Erased(id)); why != "" {
+			t.Error(why)
+		}
 	})
 }

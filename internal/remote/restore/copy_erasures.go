@@ -35,6 +35,11 @@ func (c *copier) erasures(ctx context.Context) error {
 	}
 	img := c.store.Image()
 	var copies []metadata.CopyErasures
+	// Pending receipts come first, because they can hold back a rewrite (erasure.Compacted).
+	receipts := missingReceipts(img, c.from.img)
+	for _, e := range lists.Filter(receipts, func(e metadata.Erasure) bool { return !e.Complete() }) {
+		copies = append(copies, metadata.CopyErasures{Erasures: []metadata.Erasure{e}})
+	}
 	for id, l := range c.from.img.ErasedPartitions() {
 		if img.TopicByID(id.Topic) == nil && !img.HasDroppedTier(id.Topic) || img.Erased(id).Covers(l) {
 			continue
@@ -43,10 +48,6 @@ func (c *copier) erasures(ctx context.Context) error {
 			part := metadata.ErasedPartition{Partition: id, Offsets: erased.ListOf(ranges...).Pack()}
 			copies = append(copies, metadata.CopyErasures{Lists: []metadata.ErasedPartition{part}})
 		}
-	}
-	receipts := missingReceipts(img, c.from.img)
-	for _, e := range lists.Filter(receipts, func(e metadata.Erasure) bool { return !e.Complete() }) {
-		copies = append(copies, metadata.CopyErasures{Erasures: []metadata.Erasure{e}})
 	}
 	complete := lists.Filter(receipts, func(e metadata.Erasure) bool { return e.Complete() })
 	for part := range slices.Chunk(complete, receiptsPerCopy) {
@@ -95,13 +96,15 @@ func missingReceipts(img, from *metadata.Image) (missing []metadata.Erasure) {
 	return missing
 }
 
-// copiedState keeps what the search has found out (see erasure.Compacted), which holds for every
-// copy of the topics. It drops the progress of the other cluster's places.
+// copiedState keeps what the search has found out (see erasure.Compacted and AwaitEarlier), which
+// holds for every copy of the topics. It drops the progress of the other cluster's places.
 func copiedState(there map[string]string) map[string]string {
 	here := map[string]string{metadata.CopiedErasure: "true"}
 	for key, value := range there {
-		if strings.HasPrefix(key, "compacted ") || strings.HasPrefix(key, metadata.EndsTags) {
-			here[key] = value
+		for _, prefix := range []string{"compacted ", "awaits ", metadata.EndsTags} {
+			if strings.HasPrefix(key, prefix) {
+				here[key] = value
+			}
 		}
 	}
 	return here

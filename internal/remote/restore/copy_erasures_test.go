@@ -4,6 +4,7 @@ import (
 	"maps"
 	"testing"
 
+	"chronik/internal/base/kafka"
 	"chronik/internal/cluster/erasure"
 	"chronik/internal/cluster/metadata"
 	pb "chronik/internal/cluster/metadata/metadatapb"
@@ -13,6 +14,7 @@ import (
 func TestCopiedReceiptKeepsWhatTheSearchHasFound(t *testing.T) {
 	want := map[string]string{metadata.EndsTags + "01": "orders"}
 	erasure.Compacted{Below: 20}.AddTo(want)
+	erasure.AwaitEarlier(want, kafka.TopicID{1})
 	e := &metadata.Erasure{ID: 1, State: maps.Clone(want)}
 	e.State["table.01"] = "done"
 	change := &pb.ErasuresChanged{Copied: []*pb.Erasure{metadata.ErasureMessage(e)}}

@@ -120,6 +120,23 @@ func TestErasureWaitsForFollowersToCompact(t *testing.T) {
 	}
 }
 
+// A standby may have older values even if the partition has no follower.
+func TestErasureNotesCompactionOfOnlyReplica(t *testing.T) {
+	nodetest.Run(t, func(t *testing.T) {
+		c := nodetest.NewCluster(t, 1, "http.admin.tokens="+nodetest.TokenFile(t))
+		client := c.Client()
+		createWith(t, client, "orders", 1, "cleanup.policy=compact")
+		produceEach(t, client, "orders", "a="+unseenValue, "a", "b={}")
+		compactLeader(t, c, "orders", 2)
+		const request = `{"records": ["orders/0@1"]}`
+		postErasure(t, c.Nodes[0], "", request)
+		if state := fmt.Sprint(c.Nodes[0].Image().Erasure(1).State); !strings.Contains(state, "compacted ") {
+			t.Errorf("the receipt's state is %s", state)
+		}
+		awaitUnseen(t, c, request)
+	})
+}
+
 // formerlyCompacted returns a cluster in which only the leader of orders has compacted the
 // customer's value away, and the policy no longer lets the followers do so.
 func formerlyCompacted(t *testing.T, before func(*nodetest.Cluster)) *nodetest.Cluster {

@@ -84,8 +84,8 @@ func (f *Files) tailLimits(way way) tailLimits {
 }
 
 // DirectPiece returns how many bytes of a segment should wait for a direct write, so that all tails
-// fit into the pool. Tails that fill together are written in turn, and grow by half meanwhile. It is a
-// power of two.
+// fit into the pool. Tails that fill together are written in turn, and grow by half meanwhile. It
+// is a power of two.
 func (f *Files) DirectPiece() int64 {
 	pool := f.directPool
 	most := (pool - pool/keptPart) * 2 / 3 / max(f.tails.count.Load(), 1)

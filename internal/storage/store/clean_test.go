@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -334,7 +335,7 @@ func TestCompactAndDelete(t *testing.T) {
 			t.Errorf("the log start moved too early, to %d", p.LogStart())
 		}
 		write(500, now.UnixMilli())
-		now = now.Add(5 * time.Second)
+		pass(&now, 5*time.Second)
 		s.ApplyRetention()
 		if start := p.LogStart(); start < 400 || start > 500 {
 			t.Errorf("the log starts at %d", start)
@@ -357,7 +358,21 @@ type fixedClock struct {
 	now *time.Time
 }
 
-func (c fixedClock) Now() time.Time { return *c.now }
+// fixedTimes guards the times of all fixedClocks, which the WAL reads after its callbacks.
+var fixedTimes sync.Mutex
+
+func (c fixedClock) Now() time.Time {
+	fixedTimes.Lock()
+	defer fixedTimes.Unlock()
+	return *c.now
+}
+
+// pass moves the time of a fixedClock.
+func pass(now *time.Time, d time.Duration) {
+	fixedTimes.Lock()
+	defer fixedTimes.Unlock()
+	*now = now.Add(d)
+}
 
 // TestCompactionWithoutSpace: a full disk defers compaction until there is space, even if the clock
 // was a day ahead meanwhile.
@@ -393,7 +408,7 @@ func compactWithoutSpace(t *testing.T, passes time.Duration) {
 		t.Errorf("%+v, %v", c, s.failed())
 	}
 	remove()
-	now = now.Add(passes)
+	pass(&now, passes)
 	before, _ := foldKeys(t, p)
 	if !s.Clean() {
 		t.Error("not compacted although there is space")

@@ -131,11 +131,11 @@ func TestClosedLogExpires(t *testing.T) {
 		}})
 		check("for ever, again", 0, 0)
 		remove()
-		now = now.Add(5 * time.Second)
+		pass(&now, 5*time.Second)
 		c.RetentionMillis = 1000
 		s.Reconfigure(id(0), c)
 		check("shortened", 1, 0)
-		now = now.Add(5 * time.Second)
+		pass(&now, 5*time.Second)
 		check("expired", 1, 1)
 	})
 }

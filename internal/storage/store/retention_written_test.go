@@ -40,7 +40,7 @@ func TestRetentionByTimeWhileWritten(t *testing.T) {
 			if i*5 > 8*60 && oldest < 8*time.Hour || oldest > 9*time.Hour+2*step {
 				t.Fatalf("record %d: the oldest one is %v old", i, oldest)
 			}
-			now = now.Add(step)
+			pass(&now, step)
 		}
 		if n := p.log.Load().Segments(); n > 10 {
 			t.Errorf("%d segments", n)

@@ -34,10 +34,16 @@ const compactedFormat = "%d %d %t\n"
 
 func compactedKey(id kafka.TopicID) string { return "compacted " + id.String() }
 
+func firstKey(id kafka.TopicID) string { return metadata.EndsKeys + id.String() }
+
 // AddTo stores c in metadata.Erase.State.
 func (c Compacted) AddTo(state map[string]string) {
 	line := fmt.Sprintf(compactedFormat, c.Partition.Partition, int64(c.Below), c.First)
-	state[compactedKey(c.Partition.Topic)] += line
+	key := compactedKey(c.Partition.Topic)
+	if c.First {
+		key = firstKey(c.Partition.Topic)
+	}
+	state[key] += line
 }
 
 // compactedOf returns what AddTo has stored for an erasure.
@@ -48,7 +54,7 @@ func compactedOf(e *metadata.Erasure) (all []Compacted) {
 	topics := lists.Map(e.Topics, func(t metadata.ErasedTopic) kafka.TopicID { return t.ID })
 	topics = append(lists.Without(e.Searched, topics), topics...)
 	for _, id := range topics {
-		for line := range strings.Lines(e.State[compactedKey(id)]) {
+		for line := range strings.Lines(e.State[firstKey(id)] + e.State[compactedKey(id)]) {
 			c := Compacted{Partition: kafka.TopicPartition{Topic: id}}
 			if _, err := fmt.Sscanf(line, compactedFormat, &c.Partition.Partition, &c.Below, &c.First); err == nil {
 				all = append(all, c)
@@ -137,16 +143,37 @@ func compactBelow(disk *store.Partition, end kafka.Offset) string {
 	return notCompacted
 }
 
+// findLate notes the receipts that were complete in another cluster, which has not checked this
+// one. Only a standby gets more of them, so a primary looks once after its start or promotion.
+func (r *Replicas) findLate(img *metadata.Image) {
+	if r.lateKnown && img.Follows() == "" {
+		return
+	}
+	r.late, r.lateKnown = nil, img.Follows() == ""
+	for e := range img.Erasures() {
+		if e.Complete() && e.State[metadata.CopiedErasure] != "" {
+			r.late = append(r.late, e)
+		}
+	}
+}
+
 // erasable yields the lists without the offsets that have to wait (Compacted.First).
 func (r *Replicas) erasable(img *metadata.Image) iter.Seq2[kafka.TopicPartition, erased.List] {
 	held := map[kafka.TopicPartition][]erased.Range{}
-	for e := range img.PendingErasures() {
+	hold := func(e *metadata.Erasure) (waits bool) {
 		for _, c := range compactedOf(e) {
 			if c.First && r.catchUp(img, c) != "" {
 				held[c.Partition] = slices.AppendSeq(held[c.Partition], e.Offsets(c.Partition).All())
+				waits = true
 			}
 		}
+		return waits
 	}
+	for e := range img.PendingErasures() {
+		hold(e)
+	}
+	r.findLate(img)
+	r.late = lists.Filter(r.late, hold)
 	return func(yield func(kafka.TopicPartition, erased.List) bool) {
 		for id, list := range img.ErasedPartitions() {
 			if !yield(id, without(list, held[id])) {

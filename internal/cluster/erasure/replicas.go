@@ -47,6 +47,10 @@ type Replicas struct {
 	wake  chan struct{}
 	marks map[metadata.ErasureID]*mark // only Check uses it
 	heads atomic.Pointer[map[metadata.ErasureID]heads]
+
+	// Only Run uses these; see findLate.
+	late      []*metadata.Erasure
+	lateKnown bool
 }
 
 // mark is the position of the WAL at which the node's logs were found to be clean. Everything

@@ -41,6 +41,9 @@ const (
 	// EndsTags, followed by a topic's ID in hexadecimal, has the name of that topic. Its table has
 	// to lose its tags, because only those have matching rows.
 	EndsTags = "tags "
+	// EndsKeys, followed by a topic's ID, says how far a replica compacts before it erases a key's
+	// last tombstone. It outlasts the completion, with Partitions, for a standby that is behind.
+	EndsKeys = "compacted first "
 )
 
 // ErasurePlaces are the places of each receipt, in order.
@@ -61,7 +64,7 @@ type Erasure struct {
 	Notes     []string  // for people: what chronik cannot reach or check
 	Completed time.Time // zero while the erasure is pending
 
-	// The rest is dropped at completion.
+	// The rest is dropped at completion; but see EndsKeys.
 
 	Partitions []ErasedPartition // sorted, with those of forks
 	Searched   []kafka.TopicID   // also those without a match

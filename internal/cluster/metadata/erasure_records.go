@@ -311,7 +311,21 @@ func (e *Erasure) advance(waiting map[string]string, now time.Time) {
 	}
 	if complete {
 		e.Completed = now
-		e.Partitions, e.Searched, e.State = nil, nil, nil
+		e.dropProgress()
+	}
+}
+
+// dropProgress removes what a complete receipt does not need.
+func (e *Erasure) dropProgress() {
+	kept := map[string]string{}
+	for key, value := range e.State {
+		if strings.HasPrefix(key, EndsKeys) {
+			kept[key] = value
+		}
+	}
+	e.Searched, e.State = nil, kept
+	if len(kept) == 0 {
+		e.Partitions, e.State = nil, nil
 	}
 }
 

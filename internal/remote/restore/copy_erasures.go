@@ -35,9 +35,9 @@ func (c *copier) erasures(ctx context.Context) error {
 	}
 	img := c.store.Image()
 	var copies []metadata.CopyErasures
-	// Pending receipts come first, because they can hold back a rewrite (erasure.Compacted).
+	// Receipts with a state come first, because they can hold back a rewrite (erasure.Compacted).
 	receipts := missingReceipts(img, c.from.img)
-	for _, e := range lists.Filter(receipts, func(e metadata.Erasure) bool { return !e.Complete() }) {
+	for _, e := range lists.Filter(receipts, func(e metadata.Erasure) bool { return len(e.State) > 0 }) {
 		copies = append(copies, metadata.CopyErasures{Erasures: []metadata.Erasure{e}})
 	}
 	for id, l := range c.from.img.ErasedPartitions() {
@@ -49,7 +49,7 @@ func (c *copier) erasures(ctx context.Context) error {
 			copies = append(copies, metadata.CopyErasures{Lists: []metadata.ErasedPartition{part}})
 		}
 	}
-	complete := lists.Filter(receipts, func(e metadata.Erasure) bool { return e.Complete() })
+	complete := lists.Filter(receipts, func(e metadata.Erasure) bool { return len(e.State) == 0 })
 	for part := range slices.Chunk(complete, receiptsPerCopy) {
 		copies = append(copies, metadata.CopyErasures{Erasures: part})
 	}
@@ -90,6 +90,8 @@ func missingReceipts(img, from *metadata.Image) (missing []metadata.Erasure) {
 			e.Places = lists.Map(e.Places, func(p metadata.ErasurePlace) metadata.ErasurePlace {
 				return metadata.ErasurePlace{Name: p.Name, Waiting: "it is checked after the promotion or restore"}
 			})
+		} else if len(e.State) > 0 { // see metadata.EndsKeys
+			e.State = copiedState(e.State)
 		}
 		missing = append(missing, e)
 	}

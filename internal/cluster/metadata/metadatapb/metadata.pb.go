@@ -4703,7 +4703,7 @@ type Erasure struct {
 	Places      []*Erasure_Place       `protobuf:"bytes,7,rep,name=places,proto3" json:"places,omitempty"`
 	Notes       []string               `protobuf:"bytes,8,rep,name=notes,proto3" json:"notes,omitempty"`
 	CompletedMs int64                  `protobuf:"varint,9,opt,name=completed_ms,json=completedMs,proto3" json:"completed_ms,omitempty"`
-	// These three only while it is pending.
+	// These three only while it is pending; but see metadata.EndsKeys.
 	Partitions    []*ErasedPartition `protobuf:"bytes,10,rep,name=partitions,proto3" json:"partitions,omitempty"` // sorted
 	Searched      [][]byte           `protobuf:"bytes,11,rep,name=searched,proto3" json:"searched,omitempty"`     // topic IDs
 	State         []*ConfigEntry     `protobuf:"bytes,12,rep,name=state,proto3" json:"state,omitempty"`

@@ -439,7 +439,8 @@ func TestScanRowsWithSchema(t *testing.T) {
 		time.Sleep(time.Minute)
 		var got []string
 		_, err := n.ScanRows(t.Context(), c.meta.Image().Topic("orders"), func(r *Row) error {
-			got = append(got, string(r.Value))
+			// The entries of an Avro map have no order.
+			got = append(got, strings.Replace(string(r.Value), `{"b":[],"a":[1,2]}`, `{"a":[1,2],"b":[]}`, 1))
 			return nil
 		})
 		want := []string{`{"user":{"id":"c42"},"tags":{"a":[1,2],"b":[]},"price":12.34}`, `{"tags":{},"price":-0.05}`}

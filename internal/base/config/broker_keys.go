@@ -253,7 +253,8 @@ var storageKeys = []Key{
 		"The rate at which segments are flushed to disk in the background, in bytes per second; 0 for no limit.").own(),
 	number("follower.cache.bytes", Long, 16*mib, -1, math.MaxInt64, func(c *Config) *int64 { return &c.FollowerCacheBytes },
 		"How many bytes at the end of each follower's log stay in the page cache if no client reads them; -1 for no limit. Evicting the "+
-			"rest leaves more cache for consumers. With -1, segments also stay in the page cache under a heavy load on a fast disk.").own(),
+			"rest leaves more cache for consumers. "+
+			"With -1, segments also stay in the page cache under a heavy load on a fast disk.").own(),
 	duration("log.scrub.interval.ms", Long, 7*24*hour, 1, func(c *Config) *time.Duration { return &c.ScrubInterval },
 		"How often the background scrub verifies the checksums of all segments, in milliseconds. Its reads are spread over the interval.").own(),
 	number("log.scrub.bytes.per.second", Long, 32*mib, 0, math.MaxInt64, func(c *Config) *int64 { return &c.ScrubBytesPerSecond },

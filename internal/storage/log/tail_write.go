@@ -212,7 +212,8 @@ func (f *tailFile) WriteBack(offset, length int64) error {
 	if way == direct {
 		below = offset + length
 	}
-	_ = f.flush(below, way)                                   // no page is lost; the next append or sync tries again, and returns the error
+	// No page is lost: the next append or sync tries again, and returns the error.
+	_ = f.flush(below, way)
 	if f.wroteDirectly(offset+vfs.BlockSize, offset+length) { // the first block can wait for a sync
 		return nil
 	}
